@@ -2,7 +2,7 @@
 //!
 //! `describe.py` writes two files for each release. In `items.rs`, each function is called by one with the released signature,
 //! each type is returned as the traits that it implements, and the macros below take the types apart. `programs.rs` has the
-//! examples and doc tests that no earlier release has.
+//! examples and doc tests. Both have only what no earlier release has.
 //!
 //! "Pattern requires `..` due to inaccessible fields" is how rustc reports that an exhaustive type has gained a field.
 

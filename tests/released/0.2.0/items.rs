@@ -3,73 +3,57 @@
 use bytes::{Bytes, BytesMut};
 use quorate_checker::{Report, check};
 use quorate_checker::history::{BucketDigests, HintCounts, History, NetworkCounts, NodeState, QueueDepth, RequestCounts, StateTime};
-use quorate_client::{Aftermath, Attempt, Client, ClientConfig, ClientError, Conditional, CopyOutline, Credentials, Cursor, DataState,
-Failure, Fate, Force, PageRequest, Read, Receipts, Reply, Retries, Round, Scan, ScanOptions, ScanPage, Session, Trail, Values, ring_of};
+use quorate_client::{Aftermath, Attempt, Client, ClientConfig, ClientError, Conditional, CopyOutline, Credentials, DataState, Failure, Fate,
+Force, Read, Reply, Round, Session, Trail, Values, Written};
 use quorate_coordinator::{Coordinator, Effect, Liveness};
 use quorate_http::{Frontend, Stop};
 use quorate_membership::{Contacts, KnownContact, PartitionSet, Placement, ReplicaSets, Topology, TopologyInvalid};
-use quorate_node::{ActiveTopology, AgreementStart, Effects, Event, Shard, ShardConfig};
-use quorate_ring::{MEMBERS_MAX, Member, Move, Ownership, Ring, RingError, movement};
-use quorate_server::{Ended, GiveBack, JoinError, Pace, Process, ReleaseMemory, Replica, ShutDown, StartError, StartOptions,
-raise_descriptor_limit, read_secret};
+use quorate_node::{ActiveTopology, AgreementStart, Effects, Shard, ShardConfig};
+use quorate_ring::{Member, Ring, RingError};
+use quorate_server::{Ended, GiveBack, JoinError, Pace, Process, ReleaseMemory, Replica, StartError, StartOptions, raise_descriptor_limit,
+read_secret};
 use quorate_server::config::{AdminConfig, AuditConfig, AuthConfig, ByteSize, CheckpointConfig, ClockConfig, ClusterConfig, Config,
-ConfigError, ConflictRule, EffectiveValue, Flag, HintsConfig, HostNames, HttpConfig, KeyInfo, KeyspaceConfig, LimitsConfig, LivenessConfig,
-LogConfig, LogFormat, NodeConfig, NodeUnknown, Origin, Overlay, Problem, ProblemKind, ReadsConfig, RepairConfig, RespConfig, RespListener,
-RespListeners, SYSTEM_DATA_DIR, Section, SecurityConfig, ServerConfig, Setting, Shown, TlsConfig, TlsMode, WalConfig, Wrong, default_file,
-duration_from_text, duration_to_text, is_listenable, path_for_node, reference, render_default};
-use quorate_server::logs::{LogError, filter, flush, print_last, set_filter, start};
-use quorate_sim::clocks::{ClockError};
-use quorate_sim::cluster::{ClientResponse, ClusterSpec, DiskImage, Membership, Moment, Storage, Timeout, Tuning, WriteResult, node_id};
-use quorate_sim::kernel::{Order, TraceEvent};
+ConfigError, ConflictRule, EffectiveValue, HintsConfig, HostNames, HttpConfig, KeyspaceConfig, LimitsConfig, LivenessConfig, LogConfig,
+NodeConfig, NodeUnknown, Origin, Problem, ProblemKind, ReadsConfig, RepairConfig, RespConfig, SYSTEM_DATA_DIR, Section, SecurityConfig,
+ServerConfig, Setting, Shown, TlsConfig, TlsMode, WalConfig, Wrong, default_file, is_listenable, path_for_node};
+use quorate_server::logs::{flush, print_last};
+use quorate_sim::cluster::{ClientResponse, ClusterSpec, DiskImage, Membership, Moment, Storage, Timeout, Tuning, WriteResult};
+use quorate_sim::kernel::{Trace, TraceEvent};
 use quorate_sim::observe::{MessageEvent};
-use quorate_store::{Access, BucketDigest, Changes, Damage, DiskError, Fetch, Fetched, Held, Hint, HintNumber, Listing, LostValue,
-MemoryLimits, MemoryUse, Store, StoreConfig, Ticket, Totals, Unreadable, Walk, key_digest, record_digest};
-use quorate_store::disk::{BLOCK_BYTES_MAX, Catalog, CheckpointRun, Checkpoints, FirstTopology, KeyspaceSummary, Manifest, MergeStep, Merger,
-OpenOptions, Part, PartDone, PartSummary, PartWriter, Preamble, RESERVE_BYTES, Reserve, RunDamage, RunFile, RunOptions, Runs,
-SLICE_BYTES_MAX, Scrub, for_each_record, lock_checkpoints, new_disk_id, open, open_lazily, publish_topology, read_topology, runs_dir,
-topology_path, verify_run, wal_dir};
+use quorate_store::{Access, BucketDigest, Changes, Damage, DiskError, Fetch, Fetched, Held, Listing, LostValue, MemoryLimits, MemoryUse,
+Page, Store, Ticket, Totals, Unreadable, key_digest};
+use quorate_store::disk::{Catalog, CheckpointRun, Checkpoints, FirstTopology, KeyspaceSummary, Manifest, MergeStep, Merger, OpenOptions,
+Opened, Part, PartSummary, PartWriter, Preamble, RESERVE_BYTES, RecoveryReport, Reserve, RunDamage, RunFile, RunOptions, Runs, Scrub,
+for_each_record, lock_checkpoints, new_disk_id, open_lazily, publish_topology, read_topology, runs_dir, topology_path, verify_run};
 use quorate_store::disk::snapshot::{NODE_FILES, Restore, SMALL_FILES, Snapshot, copy_run, delete, has_data, is_damage, list, problem,
 remove_tree, snapshots_dir, sweep, sync_dir};
-use quorate_store::hints::{HintLogs, HintOptions};
-use quorate_store::log::{EntryInvalid, KIND_CLOCK_CEILING, KIND_DROP, KIND_HINT, KIND_HINTS_DELIVERED, KIND_MUTATION, KIND_PURGE, KIND_SEAL,
-KIND_TRUNCATION, KIND_VOTE, LogEntry, PartitionMark, encode_ceiling, encode_drop, encode_mutation, encode_mutation_view,
-encode_partition_mark, encode_truncation, encode_vote, mutation_len};
+use quorate_store::log::{EntryInvalid, KIND_DROP, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, KIND_VOTE, LogEntry, PartitionMark, encode_drop,
+encode_partition_mark, encode_truncation, encode_vote};
 use quorate_testkit::{Addresses};
-use quorate_transport::{Connection, Detached, DetachedSocket, Dialer, FrameSink, FrameSource, Listener, Nudge, Redial, RedialHandle,
-RedialOptions, SendError, Socket, Tcp, TcpOptions, Transport, TransportError};
-use quorate_transport::handshake::{greet, initiate, initiate_as, receive_hello, receive_hello_and_login, refuse, welcome};
-use quorate_transport::memory::{Chance, Delay, Delivery, Endpoint, Fabric, FabricOptions, LinkFaults, Memory, Network, NetworkStatistics,
-Probability};
+use quorate_transport::{Connection, DetachedSocket, Dialer, Nudge, Redial, RedialHandle, Socket, Tcp, Transport, TransportError};
+use quorate_transport::handshake::{initiate, initiate_as, receive_hello_and_login};
+use quorate_transport::memory::{Chance, Delay, Delivery, Endpoint, LinkFaults, Network, Probability};
 use quorate_transport::tls::{Authority, ClientCertificate, ClientTls, NODE_URI_PREFIX, ServerTls, Stream, TlsFileError, TlsPeer,
 TlsTransport, begins_with_tls, explain, read_certificates};
-use quorate_types::{Actor, AsOf, BucketId, CausalContext, ClockSkew, ClusterId, ConflictPolicy, ContextInvalid, DISK_SPACE, DiskId, Dot,
-DotRange, EncodedChain, Expiry, FutureStamps, Generation, HexId, Hlc, HlcExhausted, Key, KeyInvalid, KeyVote, KeyedRecord, KeyspaceId,
-KeyspacePolicy, Level, LevelInvalid, LevelUnmeetable, ListedKey, Merge, Mono, NAME_BYTES_MAX, NodeId, NodeTiming, NotText, Now,
-NumberInvalid, PARTITIONS, PageStart, PartitionId, ReadOutcome, ReadRepair, ReadRepairPolicy, Receipt, RecordRef, Refusal, SessionId,
-Sibling, Siblings, SpanId, Timestamp, Token, TomlFault, TraceId, TruncationMark, Version, VersionInvalid, WriteOutcome, bare_value,
-decode_text, is_name, key_from_text, key_to_text, line_and_column, lookalike, number_with_unit, toml_faults, toml_text, value_hash};
+use quorate_types::{Actor, AsOf, BucketId, CausalContext, ClusterId, ConflictPolicy, ContextInvalid, Cut, DISK_SPACE, DiskId, Dot, DotRange,
+EncodedChain, Expiry, FutureStamps, Generation, KeyInvalid, KeyVote, KeyedRecord, KeyspaceId, KeyspacePolicy, Level, LevelUnmeetable,
+ListedKey, Merge, Mono, NAME_BYTES_MAX, NodeId, NotText, Now, PageStart, PartitionId, ReadOutcome, ReadRepairPolicy, Receipt, Record,
+RecordRef, Refusal, Sibling, Siblings, Timestamp, Token, TomlFault, TruncationMark, Version, WriteOutcome, bare_value, decode_text, is_name,
+key_from_text, key_to_text, line_and_column, lookalike, toml_faults, toml_text, value_hash};
 use quorate_types::failpoints::{Crash, Crashed, Failpoints, Point, Seeds, fires, pass, with_failpoints};
-use quorate_types::limits::{FRAME_BYTES_MAX, KEY_BYTES_MAX, PAST_RANGES_MAX, REPLICAS_MAX, SHARDS_MAX, SIBLINGS_MAX, SIBLINGS_WARN,
-VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
-use quorate_types::mutants::{Mutant, planted};
-use quorate_wal::{Append, Batch, BatchReport, Begun, Chore, ChoreDone, Chores, Corruption, CorruptionProof, Durability, FORMAT_VERSION,
-Foreign, FrameHeader, FrameKind, Hooks, Io, IoFile, Lead, LogId, Lsn, MAGIC, Machine, Maintenance, MakeRoom, Marks, MetricsHooks,
-MissingProof, OnDurable, PinStats, Predecessor, RECORD_BYTES_MAX, Recovery, RecoveryMode, Replay, ReplayAhead, Retention, SEGMENT_BYTES,
-SEGMENT_BYTES_MIN, SEGMENT_HEADER_BYTES, SPARE_SEGMENTS_MAX, STAGED_BYTES_MAX, SegmentHeader, SegmentTask, Stager, Stats, StdIo, Tail,
-TailState, Take, TaskResult, TracingHooks, Underway, Wal, Watermark};
-use quorate_wal::inspect::{Frame, Frames, SegmentFile, SegmentState, SegmentVerdict, Verdict, frames, records, segments, verify};
-use quorate_wal::io::{FileWriter, LockGuard, Map, OpenMode};
-use quorate_wal::repair::{Salvage, Salvaged, plan, salvage, truncate};
-use quorate_wal::testkit::{CRASH_OPERATIONS_MAX, CrashStates, Fired, RottenBit, SimIo, SplitMix};
-use quorate_wal::typed::{Entry, TypedError, TypedWal};
+use quorate_types::limits::{PAST_RANGES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
+use quorate_types::mutants::{Mutant};
+use quorate_wal::{Chore, ChoreDone, Chores, Corruption, CorruptionProof, Foreign, Io, IoFile, LogId, Lsn, Machine, Maintenance, MakeRoom,
+MissingProof, SegmentTask, TaskResult, Wal};
+use quorate_wal::testkit::{SimIo};
 use quorate_wire::{Admin, AdminReply, BitField, Capacity, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterReport,
 Command, CommandError, CommandResult, Condition, Contact, CopyView, DifferingPartition, DifferingReplica, Endpoints, Exchange,
 ExpiryCondition, ExpiryRequest, Explanation, FirstBytes, Goal, GoalChange, GossipRow, HandshakeRefusal, Heartbeat, Hello, KeyspaceEntry,
-KeyspaceRepair, KeyspaceSettings, KeyspaceStatus, Layout, Login, MemberMoves, MemberState, Moves, NodeSettings, NodeStatus, Outline,
-Outlined, Overflow, PageOutcome, PastChange, PeerStatus, PlaceId, RepairView, ReplicaView, Request, RequestBody, Response, ResponseBody,
-RingKeyspace, RingNode, RingView, Role, Step, Tags, TopologyMember, TopologyView, WalStatus, Welcome, WireError};
+KeyspaceRepair, KeyspaceSettings, Layout, Login, MemberMoves, MemberState, Moves, NodeSettings, NodeStatus, Outline, Outlined, Overflow,
+PageOutcome, PastChange, PlaceId, RepairView, RequestBody, Response, ResponseBody, RingView, Role, Step, Tags, TopologyMember, TopologyView,
+Welcome, WireError};
 use rustls::pki_types::{CertificateDer};
-use serde::de::{Deserialize, DeserializeOwned};
+use serde::de::{DeserializeOwned};
 use serde::ser::{Serialize};
 use std::borrow::{Cow};
 use std::boxed::{Box};
@@ -79,16 +63,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::{AsRef, From, Into, TryFrom};
 use std::default::{Default};
 use std::fmt::{Debug, Display};
-use std::future::{Future};
 use std::hash::{Hash};
-use std::io::{IoSlice, Write};
-use std::iter::{ExactSizeIterator, Extend, FromIterator, IntoIterator, Iterator};
+use std::io::{IoSlice};
+use std::iter::{Extend, FromIterator, IntoIterator, Iterator};
 use std::marker::{Copy, Send, Sync};
-use std::net::{SocketAddr};
-use std::ops::{Add, AddAssign, ControlFlow, Fn, FnMut, FnOnce, Range};
+use std::ops::{ControlFlow, Fn, FnMut, FnOnce, Range};
 use std::option::{Option};
 use std::path::{Path, PathBuf};
-use std::pin::{Pin};
 use std::str::{FromStr};
 use std::string::{String};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -125,7 +106,6 @@ variants!(StateTime, { BeforeStop, AfterStart });
 fn _9(a: StateTime) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 same!(Aftermath, DataState);
 fields!(Attempt, { addr: String, node: Option<NodeId>, fate: Failure });
-fn _10(a: Attempt) -> impl Clone + Debug + Display + Send + Sync { a }
 same!(quorate_client::BitField, BitField);
 use quorate_client::Bytes as _;
 same!(quorate_client::CausalContext, CausalContext);
@@ -134,44 +114,25 @@ same!(quorate_client::ChangeRefused, ChangeRefused);
 same!(quorate_client::ChangeRefusedKind, ChangeRefusedKind);
 same!(quorate_client::ChangeReport, ChangeReport);
 same!(quorate_client::Changed, Changed);
-fields!(Client, { .. });
-async fn _11(a: &Client, b: &quorate_client::Options) -> std::result::Result<Reply<ClusterReport>, ClientError> { Client::topology(a, b).await }
-async fn _12(a: &Client, b: Change, c: &quorate_client::Options) -> std::result::Result<Reply<ChangeReport>, ClientError> { Client::dry_run(a, b, c).await }
-async fn _13(a: &Client, b: Change, c: &quorate_client::Options) -> std::result::Result<Reply<ChangeReport>, ClientError> { Client::change(a, b, c).await }
-async fn _14(a: &Client, b: impl Into<Bytes>, c: impl Into<Bytes>, d: &quorate_client::Options) -> std::result::Result<Reply<Conditional>, ClientError> { Client::create(a, b, c, d).await }
-async fn _15(a: &Client, b: impl Into<Bytes>, c: impl Into<Bytes>, d: Condition, e: &quorate_client::Options) -> std::result::Result<Reply<Conditional>, ClientError> { Client::update(a, b, c, d, e).await }
-async fn _16(a: &Client, b: impl Into<Bytes>, c: Condition, d: &quorate_client::Options) -> std::result::Result<Reply<Conditional>, ClientError> { Client::delete_if(a, b, c, d).await }
-async fn _17(a: &Client, b: impl Into<Bytes>, c: i64, d: &quorate_client::Options) -> std::result::Result<Reply<std::result::Result<i64, CommandError>>, ClientError> { Client::increment(a, b, c, d).await }
-async fn _18(a: &Client, b: impl Into<Bytes>, c: Vec<Command>, d: &quorate_client::Options) -> std::result::Result<Reply<Changed>, ClientError> { Client::atomically(a, b, c, d).await }
-async fn _19(a: &Client, b: impl Into<Bytes>, c: &CausalContext, d: &quorate_client::Options) -> std::result::Result<Reply<Values>, ClientError> { Client::get_all(a, b, c, d).await }
-async fn _20(a: &Client, b: impl Into<Bytes>, c: Option<Bytes>, d: &CausalContext, e: &quorate_client::Options) -> std::result::Result<Reply<(quorate_client::Written, CausalContext)>, ClientError> { Client::replace(a, b, c, d, e).await }
-async fn _21(a: &Client, b: impl Into<Bytes>, c: impl FnOnce(Vec<Bytes>) -> Bytes, d: &quorate_client::Options) -> std::result::Result<Reply<Option<Bytes>>, ClientError> { Client::resolve(a, b, c, d).await }
-async fn _22(a: ClientConfig) -> std::result::Result<Client, ClientError> { Client::connect(a).await }
-async fn _23(a: ClientConfig, b: &Credentials) -> std::result::Result<Client, ClientError> { Client::connect_with(a, b).await }
-async fn _24(a: Arc<dyn Transport>, b: ClientConfig) -> std::result::Result<Client, ClientError> { Client::connect_over(a, b).await }
-async fn _25(a: &Client, b: impl Into<Bytes>, c: &quorate_client::Options) -> std::result::Result<Reply<Read>, ClientError> { Client::get(a, b, c).await }
-async fn _26(a: &Client, b: impl Into<Bytes>, c: impl Into<Bytes>, d: &quorate_client::Options) -> std::result::Result<Reply<quorate_client::Written>, ClientError> { Client::put(a, b, c, d).await }
-async fn _27(a: &Client, b: impl Into<Bytes>, c: &quorate_client::Options) -> std::result::Result<Reply<quorate_client::Written>, ClientError> { Client::delete(a, b, c).await }
-async fn _28(a: &Client, b: Force, c: &quorate_client::Options) -> std::result::Result<Reply<quorate_client::Written>, ClientError> { Client::truncate(a, b, c).await }
-async fn _29(a: &Client, b: PageRequest, c: &quorate_client::Options) -> std::result::Result<Reply<quorate_client::Page>, ClientError> { Client::page(a, b, c).await }
-fn _30(a: &Client, b: ScanOptions, c: &quorate_client::Options) -> Scan { Client::scan(a, b, c) }
-async fn _31(a: &Client, b: impl Into<Bytes>, c: &quorate_client::Options) -> std::result::Result<Reply<Explanation>, ClientError> { Client::explain(a, b, c).await }
-async fn _32(a: &Client, b: &quorate_client::Options) -> std::result::Result<Reply<NodeStatus>, ClientError> { Client::status(a, b).await }
-async fn _33(a: &Client, b: &quorate_client::Options) -> std::result::Result<Reply<RingView>, ClientError> { Client::ring(a, b).await }
-fn _34(a: &Client) -> Vec<(Option<NodeId>, String)> { Client::nodes(a) }
-async fn _35(a: &Client) { Client::close(a).await }
-async fn _36(a: &Client, b: Round, c: &quorate_client::Options) -> std::result::Result<Reply<RepairView>, ClientError> { Client::repair(a, b, c).await }
-async fn _37(a: &Client, b: BucketId, c: AsOf, d: Outline, e: &quorate_client::Options) -> std::result::Result<Reply<CopyOutline>, ClientError> { Client::outline(a, b, c, d, e).await }
-fn _38(a: &Client) -> Session { Client::session(a) }
-fn _39(a: Client) -> impl Clone + Send + Sync { a }
-fields!(ClientConfig, { endpoints: Vec<String>, cluster: Option<(ClusterId, String)>, connections_per_node: usize, in_flight_max: usize, in_flight_bytes_max: usize, deadline: Duration, connect_timeout: Duration, backoff: Duration, backoff_max: Duration, attempts_max: u32, seed: Option<u64> });
-fn _40(a: impl IntoIterator<Item = impl Into<String>>) -> ClientConfig { ClientConfig::new(a) }
-fn _41(a: ClientConfig) -> impl Clone + Debug + Send + Sync { a }
+async fn _10(a: &Client, b: &quorate_client::Options) -> std::result::Result<Reply<ClusterReport>, ClientError> { Client::topology(a, b).await }
+async fn _11(a: &Client, b: Change, c: &quorate_client::Options) -> std::result::Result<Reply<ChangeReport>, ClientError> { Client::dry_run(a, b, c).await }
+async fn _12(a: &Client, b: Change, c: &quorate_client::Options) -> std::result::Result<Reply<ChangeReport>, ClientError> { Client::change(a, b, c).await }
+async fn _13(a: &Client, b: impl Into<Bytes>, c: impl Into<Bytes>, d: &quorate_client::Options) -> std::result::Result<Reply<Conditional>, ClientError> { Client::create(a, b, c, d).await }
+async fn _14(a: &Client, b: impl Into<Bytes>, c: impl Into<Bytes>, d: Condition, e: &quorate_client::Options) -> std::result::Result<Reply<Conditional>, ClientError> { Client::update(a, b, c, d, e).await }
+async fn _15(a: &Client, b: impl Into<Bytes>, c: Condition, d: &quorate_client::Options) -> std::result::Result<Reply<Conditional>, ClientError> { Client::delete_if(a, b, c, d).await }
+async fn _16(a: &Client, b: impl Into<Bytes>, c: i64, d: &quorate_client::Options) -> std::result::Result<Reply<std::result::Result<i64, CommandError>>, ClientError> { Client::increment(a, b, c, d).await }
+async fn _17(a: &Client, b: impl Into<Bytes>, c: Vec<Command>, d: &quorate_client::Options) -> std::result::Result<Reply<Changed>, ClientError> { Client::atomically(a, b, c, d).await }
+async fn _18(a: &Client, b: impl Into<Bytes>, c: &CausalContext, d: &quorate_client::Options) -> std::result::Result<Reply<Values>, ClientError> { Client::get_all(a, b, c, d).await }
+async fn _19(a: &Client, b: impl Into<Bytes>, c: Option<Bytes>, d: &CausalContext, e: &quorate_client::Options) -> std::result::Result<Reply<(Written, CausalContext)>, ClientError> { Client::replace(a, b, c, d, e).await }
+async fn _20(a: &Client, b: impl Into<Bytes>, c: impl FnOnce(Vec<Bytes>) -> Bytes, d: &quorate_client::Options) -> std::result::Result<Reply<Option<Bytes>>, ClientError> { Client::resolve(a, b, c, d).await }
+async fn _21(a: ClientConfig, b: &Credentials) -> std::result::Result<Client, ClientError> { Client::connect_with(a, b).await }
+async fn _22(a: &Client, b: Force, c: &quorate_client::Options) -> std::result::Result<Reply<Written>, ClientError> { Client::truncate(a, b, c).await }
+async fn _23(a: &Client, b: Round, c: &quorate_client::Options) -> std::result::Result<Reply<RepairView>, ClientError> { Client::repair(a, b, c).await }
+async fn _24(a: &Client, b: BucketId, c: AsOf, d: Outline, e: &quorate_client::Options) -> std::result::Result<Reply<CopyOutline>, ClientError> { Client::outline(a, b, c, d, e).await }
+fn _25(a: &Client) -> Session { Client::session(a) }
 variants!(ClientError, { NotConnected { trail: Box<Trail> }, Unavailable { required: u8, alive: u8, trail: Box<Trail> }, Overloaded { reason: Refusal, trail: Box<Trail> }, Indeterminate { acked: u8, required: u8, version: Option<Version>, expires_at_ms: Option<u64>, trail: Box<Trail> }, Unheard { trail: Box<Trail> }, ReadTimedOut { answered: u8, required: u8, trail: Box<Trail> }, NoAnswer { trail: Box<Trail> }, Rejected { reason: Refusal, trail: Box<Trail> }, Key (KeyInvalid), Unencodable (WireError), UnknownCoordinator { node: NodeId }, Nonsense { addr: String }, ChangeRefused { reason: ChangeRefused, trail: Box<Trail> }, ChangeUndecided { trail: Box<Trail> }, .. });
-fn _42(a: &ClientError) -> DataState { ClientError::data_state(a) }
-fn _43(a: &ClientError) -> DataState { ClientError::aftermath(a) }
-fn _44(a: &ClientError) -> Option<&Trail> { ClientError::trail(a) }
-fn _45(a: ClientError) -> impl From<KeyInvalid> + std::error::Error + Debug + Display + Send + Sync { a }
+fn _26(a: &ClientError) -> DataState { ClientError::data_state(a) }
+fn _27(a: &ClientError) -> DataState { ClientError::aftermath(a) }
 same!(quorate_client::ClusterId, ClusterId);
 same!(quorate_client::ClusterReport, ClusterReport);
 same!(quorate_client::Command, Command);
@@ -179,31 +140,29 @@ same!(quorate_client::CommandError, CommandError);
 same!(quorate_client::CommandResult, CommandResult);
 same!(quorate_client::Condition, Condition);
 variants!(Conditional, { Applied { version: Version }, Unmet { present: Option<Version> } });
-fn _46(a: Conditional) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _28(a: Conditional) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 same!(quorate_client::ConflictPolicy, ConflictPolicy);
 fields!(CopyOutline, { purged: Timestamp, outlined: Outlined });
-fn _47(a: CopyOutline) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _29(a: CopyOutline) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(Credentials, { .. });
-fn _48(a: Credentials, b: impl AsRef<Path>) -> std::result::Result<Credentials, TlsFileError> { Credentials::with_ca(a, b) }
-fn _49(a: Credentials, b: impl AsRef<Path>, c: impl AsRef<Path>) -> std::result::Result<Credentials, TlsFileError> { Credentials::with_certificate(a, b, c) }
-fn _50(a: Credentials) -> Credentials { Credentials::with_optional_tls(a) }
-fn _51(a: Credentials, b: impl Into<String>, c: impl Into<Vec<u8>>) -> Credentials { Credentials::with_user(a, b, c) }
-fn _52(a: &Credentials) -> Arc<dyn Transport> { Credentials::transport(a) }
-fn _53(a: &Credentials) -> Option<&Login> { Credentials::login(a) }
-fn _54(a: Credentials) -> impl Clone + Default + Debug + Send + Sync { a }
-fields!(Cursor, { partition: PartitionId, after: Option<Bytes> });
-fn _55(a: Cursor) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _30(a: Credentials, b: impl AsRef<Path>) -> std::result::Result<Credentials, TlsFileError> { Credentials::with_ca(a, b) }
+fn _31(a: Credentials, b: impl AsRef<Path>, c: impl AsRef<Path>) -> std::result::Result<Credentials, TlsFileError> { Credentials::with_certificate(a, b, c) }
+fn _32(a: Credentials) -> Credentials { Credentials::with_optional_tls(a) }
+fn _33(a: Credentials, b: impl Into<String>, c: impl Into<Vec<u8>>) -> Credentials { Credentials::with_user(a, b, c) }
+fn _34(a: &Credentials) -> Arc<dyn Transport> { Credentials::transport(a) }
+fn _35(a: &Credentials) -> Option<&Login> { Credentials::login(a) }
+fn _36(a: Credentials) -> impl Clone + Default + Debug + Send + Sync { a }
 variants!(DataState, { NothingSent, NothingChanged, NotApplied, Unknown });
-fn _56(a: DataState) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _37(a: DataState) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 same!(quorate_client::ExpiryCondition, ExpiryCondition);
 same!(quorate_client::ExpiryRequest, ExpiryRequest);
 same!(quorate_client::Explanation, Explanation);
 variants!(Failure, { NotReached (Arc<TransportError>), DialTimedOut, Unsent, Lost, Silent, Refused (Refusal), Unavailable { required: u8, alive: u8 }, Partial { answered: u8, required: u8 }, ChangeRefused (ChangeRefused), Undecided, .. });
-fn _57(a: &Failure) -> bool { Failure::was_turned_away(a) }
-fn _58(a: Failure) -> impl Clone + Debug + Display + Send + Sync { a }
+fn _38(a: &Failure) -> bool { Failure::was_turned_away(a) }
+fn _39(a: Failure) -> impl Clone + Debug + Display + Send + Sync { a }
 same!(Fate, Failure);
 variants!(Force, { No, Yes });
-fn _59(a: Force) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _40(a: Force) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
 same!(quorate_client::KeyInvalid, KeyInvalid);
 same!(quorate_client::KeyspaceSettings, KeyspaceSettings);
 same!(quorate_client::Level, Level);
@@ -211,1400 +170,759 @@ same!(quorate_client::MemberState, MemberState);
 same!(quorate_client::NodeId, NodeId);
 same!(quorate_client::NodeSettings, NodeSettings);
 same!(quorate_client::NodeStatus, NodeStatus);
-fields!(quorate_client::Options, { .. });
-fn _60(a: quorate_client::Options, b: &str) -> quorate_client::Options { quorate_client::Options::keyspace(a, b) }
-fn _61(a: quorate_client::Options, b: Level) -> quorate_client::Options { quorate_client::Options::level(a, b) }
-fn _62(a: quorate_client::Options, b: Duration) -> quorate_client::Options { quorate_client::Options::deadline(a, b) }
-fn _63(a: quorate_client::Options, b: NodeId) -> quorate_client::Options { quorate_client::Options::coordinator(a, b) }
-fn _64(a: quorate_client::Options) -> quorate_client::Options { quorate_client::Options::with_receipt(a) }
-fn _65(a: quorate_client::Options) -> quorate_client::Options { quorate_client::Options::without_retries(a) }
-fn _66(a: quorate_client::Options, b: Duration) -> quorate_client::Options { quorate_client::Options::ttl(a, b) }
-fn _67(a: quorate_client::Options, b: u64) -> quorate_client::Options { quorate_client::Options::expires_at_ms(a, b) }
-fn _68(a: quorate_client::Options, b: Version) -> quorate_client::Options { quorate_client::Options::version(a, b) }
-fn _69(a: quorate_client::Options) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
 same!(quorate_client::Overflow, Overflow);
-fields!(quorate_client::Page, { entries: Vec<(Bytes, quorate_types::Record)>, next: Option<Bytes> });
-fn _70(a: quorate_client::Page) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(PageRequest, { partition: PartitionId, after: Option<Bytes>, limit: u32 });
-fn _71(a: PageRequest) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 same!(quorate_client::PartitionId, PartitionId);
-variants!(Read, { Found (quorate_types::Record), Deleted { version: Version }, NotFound { expired: Option<Version> } });
-fn _72(a: Read) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 same!(quorate_client::ReadRepairPolicy, ReadRepairPolicy);
 same!(quorate_client::Receipt, Receipt);
-variants!(Receipts, { None, Wanted });
-fn _73(a: Receipts) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-same!(quorate_client::Record, quorate_types::Record);
+same!(quorate_client::Record, Record);
 same!(quorate_client::Refusal, Refusal);
-fields!(Reply<T>, { value: T, receipt: Option<Box<Receipt>>, coordinator: NodeId, attempts: u32 }, for [T]);
-fn _74<T, U>(a: Reply<T>, b: impl FnOnce(T) -> U) -> Reply<U> { Reply::<T>::map::<U>(a, b) }
-fn _75<T>(a: Reply<T>) -> impl Send where T: Send { a }
-fn _76<T>(a: Reply<T>) -> impl Sync where T: Sync { a }
-fn _77<T: Clone>(a: Reply<T>) -> impl Clone { a }
-fn _78<T: Debug>(a: Reply<T>) -> impl Debug { a }
-fn _79<T: PartialEq>(a: Reply<T>) -> impl PartialEq { a }
-fn _80<T: Eq>(a: Reply<T>) -> impl Eq { a }
-variants!(Retries, { Safe, Never });
-fn _81(a: Retries) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _41<T, U>(a: Reply<T>, b: impl FnOnce(T) -> U) -> Reply<U> { Reply::<T>::map::<U>(a, b) }
 same!(quorate_client::RingView, RingView);
 variants!(Round, { AsDue, Now });
-fn _82(a: Round) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(Scan, { .. });
-async fn _83(a: &mut Scan) -> Option<std::result::Result<ScanPage, ClientError>> { Scan::next(a).await }
-fn _84(a: &Scan) -> Option<Cursor> { Scan::cursor(a) }
-fn _85(a: Scan) -> impl Send + Sync { a }
-fields!(ScanOptions, { from: Option<Cursor>, page_limit: u32, ahead: usize });
-fn _86(a: ScanOptions) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
-fields!(ScanPage, { entries: Vec<(Bytes, quorate_types::Record)>, next: Option<Cursor> });
-fn _87(a: ScanPage) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _42(a: Round) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Session, { .. });
 const _: usize = Session::KEYS_MAX;
-async fn _88(a: &mut Session, b: impl Into<Bytes>, c: &quorate_client::Options) -> std::result::Result<Reply<Values>, ClientError> { Session::get(a, b, c).await }
-async fn _89(a: &mut Session, b: impl Into<Bytes>, c: impl Into<Bytes>, d: &quorate_client::Options) -> std::result::Result<Reply<quorate_client::Written>, ClientError> { Session::put(a, b, c, d).await }
-async fn _90(a: &mut Session, b: impl Into<Bytes>, c: &quorate_client::Options) -> std::result::Result<Reply<quorate_client::Written>, ClientError> { Session::delete(a, b, c).await }
-fn _91(a: &Session, b: impl AsRef<[u8]>, c: &quorate_client::Options) -> CausalContext { Session::context(a, b, c) }
-fn _92(a: &mut Session, b: impl AsRef<[u8]>, c: CausalContext, d: &quorate_client::Options) { Session::set_context(a, b, c, d) }
-fn _93(a: &Session) -> u64 { Session::forgotten(a) }
-fn _94(a: Session) -> impl Send + Sync { a }
+async fn _43(a: &mut Session, b: impl Into<Bytes>, c: &quorate_client::Options) -> std::result::Result<Reply<Values>, ClientError> { Session::get(a, b, c).await }
+async fn _44(a: &mut Session, b: impl Into<Bytes>, c: impl Into<Bytes>, d: &quorate_client::Options) -> std::result::Result<Reply<Written>, ClientError> { Session::put(a, b, c, d).await }
+async fn _45(a: &mut Session, b: impl Into<Bytes>, c: &quorate_client::Options) -> std::result::Result<Reply<Written>, ClientError> { Session::delete(a, b, c).await }
+fn _46(a: &Session, b: impl AsRef<[u8]>, c: &quorate_client::Options) -> CausalContext { Session::context(a, b, c) }
+fn _47(a: &mut Session, b: impl AsRef<[u8]>, c: CausalContext, d: &quorate_client::Options) { Session::set_context(a, b, c, d) }
+fn _48(a: &Session) -> u64 { Session::forgotten(a) }
+fn _49(a: Session) -> impl Send + Sync { a }
 same!(quorate_client::TlsFileError, TlsFileError);
-fields!(Trail, { attempts: Vec<Attempt>, receipt: Option<Box<Receipt>> });
-fn _95(a: Trail) -> impl Clone + Default + Debug + Send + Sync { a }
 same!(quorate_client::TransportError, TransportError);
-fields!(Values, { newest: Read, older: Vec<quorate_types::Record>, context: CausalContext, .. });
-fn _96(a: &Values) -> impl Iterator<Item = &quorate_types::Record> { Values::records(a) }
-fn _97(a: &Values) -> Vec<Bytes> { Values::to_vec(a) }
-fn _98(a: Values) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fields!(Values, { newest: Read, older: Vec<Record>, context: CausalContext, .. });
+fn _50(a: &Values) -> impl Iterator<Item = &Record> { Values::records(a) }
+fn _51(a: &Values) -> Vec<Bytes> { Values::to_vec(a) }
+fn _52(a: Values) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 same!(quorate_client::Version, Version);
 same!(quorate_client::WireError, WireError);
-fields!(quorate_client::Written, { version: Version, expires_at_ms: Option<u64>, acked: u8, required: u8 });
-fn _99(a: quorate_client::Written) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fn _100(a: &RingView) -> Option<Ring> { ring_of(a) }
-fn _101(a: &mut Coordinator, b: Now, c: &impl Liveness, d: &mut Vec<Effect>) { Coordinator::on_tick(a, b, c, d) }
-use quorate_coordinator::Coordinator as _;
-fn _102(a: &mut Coordinator, b: Now, c: &impl Liveness, d: &Arc<Topology>, e: &mut Vec<Effect>) { Coordinator::on_topology(a, b, c, d, e) }
-fn _103(a: &Coordinator) -> Option<Mono> { Coordinator::next_timer(a) }
-use quorate_coordinator::Effect as _;
-use quorate_coordinator::Liveness as _;
-async fn _104(a: Arc<Frontend>, b: TcpListener, c: Receiver<Stop>) { Frontend::serve(a, b, c).await }
-use quorate_http::Limits as _;
-use quorate_http::Node as _;
+fn _53(a: &mut Coordinator, b: Now, c: &impl Liveness, d: &Arc<Topology>, e: &mut Vec<Effect>) { Coordinator::on_topology(a, b, c, d, e) }
+async fn _54(a: Arc<Frontend>, b: TcpListener, c: Receiver<Stop>) { Frontend::serve(a, b, c).await }
 use quorate_membership::Agreement as _;
 same!(Contacts, BTreeMap<NodeId, KnownContact>);
 use quorate_membership::Heartbeats as _;
 fields!(KnownContact, { contact: Contact, has_moved: bool });
-fn _105(a: KnownContact) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _55(a: KnownContact) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(PartitionSet, { .. });
 const _: PartitionSet = PartitionSet::EMPTY;
-fn _106(a: NodeId, b: &Topology) -> PartitionSet { PartitionSet::held_by(a, b) }
-fn _107(a: &PartitionSet, b: PartitionId) -> bool { PartitionSet::contains(a, b) }
-fn _108(a: &mut PartitionSet, b: PartitionId) -> bool { PartitionSet::insert(a, b) }
-fn _109(a: &mut PartitionSet, b: PartitionId) -> bool { PartitionSet::remove(a, b) }
-fn _110(a: &PartitionSet) -> usize { PartitionSet::len(a) }
-fn _111(a: &PartitionSet) -> bool { PartitionSet::is_empty(a) }
-fn _112(a: &PartitionSet) -> impl Iterator<Item = PartitionId> + '_ { PartitionSet::iter(a) }
-fn _113(a: PartitionSet) -> impl Clone + Eq + PartialEq + Debug + FromIterator<PartitionId> + Send + Sync { a }
+fn _56(a: NodeId, b: &Topology) -> PartitionSet { PartitionSet::held_by(a, b) }
+fn _57(a: &PartitionSet, b: PartitionId) -> bool { PartitionSet::contains(a, b) }
+fn _58(a: &mut PartitionSet, b: PartitionId) -> bool { PartitionSet::insert(a, b) }
+fn _59(a: &mut PartitionSet, b: PartitionId) -> bool { PartitionSet::remove(a, b) }
+fn _60(a: &PartitionSet) -> usize { PartitionSet::len(a) }
+fn _61(a: &PartitionSet) -> bool { PartitionSet::is_empty(a) }
+fn _62(a: &PartitionSet) -> impl Iterator<Item = PartitionId> + '_ { PartitionSet::iter(a) }
+fn _63(a: PartitionSet) -> impl Clone + Eq + PartialEq + Debug + FromIterator<PartitionId> + Send + Sync { a }
 fields!(Placement<'a>, { entry: &'a KeyspaceEntry, .. }, for ['a]);
-fn _114<'a>(a: Placement<'a>) -> KeyspaceId { Placement::<'a>::id(a) }
-fn _115<'a>(a: Placement<'a>) -> KeyspacePolicy { Placement::<'a>::policy(a) }
-fn _116<'a>(a: Placement<'a>, b: PartitionId) -> ReplicaSets<'a> { Placement::<'a>::replica_sets(a, b) }
-fn _117<'a>(a: Placement<'a>, b: PartitionId) -> &'a [NodeId] { Placement::<'a>::replicas(a, b) }
-fn _118<'a>(a: Placement<'a>, b: PartitionId) -> &'a [NodeId] { Placement::<'a>::goal(a, b) }
-fn _119<'a>(a: Placement<'a>, b: PartitionId, c: NodeId) -> bool { Placement::<'a>::is_held_by(a, b, c) }
-fn _120<'a>(a: Placement<'a>, b: PartitionId) -> u64 { Placement::<'a>::changed(a, b) }
-fn _121<'a>(a: Placement<'a>) -> impl Iterator<Item = (PartitionId, &'a quorate_wire::Place)> { Placement::<'a>::misplaced(a) }
-fn _122<'a>(a: Placement<'a>) -> impl Iterator<Item = (PartitionId, &'a Exchange)> { Placement::<'a>::exchanges(a) }
-fn _123<'a>(a: Placement<'a>, b: PartitionId) -> PlaceId { Placement::<'a>::place_id(a, b) }
-fn _124<'a>(a: Placement<'a>) -> impl Clone + Debug + Copy + Send + Sync { a }
+fn _64<'a>(a: Placement<'a>) -> KeyspaceId { Placement::<'a>::id(a) }
+fn _65<'a>(a: Placement<'a>) -> KeyspacePolicy { Placement::<'a>::policy(a) }
+fn _66<'a>(a: Placement<'a>, b: PartitionId) -> ReplicaSets<'a> { Placement::<'a>::replica_sets(a, b) }
+fn _67<'a>(a: Placement<'a>, b: PartitionId) -> &'a [NodeId] { Placement::<'a>::replicas(a, b) }
+fn _68<'a>(a: Placement<'a>, b: PartitionId) -> &'a [NodeId] { Placement::<'a>::goal(a, b) }
+fn _69<'a>(a: Placement<'a>, b: PartitionId, c: NodeId) -> bool { Placement::<'a>::is_held_by(a, b, c) }
+fn _70<'a>(a: Placement<'a>, b: PartitionId) -> u64 { Placement::<'a>::changed(a, b) }
+fn _71<'a>(a: Placement<'a>) -> impl Iterator<Item = (PartitionId, &'a quorate_wire::Place)> { Placement::<'a>::misplaced(a) }
+fn _72<'a>(a: Placement<'a>) -> impl Iterator<Item = (PartitionId, &'a Exchange)> { Placement::<'a>::exchanges(a) }
+fn _73<'a>(a: Placement<'a>, b: PartitionId) -> PlaceId { Placement::<'a>::place_id(a, b) }
+fn _74<'a>(a: Placement<'a>) -> impl Clone + Debug + Copy + Send + Sync { a }
 variants!(ReplicaSets<'a>, { Settled (&'a [NodeId]), Joint (&'a [NodeId], &'a [NodeId]) }, for ['a]);
-fn _125<'a>(a: ReplicaSets<'a>) -> impl Iterator<Item = &'a [NodeId]> { ReplicaSets::<'a>::sets(a) }
-fn _126<'a>(a: ReplicaSets<'a>) -> impl Iterator<Item = NodeId> { ReplicaSets::<'a>::replicas(a) }
-fn _127<'a>(a: ReplicaSets<'a>, b: NodeId) -> bool { ReplicaSets::<'a>::contains(a, b) }
-fn _128<'a>(a: ReplicaSets<'a>) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _75<'a>(a: ReplicaSets<'a>) -> impl Iterator<Item = &'a [NodeId]> { ReplicaSets::<'a>::sets(a) }
+fn _76<'a>(a: ReplicaSets<'a>) -> impl Iterator<Item = NodeId> { ReplicaSets::<'a>::replicas(a) }
+fn _77<'a>(a: ReplicaSets<'a>, b: NodeId) -> bool { ReplicaSets::<'a>::contains(a, b) }
+fn _78<'a>(a: ReplicaSets<'a>) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Topology, { .. });
-fn _129(a: &Topology) -> u64 { Topology::tag(a) }
-fn _130(a: &Topology, b: u64) -> Option<u64> { Topology::epoch_of(a, b) }
-fn _131(a: &Topology, b: u64) -> bool { Topology::is_older_than(a, b) }
-fn _132(a: &Topology, b: &Topology, c: BucketId) -> bool { Topology::has_changed_since(a, b, c) }
-fn _133(a: &Topology, b: u64, c: BucketId, d: NodeId) -> std::result::Result<(), Refusal> { Topology::admits(a, b, c, d) }
-fn _134(a: &Topology, b: u64, c: &Change, d: Timestamp) -> std::result::Result<(GoalChange, Topology), ChangeRefused> { Topology::plan(a, b, c, d) }
-fn _135(a: &Topology, b: impl Fn(KeyspaceId) -> Option<f64>, c: u64) -> Moves { Topology::moves(a, b, c) }
-fn _136(a: &Topology) -> u64 { Topology::last_change(a) }
-fn _137(a: &Topology) -> impl Iterator<Item = (PlaceId, &quorate_wire::Place)> { Topology::misplaced(a) }
-fn _138(a: &Topology, b: PlaceId, c: &quorate_wire::Place, d: NodeId) -> Option<Exchange> { Topology::next_exchange(a, b, c, d) }
-fn _139(a: &Topology, b: &Step) -> std::result::Result<Topology, TopologyInvalid> { Topology::after(a, b) }
-fn _140(a: &Topology, b: &GoalChange) -> std::result::Result<Topology, TopologyInvalid> { Topology::forced(a, b) }
-fn _141(a: &Topology, b: NodeId) -> bool { Topology::may_leave(a, b) }
-fn _142(a: TopologyView, b: Option<&Arc<Ring>>) -> std::result::Result<Topology, TopologyInvalid> { Topology::of_view(a, b) }
-fn _143(a: Arc<Ring>, b: Vec<quorate_wire::KeyspaceSpec>, c: impl Fn(NodeId) -> (String, String)) -> Topology { Topology::listed(a, b, c) }
-fn _144(a: Arc<Ring>, b: &BTreeMap<KeyspaceId, KeyspacePolicy>) -> Topology { Topology::unnamed(a, b) }
-fn _145(a: &Topology) -> u64 { Topology::epoch(a) }
-fn _146(a: &Topology) -> &TopologyView { Topology::view(a) }
-fn _147(a: &Topology) -> &Arc<Ring> { Topology::ring(a) }
-fn _148(a: &Topology) -> &[TopologyMember] { Topology::members(a) }
-fn _149(a: &Topology, b: NodeId) -> Option<&TopologyMember> { Topology::member(a, b) }
-fn _150(a: &Topology, b: NodeId) -> bool { Topology::is_lost(a, b) }
-fn _151(a: &Topology, b: KeyspaceId) -> Option<Placement<'_>> { Topology::keyspace(a, b) }
-fn _152(a: &Topology) -> impl Iterator<Item = Placement<'_>> { Topology::keyspaces(a) }
-fn _153(a: &Topology) -> &BTreeSet<KeyspaceId> { Topology::dropped(a) }
-fn _154(a: &Topology, b: BucketId) -> &[NodeId] { Topology::replicas(a, b) }
-fn _155(a: &Topology, b: BucketId, c: NodeId) -> bool { Topology::is_held_by(a, b, c) }
-fn _156(a: &Topology) -> Goal { Topology::goal(a) }
-fn _157(a: &Topology) -> bool { Topology::is_balanced(a) }
-fn _158(a: &Topology) -> bool { Topology::is_founded(a) }
-fn _159(a: &Topology) -> u64 { Topology::hash(a) }
-fn _160(a: &Topology) -> &[NodeId] { Topology::voters(a) }
-fn _161(a: &Topology) -> usize { Topology::votes_required(a) }
-fn _162(a: &Topology, b: &BTreeMap<NodeId, DiskId>) -> bool { Topology::is_decided_by(a, b) }
-fn _163(a: Topology) -> impl Clone + PartialEq + Debug + Send + Sync { a }
+fn _79(a: &Topology) -> u64 { Topology::tag(a) }
+fn _80(a: &Topology, b: u64) -> Option<u64> { Topology::epoch_of(a, b) }
+fn _81(a: &Topology, b: u64) -> bool { Topology::is_older_than(a, b) }
+fn _82(a: &Topology, b: &Topology, c: BucketId) -> bool { Topology::has_changed_since(a, b, c) }
+fn _83(a: &Topology, b: u64, c: BucketId, d: NodeId) -> std::result::Result<(), Refusal> { Topology::admits(a, b, c, d) }
+fn _84(a: &Topology, b: u64, c: &Change, d: Timestamp) -> std::result::Result<(GoalChange, Topology), ChangeRefused> { Topology::plan(a, b, c, d) }
+fn _85(a: &Topology, b: impl Fn(KeyspaceId) -> Option<f64>, c: u64) -> Moves { Topology::moves(a, b, c) }
+fn _86(a: &Topology) -> u64 { Topology::last_change(a) }
+fn _87(a: &Topology) -> impl Iterator<Item = (PlaceId, &quorate_wire::Place)> { Topology::misplaced(a) }
+fn _88(a: &Topology, b: PlaceId, c: &quorate_wire::Place, d: NodeId) -> Option<Exchange> { Topology::next_exchange(a, b, c, d) }
+fn _89(a: &Topology, b: &Step) -> std::result::Result<Topology, TopologyInvalid> { Topology::after(a, b) }
+fn _90(a: &Topology, b: &GoalChange) -> std::result::Result<Topology, TopologyInvalid> { Topology::forced(a, b) }
+fn _91(a: &Topology, b: NodeId) -> bool { Topology::may_leave(a, b) }
+fn _92(a: TopologyView, b: Option<&Arc<Ring>>) -> std::result::Result<Topology, TopologyInvalid> { Topology::of_view(a, b) }
+fn _93(a: Arc<Ring>, b: Vec<quorate_wire::KeyspaceSpec>, c: impl Fn(NodeId) -> (String, String)) -> Topology { Topology::listed(a, b, c) }
+fn _94(a: Arc<Ring>, b: &BTreeMap<KeyspaceId, KeyspacePolicy>) -> Topology { Topology::unnamed(a, b) }
+fn _95(a: &Topology) -> u64 { Topology::epoch(a) }
+fn _96(a: &Topology) -> &TopologyView { Topology::view(a) }
+fn _97(a: &Topology) -> &Arc<Ring> { Topology::ring(a) }
+fn _98(a: &Topology) -> &[TopologyMember] { Topology::members(a) }
+fn _99(a: &Topology, b: NodeId) -> Option<&TopologyMember> { Topology::member(a, b) }
+fn _100(a: &Topology, b: NodeId) -> bool { Topology::is_lost(a, b) }
+fn _101(a: &Topology, b: KeyspaceId) -> Option<Placement<'_>> { Topology::keyspace(a, b) }
+fn _102(a: &Topology) -> impl Iterator<Item = Placement<'_>> { Topology::keyspaces(a) }
+fn _103(a: &Topology) -> &BTreeSet<KeyspaceId> { Topology::dropped(a) }
+fn _104(a: &Topology, b: BucketId) -> &[NodeId] { Topology::replicas(a, b) }
+fn _105(a: &Topology, b: BucketId, c: NodeId) -> bool { Topology::is_held_by(a, b, c) }
+fn _106(a: &Topology) -> Goal { Topology::goal(a) }
+fn _107(a: &Topology) -> bool { Topology::is_balanced(a) }
+fn _108(a: &Topology) -> bool { Topology::is_founded(a) }
+fn _109(a: &Topology) -> u64 { Topology::hash(a) }
+fn _110(a: &Topology) -> &[NodeId] { Topology::voters(a) }
+fn _111(a: &Topology) -> usize { Topology::votes_required(a) }
+fn _112(a: &Topology, b: &BTreeMap<NodeId, DiskId>) -> bool { Topology::is_decided_by(a, b) }
+fn _113(a: Topology) -> impl Clone + PartialEq + Debug + Send + Sync { a }
 variants!(TopologyInvalid, { Conflict { epoch: u64, ours: u64, theirs: u64 }, OtherLineage, NoVoters, NotListed, Epoch { epoch: u64 }, Ring (RingError), NodeUnknown { node: NodeId }, ReplicaSets { partition: PartitionId }, Step { epoch: u64 }, Encoding (postcard::Error), Partitions { bytes: usize }, TrailingBytes { bytes: usize }, .. });
-fn _164(a: TopologyInvalid) -> impl Clone + PartialEq + From<postcard::Error> + From<RingError> + std::error::Error + Debug + Display + Send + Sync { a }
+fn _114(a: TopologyInvalid) -> impl Clone + PartialEq + From<postcard::Error> + From<RingError> + std::error::Error + Debug + Display + Send + Sync { a }
 fields!(ActiveTopology, { topology: Arc<Topology>, contacts: Arc<Contacts>, behind: Arc<PartitionSet>, is_disk_verified: bool, is_disk_registered: bool, has_pending_edits: bool });
-fn _165(a: ActiveTopology) -> impl Clone + PartialEq + Debug + Send + Sync { a }
-use quorate_node::Effects as _;
-use quorate_node::Event as _;
-fn _166(a: &mut Shard, b: Now, c: Event, d: &mut Effects) { Shard::on_event(a, b, c, d) }
-use quorate_node::Shard as _;
-fn _167(a: &mut Shard, b: Now, c: &mut Effects) { Shard::end_tick(a, b, c) }
-fn _168(a: &Shard) -> Option<Mono> { Shard::next_timer(a) }
-fn _169(a: ShardConfig, b: &AgreementStart, c: Store, d: Timestamp) -> Shard { Shard::with_agreement(a, b, c, d) }
-use quorate_resp::Limits as _;
-const _: usize = MEMBERS_MAX;
-fields!(Member, { id: NodeId, capacity: f64, zone: Option<String>, tokens: Vec<PartitionId> });
-fn _170(a: NodeId, b: f64, c: Option<String>) -> Member { Member::new(a, b, c) }
-fn _171(a: Member) -> impl Clone + PartialEq + Debug + Send + Sync { a }
-fields!(Move, { partition: PartitionId, from: NodeId, to: NodeId });
-fn _172(a: Move) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Copy + Send + Sync { a }
-fields!(Ownership, { node: NodeId, vnodes: usize, primary: usize, replica: usize, fair_share: f64 });
-fn _173(a: &Ownership) -> f64 { Ownership::load(a) }
-fn _174(a: Ownership) -> impl Clone + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(Ring, { .. });
-fn _175(a: &Ring, b: usize) -> Vec<Ownership> { Ring::ownership(a, b) }
-fn _176(a: u64, b: &[Member], c: &[(KeyspaceId, usize)]) -> std::result::Result<Ring, RingError> { Ring::build(a, b, c) }
-fn _177(a: &Ring, b: Member) -> std::result::Result<Ring, RingError> { Ring::join(a, b) }
-fn _178(a: &Ring, b: NodeId) -> std::result::Result<Ring, RingError> { Ring::leave(a, b) }
-fn _179(a: &Ring, b: &[Member]) -> std::result::Result<Ring, RingError> { Ring::with_changed(a, b) }
-fn _180(a: &Ring, b: &[u8]) -> Token { Ring::token(a, b) }
-fn _181(a: &Ring, b: PartitionId, c: usize) -> &[NodeId] { Ring::replicas(a, b, c) }
-fn _182(a: &Ring, b: PartitionId, c: usize, d: NodeId) -> bool { Ring::is_replica(a, b, c, d) }
-fn _183(a: &Ring, b: KeyspaceId) -> Option<usize> { Ring::n(a, b) }
-fn _184(a: &Ring) -> &[(KeyspaceId, usize)] { Ring::keyspaces(a) }
-fn _185(a: &Ring) -> u64 { Ring::hash(a) }
-fn _186(a: &Ring) -> u64 { Ring::placement_hash(a) }
-fn _187(a: &Ring) -> u64 { Ring::seed(a) }
-fn _188(a: &Ring) -> &[Member] { Ring::members(a) }
-fn _189(a: &Ring, b: NodeId) -> bool { Ring::contains(a, b) }
-fn _190(a: &Ring) -> impl Iterator<Item = (PartitionId, NodeId)> { Ring::vnodes(a) }
-fn _191(a: Ring) -> impl Clone + PartialEq + Debug + Send + Sync { a }
-variants!(RingError, { NoMembers, TooManyMembers { count: usize }, MemberTwice { id: NodeId }, CapacityInvalid { id: NodeId, capacity: f64 }, ZonesMixed { with: NodeId, without: NodeId }, TokenOutOfRange { id: NodeId, partition: PartitionId }, TokenTwice { partition: PartitionId, first: NodeId, second: NodeId }, KeyspaceTwice { keyspace: KeyspaceId }, ReplicasInvalid { keyspace: KeyspaceId, n: usize }, NotAMember { id: NodeId }, .. });
-fn _192(a: RingError) -> impl Clone + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
-fn _193(a: &Ring, b: &Ring, c: usize) -> Vec<Move> { movement(a, b, c) }
-same!(quorate_server::DiskError, DiskError);
-variants!(Ended, { AsAsked (ShutDown), AtOnce, Failed (String) });
-fn _194(a: Ended) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _115(a: ActiveTopology) -> impl Clone + PartialEq + Debug + Send + Sync { a }
+fn _116(a: &mut Shard, b: Now, c: &mut Effects) { Shard::end_tick(a, b, c) }
+fn _117(a: ShardConfig, b: &AgreementStart, c: Store, d: Timestamp) -> Shard { Shard::with_agreement(a, b, c, d) }
+fn _118(a: &Ring, b: &[Member]) -> std::result::Result<Ring, RingError> { Ring::with_changed(a, b) }
+fn _119(a: &Ring) -> u64 { Ring::placement_hash(a) }
 same!(GiveBack, ReleaseMemory);
 variants!(JoinError, { NoSeeds { dir: PathBuf }, ListMissing { dir: PathBuf }, TimedOut { after: Duration, why: String }, OtherCluster { seed: String, ours: String, theirs: String }, Separate { seed: String }, ClusterExists { cluster: String }, NodeRunning { node: String, addr: String }, Refused (ChangeRefused), .. });
-fn _195(a: JoinError) -> impl std::error::Error + Debug + Display + Send + Sync { a }
-fn _196(a: StartError) -> impl From<JoinError> { a }
-variants!(Pace, { Quiet, Busy });
-fn _197(a: Pace) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _120(a: JoinError) -> impl std::error::Error + Debug + Display + Send + Sync { a }
+fn _121(a: StartError) -> impl From<JoinError> { a }
 fields!(Process, { .. });
-fn _198() -> std::result::Result<Process, StartError> { Process::new() }
-fn _199(a: Process, b: impl FnOnce() -> std::result::Result<Replica, StartError> + Send + 'static, c: impl FnOnce(&Replica), d: Option<&(dyn Fn() -> std::result::Result<Config, ConfigError> + '_)>) -> std::result::Result<Ended, StartError> { Process::run(a, b, c, d) }
-fn _200(a: Process) -> impl Send + Sync { a }
+fn _122() -> std::result::Result<Process, StartError> { Process::new() }
+fn _123(a: Process, b: impl FnOnce() -> std::result::Result<Replica, StartError> + Send + 'static, c: impl FnOnce(&Replica), d: Option<&(dyn Fn() -> std::result::Result<Config, ConfigError> + '_)>) -> std::result::Result<Ended, StartError> { Process::run(a, b, c, d) }
+fn _124(a: Process) -> impl Send + Sync { a }
 same!(ReleaseMemory, fn(Pace));
-fields!(Replica, { .. });
-fn _201(a: Replica, b: impl FnOnce(&Replica)) -> std::result::Result<Ended, StartError> { Replica::run_until_signalled(a, b) }
-fn _202(a: &Config, b: &str, c: &StartOptions) -> std::result::Result<Replica, StartError> { Replica::start(a, b, c) }
-fn _203(a: &Replica) -> SocketAddr { Replica::local_addr(a) }
-fn _204(a: &Replica) -> &[SocketAddr] { Replica::resp_addrs(a) }
-fn _205(a: &Replica) -> Option<SocketAddr> { Replica::http_addr(a) }
-fn _206(a: &Replica) -> Option<SocketAddr> { Replica::admin_addr(a) }
-fn _207(a: &Replica) -> bool { Replica::requires_tls(a) }
-fn _208(a: &Replica) -> &str { Replica::name(a) }
-fn _209(a: &Replica) -> &str { Replica::cluster_name(a) }
-fn _210(a: &Replica) -> NodeId { Replica::node(a) }
-fn _211(a: &Replica) -> Generation { Replica::generation(a) }
-fn _212(a: &Replica) -> usize { Replica::shards(a) }
-fn _213(a: &Replica) -> Receiver<Option<String>> { Replica::failed(a) }
-fn _214(a: &Replica) -> bool { Replica::is_ready(a) }
-fn _215(a: &Replica) -> BTreeSet<NodeId> { Replica::peers_down(a) }
-fn _216(a: &Replica, b: impl IntoIterator<Item = NodeId>) { Replica::block_peers(a, b) }
-fn _217(a: &Replica) { Replica::pause(a) }
-fn _218(a: &Replica) { Replica::isolate(a) }
-fn _219(a: &Replica) { Replica::resume(a) }
-fn _220(a: Replica) -> ShutDown { Replica::shut_down(a) }
-fn _221(a: Replica) { Replica::kill(a) }
-fn _222(a: Replica) -> impl Send { a }
-fields!(ShutDown, { drained: bool, checkpointed: bool });
-fn _223(a: ShutDown) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _125(a: &Replica) -> bool { Replica::requires_tls(a) }
+fn _126(a: &Replica) -> &str { Replica::cluster_name(a) }
+fn _127(a: &Replica) -> bool { Replica::is_ready(a) }
+fn _128(a: &Replica) -> BTreeSet<NodeId> { Replica::peers_down(a) }
+fn _129(a: &Replica, b: impl IntoIterator<Item = NodeId>) { Replica::block_peers(a, b) }
+fn _130(a: &Replica) { Replica::isolate(a) }
 variants!(StartError, { NoSuchNode { node: String, known: Vec<String> }, AddressTaken { addr: String }, Listen { addr: String, source: TransportError }, Disk (DiskError), Topology { path: PathBuf, source: TopologyInvalid }, Join (JoinError), AddressUnknown { addr: String }, PasswordFile { path: PathBuf, source: std::io::Error }, Exposed (ConfigError), Tls (TlsFileError), UsersFile { path: PathBuf, problem: String }, AuditFile { path: PathBuf, source: std::io::Error }, Thread (std::io::Error), .. });
-fn _224(a: StartError) -> impl From<JoinError> + From<DiskError> + From<TlsFileError> + std::error::Error + Debug + Display + Send + Sync { a }
+fn _131(a: StartError) -> impl From<JoinError> + From<DiskError> + From<TlsFileError> + std::error::Error + Debug + Display + Send + Sync { a }
 fields!(StartOptions, { data_dir: Option<PathBuf>, listen: Option<String>, resp_listen: Option<String>, http_listen: Option<String>, admin_listen: Option<String>, give_back: Option<ReleaseMemory> });
-fn _225(a: StartOptions) -> impl Clone + Default + Debug + Send + Sync { a }
-use quorate_server::config as _;
-fields!(AdminConfig, { connections_max: usize, allow_remote: bool });
-fn _226(a: AdminConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
 fields!(AuditConfig, { file: PathBuf });
-fn _227(a: AuditConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
+fn _132(a: AuditConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
 fields!(AuthConfig, { users_file: PathBuf, required: bool });
-fn _228(a: AuthConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-fields!(ByteSize, (u64));
-fn _229(a: &str) -> Option<ByteSize> { ByteSize::from_text(a) }
-fn _230(a: ByteSize) -> impl Setting + Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Display + Hash + Copy + Send + Sync { a }
-fields!(CheckpointConfig, { checkpoint_interval: Duration, checkpoint_slice_bytes: ByteSize });
-fn _231(a: CheckpointConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-fields!(ClockConfig, { clock_skew_warn: Duration, clock_skew_max: Duration, clock_ahead: Duration });
-fn _232(a: ClockConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-fields!(ClusterConfig, { name: String });
-fn _233(a: ClusterConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
+fn _133(a: AuthConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
 fields!(Config, { cluster: ClusterConfig, nodes: Vec<NodeConfig>, keyspaces: Vec<KeyspaceConfig>, server: ServerConfig, limits: LimitsConfig, resp: RespConfig, http: HttpConfig, admin: AdminConfig, tls: TlsConfig, auth: AuthConfig, audit: AuditConfig, security: SecurityConfig, reads: ReadsConfig, liveness: LivenessConfig, clock: ClockConfig, wal: WalConfig, checkpoint: CheckpointConfig, hints: HintsConfig, repair: RepairConfig, log: LogConfig, .. });
-fn _234(a: &Config) -> std::result::Result<(&NodeConfig, &'static str), NodeUnknown> { Config::local_node(a) }
-fn _235(a: &Config) -> Vec<EffectiveValue> { Config::shown(a) }
-fn _236(a: &Config) -> bool { Config::has_users(a) }
-fn _237(a: &Config, b: &str) -> Vec<String> { Config::hosts_of(a, b) }
-fn _238(a: &Config) -> std::result::Result<(), ConfigError> { Config::check_exposure(a) }
-fn _239(a: &Config) -> &[String] { Config::seeds(a) }
-fn _240(a: &Config, b: &str) -> ConflictPolicy { Config::conflict(a, b) }
-fn _241(a: &Config) -> bool { Config::has_member_list(a) }
-fn _242(a: Config) -> Config { Config::with_bootstrap(a) }
-fn _243(a: &Config) -> Arc<Ring> { Config::ring(a) }
-fn _244(a: &Path) -> std::result::Result<Config, ConfigError> { Config::load(a) }
-fn _245(a: &Path, b: &Overlay) -> std::result::Result<Config, ConfigError> { Config::load_with(a, b) }
-fn _246(a: &str, b: &Path) -> std::result::Result<Config, ConfigError> { Config::parse(a, b) }
-fn _247(a: &str, b: &Path, c: &Overlay) -> std::result::Result<Config, ConfigError> { Config::parse_with(a, b, c) }
-fn _248(a: &Config) -> ClusterId { Config::cluster_id(a) }
-fn _249<'this>(a: &'this Config, b: &str) -> Option<&'this NodeConfig> { Config::node(a, b) }
-fn _250(a: &Config, b: NodeId) -> Option<&NodeConfig> { Config::node_by_number(a, b) }
-fn _251<'this>(a: &'this Config, b: &str) -> Option<&'this KeyspaceConfig> { Config::keyspace(a, b) }
-fn _252(a: &Config) -> usize { Config::shards(a) }
-fn _253(a: &Config) -> bool { Config::allows_faults(a) }
-fn _254(a: &Config) -> Duration { Config::stop_delay(a) }
-fn _255(a: &Config) -> u64 { Config::memory_bytes_max(a) }
-fn _256(a: &Config) -> Duration { Config::scrub_interval(a) }
-fn _257(a: &Config, b: &str) -> bool { Config::is_compressed(a, b) }
-fn _258(a: &Config) -> Option<&Path> { Config::file(a) }
-fn _259(a: &Config, b: &str) -> Origin { Config::origin(a, b) }
-fn _260(a: &Config, b: &str) -> std::result::Result<(), StartError> { Config::check_files(a, b) }
-fn _261(a: Config) -> impl Clone + PartialEq + Debug + Send + Sync { a }
-variants!(ConfigError, { Unreadable { path: PathBuf, source: std::io::Error }, Invalid { problems: Vec<Problem> }, .. });
-fn _262(a: &ConfigError) -> &'static str { ConfigError::remedy(a) }
-fn _263(a: ConfigError) -> impl std::error::Error + Debug + Display + Send + Sync { a }
-variants!(ConflictRule, { Lww });
-fn _264(a: ConflictRule) -> impl Setting + Clone + Eq + PartialEq + Debug + Display + Hash + Copy + Send + Sync { a }
+fn _134(a: &Config) -> std::result::Result<(&NodeConfig, &'static str), NodeUnknown> { Config::local_node(a) }
+fn _135(a: &Config) -> Vec<EffectiveValue> { Config::shown(a) }
+fn _136(a: &Config) -> bool { Config::has_users(a) }
+fn _137(a: &Config, b: &str) -> Vec<String> { Config::hosts_of(a, b) }
+fn _138(a: &Config) -> std::result::Result<(), ConfigError> { Config::check_exposure(a) }
+fn _139(a: &Config) -> &[String] { Config::seeds(a) }
+fn _140(a: &Config, b: &str) -> ConflictPolicy { Config::conflict(a, b) }
+fn _141(a: &Config) -> bool { Config::has_member_list(a) }
+fn _142(a: Config) -> Config { Config::with_bootstrap(a) }
+fn _143(a: &Config) -> bool { Config::allows_faults(a) }
+fn _144(a: &Config) -> Duration { Config::stop_delay(a) }
+fn _145(a: &Config) -> u64 { Config::memory_bytes_max(a) }
+fn _146(a: &Config) -> Duration { Config::scrub_interval(a) }
+fn _147(a: &Config, b: &str) -> bool { Config::is_compressed(a, b) }
+fn _148(a: &Config, b: &str) -> std::result::Result<(), StartError> { Config::check_files(a, b) }
+fn _149(a: &ConfigError) -> &'static str { ConfigError::remedy(a) }
 fields!(EffectiveValue, { path: String, value: String, origin: Origin });
-fn _265(a: EffectiveValue) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(Flag, { flag: String, path: String, value: String });
-fn _266(a: Flag) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(HintsConfig, { hint_window: Duration, hints_bytes_per_target_max: ByteSize, hints_pending_max: usize, hint_segment_bytes: ByteSize, hint_credit_bytes: ByteSize });
-fn _267(a: HintsConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
+fn _150(a: EffectiveValue) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(HostNames, (Vec<String>));
-fn _268(a: HostNames) -> impl Setting + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
+fn _151(a: HostNames) -> impl Setting + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
 fields!(HttpConfig, { keyspace: String, hosts: HostNames, connections_max: usize, requests_max: usize, head_bytes_max: ByteSize, body_bytes_max: ByteSize, bodies_bytes_max: ByteSize, head_timeout: Duration, body_timeout: Duration, write_timeout: Duration, subscribers_max: usize, events_kept_max: usize, heartbeat_every: Duration });
-fn _269(a: HttpConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-fields!(KeyInfo, { name: &'static str, doc: &'static [&'static str], expected: &'static str, range: Option<(String, String)>, default: String });
-fn _270(a: KeyInfo) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(KeyspaceConfig, { name: String, n: usize, read: Level, write: Level, read_repair: ReadRepairPolicy, hinted_handoff: bool, protect: bool, conflict: ConflictRule });
-fn _271(a: &KeyspaceConfig) -> KeyspaceId { KeyspaceConfig::number(a) }
-fn _272(a: KeyspaceConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-fields!(LimitsConfig, { request_deadline: Duration, value_bytes_max: ByteSize, value_bytes_warn: ByteSize, requests_max: usize, request_bytes_max: ByteSize, peer_requests_max: usize, link_queue_bytes_max: ByteSize, connections_max: usize, shard_queue_max: usize });
-fn _273(a: LimitsConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-fields!(LivenessConfig, { ping_every: Duration, silent_after: Duration });
-fn _274(a: LivenessConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-fields!(LogConfig, { filter: String, format: LogFormat, slow_request: Duration });
-fn _275(a: LogConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-variants!(LogFormat, { Text, Json });
-fn _276(a: LogFormat) -> impl Setting + Clone + Eq + PartialEq + Debug + Display + Hash + Copy + Send + Sync { a }
-fields!(NodeConfig, { id: String, addr: String, resp_addr: RespListeners, http_addr: String, admin_addr: String, capacity: f64, zone: String, data_dir: PathBuf });
-fn _277(a: &NodeConfig) -> NodeId { NodeConfig::number(a) }
-fn _278(a: NodeConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
 variants!(NodeUnknown, { Variable (String), HostName (String), .. });
-fn _279(a: NodeUnknown) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
-variants!(Origin, { Default, File { line: usize, column: usize }, Env (String), Flag (String) });
-fn _280(a: Origin) -> impl Clone + Eq + PartialEq + Debug + Display + Send + Sync { a }
-fields!(Overlay, { env: Vec<(String, String)>, flags: Vec<Flag> });
-fn _281() -> Overlay { Overlay::of_process() }
-fn _282(a: Overlay, b: &str, c: &str, d: &str) -> Overlay { Overlay::with_flag(a, b, c, d) }
-fn _283(a: Overlay) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
+fn _152(a: NodeUnknown) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
 fields!(Problem, { file: Option<PathBuf>, origin: Origin, wrong: ProblemKind });
-fn _284(a: Problem) -> impl Clone + Eq + PartialEq + Debug + Display + Send + Sync { a }
 variants!(ProblemKind, { Syntax { message: String }, NotText { why: String }, NotAFilter { why: String }, UnknownSection { name: String, meant: Option<String> }, UnknownKey { section: String, key: String, meant: Option<String> }, Misplaced { section: String, key: String, home: String }, UnknownPath { meant: Option<String> }, NotASection { name: String, expected: String }, NotOfType { key: String, expected: &'static str, found: String }, OutOfRange { key: String, found: String, min: String, max: String }, NotYet { what: &'static str, instead: &'static str }, Missing { section: String, key: &'static str, example: String }, NotAName { key: &'static str, found: String }, NotAnAddress { found: String }, NotAnAddressIn { key: &'static str, found: String }, NotAHost { found: String }, NotReachable { key: &'static str, found: String }, AddressShared { key: &'static str, found: String, other: &'static str, other_value: String, first_line: Option<usize> }, AdminNotLoopback { found: String }, Exposed { key: &'static str, addr: String, advice: String }, NoNodes, TooManyNodes { nodes: usize }, ZonesMixed { with: String, without: String }, Twice { section: &'static str, key: &'static str, value: String, first_line: Option<usize> }, NumberCollision { first: String, second: String, number: String }, ReplicasAboveNodes { keyspace: String, n: usize, nodes: usize }, LevelUnmeetable { keyspace: String, key: &'static str, level: Level, required: usize, n: usize }, Contradiction { key: &'static str, found: String, other: &'static str, other_value: String, rule: &'static str }, .. });
-fn _285(a: ProblemKind) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
+fn _153(a: ProblemKind) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
 same!(quorate_server::config::ReadRepairPolicy, ReadRepairPolicy);
-fields!(ReadsConfig, { digest_above: ByteSize, hedge_percent_max: u32 });
-fn _286(a: ReadsConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
 fields!(RepairConfig, { repair_interval: Duration, background_bytes_per_second: ByteSize, purge_delay: Duration });
-fn _287(a: RepairConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
+fn _154(a: RepairConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
 fields!(RespConfig, { keyspace: String, password_file: PathBuf, cluster: bool, connections_max: usize, arguments_max: u32, command_bytes_max: ByteSize, pipeline_max: usize, reads_max: usize, output_pause_bytes: ByteSize, output_bytes_max: ByteSize, write_timeout: Duration, command_timeout: Duration, pipeline_bytes_max: ByteSize, commands_bytes_max: ByteSize, .. });
-fn _288(a: RespConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-fields!(RespListener, { addr: String, .. });
-fn _289(a: RespListener) -> impl Clone + Eq + PartialEq + Default + Debug + Display + Send + Sync { a }
-fields!(RespListeners, (Vec<RespListener>));
-fn _290(a: RespListeners) -> impl Setting + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
 const _: &str = SYSTEM_DATA_DIR;
-fn _291<This: Section>() -> &'static str { <This as Section>::NAME }
-fn _292<This: Section>() -> &'static [&'static str] { <This as Section>::DOC }
-fn _293<This: Section>() -> Vec<KeyInfo> { <This as Section>::keys() }
-use quorate_server::config::Section as _;
 fields!(SecurityConfig, { insecure: bool, reload_interval: Duration });
-fn _294(a: SecurityConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
+fn _155(a: SecurityConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
 fields!(ServerConfig, { shards: usize, listen_host: String, drain_timeout: Duration });
-fn _295(a: ServerConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-fn _296<This: Setting>() -> &'static str { <This as Setting>::EXPECTED }
-fn _297<This: Setting>() -> quorate_server::config::Written { <This as Setting>::WRITTEN }
-fn _298<This: Setting>(a: &str) -> Option<This> { <This as Setting>::from_text(a) }
-fn _299<This: Setting>(a: &This) -> String { <This as Setting>::to_toml(a) }
-fn _300() { struct Own<T>(T); impl<This> Setting for Own<This> where Self: Clone + PartialEq { const EXPECTED: &'static str = loop {}; const WRITTEN: quorate_server::config::Written = loop {}; fn from_text(_: &str) -> Option<Self> { loop {} } fn to_toml(self: &Self) -> String { loop {} } } }
 same!(Shown, EffectiveValue);
-variants!(quorate_server::config::SyncPolicy, { Always, Interval, Os });
-fn _301(a: quorate_server::config::SyncPolicy) -> impl Setting + Clone + Eq + PartialEq + Debug + Display + Hash + Copy + Send + Sync { a }
 fields!(TlsConfig, { mode: TlsMode, ca: PathBuf, cert: PathBuf, key: PathBuf, client_certs: bool });
-fn _302(a: TlsConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
+fn _156(a: TlsConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
 variants!(TlsMode, { Off, Optional, Required });
-fn _303(a: TlsMode) -> impl Setting + Clone + Eq + PartialEq + Debug + Display + Hash + Copy + Send + Sync { a }
-fields!(WalConfig, { sync: quorate_server::config::SyncPolicy, sync_interval: Duration, segment_bytes: ByteSize, wal_bytes_max: ByteSize, inline_sync_below: Duration });
-fn _304(a: WalConfig) -> impl Section + Clone + PartialEq + Default + Debug + Send + Sync { a }
-variants!(quorate_server::config::Written, { Text, Integer, Boolean, TextOrInteger, Number });
-fn _305(a: quorate_server::config::Written) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _157(a: TlsMode) -> impl Setting + Clone + Eq + PartialEq + Debug + Display + Hash + Copy + Send + Sync { a }
 same!(Wrong, ProblemKind);
-fn _306(a: &Path) -> Option<PathBuf> { default_file(a) }
-fn _307(a: &str) -> Option<Duration> { duration_from_text(a) }
-fn _308(a: Duration) -> String { duration_to_text(a) }
-fn _309(a: &str) -> bool { is_listenable(a) }
-fn _310(a: &Path, b: &str) -> PathBuf { path_for_node(a, b) }
-fn _311() -> Vec<(&'static str, &'static [&'static str], Vec<KeyInfo>)> { reference() }
-fn _312() -> String { render_default() }
-use quorate_server::logs as _;
-variants!(LogError, { FilterInvalid { filter: String, why: String }, NotStarted, .. });
-fn _313(a: LogError) -> impl std::error::Error + Debug + Display + Send + Sync { a }
-fn _314() -> Option<String> { filter() }
-fn _315() { flush() }
-fn _316(a: &str) { print_last(a) }
-fn _317(a: &str) -> std::result::Result<String, LogError> { set_filter(a) }
-fn _318(a: &LogConfig) -> std::result::Result<(), LogError> { start(a) }
-fn _319() { raise_descriptor_limit() }
-fn _320(a: &Path) -> std::io::Result<Vec<u8>> { read_secret(a) }
-use quorate_sim::check as _;
-variants!(ClockError, { None, Step { ms: i64 }, Drift { ppm: i64 }, Strobe { ms: i64, every_ms: u64 } });
-fn _321(a: ClockError, b: u64) -> u64 { ClockError::most_ms(a, b) }
-fn _322(a: ClockError) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _158(a: &Path) -> Option<PathBuf> { default_file(a) }
+fn _159(a: &str) -> bool { is_listenable(a) }
+fn _160(a: &Path, b: &str) -> PathBuf { path_for_node(a, b) }
+fn _161() { flush() }
+fn _162(a: &str) { print_last(a) }
+fn _163() { raise_descriptor_limit() }
+fn _164(a: &Path) -> std::io::Result<Vec<u8>> { read_secret(a) }
 use quorate_sim::cluster as _;
 fields!(ClientResponse, { at: Mono, session: u64, number: u64, response: Option<Response> });
-fn _323(a: ClientResponse) -> impl Clone + Debug + Send + Sync { a }
-fields!(quorate_sim::cluster::Cluster, { .. });
-fn _324(a: &mut quorate_sim::cluster::Cluster) -> Vec<ClientResponse> { quorate_sim::cluster::Cluster::take_responses(a) }
-fn _325(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &str, d: &str, e: Level) -> WriteResult { quorate_sim::cluster::Cluster::put(a, b, c, d, e) }
-fn _326(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &str, d: Level) -> WriteResult { quorate_sim::cluster::Cluster::delete(a, b, c, d) }
-fn _327(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &str, d: Level) -> ReadOutcome { quorate_sim::cluster::Cluster::get(a, b, c, d) }
-fn _328(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &str, d: Level) -> Option<String> { quorate_sim::cluster::Cluster::value(a, b, c, d) }
-fn _329(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &str) -> Explanation { quorate_sim::cluster::Cluster::explain(a, b, c) }
-fn _330(a: &mut quorate_sim::cluster::Cluster, b: &str, c: &str, d: Level) -> Request { quorate_sim::cluster::Cluster::put_request(a, b, c, d) }
-fn _331(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Request) -> Response { quorate_sim::cluster::Cluster::ask(a, b, c) }
-fn _332(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Request) { quorate_sim::cluster::Cluster::send(a, b, c) }
-fn _333(a: &mut quorate_sim::cluster::Cluster, b: u64, c: usize, d: Request) { quorate_sim::cluster::Cluster::send_in(a, b, c, d) }
-fn _334(a: &mut quorate_sim::cluster::Cluster, b: u64) -> Response { quorate_sim::cluster::Cluster::answer(a, b) }
-fn _335(a: &quorate_sim::cluster::Cluster, b: usize, c: u64) -> Option<HintCounts> { quorate_sim::cluster::Cluster::hint_counts(a, b, c) }
-fn _336(a: &quorate_sim::cluster::Cluster, b: usize, c: u64) -> RequestCounts { quorate_sim::cluster::Cluster::request_counts(a, b, c) }
-fn _337(a: &quorate_sim::cluster::Cluster, b: usize, c: u64) -> Vec<QueueDepth> { quorate_sim::cluster::Cluster::queue_depths(a, b, c) }
-fn _338(a: &quorate_sim::cluster::Cluster, b: u64) -> NetworkCounts { quorate_sim::cluster::Cluster::network_counts(a, b) }
-fn _339(a: &quorate_sim::cluster::Cluster, b: usize, c: u64, d: StateTime) -> NodeState { quorate_sim::cluster::Cluster::state(a, b, c, d) }
-fn _340(a: &quorate_sim::cluster::Cluster, b: u64) -> Vec<BucketDigests> { quorate_sim::cluster::Cluster::buckets(a, b) }
-fn _341(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Point, d: u64, e: Moment) { quorate_sim::cluster::Cluster::crash_at(a, b, c, d, e) }
-fn _342(a: &mut quorate_sim::cluster::Cluster, b: usize) -> Option<Point> { quorate_sim::cluster::Cluster::take_crash_point(a, b) }
-fn _343(a: &quorate_sim::cluster::Cluster, b: usize, c: Point) -> u64 { quorate_sim::cluster::Cluster::point_count(a, b, c) }
-fn _344() -> Vec<Point> { quorate_sim::cluster::Cluster::crash_points() }
-fn _345(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) { quorate_sim::cluster::Cluster::cut_power_after(a, b, c) }
-fn _346(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) { quorate_sim::cluster::Cluster::fail_sync_after(a, b, c) }
-fn _347(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) { quorate_sim::cluster::Cluster::fail_write_after(a, b, c) }
-fn _348(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) { quorate_sim::cluster::Cluster::fail_dir_sync_after(a, b, c) }
-fn _349(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) { quorate_sim::cluster::Cluster::misdirect_write_after(a, b, c) }
-fn _350(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) { quorate_sim::cluster::Cluster::fail_reads(a, b, c) }
-fn _351(a: &mut quorate_sim::cluster::Cluster, b: usize, c: (u64, u64), d: u64) { quorate_sim::cluster::Cluster::stale_reads(a, b, c, d) }
-fn _352(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::end_read_faults(a, b) }
-fn _353(a: &quorate_sim::cluster::Cluster, b: usize) -> Fired { quorate_sim::cluster::Cluster::fired(a, b) }
-fn _354(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::has_lost_records(a, b) }
-fn _355(a: &quorate_sim::cluster::Cluster) -> Mono { quorate_sim::cluster::Cluster::stalled_until(a) }
-fn _356(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) { quorate_sim::cluster::Cluster::short_writes(a, b, c) }
-fn _357(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Option<u64>) { quorate_sim::cluster::Cluster::set_free_space(a, b, c) }
-fn _358(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Duration) { quorate_sim::cluster::Cluster::stall_disk(a, b, c) }
-fn _359(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::wipe_disk(a, b) }
-fn _360(a: &quorate_sim::cluster::Cluster, b: usize) -> DiskImage { quorate_sim::cluster::Cluster::disk_image(a, b) }
-fn _361(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &DiskImage) { quorate_sim::cluster::Cluster::restore_disk(a, b, c) }
-fn _362(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) -> usize { quorate_sim::cluster::Cluster::flip_bits(a, b, c) }
-fn _363(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64, d: u64) { quorate_sim::cluster::Cluster::flip_bits_of_runs(a, b, c, d) }
-fn _364(a: &mut quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::restore_power(a, b) }
-fn _365(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::clear_disk_faults(a, b) }
-fn _366(a: &mut quorate_sim::cluster::Cluster) -> Vec<usize> { quorate_sim::cluster::Cluster::take_power_losses(a) }
-fn _367(a: &mut quorate_sim::cluster::Cluster) -> Vec<usize> { quorate_sim::cluster::Cluster::take_failed(a) }
-fn _368(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::is_up(a, b) }
-fn _369(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::is_paused(a, b) }
-fn _370(a: &quorate_sim::cluster::Cluster, b: usize) -> u64 { quorate_sim::cluster::Cluster::incarnation(a, b) }
-fn _371(a: &quorate_sim::cluster::Cluster, b: usize) -> usize { quorate_sim::cluster::Cluster::shards(a, b) }
-fn _372(a: &mut quorate_sim::cluster::Cluster, b: usize, c: usize) { quorate_sim::cluster::Cluster::set_shards(a, b, c) }
-fn _373(a: &quorate_sim::cluster::Cluster, b: usize) -> Option<quorate_store::disk::RecoveryReport> { quorate_sim::cluster::Cluster::report(a, b) }
-fn _374(a: &quorate_sim::cluster::Cluster, b: usize) -> u64 { quorate_sim::cluster::Cluster::torn_hint_logs(a, b) }
-fn _375(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::refuses_writes(a, b) }
-fn _376(a: &quorate_sim::cluster::Cluster, b: usize, c: &[u8]) -> Option<quorate_types::Record> { quorate_sim::cluster::Cluster::copy(a, b, c) }
-fn _377(a: &quorate_sim::cluster::Cluster, b: usize, c: usize, d: &[u8]) -> Option<quorate_types::Record> { quorate_sim::cluster::Cluster::copy_in(a, b, c, d) }
-fn _378(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::is_loading(a, b) }
-fn _379(a: &quorate_sim::cluster::Cluster, b: usize) -> u64 { quorate_sim::cluster::Cluster::hints_at(a, b) }
-fn _380(a: &quorate_sim::cluster::Cluster, b: usize) -> BTreeMap<NodeId, u64> { quorate_sim::cluster::Cluster::durable_hints(a, b) }
-fn _381(a: &quorate_sim::cluster::Cluster, b: usize) -> u64 { quorate_sim::cluster::Cluster::hints_pending(a, b) }
-fn _382(a: &quorate_sim::cluster::Cluster, b: usize) -> Option<String> { quorate_sim::cluster::Cluster::in_flight(a, b) }
-fn _383(a: &quorate_sim::cluster::Cluster, b: usize) -> BTreeMap<&'static str, u64> { quorate_sim::cluster::Cluster::counters(a, b) }
-fn _384(a: &quorate_sim::cluster::Cluster, b: usize, c: &[u8]) -> bool { quorate_sim::cluster::Cluster::has_open_promise(a, b, c) }
-fn _385(a: &quorate_sim::cluster::Cluster) -> &[String] { quorate_sim::cluster::Cluster::violations(a) }
-fn _386(a: &quorate_sim::cluster::Cluster) -> &Arc<Topology> { quorate_sim::cluster::Cluster::topology(a) }
-fn _387(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Admin) -> AdminReply { quorate_sim::cluster::Cluster::admin(a, b, c) }
-fn _388(a: &quorate_sim::cluster::Cluster) -> Option<String> { quorate_sim::cluster::Cluster::unbalanced(a) }
-fn _389(a: &quorate_sim::cluster::Cluster, b: usize) -> Vec<usize> { quorate_sim::cluster::Cluster::suspected_by(a, b) }
-fn _390(a: &quorate_sim::cluster::Cluster) -> NetworkStatistics { quorate_sim::cluster::Cluster::network_statistics(a) }
-fn _391(a: &mut quorate_sim::cluster::Cluster, b: LinkFaults) { quorate_sim::cluster::Cluster::set_all_links(a, b) }
-fn _392(a: &mut quorate_sim::cluster::Cluster, b: usize, c: usize, d: LinkFaults) { quorate_sim::cluster::Cluster::set_link(a, b, c, d) }
-fn _393(a: &mut quorate_sim::cluster::Cluster) { quorate_sim::cluster::Cluster::slow_network(a) }
-fn _394(a: &mut quorate_sim::cluster::Cluster, b: usize, c: usize) { quorate_sim::cluster::Cluster::cut(a, b, c) }
-fn _395(a: &mut quorate_sim::cluster::Cluster, b: usize, c: usize) { quorate_sim::cluster::Cluster::heal(a, b, c) }
-fn _396(a: &mut quorate_sim::cluster::Cluster) { quorate_sim::cluster::Cluster::heal_all(a) }
-fn _397(a: &mut quorate_sim::cluster::Cluster, b: usize, c: usize) { quorate_sim::cluster::Cluster::clog(a, b, c) }
-fn _398(a: &mut quorate_sim::cluster::Cluster, b: usize, c: usize) { quorate_sim::cluster::Cluster::unclog(a, b, c) }
-fn _399(a: &mut quorate_sim::cluster::Cluster, b: &[usize], c: &[usize]) { quorate_sim::cluster::Cluster::partition(a, b, c) }
-fn _400(a: &mut quorate_sim::cluster::Cluster, b: &[usize], c: &[usize]) { quorate_sim::cluster::Cluster::heal_partition(a, b, c) }
-fn _401(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::restart(a, b) }
-fn _402(a: &mut quorate_sim::cluster::Cluster, b: usize) -> std::result::Result<(), DiskError> { quorate_sim::cluster::Cluster::try_restart(a, b) }
-fn _403(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::restart_unseen(a, b) }
-fn _404(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::hide(a, b) }
-fn _405(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::kill(a, b) }
-fn _406(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::cut_power(a, b) }
-fn _407(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::pause(a, b) }
-fn _408(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::resume(a, b) }
-fn _409(a: &mut quorate_sim::cluster::Cluster, b: Storage) { quorate_sim::cluster::Cluster::set_storage(a, b) }
-fn _410(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Option<usize>) { quorate_sim::cluster::Cluster::set_index_bytes_max(a, b, c) }
-fn _411(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::checkpoint(a, b) }
-fn _412(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::begin_checkpoint(a, b) }
-fn _413(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::scrub(a, b) }
-fn _414(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::has_damage(a, b) }
-fn _415(a: &quorate_sim::cluster::Cluster, b: usize) -> &ActiveTopology { quorate_sim::cluster::Cluster::active_topology(a, b) }
-fn _416(a: u64, b: ClusterSpec) -> quorate_sim::cluster::Cluster { quorate_sim::cluster::Cluster::start(a, b) }
-fn _417(a: u64, b: ClusterSpec, c: LinkFaults) -> quorate_sim::cluster::Cluster { quorate_sim::cluster::Cluster::start_in(a, b, c) }
-fn _418(a: u64, b: ClusterSpec, c: Membership, d: LinkFaults) -> quorate_sim::cluster::Cluster { quorate_sim::cluster::Cluster::start_with(a, b, c, d) }
-fn _419(a: &quorate_sim::cluster::Cluster) -> &ClusterSpec { quorate_sim::cluster::Cluster::spec(a) }
-fn _420(a: &quorate_sim::cluster::Cluster) -> Now { quorate_sim::cluster::Cluster::now(a) }
-fn _421(a: &quorate_sim::cluster::Cluster, b: usize) -> Now { quorate_sim::cluster::Cluster::now_at(a, b) }
-fn _422(a: &mut quorate_sim::cluster::Cluster, b: usize, c: ClockError) { quorate_sim::cluster::Cluster::set_clock(a, b, c) }
-fn _423(a: &quorate_sim::cluster::Cluster) -> &quorate_sim::kernel::Trace { quorate_sim::cluster::Cluster::trace(a) }
-fn _424(a: &mut quorate_sim::cluster::Cluster) { quorate_sim::cluster::Cluster::record_events(a) }
-fn _425(a: &mut quorate_sim::cluster::Cluster) -> (Vec<TraceEvent>, Vec<MessageEvent>) { quorate_sim::cluster::Cluster::take_events(a) }
-fn _426(a: &quorate_sim::cluster::Cluster) -> KeyspaceId { quorate_sim::cluster::Cluster::keyspace(a) }
-fn _427(a: &quorate_sim::cluster::Cluster, b: usize, c: &[u8]) -> Vec<usize> { quorate_sim::cluster::Cluster::replicas_in(a, b, c) }
-fn _428(a: &quorate_sim::cluster::Cluster, b: &[u8]) -> PartitionId { quorate_sim::cluster::Cluster::partition_of(a, b) }
-fn _429(a: &quorate_sim::cluster::Cluster, b: &[u8]) -> Vec<usize> { quorate_sim::cluster::Cluster::replicas_of(a, b) }
-fn _430(a: &quorate_sim::cluster::Cluster) -> bool { quorate_sim::cluster::Cluster::converged(a) }
-fn _431(a: &mut quorate_sim::cluster::Cluster, b: &str, c: Duration, d: impl FnMut(&quorate_sim::cluster::Cluster) -> bool) -> std::result::Result<(), Timeout> { quorate_sim::cluster::Cluster::run_until(a, b, c, d) }
-fn _432(a: &mut quorate_sim::cluster::Cluster, b: Duration) -> std::result::Result<(), Timeout> { quorate_sim::cluster::Cluster::run_until_converged(a, b) }
-fn _433(a: &mut quorate_sim::cluster::Cluster, b: Duration) { quorate_sim::cluster::Cluster::run_for(a, b) }
-fn _434(a: &mut quorate_sim::cluster::Cluster, b: Mono) { quorate_sim::cluster::Cluster::run_until_event(a, b) }
-fn _435(a: &mut quorate_sim::cluster::Cluster) { quorate_sim::cluster::Cluster::step(a) }
-fn _436(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::forget_disk_faults(a, b) }
-fn _437(a: &quorate_sim::cluster::Cluster, b: usize, c: u64) -> Option<HintCounts> { quorate_sim::cluster::Cluster::hint_ledger(a, b, c) }
-fn _438(a: &mut quorate_sim::cluster::Cluster) { quorate_sim::cluster::Cluster::keep_sights(a) }
-fn _439(a: &quorate_sim::cluster::Cluster, b: usize) -> u64 { quorate_sim::cluster::Cluster::life(a, b) }
-fn _440(a: &mut quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::lose_power_if_dark(a, b) }
-fn _441(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::lost_its_tail(a, b) }
-fn _442(a: &quorate_sim::cluster::Cluster, b: usize, c: Point) -> u64 { quorate_sim::cluster::Cluster::passed(a, b, c) }
-fn _443(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &DiskImage) { quorate_sim::cluster::Cluster::put_disk_back(a, b, c) }
-fn _444(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) -> usize { quorate_sim::cluster::Cluster::rot_disk(a, b, c) }
-fn _445(a: &mut quorate_sim::cluster::Cluster, b: Mono) { quorate_sim::cluster::Cluster::run_until_news(a, b) }
-fn _446(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Option<u64>) { quorate_sim::cluster::Cluster::set_room(a, b, c) }
-fn _447(a: &mut quorate_sim::cluster::Cluster, b: LinkFaults) { quorate_sim::cluster::Cluster::set_weather(a, b) }
-fn _448(a: &mut quorate_sim::cluster::Cluster) -> Vec<usize> { quorate_sim::cluster::Cluster::take_dark(a) }
-fn _449(a: &mut quorate_sim::cluster::Cluster, b: usize) -> Option<Point> { quorate_sim::cluster::Cluster::take_fall(a, b) }
-fn _450(a: &mut quorate_sim::cluster::Cluster) -> Vec<ClientResponse> { quorate_sim::cluster::Cluster::take_heard(a) }
-fn _451(a: &mut quorate_sim::cluster::Cluster) -> (Vec<TraceEvent>, Vec<MessageEvent>) { quorate_sim::cluster::Cluster::take_sights(a) }
-fn _452(a: &mut quorate_sim::cluster::Cluster, b: &[usize], c: &[usize]) { quorate_sim::cluster::Cluster::unite(a, b, c) }
-fn _453(a: quorate_sim::cluster::Cluster) -> impl Debug { a }
-fields!(ClusterSpec, { nodes: usize, shards: usize, order: Order, tuning: Tuning, keyspaces: Vec<quorate_sim::cluster::KeyspaceSpec> });
-fn _454(a: ClusterSpec, b: usize) -> ClusterSpec { ClusterSpec::with_n(a, b) }
-fn _455(a: ClusterSpec, b: usize) -> ClusterSpec { ClusterSpec::with_nodes(a, b) }
-fn _456(a: ClusterSpec, b: usize) -> ClusterSpec { ClusterSpec::with_shards(a, b) }
-fn _457(a: ClusterSpec, b: ReadRepairPolicy) -> ClusterSpec { ClusterSpec::with_repair(a, b) }
-fn _458(a: ClusterSpec) -> ClusterSpec { ClusterSpec::without_handoff(a) }
-fn _459(a: &ClusterSpec) -> std::result::Result<(), String> { ClusterSpec::check(a) }
-fn _460(a: ClusterSpec) -> impl Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
-fn _461(a: ClusterSpec) -> impl DeserializeOwned where ClusterSpec: Default { a }
-fields!(DiskImage, { .. });
-fn _462(a: DiskImage) -> impl Clone + Debug + Send + Sync { a }
+fn _165(a: ClientResponse) -> impl Clone + Debug + Send + Sync { a }
+fn _166(a: &mut quorate_sim::cluster::Cluster) -> Vec<ClientResponse> { quorate_sim::cluster::Cluster::take_responses(a) }
+fn _167(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &str, d: &str, e: Level) -> WriteResult { quorate_sim::cluster::Cluster::put(a, b, c, d, e) }
+fn _168(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &str, d: Level) -> WriteResult { quorate_sim::cluster::Cluster::delete(a, b, c, d) }
+fn _169(a: &quorate_sim::cluster::Cluster, b: usize, c: u64) -> Option<HintCounts> { quorate_sim::cluster::Cluster::hint_counts(a, b, c) }
+fn _170(a: &quorate_sim::cluster::Cluster, b: usize, c: u64) -> RequestCounts { quorate_sim::cluster::Cluster::request_counts(a, b, c) }
+fn _171(a: &quorate_sim::cluster::Cluster, b: usize, c: u64) -> Vec<QueueDepth> { quorate_sim::cluster::Cluster::queue_depths(a, b, c) }
+fn _172(a: &quorate_sim::cluster::Cluster, b: u64) -> NetworkCounts { quorate_sim::cluster::Cluster::network_counts(a, b) }
+fn _173(a: &quorate_sim::cluster::Cluster, b: usize, c: u64, d: StateTime) -> NodeState { quorate_sim::cluster::Cluster::state(a, b, c, d) }
+fn _174(a: &quorate_sim::cluster::Cluster, b: u64) -> Vec<BucketDigests> { quorate_sim::cluster::Cluster::buckets(a, b) }
+fn _175(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Point, d: u64, e: Moment) { quorate_sim::cluster::Cluster::crash_at(a, b, c, d, e) }
+fn _176(a: &mut quorate_sim::cluster::Cluster, b: usize) -> Option<Point> { quorate_sim::cluster::Cluster::take_crash_point(a, b) }
+fn _177(a: &quorate_sim::cluster::Cluster, b: usize, c: Point) -> u64 { quorate_sim::cluster::Cluster::point_count(a, b, c) }
+fn _178() -> Vec<Point> { quorate_sim::cluster::Cluster::crash_points() }
+fn _179(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::has_lost_records(a, b) }
+fn _180(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Option<u64>) { quorate_sim::cluster::Cluster::set_free_space(a, b, c) }
+fn _181(a: &mut quorate_sim::cluster::Cluster, b: usize, c: &DiskImage) { quorate_sim::cluster::Cluster::restore_disk(a, b, c) }
+fn _182(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64) -> usize { quorate_sim::cluster::Cluster::flip_bits(a, b, c) }
+fn _183(a: &mut quorate_sim::cluster::Cluster, b: usize, c: u64, d: u64) { quorate_sim::cluster::Cluster::flip_bits_of_runs(a, b, c, d) }
+fn _184(a: &mut quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::restore_power(a, b) }
+fn _185(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::clear_disk_faults(a, b) }
+fn _186(a: &mut quorate_sim::cluster::Cluster) -> Vec<usize> { quorate_sim::cluster::Cluster::take_power_losses(a) }
+fn _187(a: &quorate_sim::cluster::Cluster, b: usize) -> u64 { quorate_sim::cluster::Cluster::incarnation(a, b) }
+fn _188(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::is_loading(a, b) }
+fn _189(a: &quorate_sim::cluster::Cluster, b: usize, c: &[u8]) -> bool { quorate_sim::cluster::Cluster::has_open_promise(a, b, c) }
+fn _190(a: &quorate_sim::cluster::Cluster) -> &[String] { quorate_sim::cluster::Cluster::violations(a) }
+fn _191(a: &quorate_sim::cluster::Cluster) -> &Arc<Topology> { quorate_sim::cluster::Cluster::topology(a) }
+fn _192(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Admin) -> AdminReply { quorate_sim::cluster::Cluster::admin(a, b, c) }
+fn _193(a: &quorate_sim::cluster::Cluster) -> Option<String> { quorate_sim::cluster::Cluster::unbalanced(a) }
+fn _194(a: &quorate_sim::cluster::Cluster, b: usize) -> Vec<usize> { quorate_sim::cluster::Cluster::suspected_by(a, b) }
+fn _195(a: &mut quorate_sim::cluster::Cluster, b: LinkFaults) { quorate_sim::cluster::Cluster::set_all_links(a, b) }
+fn _196(a: &mut quorate_sim::cluster::Cluster, b: &[usize], c: &[usize]) { quorate_sim::cluster::Cluster::heal_partition(a, b, c) }
+fn _197(a: &mut quorate_sim::cluster::Cluster, b: Storage) { quorate_sim::cluster::Cluster::set_storage(a, b) }
+fn _198(a: &mut quorate_sim::cluster::Cluster, b: usize, c: Option<usize>) { quorate_sim::cluster::Cluster::set_index_bytes_max(a, b, c) }
+fn _199(a: &mut quorate_sim::cluster::Cluster, b: usize) { quorate_sim::cluster::Cluster::scrub(a, b) }
+fn _200(a: &quorate_sim::cluster::Cluster, b: usize) -> bool { quorate_sim::cluster::Cluster::has_damage(a, b) }
+fn _201(a: &quorate_sim::cluster::Cluster, b: usize) -> &ActiveTopology { quorate_sim::cluster::Cluster::active_topology(a, b) }
+fn _202(a: u64, b: ClusterSpec, c: LinkFaults) -> quorate_sim::cluster::Cluster { quorate_sim::cluster::Cluster::start_in(a, b, c) }
+fn _203(a: u64, b: ClusterSpec, c: Membership, d: LinkFaults) -> quorate_sim::cluster::Cluster { quorate_sim::cluster::Cluster::start_with(a, b, c, d) }
+fn _204(a: &mut quorate_sim::cluster::Cluster) { quorate_sim::cluster::Cluster::record_events(a) }
+fn _205(a: &mut quorate_sim::cluster::Cluster) -> (Vec<TraceEvent>, Vec<MessageEvent>) { quorate_sim::cluster::Cluster::take_events(a) }
+fn _206(a: &mut quorate_sim::cluster::Cluster, b: &str, c: Duration, d: impl FnMut(&quorate_sim::cluster::Cluster) -> bool) -> std::result::Result<(), Timeout> { quorate_sim::cluster::Cluster::run_until(a, b, c, d) }
+fn _207(a: &mut quorate_sim::cluster::Cluster, b: Duration) -> std::result::Result<(), Timeout> { quorate_sim::cluster::Cluster::run_until_converged(a, b) }
+fn _208(a: &mut quorate_sim::cluster::Cluster, b: Mono) { quorate_sim::cluster::Cluster::run_until_event(a, b) }
+fn _209(a: &quorate_sim::cluster::Cluster, b: usize, c: u64) -> Option<HintCounts> { quorate_sim::cluster::Cluster::hint_ledger(a, b, c) }
+fn _210(a: &quorate_sim::cluster::Cluster, b: usize, c: Point) -> u64 { quorate_sim::cluster::Cluster::passed(a, b, c) }
+fn _211(a: &mut quorate_sim::cluster::Cluster, b: usize) -> Option<Point> { quorate_sim::cluster::Cluster::take_fall(a, b) }
+fn _212(a: &mut quorate_sim::cluster::Cluster) -> Vec<ClientResponse> { quorate_sim::cluster::Cluster::take_heard(a) }
+fn _213(a: &mut quorate_sim::cluster::Cluster) -> (Vec<TraceEvent>, Vec<MessageEvent>) { quorate_sim::cluster::Cluster::take_sights(a) }
+fn _214(a: ClusterSpec, b: ReadRepairPolicy) -> ClusterSpec { ClusterSpec::with_repair(a, b) }
 fields!(quorate_sim::cluster::KeyspaceSpec, { name: String, n: usize, read_repair: ReadRepairPolicy, hinted_handoff: bool });
-fn _463(a: &quorate_sim::cluster::KeyspaceSpec) -> KeyspaceId { quorate_sim::cluster::KeyspaceSpec::id(a) }
-fn _464(a: &quorate_sim::cluster::KeyspaceSpec) -> bool { quorate_sim::cluster::KeyspaceSpec::has_siblings(a) }
-fn _465(a: quorate_sim::cluster::KeyspaceSpec) -> impl Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
-fn _466(a: quorate_sim::cluster::KeyspaceSpec) -> impl DeserializeOwned where quorate_sim::cluster::KeyspaceSpec: Default { a }
+fn _215(a: &quorate_sim::cluster::KeyspaceSpec) -> bool { quorate_sim::cluster::KeyspaceSpec::has_siblings(a) }
 fields!(Membership, { spares: usize, replace_after_ms: Option<u64>, moves_max: Option<usize> });
-fn _467(a: Membership) -> impl Serialize + Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fn _468(a: Membership) -> impl DeserializeOwned where Membership: Default { a }
-variants!(Moment, { There, Frames, Turn });
-fn _469(a: Moment) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _216(a: Membership) -> impl Serialize + Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _217(a: Membership) -> impl DeserializeOwned where Membership: Default { a }
 same!(quorate_sim::cluster::ReadRepairPolicy, ReadRepairPolicy);
 fields!(Storage, { checkpoint_interval_ms: Option<u64>, scrub_interval_ms: Option<u64>, memory_bytes_max: Option<usize>, changes_bytes_max: Option<usize>, read_us_most: u64, lazy_start: bool, .. });
-fn _470(a: Storage) -> impl Serialize + Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fn _471(a: Storage) -> impl DeserializeOwned where Storage: Default { a }
+fn _218(a: Storage) -> impl Serialize + Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _219(a: Storage) -> impl DeserializeOwned where Storage: Default { a }
 fields!(Timeout, { what: String, at_most: Duration });
-fn _472(a: Timeout) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
+fn _220(a: Timeout) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
 fields!(Tuning, { wal_segment_bytes: u64, hint_segment_bytes: u64, hint_bytes_per_target_max: u64, sync_us_least: u64, sync_us_most: u64, turn_us: u64, slice_bytes: usize, slice_us: u64, session_numbers: usize, clock_parked_max: usize, hints_pending_max: u64, peer_requests_max: usize, link_outstanding_batches_max: usize, link_outstanding_bytes_max: usize, clock_skew_max_ms: u64, clock_ahead_ms: u64, hint_window_ms: u64, hint_page_bytes_max: u32, digest_above_bytes: u32, protocol: u16, repair_interval_ms: u64, purge_delay_ms: u64, rare_branches: bool });
-fn _473(a: Tuning) -> impl Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
-fn _474(a: Tuning) -> impl DeserializeOwned where Tuning: Default { a }
 variants!(WriteResult, { Outcome (WriteOutcome), Refused (Refusal) });
-fn _475(a: &WriteResult) -> Option<Version> { WriteResult::version(a) }
-fn _476(a: &WriteResult) -> bool { WriteResult::is_written(a) }
-fn _477(a: WriteResult) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-use quorate_sim::cluster::client as _;
+fn _221(a: &WriteResult) -> Option<Version> { WriteResult::version(a) }
+fn _222(a: &WriteResult) -> bool { WriteResult::is_written(a) }
+fn _223(a: WriteResult) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 same!(quorate_sim::cluster::client::ClientResponse, ClientResponse);
 same!(quorate_sim::cluster::client::WriteResult, WriteResult);
-fn _478(a: usize) -> NodeId { node_id(a) }
-use quorate_sim::history as _;
-variants!(Order, { Random, Arrival, Reverse });
-fn _479(a: Order) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fields!(quorate_sim::kernel::Trace, { .. });
-fn _480(a: &mut quorate_sim::kernel::Trace, b: TraceEvent) { quorate_sim::kernel::Trace::note(a, b) }
-fn _481(a: &quorate_sim::kernel::Trace, b: &quorate_sim::kernel::Trace) -> Option<Range<u64>> { quorate_sim::kernel::Trace::parts_from(a, b) }
-fn _482(a: &mut quorate_sim::kernel::Trace, b: TraceEvent) { quorate_sim::kernel::Trace::add(a, b) }
-fn _483(a: &mut quorate_sim::kernel::Trace) { quorate_sim::kernel::Trace::keep(a) }
-fn _484(a: &mut quorate_sim::kernel::Trace) -> Vec<TraceEvent> { quorate_sim::kernel::Trace::take(a) }
-fn _485(a: &quorate_sim::kernel::Trace) -> u64 { quorate_sim::kernel::Trace::hash(a) }
-fn _486(a: &quorate_sim::kernel::Trace) -> u64 { quorate_sim::kernel::Trace::events(a) }
-fn _487(a: &quorate_sim::kernel::Trace) -> impl Iterator<Item = &TraceEvent> { quorate_sim::kernel::Trace::last(a) }
-fn _488(a: &quorate_sim::kernel::Trace, b: &quorate_sim::kernel::Trace) -> Option<Range<u64>> { quorate_sim::kernel::Trace::diverges_from(a, b) }
-fn _489(a: quorate_sim::kernel::Trace) -> impl Clone + Default + Debug + Send + Sync { a }
+fn _224(a: &mut Trace, b: TraceEvent) { Trace::note(a, b) }
+fn _225(a: &mut Trace, b: TraceEvent) { Trace::add(a, b) }
+fn _226(a: &mut Trace) -> Vec<TraceEvent> { Trace::take(a) }
+fn _227(a: &Trace) -> impl Iterator<Item = &TraceEvent> { Trace::last(a) }
+fn _228(a: &Trace, b: &Trace) -> Option<Range<u64>> { Trace::diverges_from(a, b) }
 fields!(TraceEvent, { at: Mono, node: usize, shard: usize, what: &'static str, detail: [u64; 2] });
-fn _490(a: TraceEvent, b: Mono) -> impl Display { TraceEvent::since(a, b) }
-fn _491(a: TraceEvent) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _229(a: TraceEvent, b: Mono) -> impl Display { TraceEvent::since(a, b) }
+fn _230(a: TraceEvent) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(MessageEvent, { at: Mono, from: usize, to: usize, kind: quorate_wire::Kind, bytes: usize, arrived: bool });
-fn _492(a: MessageEvent) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _231(a: MessageEvent) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 use quorate_sim::testkit as _;
 fields!(quorate_sim::testkit::Cluster, { .. });
-fn _493(a: u64, b: usize) -> quorate_sim::testkit::Cluster { quorate_sim::testkit::Cluster::start(a, b) }
-fn _494(a: u64, b: ClusterSpec) -> quorate_sim::testkit::Cluster { quorate_sim::testkit::Cluster::start_with(a, b) }
-fn _495(a: &mut quorate_sim::testkit::Cluster, b: &str, c: &str, d: &str, e: Level) -> WriteResult { quorate_sim::testkit::Cluster::put(a, b, c, d, e) }
-fn _496(a: &mut quorate_sim::testkit::Cluster, b: &str, c: &str, d: Level) -> WriteResult { quorate_sim::testkit::Cluster::delete(a, b, c, d) }
-fn _497(a: &mut quorate_sim::testkit::Cluster, b: &str, c: &str, d: Level) -> std::result::Result<Option<String>, ReadOutcome> { quorate_sim::testkit::Cluster::get(a, b, c, d) }
-fn _498(a: &quorate_sim::testkit::Cluster, b: &str) -> Vec<String> { quorate_sim::testkit::Cluster::replicas_of(a, b) }
-fn _499(a: &mut quorate_sim::testkit::Cluster, b: Duration) { quorate_sim::testkit::Cluster::run_for(a, b) }
-fn _500(a: &mut quorate_sim::testkit::Cluster, b: &str) { quorate_sim::testkit::Cluster::kill(a, b) }
-fn _501(a: &mut quorate_sim::testkit::Cluster, b: &str) { quorate_sim::testkit::Cluster::restart(a, b) }
-fn _502(a: &mut quorate_sim::testkit::Cluster, b: &str) { quorate_sim::testkit::Cluster::pause(a, b) }
-fn _503(a: &mut quorate_sim::testkit::Cluster, b: &str) { quorate_sim::testkit::Cluster::resume(a, b) }
-fn _504(a: &mut quorate_sim::testkit::Cluster, b: &[&str], c: &[&str]) { quorate_sim::testkit::Cluster::partition(a, b, c) }
-fn _505(a: &mut quorate_sim::testkit::Cluster) { quorate_sim::testkit::Cluster::heal(a) }
-fn _506(a: &mut quorate_sim::testkit::Cluster) -> &mut quorate_sim::cluster::Cluster { quorate_sim::testkit::Cluster::simulator(a) }
-fn _507(a: quorate_sim::testkit::Cluster) -> impl Debug { a }
+fn _232(a: u64, b: usize) -> quorate_sim::testkit::Cluster { quorate_sim::testkit::Cluster::start(a, b) }
+fn _233(a: u64, b: ClusterSpec) -> quorate_sim::testkit::Cluster { quorate_sim::testkit::Cluster::start_with(a, b) }
+fn _234(a: &mut quorate_sim::testkit::Cluster, b: &str, c: &str, d: &str, e: Level) -> WriteResult { quorate_sim::testkit::Cluster::put(a, b, c, d, e) }
+fn _235(a: &mut quorate_sim::testkit::Cluster, b: &str, c: &str, d: Level) -> WriteResult { quorate_sim::testkit::Cluster::delete(a, b, c, d) }
+fn _236(a: &mut quorate_sim::testkit::Cluster, b: &str, c: &str, d: Level) -> std::result::Result<Option<String>, ReadOutcome> { quorate_sim::testkit::Cluster::get(a, b, c, d) }
+fn _237(a: &quorate_sim::testkit::Cluster, b: &str) -> Vec<String> { quorate_sim::testkit::Cluster::replicas_of(a, b) }
+fn _238(a: &mut quorate_sim::testkit::Cluster, b: Duration) { quorate_sim::testkit::Cluster::run_for(a, b) }
+fn _239(a: &mut quorate_sim::testkit::Cluster, b: &str) { quorate_sim::testkit::Cluster::kill(a, b) }
+fn _240(a: &mut quorate_sim::testkit::Cluster, b: &str) { quorate_sim::testkit::Cluster::restart(a, b) }
+fn _241(a: &mut quorate_sim::testkit::Cluster, b: &str) { quorate_sim::testkit::Cluster::pause(a, b) }
+fn _242(a: &mut quorate_sim::testkit::Cluster, b: &str) { quorate_sim::testkit::Cluster::resume(a, b) }
+fn _243(a: &mut quorate_sim::testkit::Cluster, b: &[&str], c: &[&str]) { quorate_sim::testkit::Cluster::partition(a, b, c) }
+fn _244(a: &mut quorate_sim::testkit::Cluster) { quorate_sim::testkit::Cluster::heal(a) }
+fn _245(a: &mut quorate_sim::testkit::Cluster) -> &mut quorate_sim::cluster::Cluster { quorate_sim::testkit::Cluster::simulator(a) }
+fn _246(a: quorate_sim::testkit::Cluster) -> impl Debug { a }
 same!(quorate_sim::testkit::ClusterSpec, ClusterSpec);
 same!(quorate_sim::testkit::Level, Level);
 same!(quorate_sim::testkit::ReadOutcome, ReadOutcome);
 same!(quorate_sim::testkit::WriteOutcome, WriteOutcome);
 same!(quorate_sim::testkit::WriteResult, WriteResult);
-variants!(Access<T>, { Ready (T), Pending (Ticket) }, for [T]);
-fn _508<T>(a: Access<T>) -> Option<T> { Access::<T>::ready(a) }
-fn _509<T>(a: Access<T>) -> impl Send where T: Send { a }
-fn _510<T>(a: Access<T>) -> impl Sync where T: Sync { a }
-fn _511<T: Clone>(a: Access<T>) -> impl Clone { a }
-fn _512<T: Copy>(a: Access<T>) -> impl Copy { a }
-fn _513<T: Debug>(a: Access<T>) -> impl Debug { a }
-fn _514<T: PartialEq>(a: Access<T>) -> impl PartialEq { a }
-fn _515<T: Eq>(a: Access<T>) -> impl Eq { a }
-fields!(BucketDigest, (u128));
-fn _516(a: BucketDigest) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Hash + Copy + Send + Sync { a }
 fields!(Changes, { .. });
 const _: Duration = Changes::KEPT_FOR;
-fn _517(a: &Changes) -> usize { Changes::bytes(a) }
-fn _518(a: &Changes) -> bool { Changes::is_empty(a) }
-fn _519(a: Changes) -> impl Default + Debug + Send + Sync { a }
-variants!(Damage, { Magic, Checksum, Short { missing: u64 }, Long { extra: u64 }, NotTheOne, Length { bytes: u64 }, Entry (EntryInvalid), Fields, .. });
-fn _520(a: Damage) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
+fn _247(a: &Changes) -> usize { Changes::bytes(a) }
+fn _248(a: &Changes) -> bool { Changes::is_empty(a) }
+fn _249(a: Changes) -> impl Default + Debug + Send + Sync { a }
 variants!(DiskError, { Io { action: &'static str, path: PathBuf, source: Arc<std::io::Error> }, Locked { dir: PathBuf }, OtherIdentity { dir: PathBuf, found: Box<quorate_store::disk::Identity>, expected: Box<quorate_store::disk::Identity> }, Lost { path: PathBuf, proof: PathBuf }, Corrupt { path: PathBuf, offset: u64, damage: Damage }, UnknownVersion { path: PathBuf, version: u32, known: u32 }, OtherLog { dir: PathBuf, expected: LogId, found: LogId }, LogBehind { dir: PathBuf, last: Lsn, replay_point: Lsn }, Entry { dir: PathBuf, lsn: Lsn, source: EntryInvalid }, OtherSeed { dir: PathBuf, found: u64, expected: u64 }, ValueLost { dir: PathBuf, key: String }, Wal (quorate_wal::Error), HintsFull { target: NodeId, bytes: u64, bytes_max: u64, hint_bytes: u64 }, .. });
-fn _521(a: &DiskError) -> bool { DiskError::is_disk_full(a) }
-fn _522(a: DiskError) -> impl Clone + From<quorate_wal::Error> + std::error::Error + Debug + Display + Send + Sync { a }
+fn _250(a: &DiskError) -> bool { DiskError::is_disk_full(a) }
 fields!(Fetch, { .. });
-fn _523(a: Fetch) -> Fetched { Fetch::run(a) }
-fn _524(a: Fetch) -> impl Debug + Send + Sync { a }
+fn _251(a: Fetch) -> Fetched { Fetch::run(a) }
+fn _252(a: Fetch) -> impl Debug + Send + Sync { a }
 fields!(Fetched, { .. });
-fn _525(a: &Fetched) -> Ticket { Fetched::ticket(a) }
-fn _526(a: &Fetched) -> Option<&DiskError> { Fetched::failure(a) }
-fn _527(a: Fetched) -> impl Clone + Debug + Send + Sync { a }
+fn _253(a: &Fetched) -> Ticket { Fetched::ticket(a) }
+fn _254(a: &Fetched) -> Option<&DiskError> { Fetched::failure(a) }
+fn _255(a: Fetched) -> impl Clone + Debug + Send + Sync { a }
 fields!(Held<'a>, { .. }, for ['a]);
-fn _528<'a>(a: Held<'a>) -> Version { Held::<'a>::version(a) }
-fn _529<'a>(a: Held<'a>) -> Expiry { Held::<'a>::expiry(a) }
-fn _530<'a>(a: Held<'a>) -> Version { Held::<'a>::newest(a) }
-fn _531<'a>(a: Held<'a>) -> Option<Timestamp> { Held::<'a>::dead_from(a) }
-fn _532<'a>(a: Held<'a>) -> bool { Held::<'a>::is_tombstone(a) }
-fn _533<'a>(a: Held<'a>) -> Option<RecordRef<'a>> { Held::<'a>::resident(a) }
-fn _534<'a>(a: Held<'a>) -> usize { Held::<'a>::value_bytes(a) }
-fn _535<'a>(a: Held<'a>) -> Option<u64> { Held::<'a>::value_hash(a) }
-fn _536<'a>(a: Held<'a>, b: &[u8]) -> u128 { Held::<'a>::digest(a, b) }
-fn _537<'a>(a: Held<'a>, b: RecordRef<'_>) -> bool { Held::<'a>::is(a, b) }
-fn _538<'a>(a: Held<'a>, b: RecordRef<'a>) -> bool { Held::<'a>::includes(a, b) }
-fn _539<'a>(a: Held<'a>) -> impl Clone + Debug + Copy + Send + Sync { a }
-fields!(Hint, { keyspace: KeyspaceId, key: Bytes, record: quorate_types::Record, created_wall_ms: u64 });
-fn _540(a: &Hint) -> usize { Hint::encoded_len(a) }
-fn _541(a: Hint) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(HintNumber, (u64));
-fn _542(a: HintNumber) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Hash + Copy + Send + Sync { a }
+fn _256<'a>(a: Held<'a>) -> Version { Held::<'a>::version(a) }
+fn _257<'a>(a: Held<'a>) -> Expiry { Held::<'a>::expiry(a) }
+fn _258<'a>(a: Held<'a>) -> Version { Held::<'a>::newest(a) }
+fn _259<'a>(a: Held<'a>) -> Option<Timestamp> { Held::<'a>::dead_from(a) }
+fn _260<'a>(a: Held<'a>) -> bool { Held::<'a>::is_tombstone(a) }
+fn _261<'a>(a: Held<'a>) -> Option<RecordRef<'a>> { Held::<'a>::resident(a) }
+fn _262<'a>(a: Held<'a>) -> usize { Held::<'a>::value_bytes(a) }
+fn _263<'a>(a: Held<'a>) -> Option<u64> { Held::<'a>::value_hash(a) }
+fn _264<'a>(a: Held<'a>, b: &[u8]) -> u128 { Held::<'a>::digest(a, b) }
+fn _265<'a>(a: Held<'a>, b: RecordRef<'_>) -> bool { Held::<'a>::is(a, b) }
+fn _266<'a>(a: Held<'a>, b: RecordRef<'a>) -> bool { Held::<'a>::includes(a, b) }
+fn _267<'a>(a: Held<'a>) -> impl Clone + Debug + Copy + Send + Sync { a }
 fields!(Listing, { entries: Vec<ListedKey>, done: bool });
-fn _543(a: Listing) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
+fn _268(a: Listing) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
 fields!(LostValue, { keyspace: KeyspaceId, token: Token, key: Bytes });
-fn _544(a: LostValue) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Send + Sync { a }
+fn _269(a: LostValue) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Send + Sync { a }
 fields!(MemoryLimits, { bytes_max: usize, index_bytes_max: usize, changes_bytes_max: usize });
-fn _545(a: MemoryLimits) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _270(a: MemoryLimits) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
 fields!(MemoryUse, { index_bytes: usize, cache_bytes: usize, changes_bytes: usize, hits: u64, misses: u64, evictions: u64, .. });
-fn _546(a: MemoryUse) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fields!(quorate_store::Page, { entries: Vec<(Bytes, quorate_types::Record)>, done: bool });
-fn _547(a: quorate_store::Page) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
-fields!(Store, { .. });
-fn _548(a: &mut Store, b: MemoryLimits) { Store::set_limits(a, b) }
-fn _549(a: &Store) -> MemoryUse { Store::memory(a) }
-fn _550(a: &Store) -> bool { Store::is_full(a) }
-fn _551(a: &Store) -> bool { Store::needs_checkpoint(a) }
-fn _552(a: &mut Store, b: usize) -> bool { Store::evict(a, b) }
-fn _553(a: &mut Store, b: Changes) -> Changes { Store::take_changes(a, b) }
-fn _554(a: &Store) -> &Changes { Store::changes(a) }
-fn _555(a: &mut Store) { Store::trim(a) }
-fn _556(a: &Store) -> &BTreeMap<LostValue, Unreadable> { Store::lost_values(a) }
-fn _557(a: &mut Store, b: &LostValue, c: RecordRef<'_>) -> bool { Store::restore_value(a, b, c) }
-fn _558(a: &mut Store, b: &LostValue) -> bool { Store::give_up_value(a, b) }
-fn _559(a: &mut Store) { Store::check_damage(a) }
-fn _560(a: &Store) -> Preamble { Store::preamble(a) }
-fn _561(a: &mut Store, b: KeyspaceId, c: Token, d: &[u8]) -> Access<std::result::Result<Option<quorate_types::Record>, Unreadable>> { Store::get(a, b, c, d) }
-fn _562(a: &mut Store, b: BucketId, c: PageStart<&[u8]>, d: usize, e: usize) -> Access<std::result::Result<quorate_store::Page, LostValue>> { Store::get_page(a, b, c, d, e) }
-fn _563(a: &mut Store, b: &mut Vec<Fetch>) { Store::take_fetches(a, b) }
-fn _564(a: &mut Store, b: Fetched) { Store::on_fetched(a, b) }
-fn _565(a: &mut Store) { Store::release_fetched(a) }
-fn _566(a: &mut Store, b: Runs) { Store::set_runs(a, b) }
-fn _567(a: &mut Store) -> std::result::Result<(), DiskError> { Store::finish_fetches(a) }
-fn _568(a: &Store, b: KeyspaceId, c: Token, d: &[u8]) -> std::result::Result<Option<quorate_types::Record>, Unreadable> { Store::read_blocking(a, b, c, d) }
-fn _569(a: &Store) -> bool { Store::is_loading(a) }
-fn _570(a: &Store) -> usize { Store::partitions_loading(a) }
-fn _571(a: &Store, b: PartitionId) -> bool { Store::is_loaded(a, b) }
-fn _572(a: &mut Store, b: PartitionId) -> bool { Store::load(a, b) }
-fn _573(a: StoreConfig) -> Store { Store::new(a) }
-fn _574(a: &Store) -> StoreConfig { Store::config(a) }
-fn _575(a: &mut Store, b: KeyspaceId, c: Token, d: &[u8], e: &quorate_types::Record) -> Access<Merge> { Store::apply(a, b, c, d, e) }
-fn _576(a: &mut Store, b: KeyspaceId, c: Token, d: &[u8], e: RecordRef<'_>) -> Access<Merge> { Store::apply_view(a, b, c, d, e) }
-fn _577(a: &mut Store, b: KeyspaceId, c: Token, d: &[u8], e: RecordRef<'_>) { Store::apply_vote(a, b, c, d, e) }
-fn _578(a: &mut Store, b: KeyspaceId, c: TruncationMark) -> Merge { Store::truncate(a, b, c) }
-fn _579(a: &mut Store, b: BucketId) -> usize { Store::drop_bucket(a, b) }
-fn _580(a: &Store) -> impl Iterator<Item = (KeyspaceId, TruncationMark)> { Store::truncations(a) }
-fn _581(a: &mut Store, b: usize) -> bool { Store::sweep(a, b) }
-fn _582(a: &Store) -> bool { Store::is_sweeping(a) }
-fn _583(a: &Store) -> Timestamp { Store::newest(a) }
-fn _584(a: &Store, b: KeyspaceId) -> Timestamp { Store::newest_of(a, b) }
-fn _585(a: &Store, b: impl Iterator<Item = (KeyspaceId, Token)> + Clone) { Store::read_ahead(a, b) }
-fn _586(a: &Store, b: KeyspaceId, c: Token, d: &[u8]) -> Access<Option<quorate_types::Record>> { Store::read(a, b, c, d) }
-fn _587<'this>(a: &'this Store, b: KeyspaceId, c: Token, d: &[u8]) -> Access<Option<RecordRef<'this >>> { Store::view(a, b, c, d) }
-fn _588<'this>(a: &'this Store, b: KeyspaceId, c: Token, d: &[u8]) -> Option<Held<'this >> { Store::held(a, b, c, d) }
-fn _589<'this>(a: &'this Store, b: KeyspaceId, c: Token, d: &[u8]) -> Option<KeyVote<'this >> { Store::vote(a, b, c, d) }
-fn _590(a: &Store, b: KeyspaceId) -> Option<Timestamp> { Store::newest_promise(a, b) }
-fn _591(a: &Store, b: KeyspaceId, c: PartitionId, d: PageStart<&[u8]>, e: usize, f: usize) -> Access<quorate_store::Page> { Store::page(a, b, c, d, e, f) }
-fn _592(a: &Store, b: KeyspaceId) -> Option<TruncationMark> { Store::truncation(a, b) }
-fn _593(a: &Store, b: BucketId) -> usize { Store::records_in(a, b) }
-fn _594(a: &Store, b: KeyspaceId, c: PartitionId) -> BucketDigest { Store::digest(a, b, c) }
-fn _595(a: &Store, b: KeyspaceId, c: PartitionId) -> BucketDigest { Store::recomputed_digest(a, b, c) }
-fn _596(a: &Store) -> impl Iterator<Item = (KeyspaceId, Totals)> { Store::stats(a) }
-fn _597(a: &Store) -> impl Iterator<Item = (KeyspaceId, u64)> { Store::expiring(a) }
-fn _598(a: &Store, b: BucketId, c: AsOf, d: quorate_types::Cut) -> Vec<BucketDigest> { Store::outline(a, b, c, d) }
-fn _599(a: &Store, b: BucketId, c: AsOf, d: (quorate_types::Cut, u8), e: Option<&[u8]>, f: usize) -> Listing { Store::listing(a, b, c, d, e, f) }
-fn _600(a: &mut Store, b: KeyspaceId, c: PartitionId, d: Timestamp) -> usize { Store::purge(a, b, c, d) }
-fn _601(a: &mut Store, b: KeyspaceId, c: PartitionId, d: Timestamp) { Store::seal(a, b, c, d) }
-fn _602(a: &Store) -> Timestamp { Store::latest_seal(a) }
-fn _603(a: &Store, b: KeyspaceId, c: PartitionId) -> Timestamp { Store::sealed(a, b, c) }
-fn _604(a: &Store, b: KeyspaceId, c: PartitionId) -> Timestamp { Store::purged(a, b, c) }
-fn _605(a: &Store) -> impl Iterator<Item = PartitionMark> { Store::seals(a) }
-fn _606(a: &Store) -> impl Iterator<Item = PartitionMark> { Store::purges(a) }
-fn _607(a: &Store, b: KeyspaceId, c: Token, d: &[u8], e: Version) -> bool { Store::is_sealed(a, b, c, d, e) }
-fn _608(a: &Store, b: BucketId, c: Timestamp) -> bool { Store::is_due(a, b, c) }
-fn _609(a: &Store, b: KeyspaceId, c: PartitionId, d: Timestamp) -> Option<PartitionId> { Store::next_due(a, b, c, d) }
-fn _610(a: &Store, b: KeyspaceId) -> Timestamp { Store::dead_since(a, b) }
-fn _611(a: &Store, b: u64) -> impl Iterator<Item = (KeyspaceId, u64)> { Store::expired(a, b) }
-fn _612(a: &Store) -> Walk { Store::begin_walk(a) }
-fn _613(a: Store) -> impl Send + Sync { a }
-fields!(StoreConfig, { hash_seed: u64, shard: usize, shards: usize });
-fn _614(a: StoreConfig) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(Ticket, (u64));
-fn _615(a: Ticket) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
-fields!(Totals, { keys: u64, tombstones: u64, bytes: u64 });
-fn _616(a: Totals) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _271(a: MemoryUse) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _272(a: &mut Store, b: MemoryLimits) { Store::set_limits(a, b) }
+fn _273(a: &Store) -> MemoryUse { Store::memory(a) }
+fn _274(a: &Store) -> bool { Store::is_full(a) }
+fn _275(a: &Store) -> bool { Store::needs_checkpoint(a) }
+fn _276(a: &mut Store, b: usize) -> bool { Store::evict(a, b) }
+fn _277(a: &mut Store, b: Changes) -> Changes { Store::take_changes(a, b) }
+fn _278(a: &Store) -> &Changes { Store::changes(a) }
+fn _279(a: &mut Store) { Store::trim(a) }
+fn _280(a: &Store) -> &BTreeMap<LostValue, Unreadable> { Store::lost_values(a) }
+fn _281(a: &mut Store, b: &LostValue, c: RecordRef<'_>) -> bool { Store::restore_value(a, b, c) }
+fn _282(a: &mut Store, b: &LostValue) -> bool { Store::give_up_value(a, b) }
+fn _283(a: &mut Store) { Store::check_damage(a) }
+fn _284(a: &Store) -> Preamble { Store::preamble(a) }
+fn _285(a: &mut Store, b: KeyspaceId, c: Token, d: &[u8]) -> Access<std::result::Result<Option<Record>, Unreadable>> { Store::get(a, b, c, d) }
+fn _286(a: &mut Store, b: BucketId, c: PageStart<&[u8]>, d: usize, e: usize) -> Access<std::result::Result<Page, LostValue>> { Store::get_page(a, b, c, d, e) }
+fn _287(a: &mut Store, b: &mut Vec<Fetch>) { Store::take_fetches(a, b) }
+fn _288(a: &mut Store, b: Fetched) { Store::on_fetched(a, b) }
+fn _289(a: &mut Store) { Store::release_fetched(a) }
+fn _290(a: &mut Store, b: Runs) { Store::set_runs(a, b) }
+fn _291(a: &mut Store) -> std::result::Result<(), DiskError> { Store::finish_fetches(a) }
+fn _292(a: &Store, b: KeyspaceId, c: Token, d: &[u8]) -> std::result::Result<Option<Record>, Unreadable> { Store::read_blocking(a, b, c, d) }
+fn _293(a: &Store) -> bool { Store::is_loading(a) }
+fn _294(a: &Store) -> usize { Store::partitions_loading(a) }
+fn _295(a: &Store, b: PartitionId) -> bool { Store::is_loaded(a, b) }
+fn _296(a: &mut Store, b: PartitionId) -> bool { Store::load(a, b) }
+fn _297(a: &mut Store, b: KeyspaceId, c: Token, d: &[u8], e: RecordRef<'_>) { Store::apply_vote(a, b, c, d, e) }
+fn _298(a: &mut Store, b: KeyspaceId, c: TruncationMark) -> Merge { Store::truncate(a, b, c) }
+fn _299(a: &mut Store, b: BucketId) -> usize { Store::drop_bucket(a, b) }
+fn _300(a: &Store) -> impl Iterator<Item = (KeyspaceId, TruncationMark)> { Store::truncations(a) }
+fn _301(a: &mut Store, b: usize) -> bool { Store::sweep(a, b) }
+fn _302(a: &Store) -> bool { Store::is_sweeping(a) }
+fn _303(a: &Store) -> Timestamp { Store::newest(a) }
+fn _304(a: &Store, b: KeyspaceId) -> Timestamp { Store::newest_of(a, b) }
+fn _305<'this>(a: &'this Store, b: KeyspaceId, c: Token, d: &[u8]) -> Option<Held<'this >> { Store::held(a, b, c, d) }
+fn _306<'this>(a: &'this Store, b: KeyspaceId, c: Token, d: &[u8]) -> Option<KeyVote<'this >> { Store::vote(a, b, c, d) }
+fn _307(a: &Store, b: KeyspaceId) -> Option<Timestamp> { Store::newest_promise(a, b) }
+fn _308(a: &Store, b: KeyspaceId) -> Option<TruncationMark> { Store::truncation(a, b) }
+fn _309(a: &Store, b: BucketId) -> usize { Store::records_in(a, b) }
+fn _310(a: &Store) -> impl Iterator<Item = (KeyspaceId, u64)> { Store::expiring(a) }
+fn _311(a: &Store, b: BucketId, c: AsOf, d: Cut) -> Vec<BucketDigest> { Store::outline(a, b, c, d) }
+fn _312(a: &Store, b: BucketId, c: AsOf, d: (Cut, u8), e: Option<&[u8]>, f: usize) -> Listing { Store::listing(a, b, c, d, e, f) }
+fn _313(a: &mut Store, b: KeyspaceId, c: PartitionId, d: Timestamp) -> usize { Store::purge(a, b, c, d) }
+fn _314(a: &mut Store, b: KeyspaceId, c: PartitionId, d: Timestamp) { Store::seal(a, b, c, d) }
+fn _315(a: &Store) -> Timestamp { Store::latest_seal(a) }
+fn _316(a: &Store, b: KeyspaceId, c: PartitionId) -> Timestamp { Store::sealed(a, b, c) }
+fn _317(a: &Store, b: KeyspaceId, c: PartitionId) -> Timestamp { Store::purged(a, b, c) }
+fn _318(a: &Store) -> impl Iterator<Item = PartitionMark> { Store::seals(a) }
+fn _319(a: &Store) -> impl Iterator<Item = PartitionMark> { Store::purges(a) }
+fn _320(a: &Store, b: KeyspaceId, c: Token, d: &[u8], e: Version) -> bool { Store::is_sealed(a, b, c, d, e) }
+fn _321(a: &Store, b: BucketId, c: Timestamp) -> bool { Store::is_due(a, b, c) }
+fn _322(a: &Store, b: KeyspaceId, c: PartitionId, d: Timestamp) -> Option<PartitionId> { Store::next_due(a, b, c, d) }
+fn _323(a: &Store, b: KeyspaceId) -> Timestamp { Store::dead_since(a, b) }
+fn _324(a: &Store, b: u64) -> impl Iterator<Item = (KeyspaceId, u64)> { Store::expired(a, b) }
 variants!(Unreadable, { Corrupt, Io });
-fn _617(a: Unreadable) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(Walk, { .. });
-fn _618(a: &mut Walk, b: &Store, c: &mut Vec<u8>, d: usize) -> bool { Walk::next_slice(a, b, c, d) }
-fn _619(a: Walk) -> impl Clone + Debug + Send + Sync { a }
-use quorate_store::disk as _;
-const _: usize = BLOCK_BYTES_MAX;
+fn _325(a: Unreadable) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Catalog, { hash_seed: u64, keyspaces: Vec<KeyspaceSummary>, runs: Vec<RunFile>, applied: Vec<Lsn> });
-fn _620(a: &dyn Io, b: &Path) -> std::result::Result<Option<(Manifest, Catalog)>, DiskError> { Catalog::read(a, b) }
-fn _621(a: &Catalog, b: &dyn Io, c: &Path, d: &Manifest) -> std::result::Result<(), DiskError> { Catalog::publish(a, b, c, d) }
-fn _622(a: &Catalog) -> u64 { Catalog::bytes(a) }
-fn _623(a: &Catalog) -> u64 { Catalog::records(a) }
-fn _624(a: Catalog) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
-fields!(CheckpointRun, { .. });
-fn _625(a: &CheckpointRun, b: usize, c: Lsn) -> std::result::Result<PartWriter, DiskError> { CheckpointRun::part(a, b, c) }
-fn _626(a: &CheckpointRun, b: usize, c: Lsn, d: &Preamble) -> std::result::Result<PartWriter, DiskError> { CheckpointRun::part_with(a, b, c, d) }
-fn _627(a: &CheckpointRun) -> u64 { CheckpointRun::number(a) }
-fn _628(a: CheckpointRun) -> impl Send + Sync { a }
-fields!(Checkpoints, { .. });
-fn _629(a: &Checkpoints) -> &Manifest { Checkpoints::manifest(a) }
-fn _630(a: &Checkpoints) -> &Catalog { Checkpoints::catalog(a) }
-fn _631(a: &Checkpoints) -> &Runs { Checkpoints::runs(a) }
-fn _632(a: &Checkpoints) -> u64 { Checkpoints::bytes_written(a) }
-fn _633(a: &mut Checkpoints, b: RunOptions) { Checkpoints::set_options(a, b) }
-fn _634(a: &Checkpoints) -> usize { Checkpoints::added(a) }
-fn _635(a: &mut Checkpoints, b: Changes, c: Lsn, d: Timestamp) { Checkpoints::add(a, b, c, d) }
-fn _636(a: &mut Checkpoints, b: &Wal) -> std::result::Result<Vec<Changes>, DiskError> { Checkpoints::write(a, b) }
-fn _637(a: &Mutex<Checkpoints>, b: &Wal) -> std::result::Result<Vec<Changes>, DiskError> { Checkpoints::write_shared(a, b) }
-fn _638(a: &mut Checkpoints, b: usize) -> std::result::Result<CheckpointRun, DiskError> { Checkpoints::begin(a, b) }
-fn _639<'this>(a: &'this mut Checkpoints, b: CheckpointRun, c: Vec<PartDone>, d: &Wal, e: Timestamp) -> std::result::Result<&'this Manifest, DiskError> { Checkpoints::publish(a, b, c, d, e) }
-fn _640(a: &Checkpoints) -> std::result::Result<(), DiskError> { Checkpoints::sweep(a) }
-fn _641(a: &Checkpoints, b: u64, c: Duration) -> u64 { Checkpoints::bytes_verified(a, b, c) }
-fn _642(a: Checkpoints) -> impl Send + Sync { a }
+fn _326(a: &dyn Io, b: &Path) -> std::result::Result<Option<(Manifest, Catalog)>, DiskError> { Catalog::read(a, b) }
+fn _327(a: &Catalog, b: &dyn Io, c: &Path, d: &Manifest) -> std::result::Result<(), DiskError> { Catalog::publish(a, b, c, d) }
+fn _328(a: &Catalog) -> u64 { Catalog::bytes(a) }
+fn _329(a: &Catalog) -> u64 { Catalog::records(a) }
+fn _330(a: Catalog) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
+fn _331(a: &CheckpointRun, b: usize, c: Lsn, d: &Preamble) -> std::result::Result<PartWriter, DiskError> { CheckpointRun::part_with(a, b, c, d) }
+fn _332(a: &Checkpoints) -> &Catalog { Checkpoints::catalog(a) }
+fn _333(a: &Checkpoints) -> &Runs { Checkpoints::runs(a) }
+fn _334(a: &Checkpoints) -> u64 { Checkpoints::bytes_written(a) }
+fn _335(a: &mut Checkpoints, b: RunOptions) { Checkpoints::set_options(a, b) }
+fn _336(a: &Checkpoints) -> usize { Checkpoints::added(a) }
+fn _337(a: &mut Checkpoints, b: Changes, c: Lsn, d: Timestamp) { Checkpoints::add(a, b, c, d) }
+fn _338(a: &mut Checkpoints, b: &Wal) -> std::result::Result<Vec<Changes>, DiskError> { Checkpoints::write(a, b) }
+fn _339(a: &Mutex<Checkpoints>, b: &Wal) -> std::result::Result<Vec<Changes>, DiskError> { Checkpoints::write_shared(a, b) }
+fn _340(a: &Checkpoints) -> std::result::Result<(), DiskError> { Checkpoints::sweep(a) }
+fn _341(a: &Checkpoints, b: u64, c: Duration) -> u64 { Checkpoints::bytes_verified(a, b, c) }
 fields!(FirstTopology, { in_empty: Vec<u8>, beside_data: Vec<u8> });
-fn _643(a: FirstTopology) -> impl Clone + Debug + Send + Sync { a }
-fields!(quorate_store::disk::Identity, { cluster: ClusterId, cluster_name: String, node: NodeId, node_name: String });
-fn _644(a: &Path) -> PathBuf { quorate_store::disk::Identity::path(a) }
-fn _645(a: &dyn Io, b: &Path) -> std::result::Result<Option<quorate_store::disk::Identity>, DiskError> { quorate_store::disk::Identity::read(a, b) }
-fn _646(a: quorate_store::disk::Identity) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _342(a: FirstTopology) -> impl Clone + Debug + Send + Sync { a }
 fields!(KeyspaceSummary, { id: KeyspaceId, mark: Option<TruncationMark>, newest: Timestamp, sealed: Timestamp, totals: Totals });
-fn _647(a: KeyspaceSummary) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _343(a: KeyspaceSummary) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Manifest, { log_id: LogId, replay_point: Lsn, clock_ceiling: Timestamp, generation: Generation, checkpoint: u64, parts: Vec<PartSummary> });
-fn _648(a: &Path) -> PathBuf { Manifest::path(a) }
-fn _649(a: &dyn Io, b: &Path) -> std::result::Result<Option<Manifest>, DiskError> { Manifest::read(a, b) }
-fn _650(a: Manifest) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 variants!(MergeStep, { Idle, Continued, Published });
-fn _651(a: MergeStep) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _344(a: MergeStep) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Merger, { .. });
-fn _652() -> Merger { Merger::eager() }
-fn _653(a: &mut Merger, b: &Mutex<Checkpoints>, c: u64) -> std::result::Result<MergeStep, DiskError> { Merger::step(a, b, c) }
-fn _654(a: &mut Merger, b: &Mutex<Checkpoints>) { Merger::find_waste(a, b) }
-fn _655(a: Merger) -> impl Default + Send + Sync { a }
-fields!(OpenOptions, { identity: quorate_store::disk::Identity, shards: usize, hash_seed: u64, wal: quorate_wal::Options });
-fn _656(a: OpenOptions) -> impl Clone + Debug + Send + Sync { a }
-fields!(quorate_store::disk::Opened, { stores: Vec<Store>, wal: Wal, checkpoints: Checkpoints, generation: Generation, clock_start: Timestamp, topology: Option<Vec<u8>>, report: quorate_store::disk::RecoveryReport });
-fn _657(a: quorate_store::disk::Opened) -> impl Send + Sync { a }
+fn _345() -> Merger { Merger::eager() }
+fn _346(a: &mut Merger, b: &Mutex<Checkpoints>, c: u64) -> std::result::Result<MergeStep, DiskError> { Merger::step(a, b, c) }
+fn _347(a: &mut Merger, b: &Mutex<Checkpoints>) { Merger::find_waste(a, b) }
+fn _348(a: Merger) -> impl Default + Send + Sync { a }
+fields!(Opened, { stores: Vec<Store>, wal: Wal, checkpoints: Checkpoints, generation: Generation, clock_start: Timestamp, topology: Option<Vec<u8>>, report: RecoveryReport });
 same!(Part, PartSummary);
-fields!(PartDone, { .. });
-fn _658(a: PartDone) -> impl Clone + Debug + Copy + Send + Sync { a }
 fields!(PartSummary, { bytes: u64, records: u64, crc: u32 });
-fn _659(a: PartSummary) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(PartWriter, { .. });
-fn _660(a: &mut PartWriter, b: &[u8]) -> std::result::Result<(), DiskError> { PartWriter::write(a, b) }
-fn _661(a: PartWriter) -> std::result::Result<PartDone, DiskError> { PartWriter::finish(a) }
-fn _662(a: PartWriter) -> impl Send + Sync { a }
+fn _349(a: PartSummary) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Preamble, { .. });
-fn _663(a: Preamble) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
+fn _350(a: Preamble) -> impl Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
 const _: u64 = RESERVE_BYTES;
-fields!(quorate_store::disk::RecoveryReport, { checkpoint: u64, checkpoint_records: u64, log_records: u64, last_lsn: Lsn, tail: TailState });
-fn _664(a: quorate_store::disk::RecoveryReport) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Reserve, { .. });
-fn _665(a: Arc<dyn Io>, b: &Path) -> Reserve { Reserve::of(a, b) }
-fn _666(a: &Reserve) -> bool { Reserve::spend(a) }
-fn _667(a: &Reserve) -> bool { Reserve::is_spent(a) }
-fn _668(a: &Reserve) -> std::result::Result<(), DiskError> { Reserve::refill(a) }
-fn _669(a: Reserve) -> impl Send + Sync { a }
+fn _351(a: Arc<dyn Io>, b: &Path) -> Reserve { Reserve::of(a, b) }
+fn _352(a: &Reserve) -> bool { Reserve::spend(a) }
+fn _353(a: &Reserve) -> bool { Reserve::is_spent(a) }
+fn _354(a: &Reserve) -> std::result::Result<(), DiskError> { Reserve::refill(a) }
+fn _355(a: Reserve) -> impl Send + Sync { a }
 fields!(RunDamage, { bucket: Option<BucketId>, error: DiskError });
-fn _670(a: RunDamage) -> impl Clone + Debug + Send + Sync { a }
+fn _356(a: RunDamage) -> impl Clone + Debug + Send + Sync { a }
 fields!(RunFile, { id: u64, first: u64, last: u64, bytes: u64, directory_at: u64, entries: u64, verified_ms: u64 });
-fn _671(a: &RunFile) -> String { RunFile::name(a) }
-fn _672(a: &RunFile, b: &Path) -> PathBuf { RunFile::path(a, b) }
-fn _673(a: RunFile) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _357(a: &RunFile) -> String { RunFile::name(a) }
+fn _358(a: &RunFile, b: &Path) -> PathBuf { RunFile::path(a, b) }
+fn _359(a: RunFile) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
 fields!(RunOptions, { uncompressed: BTreeSet<KeyspaceId>, free_bytes_min: u64 });
-fn _674(a: RunOptions) -> impl Clone + Default + Debug + Send + Sync { a }
+fn _360(a: RunOptions) -> impl Clone + Default + Debug + Send + Sync { a }
 fields!(Runs, { .. });
-fn _675(a: &Runs) -> u64 { Runs::checkpoint(a) }
-fn _676(a: &Runs) -> Vec<RunDamage> { Runs::take_damage(a) }
-fn _677(a: &Runs) -> bool { Runs::has_damage(a) }
-fn _678(a: Runs) -> impl Clone + Default + Debug + Send + Sync { a }
-const _: usize = SLICE_BYTES_MAX;
+fn _361(a: &Runs) -> u64 { Runs::checkpoint(a) }
+fn _362(a: &Runs) -> Vec<RunDamage> { Runs::take_damage(a) }
+fn _363(a: &Runs) -> bool { Runs::has_damage(a) }
+fn _364(a: Runs) -> impl Clone + Default + Debug + Send + Sync { a }
 fields!(Scrub, { .. });
-fn _679(a: &mut Scrub, b: &Mutex<Checkpoints>, c: (u64, Duration), d: u64) -> std::result::Result<u64, DiskError> { Scrub::step(a, b, c, d) }
-fn _680(a: Scrub) -> impl Default + Send + Sync { a }
-fn _681(a: &dyn Io, b: &Path, c: impl FnMut(KeyspaceId, &[u8], RecordRef<'_>) -> ControlFlow<()>) -> std::result::Result<(), DiskError> { for_each_record(a, b, c) }
-fn _682(a: &Mutex<Checkpoints>) -> MutexGuard<'_, Checkpoints> { lock_checkpoints(a) }
-fn _683(a: &dyn Io) -> std::result::Result<DiskId, DiskError> { new_disk_id(a) }
-fn _684(a: Arc<dyn Io>, b: &Path, c: OpenOptions, d: u64) -> std::result::Result<quorate_store::disk::Opened, DiskError> { open(a, b, c, d) }
-fn _685(a: Arc<dyn Io>, b: &Path, c: OpenOptions, d: Option<FirstTopology>, e: u64) -> std::result::Result<quorate_store::disk::Opened, DiskError> { open_lazily(a, b, c, d, e) }
-fn _686(a: &dyn Io, b: &Path, c: &[u8]) -> std::result::Result<(), DiskError> { publish_topology(a, b, c) }
-fn _687(a: &dyn Io, b: &Path) -> std::result::Result<Option<Vec<u8>>, DiskError> { read_topology(a, b) }
-fn _688(a: &Path) -> PathBuf { runs_dir(a) }
+fn _365(a: &mut Scrub, b: &Mutex<Checkpoints>, c: (u64, Duration), d: u64) -> std::result::Result<u64, DiskError> { Scrub::step(a, b, c, d) }
+fn _366(a: Scrub) -> impl Default + Send + Sync { a }
+fn _367(a: &dyn Io, b: &Path, c: impl FnMut(KeyspaceId, &[u8], RecordRef<'_>) -> ControlFlow<()>) -> std::result::Result<(), DiskError> { for_each_record(a, b, c) }
+fn _368(a: &Mutex<Checkpoints>) -> MutexGuard<'_, Checkpoints> { lock_checkpoints(a) }
+fn _369(a: &dyn Io) -> std::result::Result<DiskId, DiskError> { new_disk_id(a) }
+fn _370(a: Arc<dyn Io>, b: &Path, c: OpenOptions, d: Option<FirstTopology>, e: u64) -> std::result::Result<Opened, DiskError> { open_lazily(a, b, c, d, e) }
+fn _371(a: &dyn Io, b: &Path, c: &[u8]) -> std::result::Result<(), DiskError> { publish_topology(a, b, c) }
+fn _372(a: &dyn Io, b: &Path) -> std::result::Result<Option<Vec<u8>>, DiskError> { read_topology(a, b) }
+fn _373(a: &Path) -> PathBuf { runs_dir(a) }
 use quorate_store::disk::snapshot as _;
 const _: [&str; 5] = NODE_FILES;
 fields!(Restore, { .. });
-fn _689(a: Arc<dyn Io>, b: &Path) -> std::result::Result<Restore, DiskError> { Restore::begin(a, b) }
-fn _690(a: &mut Restore, b: &Snapshot, c: &Path) -> std::result::Result<(), DiskError> { Restore::prepare(a, b, c) }
-fn _691(a: &mut Restore, b: &quorate_store::disk::Identity, c: &[u8]) -> std::result::Result<(), DiskError> { Restore::prepare_empty(a, b, c) }
-fn _692(a: Restore) { Restore::cancel(a) }
-fn _693(a: Restore) -> std::result::Result<Option<PathBuf>, DiskError> { Restore::finish(a) }
-fn _694(a: Restore) -> impl Send + Sync { a }
+fn _374(a: Arc<dyn Io>, b: &Path) -> std::result::Result<Restore, DiskError> { Restore::begin(a, b) }
+fn _375(a: &mut Restore, b: &Snapshot, c: &Path) -> std::result::Result<(), DiskError> { Restore::prepare(a, b, c) }
+fn _376(a: &mut Restore, b: &quorate_store::disk::Identity, c: &[u8]) -> std::result::Result<(), DiskError> { Restore::prepare_empty(a, b, c) }
+fn _377(a: Restore) { Restore::cancel(a) }
+fn _378(a: Restore) -> std::result::Result<Option<PathBuf>, DiskError> { Restore::finish(a) }
+fn _379(a: Restore) -> impl Send + Sync { a }
 const _: [&str; 4] = SMALL_FILES;
 fields!(Snapshot, { identity: quorate_store::disk::Identity, manifest: Manifest, catalog: Catalog, topology: Vec<u8>, created_ms: u64, epoch: u64 });
-fn _695(a: &dyn Io, b: &Path) -> std::result::Result<Snapshot, DiskError> { Snapshot::read(a, b) }
-fn _696(a: &Snapshot, b: &dyn Io, c: &Path) -> std::result::Result<(), DiskError> { Snapshot::write(a, b, c) }
-fn _697(a: &Snapshot) -> u64 { Snapshot::bytes(a) }
-fn _698(a: &Snapshot, b: &dyn Io, c: &Path, d: &str) -> std::result::Result<(), DiskError> { Snapshot::create(a, b, c, d) }
-fn _699(a: Snapshot) -> impl Clone + Debug + Send + Sync { a }
-fn _700(a: (&dyn Io, &Path), b: (&dyn Io, &Path), c: &RunFile) -> std::result::Result<(), DiskError> { copy_run(a, b, c) }
-fn _701(a: &dyn Io, b: &Path, c: &str) -> std::result::Result<(), DiskError> { delete(a, b, c) }
-fn _702(a: &dyn Io, b: &Path) -> std::result::Result<bool, DiskError> { has_data(a, b) }
-fn _703(a: &DiskError) -> bool { is_damage(a) }
-fn _704(a: &dyn Io, b: &Path) -> std::result::Result<Vec<String>, DiskError> { list(a, b) }
-fn _705(a: &DiskError) -> String { problem(a) }
-fn _706(a: &dyn Io, b: &Path) -> std::result::Result<(), DiskError> { remove_tree(a, b) }
-fn _707(a: &Path) -> PathBuf { snapshots_dir(a) }
-fn _708(a: &dyn Io, b: &Path) -> std::result::Result<(), DiskError> { sweep(a, b) }
-fn _709(a: &dyn Io, b: &Path) -> std::result::Result<(), DiskError> { sync_dir(a, b) }
-fn _710(a: &Path) -> PathBuf { topology_path(a) }
-fn _711(a: &dyn Io, b: &Path, c: &RunFile) -> std::result::Result<(), DiskError> { verify_run(a, b, c) }
-fn _712(a: &Path) -> PathBuf { wal_dir(a) }
-use quorate_store::hints as _;
-fields!(HintLogs, { .. });
-fn _713(a: Arc<dyn Io>, b: &Path, c: HintOptions) -> std::result::Result<HintLogs, DiskError> { HintLogs::open(a, b, c) }
-fn _714(a: &HintLogs) -> u64 { HintLogs::torn(a) }
-fn _715(a: &mut HintLogs, b: NodeId, c: &Hint) -> std::result::Result<HintNumber, DiskError> { HintLogs::append(a, b, c) }
-fn _716(a: &mut HintLogs) -> Vec<(NodeId, std::result::Result<HintNumber, DiskError>)> { HintLogs::sync(a) }
-fn _717(a: &mut HintLogs, b: NodeId, c: HintNumber, d: usize) -> std::result::Result<Vec<(HintNumber, Hint)>, DiskError> { HintLogs::page(a, b, c, d) }
-fn _718(a: &mut HintLogs, b: NodeId, c: HintNumber) -> std::result::Result<(), DiskError> { HintLogs::delivered(a, b, c) }
-fn _719(a: &HintLogs) -> Vec<quorate_store::hints::HintStatus> { HintLogs::status(a) }
-fn _720(a: &HintLogs) -> Vec<NodeId> { HintLogs::targets(a) }
-fn _721(a: HintLogs) -> std::result::Result<(), DiskError> { HintLogs::close(a) }
-fn _722(a: HintLogs) -> impl Send + Sync { a }
-fields!(HintOptions, { segment_bytes: u64, bytes_per_target_max: u64 });
-fn _723(a: HintOptions) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fields!(quorate_store::hints::HintStatus, { target: NodeId, durable: u64, taken: u64, bytes: u64, oldest_wall_ms: Option<u64> });
-fn _724(a: quorate_store::hints::HintStatus) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fn _725(a: &[u8], b: RecordRef<'_>) -> u64 { key_digest(a, b) }
-use quorate_store::log as _;
+fn _380(a: &dyn Io, b: &Path) -> std::result::Result<Snapshot, DiskError> { Snapshot::read(a, b) }
+fn _381(a: &Snapshot, b: &dyn Io, c: &Path) -> std::result::Result<(), DiskError> { Snapshot::write(a, b, c) }
+fn _382(a: &Snapshot) -> u64 { Snapshot::bytes(a) }
+fn _383(a: &Snapshot, b: &dyn Io, c: &Path, d: &str) -> std::result::Result<(), DiskError> { Snapshot::create(a, b, c, d) }
+fn _384(a: Snapshot) -> impl Clone + Debug + Send + Sync { a }
+fn _385(a: (&dyn Io, &Path), b: (&dyn Io, &Path), c: &RunFile) -> std::result::Result<(), DiskError> { copy_run(a, b, c) }
+fn _386(a: &dyn Io, b: &Path, c: &str) -> std::result::Result<(), DiskError> { delete(a, b, c) }
+fn _387(a: &dyn Io, b: &Path) -> std::result::Result<bool, DiskError> { has_data(a, b) }
+fn _388(a: &DiskError) -> bool { is_damage(a) }
+fn _389(a: &dyn Io, b: &Path) -> std::result::Result<Vec<String>, DiskError> { list(a, b) }
+fn _390(a: &DiskError) -> String { problem(a) }
+fn _391(a: &dyn Io, b: &Path) -> std::result::Result<(), DiskError> { remove_tree(a, b) }
+fn _392(a: &Path) -> PathBuf { snapshots_dir(a) }
+fn _393(a: &dyn Io, b: &Path) -> std::result::Result<(), DiskError> { sweep(a, b) }
+fn _394(a: &dyn Io, b: &Path) -> std::result::Result<(), DiskError> { sync_dir(a, b) }
+fn _395(a: &Path) -> PathBuf { topology_path(a) }
+fn _396(a: &dyn Io, b: &Path, c: &RunFile) -> std::result::Result<(), DiskError> { verify_run(a, b, c) }
+fn _397(a: &[u8], b: RecordRef<'_>) -> u64 { key_digest(a, b) }
 variants!(EntryInvalid, { UnknownKind { kind: u8 }, TooShort, UnknownFlags { flags: u8 }, KeyLength { bytes: usize }, ValueLength { bytes: usize }, TombstoneWithValue { bytes: usize }, Partition { partition: PartitionId }, TooLong { bytes: usize }, .. });
-fn _726(a: EntryInvalid) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
-const _: u8 = KIND_CLOCK_CEILING;
 const _: u8 = KIND_DROP;
-const _: u8 = KIND_HINT;
-const _: u8 = KIND_HINTS_DELIVERED;
-const _: u8 = KIND_MUTATION;
 const _: u8 = KIND_PURGE;
 const _: u8 = KIND_SEAL;
 const _: u8 = KIND_TRUNCATION;
 const _: u8 = KIND_VOTE;
 variants!(LogEntry<'a>, { Mutation { keyspace: KeyspaceId, key: &'a [u8], record: RecordRef<'a> }, Vote { keyspace: KeyspaceId, key: &'a [u8], vote: RecordRef<'a>, record: Option<RecordRef<'a>> }, ClockCeiling (Timestamp), Seal (PartitionMark), Purge (PartitionMark), Drop (BucketId), Truncation { keyspace: KeyspaceId, mark: TruncationMark } }, for ['a]);
-fn _727<'a>(a: LogEntry<'a>) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(PartitionMark, { keyspace: KeyspaceId, partition: PartitionId, through: Timestamp });
-fn _728(a: PartitionMark) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fn _729(a: u8, b: &[u8]) -> std::result::Result<LogEntry<'_>, EntryInvalid> { quorate_store::log::decode(a, b) }
-fn _730(a: &mut Vec<u8>, b: Timestamp) { encode_ceiling(a, b) }
-fn _731(a: &mut Vec<u8>, b: BucketId) { encode_drop(a, b) }
-fn _732(a: &mut Vec<u8>, b: KeyspaceId, c: &[u8], d: &quorate_types::Record) { encode_mutation(a, b, c, d) }
-fn _733(a: &mut Vec<u8>, b: KeyspaceId, c: &[u8], d: RecordRef<'_>) { encode_mutation_view(a, b, c, d) }
-fn _734(a: &mut Vec<u8>, b: PartitionMark) { encode_partition_mark(a, b) }
-fn _735(a: &mut Vec<u8>, b: KeyspaceId, c: TruncationMark) { encode_truncation(a, b, c) }
-fn _736(a: &mut Vec<u8>, b: KeyspaceId, c: &[u8], d: &quorate_types::Record, e: Option<&quorate_types::Record>) { encode_vote(a, b, c, d, e) }
-fn _737(a: &[u8], b: RecordRef<'_>) -> usize { mutation_len(a, b) }
-fn _738(a: &[u8], b: RecordRef<'_>) -> u128 { record_digest(a, b) }
+fn _398(a: PartitionMark) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _399(a: &mut Vec<u8>, b: BucketId) { encode_drop(a, b) }
+fn _400(a: &mut Vec<u8>, b: PartitionMark) { encode_partition_mark(a, b) }
+fn _401(a: &mut Vec<u8>, b: KeyspaceId, c: TruncationMark) { encode_truncation(a, b, c) }
+fn _402(a: &mut Vec<u8>, b: KeyspaceId, c: &[u8], d: &Record, e: Option<&Record>) { encode_vote(a, b, c, d, e) }
 fields!(Addresses, { .. });
-fn _739(a: u8) -> std::io::Result<Addresses> { Addresses::reserve(a) }
-fn _740(a: &Addresses) -> String { Addresses::to_toml(a) }
-fn _741(a: Addresses) -> impl Debug + Send + Sync { a }
+fn _403(a: u8) -> std::io::Result<Addresses> { Addresses::reserve(a) }
+fn _404(a: &Addresses) -> String { Addresses::to_toml(a) }
+fn _405(a: Addresses) -> impl Debug + Send + Sync { a }
 fields!(quorate_testkit::Cluster, { .. });
-fn _742(a: u8) -> std::result::Result<quorate_testkit::Cluster, quorate_testkit::Error> { quorate_testkit::Cluster::start(a) }
-fn _743(a: u8, b: &str) -> std::result::Result<quorate_testkit::Cluster, quorate_testkit::Error> { quorate_testkit::Cluster::start_with(a, b) }
-fn _744(a: Config) -> std::result::Result<quorate_testkit::Cluster, quorate_testkit::Error> { quorate_testkit::Cluster::from_config(a) }
-fn _745(a: &quorate_testkit::Cluster) -> &Config { quorate_testkit::Cluster::config(a) }
-async fn _746(a: &quorate_testkit::Cluster) -> std::result::Result<Client, ClientError> { quorate_testkit::Cluster::client(a).await }
-fn _747(a: &quorate_testkit::Cluster, b: &str) -> String { quorate_testkit::Cluster::redis_url(a, b) }
-fn _748(a: &quorate_testkit::Cluster, b: &str) -> String { quorate_testkit::Cluster::http_url(a, b) }
-fn _749<'this>(a: &'this quorate_testkit::Cluster, b: &str) -> Option<&'this Replica> { quorate_testkit::Cluster::replica(a, b) }
-fn _750(a: &quorate_testkit::Cluster, b: &str) -> Option<Duration> { quorate_testkit::Cluster::start_time(a, b) }
-fn _751(a: &mut quorate_testkit::Cluster, b: &str) { quorate_testkit::Cluster::kill(a, b) }
-fn _752(a: &mut quorate_testkit::Cluster, b: &str) -> std::result::Result<(), quorate_testkit::Error> { quorate_testkit::Cluster::restart(a, b) }
-fn _753(a: &mut quorate_testkit::Cluster, b: &str) { quorate_testkit::Cluster::pause(a, b) }
-fn _754(a: &mut quorate_testkit::Cluster, b: &str) { quorate_testkit::Cluster::resume(a, b) }
-fn _755(a: &mut quorate_testkit::Cluster, b: &[&str], c: &[&str]) { quorate_testkit::Cluster::partition(a, b, c) }
-fn _756(a: &mut quorate_testkit::Cluster) { quorate_testkit::Cluster::heal(a) }
-fn _757(a: &quorate_testkit::Cluster) -> std::result::Result<(), quorate_testkit::Error> { quorate_testkit::Cluster::settle(a) }
-fn _758(a: &mut quorate_testkit::Cluster) { quorate_testkit::Cluster::shut_down(a) }
-fn _759(a: quorate_testkit::Cluster) -> impl Debug + Send { a }
+fn _406(a: u8) -> std::result::Result<quorate_testkit::Cluster, quorate_testkit::Error> { quorate_testkit::Cluster::start(a) }
+fn _407(a: u8, b: &str) -> std::result::Result<quorate_testkit::Cluster, quorate_testkit::Error> { quorate_testkit::Cluster::start_with(a, b) }
+fn _408(a: Config) -> std::result::Result<quorate_testkit::Cluster, quorate_testkit::Error> { quorate_testkit::Cluster::from_config(a) }
+fn _409(a: &quorate_testkit::Cluster) -> &Config { quorate_testkit::Cluster::config(a) }
+async fn _410(a: &quorate_testkit::Cluster) -> std::result::Result<Client, ClientError> { quorate_testkit::Cluster::client(a).await }
+fn _411(a: &quorate_testkit::Cluster, b: &str) -> String { quorate_testkit::Cluster::redis_url(a, b) }
+fn _412(a: &quorate_testkit::Cluster, b: &str) -> String { quorate_testkit::Cluster::http_url(a, b) }
+fn _413<'this>(a: &'this quorate_testkit::Cluster, b: &str) -> Option<&'this Replica> { quorate_testkit::Cluster::replica(a, b) }
+fn _414(a: &quorate_testkit::Cluster, b: &str) -> Option<Duration> { quorate_testkit::Cluster::start_time(a, b) }
+fn _415(a: &mut quorate_testkit::Cluster, b: &str) { quorate_testkit::Cluster::kill(a, b) }
+fn _416(a: &mut quorate_testkit::Cluster, b: &str) -> std::result::Result<(), quorate_testkit::Error> { quorate_testkit::Cluster::restart(a, b) }
+fn _417(a: &mut quorate_testkit::Cluster, b: &str) { quorate_testkit::Cluster::pause(a, b) }
+fn _418(a: &mut quorate_testkit::Cluster, b: &str) { quorate_testkit::Cluster::resume(a, b) }
+fn _419(a: &mut quorate_testkit::Cluster, b: &[&str], c: &[&str]) { quorate_testkit::Cluster::partition(a, b, c) }
+fn _420(a: &mut quorate_testkit::Cluster) { quorate_testkit::Cluster::heal(a) }
+fn _421(a: &quorate_testkit::Cluster) -> std::result::Result<(), quorate_testkit::Error> { quorate_testkit::Cluster::settle(a) }
+fn _422(a: &mut quorate_testkit::Cluster) { quorate_testkit::Cluster::shut_down(a) }
+fn _423(a: quorate_testkit::Cluster) -> impl Debug + Send { a }
 same!(quorate_testkit::Config, Config);
 variants!(quorate_testkit::Error, { Resources (std::io::Error), Config (ConfigError), Start { node: String, source: Box<StartError> }, Unsettled { node: String }, .. });
-fn _760(a: quorate_testkit::Error) -> impl From<ConfigError> + From<std::io::Error> + std::error::Error + Debug + Display + Send + Sync { a }
+fn _424(a: quorate_testkit::Error) -> impl From<ConfigError> + From<std::io::Error> + std::error::Error + Debug + Display + Send + Sync { a }
 same!(quorate_testkit::Replica, Replica);
 use quorate_testkit::client as _;
-fields!(Connection, { source: Box<dyn FrameSource>, sink: FrameSink, peer_addr: String });
-fn _761(a: &Connection) -> Option<TlsPeer> { Connection::tls(a) }
-fn _762(a: Connection) -> std::result::Result<Detached, TransportError> { Connection::detach(a) }
-fn _763(a: Connection) -> impl Send { a }
-fields!(Detached, { .. });
-fn _764(a: Detached) -> std::result::Result<Connection, TransportError> { Detached::attach(a) }
-fn _765(a: Detached) -> impl Send { a }
+fn _425(a: &Connection) -> Option<TlsPeer> { Connection::tls(a) }
 fields!(DetachedSocket, { .. });
-fn _766(a: DetachedSocket) -> std::io::Result<Socket> { DetachedSocket::attach(a) }
-fn _767(a: DetachedSocket) -> impl Debug + Send + Sync { a }
-fields!(Dialer, { .. });
-fn _768(a: Arc<dyn Transport>, b: String, c: RedialOptions, d: u64) -> Dialer { Dialer::new(a, b, c, d) }
-fn _769(a: &Dialer) -> &str { Dialer::addr(a) }
-fn _770(a: &Dialer) -> RedialHandle { Dialer::redial_handle(a) }
-fn _771(a: &Dialer) -> RedialHandle { Dialer::nudger(a) }
-async fn _772(a: &mut Dialer) -> std::result::Result<Connection, TransportError> { Dialer::next(a).await }
-fn _773(a: &mut Dialer) { Dialer::succeeded(a) }
-fn _774(a: Dialer) -> impl Send + Sync { a }
-fields!(FrameSink, { .. });
-fn _775(a: &FrameSink, b: Bytes) -> std::result::Result<(), SendError> { FrameSink::try_send(a, b) }
-fn _776(a: &FrameSink) -> usize { FrameSink::queued_bytes(a) }
-fn _777(a: &FrameSink) { FrameSink::close(a) }
-fn _778(a: &FrameSink) { FrameSink::reset(a) }
-async fn _779(a: &FrameSink) { FrameSink::flushed(a).await }
-fn _780(a: FrameSink) -> impl Clone + Send + Sync { a }
-fn _781<'life0, 'life1, 'async_trait, This: FrameSource>(a: &'life0 mut This, b: &'life1 mut Vec<Bytes>) -> Pin<Box<dyn Future<Output = std::result::Result<(), TransportError>> + Send + 'async_trait>> where This: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { <This as FrameSource>::recv(a, b) }
-fn _782<This: FrameSource>(a: Box<This>, b: FrameSink) -> std::result::Result<Detached, TransportError> { <This as FrameSource>::detach(a, b) }
-fn _783() { struct Own<T>(T); impl<This> FrameSource for Own<This> where Self: Send { fn recv<'life0, 'life1, 'async_trait>(self: &'life0 mut Self, _: &'life1 mut Vec<Bytes>) -> Pin<Box<dyn Future<Output = std::result::Result<(), TransportError>> + Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn detach(self: Box<Self>, _: FrameSink) -> std::result::Result<Detached, TransportError> { loop {} } } }
-fn _784(_: &dyn FrameSource) {}
-fn _785<This: Listener>(a: &This) -> String { <This as Listener>::local_addr(a) }
-fn _786<'life0, 'async_trait, This: Listener>(a: &'life0 This) -> Pin<Box<dyn Future<Output = std::result::Result<Connection, TransportError>> + Send + 'async_trait>> where This: 'async_trait, 'life0: 'async_trait { <This as Listener>::accept(a) }
-fn _787() { struct Own<T>(T); impl<This> Listener for Own<This> where Self: Send + Sync { fn local_addr(self: &Self) -> String { loop {} } fn accept<'life0, 'async_trait>(self: &'life0 Self) -> Pin<Box<dyn Future<Output = std::result::Result<Connection, TransportError>> + Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} } } }
-fn _788(_: &dyn Listener) {}
+fn _426(a: DetachedSocket) -> std::io::Result<Socket> { DetachedSocket::attach(a) }
+fn _427(a: DetachedSocket) -> impl Debug + Send + Sync { a }
+fn _428(a: &Dialer) -> RedialHandle { Dialer::redial_handle(a) }
+fn _429(a: &Dialer) -> RedialHandle { Dialer::nudger(a) }
 same!(Nudge, RedialHandle);
-fields!(Redial, { .. });
-fn _789(a: RedialOptions) -> Redial { Redial::new(a) }
-fn _790(a: &Redial) -> Option<Mono> { Redial::next_at(a) }
-fn _791(a: &mut Redial, b: Mono) { Redial::dialling(a, b) }
-fn _792(a: &mut Redial, b: Mono) { Redial::succeeded(a, b) }
-fn _793(a: &mut Redial, b: Mono, c: u64) { Redial::failed(a, b, c) }
-fn _794(a: &mut Redial, b: Mono) { Redial::redial_now(a, b) }
-fn _795(a: &mut Redial, b: Mono) { Redial::nudge(a, b) }
-fn _796(a: Redial) -> impl Clone + Debug + Send + Sync { a }
+fn _430(a: &mut Redial, b: Mono) { Redial::redial_now(a, b) }
 fields!(RedialHandle, { .. });
-fn _797(a: &RedialHandle) { RedialHandle::redial_now(a) }
-fn _798(a: &RedialHandle) { RedialHandle::nudge(a) }
-fn _799(a: RedialHandle) -> impl Clone + Default + Debug + Send + Sync { a }
-fields!(RedialOptions, { first: Duration, max: Duration, stable_after: Duration });
-fn _800(a: RedialOptions) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-variants!(SendError, { Full { queued_bytes: usize, queue_bytes_max: usize }, Closed, .. });
-fn _801(a: SendError) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
+fn _431(a: &RedialHandle) { RedialHandle::redial_now(a) }
+fn _432(a: &RedialHandle) { RedialHandle::nudge(a) }
+fn _433(a: RedialHandle) -> impl Clone + Default + Debug + Send + Sync { a }
 fields!(Socket, { .. });
-fn _802(a: Socket) -> std::io::Result<DetachedSocket> { Socket::detach(a) }
-fn _803(a: &Socket) -> Option<TlsPeer> { Socket::tls(a) }
-fn _804(a: &Socket) -> bool { Socket::is_confidential(a) }
-async fn _805(a: &Socket) -> std::io::Result<()> { Socket::readable(a).await }
-fn _806(a: &Socket, b: &mut BytesMut) -> std::io::Result<usize> { Socket::try_read_buf(a, b) }
-async fn _807(a: &Socket) -> std::io::Result<()> { Socket::writable(a).await }
-fn _808(a: &Socket, b: &[u8]) -> std::io::Result<usize> { Socket::try_write(a, b) }
-fn _809(a: &Socket, b: &[IoSlice<'_>]) -> std::io::Result<usize> { Socket::try_write_vectored(a, b) }
-fn _810(a: &Socket, b: &[u8]) -> std::io::Result<usize> { Socket::try_write_last(a, b) }
-fn _811(a: &Socket) { Socket::shut_down(a) }
-fn _812(a: &Socket) { Socket::reset_on_drop(a) }
-async fn _813(a: &Socket) { Socket::linger(a).await }
-fn _814(a: Socket) -> impl From<Stream> + Debug + Send + Sync { a }
-fields!(Tcp, { .. });
-fn _815(a: TcpOptions) -> Tcp { Tcp::new(a) }
-fn _816(a: &Tcp, b: &TcpStream) -> std::result::Result<(), TransportError> { Tcp::prepare(a, b) }
-fn _817(a: &Tcp, b: Stream, c: String) -> Connection { Tcp::connection(a, b, c) }
-fn _818(a: Tcp) -> impl Transport + Clone + Default + Debug + Copy + Send + Sync { a }
-fields!(TcpOptions, { dial_timeout: Duration, write_deadline: Duration, keepalive: Duration, link_queue_bytes_max: usize, frame_bytes_max: usize });
-fn _819(a: TcpOptions) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fn _820<'life0, 'life1, 'async_trait, This: Transport>(a: &'life0 This, b: &'life1 str) -> Pin<Box<dyn Future<Output = std::result::Result<Connection, TransportError>> + Send + 'async_trait>> where This: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { <This as Transport>::dial(a, b) }
-fn _821<'life0, 'life1, 'async_trait, This: Transport>(a: &'life0 This, b: &'life1 str) -> Pin<Box<dyn Future<Output = std::result::Result<Box<dyn Listener>, TransportError>> + Send + 'async_trait>> where This: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { <This as Transport>::listen(a, b) }
-fn _822() { struct Own<T>(T); impl<This> Transport for Own<This> where Self: Send + Sync { fn dial<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 str) -> Pin<Box<dyn Future<Output = std::result::Result<Connection, TransportError>> + Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn listen<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 str) -> Pin<Box<dyn Future<Output = std::result::Result<Box<dyn Listener>, TransportError>> + Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } } }
-fn _823(_: &dyn Transport) {}
+fn _434(a: Socket) -> std::io::Result<DetachedSocket> { Socket::detach(a) }
+fn _435(a: &Socket) -> Option<TlsPeer> { Socket::tls(a) }
+fn _436(a: &Socket) -> bool { Socket::is_confidential(a) }
+async fn _437(a: &Socket) -> std::io::Result<()> { Socket::readable(a).await }
+fn _438(a: &Socket, b: &mut BytesMut) -> std::io::Result<usize> { Socket::try_read_buf(a, b) }
+async fn _439(a: &Socket) -> std::io::Result<()> { Socket::writable(a).await }
+fn _440(a: &Socket, b: &[u8]) -> std::io::Result<usize> { Socket::try_write(a, b) }
+fn _441(a: &Socket, b: &[IoSlice<'_>]) -> std::io::Result<usize> { Socket::try_write_vectored(a, b) }
+fn _442(a: &Socket, b: &[u8]) -> std::io::Result<usize> { Socket::try_write_last(a, b) }
+fn _443(a: &Socket) { Socket::shut_down(a) }
+fn _444(a: &Socket) { Socket::reset_on_drop(a) }
+async fn _445(a: &Socket) { Socket::linger(a).await }
+fn _446(a: Socket) -> impl From<Stream> + Debug + Send + Sync { a }
+fn _447(a: &Tcp, b: &TcpStream) -> std::result::Result<(), TransportError> { Tcp::prepare(a, b) }
+fn _448(a: &Tcp, b: Stream, c: String) -> Connection { Tcp::connection(a, b, c) }
 variants!(TransportError, { Address { addr: String, source: std::io::Error }, Refused { addr: String, source: std::io::Error }, Unreachable { addr: String, source: std::io::Error }, DialTimeout { addr: String, after: Duration }, AddressInUse { addr: String, source: std::io::Error }, CannotListen { addr: String, source: std::io::Error }, Accept { source: std::io::Error }, Closed, ClosedHere, Lost { source: std::io::Error }, WriteStalled { after: Duration, queued_bytes: usize }, Wire { source: WireError }, HandshakeTimeout { peer_addr: String, after: Duration }, HandshakeRefused { peer_addr: String, refusal: HandshakeRefusal }, Tls { why: String }, InUse, .. });
-fn _824(a: &TransportError) -> bool { TransportError::proves_down(a) }
-fn _825(a: TransportError) -> impl From<WireError> + std::error::Error + Debug + Display + Send + Sync { a }
-use quorate_transport::handshake as _;
-async fn _826(a: &mut Connection, b: &Hello, c: Duration) -> std::result::Result<Welcome, TransportError> { greet(a, b, c).await }
-async fn _827(a: &mut Connection, b: &Hello, c: Duration) -> std::result::Result<Welcome, TransportError> { initiate(a, b, c).await }
-async fn _828(a: &mut Connection, b: &Hello, c: Option<&Login>, d: Duration) -> std::result::Result<Welcome, TransportError> { initiate_as(a, b, c, d).await }
-async fn _829(a: &mut Connection, b: Duration) -> std::result::Result<Hello, TransportError> { receive_hello(a, b).await }
-async fn _830(a: &mut Connection, b: Duration) -> std::result::Result<(Hello, Option<Login>), TransportError> { receive_hello_and_login(a, b).await }
-fn _831(a: &Connection, b: HandshakeRefusal) -> std::result::Result<(), TransportError> { refuse(a, b) }
-fn _832(a: &Connection, b: Welcome) -> std::result::Result<(), TransportError> { welcome(a, b) }
-use quorate_transport::memory as _;
+async fn _449(a: &mut Connection, b: &Hello, c: Duration) -> std::result::Result<Welcome, TransportError> { initiate(a, b, c).await }
+async fn _450(a: &mut Connection, b: &Hello, c: Option<&Login>, d: Duration) -> std::result::Result<Welcome, TransportError> { initiate_as(a, b, c, d).await }
+async fn _451(a: &mut Connection, b: Duration) -> std::result::Result<(Hello, Option<Login>), TransportError> { receive_hello_and_login(a, b).await }
 same!(Chance, Probability);
-variants!(Delay, { Fixed (Duration), Uniform { least: Duration, most: Duration }, Tailed { least: Duration, mean: Duration } });
-fn _833(a: Delay) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Delivery, { from: Endpoint, to: Endpoint, frame: Bytes });
-fn _834(a: Delivery) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(Endpoint, { node: NodeId, port: u64 });
-fn _835(a: Endpoint) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
-fields!(Fabric, { .. });
-fn _836(a: Network, b: FabricOptions) -> Fabric { Fabric::new(a, b) }
-fn _837(a: &Fabric, b: NodeId) -> Memory { Fabric::node(a, b) }
-fn _838<T>(a: &Fabric, b: impl FnOnce(&mut Network, Mono) -> T) -> T { Fabric::with_network::<T>(a, b) }
-fn _839(a: Fabric) -> impl Clone + Send + Sync { a }
-fields!(FabricOptions, { dial_timeout: Duration, link_queue_bytes_max: usize });
-fn _840(a: FabricOptions) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
+fn _452(a: Endpoint) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
 fields!(LinkFaults, { delay: Delay, loss: Probability, duplication: Probability, reordering: Probability, reorder_by: Duration });
-fn _841(a: LinkFaults) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fields!(Memory, { .. });
-fn _842(a: Memory) -> impl Transport + Clone + Send + Sync { a }
-fields!(Network, { .. });
-fn _843(a: u64, b: LinkFaults) -> Network { Network::new(a, b) }
-fn _844(a: &mut Network, b: Mono, c: Endpoint, d: Endpoint, e: Bytes) { Network::send(a, b, c, d, e) }
-fn _845(a: &Network) -> Option<Mono> { Network::next_at(a) }
-fn _846(a: &mut Network, b: Mono) -> Option<Delivery> { Network::poll(a, b) }
-fn _847(a: &mut Network, b: NodeId, c: NodeId, d: LinkFaults) { Network::set_faults(a, b, c, d) }
-fn _848(a: &mut Network, b: LinkFaults) { Network::set_all_faults(a, b) }
-fn _849(a: &mut Network, b: NodeId, c: NodeId) { Network::cut(a, b, c) }
-fn _850(a: &mut Network, b: &[NodeId], c: &[NodeId]) { Network::partition(a, b, c) }
-fn _851(a: &mut Network, b: NodeId, c: NodeId) { Network::heal(a, b, c) }
-fn _852(a: &mut Network) { Network::heal_all(a) }
-fn _853(a: &Network, b: NodeId, c: NodeId) -> bool { Network::is_cut(a, b, c) }
-fn _854(a: &mut Network, b: NodeId, c: NodeId) { Network::clog(a, b, c) }
-fn _855(a: &mut Network, b: Mono, c: NodeId, d: NodeId) { Network::unclog(a, b, c, d) }
-fn _856(a: &mut Network, b: NodeId) { Network::forget(a, b) }
-fn _857(a: &Network) -> u64 { Network::in_flight(a) }
-fn _858(a: &Network) -> NetworkStatistics { Network::statistics(a) }
-fn _859(a: &Network, b: NodeId, c: NodeId) -> NetworkStatistics { Network::link_statistics(a, b, c) }
-fn _860(a: Network) -> impl Send + Sync { a }
-fields!(NetworkStatistics, { sent: u64, sent_bytes: u64, delivered: u64, dropped: u64, duplicated: u64, reordered: u64 });
-fn _861(a: NetworkStatistics) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync + AddAssign { a }
+fn _453(a: &mut Network, b: Mono, c: Endpoint, d: Endpoint, e: Bytes) { Network::send(a, b, c, d, e) }
 same!(quorate_transport::memory::Place, Endpoint);
 fields!(Probability, { .. });
 const _: Probability = Probability::NEVER;
 const _: Probability = Probability::ALWAYS;
-fn _862(a: u32) -> Probability { Probability::per_million(a) }
-fn _863(a: u32) -> Probability { Probability::percent(a) }
-fn _864(a: Probability) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Copy + Send + Sync { a }
+fn _454(a: u32) -> Probability { Probability::per_million(a) }
+fn _455(a: u32) -> Probability { Probability::percent(a) }
+fn _456(a: Probability) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Copy + Send + Sync { a }
 use quorate_transport::tls as _;
 fields!(Authority, { .. });
-fn _865(a: &Path) -> std::result::Result<Authority, TlsFileError> { Authority::read(a) }
-fn _866(a: &Authority) -> Option<u64> { Authority::ends_at(a) }
-fn _867(a: Authority) -> impl Clone + PartialEq + Debug + Send + Sync { a }
+fn _457(a: &Path) -> std::result::Result<Authority, TlsFileError> { Authority::read(a) }
+fn _458(a: &Authority) -> Option<u64> { Authority::ends_at(a) }
+fn _459(a: Authority) -> impl Clone + PartialEq + Debug + Send + Sync { a }
 variants!(ClientCertificate, { Requested, NotRequested });
-fn _868(a: ClientCertificate) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _460(a: ClientCertificate) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(ClientTls, { .. });
-fn _869(a: &Authority, b: Option<&quorate_transport::tls::Identity>) -> ClientTls { ClientTls::new(a, b) }
-fn _870(a: ClientTls) -> ClientTls { ClientTls::optional(a) }
-fn _871(a: ClientTls) -> impl Clone + Debug + Send + Sync { a }
+fn _461(a: &Authority, b: Option<&quorate_transport::tls::Identity>) -> ClientTls { ClientTls::new(a, b) }
+fn _462(a: ClientTls) -> ClientTls { ClientTls::optional(a) }
+fn _463(a: ClientTls) -> impl Clone + Debug + Send + Sync { a }
 fields!(quorate_transport::tls::Identity, { .. });
-fn _872(a: &Path, b: &Path) -> std::result::Result<quorate_transport::tls::Identity, TlsFileError> { quorate_transport::tls::Identity::read(a, b) }
-fn _873(a: &quorate_transport::tls::Identity) -> Option<u64> { quorate_transport::tls::Identity::ends_at(a) }
-fn _874(a: quorate_transport::tls::Identity) -> impl Clone + PartialEq + Debug + Send + Sync { a }
+fn _464(a: &Path, b: &Path) -> std::result::Result<quorate_transport::tls::Identity, TlsFileError> { quorate_transport::tls::Identity::read(a, b) }
+fn _465(a: &quorate_transport::tls::Identity) -> Option<u64> { quorate_transport::tls::Identity::ends_at(a) }
+fn _466(a: quorate_transport::tls::Identity) -> impl Clone + PartialEq + Debug + Send + Sync { a }
 const _: &str = NODE_URI_PREFIX;
 fields!(ServerTls, { .. });
-fn _875(a: &Authority, b: &quorate_transport::tls::Identity, c: &str, d: Option<&str>) -> std::result::Result<ServerTls, TlsFileError> { ServerTls::new(a, b, c, d) }
-async fn _876(a: &ServerTls, b: TcpStream, c: ClientCertificate) -> std::io::Result<Stream> { ServerTls::accept(a, b, c).await }
-fn _877(a: ServerTls) -> impl Clone + Debug + Send + Sync { a }
+fn _467(a: &Authority, b: &quorate_transport::tls::Identity, c: &str, d: Option<&str>) -> std::result::Result<ServerTls, TlsFileError> { ServerTls::new(a, b, c, d) }
+async fn _468(a: &ServerTls, b: TcpStream, c: ClientCertificate) -> std::io::Result<Stream> { ServerTls::accept(a, b, c).await }
+fn _469(a: ServerTls) -> impl Clone + Debug + Send + Sync { a }
 variants!(Stream, { Plain (TcpStream), Tls (Box<TlsStream<TcpStream>>) });
-fn _878(a: &Stream) -> Option<TlsPeer> { Stream::tls(a) }
-fn _879(a: Stream) -> impl Debug + Send + Sync + AsyncRead + AsyncWrite { a }
-fn _880(a: Socket) -> impl From<Stream> { a }
+fn _470(a: &Stream) -> Option<TlsPeer> { Stream::tls(a) }
+fn _471(a: Stream) -> impl Debug + Send + Sync + AsyncRead + AsyncWrite { a }
+fn _472(a: Socket) -> impl From<Stream> { a }
 fields!(TlsFileError, { path: PathBuf, problem: String });
-fn _881(a: TlsFileError) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
+fn _473(a: TlsFileError) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
 fields!(TlsPeer, { .. });
-fn _882(a: &TlsPeer) -> bool { TlsPeer::has_certificate(a) }
-fn _883(a: &TlsPeer, b: &Authority) -> bool { TlsPeer::is_signed_by(a, b) }
-fn _884(a: &TlsPeer, b: &Authority) -> std::result::Result<(), String> { TlsPeer::check_is_node(a, b) }
-fn _885(a: &TlsPeer, b: &str) -> std::result::Result<(), String> { TlsPeer::check_host(a, b) }
-fn _886(a: &TlsPeer) -> Option<String> { TlsPeer::node(a) }
-fn _887(a: TlsPeer) -> impl Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _474(a: &TlsPeer) -> bool { TlsPeer::has_certificate(a) }
+fn _475(a: &TlsPeer, b: &Authority) -> bool { TlsPeer::is_signed_by(a, b) }
+fn _476(a: &TlsPeer, b: &Authority) -> std::result::Result<(), String> { TlsPeer::check_is_node(a, b) }
+fn _477(a: &TlsPeer, b: &str) -> std::result::Result<(), String> { TlsPeer::check_host(a, b) }
+fn _478(a: &TlsPeer) -> Option<String> { TlsPeer::node(a) }
+fn _479(a: TlsPeer) -> impl Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(TlsTransport<F>, { .. }, for [F]);
-fn _888<F: Fn() -> Option<ClientTls> + Send + Sync>(a: Tcp, b: F) -> TlsTransport<F> { TlsTransport::<F>::new(a, b) }
-fn _889<F>(a: TlsTransport<F>) -> impl Send where F: Send { a }
-fn _890<F>(a: TlsTransport<F>) -> impl Sync where F: Sync { a }
-fn _891<F: Fn() -> Option<ClientTls> + Send + Sync>(a: TlsTransport<F>) -> impl Transport { a }
-async fn _892(a: &TcpStream) -> std::io::Result<bool> { begins_with_tls(a).await }
-fn _893(a: &std::io::Error) -> String { explain(a) }
-fn _894(a: &Path) -> std::result::Result<Vec<CertificateDer<'static>>, TlsFileError> { read_certificates(a) }
+fn _480<F: Fn() -> Option<ClientTls> + Send + Sync>(a: Tcp, b: F) -> TlsTransport<F> { TlsTransport::<F>::new(a, b) }
+fn _481<F>(a: TlsTransport<F>) -> impl Send where F: Send { a }
+fn _482<F>(a: TlsTransport<F>) -> impl Sync where F: Sync { a }
+fn _483<F: Fn() -> Option<ClientTls> + Send + Sync>(a: TlsTransport<F>) -> impl Transport { a }
+async fn _484(a: &TcpStream) -> std::io::Result<bool> { begins_with_tls(a).await }
+fn _485(a: &std::io::Error) -> String { explain(a) }
+fn _486(a: &Path) -> std::result::Result<Vec<CertificateDer<'static>>, TlsFileError> { read_certificates(a) }
 fields!(Actor, { node: NodeId, incarnation: u64 });
-fn _895(a: Actor) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
+fn _487(a: Actor) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
 fields!(AsOf, { written: Timestamp, ahead: Timestamp, purged: Timestamp });
-fn _896(a: Timestamp, b: Timestamp) -> AsOf { AsOf::settled(a, b) }
-fn _897(a: Timestamp, b: Timestamp) -> AsOf { AsOf::stamped(a, b) }
-fn _898(a: AsOf, b: Timestamp) -> bool { AsOf::is_later(a, b) }
-fn _899(a: AsOf, b: RecordRef<'_>) -> bool { AsOf::includes(a, b) }
-fn _900(a: AsOf) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Copy + Send + Sync { a }
+fn _488(a: Timestamp, b: Timestamp) -> AsOf { AsOf::settled(a, b) }
+fn _489(a: Timestamp, b: Timestamp) -> AsOf { AsOf::stamped(a, b) }
+fn _490(a: AsOf, b: Timestamp) -> bool { AsOf::is_later(a, b) }
+fn _491(a: AsOf, b: RecordRef<'_>) -> bool { AsOf::includes(a, b) }
+fn _492(a: AsOf) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Copy + Send + Sync { a }
 fields!(BucketId, { keyspace: KeyspaceId, partition: PartitionId });
-fn _901(a: BucketId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
+fn _493(a: BucketId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
 fields!(CausalContext, { .. });
-fn _902(a: &CausalContext) -> Option<Version> { CausalContext::version(a) }
-fn _903(a: &CausalContext) -> Vec<(NodeId, u64)> { CausalContext::clock(a) }
-fn _904(a: &CausalContext) -> &[DotRange] { CausalContext::ranges(a) }
-fn _905(a: &CausalContext) -> Timestamp { CausalContext::pruned(a) }
-fn _906(a: &mut CausalContext, b: &CausalContext) { CausalContext::merge(a, b) }
-fn _907(a: &CausalContext, b: Dot) -> bool { CausalContext::contains(a, b) }
-fn _908(a: &CausalContext, b: &CausalContext, c: Timestamp) -> bool { CausalContext::covers(a, b, c) }
-fn _909(a: &mut CausalContext, b: KeyspaceId, c: &[u8]) { CausalContext::set_key(a, b, c) }
-fn _910(a: &CausalContext) -> bool { CausalContext::is_of_siblings(a) }
-fn _911(a: &CausalContext, b: KeyspaceId, c: &[u8]) -> bool { CausalContext::is_of(a, b, c) }
-fn _912(a: CausalContext) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + From<Version> + Default + Debug + Display + Hash + Extend<DotRange> + Send + Sync + FromStr<Err = ContextInvalid> { a }
-fields!(ClockSkew, { theirs_ms: u64, ours_ms: u64, skew_max_ms: u64 });
-fn _913(a: ClockSkew) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
-fields!(ClusterId, (u64));
-fn _914(a: &str) -> ClusterId { ClusterId::of_name(a) }
-fn _915(a: ClusterId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync + FromStr<Err = NumberInvalid> { a }
+fn _494(a: &CausalContext) -> Option<Version> { CausalContext::version(a) }
+fn _495(a: &CausalContext) -> Vec<(NodeId, u64)> { CausalContext::clock(a) }
+fn _496(a: &CausalContext) -> &[DotRange] { CausalContext::ranges(a) }
+fn _497(a: &CausalContext) -> Timestamp { CausalContext::pruned(a) }
+fn _498(a: &mut CausalContext, b: &CausalContext) { CausalContext::merge(a, b) }
+fn _499(a: &CausalContext, b: Dot) -> bool { CausalContext::contains(a, b) }
+fn _500(a: &CausalContext, b: &CausalContext, c: Timestamp) -> bool { CausalContext::covers(a, b, c) }
+fn _501(a: &mut CausalContext, b: KeyspaceId, c: &[u8]) { CausalContext::set_key(a, b, c) }
+fn _502(a: &CausalContext) -> bool { CausalContext::is_of_siblings(a) }
+fn _503(a: &CausalContext, b: KeyspaceId, c: &[u8]) -> bool { CausalContext::is_of(a, b, c) }
+fn _504(a: CausalContext) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + From<Version> + Default + Debug + Display + Hash + Extend<DotRange> + Send + Sync + FromStr<Err = ContextInvalid> { a }
 variants!(ConflictPolicy, { Lww, Siblings });
-fn _916(a: ConflictPolicy) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Display + Hash + Copy + Send + Sync + FromStr<Err = &'static str> { a }
+fn _505(a: ConflictPolicy) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Display + Hash + Copy + Send + Sync + FromStr<Err = &'static str> { a }
 fields!(ContextInvalid,);
-fn _917(a: ContextInvalid) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
-fields!(quorate_types::Cut, { .. });
-const _: quorate_types::Cut = quorate_types::Cut::WHOLE;
-const _: quorate_types::Cut = quorate_types::Cut::FINEST;
-fn _918(a: usize) -> quorate_types::Cut { quorate_types::Cut::of_at_least(a) }
-fn _919(a: quorate_types::Cut) -> usize { quorate_types::Cut::ranges(a) }
-fn _920(a: quorate_types::Cut, b: Token) -> u8 { quorate_types::Cut::range_of(a, b) }
-fn _921(a: quorate_types::Cut, b: PartitionId, c: u8) -> Token { quorate_types::Cut::first_token(a, b, c) }
-fn _922(a: quorate_types::Cut) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + TryFrom<u8, Error = &'static str> + Default + Debug + Hash + Copy + Send + Sync { a }
+fn _506(a: ContextInvalid) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
+fields!(Cut, { .. });
+const _: Cut = Cut::WHOLE;
+const _: Cut = Cut::FINEST;
+fn _507(a: usize) -> Cut { Cut::of_at_least(a) }
+fn _508(a: Cut) -> usize { Cut::ranges(a) }
+fn _509(a: Cut, b: Token) -> u8 { Cut::range_of(a, b) }
+fn _510(a: Cut, b: PartitionId, c: u8) -> Token { Cut::first_token(a, b, c) }
+fn _511(a: Cut) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + TryFrom<u8, Error = &'static str> + Default + Debug + Hash + Copy + Send + Sync { a }
 const _: &str = DISK_SPACE;
 fields!(DiskId, (u128));
-fn _923(a: DiskId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync { a }
+fn _512(a: DiskId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync { a }
 fields!(Dot, { actor: Actor, at: Timestamp });
-fn _924(a: Dot) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
-fn _925(a: DotRange) -> impl From<Dot> { a }
+fn _513(a: Dot) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
+fn _514(a: DotRange) -> impl From<Dot> { a }
 fields!(DotRange, { actor: Actor, after: Timestamp, through: Timestamp, counter: u64 });
-fn _926(a: DotRange) -> Dot { DotRange::last(a) }
-fn _927(a: DotRange) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + From<Dot> + Debug + Hash + Copy + Send + Sync { a }
-fn _928(a: CausalContext) -> impl Extend<DotRange> { a }
+fn _515(a: DotRange) -> Dot { DotRange::last(a) }
+fn _516(a: DotRange) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + From<Dot> + Debug + Hash + Copy + Send + Sync { a }
+fn _517(a: CausalContext) -> impl Extend<DotRange> { a }
 fields!(EncodedChain, { ballot: Version, bytes: Bytes });
-fn _929(a: EncodedChain) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(Expiry, { version: Version, at_ms: Option<u64> });
-fn _930(a: Expiry, b: Version) -> bool { Expiry::marks_siblings(a, b) }
-fn _931(a: Expiry) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Copy + Send + Sync { a }
+fn _518(a: EncodedChain) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _519(a: Expiry, b: Version) -> bool { Expiry::marks_siblings(a, b) }
 fields!(FutureStamps, { .. });
-fn _932(a: Timestamp) -> bool { FutureStamps::issued(a) }
-fn _933(a: usize, b: Generation) -> FutureStamps { FutureStamps::new(a, b) }
-fn _934(a: &mut FutureStamps, b: Timestamp) -> Option<Timestamp> { FutureStamps::issue(a, b) }
-fn _935(a: &FutureStamps) -> Timestamp { FutureStamps::latest(a) }
-fn _936(a: FutureStamps) -> impl Clone + Debug + Send + Sync { a }
-fields!(Generation, (u64));
-fn _937(a: Option<Generation>, b: u64) -> Generation { Generation::next(a, b) }
-fn _938(a: Generation) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Hash + Copy + Send + Sync { a }
-fields!(HexId<N>, { .. }, for [const N: usize]);
-fn _939<const N: usize>(a: [u8; N]) -> Option<HexId<N>> { HexId::<N>::new(a) }
-fn _940<const N: usize>(a: &str) -> Option<HexId<N>> { HexId::<N>::from_hex(a) }
-fn _941<const N: usize>(a: HexId<N>) -> [u8; N] { HexId::<N>::bytes(a) }
-fn _942<const N: usize>(a: HexId<N>) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync { a }
-fields!(Hlc, { .. });
-fn _943(a: usize, b: Timestamp, c: Duration) -> Hlc { Hlc::new(a, b, c) }
-fn _944(a: &mut Hlc, b: u64) -> std::result::Result<Timestamp, HlcExhausted> { Hlc::issue(a, b) }
-fn _945(a: &mut Hlc, b: Timestamp, c: u64) -> std::result::Result<(), ClockSkew> { Hlc::observe(a, b, c) }
-fn _946(a: &Hlc, b: u64, c: Duration) -> Option<Timestamp> { Hlc::ceiling_wanted(a, b, c) }
-fn _947(a: &mut Hlc, b: Timestamp) { Hlc::raise_ceiling(a, b) }
-fn _948(a: &Hlc) -> Timestamp { Hlc::latest(a) }
-fn _949(a: Hlc) -> impl Clone + Debug + Send + Sync { a }
-fields!(HlcExhausted, { ceiling: Timestamp });
-fn _950(a: HlcExhausted) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
-fields!(Key, { .. });
-fn _951(a: impl Into<Bytes>) -> std::result::Result<Key, KeyInvalid> { Key::new(a) }
-fn _952(a: &Key) -> &Bytes { Key::bytes(a) }
-fn _953(a: Key) -> Bytes { Key::into_bytes(a) }
-fn _954(a: Key) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + AsRef<[u8]> + Debug + Display + Hash + Send + Sync { a }
-variants!(KeyInvalid, { Empty, TooLong { bytes: usize }, .. });
-fn _955(a: KeyInvalid) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
+fn _520(a: Timestamp) -> bool { FutureStamps::issued(a) }
+fn _521(a: usize, b: Generation) -> FutureStamps { FutureStamps::new(a, b) }
+fn _522(a: &mut FutureStamps, b: Timestamp) -> Option<Timestamp> { FutureStamps::issue(a, b) }
+fn _523(a: &FutureStamps) -> Timestamp { FutureStamps::latest(a) }
+fn _524(a: FutureStamps) -> impl Clone + Debug + Send + Sync { a }
 fields!(KeyVote<'a>, (RecordRef<'a>), for ['a]);
-fn _956(a: Version) -> quorate_types::Record { KeyVote::<'_>::open(a) }
-fn _957(a: Version, b: Option<EncodedChain>) -> quorate_types::Record { KeyVote::<'_>::closed(a, b) }
-fn _958(a: KeyVote<'_>) -> Version { KeyVote::<'_>::promise(a) }
-fn _959(a: KeyVote<'_>) -> bool { KeyVote::<'_>::is_open(a) }
-fn _960(a: KeyVote<'_>) -> Option<Version> { KeyVote::<'_>::ballot(a) }
-fn _961(a: KeyVote<'_>) -> Option<EncodedChain> { KeyVote::<'_>::chain(a) }
-fn _962<'a>(a: KeyVote<'a>) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(KeyedRecord, { keyspace: KeyspaceId, token: Token, key: Bytes, record: quorate_types::Record });
-fn _963(a: &KeyedRecord) -> BucketId { KeyedRecord::bucket(a) }
-fn _964(a: &KeyedRecord) -> usize { KeyedRecord::bytes(a) }
-fn _965(a: KeyedRecord) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(KeyspaceId, (u32));
-fn _966(a: &str) -> KeyspaceId { KeyspaceId::of_name(a) }
-fn _967(a: KeyspaceId) -> KeyspaceId { KeyspaceId::for_stand_ins(a) }
-fn _968(a: KeyspaceId) -> KeyspaceId { KeyspaceId::for_votes(a) }
-fn _969(a: KeyspaceId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync + FromStr<Err = NumberInvalid> { a }
+fn _525(a: Version) -> Record { KeyVote::<'_>::open(a) }
+fn _526(a: Version, b: Option<EncodedChain>) -> Record { KeyVote::<'_>::closed(a, b) }
+fn _527(a: KeyVote<'_>) -> Version { KeyVote::<'_>::promise(a) }
+fn _528(a: KeyVote<'_>) -> bool { KeyVote::<'_>::is_open(a) }
+fn _529(a: KeyVote<'_>) -> Option<Version> { KeyVote::<'_>::ballot(a) }
+fn _530(a: KeyVote<'_>) -> Option<EncodedChain> { KeyVote::<'_>::chain(a) }
+fn _531<'a>(a: KeyVote<'a>) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fields!(KeyedRecord, { keyspace: KeyspaceId, token: Token, key: Bytes, record: Record });
+fn _532(a: &KeyedRecord) -> BucketId { KeyedRecord::bucket(a) }
+fn _533(a: &KeyedRecord) -> usize { KeyedRecord::bytes(a) }
+fn _534(a: KeyedRecord) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _535(a: KeyspaceId) -> KeyspaceId { KeyspaceId::for_stand_ins(a) }
+fn _536(a: KeyspaceId) -> KeyspaceId { KeyspaceId::for_votes(a) }
 fields!(KeyspacePolicy, { n: usize, read_level: Level, write_level: Level, read_repair: ReadRepairPolicy, hinted_handoff: bool, protect: bool, sloppy: bool, conflict: ConflictPolicy });
-fn _970(a: &KeyspacePolicy) -> bool { KeyspacePolicy::has_siblings(a) }
-fn _971(a: &KeyspacePolicy) -> Level { KeyspacePolicy::page_level(a) }
-fn _972(a: &KeyspacePolicy, b: Level) -> bool { KeyspacePolicy::is_sloppy_at(a, b) }
-fn _973(a: &KeyspacePolicy, b: Level) -> ReadRepairPolicy { KeyspacePolicy::read_repair_at(a, b) }
-fn _974(a: KeyspacePolicy) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + TryFrom<(usize, Level, Level, ReadRepairPolicy, bool, bool, u8), Error = &'static str> + Default + Debug + Hash + Copy + Send + Sync { a }
-fn _975(a: (usize, Level, Level, ReadRepairPolicy, bool, bool, u8)) -> impl From<KeyspacePolicy> { a }
-variants!(Level, { One, Two, Three, Quorum, All, Exactly (u8), Linearizable });
-fn _976(a: Level, b: usize) -> std::result::Result<usize, LevelUnmeetable> { Level::required(a, b) }
-fn _977(a: Level) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Display + Hash + Copy + Send + Sync + FromStr<Err = LevelInvalid> { a }
-fields!(LevelInvalid, (String));
-fn _978(a: LevelInvalid) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
-fields!(LevelUnmeetable, { level: Level, required: usize, n: usize });
-fn _979(a: LevelUnmeetable) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
-fn _980(a: Refusal) -> impl From<LevelUnmeetable> { a }
+fn _537(a: &KeyspacePolicy) -> bool { KeyspacePolicy::has_siblings(a) }
+fn _538(a: &KeyspacePolicy) -> Level { KeyspacePolicy::page_level(a) }
+fn _539(a: &KeyspacePolicy, b: Level) -> bool { KeyspacePolicy::is_sloppy_at(a, b) }
+fn _540(a: &KeyspacePolicy, b: Level) -> ReadRepairPolicy { KeyspacePolicy::read_repair_at(a, b) }
+fn _541(a: KeyspacePolicy) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + TryFrom<(usize, Level, Level, ReadRepairPolicy, bool, bool, u8), Error = &'static str> + Default + Debug + Hash + Copy + Send + Sync { a }
+fn _542(a: (usize, Level, Level, ReadRepairPolicy, bool, bool, u8)) -> impl From<KeyspacePolicy> { a }
+fn _543(a: Refusal) -> impl From<LevelUnmeetable> { a }
 fields!(ListedKey, { key: Bytes, newest: Timestamp, digest: u64 });
-fn _981(a: ListedKey) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-variants!(Merge, { Changed, Unchanged });
-fn _982(a: Merge) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(Mono, (u64));
-fn _983(a: Mono, b: Mono) -> Duration { Mono::since(a, b) }
-fn _984(a: Mono) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Hash + Copy + Send + Sync + Add<Duration, Output = Mono> { a }
+fn _544(a: ListedKey) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 const _: usize = NAME_BYTES_MAX;
-fields!(NodeId, (u32));
-fn _985(a: &str) -> NodeId { NodeId::of_name(a) }
-fn _986(a: NodeId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync + FromStr<Err = NumberInvalid> { a }
-fields!(NodeTiming, { node: NodeId, elapsed_us: u32, version: Option<Version> });
-fn _987(a: NodeTiming) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 variants!(NotText, { NotUtf8 { line: usize, column: usize, byte: u8 }, BrokenUtf16 { line: usize } });
-fn _988(a: NotText, b: usize) -> NotText { NotText::at_line(a, b) }
-fn _989(a: NotText) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
-fields!(Now, { mono: Mono, wall_ms: u64 });
-fn _990(a: Now) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fields!(NumberInvalid, { text: String, digits: usize });
-fn _991(a: NumberInvalid) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
-const _: usize = PARTITIONS;
-variants!(PageStart<B>, { First, After (B), At (Token) }, for [B]);
-fn _992<B: AsRef<[u8]>>(a: &PageStart<B>) -> PageStart<&[u8]> { PageStart::<B>::as_deref(a) }
-fn _993<B: AsRef<[u8]>>(a: &PageStart<B>) -> usize { PageStart::<B>::key_bytes(a) }
-fn _994<B>(a: PageStart<B>) -> impl Send where B: Send { a }
-fn _995<B>(a: PageStart<B>) -> impl Sync where B: Sync { a }
-fn _996<B: Clone>(a: PageStart<B>) -> impl Clone { a }
-fn _997<B: Copy>(a: PageStart<B>) -> impl Copy { a }
-fn _998<B: Debug>(a: PageStart<B>) -> impl Debug { a }
-fn _999<B>(a: PageStart<B>) -> impl From<Option<B>> + Default { a }
-fn _1000<B: PartialEq>(a: PageStart<B>) -> impl PartialEq { a }
-fn _1001<B: Eq>(a: PageStart<B>) -> impl Eq { a }
-fn _1002<B: Hash>(a: PageStart<B>) -> impl Hash { a }
-fn _1003<B>(a: PageStart<B>) -> impl Serialize where B: Serialize { a }
-fn _1004<'de, B>(a: PageStart<B>) -> impl Deserialize<'de> where B: Deserialize<'de> { a }
-fields!(PartitionId, (u16));
-fn _1005() -> impl ExactSizeIterator<Item = PartitionId> { PartitionId::all() }
-fn _1006(a: PartitionId, b: usize) -> usize { PartitionId::shard(a, b) }
-fn _1007(a: PartitionId) -> Token { PartitionId::first_token(a) }
-fn _1008(a: PartitionId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync { a }
-variants!(ReadOutcome, { Found { record: quorate_types::Record }, Deleted { version: Version }, NotFound { expired: Option<Version> }, Unavailable { required: u8, alive: u8 }, TimedOut { answered: u8, required: u8 }, Rejected { reason: Refusal } });
-fn _1009(a: ReadOutcome) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-variants!(ReadRepair, { None, Blocking (Vec<NodeId>) });
-fn _1010(a: ReadRepair) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
+fn _545(a: NotText, b: usize) -> NotText { NotText::at_line(a, b) }
+fn _546(a: NotText) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
 variants!(ReadRepairPolicy, { Blocking, Background, Off });
-fn _1011(a: ReadRepairPolicy) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Display + Hash + Copy + Send + Sync { a }
-fields!(Receipt, { coordinator: NodeId, replicas: Vec<NodeId>, queried: Vec<NodeTiming>, answered: Vec<NodeTiming>, hinted: Vec<NodeId>, refused: Vec<(NodeId, Refusal)>, repair: ReadRepair });
-fn _1012(a: &Receipt) -> impl Iterator<Item = NodeId> { Receipt::stand_ins(a) }
-fn _1013(a: Receipt) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(quorate_types::Record, { version: Version, value: Option<Bytes>, expiry: Expiry });
-fn _1014(a: Version, b: impl Into<Bytes>, c: Option<u64>) -> quorate_types::Record { quorate_types::Record::put(a, b, c) }
-fn _1015(a: Version) -> quorate_types::Record { quorate_types::Record::tombstone(a) }
-fn _1016(a: &mut quorate_types::Record, b: &quorate_types::Record) -> Merge { quorate_types::Record::merge(a, b) }
-fn _1017(a: &quorate_types::Record) -> RecordRef<'_> { quorate_types::Record::view(a) }
-fn _1018(a: quorate_types::Record, b: &quorate_types::Record) -> quorate_types::Record { quorate_types::Record::merged(a, b) }
-fn _1019(a: &quorate_types::Record) -> Version { quorate_types::Record::newest(a) }
-fn _1020(a: &quorate_types::Record, b: u64) -> bool { quorate_types::Record::is_expired(a, b) }
-fn _1021(a: quorate_types::Record) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
-fields!(RecordRef<'a>, { version: Version, value: Option<&'a [u8]>, expiry: Expiry }, for ['a]);
-fn _1022<'a>(a: Version) -> RecordRef<'a> { RecordRef::<'a>::tombstone(a) }
-fn _1023<'a>(a: RecordRef<'a>, b: RecordRef<'a>) -> bool { RecordRef::<'a>::includes(a, b) }
-fn _1024<'a>(a: &mut RecordRef<'a>, b: RecordRef<'a>) -> Merge { RecordRef::<'a>::merge(a, b) }
-fn _1025<'a>(a: RecordRef<'a>) -> Version { RecordRef::<'a>::newest(a) }
-fn _1026<'a>(a: RecordRef<'a>) -> Option<Timestamp> { RecordRef::<'a>::dead_from(a) }
-fn _1027<'a>(a: RecordRef<'a>) -> quorate_types::Record { RecordRef::<'a>::to_record(a) }
-fn _1028(a: RecordRef<'_>) -> bool { RecordRef::<'_>::has_siblings(a) }
-fn _1029<'a>(a: RecordRef<'a>) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _547(a: ReadRepairPolicy) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Display + Hash + Copy + Send + Sync { a }
+fn _548(a: &Receipt) -> impl Iterator<Item = NodeId> { Receipt::stand_ins(a) }
+fn _549<'a>(a: Version) -> RecordRef<'a> { RecordRef::<'a>::tombstone(a) }
+fn _550<'a>(a: RecordRef<'a>, b: RecordRef<'a>) -> bool { RecordRef::<'a>::includes(a, b) }
+fn _551<'a>(a: RecordRef<'a>) -> Version { RecordRef::<'a>::newest(a) }
+fn _552<'a>(a: RecordRef<'a>) -> Option<Timestamp> { RecordRef::<'a>::dead_from(a) }
+fn _553(a: RecordRef<'_>) -> bool { RecordRef::<'_>::has_siblings(a) }
 variants!(Refusal, { DeadlinePassed, Overloaded { limit: String }, RingMismatch { theirs: u64, ours: u64 }, NotReplica, UnknownKeyspace, ClockSkew { ahead_ms: u64, skew_max_ms: u64 }, KeyLength { bytes: u64, bytes_max: u64 }, ValueTooLarge { bytes: u64, bytes_max: u64 }, LevelUnmeetable { required: u8, n: u8 }, LogFailed, ShuttingDown, Unsupported { what: String }, Unreachable, NewestUnknown { answered: u8, required: u8 }, ClockBehind { newest_ms: u64, ours_ms: u64, skew_max_ms: u64 }, ClockAhead { ahead_ms: u64, skew_max_ms: u64 }, Protected, PeerTooOld { node: String }, CatchingUp, BelowSeal { sealed_ms: u64 }, Promised { version: Version }, Denied { user: String, missing: String }, .. });
-fn _1030() -> Refusal { Refusal::disk_full() }
-fn _1031() -> Refusal { Refusal::memory_full() }
-fn _1032(a: &Refusal) -> bool { Refusal::is_memory_full(a) }
-fn _1033() -> Refusal { Refusal::value_unreadable() }
-fn _1034() -> Refusal { Refusal::too_late() }
-fn _1035() -> Refusal { Refusal::contended() }
-fn _1036() -> Refusal { Refusal::behind_session() }
-fn _1037(a: &str, b: usize) -> Refusal { Refusal::too_many_siblings(a, b) }
-fn _1038(a: &Refusal) -> bool { Refusal::is_too_many_siblings(a) }
-fn _1039(a: &Refusal) -> bool { Refusal::is_too_late(a) }
-fn _1040(a: Refusal) -> Refusal { Refusal::for_older(a) }
-fn _1041(a: &Refusal) -> bool { Refusal::is_disk_full(a) }
-fn _1042(a: Refusal) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + From<LevelUnmeetable> + std::error::Error + Debug + Display + Send + Sync { a }
-fields!(SessionId, (u64));
-const _: SessionId = SessionId::NONE;
-fn _1043(a: SessionId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
+fn _554() -> Refusal { Refusal::disk_full() }
+fn _555() -> Refusal { Refusal::memory_full() }
+fn _556(a: &Refusal) -> bool { Refusal::is_memory_full(a) }
+fn _557() -> Refusal { Refusal::value_unreadable() }
+fn _558() -> Refusal { Refusal::too_late() }
+fn _559() -> Refusal { Refusal::contended() }
+fn _560() -> Refusal { Refusal::behind_session() }
+fn _561(a: &str, b: usize) -> Refusal { Refusal::too_many_siblings(a, b) }
+fn _562(a: &Refusal) -> bool { Refusal::is_too_many_siblings(a) }
+fn _563(a: &Refusal) -> bool { Refusal::is_too_late(a) }
+fn _564(a: Refusal) -> Refusal { Refusal::for_older(a) }
+fn _565(a: &Refusal) -> bool { Refusal::is_disk_full(a) }
+fn _566(a: Refusal) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + From<LevelUnmeetable> + std::error::Error + Debug + Display + Send + Sync { a }
 fields!(Sibling, { version: Version, dot: Dot, value: Bytes, expires_at_ms: Option<u64> });
-fn _1044(a: &Sibling, b: u64) -> bool { Sibling::is_expired(a, b) }
-fn _1045(a: &Sibling) -> quorate_types::Record { Sibling::to_record(a) }
-fn _1046(a: Sibling) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Send + Sync { a }
+fn _567(a: &Sibling, b: u64) -> bool { Sibling::is_expired(a, b) }
+fn _568(a: &Sibling) -> Record { Sibling::to_record(a) }
+fn _569(a: Sibling) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Send + Sync { a }
 fields!(Siblings, { values: Vec<Sibling>, context: CausalContext });
-fn _1047(a: RecordRef<'_>) -> Siblings { Siblings::of(a) }
-fn _1048(a: Siblings, b: Version) -> quorate_types::Record { Siblings::into_record(a, b) }
-fn _1049(a: RecordRef<'_>, b: RecordRef<'_>) -> quorate_types::Record { Siblings::merged(a, b) }
-fn _1050(a: &mut Siblings) { Siblings::prune(a) }
-fn _1051(a: Siblings, b: u64, c: Option<TruncationMark>) -> Siblings { Siblings::visible(a, b, c) }
-fn _1052(a: Siblings) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
-same!(SpanId, HexId<8>);
-fields!(Timestamp, (u64));
-fn _1053(a: u64, b: u16) -> Timestamp { Timestamp::from_parts(a, b) }
-fn _1054(a: Timestamp) -> u64 { Timestamp::wall_ms(a) }
-fn _1055(a: Timestamp) -> u16 { Timestamp::counter(a) }
-fn _1056(a: Timestamp) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Hash + Copy + Send + Sync { a }
-fields!(Token, (u64));
-fn _1057(a: &[u8], b: u64) -> Token { Token::of(a, b) }
-fn _1058(a: Token) -> PartitionId { Token::partition(a) }
-fn _1059(a: Token) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
+fn _570(a: RecordRef<'_>) -> Siblings { Siblings::of(a) }
+fn _571(a: Siblings, b: Version) -> Record { Siblings::into_record(a, b) }
+fn _572(a: RecordRef<'_>, b: RecordRef<'_>) -> Record { Siblings::merged(a, b) }
+fn _573(a: &mut Siblings) { Siblings::prune(a) }
+fn _574(a: Siblings, b: u64, c: Option<TruncationMark>) -> Siblings { Siblings::visible(a, b, c) }
+fn _575(a: Siblings) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
 fields!(TomlFault, { line: usize, column: usize, what: String });
-fn _1060(a: TomlFault) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(quorate_types::Trace, { id: TraceId, parent: SpanId, flags: u8 });
-const _: u8 = quorate_types::Trace::SAMPLED;
-fn _1061(a: quorate_types::Trace) -> bool { quorate_types::Trace::is_sampled(a) }
-fn _1062(a: quorate_types::Trace, b: SpanId) -> quorate_types::Trace { quorate_types::Trace::passed_on_by(a, b) }
-fn _1063(a: quorate_types::Trace) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-same!(TraceId, HexId<16>);
+fn _576(a: TomlFault) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(TruncationMark, (Timestamp));
-fn _1064(a: TruncationMark, b: RecordRef<'_>) -> Option<quorate_types::Record> { TruncationMark::over_siblings(a, b) }
-fn _1065(a: TruncationMark) -> Version { TruncationMark::version(a) }
-fn _1066(a: TruncationMark) -> quorate_types::Record { TruncationMark::tombstone(a) }
-fn _1067(a: TruncationMark, b: RecordRef<'_>) -> Option<RecordRef<'_>> { TruncationMark::over(a, b) }
-fn _1068(a: TruncationMark) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
-fields!(Version, { timestamp: Timestamp, node: NodeId });
-fn _1069(a: Timestamp, b: NodeId) -> Version { Version::new(a, b) }
-fn _1070(a: Version) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync + FromStr<Err = VersionInvalid> { a }
-fn _1071(a: CausalContext) -> impl From<Version> { a }
-fields!(VersionInvalid, (String));
-fn _1072(a: VersionInvalid) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
-variants!(WriteOutcome, { Written { version: Version, expires_at_ms: Option<u64>, acked: u8, required: u8 }, Unavailable { required: u8, alive: u8 }, Indeterminate { acked: u8, required: u8, version: Option<Version>, expires_at_ms: Option<u64> }, Rejected { reason: Refusal } });
-fn _1073(a: WriteOutcome) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fn _1074(a: &str) -> &str { bare_value(a) }
-use quorate_types::crash_point as _;
-fn _1075(a: &[u8]) -> std::result::Result<Cow<'_, str>, NotText> { decode_text(a) }
+fn _577(a: TruncationMark, b: RecordRef<'_>) -> Option<Record> { TruncationMark::over_siblings(a, b) }
+fn _578(a: TruncationMark) -> Version { TruncationMark::version(a) }
+fn _579(a: TruncationMark) -> Record { TruncationMark::tombstone(a) }
+fn _580(a: TruncationMark, b: RecordRef<'_>) -> Option<RecordRef<'_>> { TruncationMark::over(a, b) }
+fn _581(a: TruncationMark) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
+fn _582(a: CausalContext) -> impl From<Version> { a }
+fn _583(a: &str) -> &str { bare_value(a) }
+fn _584(a: &[u8]) -> std::result::Result<Cow<'_, str>, NotText> { decode_text(a) }
 use quorate_types::failpoints as _;
 fields!(Crash, { at: Point, nth: u64, at_once: bool, stop: Box<dyn Fn()> });
-fn _1076(a: Crash) -> impl Debug { a }
+fn _585(a: Crash) -> impl Debug { a }
 fields!(Crashed, { at: Point });
-fn _1077(a: Crashed) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _586(a: Crashed) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Failpoints, { .. });
-fn _1078(a: Option<Seeds>) -> Failpoints { Failpoints::new(a) }
-fn _1079(a: &mut Failpoints, b: Crash) { Failpoints::plan(a, b) }
-fn _1080(a: &mut Failpoints) { Failpoints::disable(a) }
-fn _1081(a: &mut Failpoints) { Failpoints::be_plain(a) }
-fn _1082(a: &mut Failpoints) -> Option<Point> { Failpoints::take_noted(a) }
-fn _1083(a: &Failpoints, b: Point) -> u64 { Failpoints::count(a, b) }
-fn _1084(a: Failpoints) -> impl Default + Debug { a }
+fn _587(a: Option<Seeds>) -> Failpoints { Failpoints::new(a) }
+fn _588(a: &mut Failpoints, b: Crash) { Failpoints::plan(a, b) }
+fn _589(a: &mut Failpoints) { Failpoints::disable(a) }
+fn _590(a: &mut Failpoints) { Failpoints::be_plain(a) }
+fn _591(a: &mut Failpoints) -> Option<Point> { Failpoints::take_noted(a) }
+fn _592(a: &Failpoints, b: Point) -> u64 { Failpoints::count(a, b) }
+fn _593(a: Failpoints) -> impl Default + Debug { a }
 variants!(quorate_types::failpoints::Kind, { Crash, Rare });
-fn _1085(a: quorate_types::failpoints::Kind) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _594(a: quorate_types::failpoints::Kind) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Point, { .. });
 const _: usize = Point::COUNT;
-fn _1086() -> impl Iterator<Item = Point> { Point::all() }
-const fn _1087(a: &str) -> Point { Point::named(a) }
-fn _1088(a: &str) -> Option<Point> { Point::find(a) }
-fn _1089(a: Point) -> &'static str { Point::name(a) }
-fn _1090(a: Point) -> quorate_types::failpoints::Kind { Point::kind(a) }
-fn _1091(a: Point) -> &'static str { Point::description(a) }
-fn _1092(a: Point) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Copy + Send + Sync { a }
+fn _595() -> impl Iterator<Item = Point> { Point::all() }
+const fn _596(a: &str) -> Point { Point::named(a) }
+fn _597(a: &str) -> Option<Point> { Point::find(a) }
+fn _598(a: Point) -> &'static str { Point::name(a) }
+fn _599(a: Point) -> quorate_types::failpoints::Kind { Point::kind(a) }
+fn _600(a: Point) -> &'static str { Point::description(a) }
+fn _601(a: Point) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Copy + Send + Sync { a }
 fields!(Seeds, { sites: u64, times: u64 });
-fn _1093(a: Seeds) -> impl Clone + Debug + Copy + Send + Sync { a }
-fn _1094(a: Point) -> bool { fires(a) }
-fn _1095(a: Point) { pass(a) }
-fn _1096<R>(a: &mut Failpoints, b: impl FnOnce() -> R) -> std::result::Result<R, Crashed> { with_failpoints::<R>(a, b) }
-fn _1097(a: &str) -> bool { is_name(a) }
-fn _1098(a: &str) -> Vec<u8> { key_from_text(a) }
-fn _1099(a: &[u8]) -> String { key_to_text(a) }
-use quorate_types::limits as _;
-const _: usize = FRAME_BYTES_MAX;
-const _: usize = KEY_BYTES_MAX;
+fn _602(a: Seeds) -> impl Clone + Debug + Copy + Send + Sync { a }
+fn _603(a: Point) -> bool { fires(a) }
+fn _604(a: Point) { pass(a) }
+fn _605<R>(a: &mut Failpoints, b: impl FnOnce() -> R) -> std::result::Result<R, Crashed> { with_failpoints::<R>(a, b) }
+fn _606(a: &str) -> bool { is_name(a) }
+fn _607(a: &str) -> Vec<u8> { key_from_text(a) }
+fn _608(a: &[u8]) -> String { key_to_text(a) }
 const _: usize = PAST_RANGES_MAX;
-const _: usize = REPLICAS_MAX;
-const _: usize = SHARDS_MAX;
 const _: usize = SIBLINGS_MAX;
 const _: usize = SIBLINGS_WARN;
-const _: usize = VALUE_BYTES_DEFAULT;
-const _: usize = VALUE_BYTES_MAX;
-fn _1100(a: &str, b: usize) -> (usize, usize) { line_and_column(a, b) }
-fn _1101(a: char) -> Option<&'static str> { lookalike(a) }
+fn _609(a: &str, b: usize) -> (usize, usize) { line_and_column(a, b) }
+fn _610(a: char) -> Option<&'static str> { lookalike(a) }
 use quorate_types::mutant as _;
-use quorate_types::mutants as _;
 variants!(Mutant, { AckBeforeDurable, MemoryBeforeLog, FailedLogAcks, RefusedIsAcked, DuplicateAckCounts, ForeignAckCounts, WriteOneShort, LostIsRefused, DuplicateRestamped, RetryRestamped, ReadOneShort, RepairNotAwaited, RepairWritesOlder, RepairRestamps, ReplicaJudgesExpiry, OverwrittenUncompared, NoHintForRefused, NoHintForLost, NoHintForSilent, NoHintForDown, NoHintForDelete, HintDeletedBeforeAck, FailedHintIsDelivered, HintsNotSynced, HintsForgottenAtStart, ClockGoesBack, CeilingNotAwaited, TombstonesNotReplayed, TombstonesNotInCheckpoint, PartNotSynced, PartNameNotSynced, DigestSkipsTombstones, LogCutTooEarly, WalkSkipsRecords, PendingLeaks, MergeSkipsNeighbour, RemovalDroppedEarly, FloorForgotten, OldPlaceAfterMerge, ChangedRecordEvicted, RunNotChecked, LogCutWhileLoading, TruncationNotSent, TruncationNotInCheckpoint, TruncationOneShort, ReadWhileBehind, CaughtUpFromOne, OneSetCounted, FinishWithoutPull, OlderServed, AcksKeptAfterReplanning, AdmittedUnnoticed, LostDiskVotes, DroppedWithoutHandover, PullSurvivesPurge, PurgeUnsealed, PurgeOneMissing, PurgeWithoutWaiting, PutIgnoresPromise, HintIgnoresPromise, OwnCopyIgnoresPromise, PromiseForgotten, PromiseNotReplayed, RefusedPutRestamped, ChangeMadeAgain, ChangedReadAsIs, MadeWithoutMajority, LostDiskPromises, ConditionOnOneCopy, NewestSiblingWins, ReplacedSiblingsKept, DotsInFlightForgotten, DotsCountedAnew, PurgedSiblingsRestored, SessionReadAsIs, SessionWriteNotAbove, StampWithoutAsking, LinearizableReadAsIs, LinearizableAskOne });
-const _: &[Mutant] = Mutant::ALL;
-fn _1102(a: Mutant) -> &'static str { Mutant::description(a) }
-fn _1103(a: Mutant) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-const fn _1104(a: Mutant) -> bool { planted(a) }
-fn _1105(a: &str, b: &[(&str, u64)]) -> Option<u64> { number_with_unit(a, b) }
-use quorate_types::points as _;
 same!(quorate_types::points::Chance, Seeds);
 same!(quorate_types::points::Crash, Crash);
 same!(quorate_types::points::Died, Crashed);
@@ -1614,583 +932,161 @@ same!(quorate_types::points::Scene, Failpoints);
 use quorate_types::points::fires as _;
 use quorate_types::points::in_scene as _;
 use quorate_types::points::pass as _;
-use quorate_types::rarely as _;
-fn _1106<'a>(a: &str, b: impl IntoIterator<Item = (usize, &'a str)>, c: &[&str]) -> Vec<TomlFault> { toml_faults(a, b, c) }
-fn _1107(a: &[u8]) -> std::result::Result<Cow<'_, str>, NotText> { toml_text(a) }
-fn _1108(a: &[u8]) -> u64 { value_hash(a) }
-fields!(Append, { .. });
-fn _1109(a: &Append) -> Lsn { Append::lsn(a) }
-fn _1110(a: &Append) -> bool { Append::is_done(a) }
-fn _1111(a: &Append) -> std::result::Result<Lsn, quorate_wal::Error> { Append::wait(a) }
-fn _1112(a: Append) -> impl Debug + Future<Output = std::result::Result<Lsn, quorate_wal::Error>> + Send + Sync { a }
-fields!(Batch, { .. });
-fn _1113(a: &Batch) -> Lsn { Batch::last_lsn(a) }
-fn _1114(a: &Batch) -> bool { Batch::syncs(a) }
-fn _1115(a: &Batch) -> bool { Batch::rotates(a) }
-fn _1116(a: &Batch) -> u64 { Batch::bytes(a) }
-fn _1117(a: &Batch) -> u64 { Batch::records(a) }
-fn _1118(a: &mut Batch) -> std::io::Result<()> { Batch::write(a) }
-fn _1119(a: &Batch) -> std::io::Result<()> { Batch::sync(a) }
-fn _1120(a: Batch) -> impl Debug + Send + Sync { a }
-fields!(BatchReport, { last_lsn: Lsn, records: u64, bytes: u64, synced: bool, queue_wait: Duration, .. });
-fn _1121(a: BatchReport) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-variants!(Begun, { Rotation, Recovery, .. });
-fn _1122(a: Begun) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _611<'a>(a: &str, b: impl IntoIterator<Item = (usize, &'a str)>, c: &[&str]) -> Vec<TomlFault> { toml_faults(a, b, c) }
+fn _612(a: &[u8]) -> std::result::Result<Cow<'_, str>, NotText> { toml_text(a) }
+fn _613(a: &[u8]) -> u64 { value_hash(a) }
 same!(Chore, SegmentTask);
 same!(ChoreDone, TaskResult);
 same!(Chores, Maintenance);
-fields!(Corruption, { path: PathBuf, offset: u64, after_lsn: Lsn, proof: CorruptionProof, .. });
-fn _1123(a: Corruption) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
-variants!(CorruptionProof, { Witness { offset: u64, durable: Lsn }, Successor { end: u64, last: Lsn }, Undecided { checked_bytes: u64 }, Header, FramesBehindHeader { offset: u64 }, Chain, Short { bytes: u64 }, Discontinuity { expected: Lsn, found: Lsn }, Malformed, BeforeCut { keep: Lsn }, Acknowledged { durable: Lsn }, .. });
-fn _1124(a: CorruptionProof) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
-variants!(Durability, { Written, Durable, .. });
-fn _1125(a: Durability) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Copy + Send + Sync { a }
+fn _614(a: CorruptionProof) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
 variants!(quorate_wal::Error, { Corrupt (Box<Corruption>), Missing { dir: PathBuf, segment: u64, reason: MissingProof }, Recycled { from: Lsn, oldest: Lsn }, Behind { dir: PathBuf, last: Lsn, at_least: Lsn }, CutInside { lsn: Lsn, before: Lsn, after: Lsn }, Foreign { path: PathBuf, reason: Foreign }, Locked { dir: PathBuf }, Full { staged_bytes: u64, staged_bytes_max: u64 }, NoRoom { dir: PathBuf, written: Lsn, source: Arc<std::io::Error> }, TooLarge { bytes: u64, bytes_max: u64 }, EmptyBatch, Poisoned { dir: PathBuf, action: &'static str, durable: Lsn, source: Arc<std::io::Error> }, Closed, Dropped { dir: PathBuf, durable: Lsn }, Io { action: &'static str, path: PathBuf, source: Arc<std::io::Error> }, Option { option: &'static str, value: u64, reason: &'static str }, .. });
-fn _1126(a: quorate_wal::Error) -> impl Clone + std::error::Error + Debug + Display + Send + Sync { a }
-fn _1127(a: TypedError) -> impl From<quorate_wal::Error> { a }
-const _: u32 = FORMAT_VERSION;
-variants!(Foreign, { Version (u32), Features (u32), Log, .. });
-fn _1128(a: Foreign) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
-fields!(FrameHeader, { crc: u32, payload_bytes: u32, first_lsn: Lsn, durable_lsn: Lsn, count: u32, kind: FrameKind, cookie: u32 });
-fn _1129(a: &FrameHeader) -> u64 { FrameHeader::frame_bytes(a) }
-fn _1130(a: &FrameHeader) -> Lsn { FrameHeader::last_lsn(a) }
-fn _1131(a: FrameHeader) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-variants!(FrameKind, { Records, Watermark, Seal, Close, .. });
-fn _1132(a: FrameKind) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fn _1133<This: Hooks>(a: &This, b: Lsn, c: u64, d: u64) { <This as Hooks>::on_append(a, b, c, d) }
-fn _1134<This: Hooks>(a: &This, b: &BatchReport) { <This as Hooks>::on_batch(a, b) }
-fn _1135<This: Hooks>(a: &This, b: Duration) { <This as Hooks>::on_sync(a, b) }
-fn _1136<This: Hooks>(a: &This, b: u64) { <This as Hooks>::on_rotate(a, b) }
-fn _1137<This: Hooks>(a: &This, b: u64) { <This as Hooks>::on_recycle(a, b) }
-fn _1138<This: Hooks>(a: &This, b: &quorate_wal::RecoveryReport) { <This as Hooks>::on_recover(a, b) }
-fn _1139<This: Hooks>(a: &This, b: &quorate_wal::Error) { <This as Hooks>::on_poison(a, b) }
-fn _1140() { struct Own<T>(T); impl<This> Hooks for Own<This> where Self: Send + Sync {  } }
-fn _1141(_: &dyn Hooks) {}
-fn _1142<This: Io>(a: &This, b: &Path, c: OpenMode) -> std::io::Result<Arc<dyn IoFile>> { <This as Io>::open(a, b, c) }
-fn _1143<This: Io>(a: &This, b: &Path, c: &Path) -> std::io::Result<()> { <This as Io>::rename(a, b, c) }
-fn _1144<This: Io>(a: &This, b: &Path) -> std::io::Result<()> { <This as Io>::remove(a, b) }
-fn _1145<This: Io>(a: &This, b: &Path, c: &Path) -> std::io::Result<()> { <This as Io>::link(a, b, c) }
-fn _1146<This: Io>(a: &This, b: &Path) -> std::io::Result<()> { <This as Io>::remove_dir(a, b) }
-fn _1147<This: Io>(a: &This, b: &Path) -> std::io::Result<Vec<String>> { <This as Io>::list(a, b) }
-fn _1148<This: Io>(a: &This, b: &Path) -> std::io::Result<()> { <This as Io>::create_dir(a, b) }
-fn _1149<This: Io>(a: &This, b: &Path) -> std::io::Result<()> { <This as Io>::sync_dir(a, b) }
-fn _1150<This: Io>(a: &This, b: &Path) -> std::io::Result<()> { <This as Io>::sync_file_system(a, b) }
-fn _1151<This: Io>(a: &This, b: &Path, c: u64) -> std::io::Result<()> { <This as Io>::check_room(a, b, c) }
-fn _1152<This: Io>(a: &This, b: &Path) -> std::io::Result<Box<dyn LockGuard>> { <This as Io>::lock(a, b) }
-fn _1153<This: Io>(a: &This, b: &mut [u8]) -> std::io::Result<()> { <This as Io>::fill_random(a, b) }
-fn _1154<This: Io>(a: &This) -> Duration { <This as Io>::monotonic(a) }
-fn _1155<This: Io>(a: &This) -> u64 { <This as Io>::unix_ms(a) }
-fn _1156<This: Io>(a: &This) -> bool { <This as Io>::is_concurrent(a) }
-fn _1157<This: Io>(a: &This, b: &Path) -> std::io::Result<()> { <This as Io>::ensure_dir(a, b) }
-fn _1158<This: Io>(a: &This, b: &Path, c: u64) -> std::io::Result<Vec<u8>> { <This as Io>::read(a, b, c) }
-fn _1159<This: Io>(a: &This, b: &Path, c: &[u8]) -> std::io::Result<()> { <This as Io>::replace(a, b, c) }
-fn _1160() { struct Own<T>(T); impl<This> Io for Own<This> where Self: Send + Sync { fn open(self: &Self, _: &Path, _: OpenMode) -> std::io::Result<Arc<dyn IoFile>> { loop {} } fn rename(self: &Self, _: &Path, _: &Path) -> std::io::Result<()> { loop {} } fn remove(self: &Self, _: &Path) -> std::io::Result<()> { loop {} } fn list(self: &Self, _: &Path) -> std::io::Result<Vec<String>> { loop {} } fn create_dir(self: &Self, _: &Path) -> std::io::Result<()> { loop {} } fn sync_dir(self: &Self, _: &Path) -> std::io::Result<()> { loop {} } fn lock(self: &Self, _: &Path) -> std::io::Result<Box<dyn LockGuard>> { loop {} } fn fill_random(self: &Self, _: &mut [u8]) -> std::io::Result<()> { loop {} } fn monotonic(self: &Self) -> Duration { loop {} } fn unix_ms(self: &Self) -> u64 { loop {} } } }
-fn _1161(_: &dyn Io) {}
-fn _1162<This: IoFile>(a: &This, b: &mut [u8], c: u64) -> std::io::Result<usize> { <This as IoFile>::pread(a, b, c) }
-fn _1163<This: IoFile>(a: &This, b: &[u8], c: u64) -> std::io::Result<usize> { <This as IoFile>::pwrite(a, b, c) }
-fn _1164<This: IoFile>(a: &This) -> std::io::Result<()> { <This as IoFile>::sync_data(a) }
-fn _1165<This: IoFile>(a: &This) -> std::io::Result<u64> { <This as IoFile>::len(a) }
-fn _1166<This: IoFile>(a: &This, b: u64, c: u64) { <This as IoFile>::forget_cached(a, b, c) }
-fn _1167<This: IoFile>(a: &This) -> std::io::Result<bool> { <This as IoFile>::is_empty(a) }
-unsafe fn _1168<This: IoFile>(a: &This) -> std::io::Result<Option<Map>> { <This as IoFile>::map(a) }
-fn _1169<This: IoFile>(a: &This, b: &[u8], c: u64) -> std::io::Result<()> { <This as IoFile>::write_all_at(a, b, c) }
-fn _1170<This: IoFile>(a: &This, b: &mut [u8], c: u64) -> std::io::Result<usize> { <This as IoFile>::read_at_most(a, b, c) }
-fn _1171<This: IoFile>(a: &This, b: &mut [u8], c: u64) -> std::io::Result<()> { <This as IoFile>::read_exact_at(a, b, c) }
-fn _1172() { struct Own<T>(T); impl<This> IoFile for Own<This> where Self: Send + Sync { fn pread(self: &Self, _: &mut [u8], _: u64) -> std::io::Result<usize> { loop {} } fn pwrite(self: &Self, _: &[u8], _: u64) -> std::io::Result<usize> { loop {} } fn sync_data(self: &Self) -> std::io::Result<()> { loop {} } fn len(self: &Self) -> std::io::Result<u64> { loop {} } } }
-fn _1173(_: &dyn IoFile) {}
-variants!(Lead, { Led (Lsn), HandedOver, .. });
-fn _1174(a: Lead) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(LogId, { .. });
-const fn _1175(a: u128) -> LogId { LogId::new(a) }
-const fn _1176(a: LogId) -> u128 { LogId::get(a) }
-fn _1177(a: LogId) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync { a }
-fields!(Lsn, { .. });
-const _: Lsn = Lsn::ZERO;
-const fn _1178(a: u64) -> Lsn { Lsn::new(a) }
-const fn _1179(a: Lsn) -> u64 { Lsn::get(a) }
-const fn _1180(a: Lsn) -> Lsn { Lsn::next(a) }
-const fn _1181(a: Lsn) -> Lsn { Lsn::prev(a) }
-fn _1182(a: Lsn) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Display + Hash + Copy + Send + Sync { a }
-const _: [u8; 8] = MAGIC;
-fields!(Machine, { .. });
-fn _1183(a: &mut Machine) -> Option<SegmentTask> { Machine::take_chore(a) }
-fn _1184(a: &mut Machine) -> Option<SegmentTask> { Machine::take_chore_now(a) }
-fn _1185(a: &Machine) -> bool { Machine::chore_is_due(a) }
-fn _1186(a: &Machine) -> bool { Machine::chore_in_flight(a) }
-fn _1187(a: &mut Machine, b: &SegmentTask, c: TaskResult) { Machine::chore_completed(a, b, c) }
-fn _1188(a: &mut Machine) { Machine::give_up_for_want_of_a_segment(a) }
-fn _1189(a: &mut Machine, b: Lsn) { Machine::checkpoint(a, b) }
-fn _1190(a: &mut Machine) -> Option<SegmentTask> { Machine::take_task(a) }
-fn _1191(a: &mut Machine) -> Option<SegmentTask> { Machine::take_task_now(a) }
-fn _1192(a: &Machine) -> bool { Machine::task_is_due(a) }
-fn _1193(a: &Machine) -> bool { Machine::needs_segment(a) }
-fn _1194(a: &Machine) -> bool { Machine::task_in_flight(a) }
-fn _1195(a: &mut Machine, b: &SegmentTask, c: TaskResult) { Machine::task_completed(a, b, c) }
-fn _1196(a: &mut Machine) { Machine::stop_if_prepare_failed(a) }
-fn _1197(a: &mut Machine, b: &str, c: Lsn) -> std::result::Result<u64, quorate_wal::Error> { Machine::pin(a, b, c) }
-fn _1198(a: &mut Machine, b: u64, c: Lsn) { Machine::move_pin(a, b, c) }
-fn _1199(a: &mut Machine, b: u64) { Machine::unpin(a, b) }
-fn _1200(a: &Machine) -> impl Iterator<Item = &PinStats> { Machine::pins(a) }
-fn _1201(a: &Machine) -> Option<quorate_wal::Error> { Machine::no_room(a) }
-fn _1202(a: &Machine) -> bool { Machine::is_out_of_room(a) }
-fn _1203(a: &quorate_wal::Options, b: &Arc<dyn Io>) -> std::result::Result<quorate_wal::Opened, quorate_wal::Error> { Machine::open(a, b) }
-fn _1204(a: &Machine) -> Marks { Machine::marks(a) }
-fn _1205(a: &Machine) -> LogId { Machine::log_id(a) }
-fn _1206(a: &Machine) -> Lsn { Machine::oldest_lsn(a) }
-fn _1207(a: &Machine) -> u64 { Machine::retained_bytes(a) }
-fn _1208(a: &Machine) -> usize { Machine::segments(a) }
-fn _1209(a: &Machine) -> u64 { Machine::staged_bytes(a) }
-fn _1210(a: &Machine) -> Option<&quorate_wal::Error> { Machine::stopped(a) }
-fn _1211(a: &mut Machine, b: u8, c: &[&[u8]], d: Durability) -> std::result::Result<Lsn, quorate_wal::Error> { Machine::stage(a, b, c, d) }
-fn _1212<'a, I>(a: &mut Machine, b: I, c: Durability) -> std::result::Result<Lsn, quorate_wal::Error> where I: Iterator<Item = (u8, &'a [&'a [u8]])> + Clone { Machine::stage_batch::<I>(a, b, c) }
-fn _1213(a: &mut Machine, b: Lsn) { Machine::demand(a, b) }
-fn _1214(a: &mut Machine) -> Take { Machine::take_batch(a) }
-fn _1215(a: &Machine) -> bool { Machine::is_busy(a) }
-fn _1216(a: &mut Machine) -> Option<Batch> { Machine::take_watermark(a) }
-fn _1217(a: &mut Machine) -> Option<Batch> { Machine::take_close(a) }
-fn _1218(a: &mut Machine, b: Batch, c: std::result::Result<(), (&'static str, std::io::Error)>) { Machine::completed(a, b, c) }
-fn _1219(a: &mut Machine, b: &'static str, c: std::io::Error) { Machine::stop(a, b, c) }
-fn _1220(a: Machine) -> impl Debug + Send + Sync { a }
+fn _615(a: Foreign) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
+fn _616<This: Io>(a: &This, b: &Path, c: &Path) -> std::io::Result<()> { <This as Io>::link(a, b, c) }
+fn _617<This: Io>(a: &This, b: &Path) -> std::io::Result<()> { <This as Io>::remove_dir(a, b) }
+fn _618<This: Io>(a: &This, b: &Path) -> std::io::Result<()> { <This as Io>::sync_file_system(a, b) }
+fn _619<This: Io>(a: &This, b: &Path, c: u64) -> std::io::Result<()> { <This as Io>::check_room(a, b, c) }
+fn _620<This: Io>(a: &This) -> bool { <This as Io>::is_concurrent(a) }
+fn _621<This: IoFile>(a: &This, b: u64, c: u64) { <This as IoFile>::forget_cached(a, b, c) }
+fn _622(a: &mut Machine) -> Option<SegmentTask> { Machine::take_chore(a) }
+fn _623(a: &mut Machine) -> Option<SegmentTask> { Machine::take_chore_now(a) }
+fn _624(a: &mut Machine, b: &SegmentTask, c: TaskResult) { Machine::chore_completed(a, b, c) }
+fn _625(a: &mut Machine) -> Option<SegmentTask> { Machine::take_task(a) }
+fn _626(a: &mut Machine) -> Option<SegmentTask> { Machine::take_task_now(a) }
+fn _627(a: &Machine) -> bool { Machine::task_is_due(a) }
+fn _628(a: &Machine) -> bool { Machine::task_in_flight(a) }
+fn _629(a: &mut Machine, b: &SegmentTask, c: TaskResult) { Machine::task_completed(a, b, c) }
+fn _630(a: &mut Machine) { Machine::stop_if_prepare_failed(a) }
+fn _631(a: &Machine) -> Option<quorate_wal::Error> { Machine::no_room(a) }
+fn _632(a: &Machine) -> bool { Machine::is_out_of_room(a) }
 variants!(Maintenance, { Thread, Inline, .. });
-fn _1221(a: Maintenance) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _633(a: Maintenance) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 same!(MakeRoom, Arc<dyn Fn() -> bool + Send + Sync>);
-fields!(Marks, { staged: Lsn, written: Lsn, durable: Lsn, .. });
-fn _1222(a: &Marks, b: Durability) -> Lsn { Marks::at(a, b) }
-fn _1223(a: Marks) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fields!(MetricsHooks, { .. });
-fn _1224(a: impl Into<String>) -> MetricsHooks { MetricsHooks::new(a) }
-fn _1225(a: &MetricsHooks, b: &Stats) { MetricsHooks::observe(a, b) }
-fn _1226(a: MetricsHooks) -> impl Hooks + Clone + Debug + Send + Sync { a }
-variants!(MissingProof, { Gap, Sealed, .. });
-fn _1227(a: MissingProof) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
-same!(OnDurable, Arc<dyn Fn(Lsn) + Send + Sync>);
-fields!(quorate_wal::Opened, { machine: Machine, recovery: Recovery, lock: Box<dyn LockGuard>, .. });
-fn _1228(a: quorate_wal::Opened) -> impl Debug + Send + Sync { a }
-fields!(quorate_wal::Options, { .. });
-fn _1229(a: quorate_wal::Options, b: Maintenance) -> quorate_wal::Options { quorate_wal::Options::chores(a, b) }
-fn _1230(a: impl Into<PathBuf>) -> quorate_wal::Options { quorate_wal::Options::new(a) }
-fn _1231(a: quorate_wal::Options, b: u64) -> quorate_wal::Options { quorate_wal::Options::segment_bytes(a, b) }
-fn _1232(a: quorate_wal::Options, b: u64) -> quorate_wal::Options { quorate_wal::Options::record_bytes_max(a, b) }
-fn _1233(a: quorate_wal::Options, b: u64) -> quorate_wal::Options { quorate_wal::Options::staged_bytes_max(a, b) }
-fn _1234(a: quorate_wal::Options, b: usize) -> quorate_wal::Options { quorate_wal::Options::spare_segments_max(a, b) }
-fn _1235(a: quorate_wal::Options, b: quorate_wal::SyncPolicy) -> quorate_wal::Options { quorate_wal::Options::sync(a, b) }
-fn _1236(a: quorate_wal::Options, b: Maintenance) -> quorate_wal::Options { quorate_wal::Options::maintenance(a, b) }
-fn _1237(a: quorate_wal::Options, b: RecoveryMode) -> quorate_wal::Options { quorate_wal::Options::recovery(a, b) }
-fn _1238(a: quorate_wal::Options, b: Lsn) -> quorate_wal::Options { quorate_wal::Options::at_least(a, b) }
-fn _1239(a: quorate_wal::Options, b: Arc<dyn Hooks>) -> quorate_wal::Options { quorate_wal::Options::hooks(a, b) }
-fn _1240(a: quorate_wal::Options, b: MakeRoom) -> quorate_wal::Options { quorate_wal::Options::make_room(a, b) }
-fn _1241(a: &quorate_wal::Options) -> &Path { quorate_wal::Options::dir(a) }
-fn _1242(a: quorate_wal::Options) -> impl Clone + Debug + Send + Sync { a }
-fields!(PinStats, { name: String, lsn: Lsn, .. });
-fn _1243(a: PinStats) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(Predecessor, { epoch: u64, last_lsn: Lsn, end: u64, chain_crc: u32 });
-fn _1244(a: Predecessor) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-const _: u64 = RECORD_BYTES_MAX;
-fields!(quorate_wal::Record<'a>, { lsn: Lsn, kind: u8, payload: &'a [u8] }, for ['a]);
-fn _1245<'a>(a: quorate_wal::Record<'a>) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(Recovery, { .. });
-fn _1246(a: &Recovery) -> LogId { Recovery::log_id(a) }
-fn _1247(a: &Recovery) -> Lsn { Recovery::oldest_lsn(a) }
-fn _1248(a: &Recovery) -> Lsn { Recovery::last_lsn(a) }
-fn _1249(a: &Recovery) -> TailState { Recovery::tail(a) }
-fn _1250(a: &Recovery) -> u64 { Recovery::copied_records(a) }
-fn _1251(a: &Recovery, b: Lsn) -> std::result::Result<Replay, quorate_wal::Error> { Recovery::replay(a, b) }
-fn _1252(a: &Recovery, b: Lsn) -> std::result::Result<ReplayAhead, quorate_wal::Error> { Recovery::replay_ahead(a, b) }
-fn _1253(a: Recovery) -> impl Clone + Debug + Send + Sync { a }
-variants!(RecoveryMode, { Strict, TruncateAt (Lsn), .. });
-fn _1254(a: RecoveryMode) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fields!(quorate_wal::RecoveryReport, { log_id: LogId, oldest_lsn: Lsn, last_lsn: Lsn, tail: TailState, copied_records: u64, .. });
-fn _1255(a: quorate_wal::RecoveryReport) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(Replay, { .. });
-fn _1256(a: &mut Replay) -> std::result::Result<Option<quorate_wal::Record<'_>>, quorate_wal::Error> { Replay::next_record(a) }
-fn _1257<E: From<quorate_wal::Error>>(a: Replay, b: impl FnMut(quorate_wal::Record<'_>) -> std::result::Result<(), E>) -> std::result::Result<(), E> { Replay::for_each::<E>(a, b) }
-fn _1258(a: Replay) -> impl Debug + Send + Sync { a }
-fields!(ReplayAhead, { .. });
-fn _1259(a: &mut ReplayAhead) -> std::result::Result<Option<quorate_wal::Record<'_>>, quorate_wal::Error> { ReplayAhead::next_record(a) }
-fn _1260<E: From<quorate_wal::Error>>(a: ReplayAhead, b: impl FnMut(quorate_wal::Record<'_>) -> std::result::Result<(), E>) -> std::result::Result<(), E> { ReplayAhead::for_each::<E>(a, b) }
-fn _1261(a: ReplayAhead) -> impl Debug + Send { a }
-fields!(Retention, { .. });
-fn _1262(a: &Retention) -> Lsn { Retention::lsn(a) }
-fn _1263(a: &mut Retention, b: Lsn) { Retention::advance(a, b) }
-fn _1264(a: Retention) -> impl Debug + Send + Sync { a }
-const _: u64 = SEGMENT_BYTES;
-const _: u64 = SEGMENT_BYTES_MIN;
-const _: usize = SEGMENT_HEADER_BYTES;
-const _: usize = SPARE_SEGMENTS_MAX;
-const _: u64 = STAGED_BYTES_MAX;
-fields!(SegmentHeader, { log_id: LogId, index: u64, epoch: u64, first_lsn: Lsn, segment_bytes: u64, previous: Predecessor, begun: Begun, created_unix_ms: u64 });
-fn _1265(a: &SegmentHeader) -> [u8; 128] { SegmentHeader::encode(a) }
-fn _1266(a: SegmentHeader) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _634(a: MissingProof) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
+fn _635(a: quorate_wal::Options, b: Maintenance) -> quorate_wal::Options { quorate_wal::Options::chores(a, b) }
+fn _636(a: quorate_wal::Options, b: Maintenance) -> quorate_wal::Options { quorate_wal::Options::maintenance(a, b) }
+fn _637(a: quorate_wal::Options, b: MakeRoom) -> quorate_wal::Options { quorate_wal::Options::make_room(a, b) }
 fields!(SegmentTask, { .. });
-fn _1267(a: &SegmentTask, b: &dyn Io, c: &Path) -> TaskResult { SegmentTask::carry_out(a, b, c) }
-fn _1268(a: &SegmentTask, b: &dyn Io, c: &Path) -> TaskResult { SegmentTask::run(a, b, c) }
-fn _1269(a: SegmentTask) -> impl Debug + Send + Sync { a }
-fields!(Stager<'a>, { .. }, for ['a]);
-fn _1270(a: &mut Stager<'_>, b: u8, c: &[&[u8]]) -> std::result::Result<Lsn, quorate_wal::Error> { Stager::<'_>::stage(a, b, c) }
-fn _1271(a: &mut Stager<'_>, b: Durability, c: u8, d: &[&[u8]]) -> std::result::Result<Lsn, quorate_wal::Error> { Stager::<'_>::stage_with(a, b, c, d) }
-fn _1272<'a, I>(a: &mut Stager<'_>, b: I) -> std::result::Result<Lsn, quorate_wal::Error> where I: Iterator<Item = (u8, &'a [&'a [u8]])> + Clone { Stager::<'_>::stage_batch::<I>(a, b) }
-fn _1273<'a, I>(a: &mut Stager<'_>, b: Durability, c: I) -> std::result::Result<Lsn, quorate_wal::Error> where I: Iterator<Item = (u8, &'a [&'a [u8]])> + Clone { Stager::<'_>::stage_batch_with::<I>(a, b, c) }
-fn _1274<'a>(a: Stager<'a>) -> impl Sync { a }
-fn _1275(a: Stager<'_>) -> impl Debug { a }
-fields!(Stats, { appends: u64, append_bytes: u64, batches: u64, batch_bytes: u64, batch_records: u64, syncs: u64, sync_time: Duration, sync_time_max: Duration, rotations: u64, rotation_stalls: u64, flusher_batches: u64, staged_bytes: u64, segments: u64, retained_bytes: u64, pins: u64, pinned_lsn: Option<Lsn>, .. });
-fn _1276(a: Stats) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fields!(StdIo,);
-fn _1277() -> Arc<dyn Io> { StdIo::shared() }
-fn _1278(a: StdIo) -> impl Io + Clone + Default + Debug + Copy + Send + Sync { a }
-variants!(quorate_wal::SyncPolicy, { Always, Group { max_wait: Duration }, Interval { every: Duration }, Os, .. });
-fn _1279(a: quorate_wal::SyncPolicy) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(Tail, { .. });
-fn _1280(a: &Tail) -> Lsn { Tail::next_lsn(a) }
-fn _1281(a: &mut Tail) -> std::result::Result<Option<quorate_wal::Record<'_>>, quorate_wal::Error> { Tail::try_next(a) }
-fn _1282(a: &mut Tail) -> std::result::Result<Option<quorate_wal::Record<'_>>, quorate_wal::Error> { Tail::wait_next(a) }
-async fn _1283(a: &mut Tail) -> std::result::Result<Option<quorate_wal::Record<'_>>, quorate_wal::Error> { Tail::await_next(a).await }
-fn _1284(a: Tail) -> impl Debug + Send + Sync { a }
-variants!(TailState, { Created, Closed, Open, Torn { offset: u64 }, .. });
-fn _1285(a: TailState) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-variants!(Take, { Batch (Batch), Nothing, Busy, NeedsSegment });
-fn _1286(a: Take) -> impl Debug + Send + Sync { a }
+fn _638(a: &SegmentTask, b: &dyn Io, c: &Path) -> TaskResult { SegmentTask::carry_out(a, b, c) }
+fn _639(a: &SegmentTask, b: &dyn Io, c: &Path) -> TaskResult { SegmentTask::run(a, b, c) }
+fn _640(a: SegmentTask) -> impl Debug + Send + Sync { a }
 fields!(TaskResult, { .. });
-fn _1287(a: TaskResult) -> impl Debug + Send + Sync { a }
-fields!(TracingHooks, { .. });
-fn _1288(a: impl Into<String>) -> TracingHooks { TracingHooks::new(a) }
-fn _1289(a: TracingHooks) -> impl Hooks + Clone + Debug + Send + Sync { a }
-fields!(Underway, { .. });
-fn _1290(a: &Underway) -> Lsn { Underway::last_lsn(a) }
-fn _1291(a: &mut Underway) -> std::io::Result<()> { Underway::write(a) }
-fn _1292(a: Underway) -> std::result::Result<Lsn, quorate_wal::Error> { Underway::complete(a) }
-fn _1293(a: Underway) -> impl Debug + Send + Sync { a }
-fields!(Wal, { .. });
-fn _1294(a: &Wal) -> std::result::Result<Option<Underway>, quorate_wal::Error> { Wal::begin_batch(a) }
-fn _1295(a: &quorate_wal::Options, b: Arc<dyn Io>) -> std::result::Result<(Wal, Recovery), quorate_wal::Error> { Wal::open(a, b) }
-fn _1296(a: &Wal, b: u8, c: &[&[u8]]) -> std::result::Result<Append, quorate_wal::Error> { Wal::append(a, b, c) }
-fn _1297(a: &Wal, b: u8, c: &[&[u8]]) -> std::result::Result<Append, quorate_wal::Error> { Wal::append_durable(a, b, c) }
-fn _1298(a: &Wal, b: Durability, c: u8, d: &[&[u8]]) -> std::result::Result<Append, quorate_wal::Error> { Wal::append_with(a, b, c, d) }
-fn _1299<'a, I>(a: &Wal, b: I) -> std::result::Result<Append, quorate_wal::Error> where I: IntoIterator<Item = (u8, &'a [&'a [u8]])>, <I as IntoIterator>::IntoIter: Clone { Wal::append_batch::<I>(a, b) }
-fn _1300<'a, I>(a: &Wal, b: Durability, c: I) -> std::result::Result<Append, quorate_wal::Error> where I: IntoIterator<Item = (u8, &'a [&'a [u8]])>, <I as IntoIterator>::IntoIter: Clone { Wal::append_batch_with::<I>(a, b, c) }
-fn _1301(a: &Wal, b: u8, c: &[&[u8]]) -> std::result::Result<Lsn, quorate_wal::Error> { Wal::stage(a, b, c) }
-fn _1302(a: &Wal) -> Stager<'_> { Wal::stager(a) }
-fn _1303(a: &Wal) -> std::result::Result<Lead, quorate_wal::Error> { Wal::try_lead(a) }
-fn _1304(a: &Wal) { Wal::request_sync(a) }
-fn _1305(a: &Wal) { Wal::request_commit(a) }
-fn _1306(a: &Wal, b: Lsn) -> std::result::Result<(), quorate_wal::Error> { Wal::sync_to(a, b) }
-fn _1307(a: &Wal, b: Lsn) -> std::result::Result<(), quorate_wal::Error> { Wal::commit_to(a, b) }
-fn _1308(a: &Wal, b: Lsn) -> Append { Wal::when_durable(a, b) }
-fn _1309(a: &Wal) -> Lsn { Wal::durable_lsn(a) }
-fn _1310(a: &Wal) -> Lsn { Wal::committed_lsn(a) }
-fn _1311(a: &Wal) -> Lsn { Wal::last_lsn(a) }
-fn _1312(a: &Wal) -> Marks { Wal::marks(a) }
-fn _1313(a: &Wal, b: OnDurable) { Wal::on_durable(a, b) }
-fn _1314(a: &Wal) -> Duration { Wal::recent_sync(a) }
-fn _1315(a: &Wal, b: Lsn) { Wal::checkpoint(a, b) }
-fn _1316(a: &Wal, b: &str, c: Lsn) -> std::result::Result<Retention, quorate_wal::Error> { Wal::retain(a, b, c) }
-fn _1317(a: &Wal) -> Vec<PinStats> { Wal::pins(a) }
-fn _1318(a: &Wal, b: Lsn) -> std::result::Result<Tail, quorate_wal::Error> { Wal::tail(a, b) }
-fn _1319(a: &Wal) -> Watermark { Wal::subscribe(a) }
-fn _1320(a: &Wal) { Wal::note_idle(a) }
-fn _1321(a: &Wal) -> LogId { Wal::log_id(a) }
-fn _1322(a: &Wal) -> Lsn { Wal::oldest_lsn(a) }
-fn _1323(a: &Wal) -> Option<quorate_wal::Error> { Wal::stopped(a) }
-fn _1324(a: &Wal) -> bool { Wal::is_short_of_room(a) }
-fn _1325(a: &Wal) -> bool { Wal::is_out_of_room(a) }
-fn _1326(a: &Wal) -> Stats { Wal::stats(a) }
-fn _1327(a: &Wal) -> std::result::Result<(), quorate_wal::Error> { Wal::close(a) }
-fn _1328(a: Wal) -> impl Clone + Debug + Send + Sync { a }
-fields!(Watermark, { .. });
-fn _1329(a: &Watermark) -> Lsn { Watermark::lsn(a) }
-async fn _1330(a: &mut Watermark) -> std::result::Result<Lsn, quorate_wal::Error> { Watermark::changed(a).await }
-fn _1331(a: &mut Watermark) -> std::result::Result<Lsn, quorate_wal::Error> { Watermark::wait_changed(a) }
-fn _1332(a: &Watermark, b: Lsn) -> impl Future<Output = std::result::Result<Lsn, quorate_wal::Error>> + Send + use<> { Watermark::reached(a, b) }
-fn _1333(a: &Watermark, b: Lsn) -> std::result::Result<Lsn, quorate_wal::Error> { Watermark::wait_reached(a, b) }
-fn _1334(a: Watermark) -> impl Clone + Debug + Send + Sync { a }
-use quorate_wal::format as _;
-use quorate_wal::inspect as _;
-fields!(Frame<'a>, { offset: u64, header: FrameHeader, payload: &'a [u8], .. }, for ['a]);
-fn _1335<'a>(a: &Frame<'a>) -> impl Iterator<Item = quorate_wal::Record<'a>> + use<'a> { Frame::<'a>::records(a) }
-fn _1336<'a>(a: Frame<'a>) -> impl Clone + Debug + Copy + Send + Sync { a }
-fields!(Frames, { .. });
-fn _1337(a: &Frames) -> &SegmentHeader { Frames::header(a) }
-fn _1338(a: &Frames) -> u64 { Frames::offset(a) }
-fn _1339(a: &mut Frames) -> std::result::Result<Option<Frame<'_>>, quorate_wal::Error> { Frames::next_frame(a) }
-fn _1340(a: Frames) -> impl Debug + Send + Sync { a }
-fields!(SegmentFile, { path: PathBuf, index: u64, bytes: u64, state: SegmentState, .. });
-fn _1341(a: SegmentFile) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-variants!(SegmentState, { Begun (SegmentHeader), Prepared, Headless, Foreign, Spare, Unfinished, .. });
-fn _1342(a: SegmentState) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(SegmentVerdict, { path: PathBuf, header: SegmentHeader, last_lsn: Lsn, frames: u64, records: u64, end: u64, .. });
-fn _1343(a: SegmentVerdict) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(Verdict, { log_id: LogId, oldest_lsn: Lsn, last_lsn: Lsn, witnessed_lsn: Lsn, tail: TailState, segments: Vec<SegmentVerdict>, .. });
-fn _1344(a: Verdict) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fn _1345(a: &dyn Io, b: &Path, c: u64) -> std::result::Result<Frames, quorate_wal::Error> { frames(a, b, c) }
-fn _1346(a: &Arc<dyn Io>, b: &Path, c: Lsn) -> std::result::Result<Option<Replay>, quorate_wal::Error> { records(a, b, c) }
-fn _1347(a: &dyn Io, b: &Path) -> std::result::Result<Vec<SegmentFile>, quorate_wal::Error> { segments(a, b) }
-fn _1348(a: &dyn Io, b: &Path) -> std::result::Result<Option<Verdict>, quorate_wal::Error> { verify(a, b) }
-use quorate_wal::io as _;
-fields!(FileWriter, { .. });
-fn _1349(a: &dyn Io, b: &Path) -> std::io::Result<FileWriter> { FileWriter::create(a, b) }
-fn _1350(a: &FileWriter) -> u64 { FileWriter::position(a) }
-fn _1351(a: FileWriter) -> std::io::Result<u64> { FileWriter::finish(a) }
-fn _1352(a: FileWriter) -> impl Debug + Write + Send + Sync { a }
-use quorate_wal::io::Io as _;
-use quorate_wal::io::IoFile as _;
-fn _1353() { struct Own<T>(T); impl<This> LockGuard for Own<This> where Self: Send + Sync {  } }
-fn _1354(_: &dyn LockGuard) {}
-same!(Map, Box<dyn AsRef<[u8]> + Send + Sync>);
-variants!(OpenMode, { Read, ReadWrite, Create });
-fn _1355(a: OpenMode) -> impl Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-same!(quorate_wal::io::StdIo, StdIo);
-use quorate_wal::repair as _;
-fields!(quorate_wal::repair::Cut, { last_lsn: Lsn, at: (PathBuf, u64), aside: Vec<(PathBuf, PathBuf)>, .. });
-fn _1356(a: quorate_wal::repair::Cut) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(Salvage, { .. });
-fn _1357(a: &mut Salvage) -> Option<Salvaged<'_>> { Salvage::next_item(a) }
-fn _1358(a: Salvage) -> impl Debug + Send + Sync { a }
-variants!(Salvaged<'a>, { Record (quorate_wal::Record<'a>), Gap (quorate_wal::Error), .. }, for ['a]);
-fn _1359<'a>(a: Salvaged<'a>) -> impl Debug + Send + Sync { a }
-fn _1360(a: &dyn Io, b: &Path, c: Lsn) -> std::result::Result<quorate_wal::repair::Cut, quorate_wal::Error> { plan(a, b, c) }
-fn _1361(a: Arc<dyn Io>, b: &Path) -> std::result::Result<Salvage, quorate_wal::Error> { salvage(a, b) }
-fn _1362(a: &dyn Io, b: &Path, c: Lsn) -> std::result::Result<quorate_wal::repair::Cut, quorate_wal::Error> { truncate(a, b, c) }
-use quorate_wal::testkit as _;
-const _: usize = CRASH_OPERATIONS_MAX;
-fields!(CrashStates, { .. });
-fn _1363(a: CrashStates) -> impl Debug + Iterator<Item = SimIo> + Send + Sync { a }
-fields!(Fired, { writes_failed: u64, syncs_failed: u64, dir_syncs_failed: u64, writes_misdirected: u64, reads_failed: u64, reads_stale: u64, .. });
-fn _1364(a: Fired) -> impl Clone + Eq + PartialEq + Default + Debug + Copy + Send + Sync { a }
-fields!(RottenBit, { path: PathBuf, offset: u64, bit: u8 });
-fn _1365(a: RottenBit) -> impl Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(SimIo, { .. });
-fn _1366(a: &SimIo, b: usize) -> CrashStates { SimIo::crash_states(a, b) }
-fn _1367(a: &SimIo) -> usize { SimIo::unsynced_operations(a) }
-fn _1368(a: &SimIo) { SimIo::end_faults(a) }
-fn _1369(a: &SimIo) { SimIo::end_read_faults(a) }
-fn _1370(a: &SimIo) -> Fired { SimIo::fired(a) }
-fn _1371(a: &SimIo, b: u64) { SimIo::cut_power_after(a, b) }
-fn _1372(a: &SimIo) { SimIo::darken(a) }
-fn _1373(a: &SimIo, b: u64) { SimIo::fail_sync_after(a, b) }
-fn _1374(a: &SimIo, b: u64) { SimIo::fail_dir_sync_after(a, b) }
-fn _1375(a: &SimIo, b: u64) { SimIo::fail_write_after(a, b) }
-fn _1376(a: &SimIo, b: u64) { SimIo::misdirect_write_after(a, b) }
-fn _1377(a: &SimIo, b: u64) { SimIo::short_writes(a, b) }
-fn _1378(a: &SimIo, b: Option<u64>) { SimIo::set_capacity(a, b) }
-fn _1379(a: &SimIo) { SimIo::copy_on_write(a) }
-fn _1380(a: &SimIo) { SimIo::tell_room(a) }
-fn _1381(a: &SimIo) -> u64 { SimIo::used_bytes(a) }
-fn _1382(a: &SimIo, b: impl Into<PathBuf>) { SimIo::fail_reads(a, b) }
-fn _1383(a: &SimIo, b: impl Into<PathBuf>, c: u64) { SimIo::fail_reads_at(a, b, c) }
-fn _1384(a: &SimIo, b: impl Into<PathBuf>, c: Range<u64>, d: u64) { SimIo::stale_reads(a, b, c, d) }
-fn _1385(a: &SimIo, b: u64, c: Duration) { SimIo::stall_sync_after(a, b, c) }
-fn _1386(a: &SimIo, b: impl AsRef<Path>, c: u64, d: u8) { SimIo::flip_bit(a, b, c, d) }
-fn _1387(a: &SimIo, b: u64) -> Vec<RottenBit> { SimIo::rot(a, b) }
-fn _1388(a: &SimIo, b: impl Into<PathBuf>, c: Vec<u8>) { SimIo::set_contents(a, b, c) }
-fn _1389(a: &SimIo, b: impl AsRef<Path>) { SimIo::vanish(a, b) }
-fn _1390(a: u64) -> SimIo { SimIo::new(a) }
-fn _1391(a: &SimIo, b: u64) -> SimIo { SimIo::fork(a, b) }
-fn _1392(a: &SimIo) { SimIo::cut_power(a) }
-fn _1393(a: &SimIo) { SimIo::kill(a) }
-fn _1394(a: &SimIo) -> bool { SimIo::is_dark(a) }
-fn _1395(a: &SimIo, b: impl AsRef<Path>) -> Option<Vec<u8>> { SimIo::contents(a, b) }
-fn _1396(a: &SimIo) -> Vec<PathBuf> { SimIo::paths(a) }
-fn _1397(a: &SimIo) -> u64 { SimIo::operations(a) }
-fn _1398(a: &SimIo, b: Duration) { SimIo::advance(a, b) }
-fn _1399(a: &SimIo) -> Duration { SimIo::busy_time(a) }
-fn _1400(a: SimIo) -> impl Io + Clone + Debug + Send + Sync { a }
-fields!(SplitMix, { .. });
-const fn _1401(a: u64) -> SplitMix { SplitMix::new(a) }
-fn _1402(a: &mut SplitMix) -> u64 { SplitMix::bits(a) }
-fn _1403(a: &mut SplitMix, b: u64) -> u64 { SplitMix::below(a, b) }
-fn _1404(a: &mut SplitMix, b: u64) -> bool { SplitMix::one_in(a, b) }
-fn _1405(a: SplitMix) -> impl Clone + Debug + Send + Sync { a }
-use quorate_wal::typed as _;
-fn _1406<This: Entry>() -> u8 { <This as Entry>::KIND }
-fn _1407<This: Entry>() -> u8 { <This as Entry>::VERSION }
-fn _1408<This: Entry>(a: u8, b: &[u8]) -> Option<std::result::Result<This, postcard::Error>> { <This as Entry>::upgrade(a, b) }
-fn _1409() { struct Own<T>(T); impl<This> Entry for Own<This> where Self: Serialize + DeserializeOwned { const KIND: u8 = loop {}; const VERSION: u8 = loop {}; } }
-variants!(TypedError, { Wal (quorate_wal::Error), Encode (postcard::Error), Kind { lsn: Lsn, found: u8, expected: u8 }, Version { lsn: Lsn, found: Option<u8>, newest: u8 }, Decode { lsn: Lsn, source: Option<postcard::Error> }, .. });
-fn _1410(a: TypedError) -> impl From<quorate_wal::Error> + std::error::Error + Debug + Display + Send + Sync { a }
-fields!(TypedWal<T>, { .. }, for [T]);
-fn _1411<T: Entry>(a: Wal) -> TypedWal<T> { TypedWal::<T>::new(a) }
-fn _1412<T: Entry>(a: &TypedWal<T>) -> &Wal { TypedWal::<T>::wal(a) }
-fn _1413<T: Entry>(a: &TypedWal<T>, b: &T) -> std::result::Result<Append, TypedError> { TypedWal::<T>::append(a, b) }
-fn _1414<T: Entry>(a: &TypedWal<T>, b: Durability, c: &T) -> std::result::Result<Append, TypedError> { TypedWal::<T>::append_with(a, b, c) }
-fn _1415<'a, T: Entry>(a: &TypedWal<T>, b: impl IntoIterator<Item = &'a T>) -> std::result::Result<Append, TypedError> where T: 'a { TypedWal::<T>::append_batch(a, b) }
-fn _1416<'a, T: Entry>(a: &TypedWal<T>, b: Durability, c: impl IntoIterator<Item = &'a T>) -> std::result::Result<Append, TypedError> where T: 'a { TypedWal::<T>::append_batch_with(a, b, c) }
-fn _1417<T: Entry>(a: &TypedWal<T>, b: &quorate_wal::Record<'_>) -> std::result::Result<T, TypedError> { TypedWal::<T>::decode(a, b) }
-fn _1418<T: Entry, E: From<TypedError>>(a: &Recovery, b: Lsn, c: impl FnMut(Lsn, T) -> std::result::Result<(), E>) -> std::result::Result<(), E> { TypedWal::<T>::replay::<E>(a, b, c) }
-fn _1419<T>(a: TypedWal<T>) -> impl Clone + Debug + Send + Sync { a }
-fn _1420<T: Entry>(a: &quorate_wal::Record<'_>) -> std::result::Result<T, TypedError> { quorate_wal::typed::decode::<T>(a) }
+fn _641(a: TaskResult) -> impl Debug + Send + Sync { a }
+fn _642(a: &Wal) -> bool { Wal::is_short_of_room(a) }
+fn _643(a: &Wal) -> bool { Wal::is_out_of_room(a) }
+fn _644(a: &SimIo) { SimIo::copy_on_write(a) }
+fn _645(a: &SimIo) { SimIo::tell_room(a) }
 variants!(Admin, { Show, DryRun (Change), Apply { id: u64, change: Change }, .. });
-fn _1421(a: Admin) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _646(a: Admin) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 variants!(AdminReply, { Cluster (Box<ClusterReport>), Planned (ChangeReport), Applied (ChangeReport), Refused (ChangeRefused), Undecided });
-fn _1422(a: AdminReply) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _647(a: AdminReply) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(BitField, { offset: u32, bits: u8, is_signed: bool });
-fn _1423(a: BitField) -> bool { BitField::is_valid(a) }
-fn _1424(a: BitField) -> usize { BitField::end(a) }
-fn _1425(a: BitField) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-fields!(Capacity, { .. });
-fn _1426(a: Capacity) -> f64 { Capacity::value(a) }
-fn _1427(a: Capacity) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + From<f64> + Debug + Hash + Copy + Send + Sync { a }
+fn _648(a: BitField) -> bool { BitField::is_valid(a) }
+fn _649(a: BitField) -> usize { BitField::end(a) }
+fn _650(a: BitField) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _651(a: Capacity) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + From<f64> + Debug + Hash + Copy + Send + Sync { a }
 variants!(Change, { Add (Vec<NodeSettings>), Remove { names: Vec<String>, is_lost: bool }, Replace { name: String, with: NodeSettings, is_lost: bool }, Set (Vec<NodeSettings>), Undo, Force (Vec<String>), MarkAbsent (String), CreateKeyspace { name: String, settings: KeyspaceSettings }, AlterKeyspace { name: String, settings: KeyspaceSettings }, DropKeyspace { name: String, is_forced: bool } });
-fn _1428(a: Change) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _652(a: Change) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(ChangeRefused, { kind: ChangeRefusedKind, problem: String, advice: String });
-fn _1429(a: ChangeRefused) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + std::error::Error + Debug + Display + Hash + Send + Sync { a }
+fn _653(a: ChangeRefused) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + std::error::Error + Debug + Display + Hash + Send + Sync { a }
 variants!(ChangeRefusedKind, { Invalid, NotFound, Exists, Conflict, Unavailable });
-fn _1430(a: ChangeRefusedKind, b: impl Into<String>, c: impl Into<String>) -> ChangeRefused { ChangeRefusedKind::because(a, b, c) }
-fn _1431(a: ChangeRefusedKind) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Copy + Send + Sync { a }
+fn _654(a: ChangeRefusedKind, b: impl Into<String>, c: impl Into<String>) -> ChangeRefused { ChangeRefusedKind::because(a, b, c) }
+fn _655(a: ChangeRefusedKind) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Copy + Send + Sync { a }
 fields!(ChangeReport, { epoch: u64, description: String, moves: Moves });
-fn _1432(a: ChangeReport) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _656(a: ChangeReport) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(Changed, { results: Vec<CommandResult>, is_written: bool, is_repeated: bool, version: Option<Version>, based_on: Option<Version>, expires_at_ms: Option<u64>, round_trips: u32 });
-fn _1433(a: Changed) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
+fn _657(a: Changed) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
 fields!(ClusterReport, { node: NodeId, topology: TopologyView, moves: Moves, gossip: Vec<GossipRow>, votes_required: u32, votes_reachable: u32 });
-fn _1434(a: ClusterReport) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _658(a: ClusterReport) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 variants!(Command, { Get, Set { value: Bytes, expiry: ExpiryRequest, condition: Condition }, Delete (Condition), Increment (i64), Expire (ExpiryRequest), ExpireIf (ExpiryRequest, ExpiryCondition), ExpiresAt, IncrementFloat (Bytes), Append (Bytes), SetRange (u32, Bytes), GetBits (BitField), SetBits (BitField, i64, Overflow), IncrementBits (BitField, i64, Overflow) });
 const _: usize = Command::PER_CHANGE_MAX;
-fn _1435(a: &Command) -> usize { Command::bytes(a) }
-fn _1436(a: &[Command]) -> usize { Command::memory_of(a) }
-fn _1437(a: Command) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _659(a: &Command) -> usize { Command::bytes(a) }
+fn _660(a: &[Command]) -> usize { Command::memory_of(a) }
+fn _661(a: Command) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 variants!(CommandError, { NotAnInteger, Overflow, TooLarge (u32), NotAFloat, NotFinite, InvalidBitField, ResultsTooLarge, .. });
-fn _1438(a: CommandError) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
+fn _662(a: CommandError) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + std::error::Error + Debug + Display + Copy + Send + Sync { a }
 variants!(CommandResult, { Done, Unmet, Integer (i64), Value (Option<Bytes>), Failed (CommandError) });
-fn _1439(a: CommandResult) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _663(a: CommandResult) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 variants!(Condition, { Always, Absent, Exists, Version (Version), Equals (Bytes), Differs (Bytes) });
-fn _1440(a: Condition) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _664(a: Condition) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(Contact, { node: NodeId, incarnation: u64, endpoints: Endpoints });
-fn _1441(a: Contact) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _665(a: Contact) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 variants!(CopyView, { Present { version: Version, expiry: Expiry, value_bytes: u32 }, Tombstone { version: Version }, Absent, Refused (Refusal), Silent, Siblings { version: Version, values: Vec<(Version, u32)>, clock: Vec<(NodeId, u64)> } });
-fn _1442(a: CopyView) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(DifferingPartition, { since_ms: u64, partition: PartitionId });
-fn _1443(a: DifferingPartition) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Copy + Send + Sync { a }
+fn _666(a: DifferingPartition) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Copy + Send + Sync { a }
 fields!(DifferingReplica, { node: NodeId, partitions: u32, since_ms: u64 });
-fn _1444(a: DifferingReplica) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
+fn _667(a: DifferingReplica) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Endpoints, { addr: String, resp_addr: String, http_addr: String });
-fn _1445(a: Endpoints) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
+fn _668(a: Endpoints) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
 fields!(Exchange, { next: Vec<NodeId>, pulling: Vec<NodeId>, .. });
-fn _1446(a: Exchange) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _669(a: Exchange) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 variants!(ExpiryCondition, { Absent, Exists, Later, Earlier, ExistsAndEarlier });
-fn _1447(a: ExpiryCondition) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-variants!(ExpiryRequest, { Never, TtlMs (u64), AtMs (u64), Keep });
-fn _1448(a: ExpiryRequest) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Copy + Send + Sync { a }
-fields!(Explanation, { token: Token, partition: PartitionId, n: u8, replicas: Vec<ReplicaView>, winner: Option<Version> });
-fn _1449(a: Explanation) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(FirstBytes, { .. });
-fn _1450(a: &[u8]) -> FirstBytes { FirstBytes::of(a) }
-fn _1451(a: &FirstBytes) -> &[u8] { FirstBytes::as_slice(a) }
-fn _1452(a: FirstBytes) -> impl Clone + Eq + PartialEq + Debug + Display + Copy + Send + Sync { a }
+fn _670(a: ExpiryCondition) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(Goal, { members: Vec<TopologyMember>, keyspaces: Vec<quorate_wire::KeyspaceSpec> });
-fn _1453(a: Goal) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _671(a: Goal) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(GoalChange, { id: u64, follows: u64, description: String, goal: Goal, is_undo: bool, time: Timestamp });
-fn _1454(a: GoalChange) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _672(a: GoalChange) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(GossipRow, { node: NodeId, heartbeat: Option<Heartbeat>, silent_ms: u64, phi_milli: u64, is_suspected: bool, is_linked: bool, has_dialled: bool, disk: Option<DiskId>, contact: Option<Contact> });
-fn _1455(a: GossipRow) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _673(a: GossipRow) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 variants!(HandshakeRefusal, { ProtocolMismatch { ours_min: u16, ours_max: u16, theirs_min: u16, theirs_max: u16 }, ClusterMismatch { ours: ClusterId, ours_name: String, theirs: ClusterId, theirs_name: String }, RingMismatch { ours: u64, theirs: u64 }, NodeUnknown { ours: NodeId, theirs: NodeId }, WrongNode { dialled: NodeId, answers: NodeId }, NoSuchShard { shard: u16, shards: u16 }, TooManyConnections { connections_max: u32 }, ShuttingDown, NodeRunning { addr: String }, TlsRequired, Certificate { problem: String }, LoginRequired, LoginFailed, .. });
-fn _1456(a: HandshakeRefusal) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
 fields!(Heartbeat, { node: NodeId, incarnation: u64, count: u64, epoch: u64, missing: Vec<NodeId>, .. });
-fn _1457(a: Heartbeat) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
-fields!(Hello, { protocol_min: u16, protocol_max: u16, cluster: Option<ClusterId>, cluster_name: String, dialled: Option<NodeId>, role: Role });
-fn _1458(a: &Hello, b: Welcome) -> std::result::Result<Welcome, HandshakeRefusal> { Hello::accept(a, b) }
-fn _1459(a: Hello) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(quorate_wire::HintStatus, { target: NodeId, durable: u64, bytes: u64, oldest_wall_ms: Option<u64> });
-fn _1460(a: quorate_wire::HintStatus) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _674(a: Heartbeat) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(KeyspaceEntry, { spec: quorate_wire::KeyspaceSpec, layout: u16, cleared: Option<TruncationMark>, was_sloppy: bool });
-fn _1461(a: KeyspaceEntry) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _675(a: KeyspaceEntry) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(KeyspaceRepair, { keyspace: KeyspaceId, compared: u32, identical: u32, identical_ms: Option<u64>, differing: Vec<DifferingReplica>, partitions: Vec<DifferingPartition>, dead: u64, dead_since_ms: Option<u64> });
-fn _1462(a: KeyspaceId) -> KeyspaceRepair { KeyspaceRepair::new(a) }
-fn _1463(a: &KeyspaceRepair) -> Option<u64> { KeyspaceRepair::proven_ms(a) }
-fn _1464(a: KeyspaceRepair) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _676(a: KeyspaceId) -> KeyspaceRepair { KeyspaceRepair::new(a) }
+fn _677(a: &KeyspaceRepair) -> Option<u64> { KeyspaceRepair::proven_ms(a) }
+fn _678(a: KeyspaceRepair) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(KeyspaceSettings, { n: Option<usize>, read_level: Option<Level>, write_level: Option<Level>, read_repair: Option<ReadRepairPolicy>, hinted_handoff: Option<bool>, protect: Option<bool>, sloppy: Option<bool>, conflict: Option<ConflictPolicy> });
-fn _1465(a: Option<KeyspacePolicy>, b: KeyspacePolicy) -> KeyspaceSettings { KeyspaceSettings::between(a, b) }
-fn _1466(a: KeyspaceSettings, b: KeyspacePolicy) -> KeyspacePolicy { KeyspaceSettings::applied_to(a, b) }
-fn _1467(a: KeyspaceSettings) -> impl Iterator<Item = (&'static str, String)> { KeyspaceSettings::given(a) }
-fn _1468(a: KeyspaceSettings, b: KeyspaceSettings) -> KeyspaceSettings { KeyspaceSettings::except(a, b) }
-fn _1469(a: KeyspaceSettings) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Display + Hash + Copy + Send + Sync { a }
+fn _679(a: Option<KeyspacePolicy>, b: KeyspacePolicy) -> KeyspaceSettings { KeyspaceSettings::between(a, b) }
+fn _680(a: KeyspaceSettings, b: KeyspacePolicy) -> KeyspacePolicy { KeyspaceSettings::applied_to(a, b) }
+fn _681(a: KeyspaceSettings) -> impl Iterator<Item = (&'static str, String)> { KeyspaceSettings::given(a) }
+fn _682(a: KeyspaceSettings, b: KeyspaceSettings) -> KeyspaceSettings { KeyspaceSettings::except(a, b) }
+fn _683(a: KeyspaceSettings) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Display + Hash + Copy + Send + Sync { a }
 fields!(quorate_wire::KeyspaceSpec, { id: KeyspaceId, name: String, policy: KeyspacePolicy, .. });
-fn _1470(a: &str, b: KeyspacePolicy) -> quorate_wire::KeyspaceSpec { quorate_wire::KeyspaceSpec::new(a, b) }
-fn _1471(a: quorate_wire::KeyspaceSpec) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
-fields!(KeyspaceStatus, { id: KeyspaceId, name: String, n: u8, keys: u64, tombstones: u64, bytes: u64 });
-fn _1472(a: KeyspaceStatus) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _684(a: &str, b: KeyspacePolicy) -> quorate_wire::KeyspaceSpec { quorate_wire::KeyspaceSpec::new(a, b) }
+fn _685(a: quorate_wire::KeyspaceSpec) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 variants!(quorate_wire::Kind, { Hello, HelloReply, Request, Response, Login, StorageRequest, StorageReply, Ping, Pong, Writes, Acks, Read, ReadReply, ReadPage, PageReply, Traced, Compare, Compared, Outline, Outlined, Gossip, Topology, Vote, Propose, ProposeReply, IssueDot, DotIssued, Truncate, Truncated, .. });
-fn _1473(a: u8) -> Option<quorate_wire::Kind> { quorate_wire::Kind::of_byte(a) }
-fn _1474(a: quorate_wire::Kind) -> u8 { quorate_wire::Kind::version(a) }
-fn _1475(a: quorate_wire::Kind) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Display + Hash + Copy + Send + Sync { a }
 fields!(Layout, { n: usize, places: BTreeMap<PartitionId, quorate_wire::Place>, changed: Vec<u64> });
-fn _1476(a: Layout) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
+fn _686(a: Layout) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
 fields!(Login, { user: String, secret: Vec<u8> });
-fn _1477(a: impl Into<String>, b: impl Into<Vec<u8>>) -> Login { Login::new(a, b) }
-fn _1478(a: Login) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _687(a: impl Into<String>, b: impl Into<Vec<u8>>) -> Login { Login::new(a, b) }
+fn _688(a: Login) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 fields!(MemberMoves, { name: String, copies: u64, incoming: u64, outgoing: u64, needed_by: u64 });
-fn _1479(a: MemberMoves) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
+fn _689(a: MemberMoves) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
 variants!(MemberState, { Active, Leaving, Lost, Absent });
-fn _1480(a: MemberState) -> bool { MemberState::is_lost(a) }
-fn _1481(a: MemberState) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Copy + Send + Sync { a }
+fn _690(a: MemberState) -> bool { MemberState::is_lost(a) }
+fn _691(a: MemberState) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Copy + Send + Sync { a }
 fields!(Moves, { members: Vec<MemberMoves>, partitions: u64, partitions_moving: u64, partitions_at_risk: u64, partitions_lost: u64, bytes: Option<u64>, bytes_per_second: u64, seconds: Option<u64> });
-fn _1482(a: &Moves) -> u64 { Moves::copies(a) }
-fn _1483(a: Moves) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
+fn _692(a: &Moves) -> u64 { Moves::copies(a) }
+fn _693(a: Moves) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
 fields!(NodeSettings, { name: String, addr: Option<String>, capacity: Option<Capacity>, zone: Option<String> });
-fn _1484(a: &str) -> NodeSettings { NodeSettings::named(a) }
-fn _1485(a: NodeSettings) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
-fields!(NodeStatus, { node: NodeId, name: String, cluster: ClusterId, generation: Generation, uptime_ms: u64, shards: u16, ring_hash: u64, peers: Vec<PeerStatus>, keyspaces: Vec<KeyspaceStatus>, hints: Vec<quorate_wire::HintStatus>, wal: WalStatus, counters: Vec<(String, u64)> });
-fn _1486(a: NodeStatus) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-variants!(Outline, { Ranges (quorate_types::Cut), Keys { cut: quorate_types::Cut, range: u8, after: Option<Bytes> } });
-fn _1487(a: Outline) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _694(a: &str) -> NodeSettings { NodeSettings::named(a) }
+fn _695(a: NodeSettings) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
+variants!(Outline, { Ranges (Cut), Keys { cut: Cut, range: u8, after: Option<Bytes> } });
+fn _696(a: Outline) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 variants!(Outlined, { Ranges { digests: Vec<u128>, sealed: Timestamp }, Keys { entries: Vec<ListedKey>, done: bool, purged: Timestamp }, Refused (Refusal), RangesWithVotes { digests: Vec<u128>, sealed: Timestamp } });
-fn _1488(a: Outlined) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _697(a: Outlined) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 variants!(Overflow, { Wrap, Saturate, Fail });
-fn _1489(a: Overflow) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
-variants!(PageOutcome, { Page { entries: Vec<(Bytes, quorate_types::Record)>, next: Option<Bytes> }, Unavailable { required: u8, alive: u8 }, TimedOut { answered: u8, required: u8 }, Rejected { reason: Refusal }, .. });
-fn _1490(a: PageOutcome) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _698(a: Overflow) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Copy + Send + Sync { a }
 fields!(PastChange, { id: u64, epoch: u64, description: String });
-fn _1491(a: PastChange) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
-fields!(PeerStatus, { node: NodeId, alive: bool, since_ms: u64, rtt_us: u32, in_flight: u64, why_down: Option<String> });
-fn _1492(a: PeerStatus) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _699(a: PastChange) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(quorate_wire::Place, { replicas: Vec<NodeId>, exchange: Option<Exchange>, .. });
-fn _1493(a: quorate_wire::Place) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _700(a: quorate_wire::Place) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(PlaceId, { layout: u16, partition: PartitionId });
-fn _1494(a: PlaceId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
+fn _701(a: PlaceId) -> impl DeserializeOwned + Serialize + Clone + Eq + Ord + PartialEq + PartialOrd + Debug + Hash + Copy + Send + Sync { a }
 fields!(RepairView, { wall_ms: u64, keyspaces: Vec<KeyspaceRepair>, pulls: u64, pulled_records: u64, pulled_bytes: u64 });
-fn _1495(a: &mut RepairView, b: RepairView) { RepairView::add(a, b) }
-fn _1496(a: RepairView) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
-fields!(ReplicaView, { node: NodeId, alive: bool, elapsed_us: u32, copy: CopyView, hints_here: u64 });
-fn _1497(a: ReplicaView) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(Request<B>, { number: u64, time_left_ms: u32, want_receipt: bool, body: RequestBody<B> }, for [B]);
-fn _1498<B>(a: Request<B>) -> impl Send where B: Send { a }
-fn _1499<B>(a: Request<B>) -> impl Sync where B: Sync { a }
-fn _1500<B: Clone>(a: Request<B>) -> impl Clone { a }
-fn _1501<B: Debug>(a: Request<B>) -> impl Debug { a }
-fn _1502<B: PartialEq>(a: Request<B>) -> impl PartialEq { a }
-fn _1503<B: Eq>(a: Request<B>) -> impl Eq { a }
-fn _1504<B>(a: Request<B>) -> impl Serialize where B: Serialize { a }
-fn _1505<'de, B>(a: Request<B>) -> impl Deserialize<'de> where B: Deserialize<'de> { a }
+fn _702(a: &mut RepairView, b: RepairView) { RepairView::add(a, b) }
+fn _703(a: RepairView) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
 variants!(RequestBody<B>, { Get { keyspace: KeyspaceId, key: B, .. }, Put { keyspace: KeyspaceId, key: B, value: B, expiry: ExpiryRequest, version: Option<Version>, .. }, Delete { keyspace: KeyspaceId, key: B, version: Option<Version>, .. }, Page { keyspace: KeyspaceId, partition: PartitionId, start: PageStart<B>, limit: u32, .. }, Explain { keyspace: KeyspaceId, key: B }, Status, Ring, Expire { keyspace: KeyspaceId, key: B, expiry: ExpiryRequest, version: Option<Version>, .. }, Truncate { keyspace: KeyspaceId, version: Option<Version>, force: bool, .. }, Repair { start: bool }, Outline { bucket: BucketId, as_of: AsOf, outline: Outline }, Admin (Box<Admin>), Change { keyspace: KeyspaceId, key: B, commands: Vec<Command>, id: Option<Version> }, CausalGet { keyspace: KeyspaceId, key: B, context: Box<CausalContext>, .. }, CausalWrite { keyspace: KeyspaceId, key: B, value: Option<Box<B>>, expiry: ExpiryRequest, version: Option<Version>, context: Box<CausalContext>, .. }, .. }, for [B]);
-fn _1506<B>(a: &RequestBody<B>) -> Option<&B> { RequestBody::<B>::value(a) }
-fn _1507<B>(a: RequestBody<B>) -> impl Send where B: Send { a }
-fn _1508<B>(a: RequestBody<B>) -> impl Sync where B: Sync { a }
-fn _1509<B: Clone>(a: RequestBody<B>) -> impl Clone { a }
-fn _1510<B: Debug>(a: RequestBody<B>) -> impl Debug { a }
-fn _1511<B: PartialEq>(a: RequestBody<B>) -> impl PartialEq { a }
-fn _1512<B: Eq>(a: RequestBody<B>) -> impl Eq { a }
-fn _1513<B>(a: RequestBody<B>) -> impl Serialize where B: Serialize { a }
-fn _1514<'de, B>(a: RequestBody<B>) -> impl Deserialize<'de> where B: Deserialize<'de> { a }
-fields!(Response, { number: u64, body: ResponseBody, receipt: Option<Box<Receipt>> });
-fn _1515(a: Response) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _704<B>(a: &RequestBody<B>) -> Option<&B> { RequestBody::<B>::value(a) }
 variants!(ResponseBody, { Write (WriteOutcome), Read (ReadOutcome), Page (PageOutcome), Explain (Box<Explanation>), Status (Box<NodeStatus>), Ring (Box<RingView>), Refused (Refusal), Repair (Box<RepairView>), Outlined { purged: Timestamp, outlined: Outlined }, Admin (Box<AdminReply>), Changed (Box<Changed>), Siblings (Box<Siblings>), SiblingWritten { outcome: WriteOutcome, context: Box<CausalContext> }, .. });
-fn _1516(a: ResponseBody) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(RingKeyspace, { id: KeyspaceId, name: String, n: u8, read: Level, write: Level });
-fn _1517(a: RingKeyspace) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(RingNode, { node: NodeId, name: String, addr: String, capacity: Capacity, zone: Option<String>, alive: bool, vnodes: Vec<PartitionId>, owned_partitions: u32 });
-fn _1518(a: RingNode) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
-fields!(RingView, { cluster: ClusterId, cluster_name: String, ring_hash: u64, hash_seed: u64, nodes: Vec<RingNode>, keyspaces: Vec<RingKeyspace> });
-fn _1519(a: RingView) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 variants!(Role, { Peer { node: NodeId, generation: Generation, connection: u64, from_shard: u16, to_shard: u16, shards: u16, ring_hash: u64 }, Client {  }, Storage {  } });
-fn _1520(a: Role) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
 variants!(Step, { Found (Box<Goal>), Admit { node: NodeId, disk: DiskId }, Change (Box<GoalChange>), Move { node: NodeId, pulled: Vec<PlaceId>, begun: Vec<PlaceId> }, Cancel (NodeId), Leave (NodeId) });
-fn _1521(a: Step) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _705(a: Step) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(Tags, { first: Option<u64>, base: u64 });
-fn _1522(a: Tags) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
+fn _706(a: Tags) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
 fields!(TopologyMember, { node: NodeId, name: String, addr: String, state: MemberState, disk: Option<DiskId>, since: u64, capacity: Capacity, zone: Option<String>, vnodes: Vec<PartitionId>, .. });
-fn _1523(a: TopologyMember) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
+fn _707(a: TopologyMember) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Hash + Send + Sync { a }
 fields!(TopologyView, { epoch: u64, hash_seed: u64, lineage: Vec<u64>, tags: Tags, members: Vec<TopologyMember>, keyspaces: Vec<KeyspaceEntry>, layouts: Vec<Layout>, dropped: BTreeSet<KeyspaceId>, history: Vec<PastChange>, undo: Option<(String, Goal)>, copies_moved: u64, copies_moved_before: u64 });
-fn _1524(a: TopologyView) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
-fields!(WalStatus, { sync: String, inline_sync: bool, appended_lsn: u64, durable_lsn: u64, segments: u32, bytes: u64, syncs: u64, synced_records: u64, sync_us: u32, checkpoint: u64, replay_lsn: u64, failed: Option<String> });
-fn _1525(a: WalStatus) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Send + Sync { a }
-fields!(Welcome, { protocol: u16, node: NodeId, generation: Generation, shards: u16, ring_hash: u64, session: SessionId });
-fn _1526(a: Welcome) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Debug + Send + Sync { a }
+fn _708(a: TopologyView) -> impl DeserializeOwned + Serialize + Clone + Eq + PartialEq + Default + Debug + Hash + Send + Sync { a }
 variants!(WireError, { NotQuorate { first: FirstBytes }, FrameTooLarge { bytes: u64, bytes_max: u64 }, Truncated { missing: u64 }, FrameLength { announced: u64, bytes: u64 }, Checksum { stored: u32, computed: u32, bytes: u64 }, FrameVersion { found: u8, known: u8 }, UnknownType { found: u8 }, UnknownVersion { kind: quorate_wire::Kind, found: u8, known: u8 }, Body { kind: quorate_wire::Kind, source: postcard::Error }, TrailingBytes { kind: quorate_wire::Kind, bytes: u64 }, KeyLength { kind: quorate_wire::Kind, bytes: u64, bytes_max: u64 }, ValueLength { kind: quorate_wire::Kind, bytes: u64, bytes_max: u64 }, AdminTooLarge { bytes: u64, bytes_max: u64 }, BatchNumber { kind: quorate_wire::Kind, first: u64, last: u64 }, NoSuchPartition { kind: quorate_wire::Kind, partition: u16, partitions: u16 }, TraceOfZeros { kind: quorate_wire::Kind, index: u32 }, TracesMisplaced { kind: quorate_wire::Kind, asked: u64 }, Unexpected { kind: quorate_wire::Kind, expected: &'static str }, FrameFull { bytes: u64 }, MessageTooLarge { kind: quorate_wire::Kind, bytes_max: u64 }, .. });
-fn _1527(a: WireError) -> impl Clone + Eq + PartialEq + std::error::Error + Debug + Display + Send + Sync { a }
