@@ -31,6 +31,8 @@ const PUT_EXPECTED: &str = r#"{"key": "...", "value": "..."}, with "key64" for a
 /// A document is never stored by guessing: one that happens to look like a request would be stored differently from the others.
 const DOCUMENT_ADVICE: &str = "To store the body itself as the value, send it to /api/v1/store/KEY with Content-Type: application/octet-stream";
 const KEY_EXPECTED: &str = r#"{"key": "..."} or {"key64": "..."}"#;
+/// The members that a JSON body may have beside its key.
+const VALUE_MEMBERS: &[&str] = &["value", "encoding"];
 
 /// A key and its keyspace.
 struct KeyRef {
@@ -118,7 +120,7 @@ fn json_parts(
     body: &BufferedBody,
     named: Option<Bytes>,
 ) -> Result<(Bytes, JsonValue, Option<Encoding>), Problem> {
-    let request = JsonRequest::of_body(&body.bytes, PUT_EXPECTED, &["value", "encoding"])?;
+    let request = JsonRequest::of_body(&body.bytes, PUT_EXPECTED, VALUE_MEMBERS)?;
     let key = one_key(named, request.key()?)?.ok_or_else(no_key)?;
     let value = request.value.ok_or_else(|| json_request::bad(PUT_EXPECTED, "value is missing"))?;
     Ok((key, value, request.encoding))
@@ -140,12 +142,14 @@ pub(crate) async fn delete(State(frontend): Shared, request: Request) -> Result<
 }
 
 /// The key in the body of a `DELETE`. It is read even if path or query have a key, to refuse a different one.
+///
+/// A value is ignored, so that a client can send the same body as with `PUT`.
 async fn body_key(frontend: &Frontend, body: Body) -> Result<Option<Bytes>, Problem> {
     let body = body::read(frontend, body).await?;
     if body.bytes.is_empty() {
         return Ok(None);
     }
-    JsonRequest::of_body(&body.bytes, KEY_EXPECTED, &[])?.key()
+    JsonRequest::of_body(&body.bytes, KEY_EXPECTED, VALUE_MEMBERS)?.key()
 }
 
 /// Writes `value`, or deletes `target`; answers 204 with the version, the context and the receipt.

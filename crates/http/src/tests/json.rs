@@ -59,6 +59,22 @@ async fn a_json_body_is_the_same_in_every_encoding_and_letter_case() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_body_of_a_put_deletes_its_key_whatever_the_value_is() {
+    let server = TestServer::new();
+    for body in [
+        r#"{"key":"a","value":"stored"}"#,
+        r#"{"key":"a","value":"another"}"#,
+        r#"{"key":"a","value":""}"#,
+        r#"{"key64":"YQ","value":"/w==","encoding":"base64"}"#,
+    ] {
+        server.send("PUT /api/v1/store/a", "", "stored").await;
+        assert_eq!(server.send("GET /api/v1/store/a", "", "").await.status, 200);
+        assert_eq!(server.send("DELETE /api/v1/store", JSON, body).await.status, 204, "{body}");
+        assert_eq!(server.send("GET /api/v1/store/a", "", "").await.status, 404, "{body}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_batch_is_parsed_in_every_encoding_and_with_all_line_ends() {
     let server = TestServer::new();
     let (put, get) = (r#"{"Op":"PUT","key":"a","value":"1"}"#, r#"{"op":" Get ","key":"a"}"#);
@@ -134,7 +150,7 @@ async fn an_invalid_body_is_refused_with_its_fault() {
         ("PUT", r#"{"key":"a","Key":"b","value":"v"}"#, "duplicate field `key`"),
         ("PUT", r#"{"key":"a","value":null}"#, "value is missing"),
         ("PUT", r#"{"key":"a","value":"v","ttl_ms":5}"#, "ttl_ms is not allowed here"),
-        ("DELETE", r#"{"key":"a","value":"v"}"#, "value is not allowed here"),
+        ("DELETE", r#"{"key":"a","value":"v","ttl_ms":5}"#, "ttl_ms is not allowed here"),
         (
             "BATCH",
             r#" [{"op":"put","key":"a","value":"v"},"#,
