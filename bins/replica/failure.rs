@@ -1,8 +1,8 @@
 //! The last message of `replica` when it fails: the error, the state of the data, what to do, and the exit code.
 
-use std::error::Error;
 use std::{fmt, io};
 
+use anyhow::anyhow;
 use quorate_server::config::{ConfigError, NodeUnknown};
 use quorate_server::logs::LogError;
 use quorate_server::{JoinError, StartError};
@@ -11,7 +11,7 @@ use quorate_server::{JoinError, StartError};
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) code: u8,
-    error: String,
+    error: anyhow::Error,
     state: &'static str,
     remedy: &'static str,
 }
@@ -27,17 +27,17 @@ const UNCHANGED: &str = "nothing was started, the data directory is unchanged";
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error: {}\n  state: {}\n  try:   {}", self.error, self.state, self.remedy)
+        write!(f, "error: {}\n  state: {}\n  try:   {}", with_causes(&self.error), self.state, self.remedy)
     }
 }
 
 impl Failure {
-    pub(crate) fn config(error: &ConfigError) -> Failure {
-        Failure { code: CONFIG, error: chain(error), state: NOTHING_STARTED, remedy: error.remedy() }
+    pub(crate) fn config(error: ConfigError) -> Failure {
+        Failure { code: CONFIG, remedy: error.remedy(), error: error.into(), state: NOTHING_STARTED }
     }
 
     pub(crate) fn usage(error: String, remedy: &'static str) -> Failure {
-        Failure { code: CONFIG, error, state: NOTHING_STARTED, remedy }
+        Failure { code: CONFIG, error: anyhow!(error), state: NOTHING_STARTED, remedy }
     }
 
     pub(crate) fn config_missing() -> Failure {
@@ -59,16 +59,16 @@ impl Failure {
         Failure::usage(error, "choose one with --node ID or KV_NODE")
     }
 
-    pub(crate) fn logs(error: &LogError) -> Failure {
+    pub(crate) fn logs(error: LogError) -> Failure {
         Failure {
             code: CONFIG,
-            error: format!("log.filter: {error}"),
+            error: anyhow!(error).context("log.filter"),
             state: NOTHING_STARTED,
             remedy: "correct log.filter; `replica --check-config` shows where the configuration is",
         }
     }
 
-    pub(crate) fn start(error: &StartError) -> Failure {
+    pub(crate) fn start(error: StartError) -> Failure {
         let (code, state, remedy) = match error {
             StartError::NoSuchNode { .. } => (CONFIG, NOTHING_STARTED, "choose one of those with --node"),
             StartError::AddressTaken { .. } => {
@@ -98,25 +98,25 @@ impl Failure {
                 (CONFIG, NOTHING_STARTED, "create its directory, writable for this user")
             }
             StartError::Disk(error) => return Failure::disk(error),
-            StartError::Join(error) => join_remedy(error),
+            StartError::Join(ref error) => join_remedy(error),
             StartError::Topology { .. } => (
                 DAMAGED,
                 UNCHANGED,
                 "start a release at least as new as the last one; if it is, empty this directory: the node copies its keys from the others",
             ),
-            StartError::Thread(error) if error.kind() == io::ErrorKind::WouldBlock => (
+            StartError::Thread(ref error) if error.kind() == io::ErrorKind::WouldBlock => (
                 BUG,
                 "the data directory is unchanged",
                 "allow it more threads: `ulimit -u`, TasksMax of systemd, or the container's limit of pids",
             ),
             _ => (BUG, "the data directory is unchanged", "start it again; if the error stays, report it"),
         };
-        Failure { code, error: chain(error), state, remedy }
+        Failure { code, error: error.into(), state, remedy }
     }
 
-    fn disk(error: &quorate_server::DiskError) -> Failure {
+    fn disk(error: quorate_server::DiskError) -> Failure {
         use quorate_server::DiskError as E;
-        let (code, remedy) = match error {
+        let (code, remedy) = match &error {
             E::Locked { .. } => (DIRECTORY, "stop the process that uses it, or use another --data-dir"),
             E::OtherIdentity { .. } => {
                 (DIRECTORY, "use this node's own --data-dir, or the right --node and --config")
@@ -126,13 +126,13 @@ impl Failure {
             }
             _ => (DAMAGED, "as above; `kvctl wal verify` on the directory shows what can be read"),
         };
-        Failure { code, error: chain(error), state: "nothing was started, nothing was overwritten", remedy }
+        Failure { code, error: error.into(), state: "nothing was started, nothing was overwritten", remedy }
     }
 
-    pub(crate) fn while_running(why: &str) -> Failure {
+    pub(crate) fn while_running(why: String) -> Failure {
         Failure {
             code: DAMAGED,
-            error: why.to_owned(),
+            error: anyhow!(why),
             state: "acknowledged writes are on disk; writes in progress may or may not be",
             remedy: "check disk space and disk errors, then start the node again: it recovers from its log",
         }
@@ -184,19 +184,12 @@ fn io_remedy(error: &io::Error) -> &'static str {
     }
 }
 
-/// The error and what caused it, in one line.
-fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text.push_str(": ");
-            text.push_str(&cause_text);
-        }
-        source = cause.source();
-    }
-    text
+/// The error and what caused it, in one line. Unlike `{error:#}`, it leaves out a cause that the text already has.
+fn with_causes(error: &anyhow::Error) -> String {
+    let texts = error.chain().map(ToString::to_string);
+    let line =
+        texts.reduce(|line, cause| if line.contains(&cause) { line } else { format!("{line}: {cause}") });
+    line.unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -210,7 +203,7 @@ mod tests {
     #[test]
     fn a_refused_thread_shows_the_limits_of_threads() {
         let refused = io::Error::from(io::ErrorKind::WouldBlock);
-        let failure = Failure::start(&StartError::Thread(refused));
+        let failure = Failure::start(StartError::Thread(refused));
         assert!(failure.to_string().contains("`ulimit -u`, TasksMax of systemd"), "{failure}");
     }
 
@@ -219,7 +212,7 @@ mod tests {
         let source = Arc::new(io::Error::from(io::ErrorKind::StorageFull));
         let wal =
             quorate_wal::Error::Io { action: "make", path: "data/n1/wal/0000000005.new".into(), source };
-        let failure = Failure::start(&StartError::Disk(DiskError::Wal(wal)));
+        let failure = Failure::start(StartError::Disk(DiskError::Wal(wal)));
         assert_eq!(failure.code, DIRECTORY);
         assert!(failure.to_string().ends_with("and that the disk has space"), "{failure}");
     }

@@ -121,7 +121,7 @@ Exit codes:
 fn main() -> ExitCode {
     allocator::begin();
     // First: process 1 of a container loses earlier signals.
-    let process = Process::new().map_err(|e| Failure::start(&e));
+    let process = Process::new().map_err(Failure::start);
     raise_descriptor_limit();
     let args = Args::parse();
     match process.and_then(|process| run(process, &args)) {
@@ -147,7 +147,7 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
         Some(file) => Config::load_with(file, &overlay),
         None => Config::parse_with(if args.single { SINGLE_CONFIG } else { "" }, Path::new(""), &overlay),
     };
-    let config = read().map_err(|e| Failure::config(&e))?;
+    let config = read().map_err(Failure::config)?;
     if args.flags.bootstrap && config.has_member_list() {
         return Err(Failure::usage(
             "--bootstrap is for a cluster without a list, and the configuration file lists its nodes"
@@ -160,7 +160,7 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
     }
     let node = node(args, &config)?;
     let data_dir = data_dir(args, &config, node)?;
-    logs::start(&config.log).map_err(|e| Failure::logs(&e))?;
+    logs::start(&config.log).map_err(Failure::logs)?;
     let options = StartOptions {
         data_dir: Some(data_dir.clone()),
         listen: args.listen.clone(),
@@ -178,14 +178,10 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
             ready::line(replica)
         });
     };
-    match process
-        .on_reload(ready::report_reload)
-        .run(start, ready, Some(&read))
-        .map_err(|e| Failure::start(&e))?
-    {
+    match process.on_reload(ready::report_reload).run(start, ready, Some(&read)).map_err(Failure::start)? {
         Ended::AsAsked(_) => Ok(ExitCode::SUCCESS),
         Ended::AtOnce => Ok(ExitCode::from(130)),
-        Ended::Failed(why) => Err(Failure::while_running(&why)),
+        Ended::Failed(why) => Err(Failure::while_running(why)),
     }
 }
 
@@ -196,9 +192,9 @@ fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
         (Some(_), _) | (_, Err(NodeUnknown::Variable(_))) => format!(", this is {}", node(args, config)?.id),
         _ => String::new(),
     };
-    config.check_exposure().map_err(|e| Failure::config(&e))?;
+    config.check_exposure().map_err(Failure::config)?;
     if let Ok(node) = node(args, config) {
-        config.check_files(&node.id).map_err(|e| Failure::start(&e))?;
+        config.check_files(&node.id).map_err(Failure::start)?;
     }
     let nodes =
         if config.nodes.len() == 1 { "1 node".to_owned() } else { format!("{} nodes", config.nodes.len()) };
@@ -245,7 +241,7 @@ fn node<'a>(args: &Args, config: &'a Config) -> Result<&'a NodeConfig, Failure> 
         _ if known.is_empty() => Err(Failure::addr_missing()),
         Some(id) if !config.has_member_list() => config.node(id).ok_or_else(Failure::addr_missing),
         Some(id) => {
-            config.node(id).ok_or_else(|| Failure::start(&StartError::NoSuchNode { node: id.clone(), known }))
+            config.node(id).ok_or_else(|| Failure::start(StartError::NoSuchNode { node: id.clone(), known }))
         }
         None if args.single => Ok(&config.nodes[0]),
         None => config.local_node().map(|(node, _)| node).map_err(|why| Failure::node_unknown(&why, &known)),

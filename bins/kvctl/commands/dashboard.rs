@@ -10,6 +10,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use quorate_http::{Feed, Frontend, Hosts, ServerInfo, Stop};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -89,7 +90,7 @@ impl Listener {
         if self.opens_browser
             && let Err(why) = open_browser(&self.url)
         {
-            writeln!(screen.err, "kvctl: {why}; open {} in a browser", self.url)?;
+            writeln!(screen.err, "kvctl: {why:#}; open {} in a browser", self.url)?;
         }
         let socket = tokio::net::TcpListener::from_std(self.socket)?;
         Ok(async {
@@ -113,7 +114,7 @@ impl Listener {
     }
 }
 
-fn open_browser(url: &str) -> Result<(), String> {
+fn open_browser(url: &str) -> anyhow::Result<()> {
     let named = std::env::var("BROWSER").ok().and_then(|command| shlex::split(&command)).unwrap_or_default();
     let default = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
     let program = named.first().map_or(default, String::as_str);
@@ -121,7 +122,7 @@ fn open_browser(url: &str) -> Result<(), String> {
     // In a process group of its own, Ctrl-C does not end the browser.
     command.args(named.iter().skip(1)).arg(url).process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut browser = command.spawn().map_err(|error| format!("can't run {program}: {error}"))?;
+    let mut browser = command.spawn().with_context(|| format!("can't run {program}"))?;
     // The command may run as long as the browser does.
     std::thread::spawn(move || browser.wait());
     Ok(())

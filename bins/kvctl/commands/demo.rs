@@ -46,7 +46,7 @@ pub fn run(args: &Demo, global: &Global, screen: &mut Screen<'_>) -> Ended {
             cluster.end();
             exit
         }
-        Err(why) => Ok(screen.show(&failed(&why))?),
+        Err(why) => Ok(screen.show(&failed(&format!("{why:#}")))?),
     };
     background.end();
     exit
@@ -107,7 +107,7 @@ async fn connect(cluster: &Cluster, global: &Global) -> Result<(Session, Duratio
     let restart = Some("`fault restart n1` starts a killed node again");
     let session = Session { restart, ..Session::open(global, Path::new("")).await? };
     for name in unstarted_members(cluster, &session).iter().filter(|name| cluster.was_added(name)) {
-        cluster.add(name, &session).map_err(|why| failed(&why))?;
+        cluster.add(name, &session).map_err(|why| failed(&format!("{why:#}")))?;
     }
     for name in cluster.names().into_iter().filter(|name| session.node(name).is_ok()) {
         if seen_as(cluster, &session, &name, Liveness::Up).await.is_none() {

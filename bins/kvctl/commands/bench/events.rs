@@ -7,6 +7,7 @@ use std::io::BufRead;
 use std::sync::Arc;
 use std::thread;
 
+use anyhow::{Context as _, anyhow};
 use quorate_checker::history::NodeEventKind;
 use quorate_client::{NodeId, Options};
 use quorate_server::config::InputLimit;
@@ -19,7 +20,7 @@ use crate::commands::bench::record::Recorder;
 const LINE_LIMIT: InputLimit = InputLimit::new("an event", 4 << 10);
 
 /// The result of reading the input; `None` until its end.
-pub struct Events(watch::Receiver<Option<Result<(), String>>>);
+pub struct Events(watch::Receiver<Option<anyhow::Result<()>>>);
 
 impl Events {
     /// Records all of `input` from now on, in a thread of its own.
@@ -40,7 +41,7 @@ impl Events {
 
     /// The error in the input, if there was one.
     pub fn error(&self) -> Option<String> {
-        self.0.borrow().clone()?.err()
+        self.0.borrow().as_ref()?.as_ref().err().map(|error| format!("{error:#}"))
     }
 }
 
@@ -55,16 +56,16 @@ fn record_all(
     recorder: &Recorder,
     mut input: impl BufRead,
     is_known: impl Fn(&str) -> bool,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let mut checked = BTreeSet::new();
     for number in 1_u64.. {
-        let bytes = LINE_LIMIT.read_line(&mut input).map_err(|error| format!("line {number}: {error}"))?;
+        let bytes = LINE_LIMIT.read_line(&mut input).with_context(|| format!("line {number}"))?;
         if bytes.is_empty() {
             break;
         }
         let line = String::from_utf8_lossy(bytes.trim_ascii());
         if !line.is_empty() {
-            let wrong = |why: String| format!("line {number}, {line:?}: {why}");
+            let wrong = |why: String| anyhow!(why).context(format!("line {number}, {line:?}"));
             let (node, what) = parse(&line).map_err(wrong)?;
             // Before the check, which takes time.
             recorder.node(NodeId::of_name(node), what);

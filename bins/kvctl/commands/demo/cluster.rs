@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow, bail};
 use quorate_http::{BoxFuture, DemoControls, Faults, Feed};
 use quorate_server::config::Config;
 use quorate_status::{Event, EventKind, Fault, FaultAction};
@@ -50,17 +51,16 @@ struct Group {
 
 impl Group {
     /// Writes the configuration `text` to `file`, and starts its nodes.
-    fn start(file: &Path, text: &str, addresses: Addresses) -> Result<Group, String> {
-        std::fs::write(file, text).map_err(|error| format!("can't write {}: {error}", file.display()))?;
-        let config = Config::load(file).map_err(|error| error.to_string())?;
-        let nodes = quorate_testkit::Cluster::from_config(config).map_err(|error| with_causes(&error))?;
+    fn start(file: &Path, text: &str, addresses: Addresses) -> anyhow::Result<Group> {
+        std::fs::write(file, text).with_context(|| format!("can't write {}", file.display()))?;
+        let nodes = quorate_testkit::Cluster::from_config(load_config(file)?)?;
         Ok(Group { nodes, _addresses: addresses })
     }
 }
 
 impl Cluster {
     /// The nodes that `args` asks for, with their data below `dir`, which also gets the `cluster.toml` that describes them.
-    pub fn start(dir: &Path, args: &Demo) -> Result<Cluster, String> {
+    pub fn start(dir: &Path, args: &Demo) -> anyhow::Result<Cluster> {
         let file = dir.join("cluster.toml");
         let (mut text, addresses) = config_text(&file, args.node_count(), &args.datacenters())?;
         check_serial(&file, args)?;
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     /// Starts a member that is not a founder, with the other nodes as its seeds. Returns what was done.
-    pub fn add(&self, name: &str, session: &Session) -> Result<String, String> {
+    pub fn add(&self, name: &str, session: &Session) -> anyhow::Result<String> {
         let mut groups = lock(&self.groups);
         let others = groups.iter().flat_map(|group| &group.nodes.config().nodes);
         let seeds: Vec<&str> = others.map(|node| node.addr.as_str()).collect();
@@ -294,16 +294,21 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// The text of its error includes the cause, so that is not kept as a source.
+fn load_config(file: &Path) -> anyhow::Result<Config> {
+    Config::load(file).map_err(|error| anyhow!("{error}"))
+}
+
 /// Addresses for `count` nodes. They have Sentinel ports unless the environment sets `resp.cluster`, which excludes those.
-fn reserve(count: u8) -> Result<Addresses, String> {
-    let addresses = Addresses::reserve(count).map_err(|error| format!("no free addresses: {error}"))?;
+fn reserve(count: u8) -> anyhow::Result<Addresses> {
+    let addresses = Addresses::reserve(count).context("no free addresses")?;
     Ok(if std::env::var_os("KV__RESP__CLUSTER").is_some() { addresses } else { addresses.with_sentinels() })
 }
 
 /// The configuration of `count` nodes on addresses that are free now; refused if `file` describes another cluster.
-fn config_text(file: &Path, count: u8, datacenters: &[(&str, u8)]) -> Result<(String, Addresses), String> {
+fn config_text(file: &Path, count: u8, datacenters: &[(&str, u8)]) -> anyhow::Result<(String, Addresses)> {
     if file.exists() {
-        let earlier = Config::load(file).map_err(|error| error.to_string())?;
+        let earlier = load_config(file)?;
         let (name, nodes) = (&earlier.cluster.name, earlier.nodes.len());
         let places: Vec<&str> = earlier.nodes.iter().map(|node| earlier.datacenter(&node.id)).collect();
         let mut sizes: Vec<_> =
@@ -311,10 +316,10 @@ fn config_text(file: &Path, count: u8, datacenters: &[(&str, u8)]) -> Result<(St
         sizes.retain(|(name, _)| earlier.node(&format!("{name}1")).is_some());
         let flag = size_flag(nodes, &sizes);
         if name != "demo" || flag != size_flag(count.into(), datacenters) {
-            return Err(format!(
+            bail!(
                 "{} is of cluster {name:?} with {nodes} nodes; take another --dir, or {flag} if it was a demo",
                 file.display()
-            ));
+            );
         }
     }
     let addresses = reserve(count)?;
@@ -324,13 +329,13 @@ fn config_text(file: &Path, count: u8, datacenters: &[(&str, u8)]) -> Result<(St
 }
 
 /// Refuses a kept directory whose keyspace is not of the kind that `args` asks for.
-fn check_serial(file: &Path, args: &Demo) -> Result<(), String> {
+fn check_serial(file: &Path, args: &Demo) -> anyhow::Result<()> {
     let Ok(earlier) = std::fs::read_to_string(file) else { return Ok(()) };
     if earlier.contains("serial = true") == args.serial {
         return Ok(());
     }
     let (was, change) = if args.serial { ("without", "leave out") } else { ("with", "add") };
-    Err(format!("{} is of a demo {was} --serial; take another --dir, or {change} --serial", file.display()))
+    Err(anyhow!("{} is of a demo {was} --serial; take another --dir, or {change} --serial", file.display()))
 }
 
 /// The configuration of a keyspace with up to three copies in each data centre.
@@ -365,7 +370,7 @@ mod tests {
         }
         std::fs::write(&file, config_text(&file, 4, &[]).unwrap().0).unwrap();
         assert!(config_text(&file, 4, &[]).is_ok());
-        let refused = config_text(&file, 3, &[]).unwrap_err();
+        let refused = config_text(&file, 3, &[]).unwrap_err().to_string();
         assert!(
             refused.contains("of cluster \"demo\" with 4 nodes; take another --dir, or --nodes 4"),
             "{refused}"

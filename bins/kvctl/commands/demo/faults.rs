@@ -136,7 +136,11 @@ impl NodeFault {
                 if !unstarted_members(cluster, session).contains(node) {
                     return Err(format!("no node {node:?}; for a new one, run `topology add {node}` first"));
                 }
-                return Ok((node, cluster.add(node, session)?, Liveness::Up));
+                return Ok((
+                    node,
+                    cluster.add(node, session).map_err(|error| format!("{error:#}"))?,
+                    Liveness::Up,
+                ));
             }
             NodeFault::Restart { node } if cluster.fault(node)? != Some(FaultAction::Fail) => {
                 return Err(format!("{node} is running; `fault kill {node}` first"));
