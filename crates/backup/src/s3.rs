@@ -6,6 +6,7 @@
 //!
 //! Source: the API reference of Amazon S3.
 
+mod address;
 mod client;
 mod credentials;
 mod failure;
@@ -29,7 +30,7 @@ use quorate_store::DiskError;
 use quorate_store::disk::RunFile;
 use quorate_wal::io::{IoFile, LockGuard, OpenMode};
 use quorate_wal::{Io, StdIo};
-use rusty_s3::Method;
+use ureq::http::Method;
 
 use self::client::{Client, Request};
 use self::lease::Lease;
@@ -81,7 +82,7 @@ impl Bucket {
             let mut query = vec![("list-type", "2"), ("prefix", prefix)];
             query.extend(delimiter.map(|delimiter| ("delimiter", delimiter)));
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
-            let request = Request { query, root: Some("ListBucketResult"), ..Request::new(Method::Get, "") };
+            let request = Request { query, root: Some("ListBucketResult"), ..Request::new(Method::GET, "") };
             let response = self.client.send(&request)?;
             let page = response.xml().expect("the client has checked it");
             let page = page.root_element();
@@ -126,7 +127,7 @@ impl Location for Bucket {
             return Ok(true);
         }
         let (key, header) = (key_of(path), Some(("range", "bytes=0-0")));
-        let response = self.client.send(&Request { header, ..Request::new(Method::Get, &key) })?;
+        let response = self.client.send(&Request { header, ..Request::new(Method::GET, &key) })?;
         Ok(self.client.is_encrypted_as_wanted(&response))
     }
 
@@ -134,7 +135,7 @@ impl Location for Bucket {
         let top = key_of(path);
         let is_inside = |key: &&String| key[top.len()..].starts_with('/') || **key == top;
         let remove =
-            |key: &String| self.change(&Request { accepted: &[404], ..Request::new(Method::Delete, key) });
+            |key: &String| self.change(&Request { accepted: &[404], ..Request::new(Method::DELETE, key) });
         self.keys(&top, None).and_then(|keys| keys.iter().filter(is_inside).try_for_each(remove)).map_err(
             |problem| DiskError::Io {
                 action: "remove",
@@ -158,7 +159,7 @@ impl Io for Bucket {
     }
 
     fn replace(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
-        self.change(&Request { body: contents, ..Request::new(Method::Put, &key_of(path)) })
+        self.change(&Request { body: contents, ..Request::new(Method::PUT, &key_of(path)) })
             .map_err(io::Error::other)
     }
 

@@ -2,9 +2,9 @@
 
 mod grammar;
 
+use chacha20::ChaCha8Rng;
+use chacha20::rand_core::{Rng, SeedableRng};
 use libtest_mimic::Failed;
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use self::grammar::{ONLY_IN_REDIS_8, RULES};
 use super::connection::{Command, Connection};

@@ -14,7 +14,6 @@ use std::sync::{Arc, Mutex, mpsc};
 use quorate_test_support::binary;
 use quorate_test_support::cluster::{Cluster, Ran, Spec};
 use quorate_types::Level;
-use rusty_s3::Method;
 
 use self::minio::Minio;
 use self::proxy::{Fault, KEY, Proxy, Request, SECRET, error, response};
@@ -229,7 +228,7 @@ fn a_new_installation_is_restored_from_a_bucket_without_an_index_and_continues_i
     setup.s3.heal();
     setup.run(VERIFY, 2, "has no complete backup");
     setup.run(&format!("{BACKUP} --keep 3"), 0, "");
-    setup.s3.server.call(Method::Delete, "db/backup.json", &[], b"");
+    setup.s3.server.call("DELETE", "db/backup.json", &[], b"");
     setup.cluster.destroy(1);
     setup.cluster.start_all();
     setup.cluster.await_members(&[1]);
@@ -248,7 +247,7 @@ fn a_damaged_object_is_never_restored_and_a_later_backup_replaces_it() {
     setup.run(&backup, 0, "stored");
     let server = &setup.s3.server;
     let key = server.keys("db/node-n1/runs/").remove(0);
-    let mut run = server.call(Method::Get, &key, &[], b"");
+    let mut run = server.call("GET", &key, &[], b"");
     run[30] ^= 1;
     server.put(&key, &run);
     setup.run(VERIFY, 12, ".run is corrupt at byte");
@@ -257,7 +256,7 @@ fn a_damaged_object_is_never_restored_and_a_later_backup_replaces_it() {
     setup.run(&format!("{backup} --verify"), 0, "copied 1 run again");
     server.put(&key, b"");
     setup.run(&backup, 0, "copied 1 run again");
-    server.call(Method::Delete, &key, &[], b"");
+    server.call("DELETE", &key, &[], b"");
     setup.run(VERIFY, 12, ".run is missing");
     setup.run(&backup, 0, "");
     assert_eq!(setup.run("snapshot dump --from s3://backups/db", 0, "").stdout.lines().count(), 100);
@@ -350,7 +349,7 @@ fn a_backup_that_has_lost_its_lock_changes_no_other_backup() {
     });
     setup.run(BACKUP, 11, "another process has taken or removed db/lock");
     assert_eq!((setup.listed(), setup.s3.server.keys("db/node-n1/2/")), (vec![1], Vec::new()));
-    assert_eq!(setup.s3.server.call(Method::Get, "db/lock", &[], b""), lock_of_another(0, 60_000));
+    assert_eq!(setup.s3.server.call("GET", "db/lock", &[], b""), lock_of_another(0, 60_000));
 }
 
 /// <https://github.com/scylladb/scylla-manager/issues/4035>, <https://github.com/restic/restic/issues/2721>

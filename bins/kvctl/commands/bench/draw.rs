@@ -1,7 +1,7 @@
 //! Random keys, uniform or zipfian, and values.
 
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
+use chacha20::ChaCha8Rng;
+use chacha20::rand_core::{Rng, SeedableRng};
 
 /// The skew of YCSB.
 const THETA: f64 = 0.99;

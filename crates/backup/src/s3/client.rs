@@ -7,9 +7,9 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use md5::{Digest as _, Md5};
 use quorate_status::text::counted;
 use quorate_wal::{Io as _, StdIo};
-use rusty_s3::{Credentials, Method};
+use ureq::http::Method;
 
-use super::credentials::Provider;
+use super::credentials::{Credentials, Provider};
 use super::failure::{Failure, SERVER_ADVICE};
 use super::server::{Response, Server};
 use super::settings::{ENCRYPTION, Settings, Variables};
@@ -46,7 +46,7 @@ impl<'a> Request<'a> {
 
     /// Whether it writes an object or begins an upload. S3 refuses the headers for encryption in all other requests.
     fn creates_object(&self) -> bool {
-        matches!((self.method, &self.query[..]), (Method::Put, []) | (Method::Post, [("uploads", _)]))
+        matches!((&self.method, &self.query[..]), (&Method::PUT, []) | (&Method::POST, [("uploads", _)]))
     }
 }
 
@@ -65,8 +65,8 @@ impl Client {
     pub(super) fn new(bucket: &str, variable: Variables<'_>) -> Result<Client, Error> {
         let settings = Settings::new(bucket, variable)?;
         Ok(Client {
-            credentials: Provider::new(settings.bucket.region(), variable)?,
-            server: Server::new(settings.bucket.base_url().as_str(), variable)?,
+            credentials: Provider::new(&settings.region, variable)?,
+            server: Server::new(&settings.bucket.to_string(), variable)?,
             settings,
             has_answered: AtomicBool::new(false),
             has_given_up: AtomicBool::new(false),
@@ -109,7 +109,7 @@ impl Client {
                 continue;
             }
             self.has_given_up.fetch_or(failure.is_transient, Ordering::Relaxed);
-            let (method, key, attempts) = (request.method, request.key, counted(attempts.into(), "attempt"));
+            let (method, key, attempts) = (&request.method, request.key, counted(attempts.into(), "attempt"));
             let why = format!("{method} /{key} failed after {attempts}: {}", failure.why);
             return Err(self.problem(&why, &failure.advice));
         }
@@ -117,7 +117,7 @@ impl Client {
 
     /// A problem with this bucket.
     pub(super) fn problem(&self, why: &str, advice: &str) -> Error {
-        let url = self.settings.bucket.base_url().to_string();
+        let url = self.settings.bucket.to_string();
         Files::Bucket { url, why: why.to_owned(), advice: advice.to_owned() }.into()
     }
 
@@ -154,7 +154,7 @@ impl Client {
         let has_root = |root| response.xml().is_some_and(|xml| xml.root_element().tag_name().name() == root);
         if (200..300).contains(&response.status) && request.root.is_none_or(has_root) {
             // A server may ignore headers that it does not know. The lock is written first, so no data has been sent then.
-            if encrypts && request.method == Method::Put && !self.is_encrypted_as_wanted(&response) {
+            if encrypts && request.method == Method::PUT && !self.is_encrypted_as_wanted(&response) {
                 return Err(Failure::permanent(
                     "the server does not confirm the encryption",
                     ENCRYPTION_ADVICE,
@@ -178,22 +178,20 @@ impl Client {
     }
 
     fn exchange(&self, request: &Request<'_>, credentials: &Credentials) -> Result<Response, Failure> {
-        let (&Request { method, body, .. }, bucket) = (request, &self.settings.bucket);
-        let (mut url, query) = (bucket.object_url(request.key), encode(&request.query));
-        url.set_query(Some(&*query).filter(|query| !query.is_empty()));
-        let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
-        let mut headers = Headers::from([("host", format!("{}{port}", url.host_str().unwrap_or_default()))]);
+        let (method, body, bucket) = (&request.method, request.body, &self.settings.bucket);
+        let (path, query) = (bucket.path_of(request.key), encode(&request.query));
+        let mut headers = Headers::from([("host", bucket.authority())]);
         headers.extend(request.header.map(|(name, value)| (name, value.to_owned())));
         // A bucket with object lock demands this, although the signature covers the body too.
         headers.extend(
-            (method == Method::Put).then(|| ("content-md5", BASE64_STANDARD.encode(Md5::digest(body)))),
+            (method == Method::PUT).then(|| ("content-md5", BASE64_STANDARD.encode(Md5::digest(body)))),
         );
         if request.creates_object() {
             headers.extend(self.settings.encryption.clone());
         }
-        let unsigned = Unsigned { method, path: url.path(), query: &query, headers, body };
-        let headers = unsigned.sign(credentials, bucket.region(), jiff::Timestamp::now());
-        self.server.exchange(method, url.as_str(), &headers, body)
+        let unsigned = Unsigned { method, path: &path, query: &query, headers, body };
+        let headers = unsigned.sign(credentials, &self.settings.region, time::UtcDateTime::now());
+        self.server.exchange(method, &bucket.url(&path, &query), &headers, body)
     }
 }
 

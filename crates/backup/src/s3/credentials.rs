@@ -3,7 +3,6 @@
 use std::sync::{Mutex, PoisonError};
 
 use quorate_wal::{Io as _, StdIo};
-use rusty_s3::Credentials;
 
 use super::failure::Failure;
 use super::settings::Variables;
@@ -13,6 +12,15 @@ use crate::error::Error;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const ADVICE: &str = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, or AWS_ROLE_ARN and \
                       AWS_WEB_IDENTITY_TOKEN_FILE";
+
+/// An access key. It has no `Debug`, so that no message can show the secret.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Credentials {
+    pub(super) key: String,
+    pub(super) secret: String,
+    /// The session of a temporary key.
+    pub(super) token: Option<String>,
+}
 
 /// A source of credentials, with those that it gave last.
 pub(super) enum Provider {
@@ -80,10 +88,7 @@ pub(super) fn read_text(file: &str) -> Result<String, String> {
 fn credentials_of(variable: Variables<'_>) -> Option<Credentials> {
     let value = |name| variable(name).map(|value| value.trim().to_owned());
     let (key, secret) = (value("AWS_ACCESS_KEY_ID")?, value("AWS_SECRET_ACCESS_KEY")?);
-    Some(match value("AWS_SESSION_TOKEN") {
-        Some(token) => Credentials::new_with_token(key, secret, token),
-        None => Credentials::new(key, secret),
-    })
+    Some(Credentials { key, secret, token: value("AWS_SESSION_TOKEN") })
 }
 
 /// A section of a credentials file.
@@ -124,7 +129,7 @@ mod tests {
         let found = |more: &str| {
             let line = format!("AWS_SHARED_CREDENTIALS_FILE={} {more}", file.path().display());
             let found = Provider::new("r", &variables(&line)).ok()?.current().ok()?;
-            Some(format!("{} {} {}", found.key(), found.secret(), found.token().unwrap_or("-")))
+            Some(format!("{} {} {}", found.key, found.secret, found.token.as_deref().unwrap_or("-")))
         };
         assert_eq!(
             ["", "AWS_PROFILE=other", "AWS_PROFILE=half", KEYS].map(found).each_ref().map(Option::as_deref),

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io as _, StdIo};
-use rusty_s3::Method;
 use serde::{Deserialize, Serialize};
+use ureq::http::Method;
 
 use super::client::{Client, Request};
 use crate::error::Error;
@@ -113,7 +113,7 @@ impl Lease {
 
     fn read(&self) -> Result<Option<Found>, Error> {
         let response =
-            self.client.send(&Request { accepted: &[404], ..Request::new(Method::Get, &self.key) })?;
+            self.client.send(&Request { accepted: &[404], ..Request::new(Method::GET, &self.key) })?;
         if response.status == 404 {
             return Ok(None);
         }
@@ -134,7 +134,7 @@ impl Lease {
         let writes = last.map_or(0, |last| last.contents.writes.wrapping_add(1));
         let contents = Contents { owner: self.owner, writes, lease_ms: lease.as_millis() as u64 };
         let body = serde_json::json!(contents).to_string();
-        let plain = || Request { body: body.as_bytes(), ..Request::new(Method::Put, &self.key) };
+        let plain = || Request { body: body.as_bytes(), ..Request::new(Method::PUT, &self.key) };
         let accepted = &[PRECONDITION_FAILED, NOT_IMPLEMENTED, 404];
         let put = |condition| self.client.send(&Request { header: Some(condition), accepted, ..plain() });
         let mut response = put(last.map_or(("if-none-match", "*"), |last| ("if-match", &*last.etag)))?;

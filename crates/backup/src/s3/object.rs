@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_wal::io::IoFile;
-use rusty_s3::Method;
+use ureq::http::Method;
 
 use super::client::{Client, Request};
 
@@ -53,7 +53,7 @@ impl Object {
 fn fetch(client: &Client, key: &str, start: u64, bytes: u64) -> io::Result<(Range, u64)> {
     let range = format!("bytes={start}-{}", start + bytes - 1);
     let request =
-        Request { header: Some(("range", &range)), accepted: &[404, 416], ..Request::new(Method::Get, key) };
+        Request { header: Some(("range", &range)), accepted: &[404, 416], ..Request::new(Method::GET, key) };
     let response = client.send(&request).map_err(io::Error::other)?;
     let size = match response.status {
         404 => return Err(ErrorKind::NotFound.into()),

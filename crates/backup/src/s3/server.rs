@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use roxmltree::{Document, Node};
-use rusty_s3::Method;
-use ureq::http::{self, HeaderMap, Uri};
+use ureq::http::{self, HeaderMap, Method, Uri};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, TcpConnector};
 use ureq::{Agent, Proxy};
@@ -56,14 +55,14 @@ impl Server {
     /// The response, whatever its status.
     pub(super) fn exchange(
         &self,
-        method: Method,
+        method: &Method,
         url: &str,
         headers: &Headers<'_>,
         body: &[u8],
     ) -> Result<Response, Failure> {
-        let head = http::Request::builder().method(method.to_str()).uri(url);
+        let head = http::Request::builder().method(method).uri(url);
         let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, value));
-        self.run(head, matches!(method, Method::Put | Method::Post).then_some(body))
+        self.run(head, matches!(*method, Method::PUT | Method::POST).then_some(body))
             .map_err(|error| Failure::of_transport(&error, self.0.config().proxy()))
     }
 

@@ -1,7 +1,6 @@
 //! The address of the bucket and the options of its requests, from environment variables.
 
-use rusty_s3::{Bucket, UrlStyle};
-
+use super::address::Address;
 use super::signature::Headers;
 use crate::error::Error;
 
@@ -16,7 +15,8 @@ pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// How to reach one bucket.
 pub(super) struct Settings {
-    pub(super) bucket: Bucket,
+    pub(super) bucket: Address,
+    pub(super) region: String,
     /// The headers that ask the server to encrypt a new object.
     pub(super) encryption: Headers<'static>,
     /// How often a request is sent at most.
@@ -25,16 +25,17 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn new(bucket: &str, variable: Variables<'_>) -> Result<Settings, Error> {
-        let bucket = locate(bucket, variable)?;
+        let (bucket, region) = locate(bucket, variable)?;
         let attempts = variable("AWS_MAX_ATTEMPTS").map_or(Some(ATTEMPTS), |text| text.parse().ok());
         let attempts = attempts.filter(|attempts| *attempts > 0).ok_or_else(|| {
             Error::of_settings("AWS_MAX_ATTEMPTS is invalid", "a whole number of at least 1")
         })?;
-        Ok(Settings { bucket, encryption: encryption(variable)?, attempts })
+        Ok(Settings { bucket, region, encryption: encryption(variable)?, attempts })
     }
 }
 
-fn locate(name: &str, variable: Variables<'_>) -> Result<Bucket, Error> {
+/// The address and the region of the bucket `name`.
+fn locate(name: &str, variable: Variables<'_>) -> Result<(Address, String), Error> {
     let is_word = |text: &str, marks: &str| {
         text.starts_with(|c: char| c.is_ascii_alphanumeric())
             && text.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c))
@@ -48,29 +49,21 @@ fn locate(name: &str, variable: Variables<'_>) -> Result<Bucket, Error> {
     if !is_word(&region, "-_") {
         return Err(Error::of_settings(format!("{region:?} is not a region"), "AWS_REGION=eu-west-1"));
     }
-    let style = match variable("KV_S3_ADDRESSING").as_deref() {
+    let has_own_host = match variable("KV_S3_ADDRESSING").as_deref() {
         // Other servers seldom have a host for each bucket, and the certificate of AWS covers no name with a further dot.
-        None if named_endpoint("s3", variable).is_none()
-            && is_word(name, "-")
-            && name == name.to_lowercase() =>
-        {
-            UrlStyle::VirtualHost
-        }
-        None | Some("path") => UrlStyle::Path,
-        Some("virtual") => UrlStyle::VirtualHost,
+        None => named_endpoint("s3", variable).is_none() && is_word(name, "-") && name == name.to_lowercase(),
+        Some("path") => false,
+        Some("virtual") => true,
         Some(_) => return Err(Error::of_settings("KV_S3_ADDRESSING is invalid", "`virtual` or `path`")),
     };
-    let url = endpoint("s3", &region, variable);
-    let bucket = |style| Bucket::new(url.parse().ok()?, style, name.to_owned(), region.clone()).ok();
-    let in_path = bucket(UrlStyle::Path).ok_or_else(invalid_endpoint)?;
-    // A host name has no case, so it would name another bucket.
-    if matches!(style, UrlStyle::VirtualHost)
-        && (in_path.base_url().domain().is_none() || name != name.to_lowercase())
-    {
-        let error = "KV_S3_ADDRESSING=virtual needs a server with a host name, and a bucket in lower case";
-        return Err(Error::of_settings(error, "KV_S3_ADDRESSING=path"));
+    let server = Address::of_server(&endpoint("s3", &region, variable)).ok_or_else(invalid_endpoint)?;
+    if !has_own_host {
+        return Ok((server.bucket_in_path(name), region));
     }
-    bucket(style).ok_or_else(invalid_endpoint)
+    let error = "KV_S3_ADDRESSING=virtual needs a server with a host name, and a bucket in lower case";
+    let bucket =
+        server.bucket_in_host(name).ok_or_else(|| Error::of_settings(error, "KV_S3_ADDRESSING=path"))?;
+    Ok((bucket, region))
 }
 
 /// The URL of `service`, which is that of AWS unless a variable names another.
@@ -133,7 +126,7 @@ pub(super) mod tests {
             ("b", "KV_S3_ADDRESSING=path", "https://s3.us-east-1.amazonaws.com/b/"),
         ] {
             let settings = Settings::new(bucket, &variables(line)).unwrap();
-            assert_eq!(settings.bucket.base_url().as_str(), url);
+            assert_eq!(settings.bucket.to_string(), url);
         }
     }
 

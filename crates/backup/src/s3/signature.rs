@@ -4,20 +4,22 @@
 
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::{digest, hmac};
-use rusty_s3::{Credentials, Method};
+use time::UtcDateTime;
+use ureq::http::Method;
+
+use super::credentials::Credentials;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(super) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Headers by their names in lower case.
 pub(super) type Headers<'a> = BTreeMap<&'a str, String>;
 
 /// What a signature covers. The path and the query are escaped, exactly as they are sent.
 pub(super) struct Unsigned<'a> {
-    pub(super) method: Method,
+    pub(super) method: &'a Method,
     pub(super) path: &'a str,
     pub(super) query: &'a str,
     /// They include `host`.
@@ -27,19 +29,19 @@ pub(super) struct Unsigned<'a> {
 
 impl<'a> Unsigned<'a> {
     /// All headers to send.
-    pub(super) fn sign(self, credentials: &Credentials, region: &str, now: Timestamp) -> Headers<'a> {
+    pub(super) fn sign(self, credentials: &Credentials, region: &str, now: UtcDateTime) -> Headers<'a> {
         let Unsigned { method, path, query, mut headers, body } = self;
-        let (time, body_hash) = (now.strftime("%Y%m%dT%H%M%SZ").to_string(), sha256(body));
+        let (time, body_hash) = (amz_date(now), sha256(body));
         headers.extend([("x-amz-date", time.clone()), ("x-amz-content-sha256", body_hash.clone())]);
-        headers.extend(credentials.token().map(|token| ("x-amz-security-token", token.to_owned())));
+        headers.extend(credentials.token.clone().map(|token| ("x-amz-security-token", token)));
         let names = headers.keys().copied().collect::<Vec<_>>().join(";");
         let lines: String = headers.iter().flat_map(|(name, value)| [*name, ":", value, "\n"]).collect();
-        let request = [method.to_str(), path, query, &lines, &names, &body_hash].join("\n");
+        let request = [method.as_str(), path, query, &lines, &names, &body_hash].join("\n");
         let scope = format!("{}/{region}/s3/aws4_request", &time[..8]);
         let text = [ALGORITHM, &time, &scope, &sha256(request.as_bytes())].join("\n");
-        let secret = format!("AWS4{}", credentials.secret()).into_bytes();
+        let secret = format!("AWS4{}", credentials.secret).into_bytes();
         let signature = hex(&mac(&scope.split('/').fold(secret, |key, part| mac(&key, part)), &text));
-        let key = credentials.key();
+        let key = &credentials.key;
         let value =
             format!("{ALGORITHM} Credential={key}/{scope}, SignedHeaders={names}, Signature={signature}");
         headers.insert("authorization", value);
@@ -53,6 +55,12 @@ pub(super) fn encode(parameters: &[(&str, &str)]) -> String {
     sorted.sort_unstable();
     let pairs = sorted.iter().map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, ESCAPED)));
     pairs.collect::<Vec<_>>().join("&")
+}
+
+/// The basic format of ISO 8601, such as `20260102T030405Z`.
+fn amz_date(time: UtcDateTime) -> String {
+    let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.as_hms());
+    format!("{year:04}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z", u8::from(month))
 }
 
 fn mac(key: &[u8], text: &str) -> Vec<u8> {
@@ -69,6 +77,8 @@ fn hex(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use time::format_description::well_known::Rfc3339;
+
     use super::*;
 
     #[test]
@@ -76,10 +86,12 @@ mod tests {
         let query = encode(&[("uploadId", "a+b/ ä~="), ("partNumber", "2")]);
         let headers = [("host", "store:9000".to_owned())].into();
         let request =
-            Unsigned { method: Method::Put, path: "/b/a%20b", query: &query, headers, body: b"part" };
-        let credentials = Credentials::new_with_token("key", "se/cret", "token");
+            Unsigned { method: &Method::PUT, path: "/b/a%20b", query: &query, headers, body: b"part" };
+        let credentials =
+            Credentials { key: "key".into(), secret: "se/cret".into(), token: Some("token".into()) };
+        let now = UtcDateTime::parse("2026-01-02T03:04:05Z", &Rfc3339).unwrap();
         assert_eq!(
-            request.sign(&credentials, "eu-west-1", "2026-01-02T03:04:05Z".parse().unwrap())["authorization"],
+            request.sign(&credentials, "eu-west-1", now)["authorization"],
             "AWS4-HMAC-SHA256 Credential=key/20260102/eu-west-1/s3/aws4_request, \
              SignedHeaders=host;x-amz-content-sha256;x-amz-date;x-amz-security-token, \
              Signature=a35ea7b336fe6466ad0ea7a08edd319e17f51db3f7a07d5a045ef8fc7c3dd8b6"

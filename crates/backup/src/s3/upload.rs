@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::io;
 
 use quorate_wal::io::IoFile;
-use rusty_s3::Method;
+use ureq::http::Method;
 
 use super::client::Request;
 use super::object::Object;
@@ -27,11 +27,11 @@ pub(super) fn put(bucket: &Bucket, key: &str, file: &dyn IoFile, bytes: u64) -> 
     if bytes <= PART_BYTES_MIN {
         let mut body = vec![0; bytes as usize];
         file.read_exact_at(&mut body, 0)?;
-        let request = Request { body: &body, ..Request::new(Method::Put, key) };
+        let request = Request { body: &body, ..Request::new(Method::PUT, key) };
         return bucket.client.send(&request).map(drop).map_err(io::Error::other);
     }
     let root = Some("InitiateMultipartUploadResult");
-    let created = send(Request { query: vec![("uploads", "")], root, ..Request::new(Method::Post, key) })?;
+    let created = send(Request { query: vec![("uploads", "")], root, ..Request::new(Method::POST, key) })?;
     let id =
         created.field("UploadId").ok_or_else(|| io::Error::other(bucket.client.unexpected("no UploadId")))?;
     let upload = Upload { bucket, key, id: &id };
@@ -46,7 +46,7 @@ pub(super) fn abort_all(bucket: &Bucket, prefix: &str) -> Result<(), Error> {
     let request = Request {
         query: vec![("uploads", ""), ("prefix", prefix)],
         root: Some("ListMultipartUploadsResult"),
-        ..Request::new(Method::Get, "")
+        ..Request::new(Method::GET, "")
     };
     // Aborted uploads leave the list, so its first page is always the next one.
     for _ in 0..PAGES_MAX {
@@ -84,7 +84,7 @@ impl Upload<'_> {
             buffer.truncate((bytes - offset) as usize);
             file.read_exact_at(&mut buffer, offset)?;
             let (number, mut request) =
-                (format!("{number}"), Request { body: &buffer, ..self.request(Method::Put) });
+                (format!("{number}"), Request { body: &buffer, ..self.request(Method::PUT) });
             request.query.push(("partNumber", &number));
             let response = client.send(&request).map_err(io::Error::other)?;
             let etag =
@@ -97,7 +97,7 @@ impl Upload<'_> {
     fn complete(&self, parts: &str, bytes: u64) -> io::Result<()> {
         let body = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
         let (client, root) = (&self.bucket.client, Some("CompleteMultipartUploadResult"));
-        let request = Request { body: body.as_bytes(), root, accepted: &[404], ..self.request(Method::Post) };
+        let request = Request { body: body.as_bytes(), root, accepted: &[404], ..self.request(Method::POST) };
         // The upload is also unknown if an attempt has completed it and its response was lost. So the object decides.
         client.send(&request).map_err(io::Error::other)?;
         match Object::open(client, self.key.to_owned()).and_then(|object| object.len()) {
@@ -111,7 +111,7 @@ impl Upload<'_> {
     }
 
     fn abort(&self) -> Result<(), Error> {
-        self.bucket.change(&Request { accepted: &[404], ..self.request(Method::Delete) })
+        self.bucket.change(&Request { accepted: &[404], ..self.request(Method::DELETE) })
     }
 }
 

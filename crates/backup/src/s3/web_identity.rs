@@ -2,9 +2,9 @@
 //!
 //! Source: `AssumeRoleWithWebIdentity` in the API reference of AWS STS.
 
-use rusty_s3::{Credentials, Method};
+use ureq::http::Method;
 
-use super::credentials::read_text;
+use super::credentials::{Credentials, read_text};
 use super::failure::Failure;
 use super::server::Server;
 use super::settings::{Variables, endpoint};
@@ -59,9 +59,9 @@ impl WebIdentity {
             ("WebIdentityToken", token.trim()),
         ]);
         let headers = [("content-type", "application/x-www-form-urlencoded".to_owned())].into();
-        let response = self.server.exchange(Method::Post, &self.url, &headers, form.as_bytes())?;
+        let response = self.server.exchange(&Method::POST, &self.url, &headers, form.as_bytes())?;
         match ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| response.field(name)) {
-            [Some(key), Some(secret), Some(token)] => Ok(Credentials::new_with_token(key, secret, token)),
+            [Some(key), Some(secret), token @ Some(_)] => Ok(Credentials { key, secret, token }),
             _ => Err(Failure::of_response(&response)),
         }
     }

@@ -1,8 +1,8 @@
 //! The zone test and the general search agree.
 
+use chacha20::ChaCha8Rng;
+use chacha20::rand_core::{Rng, SeedableRng};
 use quorate_checker::{Action, Decision, RegisterOp, search, zones};
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
 
 const HISTORIES: u64 = 40_000;
 

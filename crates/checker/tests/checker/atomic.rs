@@ -4,10 +4,10 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use chacha20::ChaCha8Rng;
+use chacha20::rand_core::{Rng, SeedableRng};
 use quorate_checker::history::{Complete, Event, Invoke, Outcome, Request, StoredRecord, Value};
 use quorate_types::{Key, Level, NodeId, Timestamp, Version};
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
 
 /// The size of the history.
 #[derive(Clone, Copy, Debug)]

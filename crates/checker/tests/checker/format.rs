@@ -353,8 +353,8 @@ fn a_truncated_last_line_is_ignored_and_reported() {
 
 #[test]
 fn no_input_makes_the_reader_panic() {
-    use rand_chacha::ChaCha8Rng;
-    use rand_chacha::rand_core::{Rng, SeedableRng};
+    use chacha20::ChaCha8Rng;
+    use chacha20::rand_core::{Rng, SeedableRng};
     let mut chance = ChaCha8Rng::seed_from_u64(5);
     for _ in 0..3_000 {
         let mut bytes = GOLDEN.as_bytes().to_vec();

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chacha20::ChaCha8Rng;
+use chacha20::rand_core::{Rng, SeedableRng};
 use quorate_checker::history::{
     Complete, CopyEvent, CopyTime, Duplicate, Entry, Event, Header, Initial, Invoke, NodeEvent,
     NodeEventKind, NodeName, Outcome, Promise, ReadRepairPolicy, Request, StoredRecord, Value,
 };
 use quorate_types::{Key, Level, NodeId, Timestamp, Version};
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
 
 pub const N: usize = 3;
 const MS: u64 = 1_000_000;

@@ -1,13 +1,13 @@
 //! Small written histories: the invariants that are not about keys, the boundaries of overlapping levels, and the
 //! report.
 
+use chacha20::ChaCha8Rng;
+use chacha20::rand_core::{Rng, SeedableRng};
 use quorate_checker::history::{
     BucketDigests, Event, Header, HintCounts, History, Invoke, Limits, NetworkCounts, NodeEvent,
     NodeEventKind, NodeState, QueueDepth, Request, RequestCounts, StateTime, read,
 };
 use quorate_checker::{Invariant, Report, Ruling, check};
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use crate::model::{header, node};
 use crate::{history, verdict};

@@ -5,7 +5,6 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use rusty_s3::Method;
 use tempfile::TempDir;
 
 use super::proxy::{KEY, Request, SECRET};
@@ -23,7 +22,7 @@ impl Minio {
         let dir = tempfile::tempdir().expect("created");
         let minio = Minio { addr: addr.to_string(), dir, process: Mutex::default() };
         minio.spawn();
-        let create = Request::signed(&minio.addr, Method::Put, "", &[]);
+        let create = Request::signed(&minio.addr, "PUT", "", &[]);
         await_minio(|| create.send(&minio.addr).is_ok_and(|response| response.get(9) == Some(&b'2')));
         minio
     }

@@ -6,8 +6,9 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use percent_encoding::percent_decode_str;
-use rusty_s3::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use ring::{digest, hmac};
+use time::format_description::well_known::Rfc3339;
 
 use super::memory::Memory;
 use super::minio::Minio;
@@ -15,6 +16,7 @@ use super::minio::Minio;
 pub const ENCRYPTION: &str = "x-amz-server-side-encryption";
 pub const KEY: &str = "test-access-key";
 pub const SECRET: &str = "test/secret+key";
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// An HTTP request to the bucket `backups`.
 pub struct Request {
@@ -25,27 +27,35 @@ pub struct Request {
 }
 
 impl Request {
-    /// A request of the test itself.
-    pub fn signed(addr: &str, method: Method, key: &str, query: &[(&str, &str)]) -> Request {
-        let endpoint = format!("http://{addr}").parse().expect("a URL");
-        let bucket = rusty_s3::Bucket::new(endpoint, rusty_s3::UrlStyle::Path, "backups", "").expect("valid");
-        let (now, url, query) = (jiff::Timestamp::now(), bucket.object_url(key), query.iter().copied());
-        let url = rusty_s3::signing::sign(
-            &now,
-            method,
-            url,
-            KEY,
-            SECRET,
-            None,
-            "us-east-1",
-            600,
-            query,
-            [].into_iter(),
-        );
-        let target = format!("{}?{}", url.path(), url.query().expect("a signature"));
+    /// A request of the test itself. Its signature is in the query, and does not cover the body.
+    pub fn signed(addr: &str, method: &str, key: &str, query: &[(&str, &str)]) -> Request {
+        let escaped = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
+        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+        let mac = |key: Vec<u8>, text: &str| {
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
+        };
+        let now = time::UtcDateTime::now().truncate_to_second().format(&Rfc3339).expect("a date");
+        let time = now.replace(['-', ':'], "");
+        let scope = format!("{}/us-east-1/s3/aws4_request", &time[..8]);
+        let credential = format!("{KEY}/{scope}");
+        let mut parameters = BTreeMap::from([
+            ("X-Amz-Algorithm", "AWS4-HMAC-SHA256"),
+            ("X-Amz-Credential", &credential),
+            ("X-Amz-Date", &time),
+            ("X-Amz-Expires", "600"),
+            ("X-Amz-SignedHeaders", "host"),
+        ]);
+        parameters.extend(query.iter().copied());
+        let pairs: Vec<_> =
+            parameters.iter().map(|(name, value)| format!("{name}={}", escaped(value))).collect();
+        let (path, query) = (format!("/backups/{}", escaped(key).replace("%2F", "/")), pairs.join("&"));
+        let request = format!("{method}\n{path}\n{query}\nhost:{addr}\n\nhost\nUNSIGNED-PAYLOAD");
+        let hash = hex(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
+        let secret = scope.split('/').fold(format!("AWS4{SECRET}").into_bytes(), mac);
+        let signature = hex(&mac(secret, &format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}")));
         Request {
-            method: method.to_string(),
-            target,
+            method: method.to_owned(),
+            target: format!("{path}?{query}&X-Amz-Signature={signature}"),
             headers: [("host".into(), addr.into())].into(),
             body: Vec::new(),
         }
@@ -134,7 +144,7 @@ impl Server {
     }
 
     /// The body of the response, which must be a success.
-    pub fn call(&self, method: Method, key: &str, query: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
+    pub fn call(&self, method: &str, key: &str, query: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
         let response = self
             .execute(&Request { body: body.to_vec(), ..Request::signed("127.0.0.1", method, key, query) });
         assert_eq!(response[9], b'2', "{}", String::from_utf8_lossy(&response));
@@ -142,7 +152,7 @@ impl Server {
     }
 
     pub fn put(&self, key: &str, body: &[u8]) {
-        self.call(Method::Put, key, &[], body);
+        self.call("PUT", key, &[], body);
     }
 
     /// All keys that begin with `prefix`.
@@ -151,7 +161,7 @@ impl Server {
         loop {
             let after = keys.last().map_or("", String::as_str);
             let query = [("list-type", "2"), ("prefix", prefix), ("start-after", after)];
-            match &texts(&self.call(Method::Get, "", &query, b""), "Key")[..] {
+            match &texts(&self.call("GET", "", &query, b""), "Key")[..] {
                 [] => return keys,
                 page => keys.extend_from_slice(page),
             }
@@ -160,7 +170,7 @@ impl Server {
 
     /// The number of unfinished uploads of `key`.
     pub fn uploads(&self, key: &str) -> usize {
-        texts(&self.call(Method::Get, "", &[("prefix", key), ("uploads", "")], b""), "UploadId").len()
+        texts(&self.call("GET", "", &[("prefix", key), ("uploads", "")], b""), "UploadId").len()
     }
 }
 
