@@ -68,7 +68,7 @@ fn main() -> ExitCode {
 
 /// The folder of the tools, or why they are missing.
 fn installed() -> Result<PathBuf, String> {
-    if !cfg!(all_tests) {
+    if !all_tests::enabled!() {
         return Err(NOT_ASKED_FOR.to_owned());
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("openapi-tools");

@@ -15,8 +15,8 @@ fn packaged(more: &[&str]) -> Output {
     cargo(&[&package, more].concat())
 }
 
+#[all_tests::only("asks the registry")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "asks the registry: needs QUORATE_TESTS=all")]
 fn the_log_packages_and_builds_alone_with_all_features() {
     let ran = packaged(&["--all-features"]);
     let said = String::from_utf8_lossy(&ran.stderr);
@@ -27,8 +27,8 @@ fn the_log_packages_and_builds_alone_with_all_features() {
     assert!(warnings.iter().all(|warning| warning.contains("ignoring test `corpus`")), "{said}");
 }
 
+#[all_tests::only("asks the registry")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "asks the registry: needs QUORATE_TESTS=all")]
 fn the_package_has_what_its_readers_need() {
     let ran = packaged(&["--list"]);
     let files = String::from_utf8(ran.stdout).unwrap();
@@ -53,8 +53,8 @@ fn the_log_depends_on_no_crate_of_ours() {
     assert!(!ours.is_empty() && ours.iter().all(|line| line.starts_with("quorate-wal ")), "{ours:?}");
 }
 
+#[all_tests::only("asks the registry")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "asks the registry: needs QUORATE_TESTS=all")]
 fn all_crates_package_and_that_of_the_binaries_has_no_tests_or_documents() {
     let target = tempfile::tempdir().unwrap();
     let dir = target.path().to_str().unwrap();

@@ -237,7 +237,7 @@ impl Suite {
         case: impl FnOnce() -> Result<Option<String>, Failed> + Send + 'static,
     ) -> Trial {
         let skip_list = Arc::clone(&self.skip_list);
-        let case = || if cfg!(all_tests) { case() } else { Ok(Some(NOT_ASKED_FOR.to_owned())) };
+        let case = || if all_tests::enabled!() { case() } else { Ok(Some(NOT_ASKED_FOR.to_owned())) };
         Trial::ignorable_test(title, move || match case()? {
             None => Ok(Completion::Completed),
             Some(why) => {

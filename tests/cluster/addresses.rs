@@ -5,8 +5,8 @@ use quorate_test_support::http::request;
 use crate::joining::{listed, unlisted};
 
 /// casskop#170: nodes swap their addresses. consul#1580: all addresses change at once.
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn nodes_without_a_list_find_each_other_at_swapped_and_at_new_addresses() {
     let mut cluster = unlisted(3);
     for (hosts, flags) in [([2, 3, 1], ""), ([11, 12, 13], "--join @.11:7381")] {
@@ -44,8 +44,8 @@ fn a_listed_node_moves_to_a_host_name_and_then_all_move_by_a_new_list() {
 }
 
 /// scylladb#11355, scylla-operator#1241: the name or the address of a removed node can't be used again.
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_address_and_the_name_of_a_lost_node_are_used_again() {
     let mut cluster = listed(3);
     cluster.destroy(3);
@@ -64,8 +64,8 @@ fn the_address_and_the_name_of_a_lost_node_are_used_again() {
 }
 
 /// etcd#6114: a member with a wrong address costs the majority.
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_that_joins_with_a_wrong_address_says_so_and_is_corrected_by_a_restart() {
     let mut cluster = listed(1);
     cluster.add_node("--join @.1:7381 --listen @.2:7381 --http-addr @.2:7380");

@@ -7,7 +7,7 @@ use quorate_client::{Client, Options, Read, ScanOptions};
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
 
-const ROUNDS: usize = 20;
+const ROUNDS: usize = if all_tests::enabled!() { 20 } else { 2 };
 const WRITERS: usize = 16;
 const ACKED_PER_ROUND: usize = 200;
 
@@ -95,8 +95,7 @@ fn rounds(shards: usize, rounds: usize) {
 }
 
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
-fn every_acknowledged_write_survives_twenty_kills_of_all_replicas_and_none_appears_that_was_never_sent() {
+fn every_acknowledged_write_survives_repeated_kills_of_all_replicas_and_none_appears_that_was_never_sent() {
     rounds(1, ROUNDS / 2);
     rounds(2, ROUNDS / 2);
 }

@@ -89,8 +89,8 @@ fn write_large(cluster: &Cluster) {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_snapshot_keeps_each_key_as_it_was_over_later_writes_and_restarts_until_it_is_deleted() {
     let mut cluster = Cluster::with_keys(&Spec { shards: 2, ..Spec::default() });
     run(&cluster, "del key-0", 0, "");
@@ -131,8 +131,8 @@ fn a_snapshot_keeps_each_key_as_it_was_over_later_writes_and_restarts_until_it_i
 }
 
 /// <https://github.com/facebook/rocksdb/pull/7413>, <https://github.com/facebook/rocksdb/pull/2804>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_second_backup_copies_only_what_is_new_or_has_become_damaged() {
     let cluster = Cluster::with_keys(&one());
     write_large(&cluster);
@@ -158,6 +158,7 @@ fn a_second_backup_copies_only_what_is_new_or_has_become_damaged() {
 }
 
 /// <https://github.com/etcd-io/etcd/issues/18340>
+#[all_tests::only("long")]
 #[test]
 fn damage_on_a_node_is_never_copied_and_the_previous_backup_stays() {
     let cluster = Cluster::with_keys(&three());
@@ -178,8 +179,8 @@ fn damage_on_a_node_is_never_copied_and_the_previous_backup_stays() {
 }
 
 /// <https://github.com/k8ssandra/k8ssandra-operator/issues/752>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_backup_whose_kvctl_or_node_is_killed_leaves_the_previous_one_and_no_snapshot() {
     let mut cluster = Cluster::with_keys(&one());
     run(&cluster, "backup --to @/b", 0, "");
@@ -209,6 +210,7 @@ fn a_backup_whose_kvctl_or_node_is_killed_leaves_the_previous_one_and_no_snapsho
     assert_eq!(dump(&cluster, "--from @/b").len(), 132);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_backup_refuses_to_be_incomplete_or_to_replace_that_of_another_cluster() {
     let mut cluster = Cluster::with_keys(&three());
@@ -229,6 +231,7 @@ fn a_backup_refuses_to_be_incomplete_or_to_replace_that_of_another_cluster() {
     assert_eq!(dump(&cluster, "--from @/b").len(), 100);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_dump_has_the_keys_that_only_stand_ins_hold() {
     let mut cluster = Cluster::with_keys(&three());

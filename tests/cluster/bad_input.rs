@@ -59,8 +59,8 @@ fn a_configuration_is_checked_for_all_nodes_without_saying_which_one_this_is() {
     assert!(said.ends_with("is valid: 4 nodes\n"), "{said}");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_data_directory_is_served_by_one_process_of_its_own_node_and_cluster() {
     let mut cluster = Cluster::prepare(&Spec::default());
     cluster.spawn(1);

@@ -12,8 +12,8 @@ fn the_commands_for_a_cache_answer_as_the_manual_shows() {
     replay_on(cluster, "../../docs/cache.md");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_cache_makes_room_while_a_node_is_down_and_that_node_brings_no_old_value_back() {
     let keyspace = "cache_bytes_max = \"1MiB\"\n";
     let mut cluster =

@@ -39,8 +39,8 @@ fn every_command_of_the_manual_answers_as_shown() {
     replay_on(three_nodes(Spec::default()), "../../docs/concurrency.md");
 }
 
+#[all_tests::only("uses curl or redis-cli")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn one_of_concurrent_conditional_writes_succeeds_and_no_sibling_is_hidden() {
     replay_on(three_nodes(Spec { shards: 2, ..Spec::default() }), "transcripts/conditions.md");
 }
@@ -114,8 +114,8 @@ fn an_increment_with_its_id_is_made_once_through_any_node_and_is_unknown_without
     }
 }
 
+#[all_tests::only("uses curl or redis-cli")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn a_session_reads_its_write_at_one_through_a_stale_replica_or_fails() {
     let spec = Spec {
         read: "one",

@@ -76,6 +76,7 @@ fn a_node_without_a_quorum_has_a_view_with_its_requests_and_events() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn the_view_of_a_node_has_earlier_changes_and_follows_peers_and_their_snapshots_through_a_restart() {
     let mut cluster = start("");
@@ -171,8 +172,8 @@ fn an_isolated_node_refuses_quorum_requests_and_afterwards_gets_what_it_missed()
     cluster.await_that("n1 has the key", || copy_at(&cluster.explain(1, "k"), 1) == Some(version));
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn every_fault_ends_by_itself_and_only_fail_restarts_the_node() {
     let cluster = start(FAULTS);
     cluster.await_that("a write", || cluster.put(1, "k", "v", Level::All).is_ok());
@@ -188,8 +189,8 @@ fn every_fault_ends_by_itself_and_only_fail_restarts_the_node() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn sigterm_ends_a_node_during_any_fault_and_the_next_start_has_none() {
     let mut cluster = start(FAULTS);
     for action in ["fail", "pause", "isolate"] {
@@ -205,8 +206,8 @@ fn sigterm_ends_a_node_during_any_fault_and_the_next_start_has_none() {
     cluster.await_log(1, "ended by a signal during an injected fault");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_data_directory_stays_locked_during_fail() {
     let cluster = start(FAULTS);
     assert_eq!(fault(&cluster, "do=fail&node=n1&for=10m"), 200);

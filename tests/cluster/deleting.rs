@@ -94,6 +94,7 @@ fn exactly_the_keys_with_the_prefix_are_deleted_in_every_kind_of_keyspace() {
     assert_eq!(keys(&cluster, "-k default"), 3);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_interrupted_or_failed_deletion_says_how_many_keys_it_has_deleted_and_can_be_run_again() {
     const KEYS: u64 = 1_000;

@@ -10,8 +10,8 @@ fn repair(cluster: &Cluster) -> Ran {
     cluster.kvctl(&["repair", "--now", "--timeout", "1m"])
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn after_two_nodes_were_emptied_kvctl_repair_brings_every_acknowledged_key_back() {
     for read_repair in ["blocking", "off"] {
         let mut cluster = Cluster::start(&Spec { read_repair, ..Spec::default() });
@@ -49,8 +49,8 @@ fn after_two_nodes_were_emptied_kvctl_repair_brings_every_acknowledged_key_back(
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_key_that_an_emptied_node_had_deleted_stays_deleted_after_kvctl_repair() {
     for read_repair in ["blocking", "off"] {
         let spec = Spec { nodes: 3, read_repair, hinted_handoff: false, ..Spec::default() };
@@ -77,8 +77,8 @@ fn a_key_that_an_emptied_node_had_deleted_stays_deleted_after_kvctl_repair() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_corrupt_log_a_lost_machine_and_a_lost_majority_each_have_a_way_out() {
     crate::transcript::replay("transcripts/losses.md");
 }

@@ -13,7 +13,6 @@ pub fn status_field(cluster: &Cluster, field: &str) -> Vec<u64> {
 }
 
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_that_lost_its_directory_gets_its_copies_back_and_is_read_again() {
     let mut cluster = Cluster::start(&Spec::default());
     cluster.await_that("the cluster is founded", || status_field(&cluster, "topology_epoch") == [2; 4]);

@@ -77,8 +77,8 @@ fn printed_keys(cluster: &Cluster, line: &str) -> BTreeSet<String> {
     cluster.run(&format!("{line} -o raw")).stdout.lines().map(str::to_owned).collect()
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn lost_values_are_shown_everywhere_and_once_they_are_given_up_scans_and_moves_work() {
     let mut cluster = start(2, 1);
     let on_n1 = (0..).map(|i| format!("key-{i}")).filter(|key| is_replica(&cluster.explain(1, key), 1));
@@ -115,8 +115,8 @@ fn lost_values_are_shown_everywhere_and_once_they_are_given_up_scans_and_moves_w
     assert_eq!(printed_keys(&cluster, "scan --keys-only"), keys[..2].iter().cloned().collect());
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn several_pages_of_lost_values_are_given_up_and_stay_so_after_a_kill() {
     let mut cluster = start(1, 1);
     let keys: Vec<String> = (0..19).map(|i| format!("{i:030000}")).collect();
@@ -128,8 +128,8 @@ fn several_pages_of_lost_values_are_given_up_and_stay_so_after_a_kill() {
     assert_eq!(cluster.get(1, &keys[0], Level::One).unwrap(), None);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_lost_value_whose_other_replica_is_down_is_not_given_up_and_comes_back() {
     let mut cluster = start(2, 2);
     corrupt_on_n1(&mut cluster, &["k".to_owned()], &[2]);
@@ -140,8 +140,8 @@ fn a_lost_value_whose_other_replica_is_down_is_not_given_up_and_comes_back() {
     cluster.await_eq(|| cluster.counter(1, "values_restored"), &Some(1));
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_keyspace_that_no_listener_uses_impairs_the_cluster_but_leaves_the_nodes_ready() {
     let mut cluster = start(3, 3);
     cluster.change("keyspace create scratch -n 1");
@@ -187,8 +187,8 @@ fn a_node_that_reaches_its_peers_is_not_ready_until_they_reach_it() {
 }
 
 /// scylladb#1460: the status of the cluster does not show a drained node.
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_drained_node_degrades_the_cluster_also_on_the_dashboard_of_its_peer_until_it_is_restarted() {
     let mut cluster = start(2, 2);
     let (code, body) = request(&cluster.listener(2, 7382), "POST /api/v1/admin/drain?confirm=n2");

@@ -4,8 +4,8 @@
 use quorate_test_support::cluster::{Cluster, Spec, answers, copy_at, node_id};
 use quorate_types::Level;
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn hints_that_are_counted_as_durable_survive_a_crash_of_their_holder() {
     for shards in [1, 2] {
         let mut cluster = Cluster::start(&Spec { n: 4, shards, read_repair: "off", ..Spec::default() });
@@ -30,8 +30,8 @@ fn hints_that_are_counted_as_durable_survive_a_crash_of_their_holder() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_paused_replica_counts_as_down_and_catches_up_when_it_resumes() {
     for shards in [1, 2] {
         let mut spec = Spec { n: 4, shards, read_repair: "off", ..Spec::default() };
@@ -54,6 +54,7 @@ fn a_paused_replica_counts_as_down_and_catches_up_when_it_resumes() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_damaged_hint_log_is_set_aside_and_repair_brings_its_writes() {
     for is_found_at_start in [true, false] {

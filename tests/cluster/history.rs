@@ -91,6 +91,7 @@ impl Lines {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_history_with_a_killed_replica_passes_and_one_dropped_acknowledged_write_is_detected() {
     let mut cluster = Cluster::start(&Spec::default());
@@ -139,8 +140,8 @@ fn a_history_with_a_killed_replica_passes_and_one_dropped_acknowledged_write_is_
     assert!(text.ends_with("VIOLATED: the history has violations\n"), "{text}");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn real_replicas_are_linearizable_and_a_read_of_a_refused_write_is_detected() {
     let mut cluster = Cluster::start(&Spec { shards: 2, ..Spec::default() });
     let file = recorded(&mut cluster, "linearizable");

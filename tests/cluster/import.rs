@@ -19,20 +19,20 @@ fn every_command_of_the_manual_answers_as_shown() {
     replay("../../docs/import.md");
 }
 
+#[all_tests::only("uses redis-server")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "uses redis-server: needs QUORATE_TESTS=all")]
 fn keys_move_from_redis_and_back_as_the_manual_shows() {
     replay("../../docs/move-from-redis.md");
 }
 
+#[all_tests::only("uses curl")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "uses curl: needs QUORATE_TESTS=all")]
 fn every_listing_imports_to_an_equal_keyspace() {
     replay("transcripts/listings.md");
 }
 
+#[all_tests::only("uses redis-server")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "uses redis-server: needs QUORATE_TESTS=all")]
 fn the_files_of_redis_give_the_keys_of_its_server() {
     replay("transcripts/redis-files.md");
 }

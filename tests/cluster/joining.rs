@@ -23,8 +23,8 @@ pub fn unlisted(nodes: usize) -> Cluster {
 }
 
 /// scylladb#7726: the first seed is down. scylladb#14945: a restart fails for a seed that is gone.
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn nodes_join_at_once_past_dead_seeds_and_restart_without_any() {
     let mut cluster = listed(3);
     let new = ["--join @.99:7381,@.4:7381,@.1:7381", "--join @.4:7381 --capacity 0.5"]
@@ -47,8 +47,8 @@ fn nodes_join_at_once_past_dead_seeds_and_restart_without_any() {
 }
 
 /// scylladb#3889, scylla-operator#1349: an empty node that is its own seed founds a second cluster.
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_first_node_founds_no_second_cluster_after_it_lost_its_disk() {
     let mut cluster = unlisted(3);
     cluster.destroy(1);
@@ -60,8 +60,8 @@ fn the_first_node_founds_no_second_cluster_after_it_lost_its_disk() {
     cluster.assert_keys(1);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_that_lists_only_itself_and_lost_its_disk_is_not_ready_and_answers_for_no_copy() {
     let mut cluster = listed(1);
     cluster.add_node("--join @.1:7381");
@@ -130,8 +130,8 @@ fn a_join_that_fails_says_why_and_leaves_no_member() {
     assert_eq!(cluster.report(1).expect("it answers").topology.epoch, 2);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_second_process_under_the_name_of_a_running_member_is_refused() {
     let mut cluster = listed(2);
     let running = format!("a node n2 is running at {}", cluster.addr(2));
@@ -146,8 +146,8 @@ fn a_second_process_under_the_name_of_a_running_member_is_refused() {
 }
 
 /// scylladb#3554: a node that is restarted while it joins does not start again.
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_join_ends_though_both_sides_are_killed_again_and_again() {
     let mut cluster = Cluster::with_keys(&Spec { nodes: 2, n: 1, shards: 2, ..Spec::default() });
     cluster.add_node("--join @.1:7381 --capacity 4");

@@ -84,8 +84,8 @@ fn line_about(cluster: &Cluster, mut act: impl FnMut(), fits: impl Fn(&Value) ->
     found.expect("just found")
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn every_slow_request_says_what_it_asked_for_and_what_it_waited_for_a_scan_and_an_explain_too() {
     let (cluster, http) = cluster("[log]\nformat = \"json\"\nslow_request = \"1us\"\n");
     let key = "GET /api/v1/store/k?level=all";

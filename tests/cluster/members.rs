@@ -28,8 +28,8 @@ fn metrics(addr: &str) -> String {
     text
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_removed_node_stays_out_and_is_not_ready_until_it_is_added() {
     let mut cluster = listed(2);
     cluster.add_node("--join @.1:7381 --http-addr @.3:7380");
@@ -52,6 +52,7 @@ fn a_removed_node_stays_out_and_is_not_ready_until_it_is_added() {
     cluster.assert_keys(3);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_edited_list_changes_nothing_and_the_log_has_the_commands() {
     let mut cluster = listed(2);
@@ -74,6 +75,7 @@ fn an_edited_list_changes_nothing_and_the_log_has_the_commands() {
     cluster.assert_keys(3);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_late_restart_or_a_removed_entry_does_not_undo_an_altered_keyspace() {
     let mut cluster = listed(3);
@@ -131,8 +133,8 @@ fn open_redis_connections_http_and_metrics_follow_the_topology() {
     await_reply(&cluster, "CLUSTER INFO", "cluster_known_nodes:1");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn replace_after_makes_the_copies_of_a_missing_node_elsewhere_until_it_returns() {
     let more = "[liveness]\ngossip_every = \"50ms\"\nreplace_after = \"1s\"\n";
     let mut cluster = Cluster::with_keys(&Spec { nodes: 3, n: 2, more, ..Spec::default() });

@@ -49,8 +49,8 @@ fn a_put_at_two_through_n1_is_read_at_two_through_n3() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn with_hinted_handoff_alone_n2_has_every_key_it_missed_without_a_single_read() {
     for shards in [1, 2] {
         let mut cluster = Cluster::start(&Spec { shards, read_repair: "off", ..Spec::default() });
@@ -62,8 +62,8 @@ fn with_hinted_handoff_alone_n2_has_every_key_it_missed_without_a_single_read() 
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn with_background_read_repair_alone_each_key_is_right_on_n2_after_one_read() {
     for shards in [1, 2] {
         let (read_repair, more) = ("background", NO_COMPARISONS);
@@ -81,8 +81,8 @@ fn with_background_read_repair_alone_each_key_is_right_on_n2_after_one_read() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn with_neither_and_no_comparison_n2_stays_behind_and_explain_shows_it() {
     for shards in [1, 2] {
         let (read_repair, more) = ("off", NO_COMPARISONS);

@@ -181,8 +181,8 @@ fn terminate(cluster: &Cluster, mut child: Own) -> Option<i32> {
     status.and_then(|status| status.code())
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_whose_standard_error_nobody_reads_serves_and_ends_and_counts_the_lines_that_are_lost() {
     let cluster = prepare("[log]\nfilter = \"quorate_http=debug,info\"\n");
     let mut child = spawn_piped(&cluster);

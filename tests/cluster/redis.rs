@@ -6,6 +6,7 @@ mod databases;
 mod notifications;
 mod programs;
 mod script_keys;
+mod sentinel;
 mod transactions;
 
 use quorate_test_support::cluster::{Cluster, Spec};

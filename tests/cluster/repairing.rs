@@ -3,8 +3,8 @@
 use quorate_test_support::cluster::{Cluster, NO_COMPARISONS, Spec, copy_at};
 use quorate_types::Level;
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_key_that_a_node_missed_is_named_by_kvctl_diff_and_pulled_by_kvctl_repair() {
     for shards in [1, 2] {
         let more = NO_COMPARISONS;

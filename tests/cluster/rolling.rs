@@ -37,8 +37,8 @@ fn put_order(cluster: &Cluster, by: usize) -> Result<(), ClientError> {
     cluster.block_on(client.put("order", "value", &options)).map(drop)
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_rolling_restart_with_one_more_keyspace_and_another_capacity_refuses_no_write() {
     let mut cluster = Cluster::with_keys(&Spec::default());
     cluster.edit_config(|text| text + "capacity = 2\n" + KEYSPACE);

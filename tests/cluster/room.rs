@@ -39,8 +39,8 @@ fn restart_with(cluster: &mut Cluster, k: usize, variables: &[(&str, &str)]) {
     cluster.start_all();
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn expired_keys_that_a_dead_node_keeps_in_memory_are_reported_early_and_purged_once_it_is_replaced() {
     let mut cluster = start_with_small_n1(3, 3);
     cluster.kill(3);
@@ -75,8 +75,8 @@ fn expired_keys_that_a_dead_node_keeps_in_memory_are_reported_early_and_purged_o
     assert_eq!(cluster.get(2, "refused", Level::All).unwrap(), None);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_command_that_status_names_lets_two_nodes_purge_and_no_deleted_key_returns_with_the_third() {
     let mut cluster = Cluster::prepare(&Spec { nodes: 3, n: 3, more: QUICK_REPAIR, ..Spec::default() });
     for k in 1..=3 {
@@ -129,8 +129,8 @@ fn an_ordered_index_that_does_not_fit_is_refused_with_its_size_unless_it_is_forc
     assert!(!cluster.kvctl(&["keyspace"]).stdout.contains("ORDERED"));
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_change_that_would_fill_the_memory_is_refused_and_if_forced_pauses_until_there_is_more() {
     let mut cluster = start_with_small_n1(2, 1);
     for number in 0..750 {
@@ -161,8 +161,8 @@ fn a_change_that_would_fill_the_memory_is_refused_and_if_forced_pauses_until_the
     assert_eq!(cluster.status(1).unwrap().keyspaces[0].keys, 850);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_value_that_is_too_large_for_a_log_is_refused_on_every_path_and_arrives_once_the_log_is_larger() {
     let small_log = [
         ("KV__WAL__SEGMENT_BYTES", "1MiB"),

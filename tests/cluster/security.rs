@@ -57,8 +57,8 @@ fn connect(cluster: &Cluster, name: Option<&str>) -> Connection {
     Connection::to(&cluster.at(NATIVE), Some(&Tls::of(cluster, cert.as_deref())))
 }
 
+#[all_tests::only("uses curl or redis-cli")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn every_command_of_the_manual_answers_as_shown() {
     replay_on(
         Cluster::prepare_shipped(include_str!("../../cluster.toml"), 4),

@@ -144,8 +144,8 @@ fn a_stream_is_imported_whole_or_not_at_all_and_exported_with_its_groups() {
     assert_fails(&cluster, "get log -k plain --limit 1", 2, "needs a serial keyspace");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_backup_under_load_has_only_whole_transactions_and_is_restored_with_its_pages() {
     let (cluster, is_done) = (start(3), AtomicBool::new(false));
     redis(&cluster, &["SET flushed 1", "FLUSHDB", &format!("RPUSH list {}", numbers(200)), "SET count 200"]);
@@ -196,6 +196,7 @@ fn commands_over_the_native_port_need_the_permissions_of_their_user() {
     cluster.run(&by("admin", "snapshot create s"));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn pipelines_that_exceed_the_queue_of_a_keyspace_together_wait_and_none_is_refused() {
     let cluster = start(1);

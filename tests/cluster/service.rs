@@ -107,8 +107,8 @@ fn during_stop_delay_a_node_is_not_ready_but_serves_and_another_signal_ends_it()
     assert_eq!(cluster.terminate(1), Some(130));
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_rolling_restart_behind_a_balancer_that_checks_each_second_fails_no_request() {
     let stop_delay = Duration::from_secs(3);
     let mut cluster = prepare((4, 3), stop_delay);

@@ -66,8 +66,8 @@ fn rot(cluster: &Cluster, k: usize, bytes: usize) -> PathBuf {
     panic!("no run has the value")
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_serves_twice_its_memory_and_has_it_all_after_a_kill() {
     let (mut cluster, keys, bytes) = (start(1), 1_000, 64 << 10);
     write(&cluster, keys, bytes);
@@ -83,8 +83,8 @@ fn a_node_serves_twice_its_memory_and_has_it_all_after_a_kill() {
     assert!(info["cache_bytes"].as_u64().is_some_and(|bytes| bytes < 32 << 20), "{info}");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn an_idle_node_writes_no_checkpoint_and_overwritten_values_give_their_space_back() {
     let cluster = start(1);
     for _ in 0..4 {
@@ -117,8 +117,8 @@ fn values_are_compressed_unless_their_keyspace_says_no() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn full_memory_refuses_new_keys_by_name_and_takes_overwrites_and_deletions() {
     let cluster = start(2);
     let key = |i: usize| format!("{i:030000}");
@@ -139,8 +139,8 @@ fn full_memory_refuses_new_keys_by_name_and_takes_overwrites_and_deletions() {
     cluster.await_that("there is room again", || cluster.put(1, &key(refused), "v", Level::All).is_ok());
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn rot_is_found_without_a_read_named_and_repaired_from_another_replica() {
     let (mut cluster, keys, bytes) = (start(2), 10, 8 << 10);
     write(&cluster, keys, bytes);
@@ -160,8 +160,8 @@ fn rot_is_found_without_a_read_named_and_repaired_from_another_replica() {
     assert_all(&cluster, keys, bytes, Level::All);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn rot_in_the_only_copy_is_refused_by_name_until_the_key_is_written() {
     let (mut cluster, bytes) = (start(1), 8 << 10);
     cluster.put(1, "key-7", "an older value, which must not come back", Level::One).unwrap();

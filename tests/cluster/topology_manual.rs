@@ -3,25 +3,24 @@
 use crate::transcript::replay;
 
 #[test]
-#[cfg_attr(not(all_tests), ignore = "takes several seconds: needs QUORATE_TESTS=all")]
 fn every_command_of_the_page_on_data_centres_answers_as_shown() {
     replay("../../docs/operations/datacenters.md");
 }
 
+#[all_tests::only("uses curl or redis-cli")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn every_command_of_the_manual_answers_as_shown() {
     replay("../../docs/operations/topology.md");
 }
 
+#[all_tests::only("uses curl or redis-cli")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn keyspaces_are_dropped_and_created_during_a_join_and_concurrently() {
     replay("transcripts/keyspaces.md");
 }
 
+#[all_tests::only("uses curl or redis-cli")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn a_running_client_outlasts_its_nodes_and_their_addresses() {
     replay("transcripts/clients.md");
 }
@@ -44,8 +43,8 @@ fn a_cluster_client_of_redis_follows_the_members() {
     replay("transcripts/redis_client.md");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "takes several seconds: needs QUORATE_TESTS=all")]
 fn with_a_witness_a_lost_home_is_removed_and_refused_changes_leave_the_copies_alone() {
     replay("transcripts/placement.md");
 }
@@ -56,8 +55,8 @@ fn data_centres_are_added_restored_forced_out_and_removed_without_losing_a_count
     replay("transcripts/placement_moves.md");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "takes several seconds: needs QUORATE_TESTS=all")]
 fn a_member_takes_its_zone_and_scaling_refuses_wrong_names_and_too_few_nodes() {
     replay("transcripts/scaling_plans.md");
 }

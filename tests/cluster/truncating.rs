@@ -16,8 +16,8 @@ fn restart_all(cluster: &mut Cluster) {
     cluster.start_all();
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn what_was_truncated_while_a_node_was_down_stays_deleted_when_it_comes_back_and_after_restarts() {
     for shards in [1, 2] {
         // Every node is a replica of every key; read repair is off.

@@ -9,15 +9,15 @@ use crate::transcript::replay_with;
 const WITHOUT_TIMING: &str = "KV_TIMEOUT=20s KV__LIMITS__REQUEST_DEADLINE=20s KV__LIVENESS__SILENT_AFTER=20s \
                               KV__READS__HEDGE_PERCENT_MAX=0 KV__SERVER__SHARDS=1";
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn every_command_of_the_tutorial_answers_as_shown() {
     let place = Cluster::prepare_shipped(include_str!("../../cluster.toml"), 4);
     replay_with(place, "../../docs/tutorial.md", WITHOUT_TIMING);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_commands_for_building_an_application_succeed() {
     let place = Cluster::prepare_shipped(include_str!("../../cluster.toml"), 4);
     replay_with(place, "../../docs/application.md", WITHOUT_TIMING);

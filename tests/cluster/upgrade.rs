@@ -304,8 +304,8 @@ fn upgrade_and_go_back(old: &Launch) {
     assert_nothing_was_lost(&cluster, &load);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_cluster_that_speaks_protocol_2_is_upgraded_under_load_and_grows() {
     upgrade_and_grow(&Launch {
         environment: vec![("KV__CLUSTER__PROTOCOL_MAX".into(), "2".into())],
@@ -315,7 +315,6 @@ fn a_cluster_that_speaks_protocol_2_is_upgraded_under_load_and_grows() {
 
 /// `OLDER_REPLICA` may name a build with protocol 4: `protocol_max` has no effect in a founded cluster.
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn changes_are_refused_until_all_nodes_speak_protocol_5() {
     let mut cluster = Cluster::prepare(&Spec::default());
     let old = match std::env::var_os("OLDER_REPLICA") {

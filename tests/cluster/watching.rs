@@ -28,8 +28,8 @@ fn every_command_of_the_manual_answers_as_shown() {
 }
 
 /// With `MIRROR_KEYS`, it has that many keys in two shards, writes faster, and first waits the minute until deletions are purged.
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_mirror_equals_an_export_after_a_rolling_restart_and_a_replacement_without_a_reset() {
     let many_keys =
         std::env::var("MIRROR_KEYS").ok().map(|keys| keys.parse().expect("MIRROR_KEYS is a number"));

@@ -74,6 +74,7 @@ fn idle_connections_are_held_and_cost_little() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn garbage_leaves_a_node_as_it_was() {

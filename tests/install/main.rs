@@ -17,7 +17,7 @@ const RUN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/install/run");
 const CACHE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/install");
 
 static REQUIREMENTS: LazyLock<Result<String, String>> = LazyLock::new(|| {
-    if !cfg!(all_tests) {
+    if !all_tests::enabled!() {
         return Err(NOT_ASKED_FOR.to_owned());
     }
     run(Command::new(RUN).arg("check"))

@@ -50,6 +50,7 @@ fn a_zsh_without_completion_of_its_own_gets_it_before_the_script_adds_to_it() {
     assert!(place("|| { autoload -Uz compinit && compinit -i }\n") < place("\ncompdef "));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_reader_that_goes_away_is_no_error_to_any_verb() {
     let dir = tempfile::tempdir().unwrap();

@@ -28,6 +28,7 @@ fn fault(addr: &str, action: &str, node: &str) -> u16 {
     request(addr, &format!("POST /api/v1/admin/fault?do={action}&node={node}")).0
 }
 
+#[all_tests::only("long")]
 #[test]
 fn the_shell_ends_the_faults_of_the_page_and_the_page_those_of_the_shell() {
     let dir = tempfile::tempdir().unwrap();

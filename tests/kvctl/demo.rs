@@ -175,8 +175,8 @@ fn at_linearizable_a_put_tells_both_of_its_phases_and_a_scan_is_refused_by_name(
     assert!(ran.err.contains("a page at LINEARIZABLE; read it at QUORUM"), "{}", ran.err);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn an_added_node_is_started_replaces_another_as_advised_and_is_there_in_the_next_demo() {
     let dir = tempfile::tempdir().unwrap();
     let demo = ["demo", "--nodes", "2", "--dir", "kept"];

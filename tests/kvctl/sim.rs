@@ -25,6 +25,7 @@ fn every_scenario_is_listed_with_one_line_and_one_of_them_runs_and_ends_well() {
     assert!(ran.out.ends_with("ok: every promise was kept in 1 run\n"), "{}", ran.out);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_seed_runs_twice_alike_and_check_accepts_its_history() {
     let dir = tempfile::tempdir().unwrap();
@@ -74,6 +75,7 @@ at_ms = 100
 do = { ask = { id = 2, by = 2, key = "b", level = "QUORUM", what = "get", expect = { sees = 1 } } }
 "#;
 
+#[all_tests::only("long")]
 #[test]
 fn a_failed_expectation_exits_with_13_names_the_command_and_can_be_shrunk() {
     let dir = tempfile::tempdir().unwrap();

@@ -66,7 +66,7 @@ fn cases() -> Vec<(String, String)> {
 }
 
 fn install() -> Result<(), String> {
-    if !cfg!(all_tests) {
+    if !all_tests::enabled!() {
         return Err(NOT_ASKED_FOR.to_owned());
     }
     run(command("node", &["--eval", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)"]))

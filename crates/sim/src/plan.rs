@@ -472,6 +472,7 @@ fn default_timeout_ms() -> u32 {
 mod tests {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
         let late = [SeedRange::Bursts, SeedRange::Serial, SeedRange::Mixed, SeedRange::Backlogs]

@@ -169,6 +169,8 @@ fn paged(
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(if all_tests::enabled!() { 256 } else { 16 }))]
+
     #[test]
     fn a_store_holds_what_the_model_holds(writes in writes(), shards in 1usize..4) {
         let (mut stores, mut model) = (stores(shards), Model::new());

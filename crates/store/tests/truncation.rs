@@ -104,6 +104,8 @@ fn totals(store: &Store) -> Totals {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(if all_tests::enabled!() { 256 } else { 16 }))]
+
     #[test]
     fn a_truncation_is_a_tombstone_of_every_key_however_much_of_it_was_swept(steps in steps(), limit in 1usize..4) {
         let mut store = store();

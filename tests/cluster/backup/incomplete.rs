@@ -33,6 +33,7 @@ fn backed_up(spec: &Spec) -> (Cluster, String) {
 }
 
 /// <https://github.com/scylladb/scylla-manager/issues/4093>
+#[all_tests::only("long")]
 #[test]
 fn a_restore_into_a_cluster_takes_each_partition_from_the_copies_that_are_intact() {
     let (source, restore) = backed_up(&three());
@@ -86,8 +87,8 @@ fn a_dry_run_names_all_that_the_restore_would_stop_at() {
     run(&target, &by("admin", &format!("{restore} --replace --partial")), 8, "101 keys written");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_dry_run_finds_that_keys_do_not_fit_into_memory_or_siblings_into_a_record() {
     let source = Cluster::start(&one());
     for i in 0..1_000 {
@@ -107,8 +108,8 @@ fn a_dry_run_finds_that_keys_do_not_fit_into_memory_or_siblings_into_a_record() 
 }
 
 /// <https://github.com/basho/riak_kv/issues/1766>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_backup_of_a_node_with_a_lost_value_has_the_rest_and_keeps_the_backup_that_has_it() {
     let (mut cluster, restore) = backed_up(&one());
     cluster.kill(1);

@@ -87,8 +87,8 @@ fn lose_and_damage_each_file(cluster: &Cluster, intact: &Files) {
 }
 
 /// <https://github.com/restic/restic/issues/4449>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn no_lost_or_damaged_file_costs_another_file_or_prevents_the_next_backup() {
     let (cluster, [_, intact]) = backed_up_twice(&one());
     lose_and_damage_each_file(&cluster, &intact);
@@ -102,6 +102,7 @@ fn a_backup_of_three_nodes_can_be_read_without_any_one_of_its_files() {
 }
 
 /// <https://github.com/restic/restic/issues/3273>, <https://github.com/restic/restic/issues/2334>
+#[all_tests::only("long")]
 #[test]
 fn an_index_that_is_old_or_wrong_drops_no_backup_and_only_known_leftovers_are_removed() {
     let (cluster, [first, second]) = backed_up_twice(&one());
@@ -150,6 +151,7 @@ fn an_index_that_is_old_or_wrong_drops_no_backup_and_only_known_leftovers_are_re
     );
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_new_installation_continues_the_backups_only_after_a_restore_and_keeps_the_last_old_one() {
     let (mut cluster, [_, intact]) = backed_up_twice(&one());

@@ -28,6 +28,7 @@ fn finds(cluster: &Cluster, client: &Client, key: &str) -> Option<bool> {
     Some(matches!(reply.value, Read::Found(_)))
 }
 
+#[all_tests::only("long")]
 #[test]
 fn no_verb_leaves_the_shell_of_a_demo_for_the_cluster_of_its_environment() {
     let cluster = Cluster::with_keys(&one());
@@ -53,8 +54,8 @@ fn no_verb_leaves_the_shell_of_a_demo_for_the_cluster_of_its_environment() {
 }
 
 /// <https://github.com/k8ssandra/k8ssandra/issues/631>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_that_joined_after_the_backup_is_refused_by_name_until_it_is_emptied() {
     let mut cluster = Cluster::with_keys(&Spec { nodes: 2, n: 2, ..Spec::default() });
     run(&cluster, "backup --to @/b", 0, "");
@@ -84,8 +85,8 @@ fn a_node_that_joined_after_the_backup_is_refused_by_name_until_it_is_emptied() 
 }
 
 /// <https://github.com/seaweedfs/seaweedfs/issues/10883>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn clients_do_not_follow_a_founder_that_lost_its_disk_and_founded_another_cluster() {
     let mut cluster = Cluster::with_keys(&three());
     let client = cluster.client_of(&[1, 2, 3]).expect("they answer");

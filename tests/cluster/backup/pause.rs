@@ -48,8 +48,8 @@ fn snapshots(cluster: &Cluster, marker: &str) -> usize {
 }
 
 /// <https://github.com/scylladb/scylla-manager/issues/1551>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_backup_pauses_the_clients_of_skipped_nodes_too_and_only_once_it_can_succeed() {
     let mut cluster = Cluster::start(&Spec { keyspace: "serial = true", ..three() });
     cluster.await_members(&[1, 2, 3]);
@@ -80,8 +80,8 @@ fn a_backup_pauses_the_clients_of_skipped_nodes_too_and_only_once_it_can_succeed
     });
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_backup_leaves_out_no_node_whose_writes_another_has_lost_with_its_disk() {
     let mut cluster = Cluster::with_keys(&three());
     cluster.await_members(&[1, 2, 3]);

@@ -25,8 +25,8 @@ fn start(cluster: &mut Cluster) {
 }
 
 /// <https://github.com/etcd-io/etcd/issues/6361>, <https://github.com/etcd-io/etcd/issues/7834>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_restored_cluster_has_the_old_keys_only_and_takes_a_new_member_that_restarts() {
     let mut cluster = Cluster::with_keys(&Spec { shards: 2, ..three() });
     run(&cluster, "keyspace create single --n 1", 0, "");
@@ -65,8 +65,8 @@ fn a_restored_cluster_has_the_old_keys_only_and_takes_a_new_member_that_restarts
 }
 
 /// <https://github.com/etcd-io/etcd/issues/9096>, <https://github.com/scylladb/scylladb/issues/15030>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn one_restored_node_catches_up_and_brings_back_no_purged_key() {
     let mut cluster = Cluster::with_keys(&Spec { more: QUICK_PURGE, ..three() });
     cluster.put(1, "gone", "old", Level::All).expect("written");
@@ -94,8 +94,8 @@ fn one_restored_node_catches_up_and_brings_back_no_purged_key() {
 }
 
 /// <https://github.com/scylladb/scylladb/issues/13041>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_write_or_deletion_that_one_replica_had_is_on_all_and_a_skipped_node_starts_empty() {
     let spec = Spec { hinted_handoff: false, more: NO_COMPARISONS, ..three() };
     let mut cluster = Cluster::with_keys(&spec);
@@ -119,8 +119,8 @@ fn a_write_or_deletion_that_one_replica_had_is_on_all_and_a_skipped_node_starts_
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_restored_cluster_goes_on_without_a_machine_that_is_gone() {
     let mut cluster = Cluster::with_keys(&Spec::default());
     run(&cluster, "backup --to @/b", 0, "");
@@ -133,8 +133,8 @@ fn a_restored_cluster_goes_on_without_a_machine_that_is_gone() {
     cluster.assert_keys(1);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_backup_during_a_move_has_all_keys_and_the_restored_cluster_finishes_the_move() {
     let mut cluster = Cluster::with_keys(&Spec { nodes: 2, n: 1, ..Spec::default() });
     let k = cluster.add_node("--join @.1:7381");
@@ -218,8 +218,8 @@ fn a_damaged_backup_or_a_wrong_directory_changes_no_node() {
 }
 
 /// <https://github.com/thelastpickle/cassandra-medusa/issues/547>
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn keys_go_into_a_cluster_of_another_name_and_size_only_when_told() {
     let source = Cluster::with_keys(&Spec::default());
     for line in [
@@ -256,8 +256,8 @@ fn keys_go_into_a_cluster_of_another_name_and_size_only_when_told() {
     assert_eq!(expiry(&cluster, "s -k default"), expiry(&source, "--from @/b -k default"));
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_copy_on_other_addresses_stays_apart_from_the_cluster_that_still_runs() {
     let original = Cluster::with_keys(&three());
     run(&original, "backup --to @/b", 0, "");

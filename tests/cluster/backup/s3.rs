@@ -156,6 +156,7 @@ fn fail_from(s3: &Proxy, method: &'static str, key_end: &'static str) {
     });
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_server_that_fails_at_any_step_of_an_upload_or_a_cleanup_leaves_the_listed_backups_intact() {
     let setup = Setup::new();
@@ -217,6 +218,7 @@ fn a_cleanup_removes_empty_objects_and_former_nodes_on_all_pages_and_nothing_bes
     assert_eq!(left, [others[0], "db/backup.json", "db/lock", others[1]]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_new_installation_is_restored_from_a_bucket_without_an_index_and_continues_its_backups() {
     let mut setup = Setup::new();
@@ -239,6 +241,7 @@ fn a_new_installation_is_restored_from_a_bucket_without_an_index_and_continues_i
     setup.run("restore --from s3://backups/db/before-restore-1 --dry-run", 0, "verified");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_damaged_object_is_never_restored_and_a_later_backup_replaces_it() {
     let setup = Setup::new();

@@ -63,8 +63,8 @@ fn queues(cluster: &Cluster, flags: &str) -> BTreeMap<String, Vec<[Value; 2]>> {
     keys
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn deleted_keys_of_every_type_come_back_and_newer_keys_stay() {
     let cluster = backed_up();
     let restore = |flags: &str, code, text| {
@@ -104,8 +104,8 @@ fn deleted_keys_of_every_type_come_back_and_newer_keys_stay() {
     run(&cluster, "get q:list -k rest", 1, "");
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_dry_run_ends_as_the_real_run_does_and_both_name_the_key() {
     let source = backed_up();
     let more = "[limits]\nvalue_bytes_max = \"32KiB\"\n";

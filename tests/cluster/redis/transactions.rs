@@ -72,6 +72,7 @@ fn new_commands_wait_until_all_members_are_upgraded() {
     restart_alone(&mut cluster).check("EVAL return(7) 0", ":7");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_watch_of_a_missing_key_notices_a_write_that_was_flushed_or_purged() {
     let cluster = start(1, "[repair]\npurge_delay = \"14s\"\nrepair_interval = \"1s\"\n");

@@ -84,6 +84,7 @@ pub(super) fn assert_user_logs_in(cluster: &mut Cluster, secret: &str) {
     cluster.await_that("the counter is read", || redis.redis("GET hits").expect("a reply") == "43");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn what_release_0_2_0_stored_opens_whole_and_its_user_logs_in() {
     let mut cluster = unpacked();
@@ -91,16 +92,16 @@ fn what_release_0_2_0_stored_opens_whole_and_its_user_logs_in() {
     assert_user_logs_in(&mut cluster, SECRET);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_backup_of_release_0_2_0_is_restored() {
     let mut cluster = unpacked();
     restore(&cluster, |_| "@backup".to_owned());
     start_and_check(&mut cluster, Moment::Backup);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_snapshots_of_release_0_2_0_are_restored() {
     let mut cluster = unpacked();
     restore(&cluster, |node| format!("@data/{node}/snapshots/first"));

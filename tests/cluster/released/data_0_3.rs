@@ -84,6 +84,7 @@ fn assert_watch_resumes(cluster: &Cluster) {
     assert!(is_reported);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn what_release_0_3_0_stored_opens_whole_and_its_watch_and_user_go_on() {
     let mut cluster = unpacked();
@@ -95,24 +96,24 @@ fn what_release_0_3_0_stored_opens_whole_and_its_watch_and_user_go_on() {
     assert_user_logs_in(&mut cluster, SECRET);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_backup_of_release_0_3_0_is_restored() {
     let mut cluster = unpacked();
     restore(&cluster, |_| "@backup".to_owned());
     start_and_check_all(&mut cluster, Moment::Backup);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_snapshots_of_release_0_3_0_are_restored() {
     let mut cluster = unpacked();
     restore(&cluster, |node| format!("@data/{node}/snapshots/first"));
     start_and_check_all(&mut cluster, Moment::Backup);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_export_of_release_0_3_0_is_imported_into_an_empty_cluster() {
     let mut cluster = listed();
     std::fs::remove_dir_all(cluster.file("data")).expect("removed");

@@ -50,8 +50,8 @@ fn assert_same_lines(found: &str, expected: &str) {
     assert_eq!(found.lines().count(), expected.lines().count());
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn what_release_0_4_0_stored_gives_the_same_replies_and_has_no_half_transaction() {
     let mut cluster = unpacked();
     cluster.start_all();
@@ -59,8 +59,8 @@ fn what_release_0_4_0_stored_gives_the_same_replies_and_has_no_half_transaction(
     assert_eq!(replies(&cluster, "SELECT 1\nGET left"), replies(&cluster, "SELECT 1\nLLEN right"));
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_backup_of_release_0_4_0_is_restored_and_its_export_is_imported() {
     let mut cluster = unpacked();
     restore(&cluster, |_| "@backup".to_owned());

@@ -198,8 +198,8 @@ fn no_secret_hash_key_or_value_is_in_any_output() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn after_ten_failed_logins_only_failures_wait_and_they_are_not_logged_one_by_one() {
     let mut cluster = secured(1, USERS);
     cluster.start_all();

@@ -81,26 +81,26 @@ fn each_refusal_says_why(port: u16) {
     });
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_native_listener_says_why_it_refuses() {
     each_refusal_says_why(NATIVE);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_redis_listener_says_why_it_refuses() {
     each_refusal_says_why(REDIS);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_http_listener_says_why_it_refuses() {
     each_refusal_says_why(HTTP);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_admin_listener_says_why_it_refuses() {
     each_refusal_says_why(ADMIN);
 }

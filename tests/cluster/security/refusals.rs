@@ -77,8 +77,8 @@ fn remote_verbs() -> impl Iterator<Item = String> {
     })
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn every_verb_names_the_permission_that_its_user_lacks_and_exits_with_2() {
     let cluster = start();
     let setup = "keyspace create carts -n 2 --conflict siblings; put k v; put k v -k carts; snapshot create s; \
@@ -145,8 +145,8 @@ impl Drop for Watcher {
 }
 
 /// etcd#13692: a failed login is reported as an unhealthy cluster.
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_that_does_not_know_the_user_is_named_and_not_shown_as_down() {
     let cluster = start();
     let (mut top, _) = Watcher::start(&cluster, "top -n 1000");

@@ -114,8 +114,8 @@ fn four_nodes_turn_tls_on_and_off_without_a_failed_request() {
     assert_no_peer_was_down(&cluster, down);
 }
 
+#[all_tests::only("long")]
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn short_certificates_a_broken_file_and_another_ca_fail_no_request() {
     let mut cluster = secured(4, &format!("{TLS}[security]\nreload_interval = \"200ms\"\n"));
     cluster.run("cert init --dir @new");

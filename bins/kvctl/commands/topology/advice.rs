@@ -82,6 +82,7 @@ impl State {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_change_that_waits_for_a_home_that_is_down_ends_with_the_advised_removal() {
     const REMOVAL: &str = "kvctl topology remove --datacenter eu --lost";

@@ -5,7 +5,7 @@ use quorate_checker::{Invariant, Ruling, check};
 use crate::model::{Shape, run};
 use crate::{history, verdict};
 
-const SEEDS: u64 = 600;
+const SEEDS: u64 = if all_tests::enabled!() { 600 } else { 60 };
 
 fn assert_fine(seeds: std::ops::Range<u64>, shape: Shape) {
     for seed in seeds {

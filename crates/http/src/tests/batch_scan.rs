@@ -63,6 +63,7 @@ async fn a_batch_whose_answer_is_too_large_lists_operations_that_were_not_starte
     assert!(reply.body.len() < 12 << 20, "{} bytes", reply.body.len());
 }
 
+#[all_tests::only("long")]
 #[tokio::test(start_paused = true)]
 async fn the_answer_to_an_invalid_batch_is_bounded() {
     for nonsense in [&b"x\n"[..], b"\xff\n", b"1 "] {

@@ -66,6 +66,7 @@ async fn a_viewer_gets_each_event_once_and_is_told_of_a_drain() {
     assert_eq!([&first["draining"], &view(&server, "").await["draining"]], [false, true]);
 }
 
+#[all_tests::only("long")]
 #[tokio::test(start_paused = true)]
 async fn a_node_keeps_ten_minutes_of_its_own_figures_without_asking_the_others() {
     let server = TestServer::new();

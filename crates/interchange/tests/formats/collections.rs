@@ -114,6 +114,7 @@ fn a_collection_has_one_json_form_and_a_document_of_that_form_stays_a_string() {
     assert_eq!(found.entries, [entry("a", &value), entry("b", &value), entry("c", form)]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_collection_whose_json_would_exceed_a_record_is_still_exported_and_read_back() {
     let large = entry("a", encode(Kind::List, [Element::new(&vec![b'"'; 7 << 20])]).unwrap());

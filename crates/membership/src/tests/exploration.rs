@@ -19,9 +19,11 @@ fn found(seeds: std::ops::Range<u64>, events: usize, rule: &str) -> Option<(u64,
 
 #[test]
 fn whatever_is_lost_repeated_or_crashes_there_is_one_topology_of_each_epoch() {
-    assert_eq!(found(0..400, EVENTS, ""), None);
+    let seeds = if all_tests::enabled!() { 400 } else { 40 };
+    assert_eq!(found(0..seeds, EVENTS, ""), None);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn disks_lost_one_by_one_are_all_admitted_in_the_end() {
     let clusters = [3, 4, 5].map(super::listed);
@@ -60,6 +62,7 @@ fn competed(mutant: Option<Mutant>) -> Option<(u64, String)> {
     with(mutant, || (0..DUELS).find_map(compete))
 }
 
+#[all_tests::only("long")]
 #[test]
 fn nodes_that_want_different_steps_at_the_same_time_decide_the_same() {
     assert_eq!(competed(None), None);

@@ -55,17 +55,20 @@ fn assert_no_stale_read(scenarios: &[&[&str]], levels: &[[Level; 2]], depth: usi
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn no_read_is_stale_while_replicas_are_exchanged_or_n_changes() {
     assert_no_stale_read(&[UNDO, RETURN, GROW, SHRINK], &LEVELS, 3, 0);
     assert_no_stale_read(&[UNDO, RETURN], &[QUORUMS], 4, 0);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn no_quorum_read_is_stale_when_a_replica_is_declared_lost() {
     assert_no_stale_read(&[LOST, LOST_IN_A_MOVE], &[QUORUMS], 3, 0);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn no_read_is_stale_when_a_disk_with_one_of_several_copies_is_lost_during_a_move() {
     assert_no_stale_read(&[REPLACE], &LEVELS[..2], 3, 1);

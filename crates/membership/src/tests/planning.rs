@@ -179,6 +179,7 @@ fn other_settings_than_n_change_no_partition_and_stand_ins_are_remembered() {
     assert!(keyspace.entry.was_sloppy && !keyspace.policy().sloppy);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_forced_change_is_the_same_through_any_node_and_lost_replicas_count_until_they_are_replaced() {
     let three = cluster(3);

@@ -38,6 +38,7 @@ fn missing_for_zones(old: &Topology, new: &Topology) -> usize {
     PartitionId::all().map(missing).sum()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn growing_from_four_to_eight_and_shrinking_to_three_moves_few_copies() {
     let commands = ["add n5", "add n6 n7 n8", "remove n2 n4 n7", "remove n1 n8"];
@@ -45,6 +46,7 @@ fn growing_from_four_to_eight_and_shrinking_to_three_moves_few_copies() {
     assert_eq!(three.members().len(), 3);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn replacements_and_other_capacities_move_few_copies() {
     for topology in [cluster(4), cluster(5), cluster(8)] {
@@ -61,6 +63,7 @@ fn replacements_and_other_capacities_move_few_copies() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn changes_that_are_made_at_once_move_few_copies() {
     let five = cluster(5);
@@ -80,6 +83,7 @@ fn changes_that_are_made_at_once_move_few_copies() {
     rebalanced_within(1.55, &five, "add n6; start; step; step; remove n1");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn changes_within_zones_move_few_copies() {
     let zoned = rebalanced(&cluster(6), "set n1,zone=a n2,zone=a n3,zone=b n4,zone=b n5,zone=c n6,zone=c");

@@ -324,6 +324,7 @@ fn a_scan_passes_deleted_keys_within_one_call() {
     assert_eq!(client.scans("0", ""), (vec!["a".to_owned()], vec![0]));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_pipeline_of_commands_on_many_keys_has_no_more_requests_in_flight_than_one_of_single_keys() {
     let mut client = TestClient::new();

@@ -318,6 +318,7 @@ proptest::proptest! {
         let _ = parse(&text).map_err(|error| error.to_string());
     }
 
+    #[all_tests::only("long")]
     #[test]
     fn a_damaged_sample_never_panics(cut in 0usize..4000, put in ".{0,3}") {
         let mut text = render_default();

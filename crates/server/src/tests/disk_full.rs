@@ -115,6 +115,7 @@ fn a_node_starts_on_a_full_disk_again_and_again_and_serves_reads() {
     assert!(replica.shut_down().drained);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_disk_that_only_the_log_fills_takes_writes_without_anybody_freeing_space() {
     let mut cluster = Cluster::start(0, "[[keyspace]]\nn = 1\n");

@@ -79,6 +79,7 @@ fn a_node_serves_while_it_reaches_half_of_the_members_but_after_a_restart_only_o
     poll("the restarted node serves", || serves(n2));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_node_whose_disk_hangs_answers_every_request_and_is_not_ready_and_then_not_alive_until_the_disk_goes_on()
 {

@@ -33,6 +33,7 @@ fn write_on(addr: SocketAddr, key: &str, over: &AtomicBool) -> (u64, Vec<String>
     (number - 1, wrong)
 }
 
+#[all_tests::only("long")]
 #[test]
 fn clients_that_connect_again_get_no_error_from_a_node_that_restarts_and_read_what_they_wrote() {
     for nodes in [1, 3] {

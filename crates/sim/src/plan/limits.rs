@@ -279,6 +279,7 @@ mod tests {
         );
     }
 
+    #[all_tests::only("long")]
     #[test]
     fn what_is_drawn_is_within_all_bounds() {
         for seed in 0..60 {

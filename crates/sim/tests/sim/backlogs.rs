@@ -15,6 +15,7 @@ fn plan(step: &str) -> Plan {
         .unwrap()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_backlog_of_due_jobs_drains_only_once_the_nodes_have_large_runs() {
     let mut plan = plan("do.jobs = { count = 60, workers = 1, workers_after_ms = 400 }");
@@ -33,6 +34,7 @@ fn a_push_that_succeeds_is_a_violation_if_its_client_expects_a_refusal() {
 }
 
 /// The deadline is 400 ms, and a sync takes up to 20 ms. A replica refuses a commit while an eviction is in its log.
+#[all_tests::only("long")]
 #[test]
 fn a_commit_that_is_refused_without_a_rival_fails_no_request() {
     let report = run(&Plan::draw(3_000_000_562, Shape { run_ms: 9_000, ..Shape::default() }));

@@ -92,26 +92,31 @@ fn assert_passes(plan: &Plan, counter: &str, least: u64) {
     assert!(report.tally.get(counter) >= Some(&least), "{counter}: {:?}", report.tally.get(counter));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn combined_rounds_are_linearizable_among_puts_and_rounds_of_other_nodes() {
     assert_passes(&races_on_three_replicas(), "change_rounds_combined", 50);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn direct_changes_are_linearizable_over_a_power_cut() {
     assert_passes(&races_on_one_node(), "changes_direct", 150);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn direct_changes_survive_a_rising_n() {
     assert_passes(&races_while_n_rises(), "changes_direct", 10);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_promise_that_is_not_in_the_store_survives_a_checkpoint_and_a_restart() {
     assert_passes(&restart_with_a_recent_promise(), "change_rounds_combined", 1);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn only_a_change_that_is_sent_once_gets_more_time_if_its_outcome_is_open() {
     // The simulator sends a change as `SENT_ONCE` if its id is a multiple of three.

@@ -1,6 +1,6 @@
 //! Random clusters, faults and requests: all invariants hold with every seed.
 //!
-//! `CHAOS_SEED=17 cargo test -p quorate-sim --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from
+//! `CHAOS_SEED=17 cargo test --profile optimised --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from
 //! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
 //! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
 //! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst, `CHAOS_SERIAL=1` those with a serial
@@ -18,8 +18,8 @@ use quorate_sim::sweep::Sweep;
 
 use crate::number;
 
-/// Seeds of every test run. `.ci/run` and `.ci/nightly` run more.
-const SEEDS: u64 = 6;
+/// Seeds unless `CHAOS_SEEDS` is set, as it is by `.ci/run` and `.ci/nightly`.
+const SEEDS: u64 = if all_tests::enabled!() { 6 } else { 1 };
 /// With so many seeds, every event happens that is not [`RARE`].
 const SEEDS_FOR_ALL_EVENTS: u64 = 70;
 /// With so many seeds of all kinds, every pair of features is judged.
@@ -40,7 +40,7 @@ fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
         sweep.add(&report);
         if !report.passed() {
             let again = format!("CHAOS_SEED={seed} CHAOS_MS={}", shape.run_ms);
-            eprintln!("{}again: {again} cargo test -p quorate-sim --test sim chaos", report.text);
+            eprintln!("{}again: {again} cargo test --profile optimised --test sim chaos", report.text);
             if number("CHAOS_FIRST").is_some() {
                 next.store(seeds.len(), Ordering::Relaxed);
             }
@@ -139,6 +139,7 @@ fn is_in_general_sweep(name: &str, seeds: &[u64]) -> bool {
 }
 
 /// `LOST_PLANS=20` asks for that many plans in which a value is given up.
+#[all_tests::only("long")]
 #[test]
 fn keys_work_again_once_the_operator_has_given_up_their_lost_values() {
     let may_lose_an_only_copy = |plan: &Plan| {

@@ -1,6 +1,6 @@
 //! Each regression finds its bug: it must fail with that bug planted, and succeed without it.
 //!
-//! `cargo test -p quorate-sim --features mutants --test sim convicted`
+//! `cargo test --profile optimised -p quorate-sim --features mutants --test sim convicted`
 
 use quorate_sim::mutants::Mutant;
 use quorate_sim::plan::Plan;

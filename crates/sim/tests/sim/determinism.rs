@@ -20,6 +20,7 @@ fn partitioned_run(seed: u64, shards: usize) -> Cluster {
     cluster
 }
 
+#[all_tests::only("long")]
 #[test]
 fn writes_on_both_sides_of_a_partition_converge_after_it_heals() {
     for (seed, shards) in [(10, 1), (11, 2)] {
@@ -47,6 +48,7 @@ fn hashes(seed: u64) -> String {
     format!("{seed}: {events} {hash:016x} {:016x}", xxhash_rust::xxh3::xxh3_64(counts.as_bytes()))
 }
 
+#[all_tests::only("long")]
 #[test]
 fn repeated_runs_of_a_seed_in_one_process_are_the_same() {
     let first = hashes(3);
@@ -63,6 +65,7 @@ fn prints_its_hashes_if_it_is_told_a_seed() {
 }
 
 /// It starts one process for each seed, unless `PROCESSES` says another number.
+#[all_tests::only("long")]
 #[test]
 fn a_run_in_another_process_is_the_same() {
     let seeds = crate::size(2, 4);

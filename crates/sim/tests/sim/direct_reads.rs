@@ -50,6 +50,7 @@ fn is_found(answer: &ResponseBody) -> bool {
     matches!(answer, ResponseBody::Read(ReadOutcome::Found { .. }))
 }
 
+#[all_tests::only("long")]
 #[test]
 fn copies_that_differ_are_merged() {
     assert!(!is_found(&read_both_ways(3, Consistency::One, |_| {})[0]));
@@ -58,6 +59,7 @@ fn copies_that_differ_are_merged() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_silent_replica_is_replaced() {
     for silent in [1, 2] {
@@ -65,6 +67,7 @@ fn a_silent_replica_is_replaced() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_empty_disk_does_not_confirm_that_a_key_is_absent() {
     let answers = read_both_ways(3, Consistency::Quorum, |cluster| {

@@ -17,6 +17,7 @@ fn count(event: &str, plans: u64, wanted: impl Fn(&Plan) -> bool) -> u64 {
     checked.filter_map(|report| report.tally.get(event).copied()).sum()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn writes_return_to_full_disks_after_each_remedy() {
     for remedy in [Remedy::Delete, Remedy::Truncate, Remedy::Drop] {
@@ -26,6 +27,7 @@ fn writes_return_to_full_disks_after_each_remedy() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn writes_return_to_full_memory_after_each_remedy() {
     for remedy in [Remedy::Delete, Remedy::Truncate, Remedy::Drop] {
@@ -35,6 +37,7 @@ fn writes_return_to_full_memory_after_each_remedy() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn rotten_hints_are_set_aside_and_break_no_promise() {
     assert!(count("hint log set aside", 3, |plan| plan.storage.rotten_hints.is_some()) > 0);

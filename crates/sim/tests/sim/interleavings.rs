@@ -12,6 +12,7 @@ mod random;
 mod scripts;
 mod world;
 
+#[all_tests::only("long")]
 #[test]
 fn in_random_schedules_a_later_write_wins_and_none_is_made_twice() {
     let schedules = std::env::var("INTERLEAVINGS").map_or(1_500, |count| count.parse().unwrap());

@@ -36,6 +36,7 @@ fn assert_all_copies(cluster: &Cluster) {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_join_with_200_keyspaces_sends_less_than_twice_as_much_as_with_one() {
     let [one, many] = [1, 200].map(|keyspaces| {
@@ -50,6 +51,7 @@ fn a_join_with_200_keyspaces_sends_less_than_twice_as_much_as_with_one() {
     assert!(many.0 < 2 * one.0 && many.1 < 2 * one.1, "messages and bytes: {many:?} against {one:?}");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn repair_moves_and_a_new_disk_find_all_keys_with_inventories_and_with_a_release_that_has_none() {
     for protocol in [PROTOCOL_MAX, PROTOCOL_CHANGES].into_iter().take(crate::size(1, 2) as usize) {

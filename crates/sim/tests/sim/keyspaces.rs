@@ -39,6 +39,7 @@ fn count(cluster: &mut Cluster, k: usize, prefix: &str) -> usize {
     (0..KEYS).filter(is_found).count()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_keyspace_created_again_is_empty_though_a_node_missed_the_drop_and_has_hints() {
     for (seed, between_ms) in [(1, 0), (2, 0), (3, 7), (4, 2_000)] {
@@ -66,6 +67,7 @@ fn a_keyspace_created_again_is_empty_though_a_node_missed_the_drop_and_has_hints
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_dropped_keyspace_is_refused_and_its_records_are_gone_after_a_restart() {
     let mut cluster = Cluster::start(1, ClusterSpec::default().with_shards(2));

@@ -1,8 +1,8 @@
 //! At level LINEARIZABLE each key is a linearizable register, with clocks that are up to 10 s wrong and all kinds of
 //! faults.
 //!
-//! `LINEARIZABLE_SEED=17 cargo test -p quorate-sim --test sim linearizable` runs one seed, `LINEARIZABLE_SEEDS=500`
-//! that many, from `LINEARIZABLE_FROM=1000` on. Use `--release` for many seeds.
+//! `QUORATE_TESTS=all LINEARIZABLE_SEED=17 cargo test --profile optimised --test sim linearizable` runs one seed,
+//! `LINEARIZABLE_SEEDS=500` that many, from `LINEARIZABLE_FROM=1000` on.
 
 mod faults;
 mod story;
@@ -31,7 +31,7 @@ fn run(seed: u64, levels: Levels) -> (Option<String>, Tally) {
     let text = bad.map(|(key, decision)| {
         format!(
             "seed {seed}: {decision:?}, {levels:?}; the history of {key} (begin, end):\n{}again: \
-             LINEARIZABLE_SEED={seed} cargo test -p quorate-sim --test sim linearizable",
+             QUORATE_TESTS=all LINEARIZABLE_SEED={seed} cargo test --profile optimised --test sim linearizable",
             story.table(key)
         )
     });
@@ -48,6 +48,7 @@ fn add(sum: &mut Tally, tally: Tally) {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn under_clocks_ten_seconds_wrong_and_all_faults_every_key_is_a_register() {
     let one = number("LINEARIZABLE_SEED");
@@ -117,11 +118,13 @@ fn first_violating_seed(levels: Levels, from: u64) -> u64 {
     (from..from + 200).find(is_bad).expect("the test finds nothing: it could not fail")
 }
 
+#[all_tests::only("long")]
 #[test]
 fn without_the_first_phase_of_writes_a_violation_is_found() {
     eprintln!("seed {}", first_violating_seed(WITHOUT_FIRST_PHASE, 1));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn without_the_write_back_of_reads_a_violation_is_found() {
     eprintln!("seed {}", first_violating_seed(WITHOUT_WRITE_BACK, 15));

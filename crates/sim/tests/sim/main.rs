@@ -46,7 +46,7 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
-/// The size of a test: `full` in the optimised build, which `.ci/nightly` uses, and `short` otherwise.
+/// The size of a test: `full` in the release build, which `.ci/nightly` uses, and `short` otherwise.
 fn size(short: u64, full: u64) -> u64 {
     if cfg!(debug_assertions) { short } else { full }
 }

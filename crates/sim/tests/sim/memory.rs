@@ -34,6 +34,7 @@ fn fill(cluster: &mut Cluster, k: usize, keys: &[String], level: Level) -> usize
     written
 }
 
+#[all_tests::only("long")]
 #[test]
 fn with_one_replica_full_and_one_down_every_node_refuses_new_keys_and_takes_overwrites() {
     let (mut cluster, keys, [full, roomy, down, other]) = start();
@@ -53,6 +54,7 @@ fn with_one_replica_full_and_one_down_every_node_refuses_new_keys_and_takes_over
     assert_eq!(cluster.value(other, &keys[written], Level::All), None);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn deletions_free_a_full_replica_that_lacks_other_keys_of_their_partition() {
     let (mut cluster, keys, [full, ..]) = start();
@@ -70,6 +72,7 @@ fn deletions_free_a_full_replica_that_lacks_other_keys_of_their_partition() {
     assert!(cluster.put(full, &keys[missed + 1], "v", Level::All).is_written());
 }
 
+#[all_tests::only("long")]
 #[test]
 fn the_copies_of_a_lost_member_move_although_deleted_keys_fill_the_memory_of_all_others() {
     let (mut cluster, ..) = start();
@@ -114,11 +117,13 @@ fn cache_with_expired_values() -> Cluster {
     cluster
 }
 
+#[all_tests::only("long")]
 #[test]
 fn expired_values_that_wait_for_a_dead_node_do_not_evict_live_ones_from_a_cache() {
     assert!(write_pages(&mut cache_with_expired_values(), 130..220, 86_400_000) > 0);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn expired_values_count_for_a_cache_once_they_take_much_of_the_free_disk_space() {
     let (mut cluster, mut storage) = (cache_with_expired_values(), Storage::default());
@@ -132,6 +137,7 @@ fn expired_values_count_for_a_cache_once_they_take_much_of_the_free_disk_space()
     assert_eq!(evicted, [false, true]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_node_that_is_loading_refuses_the_writes_that_it_cannot_hold_and_gets_them_as_hints() {
     let mut cluster = Cluster::start(1, ClusterSpec::default().with_nodes(3));

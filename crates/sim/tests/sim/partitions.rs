@@ -33,6 +33,7 @@ fn start(nodes: usize, keys: usize) -> (Cluster, Vec<String>) {
     (cluster, keys)
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_repair_and_a_purge_of_a_few_keys_never_examine_their_whole_partition() {
     let (mut cluster, keys) = start(3, KEYS);

@@ -59,6 +59,7 @@ fn assert_pushed(cluster: &mut Cluster, pushes: &[u64], within: Duration) {
     assert_eq!(cluster.violations(), [""; 0]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn one_node_begins_and_ends_the_pause_of_all_and_each_settles_while_its_write_is_held() {
     for by in 1..=3 {

@@ -72,6 +72,7 @@ fn checkpoint_after_a_death_at(name: &str) -> u64 {
     cluster.report(1).unwrap().checkpoint
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_checkpoint_is_recovered_only_if_its_manifest_was_published_before_the_crash() {
     for before in ["begun", "part_begun", "slice", "part_synced", "log_synced", "parts_named"] {
@@ -82,6 +83,7 @@ fn a_checkpoint_is_recovered_only_if_its_manifest_was_published_before_the_crash
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_start_that_dies_at_any_of_its_steps_can_be_tried_again_and_loses_nothing() {
     let steps = Point::all().filter(|point| point.name().starts_with("start."));
@@ -132,6 +134,7 @@ fn a_plan_with_a_point_that_is_not_there_is_refused_by_name() {
     assert!(Plan::parse(&text("link.closed")).is_err(), "a rare branch is no death");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_run_with_rare_branches_takes_them_alike_each_time_and_without_them_none() {
     let rare = |plan: &Plan| -> Vec<(&'static str, u64)> {

@@ -11,6 +11,7 @@ membership = { spares = 1 }
 about = "lists survive a move, a lost disk and purges"
 "#;
 
+#[all_tests::only("long")]
 #[test]
 fn each_element_is_taken_or_left_once_through_a_move_a_lost_disk_and_purges() {
     let mut steps = vec![

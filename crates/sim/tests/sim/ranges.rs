@@ -39,6 +39,7 @@ fn pages(cluster: &mut Cluster, k: usize, direction: Direction) -> Vec<Vec<Strin
     pages
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_page_examines_only_a_part_of_the_deleted_and_expired_keys_before_the_next_live_one() {
     // A single replica would purge so many dead keys within moments.
@@ -79,6 +80,7 @@ fn a_page_examines_only_a_part_of_the_deleted_and_expired_keys_before_the_next_l
     assert!(cluster.violations()[0].ends_with("(X1)"), "{:?}", cluster.violations());
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_range_does_not_count_a_new_disk_that_has_not_pulled_its_keys() {
     // n2 asks one of the others first, and each of them is once the new disk.

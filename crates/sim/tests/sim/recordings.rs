@@ -16,6 +16,7 @@ fn record(plan: &Plan) -> Vec<Value> {
     serde_json::Deserializer::from_slice(&bytes).into_iter().map(|line| line.expect("JSON")).collect()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn the_tour_has_the_replicas_of_its_key_and_each_change_at_its_time() {
     let lines = record(&Plan::parse(include_str!("../../scenarios/tour.toml")).unwrap());
@@ -33,6 +34,7 @@ fn the_tour_has_the_replicas_of_its_key_and_each_change_at_its_time() {
     assert_eq!(hints.take(2).collect::<Vec<_>>(), [(1800, 1), (4300, 0)]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn recording_keeps_the_trace_and_its_changes_add_up_to_the_final_copies() {
     for seed in 1..=crate::size(1, 2) {

@@ -32,6 +32,7 @@ impl Observer for New<'_> {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_old_observer_gets_and_passes_on_the_same_events_as_a_new_one() {
     let (plan, mut old, mut new) = (tour(), Vec::new(), Vec::new());

@@ -28,6 +28,7 @@ fn fault_lines(faults: &str) -> Vec<String> {
     of_faults.collect()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn the_end_of_each_lasting_fault_and_the_start_of_quiescence_are_written() {
     let faults = [
@@ -56,6 +57,7 @@ fn the_end_of_each_lasting_fault_and_the_start_of_quiescence_are_written() {
     );
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_cut_that_flaps_says_each_time_which_ways_are_cut_and_which_healed() {
     let flap = "{ cut = { ways = { one_way = { from = 1, to = 2 } }, ms = 250, flap_ms = 100 } }";
@@ -84,6 +86,7 @@ fn times(text: &str) -> Vec<f64> {
     lines.filter_map(|line| line.split_once(" ms  n")?.0.trim().parse().ok()).collect()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_violation_shows_the_plan_as_a_file_and_the_events_around_it_at_the_plans_times() {
     let plan = Plan::parse(WRONG).unwrap();
@@ -97,6 +100,7 @@ fn a_violation_shows_the_plan_as_a_file_and_the_events_around_it_at_the_plans_ti
     assert!((100.0..102.0).contains(times.last().unwrap()), "{times:?}");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn of_a_long_plan_the_cluster_and_the_faults_are_shown_and_how_to_make_it_small() {
     let mut plan = Plan::draw(3, Shape { run_ms: 3_000, ..Shape::default() });
@@ -111,6 +115,7 @@ fn of_a_long_plan_the_cluster_and_the_faults_are_shown_and_how_to_make_it_small(
     assert!(text.contains("`kvctl sim shrink` reduces it to the steps that matter"), "{text}");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_run_that_left_something_undecided_has_not_ended_well_and_its_seed_is_kept() {
     let plan = Plan::draw(1, Shape { run_ms: 50, nodes: None });

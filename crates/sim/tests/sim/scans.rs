@@ -90,6 +90,7 @@ fn start_with_stale_n3(spec: ClusterSpec, members: usize, shards: usize) -> Clus
     cluster
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_scan_through_a_stale_node_with_other_shards_lists_the_live_keys_in_few_requests() {
     let mut cluster = with_stale_n3(ClusterSpec::default().with_nodes(3).with_shards(2));
@@ -99,6 +100,7 @@ fn a_scan_through_a_stale_node_with_other_shards_lists_the_live_keys_in_few_requ
     assert_eq!(scan(&mut cluster, 3, "o", 1).0, written("other"));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_scan_applies_its_prefix_if_the_replicas_run_an_older_release() {
     let mut spec = ClusterSpec::default().with_nodes(3);
@@ -106,6 +108,7 @@ fn a_scan_applies_its_prefix_if_the_replicas_run_an_older_release() {
     assert_eq!(scan(&mut with_stale_n3(spec), 3, "o", 1_000).0, written("other"));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn scans_miss_no_key_while_a_node_joins() {
     let mut cluster = with_stale_n3(ClusterSpec::default());
@@ -157,6 +160,7 @@ fn live_keys() -> Vec<String> {
     [written("new"), written("other")].concat()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn on_twelve_nodes_a_scan_asks_each_node_once_for_256_partitions_also_if_one_is_dead_or_hangs() {
     let mut cluster = start_with_stale_n3(ClusterSpec::default().with_nodes(12), 12, 1);
@@ -176,6 +180,7 @@ fn on_twelve_nodes_a_scan_asks_each_node_once_for_256_partitions_also_if_one_is_
     assert_eq!(cluster.violations(), [""; 0]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_page_that_does_not_end_its_partition_asks_only_the_replicas_of_that() {
     let mut cluster = Cluster::start(1, ClusterSpec::default().with_nodes(12));
@@ -191,6 +196,7 @@ fn a_page_that_does_not_end_its_partition_asks_only_the_replicas_of_that() {
     assert!(peer_reads(&cluster, 1..=12) - before <= 2);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_scan_of_many_nodes_with_different_numbers_of_shards_lists_the_live_keys_in_few_requests() {
     let mut cluster = start_with_stale_n3(ClusterSpec::default().with_nodes(6).with_shards(2), 6, 3);
@@ -201,6 +207,7 @@ fn a_scan_of_many_nodes_with_different_numbers_of_shards_lists_the_live_keys_in_
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_scan_of_partitions_that_move_misses_no_key_and_takes_few_requests() {
     let mut cluster = start_with_stale_n3(ClusterSpec::default().with_nodes(7), 6, 1);
@@ -224,6 +231,7 @@ fn a_scan_of_partitions_that_move_misses_no_key_and_takes_few_requests() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_scan_at_a_local_level_asks_no_node_of_another_data_centre() {
     let nodes = [("east".to_owned(), (1..=5).collect()), ("west".to_owned(), (6..=10).collect())];
@@ -243,6 +251,7 @@ fn a_scan_at_a_local_level_asks_no_node_of_another_data_centre() {
     assert!(peer_reads(&cluster, 6..=10) > before);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_scan_of_keys_works_if_many_replicas_run_an_older_release() {
     for protocol in [PROTOCOL_CHANGES, PROTOCOL_CACHES] {

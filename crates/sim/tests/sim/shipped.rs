@@ -19,11 +19,13 @@ fn ends_well(scenario: &Scenario) {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn every_named_scenario_has_its_expected_result() {
     NAMED.iter().for_each(ends_well);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn every_regression_stays_repaired() {
     REGRESSIONS.iter().for_each(ends_well);

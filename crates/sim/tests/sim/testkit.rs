@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_sim::testkit::Cluster;
 use quorate_types::Level;
 
+#[all_tests::only("long")]
 #[test]
 fn a_paused_replica_fails_writes_at_all_and_the_same_seed_gives_the_same_run() {
     let trace = |seed| {

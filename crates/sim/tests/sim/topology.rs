@@ -74,6 +74,7 @@ fn a_new_cluster_agrees_on_its_topology_and_nothing_is_behind() {
     });
 }
 
+#[all_tests::only("long")]
 #[test]
 fn nodes_of_an_older_protocol_serve_without_agreeing_on_a_topology() {
     each(|seed, mut spec| {
@@ -92,6 +93,7 @@ fn nodes_of_an_older_protocol_serve_without_agreeing_on_a_topology() {
     });
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_cluster_is_founded_once_under_faults_of_network_and_power() {
     for seed in 1..=16 {
@@ -152,6 +154,7 @@ fn lose_disk_of_n2(cluster: &mut Cluster, lose: Loss<'_>) {
     cluster.restart(3);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_emptied_disk_never_leads_to_a_stale_read_at_quorum() {
     each(|seed, spec| {
@@ -172,6 +175,7 @@ fn an_emptied_disk_never_leads_to_a_stale_read_at_quorum() {
     });
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_older_copy_of_a_disk_never_leads_to_a_stale_read_at_quorum() {
     each(|seed, spec| {
@@ -189,6 +193,7 @@ fn an_older_copy_of_a_disk_never_leads_to_a_stale_read_at_quorum() {
     });
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_node_that_starts_with_all_that_it_had_is_not_behind() {
     each(|seed, spec| {
@@ -205,6 +210,7 @@ fn a_node_that_starts_with_all_that_it_had_is_not_behind() {
     });
 }
 
+#[all_tests::only("long")]
 #[test]
 fn clients_get_no_error_because_a_disk_is_admitted() {
     each(|seed, spec| {

@@ -97,6 +97,7 @@ fn real_system_calls_are_counted() {
     assert_eq!(chance[Call::Chance as usize], 1);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn no_run_uses_clock_randomness_files_or_sockets() {
     for seed in 20..20 + crate::size(3, 6) {

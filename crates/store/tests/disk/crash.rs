@@ -15,7 +15,11 @@ use quorate_wal::testkit::{SimIo, SplitMix};
 use crate::support::*;
 
 fn seeds() -> u64 {
-    std::env::var("STORE_CRASH_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(60)
+    std::env::var("STORE_CRASH_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(if all_tests::enabled!() {
+        60
+    } else {
+        6
+    })
 }
 
 type Place = (KeyspaceId, Vec<u8>);
@@ -246,6 +250,7 @@ fn a_first_start_cut_off_at_any_step_is_finished_by_the_next() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_checkpoint_cut_off_at_any_step_loses_nothing() {
     for (format, shards) in [(Format::Runs, 1), (Format::Runs, 2), (Format::Images, 1), (Format::Images, 2)] {

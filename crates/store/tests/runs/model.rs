@@ -359,6 +359,7 @@ fn stores_over_runs_answer_as_a_store_in_memory() {
     });
 }
 
+#[all_tests::only("long")]
 #[test]
 fn rot_at_any_moment_changes_no_answer_if_another_replica_has_the_lost_values() {
     for_each_seed(|mut world| {

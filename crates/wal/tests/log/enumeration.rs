@@ -2,7 +2,7 @@
 //! un-synced ones. Each is opened, checked, written to and opened again; the recovery of some is itself cut short at every
 //! operation, and what that leaves is checked in the same way.
 //!
-//! `WAL_NESTED=1 cargo test -p quorate-wal enumeration -- --nocapture` cuts every recovery short, not one in 32.
+//! Without `QUORATE_TESTS=all`, only the first history runs. `WAL_NESTED=1` cuts every recovery short, not one in 32.
 //!
 //! What must hold is the oracle's: acknowledged ⊆ recovered ⊆ appended, in order, atomic batches whole.
 
@@ -16,7 +16,7 @@ use quorate_wal::testkit::{CRASH_OPERATIONS_MAX, SimIo};
 use quorate_wal::{Durability, Error, Io, Lsn, Machine, Maintenance, Opened, Options, RecoveryMode, Take};
 
 use crate::DIR;
-use crate::tally::{Explored, number};
+use crate::tally::{Explored, number, size};
 
 /// The recovery of one state in so many is cut short, too, if `WAL_NESTED` does not say otherwise.
 const NESTED_ONE_IN: u64 = 32;
@@ -364,7 +364,8 @@ fn interrupt_recovery(session: &Session, state: &SimIo, explored: &Explored) {
 #[test]
 fn every_state_that_a_power_cut_can_leave_at_any_operation_recovers_what_was_acknowledged() {
     let mut total = (0, 0, 0);
-    for (name, history) in HISTORIES {
+    let histories = &HISTORIES[..size(1, HISTORIES.len())];
+    for (name, history) in histories {
         let explored = Explored::default();
         enumerate(history, &explored);
         let (operations, states, nested) =
@@ -374,5 +375,7 @@ fn every_state_that_a_power_cut_can_leave_at_any_operation_recovers_what_was_ack
         total = (total.0 + operations, total.1 + states, total.2 + nested);
     }
     println!("{:>4} operations {:>6} states {:>7} nested  in all", total.0, total.1, total.2);
-    assert!(total.0 > 300 && total.1 > 4_000 && total.2 > 10_000, "{total:?}");
+    if histories.len() == HISTORIES.len() {
+        assert!(total.0 > 300 && total.1 > 4_000 && total.2 > 10_000, "{total:?}");
+    }
 }

@@ -2,9 +2,9 @@
 //!
 //! The machine is driven without its driver, so that power cuts fall between a write and its sync, inside rotations,
 //! tasks, retirements, cuts by hand and recovery itself. One seed: one history, drawn with its own sizes and rate of
-//! faults. `WAL_SEEDS=100000 cargo test -p quorate-wal oracle -- --nocapture` for more; `WAL_SEED=n` replays one.
+//! faults. `WAL_SEEDS=100000 cargo test --release -p quorate-wal oracle -- --nocapture` for more; `WAL_SEED=n` replays one.
 
-use crate::tally::{Tally, sweep};
+use crate::tally::{Tally, size, sweep};
 
 mod check;
 mod faults;
@@ -57,7 +57,7 @@ pub fn run(seed: u64) -> Tally {
 
 #[test]
 fn acknowledged_is_recovered_and_recovered_was_appended_whatever_the_disk_does() {
-    let total = sweep(2_000, "oracle", run);
+    let total = sweep(size(200, 2_000), "oracle", run);
     if crate::tally::number("WAL_SEED").is_none() {
         total.require(REQUIRED_EVENTS);
     }

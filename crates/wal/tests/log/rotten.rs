@@ -17,7 +17,7 @@ use quorate_wal::io::OpenMode;
 use quorate_wal::testkit::{SimIo, SplitMix};
 use quorate_wal::{Error, Io, Lsn, SegmentHeader, Wal};
 
-use crate::tally::{Tally, number, sweep};
+use crate::tally::{Tally, number, size, sweep};
 use crate::{DIR, options, shared};
 
 const REQUIRED_EVENTS: &[&str] = &[
@@ -337,7 +337,7 @@ fn name(error: &Error) -> &'static str {
 
 #[test]
 fn a_disk_that_lies_costs_nothing_silently_but_the_last_batch_hole() {
-    let total = sweep(3_000, "rotten", run);
+    let total = sweep(size(600, 3_000), "rotten", run);
     if number("WAL_SEED").is_none() {
         total.require(REQUIRED_EVENTS);
     }

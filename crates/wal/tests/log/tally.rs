@@ -43,6 +43,11 @@ pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
+/// The size of a test: `all` with `QUORATE_TESTS=all`, and otherwise `short`.
+pub fn size<T>(short: T, all: T) -> T {
+    if std::env::var_os("QUORATE_TESTS").is_some_and(|tests| tests == "all") { all } else { short }
+}
+
 /// Runs `history` for each seed: those of `WAL_SEEDS`, or the one of `WAL_SEED`, or `seeds` of them. A seed that panics is
 /// named.
 pub fn sweep(seeds: u64, test: &str, history: impl Fn(u64) -> Tally + std::panic::RefUnwindSafe) -> Tally {

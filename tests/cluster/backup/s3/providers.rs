@@ -37,6 +37,7 @@ fn backups_go_through_a_proxy_to_a_virtual_host_that_refuses_signed_urls_and_quo
     setup.run(BACKUP, 11, "If-Match fails with the current ETag");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn with_encryption_no_object_of_the_new_backup_is_plain() {
     let (setup, _) = Setup::with_large_snapshot();

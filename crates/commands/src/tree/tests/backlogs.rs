@@ -66,6 +66,7 @@ fn a_command_on_many_elements_stops_early_only_if_a_large_run_can_follow() {
     assert_eq!(keyspace.call_large(&format!("RPUSH l{}", " a".repeat(110_000))), Reply::Integer(110_000));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_large_run_stores_collections_that_are_larger_than_a_value() {
     let mut keyspace = Keyspace::new(1_024);
@@ -206,6 +207,7 @@ fn a_consumer_without_count_stops_before_its_pending_entries_are_too_many_for_a_
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_cold_queue_is_drained_with_few_round_trips() {
     let job = format!("#{}", "j".repeat(1_093));

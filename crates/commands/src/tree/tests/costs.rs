@@ -33,6 +33,7 @@ fn a_push_into_a_long_list_writes_at_most_twice_the_bytes_of_one_into_a_short_li
     assert!(short.iter().zip(long).all(|(short, long)| long <= 2 * short && long < 2_500));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_scan_of_unread_pages_needs_few_runs_and_ends_at_the_limit() {
     let mut keyspace = Keyspace::new(2_048);
@@ -186,6 +187,7 @@ fn a_collection_is_one_value_up_to_8_kib_with_pages_of_1_or_2_kib() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_tree_with_larger_pages_can_still_be_changed() {
     let mut keyspace = Keyspace::new(2_048);

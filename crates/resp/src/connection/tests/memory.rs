@@ -218,6 +218,7 @@ fn no_input_is_buffered_ahead_before_authentication() {
     assert!(!client.connection.wants_bytes());
 }
 
+#[all_tests::only("long")]
 #[test]
 fn commands_of_a_million_keys_are_taken_and_keep_little_of_the_node_busy() {
     let mut client = TestClient::new();

@@ -52,6 +52,7 @@ fn del_at_all_removes_a_write_at_one_from_every_replica() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn del_works_while_memory_is_full() {
     let (_cluster, [mut client, ..]) = start();

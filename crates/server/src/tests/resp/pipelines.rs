@@ -14,6 +14,7 @@ fn array(words: &[&str]) -> String {
     text
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_pipeline_that_is_sent_whole_before_a_reply_is_read_is_answered() {
     let cluster = Cluster::start(1, &format!("{ONE}[server]\nshards = 2\n"));
@@ -70,6 +71,7 @@ fn a_client_that_is_still_sending_after_a_protocol_error_gets_the_error() {
     });
 }
 
+#[all_tests::only("long")]
 #[test]
 fn commands_of_many_keys_are_taken_as_bulk_loaders_send_them() {
     let cluster = Cluster::start(3, "[server]\nshards = 2\n");

@@ -119,6 +119,7 @@ fn the_clients_of_other_nodes_see_no_error_when_the_runner_is_killed() {
     (2..=500).for_each(|count| client.expect(&format!(":{count}\r\n")));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_reply_above_a_frame_reaches_the_redis_clients_of_all_nodes_and_native_ones_learn_whether_they_have_written()
  {
@@ -154,6 +155,7 @@ fn a_reply_above_a_frame_reaches_the_redis_clients_of_all_nodes_and_native_ones_
     );
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_runner_restarts_during_an_endless_script_which_the_next_one_stops_at_the_limit() {
     let mut cluster = three_nodes("serial_time_max = \"2s\"\n");

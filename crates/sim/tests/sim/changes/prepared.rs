@@ -129,12 +129,14 @@ fn no_commit_is_prepared_while_a_replica_of_an_older_release_runs() {
 }
 
 /// The plan allows three requests of peers.
+#[all_tests::only("long")]
 #[test]
 fn an_accept_and_its_promise_count_as_one_request_of_a_peer() {
     let report = run(&Plan::draw(3_000_000_003, Shape { run_ms: 9_000, ..Shape::default() }));
     assert!(report.passed() && report.tally["change_rounds_prepared"] > 0, "{}", report.text);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn most_commits_are_prepared_among_parts_flushes_and_takeovers_unless_the_protocol_is_older() {
     let mut plan = Scenario::named("serial-prepared").unwrap().plan().unwrap();

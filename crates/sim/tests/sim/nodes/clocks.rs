@@ -40,6 +40,7 @@ fn write_and_read(cluster: &mut Cluster, key: &str) {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn when_all_clocks_were_ahead_and_are_right_again_each_acknowledged_write_is_read() {
     let mut cluster = set_right();
@@ -49,6 +50,7 @@ fn when_all_clocks_were_ahead_and_are_right_again_each_acknowledged_write_is_rea
     assert_eq!((0..4).map(|node| cluster.counter(node, "clock_ahead_refused")).sum::<u64>(), 0);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_restart_with_a_ceiling_an_hour_ahead_and_one_with_an_empty_disk_change_nothing() {
     let mut cluster = set_right();
@@ -63,6 +65,7 @@ fn a_restart_with_a_ceiling_an_hour_ahead_and_one_with_an_empty_disk_change_noth
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn deletes_and_times_to_live_win_over_what_was_written_ahead() {
     let mut cluster = set_right();
@@ -137,6 +140,7 @@ fn a_replica_that_was_restarted_takes_no_part_of_a_write_for_the_whole() {
     assert_eq!(cluster.value(outside, "k", Level::One), "now");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_node_whose_clock_is_wrong_goes_by_the_clocks_of_the_others() {
     let ttl = ExpiryRequest::TtlMs(60_000);
@@ -175,6 +179,7 @@ fn is_written_or_refused(cluster: &mut Cluster, node: usize, key: &str, value: &
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn hints_outlive_a_clock_that_jumps_a_day_ahead_or_began_in_1970() {
     for (writing_h, delivering_h) in [(0, 24), (24, 49)] {

@@ -18,6 +18,7 @@ fn read(cluster: &mut Cluster, key: &str) -> (String, Option<u64>) {
 
 const AT: u64 = WALL_START_MS + 600_000;
 
+#[all_tests::only("long")]
 #[test]
 fn an_expire_changes_the_expiry_on_every_replica_and_neither_the_value_nor_its_version() {
     for shards in [1, 2] {
@@ -51,6 +52,7 @@ fn an_expire_of_nothing_is_answered_by_the_read_and_writes_nothing() {
     assert!(matches!(cluster.get(0, "k", Level::Quorum), ReadOutcome::Deleted { .. }));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_expire_and_a_put_that_race_lose_neither_the_value_nor_the_later_expiry() {
     // The put comes before, amid, or behind the expire's read; through the same node or another.

@@ -67,6 +67,7 @@ fn check(cluster: &mut Cluster, asked: &[(String, Asked)]) -> usize {
     written
 }
 
+#[all_tests::only("long")]
 #[test]
 fn delay_loss_doubling_and_reordering_alone_and_together_lose_no_acknowledged_write() {
     let delay = faults(20..40_000, 0, 0);
@@ -103,6 +104,7 @@ fn a_doubled_batch_is_executed_once_and_acknowledged_again() {
     assert_eq!(cluster.all_counters("applied"), 60);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn both_sides_of_a_partition_take_writes_and_after_it_all_buckets_digests_are_equal() {
     for shards in [1, 2] {
@@ -129,6 +131,7 @@ fn both_sides_of_a_partition_take_writes_and_after_it_all_buckets_digests_are_eq
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn nodes_that_are_killed_and_restarted_in_a_storm_lose_no_acknowledged_write() {
     for seed in 1..=6 {
@@ -195,6 +198,7 @@ fn floor(cluster: &Cluster, puts: &[(String, Asked)], key: &str) -> Option<Versi
     versions.max()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_quorum_read_never_misses_a_quorum_write_that_was_acknowledged_before_it_began() {
     let mut fresh = 0;

@@ -25,6 +25,7 @@ fn write_without(cluster: &mut Cluster, down: usize, count: usize) -> usize {
     (0..count).filter(|i| cluster.replicas(&format!("k{i}")).contains(&down)).count()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_node_that_was_down_has_every_write_that_it_missed_without_a_single_read() {
     for shards in [1, 2] {
@@ -44,6 +45,7 @@ fn a_node_that_was_down_has_every_write_that_it_missed_without_a_single_read() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn with_handoff_and_repair_off_it_stays_behind_and_explain_shows_it() {
     let policy = KeyspacePolicy {
@@ -92,6 +94,7 @@ fn explain_says_how_many_hints_the_coordinator_holds_for_each_replica() {
     assert_eq!(reported, [(true, 0), (true, 0), (false, 3)]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn durable_hints_survive_the_kill_of_their_holder() {
     for shards in [1, 2] {
@@ -111,6 +114,7 @@ fn durable_hints_survive_the_kill_of_their_holder() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_node_that_comes_back_and_coordinates_a_request_reveals_itself_and_gets_its_hints() {
     let mut cluster = Cluster::new(handoff_alone(2));
@@ -156,6 +160,7 @@ fn a_delete_that_a_replica_missed_is_not_revived_when_it_returns() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn hints_older_than_the_window_are_dropped_and_none_are_taken_any_more() {
     let tune = |config: &mut quorate_node::ShardConfig| config.handoff.window = Duration::from_secs(20);
@@ -178,6 +183,7 @@ fn hints_older_than_the_window_are_dropped_and_none_are_taken_any_more() {
     assert_eq!(counters, [1, 1]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn hints_go_page_by_page_and_the_lossy_way_repeats_some_and_skips_none() {
     let tune = |config: &mut quorate_node::ShardConfig| {
@@ -222,6 +228,7 @@ fn a_target_that_comes_back_gets_its_hints_at_once_however_long_the_pause_was_to
     assert_eq!((cluster.hints_for(holder, target), cluster.copies("k")), (0, vec![Some("v".to_owned()); 3]));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_hint_whose_target_is_no_replica_any_more_goes_to_the_current_owners() {
     // A hint for a node that is not on the ring goes to the current replicas of its key.

@@ -73,6 +73,7 @@ fn a_clock_that_followed_far_waits_for_its_ceiling_between_the_phases() {
     assert!(version_of(&second) > version_of(&first));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_write_that_waits_for_its_ceiling_when_the_log_fails_is_rejected_and_written_nowhere() {
     let (mut cluster, behind, replicas) = one_behind(follow_far);

@@ -55,6 +55,7 @@ fn a_command_that_an_older_member_lacks_is_refused_with_its_whole_transaction() 
     assert_eq!(cluster.value(0, "k", Level::Quorum), "1");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_program_whose_ballot_waits_for_the_disk_until_its_deadline_names_the_disk() {
     let mut cluster = Cluster::new(Plan::new(1));

@@ -22,6 +22,7 @@ fn put_until(cluster: &mut Cluster, key: &str, at_ms: u64) {
     ));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn what_was_deleted_or_has_expired_leaves_memory_after_the_purge_delay_and_nothing_else_does() {
     for shards in [1, 2] {
@@ -47,6 +48,7 @@ fn what_was_deleted_or_has_expired_leaves_memory_after_the_purge_delay_and_nothi
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn many_dead_records_are_purged_within_seconds() {
     let mut cluster = unreplicated_keyspaces(1);
@@ -59,6 +61,7 @@ fn many_dead_records_are_purged_within_seconds() {
     assert_eq!(cluster.records(), 0);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_write_that_is_repeated_after_its_deletion_was_purged_is_refused_and_a_new_one_is_not() {
     let mut cluster = unreplicated_keyspaces(1);
@@ -78,6 +81,7 @@ fn a_write_that_is_repeated_after_its_deletion_was_purged_is_refused_and_a_new_o
     assert_eq!(cluster.copy(replica, "k").unwrap().value, Some("new".into()));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_hint_for_what_was_deleted_and_purged_since_is_dropped() {
     let mut cluster = unreplicated_keyspaces(1);

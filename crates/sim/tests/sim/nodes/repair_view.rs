@@ -14,6 +14,7 @@ fn view(cluster: &Cluster, nodes: &[usize]) -> KeyspaceRepair {
     view.keyspaces.into_iter().find(|repair| repair.keyspace == keyspace()).expect("it is configured")
 }
 
+#[all_tests::only("long")]
 #[test]
 fn partitions_are_identical_until_a_replica_can_t_be_asked_which_is_named_and_again_when_it_is_back() {
     for shards in [1, 2] {

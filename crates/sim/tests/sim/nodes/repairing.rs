@@ -16,6 +16,7 @@ fn cluster(shards: usize) -> Cluster {
     Cluster::new(Plan { tune, policy: KeyspacePolicy::default(), ..Plan::new(shards) })
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_replica_that_missed_writes_and_got_no_hints_has_them_within_fifteen_seconds() {
     for shards in [1, 2] {
@@ -40,6 +41,7 @@ fn a_replica_that_missed_writes_and_got_no_hints_has_them_within_fifteen_seconds
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn what_was_deleted_leaves_memory_when_all_replicas_are_equal_and_stays_deleted() {
     for shards in [1, 2] {
@@ -63,6 +65,7 @@ fn what_was_deleted_leaves_memory_when_all_replicas_are_equal_and_stays_deleted(
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_replica_that_is_down_holds_back_the_purge_of_its_partitions_alone_and_brings_nothing_back() {
     let mut cluster = cluster(1);

@@ -19,6 +19,7 @@ fn a_killed_node_is_down_at_once_and_alive_again_soon_after_its_start() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_frozen_node_is_treated_as_down_after_two_seconds_and_catches_up_when_it_goes_on() {
     for shards in [1, 2] {
@@ -64,6 +65,7 @@ fn a_one_way_cut_is_seen_by_both_ends() {
     assert!(cluster.sees_alive(0, 1) && cluster.sees_alive(1, 0));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_cut_of_half_a_minute_heals_by_fresh_links() {
     let mut cluster = Cluster::new(Plan::new(2));
@@ -143,6 +145,7 @@ fn with_two_of_three_replicas_gone_a_quorum_read_fails_by_name_and_one_still_ans
     assert_eq!(cluster.value(replicas[0], "k", Level::One), "v");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn after_the_kill_of_all_at_once_every_acknowledged_write_is_there_at_quorum() {
     for (shards, after) in [(1, 2), (2, 1), (2, 2)] {

@@ -77,6 +77,7 @@ fn serves_orders(cluster: &mut Cluster, when: usize) {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_new_keyspace_is_served_by_all_nodes_after_the_first_restart_and_stays_when_its_entry_is_removed() {
     for shards in [1, 2] {
@@ -92,6 +93,7 @@ fn a_new_keyspace_is_served_by_all_nodes_after_the_first_restart_and_stays_when_
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_edited_n_makes_or_drops_the_copies_of_earlier_writes() {
     for (shards, old, new) in [(1, 2, 3), (2, 4, 3)] {

@@ -61,6 +61,7 @@ fn burst(cluster: &mut Cluster, node: usize, count: usize, body: &RequestBody) -
     (answers, cluster.all_counters("change_rounds") - before)
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_round_takes_256_changes_but_only_16_that_the_chain_lists() {
     // The first request has a round of its own.
@@ -81,6 +82,7 @@ fn a_round_takes_256_changes_but_only_16_that_the_chain_lists() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_round_takes_fewer_changes_of_a_large_value() {
     let mut cluster = Cluster::new(Plan { segment_bytes: 8 << 20, ..Plan::new(1) });

@@ -70,6 +70,7 @@ fn two_interleaved_writers_leave_two_siblings_and_one_range_for_each_replica() {
     assert_eq!(contexts[0].ranges().len(), PAST_RANGES_MAX + 1);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_burst_of_puts_is_refused_beyond_siblings_max_and_the_key_can_still_be_resolved() {
     let mut cluster = cluster();
@@ -84,6 +85,7 @@ fn a_burst_of_puts_is_refused_beyond_siblings_max_and_the_key_can_still_be_resol
     assert_eq!(values(&mut cluster, 0), ["one"]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn two_of_the_largest_values_fit_beside_each_other_and_a_third_is_refused() {
     let (mut cluster, large) = (cluster(), "v".repeat(1 << 20));
@@ -92,6 +94,7 @@ fn two_of_the_largest_values_fit_beside_each_other_and_a_third_is_refused() {
     assert_eq!(third, ResponseBody::Refused(Refusal::too_many_siblings("sibling_bytes_max", 2 << 20)));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn without_a_context_a_put_adds_a_get_returns_the_newest_and_a_delete_removes_all() {
     let mut cluster = cluster();
@@ -113,6 +116,7 @@ fn without_a_context_a_put_adds_a_get_returns_the_newest_and_a_delete_removes_al
     assert_eq!(values(&mut cluster, 3), ["c"], "the retry of a delete leaves later values");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn expired_siblings_are_hidden_and_do_not_count_for_the_limit() {
     let mut cluster = cluster();

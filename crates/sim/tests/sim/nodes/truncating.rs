@@ -37,6 +37,7 @@ fn shown(cluster: &Cluster, node: usize) -> usize {
     keys().iter().filter(|key| value(key)).count()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_truncated_keyspace_is_empty_on_every_node_and_takes_new_writes() {
     for shards in [1, 2] {
@@ -64,6 +65,7 @@ fn a_truncated_keyspace_is_empty_on_every_node_and_takes_new_writes() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_node_that_was_down_learns_it_before_it_is_read_and_hints_of_before_bring_nothing_back() {
     for shards in [1, 2] {
@@ -90,6 +92,7 @@ fn a_node_that_was_down_learns_it_before_it_is_read_and_hints_of_before_bring_no
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn while_a_replica_has_missed_it_neither_reads_nor_pages_at_quorum_show_what_that_one_holds() {
     let mut cluster = filled(plan(1));
@@ -185,6 +188,7 @@ fn a_put_whose_clock_was_slightly_ahead_is_deleted_by_a_later_truncation() {
     assert!(matches!(cluster.get(other, "ahead", Level::All), ReadOutcome::Deleted { .. }));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn replicas_that_do_not_sync_make_it_indeterminate_and_its_version_tries_again() {
     let mut cluster = filled(plan(1));

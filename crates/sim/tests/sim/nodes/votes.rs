@@ -44,6 +44,7 @@ fn chain_bytes(cluster: &Cluster, node: usize) -> usize {
     vote.and_then(KeyVote::chain).expect("it was changed recently").bytes.len()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn the_format_and_the_compact_chains_wait_for_an_older_member_even_if_it_is_down() {
     let mut cluster = Cluster::new(Plan::new(1));

@@ -98,6 +98,7 @@ fn purge(cluster: &mut Cluster, key: &str) {
     cluster.run_until(60 * SECOND, |cluster| cluster.copies(key).iter().all(Option::is_none));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_listing_of_many_pages_reads_each_key_once_and_each_later_write_is_one_event_without_a_repair() {
     let cluster = &mut cluster(|config| config.watches.watch_bytes_max = 16 << 10);
@@ -185,6 +186,7 @@ fn a_truncation_resets_a_running_watch_and_an_earlier_cursor() {
     assert_eq!(Client::of_prefix(3, WatchStart::Listing).until(cluster, "synced"), ["synced"]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_cursor_from_before_a_purged_deletion_is_reset_even_while_a_replica_is_down() {
     let cluster = &mut cluster(|config| config.repair.purge_delay = SECOND);
@@ -196,6 +198,7 @@ fn a_cursor_from_before_a_purged_deletion_is_reset_even_while_a_replica_is_down(
     assert_eq!(Client::of_prefix(3, start).until(cluster, "synced"), ["stalled", "cursor_too_old", "synced"]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_watch_ends_when_three_listings_in_a_row_were_outdated_at_their_end() {
     let cluster = &mut cluster(|config| {
@@ -214,6 +217,7 @@ fn a_watch_ends_when_three_listings_in_a_row_were_outdated_at_their_end() {
     assert_eq!((refusal, cluster.counter(0, "watch_resets")), (Some(Refusal::ListingTooSlow), 2));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn stuck_watchers_stay_within_the_limits_and_get_everything_later() {
     let cluster = &mut cluster(|config| {
@@ -231,6 +235,7 @@ fn stuck_watchers_stay_within_the_limits_and_get_everything_later() {
     assert_eq!(responses.flatten().collect::<std::collections::BTreeSet<_>>().len(), 100);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_watcher_gets_more_time_for_more_events() {
     let cluster = &mut cluster(|config| config.watches.watch_idle = SECOND / 2);

@@ -96,6 +96,7 @@ fn deleted_keys_do_not_count_for_the_limit_of_a_page() {
     assert_eq!((pages.len(), keys(&pages)), (1, vec!["b".to_owned()]));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_range_lists_the_live_keys_while_a_node_hangs_and_while_another_joins() {
     let mut cluster = start_with_stale_n3(ClusterSpec::default().with_nodes(6), 5, 2);
@@ -113,6 +114,7 @@ fn a_range_lists_the_live_keys_while_a_node_hangs_and_while_another_joins() {
     assert_eq!(cluster.violations(), [""; 0]);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn values_on_disk_in_many_partitions_come_in_one_page_and_large_ones_within_its_bytes() {
     let mut spec = ClusterSpec::default().with_nodes(3).with_shards(8);

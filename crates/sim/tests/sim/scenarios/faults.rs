@@ -37,12 +37,14 @@ fn run_twice(faults: LinkFaults, seen: impl Fn(&NetworkStatistics) -> u64) {
 mod duplicate {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn duplicated_messages_converge_and_the_same_seed_counts_the_same() {
         let faults = LinkFaults { duplication: Probability::percent(30), ..LinkFaults::default() };
         run_twice(faults, |seen| seen.duplicated);
     }
 
+    #[all_tests::only("long")]
     #[test]
     fn a_duplicated_request_is_answered_and_not_stamped_again() {
         each(|seed, spec| {
@@ -59,6 +61,7 @@ mod duplicate {
 mod delay {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn delayed_and_reordered_messages_converge_and_the_same_seed_counts_the_same() {
         let faults = LinkFaults {
@@ -73,6 +76,7 @@ mod delay {
 mod drop {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn lost_messages_converge_and_the_same_seed_counts_the_same() {
         let faults = LinkFaults { loss: Probability::percent(10), ..LinkFaults::default() };

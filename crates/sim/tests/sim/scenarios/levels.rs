@@ -35,6 +35,7 @@ mod classic_four_two {
 mod three_of_four {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn a_put_at_two_with_one_replica_down_succeeds_and_leaves_exactly_one_hint() {
         each(|seed, spec| {
@@ -89,6 +90,7 @@ mod rwn_grid {
         stale * 100 / reads
     }
 
+    #[all_tests::only("long")]
     #[test]
     fn no_read_is_stale_when_r_plus_w_is_more_than_n() {
         for read in 1..=3 {

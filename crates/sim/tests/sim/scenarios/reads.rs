@@ -17,6 +17,7 @@ fn roles(cluster: &Cluster, key: &str) -> (Vec<usize>, usize) {
 mod read_one_failed {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn a_quorum_read_is_right_at_once_when_the_tertiary_fails() {
         each(|seed, spec| {
@@ -32,6 +33,7 @@ mod read_one_failed {
 mod read_two_failed {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn a_quorum_read_fails_typed_when_two_of_three_replicas_fail() {
         each(|seed, spec| {
@@ -53,6 +55,7 @@ mod read_two_failed {
 mod read_nonreplica_failed {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn a_read_is_right_when_a_node_fails_that_holds_no_copy() {
         each(|seed, spec| {
@@ -68,6 +71,7 @@ mod read_nonreplica_failed {
 mod read_invalid {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn a_missing_key_is_not_found_by_a_quorum() {
         each(|seed, spec| {
@@ -84,6 +88,7 @@ mod read_invalid {
 mod primary_down_forward {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn with_the_primary_down_a_live_node_coordinates_and_the_receipt_says_so() {
         each(|seed, spec| {

@@ -40,6 +40,7 @@ mod wal_replay {
 mod fail_put_recover {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn a_node_that_failed_has_after_recovery_what_was_put_meanwhile() {
         each(|seed, spec| {

@@ -29,6 +29,7 @@ fn n2_behind(cluster: &mut Cluster) {
 mod stale_own_version {
     use super::*;
 
+    #[all_tests::only("long")]
     #[test]
     fn without_repair_and_handoff_a_node_answers_one_from_its_own_old_copy_and_explain_shows_it() {
         each(|seed, spec| {

@@ -4,7 +4,7 @@
 use quorate_wal::testkit::{SimIo, SplitMix};
 use quorate_wal::{Durability, Error, Lsn, Options, Retention, Tail, Wal};
 
-use crate::tally::{Tally, number, sweep};
+use crate::tally::{Tally, number, size, sweep};
 use crate::{options, records, shared};
 
 const REQUIRED_EVENTS: &[&str] = &[
@@ -220,7 +220,7 @@ impl World {
 
 #[test]
 fn what_a_tail_delivered_or_a_pin_retains_is_there_after_any_crash() {
-    let total = sweep(1_000, "followers", run);
+    let total = sweep(size(200, 1_000), "followers", run);
     if number("WAL_SEED").is_none() {
         total.require(REQUIRED_EVENTS);
     }
