@@ -4,7 +4,9 @@ mod data_0_1;
 mod data_0_2;
 mod data_0_3;
 mod data_0_4;
+mod data_0_5;
 mod interfaces;
+mod replies;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -290,6 +290,12 @@ fn a_cluster_of_protocol_7_is_upgraded_under_load_and_a_node_can_go_back() {
     upgrade_and_go_back(&released("REPLICA_0_4"));
 }
 
+#[test]
+#[ignore = "REPLICA_0_5 must name the `replica` of release 0.5.0: .ci/nightly builds one"]
+fn a_cluster_of_protocol_8_is_upgraded_under_load_and_a_node_can_go_back() {
+    upgrade_and_go_back(&released("REPLICA_0_5"));
+}
+
 fn upgrade_and_go_back(old: &Launch) {
     let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, old);
     std::thread::scope(|scope| {

@@ -105,3 +105,7 @@ mod release_0_3 { mod items; mod programs; }
 #[rustfmt::skip]
 #[path = "0.4.0"]
 mod release_0_4 { mod items; mod programs; }
+
+#[rustfmt::skip]
+#[path = "0.5.0"]
+mod release_0_5 { mod items; mod programs; }

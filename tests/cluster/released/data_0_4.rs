@@ -2,9 +2,9 @@
 //! export. Its three nodes were killed in the middle of transactions, and n3 has missed the last writes.
 
 use quorate_test_support::cluster::Cluster;
-use quorate_test_support::connection::Connection;
 
 use super::data_0_2::restore;
+use super::replies::{assert_same_lines, replies};
 use super::unpack;
 
 const READS: &str = include_str!("../../released/0.4.0/reads.txt");
@@ -16,38 +16,6 @@ fn unpacked() -> Cluster {
     cluster.edit_config(|text| text + "[limits]\nscript_time_max = \"5s\"\n");
     unpack(include_bytes!("../../released/0.4.0/data.tar.gz"), &cluster);
     cluster
-}
-
-/// The next reply as `redis-cli` prints it into a file, or its error. None of the values has a line break.
-fn printed(redis: &mut Connection) -> Result<String, String> {
-    let line = redis.line().expect("a reply");
-    match line.split_at(1) {
-        ("-", error) if error.starts_with("UNSUPPORTED") => panic!("{error}"),
-        ("-", _) => Err(line),
-        ("$" | "*", "-1") | ("*", "0") => Ok("\n".to_owned()),
-        ("$", _) => Ok(redis.line().expect("a string") + "\n"),
-        ("*", count) => (0..count.parse().expect("a count")).map(|_: usize| printed(redis)).collect(),
-        (_, text) => Ok(format!("{text}\n")),
-    }
-}
-
-/// The replies of n3 to `commands`, once it is ready for each.
-fn replies(cluster: &Cluster, commands: &str) -> String {
-    let (mut redis, mut all) = (Connection::to(&cluster.at(7339), None), String::new());
-    for command in commands.lines() {
-        cluster.await_that(command, || {
-            redis.send(format!("{command}\r\n").as_bytes()).expect("sent");
-            printed(&mut redis).map(|reply| all += &reply).inspect_err(|error| eprintln!("{error}")).is_ok()
-        });
-    }
-    all
-}
-
-fn assert_same_lines(found: &str, expected: &str) {
-    for (number, (found, expected)) in (1..).zip(found.lines().zip(expected.lines())) {
-        assert_eq!(found, expected, "line {number}");
-    }
-    assert_eq!(found.lines().count(), expected.lines().count());
 }
 
 #[all_tests::only("long")]
