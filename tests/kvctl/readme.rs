@@ -1,4 +1,4 @@
-//! The README's transcript matches the real output.
+//! The commands of the README, and of the README of the log, work as printed.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -70,6 +70,43 @@ fn the_four_processes_in_the_readme_survive_the_loss_of_one() {
         Command::new("bash").args(["-c", &script]).current_dir(folder.path()).output().expect("bash runs");
     let said = String::from_utf8_lossy(&run.stdout);
     assert_eq!(said.lines().last(), Some("world"), "{run:?}");
+}
+
+/// The first block in this language of the log's README.
+fn block_of_the_log(language: &str) -> &'static str {
+    let readme = include_str!("../../crates/wal/README.md");
+    let (_, rest) = readme.split_once(&format!("```{language}\n")).expect("the README has such a block");
+    rest.split("```").next().expect("it ends")
+}
+
+#[all_tests::only("uses git, cargo and a registry")]
+#[test]
+fn the_readme_of_the_log_is_enough_to_use_it_in_a_new_crate() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    std::fs::write(folder.path().join("main.rs"), block_of_the_log("rust,no_run")).expect("written");
+    // The repository gets the files as they are now, committed or not. Cargo keeps a copy for each URL, so its place is fixed.
+    let repository = concat!(env!("CARGO_TARGET_TMPDIR"), "/readme-of-the-log.git");
+    let add = block_of_the_log("sh").replace("/path/to/quorate", "\"$REPOSITORY\"");
+    let script = format!(
+        r#"git init --quiet --bare "$REPOSITORY"
+        snapshot() {{ git --git-dir "$REPOSITORY" --work-tree . -c user.name=test -c user.email= -c commit.gpgsign=false "$@"; }}
+        (cd "$SOURCE" && snapshot add Cargo.toml bins crates && snapshot commit --quiet --allow-empty --message sources)
+        cargo new --quiet --vcs none program && mv main.rs program/src && cd program
+        {add}
+        cargo run --quiet && cargo run --quiet"#
+    );
+    let run = Command::new("bash")
+        .args(["-ec", &script])
+        .envs([("REPOSITORY", repository), ("SOURCE", env!("CARGO_MANIFEST_DIR"))])
+        .env_remove("CARGO_TARGET_DIR")
+        .current_dir(folder.path())
+        .output()
+        .expect("bash runs");
+    assert_eq!(
+        String::from_utf8_lossy(&run.stdout),
+        "appended 1\nreplayed 1: keyvalue\nappended 2\n",
+        "{run:?}"
+    );
 }
 
 #[test]
