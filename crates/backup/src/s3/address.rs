@@ -9,7 +9,8 @@ use ureq::http::Uri;
 use super::signature::ESCAPED;
 
 const ESCAPED_IN_KEYS: &AsciiSet = &ESCAPED.remove(b'/');
-const ESCAPED_IN_ENDPOINTS: &AsciiSet = &CONTROLS.add(b' ');
+const ESCAPED_IN_ENDPOINTS: &AsciiSet =
+    &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`').add(b'{').add(b'}');
 
 /// The URL of a server or of one of its buckets, in the spelling that a signature covers.
 pub(super) struct Address {
@@ -37,7 +38,7 @@ impl Address {
             "" | ":" => default_port,
             rest => rest.strip_prefix(':')?.parse().ok()?,
         };
-        let path = format!("{}/", uri.path().strip_suffix('/').unwrap_or(uri.path()));
+        let path = directory(uri.path());
         Some(Address {
             scheme,
             host: host.to_lowercase(),
@@ -76,6 +77,19 @@ impl Address {
     }
 }
 
+/// `path` with a final slash, and with the parts `.` and `..` resolved, as a server does before it checks a signature.
+fn directory(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split_terminator('/').skip(1) {
+        match part {
+            "." => {}
+            ".." => _ = parts.pop(),
+            _ => parts.push(part),
+        }
+    }
+    parts.iter().fold("/".to_owned(), |path, part| path + part + "/")
+}
+
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.url(&self.path, ""))
@@ -93,6 +107,7 @@ mod tests {
             ("https://store:443/", "https://store/"),
             ("http://store:443/a b/ä", "http://store:443/a%20b/%C3%A4/"),
             ("http://user:secret@store:/x/?query#fragment", "http://store/x/"),
+            ("http://store/./x/../{y}/", "http://store/%7By%7D/"),
             ("http://[::1]:9000", "http://[::1]:9000/"),
         ] {
             assert_eq!(Address::of_server(given).unwrap().to_string(), signed);
