@@ -49,7 +49,6 @@ fn a_put_at_two_through_n1_is_read_at_two_through_n3() {
     }
 }
 
-#[all_tests::only("long")]
 #[test]
 fn with_hinted_handoff_alone_n2_has_every_key_it_missed_without_a_single_read() {
     for shards in [1, 2] {
@@ -62,7 +61,6 @@ fn with_hinted_handoff_alone_n2_has_every_key_it_missed_without_a_single_read() 
     }
 }
 
-#[all_tests::only("long")]
 #[test]
 fn with_background_read_repair_alone_each_key_is_right_on_n2_after_one_read() {
     for shards in [1, 2] {

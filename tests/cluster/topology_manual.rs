@@ -2,6 +2,7 @@
 
 use crate::transcript::replay;
 
+#[all_tests::only("long")]
 #[test]
 fn every_command_of_the_page_on_data_centres_answers_as_shown() {
     replay("../../docs/operations/datacenters.md");

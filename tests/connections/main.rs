@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! CONNECTIONS_IDLE=10000 CONNECTIONS_GARBAGE=100000 CONNECTIONS_AT_ONCE=5000 \
-//!     cargo test --release --test connections -- --nocapture --test-threads 1
+//!     QUORATE_TESTS=all cargo test --release --test connections -- --nocapture --test-threads 1
 //! ```
 //!
 //! Client and node are two processes, so that each has its own descriptors: `ulimit -n` must exceed the sizes.

@@ -68,10 +68,12 @@ pub(super) fn metrics(cluster: &Cluster) -> BTreeSet<String> {
 fn a_node_has_the_metrics_of_all_releases() {
     let mut cluster = start();
     cluster.write_keys();
-    // Some have no sample until there is a cache, a backup, a comparison of copies or a hint.
+    // Some have no sample until there is a cache, a serial keyspace, a backup, a comparison of copies or a hint.
     cluster.await_members(&[1, 2, 3]);
     cluster.change("keyspace create pages --cache-bytes-max 1MiB");
     cluster.run("put page text -k pages -w all");
+    cluster.change("keyspace create jobs --serial");
+    cluster.run("put job text -k jobs --coordinator n1");
     cluster.run("backup --to @backup");
     cluster.await_that("the cache is shown", || {
         metrics(&cluster).contains("quorate_cache_oldest_key_age_seconds")

@@ -214,6 +214,7 @@ fn listen_host_applies_to_all_listeners() {
     replica.shut_down();
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_pipeline_is_answered_completely_and_in_any_case_once() {
     let cluster = Cluster::start(1, "[[keyspace]]\nn = 1\n[server]\nshards = 2\n");

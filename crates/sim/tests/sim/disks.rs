@@ -1,4 +1,4 @@
-//! Random plans with full disks, full memory and rotten hints. `DISK_SEEDS` sets how many of each kind run.
+//! Random plans with full disks, full memory and rotten hints. With `QUORATE_TESTS=all`, `DISK_SEEDS` sets how many of each kind run.
 
 use std::time::Duration;
 

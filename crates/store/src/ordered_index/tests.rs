@@ -115,6 +115,7 @@ impl World {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn ranges_have_the_keys_of_a_sorted_map_whatever_happens_to_the_store() {
     for seed in 0..6 {

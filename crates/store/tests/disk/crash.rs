@@ -226,7 +226,7 @@ fn every_acknowledged_write_survives_power_cuts_around_checkpoints() {
 
 #[test]
 fn a_first_start_cut_off_at_any_step_is_finished_by_the_next() {
-    for seed in 0..20 {
+    for seed in 0..if all_tests::enabled!() { 20 } else { 2 } {
         let mut operations = 0;
         loop {
             operations += 1;

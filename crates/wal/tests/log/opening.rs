@@ -100,11 +100,11 @@ fn power_may_fail_at_any_change_while_the_prepared_segment_becomes_a_spare() {
     assert_eq!(sealed.contents(segment(1)).unwrap()[128 + 417 * 10_040 + 27], 2, "the kind of a seal");
 
     for log in [open, sealed] {
-        for changes in 1.. {
+        for changes in (1..).step_by(crate::tally::size(3, 1)) {
             let disk = log.fork(changes);
             disk.cut_power_after(changes);
             let is_done = Wal::open(&large(), shared(&disk)).is_ok();
-            for left in disk.crash_states(3).take(8) {
+            for left in disk.crash_states(3).take(crate::tally::size(1, 8)) {
                 let (_wal, recovery) = Wal::open(&large(), shared(&left)).unwrap();
                 assert_eq!(records(&recovery).unwrap().len(), 417, "after {changes} changes");
             }

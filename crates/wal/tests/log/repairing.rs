@@ -177,7 +177,7 @@ fn salvage_names_a_gap_in_exactly_those_logs_that_verify_calls_damaged() {
     for ending in [Ending::Watermark, Ending::Close, Ending::Seal] {
         let (log, ..) = ended(ending);
         for index in [1, 2].into_iter().filter(|index| log.contents(segment(*index)).is_some()) {
-            for at in 0..4096_u64 {
+            for at in (0..4096_u64).step_by(crate::tally::size(13, 1)) {
                 let disk = log.fork(at);
                 disk.flip_bit(segment(index), at, (at % 8) as u8);
                 assert_agree(&disk, &format!("{ending:?}, segment {index}, byte {at}"));

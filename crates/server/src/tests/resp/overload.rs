@@ -13,6 +13,7 @@ const FEW_REQUESTS: &str = "[server]\nshards = 1\n[limits]\nrequests_max = 64\nr
 /// Redis clients may hold 16 MiB.
 const LITTLE_MEMORY: &str = "[server]\nshards = 2\n[limits]\nmemory_bytes_max = \"64MiB\"\n";
 
+#[all_tests::only("long")]
 #[test]
 fn pipelines_far_beyond_requests_max_wait_and_every_command_succeeds() {
     let cluster = Cluster::start(3, &format!("[[keyspace]]\nn = 3\n{FEW_REQUESTS}"));

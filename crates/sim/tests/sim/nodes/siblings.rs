@@ -57,6 +57,7 @@ fn values(cluster: &mut Cluster, node: usize) -> Vec<bytes::Bytes> {
 }
 
 /// riak_kv#746.
+#[all_tests::only("long")]
 #[test]
 fn two_interleaved_writers_leave_two_siblings_and_one_range_for_each_replica() {
     let (mut cluster, mut contexts) = (cluster(), <[CausalContext; 2]>::default());
