@@ -27,15 +27,15 @@ def print_costs(title: str, results: list[Bursts]) -> None:
 
 
 def uniform(options: Options, stack: ExitStack) -> None:
-    """GET and SET with a pipeline of 16"""
+    """each of --loads, which is a command and the length of its pipeline"""
     servers = start(options, stack)
     for server in servers:
         server.fill("key", [VALUE] * options.keys)
         # These keys have promises, which other writes must not pay for.
         with server.connect() as connection:
             connection.require(("INCR", f"counter:{number}") for number in range(100))
-    for command in ("GET", "SET"):
-        print_costs(command, measure(options, servers, f"{command}:16", options.keys))
+    for load in options.loads:
+        print_costs(load, measure(options, servers, load, options.keys))
 
 
 def zipfian(options: Options, stack: ExitStack) -> None:
@@ -60,4 +60,4 @@ def zipfian(options: Options, stack: ExitStack) -> None:
 
 
 if __name__ == "__main__":
-    run(__doc__, [uniform, zipfian], earlier=None, settings=[], nodes=3, keys=20_000, rounds=24, seconds=1.0)
+    run(__doc__, [uniform, zipfian], loads=["GET:16", "SET:16", "INCR:16"], earlier=None, settings=[], nodes=3, keys=20_000, rounds=24, seconds=1.0)

@@ -47,6 +47,7 @@ impl Tag {
     }
 
     /// The same in nanoseconds.
+    #[inline]
     pub fn elapsed_ns(self, now: Mono) -> u64 {
         let elapsed = (now.0 << 8).wrapping_sub(self.0 & !0xff).cast_signed() >> 8;
         elapsed.max(0).cast_unsigned()

@@ -37,6 +37,7 @@ impl<'a> Placement<'a> {
     }
 
     /// Its settings.
+    #[inline]
     pub fn policy(self) -> KeyspacePolicy {
         self.entry.spec.policy
     }

@@ -92,6 +92,7 @@ impl Topology {
     }
 
     /// The ring of the first data centre. Its tokens and its seed hold for all; for anything else see [`Topology::ring_of`].
+    #[inline]
     pub fn ring(&self) -> &Arc<Ring> {
         &self.ring
     }
@@ -164,6 +165,7 @@ impl Topology {
     }
 
     /// Whether the members have agreed on it. Before that, it is the configured one.
+    #[inline]
     pub fn is_founded(&self) -> bool {
         !self.view.lineage.is_empty()
     }

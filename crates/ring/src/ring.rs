@@ -117,6 +117,7 @@ impl Ring {
     }
 
     /// The token of `key`.
+    #[inline]
     pub fn token(&self, key: &[u8]) -> Token {
         Token::of(key, self.seed)
     }

@@ -77,6 +77,7 @@ impl Store {
     }
 
     /// Up to when a partition is sealed; 0: it is not.
+    #[inline]
     pub fn sealed(&self, keyspace: KeyspaceId, partition: PartitionId) -> Timestamp {
         self.bucket(keyspace, partition).map_or(Timestamp(0), |(bucket, _)| bucket.sealed)
     }

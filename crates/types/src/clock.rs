@@ -67,6 +67,7 @@ impl Hlc {
     }
 
     /// A stamp larger than all before it, for a write that arrives at `wall_ms`.
+    #[inline]
     pub fn issue(&mut self, wall_ms: u64) -> Result<Timestamp, HlcExhausted> {
         let wall = Timestamp::from_parts(wall_ms, 0).0;
         let next = wall.max((self.last | SHARD_MASK) + 1);
@@ -80,6 +81,7 @@ impl Hlc {
     }
 
     /// Follows a peer's fresh stamp, unless it lies more than `skew_max` beyond `wall_ms`.
+    #[inline]
     pub fn observe(&mut self, stamp: Timestamp, wall_ms: u64) -> Result<(), ClockSkew> {
         if stamp.wall_ms() > wall_ms.saturating_add(self.skew_max_ms) {
             return Err(ClockSkew {
@@ -137,6 +139,7 @@ impl FutureStamps {
     }
 
     /// A timestamp larger than `above` and than all earlier ones; `None` on overflow.
+    #[inline]
     pub fn issue(&mut self, above: Timestamp) -> Option<Timestamp> {
         let count = (self.last >> SHARD_BITS) % (1 << COUNT_BITS) + 1;
         let next = if self.last > above.0 && count < 1 << COUNT_BITS {

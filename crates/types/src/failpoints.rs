@@ -302,6 +302,7 @@ impl Failpoints {
     }
 
     /// Each draw depends only on the site and its hit count.
+    #[inline]
     fn fires(&mut self, at: Point) -> bool {
         let site = usize::from(at.0);
         self.passed[site] += 1;

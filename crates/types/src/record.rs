@@ -67,11 +67,13 @@ pub struct KeyedRecord {
 
 impl KeyedRecord {
     /// The bucket of its key.
+    #[inline]
     pub fn bucket(&self) -> crate::BucketId {
         crate::BucketId { keyspace: self.keyspace, partition: self.token.partition() }
     }
 
     /// Bytes of key and value.
+    #[inline]
     pub fn bytes(&self) -> usize {
         self.key.len() + self.record.value.as_ref().map_or(0, Bytes::len)
     }
@@ -88,6 +90,7 @@ pub enum Merge {
 
 impl Record {
     /// A value written by `version`, expiring at `expires_at_ms` wall milliseconds or never.
+    #[inline]
     pub fn put(version: Version, value: impl Into<Bytes>, expires_at_ms: Option<u64>) -> Record {
         Record { version, value: Some(value.into()), expiry: Expiry { version, at_ms: expires_at_ms } }
     }
@@ -98,6 +101,7 @@ impl Record {
     }
 
     /// Merges in the newer parts of `other`, or its [`Siblings`](crate::Siblings).
+    #[inline]
     pub fn merge(&mut self, other: &Record) -> Merge {
         if let Some(merged) = self.view().combined(other.view()) {
             return if std::mem::replace(self, merged) == *self { Merge::Unchanged } else { Merge::Changed };
@@ -115,6 +119,7 @@ impl Record {
     }
 
     /// The same record with its value borrowed.
+    #[inline]
     pub fn view(&self) -> RecordRef<'_> {
         RecordRef { version: self.version, value: self.value.as_deref(), expiry: self.expiry }
     }
@@ -127,11 +132,13 @@ impl Record {
     }
 
     /// The newer of its two versions; used by receipts, hints and freshness checks.
+    #[inline]
     pub fn newest(&self) -> Version {
         self.version.max(self.expiry.version)
     }
 
     /// Whether a reader at `wall_ms` must not see the value. Only a coordinator may ask.
+    #[inline]
     pub fn is_expired(&self, wall_ms: u64) -> bool {
         self.expiry.at_ms.is_some_and(|at| at <= wall_ms)
     }
@@ -155,6 +162,7 @@ impl<'a> RecordRef<'a> {
     }
 
     /// Whether a merge with `other` would change nothing.
+    #[inline]
     pub fn includes(mut self, other: RecordRef<'a>) -> bool {
         if let Some(merged) = self.combined(other) {
             return merged.view() == self;
@@ -163,6 +171,7 @@ impl<'a> RecordRef<'a> {
     }
 
     /// [`Record::merge`] without copying, for records without siblings.
+    #[inline]
     pub fn merge(&mut self, other: RecordRef<'a>) -> Merge {
         let value_wins = other.value_wins_over(*self);
         let expiry_wins = other.expiry.wins_over(self.expiry);
@@ -176,6 +185,7 @@ impl<'a> RecordRef<'a> {
     }
 
     /// As [`Record::newest`].
+    #[inline]
     pub fn newest(self) -> Version {
         self.version.max(self.expiry.version)
     }
@@ -183,6 +193,7 @@ impl<'a> RecordRef<'a> {
     /// The time from which it is *dead*: deleted or expired, with no later write. `None`: never.
     ///
     /// A purge drops the records that are dead at its timestamp, so equal replicas drop the same records.
+    #[inline]
     pub fn dead_from(self) -> Option<Timestamp> {
         let newest = self.newest().timestamp;
         if self.value.is_none() {

@@ -9,6 +9,7 @@ pub struct Mono(pub u64);
 
 impl Mono {
     /// The time from `earlier` to `self`, zero if `earlier` is later.
+    #[inline]
     pub fn since(self, earlier: Mono) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -17,6 +18,7 @@ impl Mono {
 impl Add<Duration> for Mono {
     type Output = Mono;
 
+    #[inline]
     fn add(self, by: Duration) -> Mono {
         Mono(self.0.saturating_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX)))
     }

@@ -20,6 +20,7 @@ impl Token {
     }
 
     /// The partition that holds this token: its top 12 bits.
+    #[inline]
     pub fn partition(self) -> PartitionId {
         PartitionId((self.0 >> (64 - PARTITION_BITS)) as u16)
     }
@@ -36,6 +37,7 @@ impl PartitionId {
     }
 
     /// The shard that owns this partition in a replica of `shards` shards.
+    #[inline]
     pub fn shard(self, shards: usize) -> usize {
         usize::from(self.0) % shards
     }

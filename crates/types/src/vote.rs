@@ -26,6 +26,7 @@ pub struct KeyVote<'a>(pub RecordRef<'a>);
 
 impl KeyVote<'_> {
     /// The record of a promise whose proposal has not arrived.
+    #[inline]
     pub fn open(promise: Version) -> Record {
         Record {
             version: NO_BALLOT,
@@ -41,11 +42,13 @@ impl KeyVote<'_> {
     }
 
     /// The highest ballot that was promised or accepted.
+    #[inline]
     pub fn promise(self) -> Version {
         self.0.expiry.version
     }
 
     /// Whether other replicas may have accepted the promised ballot, and this one has not.
+    #[inline]
     pub fn is_open(self) -> bool {
         self.0.expiry.at_ms.is_none()
     }
@@ -56,6 +59,7 @@ impl KeyVote<'_> {
     }
 
     /// A copy of the newest chain.
+    #[inline]
     pub fn chain(self) -> Option<EncodedChain> {
         Some(EncodedChain { ballot: self.ballot()?, bytes: Bytes::copy_from_slice(self.0.value?) })
     }

@@ -120,6 +120,7 @@ impl Command {
     pub const PER_CHANGE_MAX: usize = 1024;
 
     /// The memory that it takes, with its values.
+    #[inline]
     pub fn bytes(&self) -> usize {
         let compared = |condition: &Condition| match condition {
             Condition::Equals(value) | Condition::Differs(value) => value.len(),
