@@ -157,9 +157,10 @@ impl Window {
     }
 }
 
-/// Whether all bytes are zero. It has no early exit, so that it compiles to vector instructions.
+/// Whether all bytes are zero. A comparison of slices is fast even in a build without optimisation.
 fn is_zero(bytes: &[u8]) -> bool {
-    bytes.iter().fold(0, |bits, byte| bits | byte) == 0
+    static ZEROS: [u8; 4096] = [0; _];
+    bytes.chunks(ZEROS.len()).all(|chunk| chunk == &ZEROS[..chunk.len()])
 }
 
 /// A place between two frames, from which a segment can be read on.
@@ -423,6 +424,11 @@ fn candidate(
         }
         let held = window.held_from(offset).expect("the window has just shown this offset");
         let mut rest = &held[..(held.len() as u64).min(range.end - offset) as usize];
+        // No header consists of zeros, and the unused part of a new segment has nothing else.
+        if is_zero(rest) {
+            offset += (rest.windows(FRAME_HEADER_BYTES).step_by(STEP).len() * STEP) as u64;
+            continue;
+        }
         while let Some(group) = rest.first_chunk::<GROUP_BYTES>()
             && !(0..GROUP).fold(false, |found, n| found | may_be(&group[n * STEP..]))
         {
