@@ -30,7 +30,7 @@ const PREFIX: &str = "/api/v1/store/";
 const PUT_EXPECTED: &str = r#"{"key": "...", "value": "..."}, with "key64" for a key and "encoding": "base64" for a value that is not text"#;
 /// A document is never stored by guessing: one that happens to look like a request would be stored differently from the others.
 const DOCUMENT_ADVICE: &str = "To store the body itself as the value, send it to /api/v1/store/KEY with Content-Type: application/octet-stream";
-const KEY_EXPECTED: &str = r#"{"key": "..."} or {"key64": "..."}"#;
+const KEY_EXPECTED: &str = r#"{"key": "..."} or {"key64": "..."}, or the body of a PUT"#;
 /// The members that a JSON body may have beside its key.
 const VALUE_MEMBERS: &[&str] = &["value", "encoding"];
 

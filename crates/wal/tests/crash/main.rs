@@ -9,7 +9,7 @@
 //! export QUORATE_TESTS=all                                            # else only the cases that need no tool
 //! cargo test -p quorate-wal --test crash                              # small: every technique, a few times
 //! WAL_KILLS=500 cargo test --release -p quorate-wal --test crash sigkill
-//! WAL_POINTS=all cargo test --release -p quorate-wal --test crash each
+//! WAL_POINTS=all cargo test --release -p quorate-wal --test crash faults
 //! WAL_POWER_CUTS=50 cargo test --release -p quorate-wal --test crash power
 //! ```
 
