@@ -195,6 +195,7 @@ impl Coordinator {
 
     /// Whether a write at `level` (`None`: the keyspace's default) is LINEARIZABLE: it begins with
     /// [`Self::start_unstamped_write`], unless it is a retry that carries its version.
+    #[inline]
     pub fn stamps_later(&self, keyspace: KeyspaceId, level: Option<Consistency>) -> bool {
         mutant!(StampWithoutAsking => return false);
         let default =

@@ -31,6 +31,7 @@ const ONE_EXTRA: u32 = 100;
 const SAVED_MAX: u32 = 10 * ONE_EXTRA;
 
 impl HedgeBudget {
+    #[inline]
     pub(crate) fn earn(&mut self, policy: &HedgePolicy) {
         self.0 = self.0.saturating_add(policy.extra_percent_max).min(SAVED_MAX);
     }

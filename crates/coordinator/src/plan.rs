@@ -215,6 +215,7 @@ pub(crate) fn plan_explain(context: &Context, explain: &Head) -> Result<Quorum, 
     Ok(Quorum::new(keyspace.replica_sets(explain.token.partition()), Consistency::All))
 }
 
+#[inline]
 pub(crate) fn admit(context: &Context, deadline: Mono, bytes: u64) -> Result<(), Refusal> {
     if deadline <= context.now.mono {
         return Err(Refusal::DeadlinePassed);

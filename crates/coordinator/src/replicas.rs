@@ -46,6 +46,7 @@ impl Replicas {
         ReplicaMask(((1u32 << self.len) - 1) as u16)
     }
 
+    #[inline]
     pub(crate) fn as_slice(&self) -> &[NodeId] {
         &self.nodes[..usize::from(self.len)]
     }

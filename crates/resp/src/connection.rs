@@ -428,6 +428,7 @@ impl Connection {
     }
 
     /// Whether the oldest command is a paused `WAIT`, which needs [`Connection::on_tick`].
+    #[inline]
     pub fn awaits_replicas(&self) -> bool {
         self.pipeline.awaits_replicas()
     }

@@ -62,7 +62,7 @@ pub(crate) struct Shared<'a> {
     pub displaced: &'a mut Displaced,
     pub slicing: &'a Slicing,
     pub seed: u64,
-    /// False for votes, whose digests no replica compares.
+    /// False for votes, whose digests no replica compares. Keeping them would take a tenth of the store's work for a counter.
     pub keeps_digests: bool,
 }
 
@@ -260,8 +260,13 @@ impl Bucket {
     /// The slot of a key, and the bytes in it.
     #[inline]
     pub fn find<'a>(&self, hashed: HashedKey<'_>, records: &'a Slab) -> Option<(Slot, &'a [u8])> {
-        let similar = self.slices.of(hashed.token).table.iter_hash(table_hash(hashed.token));
-        similar.map(|&slot| (slot, records.get(slot))).find(|(_, stored)| held::key_of(stored) == hashed.key)
+        let mut stored: &[u8] = &[];
+        let is_key = |&slot: &Slot| {
+            stored = records.get(slot);
+            held::key_of(stored) == hashed.key
+        };
+        let slot = *self.slices.of(hashed.token).table.find(table_hash(hashed.token), is_key)?;
+        Some((slot, stored))
     }
 
     /// The slots of all keys with this token, and of a few others.
@@ -280,7 +285,7 @@ impl Bucket {
     /// The first slot with the table's bits of `token`; no key is compared.
     #[inline]
     pub fn probable_slot(&self, token: Token) -> Option<Slot> {
-        self.slices.of(token).table.iter_hash(table_hash(token)).next().copied()
+        self.slices.of(token).table.find(table_hash(token), |_| true).copied()
     }
 
     /// Removes what `mark` hides in the slice of `token`, and makes the counts include exactly the rest of that. Returns the freed

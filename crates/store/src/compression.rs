@@ -72,7 +72,8 @@ impl Compressor {
     #[inline(always)]
     pub fn record(&self, held: Held<'_>) -> Option<Record> {
         let value = match held.resident() {
-            Some(record) => record.value.map(Bytes::copy_from_slice),
+            // `Bytes::copy_from_slice` would take two calls into its crate instead of one.
+            Some(record) => record.value.map(|value| Bytes::from(Box::<[u8]>::from(value))),
             None => Some(self.decompress(held)?.into()),
         };
         Some(Record { version: held.version(), value, expiry: held.expiry() })

@@ -266,6 +266,7 @@ pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
     packed::key_of(&bytes[HEAD_BYTES..])
 }
 
+#[inline]
 pub(crate) fn checkpoint_of(bytes: &[u8]) -> u64 {
     packed::read_u64(bytes) >> 8 & ((1 << 40) - 1)
 }

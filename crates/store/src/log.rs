@@ -137,6 +137,7 @@ pub enum EntryInvalid {
 }
 
 /// Appends the payload of a mutation.
+#[inline]
 pub fn encode_mutation(out: &mut Vec<u8>, keyspace: KeyspaceId, key: &[u8], record: &Record) {
     encode_mutation_view(out, keyspace, key, record.view());
 }

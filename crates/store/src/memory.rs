@@ -136,6 +136,7 @@ impl Store {
     ///
     /// [`Access::Pending`], with nothing applied, only if a cold value stays and its expiry changes, or it becomes a sibling.
     /// After an I/O error it stays pending for up to 20 calls of [`Store::check_damage`]; then the value counts as lost.
+    #[inline]
     pub fn apply(
         &mut self,
         keyspace: KeyspaceId,
@@ -356,6 +357,7 @@ impl Store {
     /// `key`'s record, even if it is a tombstone or expired; one allocation, for the value.
     ///
     /// A value on disk is [`Access::Pending`] and is not fetched: [`Store::get`] does that.
+    #[inline]
     pub fn read(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<Record>> {
         let Some(held) = self.held(keyspace, token, key) else { return Access::Ready(None) };
         self.record_of(keyspace, held).map_or(Access::Pending(NO_FETCH), |record| Access::Ready(Some(record)))

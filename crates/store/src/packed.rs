@@ -165,6 +165,7 @@ fn split_chain(bytes: &[u8]) -> Result<(&[u8], &[u8]), EntryInvalid> {
     rest.split_at_checked(len.into()).ok_or(EntryInvalid::TooShort)
 }
 
+#[inline]
 fn version_bytes(version: Version) -> [u8; VERSION_BYTES] {
     let mut bytes = [0; VERSION_BYTES];
     bytes[..8].copy_from_slice(&version.timestamp.0.to_le_bytes());
@@ -172,16 +173,19 @@ fn version_bytes(version: Version) -> [u8; VERSION_BYTES] {
     bytes
 }
 
+#[inline]
 fn read_version(bytes: &[u8]) -> Version {
     Version::new(Timestamp(read_u64(bytes)), NodeId(read_u32(&bytes[8..])))
 }
 
 /// The first eight bytes of `bytes`, which has them.
+#[inline]
 pub(crate) fn read_u64(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(bytes[..8].try_into().expect("eight bytes were cut"))
 }
 
 /// The first four bytes of `bytes`, which has them.
+#[inline]
 pub(crate) fn read_u32(bytes: &[u8]) -> u32 {
     u32::from_le_bytes(bytes[..4].try_into().expect("four bytes were cut"))
 }

@@ -77,11 +77,13 @@ impl Slot {
     }
 
     /// Its size class; 0: it has an allocation of its own.
+    #[inline]
     fn class(self) -> usize {
         class_of(self.shared_len())
     }
 }
 
+#[inline]
 fn class_of(len: usize) -> usize {
     len.min(EXACT_BYTES_MAX) + len.saturating_sub(EXACT_BYTES_MAX).div_ceil(STEP_BYTES)
 }

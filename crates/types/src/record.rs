@@ -35,6 +35,7 @@ pub struct Expiry {
 
 impl Expiry {
     /// Higher version first, then the earlier time; never expires last.
+    #[inline]
     fn wins_over(self, other: Expiry) -> bool {
         let by_time = || other.at_ms.unwrap_or(u64::MAX).cmp(&self.at_ms.unwrap_or(u64::MAX));
         self.version.cmp(&other.version).then_with(by_time) == Ordering::Greater

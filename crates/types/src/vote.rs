@@ -36,6 +36,7 @@ impl KeyVote<'_> {
     }
 
     /// The record of a promise whose proposal was accepted or overwritten.
+    #[inline]
     pub fn closed(promise: Version, chain: Option<EncodedChain>) -> Record {
         let (version, bytes) = chain.map_or((NO_BALLOT, Bytes::new()), |chain| (chain.ballot, chain.bytes));
         Record { version, value: Some(bytes), expiry: Expiry { version: promise, at_ms: Some(0) } }
@@ -54,6 +55,7 @@ impl KeyVote<'_> {
     }
 
     /// The ballot of the newest chain.
+    #[inline]
     pub fn ballot(self) -> Option<Version> {
         Some(self.0.version).filter(|ballot| *ballot != NO_BALLOT)
     }

@@ -83,6 +83,7 @@ impl Staging {
     }
 
     /// Makes space for records of `bytes` in all in one frame; returns where they begin.
+    #[inline]
     pub(crate) fn reserve(&mut self, bytes: usize) -> Mark {
         let crowded = self.open.bytes.len() + bytes > self.frame_bytes_target;
         if self.open.count > 0 && (crowded || self.open.count >= COUNT_MAX / 2) {

@@ -16,6 +16,7 @@ use crate::wait::Wait;
 
 impl Pipeline {
     /// Whether the oldest command is a paused `WAIT`.
+    #[inline]
     pub(crate) fn awaits_replicas(&self) -> bool {
         matches!(self.pending.oldest(), Some((_, Work::Wait(_))))
     }

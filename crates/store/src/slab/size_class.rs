@@ -44,16 +44,19 @@ impl SizeClass {
         index
     }
 
+    #[inline]
     fn locate(&self, index: usize) -> (usize, usize) {
         let chunk = ((u128::from(self.reciprocal) * index as u128) >> 64) as usize;
         (chunk, (index - chunk * self.slots_per_chunk as usize) * self.slot_bytes)
     }
 
+    #[inline]
     pub fn slot(&self, index: usize) -> &[u8] {
         let (chunk, at) = self.locate(index);
         &self.chunks[chunk][at..at + self.slot_bytes]
     }
 
+    #[inline]
     pub fn slot_mut(&mut self, index: usize) -> &mut [u8] {
         let (chunk, at) = self.locate(index);
         &mut self.chunks[chunk][at..at + self.slot_bytes]
