@@ -1,19 +1,74 @@
 //! Coordinates client requests: consistency levels, outcomes, read repair, hinted handoff.
 //!
-//! Internal to Quorate: its interface may change with any release.
+//! A node uses [`machine::Coordinator`] (`coordinator.rs`), which sends client requests to the replicas of their keys. Requests,
+//! answers of replicas and the time come in as calls; sends, answers and hints go out as values of `machine::Effect`. It does no
+//! I/O, reads no clock but the [`Now`](quorate_types::Now) it is given, and uses no randomness: the same calls give the same
+//! effects.
 //!
-//! A [`Coordinator`] sends client requests to the replicas of their keys. Requests, answers of replicas and the time
-//! come in as calls; sends, answers and hints go out as [`Effect`]s. It does no I/O, reads no clock but the
-//! [`Now`](quorate_types::Now) it is given, and uses no randomness: the same calls give the same effects.
+//! Internal to Quorate: its interface may change with any release.
 //!
 //! It stores no data and reaches the replica on its own node through effects like any other. It issues no timestamps
 //! (versions come with the request, or are requested by an effect), stores no hints (it reports which ones to store),
 //! stores no sessions, and gets the liveness of nodes from [`Liveness`].
 //!
-//! The coordinator that a node uses is in the module `machine`. At the root of this crate, `Coordinator`, `Effect`, `ClientRead`,
-//! `ClientWrite`, `UnstampedWrite` and `Attempt` wrap its plain reads and writes in the shapes that the examples of releases use.
+//! This is a write and then a read at QUORUM, of a key with the replicas A, B and C:
+//!
+//! ```text
+//! call of machine::Coordinator           effects
+//! start_write                            Write to A, Write to B, Write to C
+//! on_write_result: A has acknowledged
+//! on_write_result: B has acknowledged    Answer
+//! on_tick: the deadline has passed       Hint for C
+//!
+//! start_read                             Read from A, Read from C
+//! on_read_reply: A has the new record
+//! on_read_reply: C has an older one      Write to C (blocking read repair)
+//! on_write_result: C has acknowledged    Answer
+//! ```
+//!
+//! **Read repair** is chosen in `read/task.rs`. `ReadTask::new` takes the keyspace's policy for the level of the read. When enough
+//! replicas have answered, `ReadTask::decide` repairs before the answer, after it, or not at all. `read/repair.rs` sends the
+//! writes.
+//!
+//! **Hinted handoff** is chosen in `WriteTask::hint_the_missed` (`write/task.rs`), and for a compare-and-set in `decide` of
+//! `change/round.rs`. Both emit the effect `Hint`. The node stores and delivers the hints (`background/hints.rs` of
+//! `quorate-node`).
 //!
 //! A [`Watch`] is a machine of the same kind. It turns the changed keys that replicas report into events for one watcher.
+//!
+//! The state diagrams are at the heads of `write.rs`, `query.rs` (the first phase of LINEARIZABLE writes) and `read.rs`.
+//!
+//! # Guaranteed
+//! - Exactly one answer per request, at the latest two ticks (2.1 ms) after its deadline if `on_tick` is called at
+//!   `next_timer`.
+//! - `Written` and every read answer are confirmed by `required` distinct replicas; duplicate, late and foreign
+//!   answers don't count.
+//! - `Unavailable` and `Refused`: nothing was sent. `Rejected`: no replica has the write and none will get it.
+//! - With R + W > n, a read returns a version no older than any write acknowledged before it began.
+//! - A write that begins after another was acknowledged wins if their levels overlap, whatever the clocks show.
+//! - While a partition moves, a request reaches its level in the old and in the new replica set. If the sets change, it
+//!   starts again (`on_topology`), and earlier answers don't count.
+//! - With `read_repair = "blocking"`, quorum reads of one key are monotonic across clients.
+//! - LINEARIZABLE requests make each key a linearizable register whatever the clocks show, provided that replicas
+//!   keep what they acknowledged and that timestamps are as the effect `Stamp` requires.
+//! - With handoff on, each replica of a write that may exist has acknowledged it or gets one hint. A data centre
+//!   that its level does not count gets one forwarded copy instead.
+//!
+//! # Not guaranteed
+//! - Linearizability at other levels: until a write is acknowledged, reads may see it, then another write, then it again.
+//! - That reads and writes overlap in a `sloppy` keyspace: stand-ins count as replicas, except at ALL, at LINEARIZABLE and
+//!   for pages.
+//! - A compare-and-set: other writes may come between the two phases of a LINEARIZABLE write.
+//! - That an `Indeterminate` write appears, or that it does not; it may do so at any later time.
+//! - Monotonic pages: a page merges what its replicas hold and repairs nothing.
+//!
+//! Sources: Dynamo (SOSP 2007) §4–5; Attiya, Bar-Noy, Dolev (1995); riak_kv's get and put FSMs; Cassandra's read repair (CASSANDRA-10726).
+//!
+//! # Released wrappers
+//! [`Coordinator`], [`Effect`], `ClientRead`, `ClientWrite`, `UnstampedWrite` and `Attempt` at the root of this crate keep programs
+//! compiling that were written for earlier releases. They wrap only plain reads and writes, and no node uses them. The guarantees
+//! above also hold for [`Coordinator::on_tick`], [`Coordinator::next_timer`], [`Coordinator::on_topology`], [`Effect::Answer`] and
+//! [`Effect::Stamp`].
 //!
 //! ```
 //! use std::sync::Arc;
@@ -71,34 +126,6 @@
 //! assert!(matches!(out[..], [Effect::Answer { .. }]));
 //! # Ok::<(), quorate_ring::RingError>(())
 //! ```
-//!
-//! The state diagrams are at the heads of `write.rs`, `query.rs` (the first phase of LINEARIZABLE writes) and `read.rs`.
-//!
-//! # Guaranteed
-//! - Exactly one [`Effect::Answer`] per request, at the latest two ticks (2.1 ms) after its deadline if
-//!   [`Coordinator::on_tick`] is called at [`Coordinator::next_timer`].
-//! - `Written` and every read answer are confirmed by `required` distinct replicas; duplicate, late and foreign
-//!   answers don't count.
-//! - `Unavailable` and `Refused`: nothing was sent. `Rejected`: no replica has the write and none will get it.
-//! - With R + W > n, a read returns a version no older than any write acknowledged before it began.
-//! - A write that begins after another was acknowledged wins if their levels overlap, whatever the clocks show.
-//! - While a partition moves, a request reaches its level in the old and in the new replica set. If the sets change, it
-//!   starts again ([`Coordinator::on_topology`]), and earlier answers don't count.
-//! - With `read_repair = "blocking"`, quorum reads of one key are monotonic across clients.
-//! - LINEARIZABLE requests make each key a linearizable register whatever the clocks show, provided that replicas
-//!   keep what they acknowledged and that timestamps are as [`Effect::Stamp`] requires.
-//! - With handoff on, each replica of a write that may exist has acknowledged it or gets one hint. A data centre
-//!   that its level does not count gets one forwarded copy instead.
-//!
-//! # Not guaranteed
-//! - Linearizability at other levels: until a write is acknowledged, reads may see it, then another write, then it again.
-//! - That reads and writes overlap in a `sloppy` keyspace: stand-ins count as replicas, except at ALL, at LINEARIZABLE and
-//!   for pages.
-//! - A compare-and-set: other writes may come between the two phases of a LINEARIZABLE write.
-//! - That an `Indeterminate` write appears, or that it does not; it may do so at any later time.
-//! - Monotonic pages: a page merges what its replicas hold and repairs nothing.
-//!
-//! Sources: Dynamo (SOSP 2007) §4–5; Attiya, Bar-Noy, Dolev (1995); riak_kv's get and put FSMs; Cassandra's read repair (CASSANDRA-10726).
 
 #![forbid(unsafe_code)]
 

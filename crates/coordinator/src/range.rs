@@ -3,6 +3,9 @@
 //! Keys are placed by their hash, so any partition may have the next one. A page therefore asks every shard of enough nodes for
 //! each partition to have its level ([`sources`]), and merges their answers ([`merge`]). That usually takes one round trip.
 //!
+//! Any shard can coordinate a page. Each shard that it asks finds its keys in `store/ordered_index.rs`, and returns them with their
+//! tombstones (`node/replica/reads/range.rs`). If the merged page lacks a value, the shards are asked again.
+//!
 //! Invariants:
 //! - all answers of a page were given for one topology. A new one starts the request again, under a new handle;
 //! - as with the page of a partition, nothing is repaired.

@@ -2,9 +2,17 @@
 //!
 //! The topology changes in numbered steps, each of which a majority decides by Paxos (`quorate-membership`). This part
 //! chooses the step that the node wants next: an operator's change, else an automatic one, else the next step of its own
-//! moves. For example, an operator adds n4 through n1. n1 proposes the new goal. n4 then proposes to begin some moves, and
-//! to end them when all its shards have reported them pulled. Each decision is saved before it becomes the active topology
-//! of the shards.
+//! moves. Each decision is saved before it becomes the active topology of the shards.
+//!
+//! When an operator adds or removes a member:
+//! 1. The node that gets the request plans a new placement of the copies, the *goal* (`membership/planning.rs`), and proposes it.
+//! 2. Each node proposes to begin up to 256 of the moves to itself (`moves`). These partitions now have an old and a new replica
+//!    set, and requests must reach their level in both.
+//! 3. The node pulls them from all old replicas (`background/repair/transfers.rs`). It skips the keyspaces that no replica uses
+//!    there (`topology/inventories.rs`), and pauses before its disk or memory is full (`replica/headroom.rs`).
+//! 4. When all its shards have finished, it proposes to end these moves and to begin the next ones.
+//! 5. Each node drops the copies of which it is no longer a replica (`background/surplus_buckets.rs`). A leaving member that has no
+//!    copies left proposes its own removal.
 //!
 //! Invariants:
 //! - the first message on each link between two shards 0 is a [`DiskReport`];

@@ -1,11 +1,28 @@
 //! Hosts the serial keyspaces (`quorate-serial`) whose journals belong to this shard, and serves those of the other shards.
 //!
+//! A request takes these steps:
+//! 1. A Redis command becomes a program (`resp/handlers/serial.rs`), and `clients` converts any other request. It goes to the shard
+//!    that owns the *journal*, the record on which all writes of the keyspace are committed. The *sender* there queues it.
+//! 2. The sender passes one batch at a time to the first replica of the journal in the `ranking`. If that node does not answer, the
+//!    next one gets the batch too, after 250 ms at the earliest (`serial/sender/flight.rs`).
+//! 3. The *runner* on that node executes the requests in order, each in a `Database` (`commands/database.rs`). It assumes that
+//!    uncached keys are absent, and then reads them at QUORUM. If one exists, the affected requests run again
+//!    (`serial/runner/run.rs`).
+//! 4. It commits the writes and results by compare-and-set on the journal, or only reads the journal if nothing was written. If
+//!    another runner has committed meanwhile, it empties its cache and repeats step 3 (`serial/runner/ending.rs`). A commit that
+//!    closely follows another also prepares the next one, which then waits for only one sync
+//!    (`coordinator/change/round/prepared.rs`).
+//! 5. The results return to the senders. A blocking command that found nothing waits there for a write
+//!    (`serial/sender/waiters.rs`).
+//! 6. The runner puts each write into the record of its key, and drops it from the journal once a majority has it
+//!    (`serial/runner/puts.rs`).
+//!
 //! A request may arrive at any shard, and its records may belong to any. Take an HTTP put that arrives at shard 1, while shard 0
 //! owns the journal. Shard 1 passes it to the sender on shard 0. If this node is the runner, shard 0 then asks shard 1 to read the
 //! key, commits, returns the result to shard 1 for the client, and asks it to put the record.
 //!
 //! A runner that needs a large run borrows the node's allowance from the [`lender`] of shard 0. The driver executes the run on
-//! another thread, and a large reply reaches its sender through [`transfers`].
+//! another thread, and a large reply reaches its sender through [`transfers`]. `serial/runner/step.rs` says which runs are large.
 
 mod activity;
 mod clients;

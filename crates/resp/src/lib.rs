@@ -1,11 +1,32 @@
 //! The connection of a Redis client as a state machine: commands become requests to the node, and responses become replies,
 //! in order.
 //!
+//! A node has an [`internal::Connection`] (`connection.rs`) for each client. The server passes the client's input to `on_bytes`,
+//! starts the requests that appear in `internal::Effects`, passes their responses to `on_response`, and sends `output` to the
+//! client.
+//!
 //! This crate is internal to Quorate: its API may change in any release.
 //!
 //! Values are strings or collections, with an expiry. Commands that block or must be atomic over several keys are refused with
 //! the reason (docs/redis.md, rendered from the table of commands). There are no sockets here: `quorate-server` reads, writes
 //! and forwards requests.
+//!
+//! # Guaranteed
+//! - Any input, in pieces of any size, is a command or a protocol error that closes the connection. There is no panic, no
+//!   recursion, and memory is bounded by [`Limits`], more strictly before `AUTH`.
+//! - One reply per command, in the order of the commands (except with `CLIENT REPLY`).
+//! - Commands of one connection on the same key take effect in order; others overlap.
+//! - Errors whose codes clients retry automatically mean that nothing was sent.
+//!
+//! # Not guaranteed
+//! - Atomicity of commands on several keys: each key is a request of its own.
+//! - An exact `DBSIZE` of a large store, or that `SCAN` returns each key once while keys change.
+//!
+//! Sources: the RESP specification and command reference (redis.io); recorded handshakes of client libraries.
+//!
+//! # Released wrappers
+//! [`Connection`] and [`Effects`] at the root of this crate keep programs compiling that were written for earlier releases. No node
+//! uses them. They support only the commands that need nothing but requests to the node.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -30,19 +51,6 @@
 //! assert_eq!(&connection.output()[..], b"+PONG\r\n");
 //! assert!(matches!(&effects.asks[..], [request] if matches!(&request.body, RequestBody::Get { key, .. } if key == "k")));
 //! ```
-//!
-//! # Guaranteed
-//! - Any input, in pieces of any size, is a command or a protocol error that closes the connection. There is no panic, no
-//!   recursion, and memory is bounded by [`Limits`], more strictly before `AUTH`.
-//! - One reply per command, in the order of the commands (except with `CLIENT REPLY`).
-//! - Commands of one connection on the same key take effect in order; others overlap.
-//! - Errors whose codes clients retry automatically mean that nothing was sent.
-//!
-//! # Not guaranteed
-//! - Atomicity of commands on several keys: each key is a request of its own.
-//! - An exact `DBSIZE` of a large store, or that `SCAN` returns each key once while keys change.
-//!
-//! Sources: the RESP specification and command reference (redis.io); recorded handshakes of client libraries.
 
 #![forbid(unsafe_code)]
 

@@ -210,8 +210,8 @@ impl Config {
 
     /// The shards of a replica on this machine: what is configured, or one for every two cores, at most 8.
     ///
-    /// The other cores are for sockets, syncs, checkpoints and HTTP. On two cores a second shard gains nothing, and costs up to twice
-    /// the processor time, since requests cross between the shards.
+    /// The other cores are for sockets, syncs, checkpoints, HTTP and local clients. On two cores a second shard gains nothing, and
+    /// costs up to twice the processor time, since requests cross between the shards. A GET that crosses takes 5 µs longer.
     pub fn shards(&self) -> usize {
         match self.server.shards {
             0 => std::thread::available_parallelism().map_or(1, |cores| shards_on(cores.get())),

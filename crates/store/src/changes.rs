@@ -2,6 +2,18 @@
 //!
 //! A change appends the key's new state to a buffer. A checkpoint takes the whole buffer, so it has the shard's exact state
 //! at that moment, and sorts it in its own thread.
+//!
+//! From there, a value takes these steps:
+//! 1. The checkpoint, by default twice a second, writes it into a run and truncates the log (`disk/checkpoints.rs`).
+//! 2. The value may now be evicted from memory (`cache.rs`). Its key, versions and hash stay, and a later write updates them in
+//!    place (`unpublished.rs`).
+//! 3. A read of an evicted value waits until a reader thread has fetched it, and then starts again (`fetch.rs`).
+//! 4. Another thread merges runs and verifies their checksums, a few blocks at a time (`disk/merge.rs`, `disk/scrub.rs`). A damaged
+//!    bucket is rewritten (`damage.rs`), and its lost values are copied from other replicas (`node/background/lost_values.rs`).
+//! 5. After the value is deleted or overwritten, that thread also erases it from the files (`server/disk/erasure.rs`).
+//!
+//! As the disk fills, checkpoints come sooner and merges reclaim more space. Finally, new values are refused while there is still
+//! room to delete data (`disk/space.rs`, `node/replica/storage.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

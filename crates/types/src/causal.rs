@@ -2,6 +2,9 @@
 //!
 //! Under last write wins it is one version. With siblings it is also a set of *dots*, one for each write, kept as ranges.
 //!
+//! A read with a context asks replicas until their answers include it (`coordinator/read/session.rs`). A write with a context gets
+//! a version above it (`node/requests/causal.rs`). With siblings, each write first gets its dot (`node/requests/siblings.rs`).
+//!
 //! Invariants:
 //! - ranges are sorted, and those of one actor neither overlap nor touch;
 //! - [`CausalContext::merge`] is commutative, associative and idempotent.

@@ -1,8 +1,15 @@
 //! The client's side of a scan: decides which partitions to ask for, and returns their pages in the order of the ring.
 //!
-//! A request asks for a page of one partition and offers further ones. The node reads those that it can read together with
-//! the first, and the others are offered again. So a scan needs to know nothing about shards or replicas, and a node of an
-//! older release simply reads no further partition.
+//! Every front end scans with a [`Scanner`]:
+//! 1. A request asks for a page of one partition, and offers up to 255 further partitions that the node may read with it.
+//! 2. The node keeps those that are in the same shard as the first (`node/requests/pages.rs`). It asks the replicas of the first
+//!    for the page, and for the further partitions that they hold (`coordinator/page.rs`).
+//! 3. Each replica returns the page, and then whole partitions until one is incomplete, on disk or too large
+//!    (`node/replica/further.rs`). It skips keys without the prefix, and omits the values if only keys are wanted.
+//! 4. The response includes each further partition that enough replicas have returned (`coordinator/page/further.rs`). The scanner
+//!    offers the others again.
+//!
+//! So a scan needs to know nothing about shards or replicas, and a node of an older release simply reads no further partition.
 //!
 //! In an ordered keyspace, a scan can instead read [`ALL_PARTITIONS`] as one, whose pages are those of a range. Callers name
 //! a [`ScanOrder`], and only the scanner turns it into requests.

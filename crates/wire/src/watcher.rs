@@ -1,5 +1,16 @@
 //! The client's side of a watch: numbers its requests, and knows where another node would have to continue.
 //!
+//! 1. Every front end uses a [`Watcher`], which polls for events with ordinary requests. The id of the watch selects the shard that
+//!    keeps its state between requests (`node/watches.rs`).
+//! 2. That shard asks every shard of every replica for the keys that have changed since the cursor
+//!    (`coordinator/watch/sources.rs`).
+//! 3. Each of them searches its changed buckets once. From then on it collects keys as they change, and holds the next request
+//!    until it has one (`node/replica/streams.rs`).
+//! 4. Each reported key is read at a majority that includes the replicas that reported it (`coordinator/read/watched.rs`). The
+//!    result is the event.
+//! 5. The cursor advances only after every key that a replica has reported up to that position was delivered. If every replica of a
+//!    partition may have purged a deletion that it has not reported, the watch is reset.
+//!
 //! Invariants:
 //! - a request has the next sequence number only if the response to the previous one was received. After any other end of
 //!   a request, the node sees a gap, and repeats what the lost response may have contained;

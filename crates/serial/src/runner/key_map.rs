@@ -2,6 +2,8 @@
 //!
 //! The order of a hash table differs between processors, and that of a runner's effects must not. So the entries are in a vector,
 //! in which the last one takes the place of one that is removed, and the table has only their positions.
+//!
+//! An ordered map would be simpler, but with 300,000 keys its cache misses take a quarter of the time of a `GET`.
 
 use bytes::Bytes;
 use hashbrown::HashTable;

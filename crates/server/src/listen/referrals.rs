@@ -1,6 +1,10 @@
 //! Checks whether the node can serve Redis clients, reports that to its peers, and derives the answers for Sentinel clients.
 //!
-//! It runs in the listeners' thread, because a check looks at all partitions, which would delay the requests of a shard.
+//! The check runs twice a second and after each change. From the reports, every node chooses the node that has been ready longest
+//! (`resp/sentinel/ranking.rs`), and `listen/sentinel.rs` gives its address to the clients. A node that is cut off closes the
+//! connections of the Redis clients that it can't serve (`state/outage.rs`).
+//!
+//! The check runs in the listeners' thread, because it looks at all partitions, which would delay the requests of a shard.
 
 use std::sync::Arc;
 

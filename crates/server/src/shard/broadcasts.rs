@@ -1,5 +1,14 @@
 //! Sends the broadcasts of a shard's Redis clients to all nodes, and collects the answers.
 //!
+//! A broadcast is a published message or a loaded script. A message takes these steps:
+//! 1. The publisher's shard sends it to shard 0 of every other node.
+//! 2. Each node, including the publisher's, queues it for its own subscribers, and answers with their number
+//!    (`resp/subscriptions.rs`).
+//! 3. The shard of each subscriber takes messages from that queue as fast as the client reads them.
+//!
+//! Keyspace notifications take the same steps. The runner of a serial keyspace derives them from its commands and from its list of
+//! expiring keys (`commands/database/events.rs`), and publishes them after the commit.
+//!
 //! Invariants:
 //! - a broadcast is sent at most once to each node, and to none of an older release, which has no subscribers or scripts;
 //! - the broadcasts of a shard reach a node in order, because they use the same link until that is closed;
