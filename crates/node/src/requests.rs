@@ -31,11 +31,12 @@ use quorate_coordinator::{
     WatchRead,
 };
 use quorate_membership::Topology;
-use quorate_serial::is_journal_key;
+use quorate_serial::{is_journal_key, journal_key};
 use quorate_store::Store;
 use quorate_types::internal::Limit;
 use quorate_types::{
     CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
+    mutant,
 };
 use quorate_wire::internal::{Request, RequestBody, Response};
 use quorate_wire::{ExpiryRequest, Target};
@@ -315,6 +316,7 @@ impl Requests {
             | RequestBody::CausalWrite { .. }
             | RequestBody::Expire { .. } => self.begin_write(cx, replica, arrival, request)?,
             RequestBody::Program { keyspace, key: Some(key), program } => {
+                check_not_for_runner(cx, keyspace, &key)?;
                 check_program(cx, &program)?;
                 let change =
                     self.admit_program(cx, replica, arrival.head(cx, keyspace, key, None)?, program)?;
@@ -444,6 +446,21 @@ impl Requests {
 fn ordered_in(body: &RequestBody) -> Option<KeyspaceId> {
     use RequestBody::{Explain, Outline, Unwatch, Watch};
     body.keyspace().filter(|_| !matches!(body, Explain { .. } | Outline { .. } | Watch(_) | Unwatch { .. }))
+}
+
+/// Refuses a program that a Redis connection has made for a serial keyspace, now that an ordinary one has the name. It has the key of the
+/// journal in place of its own, so all its commands would run on that key. The connection follows the topology, and a retry succeeds.
+#[inline]
+fn check_not_for_runner(cx: &Context, keyspace: KeyspaceId, key: &[u8]) -> Result<(), Refusal> {
+    mutant!(conversion::JournalKeyRunsAsOrdinary => return Ok(()));
+    // The coordinator refuses an unknown keyspace with a better reason.
+    if is_journal_key(key)
+        && journal_key(keyspace) == key
+        && cx.topology.current().keyspace(keyspace).is_some()
+    {
+        return Err(Refusal::overloaded(Limit::Conversion));
+    }
+    Ok(())
 }
 
 /// Why a request that needs a serial keyspace is refused in another one.

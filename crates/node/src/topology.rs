@@ -31,7 +31,6 @@ use crate::cross_shard::ActiveTopology;
 
 /// The topology of a shard, and what is derived from it.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each spares requests a search of the topology")]
 pub(crate) struct ShardTopology {
     active: ActiveTopology,
     /// Whether every partition may be read: the usual case, and then a read checks nothing else.
@@ -42,8 +41,6 @@ pub(crate) struct ShardTopology {
     has_serial: bool,
     /// The keyspace that is becoming serial, with its state.
     conversion: Option<(KeyspaceId, Conversion)>,
-    /// Whether any keyspace has become serial.
-    has_converted: bool,
     inventories: Inventories,
     /// No member holds an older write as a stand-in.
     handed_over: Timestamp,
@@ -64,7 +61,6 @@ impl ShardTopology {
             has_siblings: false,
             has_serial: false,
             conversion: None,
-            has_converted: false,
             handed_over: Timestamp(0),
             caught_up: PartitionSet::EMPTY,
             node,
@@ -85,8 +81,6 @@ impl ShardTopology {
         self.has_siblings = active.topology.keyspaces().any(|keyspace| keyspace.policy().has_siblings());
         self.has_serial = active.topology.keyspaces().any(|keyspace| keyspace.spec().is_serial());
         self.conversion = active.topology.conversion().map(|(keyspace, state)| (keyspace.id(), state));
-        self.has_converted =
-            active.topology.keyspaces().any(|keyspace| keyspace.spec().converted_at().is_some());
         if active.topology != self.active.topology {
             self.inventories = Inventories::new(&active.topology);
         }
@@ -304,18 +298,27 @@ impl ShardTopology {
         Ok(())
     }
 
-    #[inline]
-    pub(crate) fn has_converted(&self) -> bool {
-        self.has_converted
-    }
-
-    /// Whether only runners may change the record of `key`, although hints and promises may be left from the time when its keyspace
-    /// was ordinary. These mean nothing any more: all replicas were equal afterwards.
+    /// Whether only runners may use the record of `key`. Requests, hints and promises may be left from an ordinary keyspace of the same
+    /// name. These mean nothing any more: that keyspace was dropped, or all its replicas were equal when it became serial.
     #[inline]
     pub(crate) fn is_left_to_runner(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
-        self.has_converted
-            && self.current().keyspace(keyspace).is_some_and(|it| it.spec().converted_at().is_some())
-            && !is_journal_key(key)
+        mutant!(conversion::GuardOnlyIfConverted if !self.is_converted(keyspace) => return false);
+        mutant!(serial::RoundOnRecord => return false);
+        self.is_serial(keyspace) && !is_journal_key(key)
+    }
+
+    /// Whether a hint for `key` must be discarded, because it could change the record behind the cache of a runner.
+    ///
+    /// A runner's puts leave hints only for other data centres, whose lag counts them as delivered. So a keyspace that was created as
+    /// a serial one takes hints if the cluster has several.
+    #[inline]
+    pub(crate) fn discards_hints(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
+        self.is_left_to_runner(keyspace, key)
+            && (!self.current().has_datacenters() || self.is_converted(keyspace))
+    }
+
+    fn is_converted(&self, keyspace: KeyspaceId) -> bool {
+        self.current().keyspace(keyspace).is_some_and(|it| it.spec().converted_at().is_some())
     }
 
     pub(crate) fn is_cache(&self, keyspace: KeyspaceId) -> bool {

@@ -427,6 +427,8 @@ pub mod conversion {
         PromiseOutlivesConversion: "an open promise is finished by a round after its keyspace has become serial",
         FirstTopTooLow: "the first journal begins at the time of one clock, and not above all records",
         ConvertedUncompared: "a keyspace becomes serial although its replicas differ",
+        GuardOnlyIfConverted: "a request that began the ordinary way goes on in a keyspace that was created as a serial one",
+        JournalKeyRunsAsOrdinary: "a program for a serial keyspace runs on the key of the journal in an ordinary one",
     }
 }
 

@@ -140,10 +140,12 @@ impl LocalReplica {
         purpose: Purpose,
     ) -> Result<bool, Refusal> {
         cx.topology.check_not_sealed(write.keyspace)?;
-        // If any replica had its write, all got it in the comparison. Otherwise it was not acknowledged, and comes too late now.
+        // Its keyspace was dropped or converted. If any replica had its write at a conversion, all got it in the comparison. Otherwise
+        // it was not acknowledged, and comes too late now.
         let mut is_obsolete =
-            purpose == Purpose::Hint && cx.topology.is_left_to_runner(write.keyspace, &write.key);
+            purpose == Purpose::Hint && cx.topology.discards_hints(write.keyspace, &write.key);
         mutant!(conversion::ConvertedWithoutSeal => is_obsolete = false);
+        mutant!(serial::PutAsRepair => is_obsolete = false);
         if is_obsolete {
             return Ok(false);
         }

@@ -2,11 +2,11 @@
 
 use quorate_coordinator::machine::Effect;
 use quorate_coordinator::{
-    Origin, Owner, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteHandle, WriteReply,
-    WriteResult,
+    IfBehind, Origin, Owner, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteHandle,
+    WriteReply, WriteResult,
 };
 use quorate_types::internal::Limit;
-use quorate_types::{NodeId, Now, ReadOutcome, Refusal, Token, mutant};
+use quorate_types::{KeyspaceId, NodeId, Now, ReadOutcome, Refusal, Token, mutant};
 use quorate_wire::internal::{Response, ResponseBody};
 use quorate_wire::{PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult};
 
@@ -40,24 +40,26 @@ impl Requests {
         match effect {
             Effect::Forward { to, write } => cx.emit(Outcome::Forward(to, write)),
             Effect::Write { to, handle, write, purpose, time_left_ms } => {
-                let waiter = Waiter::Coordinator(handle);
-                let trace = self.trace_of(cx.report, handle.raw());
+                let (waiter, trace) = (Waiter::Coordinator(handle), self.trace_of(cx.report, handle.raw()));
                 let mutation = Mutation { write, purpose, waiter };
-                let result =
-                    if cx.topology.has_converted() && self.is_from_before_conversion(cx, handle, &mutation) {
-                        Some(WriteResult::Refused(Refusal::overloaded(Limit::Conversion)))
-                    } else if to == coordinator {
-                        let span = span(trace, purpose.into(), mutation.write.keyspace, mutation.write.token);
-                        cx.report.begin_span(cx.now, SpanKey::Write(waiter), span);
-                        let result = replica.write(cx, mutation);
-                        result.inspect(|result| cx.report.end_write_span(cx.now, waiter, result))
-                    } else {
-                        let sent = cx.write_remote(to, mutation, time_left_ms, trace.as_ref());
-                        sent.err().map(WriteResult::Refused)
-                    };
+                let result = if cx.topology.has_serial() && self.writes_past_runner(cx, handle, &mutation) {
+                    Some(WriteResult::Refused(Refusal::overloaded(Limit::Conversion)))
+                } else if to == coordinator {
+                    let span = span(trace, purpose.into(), mutation.write.keyspace, mutation.write.token);
+                    cx.report.begin_span(cx.now, SpanKey::Write(waiter), span);
+                    replica.write(cx, mutation).inspect(|it| cx.report.end_write_span(cx.now, waiter, it))
+                } else {
+                    let sent = cx.write_remote(to, mutation, time_left_ms, trace.as_ref());
+                    sent.err().map(WriteResult::Refused)
+                };
                 if let Some(result) = result {
                     self.on_write_result(cx.now, cx.peers, WriteReply { from: to, handle, result });
                 }
+            }
+            Effect::Read { to, handle, keyspace, ref key, if_behind, .. }
+                if self.reads_past_runner(cx, handle, (keyspace, key), if_behind) =>
+            {
+                self.refuse_read(cx, to, handle);
             }
             Effect::Read { to, handle, keyspace, key, token, full, if_behind, deadline }
                 if to != coordinator =>
@@ -76,8 +78,7 @@ impl Requests {
                 });
             }
             Effect::Read { handle, keyspace, key, token, full, if_behind, .. } => {
-                let trace = self.trace_of(cx.report, handle.raw());
-                let reply = ReplyTo::Coordinator(handle);
+                let (reply, trace) = (ReplyTo::Coordinator(handle), self.trace_of(cx.report, handle.raw()));
                 let span = span(trace, SpanKind::Read, keyspace, token);
                 cx.report.begin_span(cx.now, SpanKey::Read(reply), span);
                 replica.reads.queue(LocalRead { keyspace, token, key, full, if_behind, reply });
@@ -104,13 +105,39 @@ impl Requests {
         }
     }
 
-    /// Whether a client's write began while its keyspace was ordinary, and that is serial now. Members end such writes in time, but
-    /// a node that is joining or was removed may learn of all steps at once.
-    fn is_from_before_conversion(&self, cx: &Context, handle: WriteHandle, mutation: &Mutation) -> bool {
+    /// Whether a client's write began while its keyspace was ordinary, and that is serial now. The cache of the runner would hide it.
+    ///
+    /// Members end such writes before a conversion, but a node that is joining or was removed may learn of all steps at once. So may
+    /// any node that was away while the keyspace was dropped and created again. The coordinator knows whether it has sent the write
+    /// before, and then reports it as indeterminate.
+    fn writes_past_runner(&self, cx: &Context, handle: WriteHandle, mutation: &Mutation) -> bool {
         mutant!(conversion::ConvertedWithoutSeal => return false);
         mutation.purpose == Purpose::Write
             && cx.topology.is_left_to_runner(mutation.write.keyspace, &mutation.write.key)
             && !matches!(self.coordinator.owner_of(handle.raw()), Some(Owner::Runner(_)))
+    }
+
+    /// The same for a read, which would miss the writes that are only in the journal.
+    ///
+    /// Only an explanation begins by asking incomplete copies, and it must show the records as they are. Any other read does so after
+    /// the answer of a replica, and gets none under this topology.
+    #[inline]
+    fn reads_past_runner(
+        &self,
+        cx: &Context,
+        handle: ReadHandle,
+        (keyspace, key): (KeyspaceId, &[u8]),
+        if_behind: IfBehind,
+    ) -> bool {
+        cx.topology.is_left_to_runner(keyspace, key)
+            && if_behind != IfBehind::Answer
+            && !matches!(self.coordinator.owner_of(handle.raw()), Some(Owner::Runner(_) | Owner::Watch(_)))
+    }
+
+    #[cold]
+    fn refuse_read(&mut self, cx: &Context, from: NodeId, handle: ReadHandle) {
+        let result = ReadResult::Refused(Refusal::overloaded(Limit::Conversion));
+        self.on_read_reply(cx, ReadReply { from, handle, result });
     }
 
     fn propose_locally(
