@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use quorate_sim::plan::Forced;
 
 use super::{PageArgs, duration};
 
@@ -62,6 +63,9 @@ pub struct SimShape {
     /// Number of nodes in a random run [default: random]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(3..=32))]
     pub nodes: Option<u64>,
+    /// Features that random plans must or must not have, such as serial,burst,no-faults
+    #[arg(long, value_name = "FEATURES")]
+    pub with: Option<Forced>,
 }
 
 /// `sim replay`

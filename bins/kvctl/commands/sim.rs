@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_sim::plan::{Plan, PlanInvalid, RUN_MS_MAX, SeedRange, Shape};
+use quorate_sim::plan::{FIRST_CURRENT_SEED, Forced, Plan, PlanInvalid, RUN_MS_MAX, Shape};
 use quorate_sim::run::{Report, run as run_plan, run_observed, silence_panics};
 use quorate_sim::scenarios::{Scenario, all};
 use quorate_sim::shrink::shrink;
@@ -52,6 +52,7 @@ struct Job {
     plans: Vec<(String, Plan)>,
     seeds: std::ops::Range<u64>,
     shape: Shape,
+    forced: Option<Forced>,
 }
 
 impl Job {
@@ -75,13 +76,15 @@ impl Job {
         if !args.watch && (args.page.open || args.page.port.is_some()) {
             return Err(Refusal::new("--open and --port need --watch").try_this("the same with --watch"));
         }
-        Ok(Job { name: args.scenario.clone(), plans, seeds: from..to, shape })
+        Ok(Job { name: args.scenario.clone(), plans, seeds: from..to, shape, forced: args.shape.with })
     }
 
     /// The plans of all runs, with the names of their variants.
     fn plans(&self) -> impl Iterator<Item = (&str, Plan)> {
-        let random =
-            self.plans.is_empty().then(|| self.seeds.clone().map(|seed| ("", Plan::draw(seed, self.shape))));
+        let random = self
+            .plans
+            .is_empty()
+            .then(|| self.seeds.clone().map(|seed| ("", draw(seed, self.shape, self.forced))));
         let variants = self.plans.iter().flat_map(|(name, plan)| {
             self.seeds.clone().map(|seed| (name.as_str(), Plan { seed, ..plan.clone() }))
         });
@@ -100,9 +103,10 @@ impl Job {
             (self.run_many(args.jobs, screen)?, Vec::new())
         };
         results.took = begun.elapsed();
-        let [first, last] = [self.seeds.start, self.seeds.end.saturating_sub(1)].map(SeedRange::of);
-        results.range = (self.plans.is_empty() && first == last).then_some(first);
-        results.has_usual_shape = self.shape == Shape::default();
+        results.is_random = self.plans.is_empty();
+        results.has_floors = results.is_random
+            && self.seeds.start >= FIRST_CURRENT_SEED
+            && (self.shape, self.forced) == (Shape::default(), None);
         let name = self.name.as_deref();
         let again = self.again(results.reports.first().map(|report| report.seed));
         let is_printed = self.plans.first().is_some_and(|(_, plan)| plan.is_scenario()) && self.runs() == 1;
@@ -170,7 +174,8 @@ impl Job {
             format!("kvctl sim run {name} --seed {seed}")
         } else {
             let nodes = self.shape.nodes.map_or(String::new(), |nodes| format!(" --nodes {nodes}"));
-            format!("kvctl sim replay {seed} --until {}ms{nodes}", self.shape.run_ms)
+            let with = self.forced.map_or(String::new(), |forced| format!(" --with={forced}"));
+            format!("kvctl sim replay {seed} --until {}ms{nodes}{with}", self.shape.run_ms)
         })
     }
 }
@@ -185,10 +190,10 @@ struct Results {
     /// The hash of the last run's trace.
     hash: u64,
     took: Duration,
-    /// The range of all seeds, if the plans are random.
-    range: Option<SeedRange>,
-    /// Whether the plans have the shape for which the floors of the rules were recorded.
-    has_usual_shape: bool,
+    /// Whether the plans are random.
+    is_random: bool,
+    /// Whether they are those for which the floors of the rules were recorded.
+    has_floors: bool,
 }
 
 impl Results {
@@ -244,7 +249,14 @@ fn collect_reports(
 /// The default virtual duration of random plans.
 const RUN_TIME_DEFAULT: Duration = Duration::from_secs(20);
 
+fn draw(seed: u64, shape: Shape, forced: Option<Forced>) -> Plan {
+    forced.map_or_else(|| Plan::draw(seed, shape), |forced| Plan::draw_with(seed, shape, forced))
+}
+
 fn shape_of(shape: SimShape) -> Result<Shape, Refusal> {
+    if shape.nodes.is_some() && shape.with.is_some_and(|forced| !forced.allows_nodes()) {
+        return Err(Refusal::new("a plan with data centres draws its own nodes").try_this("without --nodes"));
+    }
     let run_ms = shape.until.unwrap_or(RUN_TIME_DEFAULT).as_millis();
     match u64::try_from(run_ms) {
         Ok(run_ms) if (1..=RUN_MS_MAX).contains(&run_ms) => {
@@ -257,7 +269,11 @@ fn shape_of(shape: SimShape) -> Result<Shape, Refusal> {
 
 /// The plan of a scenario or file. `shape` only applies to random plans.
 fn find_scenario(name: &str, shape: SimShape) -> Result<Plan, Refusal> {
-    let given = [("--until", shape.until.is_some()), ("--nodes", shape.nodes.is_some())];
+    let given = [
+        ("--until", shape.until.is_some()),
+        ("--nodes", shape.nodes.is_some()),
+        ("--with", shape.with.is_some()),
+    ];
     if let Some((flag, _)) = given.into_iter().find(|(_, is_given)| *is_given) {
         return Err(Refusal::new(format!("{flag} applies to random plans only, not to {name}")).try_this(
             format!("without {flag}; or the plan in a file, with another `run_ms` or `cluster.nodes`"),
@@ -276,7 +292,7 @@ fn find_scenario(name: &str, shape: SimShape) -> Result<Plan, Refusal> {
 /// The plan of a seed, scenario or file.
 fn find_plan(what: &str, shape: SimShape) -> Result<Plan, Refusal> {
     match what.parse() {
-        Ok(seed) => Ok(Plan::draw(seed, shape_of(shape)?)),
+        Ok(seed) => Ok(draw(seed, shape_of(shape)?, shape.with)),
         Err(_) => find_scenario(what, shape),
     }
 }

@@ -30,7 +30,8 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
         let lost_disks = register.losses.count_between(write.begun, Mono(u64::MAX));
         let needed = register.quorums.copies_at_end(ack.required).saturating_sub(lost_disks);
         let survival = reads.survival(register, write);
-        let check_copies = needed > 0 && !copies.is_empty();
+        // The write of a serial keyspace may be only in its journal.
+        let check_copies = needed > 0 && !copies.is_empty() && !register.is_serial_at(ack.at);
         if survival == Survival::NeverRead && !check_copies {
             continue;
         }

@@ -110,7 +110,7 @@ struct Ops {
     indexes: Vec<usize>,
     /// Whether a value may come from several unanswered writes.
     is_ambiguous: bool,
-    /// Whether reads are left out that found nothing where a deletion may have been purged, or kept by a round.
+    /// Whether reads are left out that found nothing where a deletion may have been purged or kept by a round, or the key evicted.
     has_unknown_reads: bool,
 }
 
@@ -137,7 +137,8 @@ impl Ops {
                 by_answer.is_none() && read.version.is_some_and(|version| register.may_be_ballot(version));
             let by_value = || sources.of(read).filter(|_| is_of_round)?.version();
             let version = by_answer.or_else(by_value).or(read.version);
-            if read.value().is_none() && (is_of_round || (version.is_none() && read.purged.is_some())) {
+            let is_gone = version.map_or(read.purged.is_some(), |version| register.may_be_eviction(version));
+            if read.value().is_none() && (is_of_round || is_gone) {
                 ops.has_unknown_reads = true;
                 continue;
             }
@@ -215,7 +216,7 @@ fn ended(write: &Write<'_>, until: Mono) -> Option<u64> {
 }
 
 /// The operations on a key, with a number for each value. Deleted and missing values are 0. Reads that may have found an
-/// expired value are left out.
+/// expired or evicted value are left out.
 fn ops_by_value(register: &Register<'_>, until: Mono) -> Vec<RegisterOp> {
     let mut values = Numbers::default();
     let mut number = |value: Option<&Value>| values.number(value.map(Value::hash));
@@ -227,7 +228,7 @@ fn ops_by_value(register: &Register<'_>, until: Mono) -> Vec<RegisterOp> {
     let has_expiry = register.writes.iter().any(|write| write.expires);
     let is_expired = |read: &&Read<'_>| {
         let may_be = read.version.is_some() || (has_expiry && read.purged.is_some());
-        read.record.is_none() && read.kind != ReadKind::Tombstone && may_be
+        read.record.is_none() && (register.is_in_cache || (read.kind != ReadKind::Tombstone && may_be))
     };
     for read in reads_until(register, until).filter(|read| !is_expired(read)) {
         let (begun, ended) = (read.begun.0, Some(read.ended.0));

@@ -13,6 +13,7 @@
 //!   reads that begin before the acknowledgement and return another version than that has.
 //! - A round of compare-and-set may miss a write below a majority, and then gives the older value a new version. That
 //!   includes a local majority outside the home.
+//! - A cache may evict any key, so only versions tell whether a read may find nothing there.
 //! - Stand-ins overlap with nothing. A lost disk takes one replica from each overlap that spans its loss.
 //!
 //! O(n log n). Source: Lamport, On Interprocess Communication (1986), regular and atomic registers.
@@ -131,6 +132,9 @@ impl<'a, 'b> Replacements<'a, 'b> {
 
     /// The last write that `read` must see, if everything is replaced that explains why it finds nothing.
     fn of_nothing(&self, read: &Read<'_>) -> Option<Span> {
+        if self.register.is_in_cache {
+            return None;
+        }
         let survives = |later: &Span| self.survives_rounds(*later, read);
         let mut removals = self.removals.before(Mono(read.ended.0.saturating_add(1)));
         let are_replaced =

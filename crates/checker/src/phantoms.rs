@@ -7,7 +7,9 @@
 //!   seen under its earlier version;
 //! - a round gives the version of its ballot to the value that it makes or keeps, and a tombstone to a key without one.
 //!   A put that has expired before its round becomes a tombstone;
-//! - a value on an older copy of a disk becomes a tombstone with the same version, if its deletion was purged meanwhile.
+//! - a value on an older copy of a disk becomes a tombstone with the same version, if its deletion was purged meanwhile;
+//! - a cache has marks that no client has asked for. A read reports them as *not found*, and never as *deleted*;
+//! - a serial keyspace does not show whether another request has changed the expiry of a value.
 //!
 //! Source: Jepsen's "garbage reads"; a retry that got a new version, and so was one write under two versions.
 
@@ -84,23 +86,17 @@ fn check_one(findings: &mut Findings, register: &Register<'_>, writes: &mut Writ
     let key = Some(register.key);
     let ops = |write: Option<usize>| seen.op.into_iter().chain(write).collect::<Vec<usize>>();
     let who = || seen.op.map_or_else(|| "a replica".to_owned(), |op| format!("#{}", register.id(op)));
-    // A mark names no node, so one truncation may end with the mark that another had at first.
-    let may_have_had_it = |other: &Write<'_>| {
-        let is_later = other.version().is_none_or(|version| version > seen.version);
-        other.truncates && other.may_exist && other.begun <= seen.at && is_later
-    };
+    if register.may_be_eviction(seen.version) && seen.value().is_none() {
+        if seen.is_tombstone && seen.op.is_some() {
+            findings.violation(key, &ops(None), || format!("{} finds an evicted key deleted", who()));
+        }
+        return;
+    }
     if let Some(write) = writes.by_version.get(&seen.version) {
-        if write.truncates && seen.is_tombstone && register.writes.iter().any(may_have_had_it) {
+        if seen.is_tombstone && may_be_tombstone(register, write, seen) {
             return;
         }
-        if write.expires && seen.is_tombstone && register.may_be_ballot(seen.version) {
-            return;
-        }
-        let is_outdated = || register.purged_by(seen.at) > Some(seen.version);
-        if seen.is_tombstone && register.losses.count_before(seen.at) > 0 && is_outdated() {
-            return;
-        }
-        if let Some(wrong) = contradiction(write, seen) {
+        if let Some(wrong) = contradiction(register, write, seen) {
             findings.violation(key, &ops(Some(write.op)), || {
                 format!("{} has {} of #{}, {wrong}", who(), seen.version, register.id(write.op))
             });
@@ -147,6 +143,18 @@ fn check_one(findings: &mut Findings, register: &Register<'_>, writes: &mut Writ
     }
 }
 
+/// Whether one of the exceptions explains the tombstone `seen`, which has the version of `write`.
+fn may_be_tombstone(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'_>) -> bool {
+    // A mark names no node, so one truncation may end with the mark that another had at first.
+    let may_have_had_it = |other: &Write<'_>| {
+        let is_later = other.version().is_none_or(|version| version > seen.version);
+        other.truncates && other.may_exist && other.begun <= seen.at && is_later
+    };
+    (write.truncates && register.writes.iter().any(may_have_had_it))
+        || (write.expires && register.may_be_ballot(seen.version))
+        || (register.losses.count_before(seen.at) > 0 && register.purged_by(seen.at) > Some(seen.version))
+}
+
 /// Why a value can't be from `write`, the first write of that value.
 fn why_not(register: &Register<'_>, write: Option<&Write<'_>>) -> String {
     let Some(write) = write else { return "which was never written".to_owned() };
@@ -163,7 +171,7 @@ fn round_may_have(register: &Register<'_>, same_value: &[&Write<'_>], seen: &See
     if seen.is_tombstone {
         return register.writes.first().is_some_and(|write| write.begun <= seen.at);
     }
-    same_value.iter().any(|write| contradiction(write, seen).is_none())
+    same_value.iter().any(|write| contradiction(register, write, seen).is_none())
 }
 
 /// Whether `seen` may be `write` under a version that its coordinator assigned before the one that it answered.
@@ -177,7 +185,7 @@ fn had_earlier_version(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'
 }
 
 /// How `seen` differs from `write`, which has its version.
-fn contradiction(write: &Write<'_>, seen: &Seen<'_>) -> Option<String> {
+fn contradiction(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'_>) -> Option<String> {
     if seen.at < write.begun {
         return Some("which had not begun".to_owned());
     }
@@ -194,7 +202,7 @@ fn contradiction(write: &Write<'_>, seen: &Seen<'_>) -> Option<String> {
         return Some(format!("with another value: {value}"));
     }
     let is_other = match write.written {
-        _ if record.expiry_version.is_some() => false,
+        _ if record.expiry_version.is_some() || register.becomes_serial() => false,
         Some(Outcome::Written { expires_at_ms, .. }) if *expires_at_ms != record.expires_at_ms => true,
         _ => !write.expires && record.expires_at_ms.is_some(),
     };

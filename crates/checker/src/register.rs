@@ -6,6 +6,13 @@
 //! A range does not say why a key is absent, so it counts as if it had any such write that has begun.
 //!
 //! The truncation of a keyspace counts as a deletion of each of its keys.
+//!
+//! An eviction from a cache is a truncation that no client has asked for, so a cache may show any mark at any time. A read that
+//! finds nothing must still name a mark that is at least as new as what it misses, unless such a mark was seen before.
+//!
+//! Once a keyspace is serial, a write waits for a majority at most, and a get returns every acknowledged write, as one at ALL does. It
+//! need not say why a key is absent. A deletion that finds no value writes nothing, and counts as a read. The commits are rounds
+//! whose ballots are not known.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,6 +37,7 @@ pub(super) struct Register<'a> {
     pub(super) history: &'a History,
     pub(super) promise: &'a Promise,
     pub(super) quorums: &'a Quorums,
+    pub(super) is_in_cache: bool,
     /// Lost disks of its replicas; of all nodes, if the history does not tell which are its replicas.
     pub(super) losses: DiskLosses,
     /// Lost disks of all nodes.
@@ -207,6 +215,7 @@ impl<'a> Register<'a> {
             history,
             promise: history.promise_of(key),
             quorums,
+            is_in_cache: history.is_cache(history.keys()[key as usize].keyspace),
             losses: losses.of_nodes(|node| quorums.scope.contains(node)).repeated(quorums.copies_per_disk()),
             all_losses: losses,
             writes: Vec::new(),
@@ -240,7 +249,8 @@ impl<'a> Register<'a> {
         let after = if clocks_moved { Duration::ZERO } else { delays * PURGE_DELAY_MIN };
         let purged = |write: &&Write<'_>| write.may_remove();
         let purge = |write: &Write<'_>| (write.begun + after, self.last_version(write));
-        self.purges = self.writes.iter().filter(purged).map(purge).chain(self.removals_by_rounds()).collect();
+        self.purges =
+            self.writes.iter().filter(purged).map(purge).chain(self.unrequested_removals()).collect();
         self.purges.sort_unstable();
         let mut newest = None;
         for (_, version) in &mut self.purges {
@@ -250,8 +260,11 @@ impl<'a> Register<'a> {
         for at in 0..self.reads.len() {
             // Where nothing newer is, the version of a truncation is returned.
             let Read { kind, version, ended, .. } = self.reads[at];
-            if kind == ReadKind::Scan && version.is_none() {
-                self.reads[at].purged = self.removed_by(ended);
+            if self.is_serial_at(ended) && version.is_none_or(is_truncation) {
+                self.reads[at].purged = self.removed_by(ended).max(self.purged_by(ended));
+            } else if kind == ReadKind::Scan && version.is_none() {
+                self.reads[at].purged =
+                    if self.is_in_cache { Some(UNKNOWN_VERSION) } else { self.removed_by(ended) };
             } else if version.is_none_or(is_truncation) {
                 self.reads[at].purged = self.purged_by(ended);
             }
@@ -278,8 +291,8 @@ impl<'a> Register<'a> {
         }
     }
 
-    /// The tombstones and expiring values that were seen with the version of a round that kept them, and when.
-    fn removals_by_rounds(&self) -> Vec<(Mono, Version)> {
+    /// The evictions that were seen, and the tombstones and expiring values with the version of a round that kept them, and when.
+    fn unrequested_removals(&self) -> Vec<(Mono, Version)> {
         let is_removal = |record: &StoredRecord| record.value.is_none() || record.expires_at_ms.is_some();
         let reads = self.reads.iter().filter(|read| read.record.is_none_or(is_removal));
         let copies = self
@@ -288,7 +301,13 @@ impl<'a> Register<'a> {
             .filter_map(|copy| Some((copy.at, copy.held.as_ref().filter(|it| is_removal(it))?.version)));
         let answered: BTreeSet<Version> = self.writes.iter().flat_map(Write::versions).collect();
         let seen = reads.filter_map(|read| Some((read.ended, read.version?))).chain(copies);
-        seen.filter(|(_, version)| !answered.contains(version) && self.may_be_ballot(*version)).collect()
+        let is_of_round = |version: Version| !answered.contains(&version) && self.may_be_ballot(version);
+        seen.filter(|(_, version)| is_of_round(*version) || self.may_be_eviction(*version)).collect()
+    }
+
+    /// Whether `version` may be the mark of an eviction.
+    pub(super) fn may_be_eviction(&self, version: Version) -> bool {
+        self.is_in_cache && is_truncation(version)
     }
 
     /// Whether the key may have had a round that read no majority of the replicas in this scope.
@@ -299,8 +318,17 @@ impl<'a> Register<'a> {
 
     /// Whether a round may have given `version` to the key.
     pub(super) fn may_be_ballot(&self, version: Version) -> bool {
+        let is_listed = |ballots: &BTreeSet<Timestamp>| ballots.contains(&version.timestamp);
         !is_truncation(version)
-            && self.history.ballots(self.key).is_none_or(|ballots| ballots.contains(&version.timestamp))
+            && (self.becomes_serial() || self.history.ballots(self.key).is_none_or(is_listed))
+    }
+
+    pub(super) fn is_serial_at(&self, time: Mono) -> bool {
+        self.history.is_serial_at(self.history.keys()[self.key as usize].keyspace, time)
+    }
+
+    pub(super) fn becomes_serial(&self) -> bool {
+        self.is_serial_at(Mono(u64::MAX))
     }
 
     /// The newest deletion, or value with an expiry, that may have been purged by `at`.
@@ -315,10 +343,11 @@ impl<'a> Register<'a> {
         if has_nothing(copy) { version.max(self.purged_by(copy.at)) } else { version }
     }
 
-    /// Whether the record that a replica held `before` may have been purged by the time of `copy`.
+    /// Whether the record that a replica held `before` may have been purged by the time of `copy`. A newer expiry does not keep a
+    /// deleted value.
     pub(super) fn may_be_purged(&self, before: &StoredRecord, copy: &ReplicaCopy) -> bool {
         has_nothing(copy)
-            && (Some(before.newest()) <= self.purged_by(copy.at) || self.may_be_ruled_out(before))
+            && (Some(before.version) <= self.purged_by(copy.at) || self.may_be_ruled_out(before))
     }
 
     /// Whether a later round may have found the key empty, and replaced `record` by a tombstone that was never observed.
@@ -336,7 +365,10 @@ impl<'a> Register<'a> {
     }
 
     fn add_op(&mut self, at: usize, op: &'a Op) {
-        if op.is_write() {
+        let finds_nothing = |answer: &Answer| {
+            matches!(answer.outcome, Outcome::NotFound { .. }) && self.is_serial_at(answer.at)
+        };
+        if op.is_write() && !op.answers.iter().any(finds_nothing) {
             self.add_write(at, op);
             return;
         }
@@ -344,6 +376,10 @@ impl<'a> Register<'a> {
             let (version, record, kind) = match &answer.outcome {
                 Outcome::Found(record) => (Some(record.version), Some(record), ReadKind::Get),
                 Outcome::Deleted { version } => (Some(*version), None, ReadKind::Tombstone),
+                // A serial keyspace reports a deletion like an expired value.
+                Outcome::NotFound { expired: Some(version) } if self.is_serial_at(answer.at) => {
+                    (Some(*version), None, ReadKind::Tombstone)
+                }
                 Outcome::NotFound { expired } => (*expired, None, ReadKind::Get),
                 _ => continue,
             };
@@ -366,14 +402,25 @@ impl<'a> Register<'a> {
         kind: ReadKind,
     ) {
         let op = &self.history.ops()[at];
-        let Some(required) = self.quorums.required(op.level, answer.coordinator.or(op.coordinator)) else {
+        let sees_all = kind != ReadKind::Scan && self.is_serial_at(op.begun);
+        let reached = if sees_all { Consistency::All } else { self.level_reached(op, answer) };
+        let Some(required) = self.quorums.required(reached, answer.coordinator.or(op.coordinator)) else {
             return;
         };
         let (begun, ended, level) = (op.begun, answer.at, op.level);
         self.reads.push(Read { op: at, begun, ended, level, required, version, purged: None, record, kind });
     }
 
+    /// The level that `op` has reached if `answer` is a success.
+    fn level_reached(&self, op: &Op, answer: &Answer) -> Consistency {
+        let required = |level| self.quorums.required(level, answer.coordinator.or(op.coordinator));
+        let is_lowered = self.is_serial_at(answer.at) && required(op.level) > required(Consistency::Quorum);
+        if is_lowered { Consistency::Quorum } else { op.level }
+    }
+
     fn add_write(&mut self, at: usize, op: &'a Op) {
+        let (quorums, level) =
+            (self.quorums, op.answers.first().map_or(op.level, |it| self.level_reached(op, it)));
         let known = op.retry_of.and_then(|first| self.writes.binary_search_by_key(&first, |w| w.op).ok());
         let index = known.unwrap_or_else(|| {
             self.writes.push(Write::new(at, op));
@@ -382,8 +429,7 @@ impl<'a> Register<'a> {
         let write = &mut self.writes[index];
         let refused = op.answers.iter().filter(|answer| answer.outcome.is_refusal()).count();
         write.may_exist |= refused == 0 || refused < op.answers.len() || refused <= op.duplicates as usize;
-        let required =
-            |answer: &Answer| self.quorums.required(op.level, answer.coordinator.or(op.coordinator));
+        let required = |answer: &Answer| quorums.required(level, answer.coordinator.or(op.coordinator));
         let of_attempt =
             op.answers.first().map_or_else(|| self.quorums.required(op.level, op.coordinator), required);
         write.required = write.required.min(of_attempt.unwrap_or(0));

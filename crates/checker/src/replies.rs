@@ -1,7 +1,8 @@
 //! Each request gets one answer.
 //!
 //! - No answer without a request, and no more answers than the request had copies.
-//! - The answer fits the request; *written* has as many acknowledgements as the level needs.
+//! - The answer fits the request; *written* has as many acknowledgements as the level needs. A serial keyspace ignores the
+//!   level, and answers the deletion of an absent key with *not found*.
 //! - Once the history has a *drained* event, every request is answered, unless its coordinator has stopped since.
 //!
 //! Source: riak 82eb70de, a request that was forwarded twice and never answered.
@@ -41,8 +42,9 @@ fn violation(history: &History, op: &Op, quorums: &Quorums) -> Option<String> {
     if op.answers.is_empty() && must_be_answered(history, op) {
         return Some("no answer, and its coordinator did not stop".to_owned());
     }
-    let n = quorums.n_max;
+    let (n, is_serial_at) = (quorums.n_max, |time| history.is_serial_at(op.keyspace, time));
     op.answers.iter().find_map(|answer| match &answer.outcome {
+        Outcome::NotFound { .. } if matches!(op.kind, OpKind::Delete(_)) && is_serial_at(answer.at) => None,
         outcome if !fits(op, outcome) => {
             Some(format!("an answer to another kind of request: {}", outcome.kind()))
         }
@@ -50,7 +52,7 @@ fn violation(history: &History, op: &Op, quorums: &Quorums) -> Option<String> {
             let is_needed = |n| op.level.required(n).ok() == Some(usize::from(*required));
             // With data centres, the number also depends on the coordinator and the home.
             let fits_level = quorums.scope != Scope::Single || (quorums.n_min..=n).any(is_needed);
-            let enough = acked >= required && *required > 0 && fits_level;
+            let enough = acked >= required && *required > 0 && (fits_level || is_serial_at(answer.at));
             (!enough).then(|| {
                 format!("written with {acked} of {required} acknowledgements at {} of n = {n}", op.level)
             })

@@ -8,7 +8,8 @@
 //! - nodes that lost their disk, because the durable ceiling of their clock was on it;
 //! - versions above one from the future, which do not come from a clock. Replicas that hold the future version order
 //!   them;
-//! - truncations, whose versions name no node.
+//! - truncations, whose versions name no node;
+//! - serial keyspaces, whose versions follow their journal.
 //!
 //! Source: Kulkarni et al. 2014; Garage c82d91c6, where a clock that ran backwards made a delete older than its put.
 
@@ -38,7 +39,7 @@ impl Stamps {
         let mut by_node: BTreeMap<NodeId, Vec<Stamp>> = BTreeMap::new();
         for write in register.writes.iter().filter(|write| !write.truncates) {
             let Some((version, answered)) = write.version else { continue };
-            if !FutureStamps::issued(version.timestamp) {
+            if !FutureStamps::issued(version.timestamp) && !register.is_serial_at(answered) {
                 let stamp = Stamp { begun: write.begun, answered, version, op: write.op };
                 by_node.entry(version.node).or_default().push(stamp);
             }

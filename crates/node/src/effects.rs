@@ -10,7 +10,8 @@ use std::fmt;
 use quorate_coordinator::{Environment, Origin};
 use quorate_membership::TopologyInvalid;
 use quorate_serial::Execution;
-use quorate_store::{Fetch, Hint, HintNumber};
+use quorate_store::Fetch;
+use quorate_store::internal::HintCommand;
 use quorate_types::{NodeId, prefetch_after};
 use quorate_wire::internal::Response;
 use quorate_wire::{ChangeRefused, PeerMessage};
@@ -138,34 +139,6 @@ pub struct TopologyState {
     pub number: u64,
     /// The payload of the file `topology`.
     pub payload: Vec<u8>,
-}
-
-/// A command for the hint logs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum HintCommand {
-    /// Store a hint; answered, with others, by `HintsStored`.
-    Append {
-        /// The target node.
-        target: NodeId,
-        /// The hint.
-        hint: Hint,
-    },
-    /// Read hints; answered by `HintPage` or `HintPageFailed`.
-    ReadPage {
-        /// The target node.
-        target: NodeId,
-        /// Return hints after this one; 0: from the first that was not delivered.
-        after: HintNumber,
-        /// Most bytes, but at least one hint.
-        bytes_max: u32,
-    },
-    /// Delete all hints up to `through`, which were delivered or dropped; answered later by `HintsStored`.
-    Delivered {
-        /// The target node.
-        target: NodeId,
-        /// The last of them.
-        through: HintNumber,
-    },
 }
 
 /// Encoded log records in one buffer.

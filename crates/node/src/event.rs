@@ -14,6 +14,7 @@ use std::fmt;
 use quorate_coordinator::Origin;
 use quorate_serial::Attempt;
 use quorate_store::disk::Runs;
+use quorate_store::internal::{HintBacklog, HintResult};
 use quorate_store::{Fetched, Hint, HintNumber};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
 use quorate_wire::internal::Request;
@@ -103,17 +104,6 @@ impl fmt::Display for DialFailure {
     }
 }
 
-/// The hints on disk for one target.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HintBacklog {
-    /// Undelivered hints on disk.
-    pub durable: u64,
-    /// Their size on disk, bytes.
-    pub bytes: u64,
-    /// When the oldest was stored, wall milliseconds.
-    pub oldest_wall_ms: Option<u64>,
-}
-
 /// An event.
 #[derive(Debug)]
 pub enum Event {
@@ -201,7 +191,7 @@ pub enum Event {
         /// The backlog on disk now.
         backlog: HintBacklog,
     },
-    /// Hints found on disk at the start, or left after a damaged log was set aside; every shard gets this.
+    /// Hints found on disk at the start, or left after a log was set aside or deleted; every shard gets this.
     HintsFound {
         /// The node that they are for.
         target: NodeId,
@@ -230,6 +220,19 @@ pub enum Event {
     Tick,
     /// Refuse new requests; those in flight are finished.
     Drain(Drain),
+}
+
+impl From<HintResult> for Event {
+    fn from(result: HintResult) -> Event {
+        match result {
+            HintResult::Stored { target, settled, refused, backlog } => {
+                Event::HintsStored { target, settled, refused, backlog }
+            }
+            HintResult::Found { target, backlog } => Event::HintsFound { target, backlog },
+            HintResult::Page { target, hints } => Event::HintPage { target, hints },
+            HintResult::PageFailed { target } => Event::HintPageFailed { target },
+        }
+    }
 }
 
 /// The result of a [`LargeRun`](crate::LargeRun).

@@ -1,10 +1,11 @@
 //! One shard of a replica as one machine: events in, effects out.
 //!
-//! Internal to Quorate: its interface may change with any release.
+//! A node runs an [`internal::Shard`] (`shard.rs`) for each of its shards. It coordinates client requests for its partitions
+//! (`quorate-coordinator`), stores this node's copies of them (`quorate-store`), issues timestamps, and manages the links to the
+//! shards of its peers: write batches, acknowledgements, liveness, hints. Input is an `internal::Event` (`event.rs`), output is
+//! `internal::Effects` (`effects.rs`); sockets, files, threads and clocks belong to the driver.
 //!
-//! A [`Shard`] coordinates client requests for its partitions (`quorate-coordinator`), stores this node's copies of them
-//! (`quorate-store`), issues timestamps, and manages the links to the shards of its peers: write batches, acknowledgements,
-//! liveness, hints. Input is an [`Event`], output is [`Effects`]; sockets, files, threads and clocks belong to the driver.
+//! Internal to Quorate: its interface may change with any release.
 //!
 //! ```text
 //!  Request ─► dedupe ─► stamp ─► coordinator ─┬─► own copy ──► log ═ Logged ═► store ─► acked
@@ -13,9 +14,33 @@
 //!  Peer{Writes} ─► checks ─► log ═ Logged ═► store ─► Acks at the end of the tick
 //! ```
 //!
-//! A tick is any number of [`Shard::on_event`] calls and one [`Shard::end_tick`]. The driver then carries out the effects
-//! (sends, log, answers, hints) in batches. [`Shard::next_timer`] returns when a `Tick` is due if nothing else happens.
+//! A tick is any number of `on_event` calls and one `end_tick`. The driver then carries out the effects
+//! (sends, log, answers, hints) in batches. `next_timer` returns when a `Tick` is due if nothing else happens.
 //! The requests of clients pass a [`StartQueue`] first, where they wait while the shard has enough to do.
+//!
+//! It opens no socket, syncs no file and reads no clock: that is the driver (`quorate-server`). Members and keyspaces are
+//! fixed unless it takes part in the agreement (`with_agreement`). Requests are routed by what the links show.
+//!
+//! # Guaranteed
+//! - The same events at the same times give the same effects: nothing depends on a clock, randomness or hash order.
+//! - A record is applied to the store only after it is durable in the log, in log order. A write is acknowledged only
+//!   after that, and never if it was refused, expired or dropped.
+//! - A batch of writes is executed at most once, and each write sent gets exactly one result, even if messages are
+//!   lost, duplicated or reordered.
+//! - Every queue has a named limit; above it the answer is `Overloaded`, at once.
+//! - No timestamp is issued at or above a clock ceiling that is not durable.
+//!
+//! # Not guaranteed
+//! - That a duplicate request is recognised after its session was forgotten, or on another shard.
+//! - That shards agree on liveness: each one judges by its own links.
+//!
+//! Sources: DeCandia et al., Dynamo (SOSP 2007) §4.6 (hinted handoff); Kulkarni et al., Logical Physical Clocks
+//! (2014); Castro and Liskov (OSDI 1999) for the numbered requests of a session.
+//!
+//! # Released wrappers
+//! [`Shard`], [`Event`] and [`Effects`] at the root of this crate keep programs compiling that were written for earlier releases.
+//! No node uses them. They have only the events and effects of clients, links and the log. [`Shard::with_agreement`],
+//! [`Shard::on_event`], [`Shard::end_tick`] and [`Shard::next_timer`] call the methods of the same names.
 //!
 //! ```
 //! use std::{collections::BTreeMap, sync::Arc};
@@ -54,25 +79,6 @@
 //! assert!(matches!(response.body, ResponseBody::Write(WriteOutcome::Written { acked: 1, .. })));
 //! # Ok::<(), quorate_ring::RingError>(())
 //! ```
-//!
-//! It opens no socket, syncs no file and reads no clock: that is the driver (`quorate-server`). Members and keyspaces are
-//! fixed unless it takes part in the agreement ([`Shard::with_agreement`]). Requests are routed by what the links show.
-//!
-//! # Guaranteed
-//! - The same events at the same times give the same effects: nothing depends on a clock, randomness or hash order.
-//! - A record is applied to the store only after it is durable in the log, in log order. A write is acknowledged only
-//!   after that, and never if it was refused, expired or dropped.
-//! - A batch of writes is executed at most once, and each write sent gets exactly one result, even if messages are
-//!   lost, duplicated or reordered.
-//! - Every queue has a named limit; above it the answer is `Overloaded`, at once.
-//! - No timestamp is issued at or above a clock ceiling that is not durable.
-//!
-//! # Not guaranteed
-//! - That a duplicate request is recognised after its session was forgotten, or on another shard.
-//! - That shards agree on liveness: each one judges by its own links.
-//!
-//! Sources: DeCandia et al., Dynamo (SOSP 2007) §4.6 (hinted handoff); Kulkarni et al., Logical Physical Clocks
-//! (2014); Castro and Liskov (OSDI 1999) for the numbered requests of a session.
 
 #![forbid(unsafe_code)]
 
@@ -116,8 +122,8 @@ pub use config::{
 };
 pub use counters::NodeCounters;
 pub use cross_shard::{ActiveTopology, CachePart, CrossShardMessage, Recipient};
-pub use effects::{DownReason, HintCommand, LargeRun, LogBuffer, LogRecord, PeerChange, TopologyState};
-pub use event::{DialFailure, Direction, Drain, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest};
+pub use effects::{DownReason, LargeRun, LogBuffer, LogRecord, PeerChange, TopologyState};
+pub use event::{DialFailure, Direction, Drain, LinkId, LinkLoss, LinkPeer, TracedRequest};
 pub use labels::{LEVELS, Labels};
 pub use number_hasher::NumberHasher;
 pub use peers::liveness::PeerView;
@@ -125,6 +131,8 @@ pub use quorate_antientropy::RepairConfig;
 pub use quorate_membership::{
     Contacts, Founder, KnownContact, LineageGuard, Placement, ReplicaSets, Saved, Topology, TopologyInvalid,
 };
+#[doc(inline)]
+pub use quorate_store::internal::{HintBacklog, HintCommand};
 pub use released::{Effects, Event, Shard};
 pub use replica::headroom::{Fullness, Shortage};
 pub use replica::log_waits::LogWait;

@@ -8,7 +8,7 @@ use quorate_store::Totals;
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::CacheFigures;
 
-use crate::event::HintBacklog;
+use crate::HintBacklog;
 use crate::peers::liveness::PeerView;
 use crate::serial::SerialReport;
 use crate::watches::WatchLoad;

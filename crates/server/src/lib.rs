@@ -63,6 +63,9 @@
 
 #![deny(unsafe_code)]
 
+#[cfg(few_partitions)]
+compile_error!("`few_partitions` is only for the simulator: a server could not read the data of any other");
+
 pub mod config;
 mod connection_id;
 mod disk;

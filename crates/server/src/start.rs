@@ -1,5 +1,15 @@
 //! Starts a node: creates its components one after the other and connects them.
 //!
+//! A node recovers its data in these steps, of which the first three are in `store/disk/recovery.rs`:
+//! 1. It locks the data directory, and checks that it belongs to this node and cluster. Each start increases the node's generation.
+//! 2. It opens the runs that the manifest names, and the log. It refuses a log whose id is not that in the manifest, or which ends
+//!    before the replay point, because LSNs would be used twice.
+//! 3. It sorts the log after the replay point by partition. The number of shards may have changed since the last start.
+//! 4. It starts its clock at the stored ceiling, and begins to serve.
+//! 5. It loads a few partitions at a time and replays their part of the log, first those that requests wait for
+//!    (`store/loading.rs`, `node/loading.rs`).
+//! 6. Meanwhile it reads the hint logs, and sets damaged ones aside. It reports that it has started only when they are read.
+//!
 //! Invariant: a start that fails leaves no thread behind. In the data directory only the generation may have changed,
 //! unless it fails on the hint logs: they are read while the node already serves.
 
@@ -29,6 +39,7 @@ use quorate_store::Store;
 use quorate_store::disk::{
     self, Catalog, Checkpoints, DiskSpace, FirstTopology, Manifest, OpenOptions, Opened, SpaceLimits,
 };
+use quorate_store::internal::Eraser;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wal::Io;
 use tracing::{info, warn};
@@ -37,7 +48,6 @@ use crate::config::Config;
 use crate::config::address::is_hidden;
 use crate::config::security::Exposed;
 use crate::disk::checkpoints::CheckpointThread;
-use crate::disk::erasure::Eraser;
 use crate::disk::hints::{HintThread, HintsOpening};
 use crate::disk::readers::Readers;
 use crate::disk::topology;
@@ -376,7 +386,8 @@ impl Starter<'_> {
         let (node, io, dir) = (Arc::clone(state), Arc::clone(self.io), self.setup.data_dir.clone());
         let save = move || topology::save_all(&node, &*io, &dir, &states);
         threads.others.push(("the topology thread", state.spawn("topology", save)?));
-        let eraser = Eraser::new(state, self.io, &self.setup.data_dir);
+        let (io, dir, erasures) = (Arc::clone(self.io), &self.setup.data_dir, &state.storage.erasures);
+        let eraser = Eraser::open(io, dir, state.identity.node, state.clock.now(), erasures);
         let checkpoints =
             threads.checkpoints.insert(CheckpointThread::start(state, checkpoints, eraser)?).requests.clone();
         let driver =

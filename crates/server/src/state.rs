@@ -7,7 +7,6 @@ pub(crate) mod clock;
 pub(crate) mod counters;
 pub(crate) mod descriptors;
 pub(crate) mod disk_space;
-pub(crate) mod erasures;
 pub(crate) mod events;
 pub(crate) mod fault;
 pub(crate) mod first_dials;

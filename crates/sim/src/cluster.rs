@@ -19,6 +19,7 @@ mod changes;
 pub mod client;
 mod control;
 mod datacenters;
+mod disk_threads;
 mod disks;
 mod executions;
 mod hint_writer;
@@ -41,13 +42,14 @@ mod storage;
 mod tasks;
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::Topology;
 use quorate_node::internal::Effects;
 use quorate_store::DiskError;
 use quorate_transport::memory::{LinkFaults, Network};
-use quorate_types::{Mono, NodeId};
+use quorate_types::{KeyspaceId, Mono, NodeId};
 use quorate_wal::testkit::SimIo;
 
 use crate::clocks::ClockError;
@@ -69,6 +71,7 @@ pub(crate) use disks::{files, is_run};
 pub(crate) use inspect::{Contents, counter_names};
 use invariants::Invariants;
 pub(crate) use invariants::counted_groups;
+pub(crate) use kinds::REUSED_KEYSPACE;
 pub use kinds::{KeyspaceKind, Kinds};
 use links::Links;
 pub(crate) use machine::DiskEvent;
@@ -81,7 +84,6 @@ pub(crate) use process::RESERVE_BYTES;
 use process::{Process, Start};
 use replica::Replicas;
 use responses::Clients;
-use run_files::{schedule_interval, schedule_space_check};
 pub(crate) use spec::{CACHE_BYTES_MAX, REPAIR_INTERVAL_MS, WATCH_BYTES_MAX};
 pub use spec::{ClusterSpec, KeyspaceSpec, Tuning};
 pub(crate) use start_queues::ClientKind;
@@ -333,12 +335,28 @@ impl Cluster {
                 if let Some(held) = self.probe.as_mut().and_then(|probe| probe.held_logs.get_mut(&k)) {
                     return *held = Some(task);
                 }
-                let durable = self.in_process(k, |process, host| process.log.end_batch(host));
-                for (shard, through) in durable.unwrap_or_default() {
-                    self.invariants.on_durable((k, shard), through);
+                self.end_sync(k);
+            }
+            Task::Process { k, work, .. } => {
+                self.in_process(k, |process, host| process.run(host, work));
+                if matches!(work, Work::Merge) {
+                    self.note_durable(k);
                 }
             }
-            Task::Process { k, work, .. } => _ = self.in_process(k, |process, host| process.run(host, work)),
+        }
+    }
+
+    fn end_sync(&mut self, k: usize) {
+        self.in_process(k, |process, host| process.log.end_batch(host));
+        self.note_durable(k);
+        self.in_process(k, Process::continue_after_sync);
+        self.note_durable(k);
+    }
+
+    fn note_durable(&mut self, k: usize) {
+        let durable = self.in_process(k, |process, host| process.log.take_durable(host));
+        for (shard, through) in durable.unwrap_or_default() {
+            self.invariants.on_durable((k, shard), through);
         }
     }
 
@@ -428,34 +446,47 @@ impl Cluster {
     pub fn try_restart(&mut self, k: usize) -> Result<(), DiskError> {
         let machine = &self.replicas[k].machine;
         self.kernel.record(k, 0, "start", [machine.incarnation(), machine.disk().operations()]);
+        let (initial, listed) = (self.invariants.topologies().initial(k), self.replicas[k].listed.clone());
+        let entry = listed
+            .as_ref()
+            .and_then(|it| Some(it.keyspace(KeyspaceId::of_name(REUSED_KEYSPACE))?.spec().clone()));
+        let entries = self.probe.as_ref().and_then(|probe| probe.entries.get(&k));
         let start = Start {
             spec: &self.spec,
             kinds: &self.kinds,
             setup: self.probe.as_ref().map(|probe| &probe.setup),
-            entries: self.probe.as_ref().and_then(|probe| probe.entries.get(&k)).map_or(&[], Vec::as_slice),
+            entries: entries.map_or(entry.as_slice(), Vec::as_slice),
             membership: self.membership,
-            initial: self.invariants.topologies().initial(k),
+            initial: listed.filter(|_| !initial.is_founded()).unwrap_or(initial),
             limits: self.replicas[k].memory_limits(&self.storage),
             storage: &self.storage,
             now: self.now_at(k),
         };
         self.replicas[k].start(&start)?;
         self.in_process(k, |process, host| {
-            schedule_interval(host);
-            schedule_space_check(host, Duration::ZERO);
-            process.hints.report_damaged(host);
             host.kernel.record(
                 k,
                 0,
                 "started",
                 [process.generation().0, process.log.wal().durable_lsn().get()],
             );
-            process.hints.report_found(host);
+            process.files.wake(host);
+            process.hints.start(host);
         });
         self.invariants.on_started(self.kernel.now(), &self.replicas, k);
         self.find_changes(k);
         self.links.dial_all(&mut self.kernel, &self.replicas, k);
         Ok(())
+    }
+
+    /// Gives the configuration of node `k` an entry for [`REUSED_KEYSPACE`], from its next start on.
+    pub(crate) fn configure(&mut self, k: usize, kind: KeyspaceKind) {
+        let mut founders = self.spec.clone().with_nodes(self.spec.nodes - self.membership.spares);
+        let (name, n) = (REUSED_KEYSPACE.to_owned(), founders.nodes.min(3));
+        founders.keyspaces.push(KeyspaceSpec { name, n, ..KeyspaceSpec::default() });
+        let (seed, kinds) = (self.topology().ring().seed(), self.kinds.clone().with(REUSED_KEYSPACE, kind));
+        let listed = self.links.datacenters.first_topology(seed, &founders, &kinds);
+        self.replicas[k].listed = Some(Arc::new(listed.expect("the plan was checked")));
     }
 
     /// [`Cluster::hide`] and [`Cluster::restart`].

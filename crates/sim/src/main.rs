@@ -1,7 +1,6 @@
 //! `cargo run --release -p quorate-sim --features mutants -- mutants [NAME…] [--ranges N] [--seeds N]`: searches for
 //! each planted bug in several ranges of seeds, and prints how many seeds it took, and the violation that showed it.
-//! With `--plan FILE` it runs only that plan, which helps to write a scenario for a bug. Most searches use the basic plans of the
-//! seeds, and `--print-basic SEED` prints such a plan for `kvctl sim replay`.
+//! With `--plan FILE` it runs only that plan, which helps to write a scenario for a bug.
 //!
 //! Exit code 0: all were found in every range; 1: not all; 2: invalid arguments.
 
@@ -12,19 +11,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use quorate_sim::mutants::{Mutant, SEEDS_MAX, Search, search};
-use quorate_sim::plan::{Plan, Shape};
+use quorate_sim::plan::Plan;
 use quorate_sim::run::{run, silence_panics};
 
 /// The default number of ranges.
 const RANGES: u64 = 5;
 
-/// Random plans don't find these reliably. Their scenarios do: see tests/sim/convicted.rs.
-const FOUND_BY_SCENARIO: [Mutant; 2] = [
-    // It needs a backup, a purge and a restore in a row, which takes longer than a random plan.
-    Mutant::Cluster(quorate_types::mutants::Mutant::PurgedSiblingsRestored),
-    // A round must read its key just while the mark is on its way, and no other fault may disturb the round or the truncation.
-    Mutant::Programs(quorate_types::mutants::programs::Mutant::MarkIgnoresRounds),
-];
+/// It needs a backup, a purge and a restore in a row, which takes longer than a random plan. Its scenario finds it: see
+/// tests/sim/convicted.rs.
+const FOUND_BY_SCENARIO: &str = "PurgedSiblingsRestored";
 
 /// The arguments.
 struct Args {
@@ -32,12 +27,10 @@ struct Args {
     ranges: u64,
     seeds_max: u64,
     plan: Option<Plan>,
-    seed_to_print: Option<u64>,
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
-    let mut args =
-        Args { mutants: Vec::new(), ranges: RANGES, seeds_max: SEEDS_MAX, plan: None, seed_to_print: None };
+    let mut args = Args { mutants: Vec::new(), ranges: RANGES, seeds_max: SEEDS_MAX, plan: None };
     if words.next().as_deref() != Some("mutants") {
         return Err("the first argument must be `mutants`".to_owned());
     }
@@ -46,7 +39,6 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
         match word.as_str() {
             "--ranges" => args.ranges = number().ok_or("--ranges must be a number above 0")?,
             "--seeds" => args.seeds_max = number().ok_or("--seeds must be a number above 0")?,
-            "--print-basic" => args.seed_to_print = Some(number().ok_or("--print-basic needs a seed")?),
             "--plan" => args.plan = Some(read_plan(&words.next().ok_or("--plan needs a file")?)?),
             name => {
                 let known = Mutant::all().into_iter().find(|mutant| mutant.to_string() == name);
@@ -56,7 +48,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
     }
     if args.mutants.is_empty() && args.plan.is_none() {
         args.mutants = Mutant::all();
-        args.mutants.retain(|mutant| !FOUND_BY_SCENARIO.contains(mutant) && !mutant.needs_scenario());
+        args.mutants.retain(|mutant| mutant.to_string() != FOUND_BY_SCENARIO && !mutant.needs_scenario());
     }
     Ok(args)
 }
@@ -96,7 +88,8 @@ fn line(mutant: Mutant, args: &Args) -> (String, bool) {
             }
             Search::Missed => seeds.push(u64::MAX),
             Search::Ours(seed) => {
-                return (format!("{mutant:<26} seed {seed} fails without any planted bug"), false);
+                let again = format!("kvctl sim replay {seed} --until 9s --with {}", mutant.features());
+                return (format!("{mutant:<26} a plan fails without any planted bug: {again}"), false);
             }
         }
     }
@@ -111,16 +104,10 @@ fn main() -> ExitCode {
     let args = match parse(std::env::args().skip(1)) {
         Ok(args) => args,
         Err(why) => {
-            eprintln!(
-                "{why}\nusage: mutants [NAME…] [--ranges N] [--seeds N] [--plan FILE] [--print-basic SEED]"
-            );
+            eprintln!("{why}\nusage: mutants [NAME…] [--ranges N] [--seeds N] [--plan FILE]");
             return ExitCode::from(2);
         }
     };
-    if let Some(seed) = args.seed_to_print {
-        print!("{}", Plan::draw_basic(seed, Shape::default()).to_toml());
-        return ExitCode::SUCCESS;
-    }
     silence_panics();
     if let Some(plan) = &args.plan {
         return if finds_all(plan, &args.mutants) { ExitCode::SUCCESS } else { ExitCode::FAILURE };

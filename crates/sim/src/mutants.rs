@@ -8,11 +8,11 @@ use std::fmt;
 
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
-    aside, backlog, cache, conversion, datacenters, load, programs, ranges, redis, serial, watches,
+    aside, backlog, cache, conversion, datacenters, erasure, load, programs, ranges, redis, serial, watches,
 };
 use quorate_wal::mutants as log;
 
-use crate::plan::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Plan, SeedRange, Shape};
+use crate::plan::{FIRST_CURRENT_SEED, Forced, Plan, Shape};
 #[doc(hidden)]
 pub use crate::released::mutants::*;
 use crate::run::{Report, run};
@@ -23,35 +23,76 @@ pub const SEEDS_MAX: u64 = 200;
 const RANGE: u64 = 1_000_000;
 
 /// A planted bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
-    /// Of the coordinator, the node or the store.
-    Cluster(cluster::Mutant),
-    /// Of the execution of programs.
-    Programs(programs::Mutant),
-    /// Of several data centres.
-    Datacenters(datacenters::Mutant),
-    /// Of watches.
-    Watches(watches::Mutant),
-    /// Of the behaviour under load.
-    Load(load::Mutant),
-    /// Of the order that a Redis connection sees.
-    Redis(redis::Mutant),
-    /// Of keyspaces that evict.
-    Cache(cache::Mutant),
-    /// Of serial keyspaces.
-    Serial(serial::Mutant),
-    /// Of how a serial keyspace works off a backlog.
-    Backlog(backlog::Mutant),
-    /// Of purges while a member is set aside.
-    Aside(aside::Mutant),
-    /// Of the steps by which a keyspace becomes serial.
-    Conversion(conversion::Mutant),
-    /// Of ranges in ordered keyspaces.
-    Ranges(ranges::Mutant),
-    /// Of the log.
-    Log(log::Mutant),
+#[derive(Clone, Copy)]
+pub struct Mutant {
+    list: &'static List,
+    index: usize,
 }
+
+/// The bugs of one part of the product.
+struct List {
+    /// The features that a plan needs to find one of them.
+    needs: &'static str,
+    /// Whether each has a scenario, because the plans that find them are slow or rare.
+    has_scenarios: bool,
+    len: usize,
+    name: fn(usize) -> String,
+    run: fn(usize, &Plan) -> Report,
+}
+
+macro_rules! list {
+    ($module:ident, $needs:literal, $has_scenarios:literal) => {
+        list!($module, $needs, $has_scenarios, $module::Mutant::ALL, "")
+    };
+    ($module:ident, $needs:literal, $has_scenarios:literal, $bugs:expr, $prefix:literal) => {
+        List {
+            needs: $needs,
+            has_scenarios: $has_scenarios,
+            len: $bugs.len(),
+            name: |index| format!("{}{:?}", $prefix, $bugs[index]),
+            run: |index, plan| $module::with(Some($bugs[index]), || run(plan)),
+        }
+    };
+}
+
+const LISTS: &[List] = &[
+    list!(cluster, "crashes", false),
+    list!(programs, "atomic,faults", false),
+    list!(erasure, "erasure,faults,no-corruption", false),
+    list!(log, "crashes,no-repair", false, OF_THE_LOG, "wal::"),
+    list!(datacenters, "datacenters", true),
+    list!(watches, "watchers", true),
+    list!(load, "burst", true),
+    list!(redis, "redis,datacenters", true),
+    list!(cache, "cache", true),
+    list!(serial, "serial", true),
+    list!(backlog, "backlog", true),
+    list!(aside, "absence", true),
+    list!(conversion, "conversion", true),
+    list!(ranges, "ordered", true),
+];
+
+/// The features that bugs need in place of those of their list. A word stands for all bugs whose names contain it, and the first
+/// one that fits applies. A bug that has a scenario needs its whole name.
+const NEEDS: &[(&[&str], &str)] = &[
+    (&["GuardOnlyIfConverted"], "reuse,crashes,no-lost-disks,no-corruption,no-changes"),
+    (&["JournalKeyRunsAsOrdinary"], "reuse,lost-disks"),
+    (&["MarkIgnoresRounds"], "truncations,no-faults,no-lasting,no-rolling-restart"),
+    (&["NoHintFor", "HintDeleted", "FailedHint"], "faults,no-crashes,no-repair,no-changes"),
+    (&["Truncation"], "truncations,crashes"),
+    (&["Sibling", "Dots", "Session"], "sessions,crashes"),
+    (&["Linearizable", "StampWithoutAsking"], "linearizable,faults"),
+    (&["LostDiskPromises"], "atomic,lost-disks"),
+    (&["Promise", "RefusedPut", "ChangeMade", "ChangedRead", "MadeWithout", "Condition"], "atomic,crashes"),
+    (&["Purge"], "repair,faults,no-crashes,no-linearizable"),
+    (&["ReadWhileBehind", "CaughtUp", "AdmittedUnnoticed", "LostDiskVotes"], "lost-disks"),
+    (
+        &["OneSet", "FinishWithout", "OlderServed", "Replanning", "Handover", "FloorForgotten"],
+        "changes,faults",
+    ),
+    (&["Merge", "RemovalDropped", "Evicted", "RunNotChecked", "WhileLoading"], "cold-values,crashes"),
+    (&["Checksum"], "corruption"),
+];
 
 /// The bugs of the log that a cluster shows within [`SEEDS_MAX`] seeds. The log's own tests find all of them.
 ///
@@ -72,80 +113,32 @@ const OF_THE_LOG: &[log::Mutant] = &[
 impl Mutant {
     /// All but those of the log, and [`OF_THE_LOG`].
     pub fn all() -> Vec<Mutant> {
-        let of_the_cluster = cluster::Mutant::ALL.iter().copied().map(Mutant::Cluster);
-        let of_programs = programs::Mutant::ALL.iter().copied().map(Mutant::Programs);
-        let of_datacenters = datacenters::Mutant::ALL.iter().copied().map(Mutant::Datacenters);
-        of_the_cluster
-            .chain(of_programs)
-            .chain(of_datacenters)
-            .chain(watches::Mutant::ALL.iter().copied().map(Mutant::Watches))
-            .chain(load::Mutant::ALL.iter().copied().map(Mutant::Load))
-            .chain(redis::Mutant::ALL.iter().copied().map(Mutant::Redis))
-            .chain(cache::Mutant::ALL.iter().copied().map(Mutant::Cache))
-            .chain(serial::Mutant::ALL.iter().copied().map(Mutant::Serial))
-            .chain(backlog::Mutant::ALL.iter().copied().map(Mutant::Backlog))
-            .chain(aside::Mutant::ALL.iter().copied().map(Mutant::Aside))
-            .chain(conversion::Mutant::ALL.iter().copied().map(Mutant::Conversion))
-            .chain(ranges::Mutant::ALL.iter().copied().map(Mutant::Ranges))
-            .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
-            .collect()
+        LISTS.iter().flat_map(|list| (0..list.len).map(move |index| Mutant { list, index })).collect()
     }
 
-    /// Whether it needs data centres, watchers, load, Redis clients, a cache, a serial keyspace, a conversion, an absent member
-    /// or ranges. Few random plans have those, so a scenario must find it.
+    /// Whether a scenario must find it, because the random plans that do are slow or rare.
     pub fn needs_scenario(self) -> bool {
-        matches!(
-            self,
-            Mutant::Datacenters(_)
-                | Mutant::Watches(_)
-                | Mutant::Load(_)
-                | Mutant::Redis(_)
-                | Mutant::Cache(_)
-                | Mutant::Serial(_)
-                | Mutant::Backlog(_)
-                | Mutant::Aside(_)
-                | Mutant::Conversion(_)
-                | Mutant::Ranges(_)
-        )
+        self.list.has_scenarios
+    }
+
+    /// The features of the plans in which it is searched for. They have no costly ones that it does not need.
+    pub fn features(self) -> Forced {
+        let name = self.to_string();
+        let fits = |word: &&str| if self.list.has_scenarios { name == *word } else { name.contains(word) };
+        let mut own = NEEDS.iter().filter(|(words, _)| words.iter().any(fits));
+        let needs = own.next().map_or(self.list.needs, |(_, needs)| needs);
+        needs.parse::<Forced>().expect("the tables name features that can be combined").without_costly()
     }
 
     /// Runs `plan` with only this bug.
     pub fn run(self, plan: &Plan) -> Report {
-        match self {
-            Mutant::Cluster(mutant) => cluster::with(Some(mutant), || run(plan)),
-            Mutant::Programs(mutant) => programs::with(Some(mutant), || run(plan)),
-            Mutant::Datacenters(mutant) => datacenters::with(Some(mutant), || run(plan)),
-            Mutant::Watches(mutant) => watches::with(Some(mutant), || run(plan)),
-            Mutant::Load(mutant) => load::with(Some(mutant), || run(plan)),
-            Mutant::Redis(mutant) => redis::with(Some(mutant), || run(plan)),
-            Mutant::Cache(mutant) => cache::with(Some(mutant), || run(plan)),
-            Mutant::Serial(mutant) => serial::with(Some(mutant), || run(plan)),
-            Mutant::Backlog(mutant) => backlog::with(Some(mutant), || run(plan)),
-            Mutant::Aside(mutant) => aside::with(Some(mutant), || run(plan)),
-            Mutant::Conversion(mutant) => conversion::with(Some(mutant), || run(plan)),
-            Mutant::Ranges(mutant) => ranges::with(Some(mutant), || run(plan)),
-            Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
-        }
+        (self.list.run)(self.index, plan)
     }
 }
 
 impl fmt::Display for Mutant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Mutant::Cluster(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Programs(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Datacenters(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Watches(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Load(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Redis(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Cache(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Serial(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Backlog(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Aside(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Conversion(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Ranges(mutant) => write!(f, "{mutant:?}"),
-            Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
-        }
+        f.pad(&(self.list.name)(self.index))
     }
 }
 
@@ -171,28 +164,10 @@ pub enum Search {
     Ours(u64),
 }
 
-/// Searches for `mutant` in the seeds of a range, in plans that have data centres, watchers or load only if it needs them.
+/// Searches for `mutant` in the seeds of a range, in plans with [its features](Mutant::features).
 pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
-    let draw = if mutant.needs_scenario() { Plan::draw } else { Plan::draw_basic };
-    let offset = match mutant {
-        Mutant::Load(_) => FIRST_CAPACITY_SEED,
-        Mutant::Serial(_) => FIRST_SERIAL_SEED,
-        Mutant::Backlog(_) => SeedRange::Backlogs.first_seed(),
-        Mutant::Aside(_) => SeedRange::Absences.first_seed(),
-        Mutant::Conversion(_) => SeedRange::Conversions.first_seed(),
-        Mutant::Ranges(_) => SeedRange::Ordered.first_seed(),
-        _ => 0,
-    };
-    let seeds = (offset + (range + 1) * RANGE..).filter(|seed| match mutant {
-        Mutant::Datacenters(_) => Plan::draws_datacenters(*seed),
-        Mutant::Watches(_) => Plan::draws_watchers(*seed),
-        Mutant::Redis(redis::Mutant::ReadsOverlap) => Plan::draws_redis(*seed),
-        Mutant::Redis(_) => Plan::draws_redis(*seed) && Plan::draws_datacenters(*seed),
-        Mutant::Cache(_) => Plan::draws_cache(*seed),
-        _ => true,
-    });
-    for (i, seed) in (0..seeds_max).zip(seeds) {
-        let plan = draw(seed, Shape::default());
+    for (i, seed) in (0..seeds_max).zip(FIRST_CURRENT_SEED + (range + 1) * RANGE..) {
+        let plan = Plan::draw_with(seed, Shape::default(), mutant.features());
         let report = mutant.run(&plan);
         let Some(first) = report.violations.first() else { continue };
         if !run(&plan).passed() {

@@ -11,8 +11,6 @@ use Feature::{
     Rounds, Serial, Sessions, Siblings, Sloppy, Truncation, Watches,
 };
 
-use crate::plan::SeedRange;
-
 /// What can happen to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Feature {
@@ -101,16 +99,6 @@ static JUDGED: LazyLock<Vec<([Feature; 2], String)>> = LazyLock::new(|| {
 /// The pairs that a sweep must judge, each with the name of its counter.
 pub(crate) fn all() -> impl Iterator<Item = ([Feature; 2], &'static str)> {
     JUDGED.iter().map(|(pair, name)| (*pair, name.as_str()))
-}
-
-/// The range whose seeds must judge `pair`.
-pub(crate) fn range_of(pair: [Feature; 2]) -> SeedRange {
-    match pair {
-        [_, Ranges] => SeedRange::Ordered,
-        [_, Bursts | FullDisks] => SeedRange::Mixed,
-        [_, Serial] => SeedRange::Serial,
-        _ => SeedRange::General,
-    }
 }
 
 #[cfg(test)]

@@ -19,18 +19,22 @@ mod disks;
 mod draw;
 mod expect;
 mod fault;
+mod features;
 mod inspections;
 mod kinds;
+mod lasting;
 mod limits;
 mod load;
-mod mixed;
 mod ordered;
+mod ordinary;
 mod programs;
-mod ranges;
+mod random_faults;
 mod redis;
 mod references;
 mod relays;
+mod released;
 mod restores;
+mod reuse;
 mod serial;
 mod sessions;
 mod storage;
@@ -43,7 +47,9 @@ use quorate_types::{Consistency, TomlFault, toml_faults};
 use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
-use crate::cluster::{Capacity, ClusterSpec, Datacenters, Kinds, Membership, Storage, listed};
+use crate::cluster::{
+    Capacity, ClusterSpec, Datacenters, KeyspaceKind, Kinds, Membership, REPAIR_INTERVAL_MS, Storage, listed,
+};
 use crate::history::text;
 #[doc(hidden)]
 pub use crate::released::plan::*;
@@ -52,15 +58,16 @@ pub use bursts::{Burst, BurstKind};
 pub use cache::CacheClients;
 pub use changes::Change;
 pub use conversions::ConversionClients;
-pub use draw::Shape;
+pub use draw::{FIRST_CURRENT_SEED, Shape};
 pub use expect::{Condition, Expect};
 pub use fault::{Fault, LinkConditions, Restart};
+pub use features::Forced;
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
 pub use ordered::RangeClients;
 pub use programs::ListProgram;
-pub use ranges::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, SeedRange};
 pub use redis::RedisClients;
+pub use reuse::{ReuseClients, ReusedKind};
 pub use serial::{SerialClients, SerialExpect, SerialKind};
 pub use sessions::SessionRequest;
 pub use watches::{WatchAction, WatchSpec};
@@ -70,6 +77,9 @@ const LISTS: [&str; 3] = ["key", "load", "step"];
 
 /// Clients from this number on send a request only after the answer to their last one, or its timeout.
 pub(crate) const FIRST_RELAY_CLIENT: u64 = 1_000;
+
+/// A time to live that is longer than any run, and than any error of a clock.
+const DISTANT_TTL_MS: u64 = 1 << 40;
 
 /// Everything that decides a run: the seed, the cluster, and the steps in the order of their times.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,6 +192,15 @@ pub enum Action {
     Conversion(ConversionClients),
     /// Clients begin to read ranges.
     Ranges(RangeClients),
+    /// Redis clients begin to use the keyspace `reused`.
+    Reuse(ReuseClients),
+    /// From its next start on, the configuration of a node has an entry for the keyspace `reused`.
+    Configure {
+        /// The node.
+        node: usize,
+        /// Whether the entry calls it serial.
+        serial: bool,
+    },
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.
@@ -271,6 +290,12 @@ pub enum RequestKind {
         #[serde(default)]
         bytes: usize,
     },
+    /// Write a value, and keep the expiry of the key.
+    PutKeepingExpiry {
+        /// The approximate size of the value.
+        #[serde(default)]
+        bytes: usize,
+    },
     /// Change only the expiry.
     Expire {
         /// The new time to live.
@@ -305,6 +330,11 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
+    /// Whether it changes only the expiry, so that the value may expire within a run. A history can't express that.
+    pub(crate) fn may_expire_value(&self) -> bool {
+        matches!(self, Self::Expire { ttl_ms } if *ttl_ms < DISTANT_TTL_MS)
+    }
+
     /// Whether it reads and writes in one step.
     pub fn is_atomic(&self) -> bool {
         matches!(
@@ -415,6 +445,16 @@ impl Plan {
             .filter_map(|step| if let Action::Ask(request) = &step.act { Some(request) } else { None })
     }
 
+    /// Whether the keyspace with this index is an ordinary one throughout the run.
+    pub(crate) fn stays_ordinary(&self, space: usize) -> bool {
+        self.kinds.of(&self.cluster.keyspaces[space]) == KeyspaceKind::Ordinary && !self.converts(space)
+    }
+
+    /// Whether anti-entropy runs within the time of a run.
+    pub(crate) fn has_repair(&self) -> bool {
+        self.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
+    }
+
     /// Whether hints alone must make all copies equal: no process stops, no disk fails, no copy moves and no hint expires.
     pub fn converges_by_hints(&self) -> bool {
         let tuning = &self.cluster.tuning;
@@ -427,6 +467,7 @@ impl Plan {
             && !self.has_changes()
             && !self.has_bursts()
             && !self.has_cache()
+            && self.storage.erasure_interval_ms.is_none()
             && self.serial_space().is_none()
             && !self.requests().any(|request| request.what.is_atomic())
             && self.run_ms * 2 < tuning.hint_window_ms
@@ -475,17 +516,7 @@ mod tests {
     #[all_tests::only("long")]
     #[test]
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
-        let late = [SeedRange::Bursts, SeedRange::Serial, SeedRange::Mixed, SeedRange::Backlogs]
-            .into_iter()
-            .chain([
-                SeedRange::Absences,
-                SeedRange::FewPartitions,
-                SeedRange::Conversions,
-                SeedRange::Ordered,
-            ])
-            .map(SeedRange::first_seed)
-            .flat_map(|first| first..first + 5);
-        for seed in (0..15).chain((100..200).step_by(5)).chain(late) {
+        for seed in (0..15).chain((100..200).step_by(5)).chain((FIRST_CURRENT_SEED..).take(60)) {
             let plan = Plan::draw(seed, Shape::default());
             assert_eq!(Plan::parse(&plan.to_toml()).unwrap(), plan, "seed {seed}");
         }

@@ -1,59 +1,56 @@
 //! The rules that a run can judge only in some cases, and how often it does.
 //!
 //! A rule that is excused more and more often finds nothing, and still passes. So each case is counted as judged, or under its
-//! excuse, and a sweep fails if the judged share of a rule falls below the floor that is recorded here.
+//! excuse. A run *counts* for a rule if it has cases of it and judges at least half of them. A sweep of random plans fails if too few of
+//! its runs count for a rule.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use crate::plan::SeedRange;
 use crate::run::Tally;
 
-/// Declares the rules. Each has its floors in percent, in the order of [`SeedRange`]. A floor is the share that a sweep has
-/// shown, less two standard errors. It is 0 if the range has too few cases to tell.
+/// Declares the rules. Each has its floor, which is three fifths of the percentage of runs that count for it in a sweep.
 macro_rules! rules {
-    ($($rule:ident $floors:expr,)*) => {
+    ($($rule:ident $floor:literal,)*) => {
         /// A rule of docs/internals/simulation.md that has conditions.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum Rule { $($rule),* }
 
-        const RULES: &[(Rule, &str, [u8; 4])] = &[$((Rule::$rule, stringify!($rule), $floors)),*];
+        const RULES: &[(Rule, &str, u8)] = &[$((Rule::$rule, stringify!($rule), $floor)),*];
     };
 }
 
 rules! {
-    B1 [0, 0, 0, 5],
-    B2 [0, 20, 0, 5],
-    B3 [0, 0, 0, 15],
-    B4 [0, 70, 0, 70],
-    B5 [0, 0, 0, 15],
-    C2 [70, 0, 0, 80],
-    E1 [45, 0, 0, 90],
-    E3 [20, 0, 0, 30],
-    E5 [0, 0, 0, 30],
-    G2 [15, 0, 0, 0],
-    G3 [0, 0, 0, 0],
-    G4 [30, 0, 0, 20],
-    G5 [0, 0, 0, 0],
-    J5 [0, 0, 0, 5],
-    J6 [0, 0, 0, 0],
-    J8 [0, 0, 0, 0],
-    J9 [0, 0, 0, 0],
-    J10 [0, 0, 0, 0],
-    J11 [0, 0, 0, 0],
-    K1 [0, 0, 0, 0],
-    L1 [70, 0, 0, 85],
-    R1 [30, 0, 0, 25],
-    R2 [60, 0, 0, 60],
-    S3 [65, 0, 0, 70],
-    W1 [45, 0, 75, 85],
-    W2 [60, 0, 70, 90],
-    W3 [0, 0, 0, 0],
-    W4 [0, 0, 0, 0],
+    A1 6,
+    B1 1,
+    B2 1,
+    B3 2,
+    B4 5,
+    B5 2,
+    C2 33,
+    E5 4,
+    G2 1,
+    G3 1,
+    G4 1,
+    G5 1,
+    J5 1,
+    J6 1,
+    J8 2,
+    J9 6,
+    J10 4,
+    J11 1,
+    K1 8,
+    L1 30,
+    N2 3,
+    R1 4,
+    R2 8,
+    S3 12,
+    W1 14,
+    W2 13,
+    W3 1,
+    W4 1,
+    Y1 13,
 }
-
-/// The floor of K1 in [`SeedRange::Ordered`], which is the share of the pages of ranges that are answered.
-const ANSWERED_PAGES_FLOOR: u8 = 50;
 
 /// Why a rule promises nothing in a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,7 +89,7 @@ struct Counters {
 /// In the order of [`RULES`].
 static COUNTERS: LazyLock<Vec<Counters>> = LazyLock::new(|| {
     let of_rule = |&(_, name, _): &(Rule, &str, _)| Counters {
-        runs: format!("runs with cases of {name}"),
+        runs: format!("runs that count for {name}"),
         judged: format!("{name} judged"),
         excused: EXCUSES.map(|(_, why)| format!("{name} not judged for {why}")),
     };
@@ -111,11 +108,15 @@ impl Cases {
 
     /// The counters for the tally of the run.
     pub fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.0.iter().flat_map(|(&(rule, excuse), &cases)| {
+        let of_cases = self.0.iter().map(|(&(rule, excuse), &cases)| {
             let counters: &'static Counters = &COUNTERS[rule as usize];
-            let name = excuse.map_or(&counters.judged, |excuse| &counters.excused[excuse as usize]);
-            [(counters.runs.as_str(), 1), (name.as_str(), cases)]
-        })
+            (excuse.map_or(&counters.judged, |excuse| &counters.excused[excuse as usize]).as_str(), cases)
+        });
+        let all =
+            |rule| self.0.iter().filter(|((of, _), _)| *of == rule).map(|(_, cases)| cases).sum::<u64>();
+        let counted =
+            self.0.iter().filter(move |&(&(rule, excuse), cases)| excuse.is_none() && 2 * cases >= all(rule));
+        of_cases.chain(counted.map(|(&(rule, _), _)| (COUNTERS[rule as usize].runs.as_str(), 1)))
     }
 }
 
@@ -129,19 +130,17 @@ pub struct Share {
     pub judged: u64,
     /// The other cases, by the reason why they were not.
     pub excused: BTreeMap<&'static str, u64>,
-    runs: u64,
-    floors: [u8; 4],
 }
 
 impl Share {
     /// Those of the rules that had any case in `tally`.
     pub(crate) fn all(tally: &Tally) -> Vec<Share> {
         let count = |name: &String| tally.get(name.as_str()).copied();
-        let of_rule = |(&(_, rule, floors), counters): (_, &Counters)| {
+        let of_rule = |(&(_, rule, _), counters): (_, &Counters)| {
             let excuses = EXCUSES.iter().zip(&counters.excused);
             let excused = excuses.filter_map(|((_, why), name)| Some((*why, count(name)?))).collect();
-            let judged = count(&counters.judged).unwrap_or(0);
-            Some(Share { rule, judged, excused, runs: count(&counters.runs)?, floors })
+            let share = Share { rule, judged: count(&counters.judged).unwrap_or(0), excused };
+            (share.judged > 0 || !share.excused.is_empty()).then_some(share)
         };
         RULES.iter().zip(COUNTERS.iter()).filter_map(of_rule).collect()
     }
@@ -150,17 +149,18 @@ impl Share {
     pub fn percent(&self) -> f64 {
         100.0 * self.judged as f64 / (self.judged + self.excused.values().sum::<u64>()) as f64
     }
+}
 
-    /// The recorded floor, if the share is further below it than chance explains. The cases of one run are often all judged or all
-    /// excused, so the standard error is up to 50 points divided by the root of the runs. Four of these are allowed.
-    pub fn missed_floor(&self, range: SeedRange) -> Option<u8> {
-        let floor = match range {
-            SeedRange::Ordered if self.rule == RULES[Rule::K1 as usize].1 => ANSWERED_PAGES_FLOOR,
-            // No other floors are recorded for the later ranges.
-            _ => *self.floors.get(range as usize)?,
-        };
-        (self.percent() + 200.0 / (self.runs as f64).sqrt() < f64::from(floor)).then_some(floor)
-    }
+/// Describes each rule for which fewer of these `runs` count than its floor and chance explain. Three standard errors are allowed.
+pub(crate) fn missed_floors(tally: &Tally, runs: u64) -> Vec<String> {
+    let describe = |(&(_, rule, floor), counters): (_, &Counters)| {
+        let (counted, chance) =
+            (tally.get(counters.runs.as_str()).copied().unwrap_or(0), f64::from(floor) / 100.0);
+        let expected = runs as f64 * chance;
+        (counted as f64 + 3.0 * (expected * (1.0 - chance)).sqrt() < expected)
+            .then(|| format!("{rule} was judged in {counted} of {runs} runs, and its floor is {floor} %"))
+    };
+    RULES.iter().zip(COUNTERS.iter()).filter_map(describe).collect()
 }
 
 #[cfg(test)]
@@ -176,19 +176,27 @@ mod tests {
             cases.add(Rule::W1, excuse);
         }
         let [share] = &Share::all(&cases.counters().collect())[..] else { panic!("one rule has cases") };
-        assert_eq!((share.rule, share.runs, share.judged, share.percent()), ("W1", 1, 2, 20.0));
+        assert_eq!((share.rule, share.judged, share.percent()), ("W1", 2, 20.0));
         assert_eq!((share.excused.len(), share.excused["lost disks"]), (7, 2));
     }
 
     #[test]
-    fn a_low_share_misses_its_floor_only_in_enough_runs() {
-        let excused = [("faults", 60)].into();
-        let share = Share { rule: "W1", judged: 40, excused, runs: 99, floors: [60, 0, 0, 0] };
-        assert_eq!(share.missed_floor(SeedRange::General), None);
-        let share = Share { runs: 101, ..share };
-        assert_eq!(
-            (share.missed_floor(SeedRange::General), share.missed_floor(SeedRange::Mixed)),
-            (Some(60), None)
-        );
+    fn a_run_counts_for_a_rule_if_it_judges_half_of_its_cases() {
+        let mut cases = Cases::default();
+        let mut counts_after = |excuse| {
+            cases.add(Rule::W1, excuse);
+            cases.counters().any(|counter| counter == ("runs that count for W1", 1))
+        };
+        let counts = [Some(Excuse::Faults), None, Some(Excuse::Waiting), None].map(&mut counts_after);
+        assert_eq!(counts, [false, true, false, true]);
+    }
+
+    #[test]
+    fn every_floor_fails_a_sweep_of_a_thousand_runs_that_never_judge_its_rule() {
+        assert_eq!(missed_floors(&Tally::new(), 1_000).len(), RULES.len());
+        assert_eq!(missed_floors(&Tally::new(), 4), [] as [String; 0]);
+        let at_floors =
+            RULES.iter().zip(COUNTERS.iter()).map(|(rule, it)| (it.runs.as_str(), 10 * u64::from(rule.2)));
+        assert_eq!(missed_floors(&at_floors.collect(), 1_000), [] as [String; 0]);
     }
 }

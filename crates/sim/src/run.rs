@@ -18,6 +18,7 @@ mod context;
 mod conversions;
 mod datacenters;
 mod disks;
+mod erasures;
 mod expiries;
 mod faults;
 mod full_disks;
@@ -36,8 +37,10 @@ mod relays;
 mod report;
 mod requests;
 mod retry;
+mod reuse;
 mod serial;
 mod sessions;
+mod timer;
 mod watches;
 
 use std::cell::Cell;
@@ -47,9 +50,10 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_types::Mono;
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::internal::ResponseBody;
 use quorate_wire::{Entries, PageOutcome};
 
+use crate::cluster::KeyspaceKind;
 use crate::cluster::responses::ClientResponse;
 use crate::observe::{Observer, RunEvent};
 use crate::plan::{Action, ClientRequest, Condition, FIRST_RELAY_CLIENT, Plan, RequestKind};
@@ -57,8 +61,7 @@ use atomic::AtomicKeys;
 use bursts::{BURST_KEYS, Bursts};
 use cache::Caches;
 use conditions::unmet;
-use context::Context;
-use conversions::Conversions;
+use context::{Context, Sender};
 use datacenters::{Lags, record_layout};
 use expiries::Expiries;
 use faults::Faults;
@@ -71,6 +74,7 @@ use redis::Redis;
 use relays::Relays;
 pub use report::{Ending, Report, Tally, Violation};
 use requests::Requests;
+use reuse::Reuse;
 use serial::Serial;
 use sessions::Sessions;
 use watches::Watchers;
@@ -96,8 +100,8 @@ struct Run<'a> {
     redis: Redis,
     caches: Caches,
     serial: Serial,
-    conversions: Conversions,
     ranges: Ranges,
+    reuse: Reuse,
 }
 
 /// Runs a plan.
@@ -153,7 +157,7 @@ impl<'a> Run<'a> {
         record_layout(&mut cx, &topology);
         let (atomic, operator, lags) = (AtomicKeys::new(&cx), Operator::new(topology), Lags::new(&cx));
         let (faults, processes, requests, programs, sessions, watchers, relays) = Default::default();
-        let expiries = Expiries::new(&cx);
+        let (expiries, caches) = (Expiries::new(&cx), Caches::new(&cx));
         Run {
             cx,
             faults,
@@ -169,10 +173,10 @@ impl<'a> Run<'a> {
             lags,
             bursts: Bursts::default(),
             redis: Redis::default(),
-            caches: Caches::default(),
+            caches,
             serial: Serial::default(),
-            conversions: Conversions::default(),
             ranges: Ranges::default(),
+            reuse: Reuse::default(),
         }
     }
 
@@ -198,11 +202,18 @@ impl<'a> Run<'a> {
                 Action::Session(request) => self.sessions.request(&mut self.cx, request),
                 Action::Watch { watcher, what } => self.watchers.act(&mut self.cx, *watcher, what),
                 Action::Redis(clients) => self.redis.begin(&mut self.cx, clients),
-                Action::Cache(clients) => self.caches.begin(&self.cx, *clients),
                 Action::Serial(clients) => self.serial.begin(&self.cx, clients),
                 Action::Jobs(jobs) => self.serial.begin_jobs(&self.cx, *jobs),
-                Action::Conversion(clients) => self.conversions.begin(&self.cx, *clients),
+                // Their requests are steps by now.
+                Action::Cache(_) | Action::Conversion(_) => {}
                 Action::Ranges(clients) => self.ranges.begin(&self.cx, clients),
+                Action::Reuse(clients) => self.reuse.begin(&self.cx, *clients),
+                Action::Configure { node, serial: false } => {
+                    self.cx.cluster.configure(*node, KeyspaceKind::Ordinary)
+                }
+                Action::Configure { node, serial: true } => {
+                    self.cx.cluster.configure(*node, KeyspaceKind::Serial { page_bytes: None })
+                }
                 Action::Again(id) => self.requests.duplicate(&mut self.cx, *id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),
@@ -214,11 +225,7 @@ impl<'a> Run<'a> {
             self.run_for(CHECK_INTERVAL);
         }
         self.quiesce();
-        if self.cx.plan.serial_space() == Some(0) {
-            self.check_with_serial_keyspace();
-        } else {
-            self.check();
-        }
+        self.check();
     }
 
     /// Runs until a time, and handles everything that happens before.
@@ -229,8 +236,8 @@ impl<'a> Run<'a> {
             let next = faults
                 .into_iter()
                 .chain(clients)
-                .chain([self.bursts.next_timer(), self.redis.next_timer(), self.caches.next_timer()])
-                .chain([self.serial.next_timer(), self.conversions.next_timer(), self.ranges.next_timer()])
+                .chain([self.bursts.next_timer(), self.redis.next_timer()])
+                .chain([self.serial.next_timer(), self.ranges.next_timer(), self.reuse.next_timer()])
                 .flatten()
                 .min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
@@ -247,10 +254,9 @@ impl<'a> Run<'a> {
             self.watchers.send_due(&mut self.cx);
             self.bursts.advance(&mut self.cx);
             self.redis.advance(&mut self.cx);
-            self.caches.advance(&mut self.cx);
             self.serial.advance(&mut self.cx);
-            self.conversions.advance(&mut self.cx);
             self.ranges.advance(&mut self.cx);
+            self.reuse.advance(&mut self.cx);
             self.cx.report_events();
         }
     }
@@ -261,6 +267,7 @@ impl<'a> Run<'a> {
 
     /// Sends a request of the plan.
     fn dispatch(&mut self, request: &ClientRequest) {
+        self.caches.on_request(&self.cx, request.space);
         if !self.cx.takes_requests(request.by) {
             self.cx.count("asked a node that was down");
         } else if let RequestKind::Program(kind) = request.what {
@@ -282,67 +289,57 @@ impl<'a> Run<'a> {
 
     /// Passes each new answer to the client that has asked.
     fn take_answers(&mut self) {
-        for mut answer in self.cx.cluster.drain_responses() {
-            if self.bursts.on_answer(&mut self.cx, &answer)
-                || self.redis.on_answer(&mut self.cx, &answer)
-                || self.caches.on_answer(&self.cx, &answer)
-                || self.serial.on_answer(&mut self.cx, &answer)
-                || self.conversions.on_answer(&self.cx, &answer)
-                || self.on_range(&answer)
-            {
-                continue;
-            }
-            self.relays.on_answer(self.cx.now(), &answer);
-            if let Some(Response { body: ResponseBody::Page(outcome), .. }) = &mut answer.response {
-                // The history does not know the keys that have checks of their own.
-                let omitted = || {
-                    self.atomic
-                        .names()
-                        .chain(self.programs.names())
-                        .chain(self.sessions.names())
-                        .chain(self.expiries.names())
-                        .chain(self.redis.names())
-                };
-                let omit = |entries: &mut Entries| {
-                    entries.retain(|(listed, _)| {
-                        !listed.starts_with(BURST_KEYS.as_bytes()) && omitted().all(|key| key.name != *listed)
-                    });
-                };
-                match outcome {
-                    PageOutcome::Page { entries, .. } => omit(entries),
-                    PageOutcome::WithFurther { entries, further, .. } => {
-                        further.iter_mut().map(|(_, entries)| entries).chain([entries]).for_each(omit);
-                    }
-                    _ => {}
-                }
-            }
-            if !(self.operator.on_answer(&mut self.cx, &answer)
-                || self.atomic.on_answer(&mut self.cx, &answer)
-                || self.programs.on_answer(&mut self.cx, &answer)
-                || self.sessions.on_answer(&mut self.cx, &answer)
-                || self.expiries.on_answer(&answer)
-                || self.watchers.on_answer(&mut self.cx, &answer))
-                && let Some(op) = self.requests.on_answer(&mut self.cx, &answer)
-            {
-                self.lags.on_answer(&mut self.cx, op);
+        for answer in self.cx.cluster.drain_responses() {
+            let cx = &mut self.cx;
+            self.relays.on_answer(cx.now(), &answer);
+            match cx.take_sender(&answer) {
+                Sender::Requests => self.on_recorded(answer),
+                Sender::Atomic => self.atomic.on_answer(cx, &answer),
+                Sender::Programs => self.programs.on_answer(cx, &answer),
+                Sender::Sessions => self.sessions.on_answer(cx, &answer),
+                Sender::Expiries => {}
+                Sender::Watchers => self.watchers.on_answer(cx, &answer),
+                Sender::Operator => self.operator.on_answer(cx, &answer),
+                Sender::Bursts => self.bursts.on_answer(cx, &answer),
+                Sender::Redis => self.redis.on_answer(cx, &answer),
+                Sender::Reuse => self.reuse.on_answer(cx, &answer),
+                Sender::Serial => self.serial.on_answer(cx, &answer),
+                Sender::Ranges => self.on_range(&answer),
             }
         }
     }
 
-    /// Takes an answer if it is for a range, and shows its page to the clients that know its keys. Returns whether it is.
-    fn on_range(&mut self, answer: &ClientResponse) -> bool {
-        if !self.ranges.expects(answer) {
-            return false;
-        }
-        if let Some(page) = self.ranges.on_answer(&mut self.cx, answer) {
-            self.serial.on_page(&mut self.cx, &page);
-            if page.is_of_majority() {
-                self.sessions.on_page(&mut self.cx, &page);
-                self.caches.on_page(&mut self.cx, &page);
-                self.conversions.on_page(&mut self.cx, &page);
+    /// Adds an answer to the history. A page loses the keys that have checks of their own, because the history does not know them.
+    fn on_recorded(&mut self, mut answer: ClientResponse) {
+        let omitted = || {
+            let of_plan = self.atomic.names().chain(self.programs.names()).chain(self.sessions.names());
+            of_plan.chain(self.expiries.names()).chain(self.redis.names())
+        };
+        let omit = |entries: &mut Entries| {
+            entries.retain(|(listed, _)| {
+                !listed.starts_with(BURST_KEYS.as_bytes()) && omitted().all(|key| key.name != *listed)
+            });
+        };
+        match answer.response.as_mut().map(|response| &mut response.body) {
+            Some(ResponseBody::Page(PageOutcome::Page { entries, .. })) => omit(entries),
+            Some(ResponseBody::Page(PageOutcome::WithFurther { entries, further, .. })) => {
+                further.iter_mut().map(|(_, entries)| entries).chain([entries]).for_each(omit);
             }
+            _ => {}
         }
-        true
+        if let Some(op) = self.requests.on_answer(&mut self.cx, &answer) {
+            self.lags.on_answer(&mut self.cx, op);
+            self.caches.on_answer(&mut self.cx, op);
+        }
+    }
+
+    /// Shows the page of a range to the clients that know its keys.
+    fn on_range(&mut self, answer: &ClientResponse) {
+        let Some(page) = self.ranges.on_answer(&mut self.cx, answer) else { return };
+        self.serial.on_page(&mut self.cx, &page);
+        if page.is_of_majority() {
+            self.sessions.on_page(&mut self.cx, &page);
+        }
     }
 
     /// Runs in steps of `step_ms` while something is `pending`, which is a violation after `limit`. Returns whether it ended.

@@ -5,7 +5,7 @@
 
 use quorate_types::failpoints::Point;
 
-use crate::plan::{Fault, SeedRange};
+use crate::plan::Fault;
 
 /// The names of all faults, recoveries, reachable limits and named points.
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -15,28 +15,6 @@ pub fn names() -> impl Iterator<Item = &'static str> {
         .flatten()
         .copied()
         .chain(Point::all().map(Point::name))
-}
-
-/// Those of them that the seeds of `range` are meant to have.
-pub fn names_in(range: SeedRange) -> impl Iterator<Item = &'static str> {
-    names().filter(move |name| {
-        let (of_bursts, of_serial) = (OF_BURSTS.contains(name), OF_SERIAL.contains(name));
-        let is_slow_disk = *name == "disk slow";
-        let of_backlogs = OF_JOBS.contains(name) || OF_LARGE_RUNS.contains(name);
-        let of_absences = OF_ABSENCES.contains(name);
-        match range {
-            _ if OF_CONVERSIONS.contains(name) => range == SeedRange::Conversions,
-            _ if OF_RANGES.contains(name) || name.starts_with("range.") => range == SeedRange::Ordered,
-            _ if OF_PREPARED_COMMITS.contains(name) => range == SeedRange::Backlogs,
-            SeedRange::General => !of_bursts && !of_serial && !of_backlogs && !of_absences && !is_slow_disk,
-            SeedRange::Absences => of_absences,
-            SeedRange::FewPartitions | SeedRange::Conversions | SeedRange::Ordered => false,
-            SeedRange::Backlogs => of_backlogs,
-            SeedRange::Bursts => of_bursts || is_slow_disk,
-            SeedRange::Serial => of_serial,
-            SeedRange::Mixed => of_bursts || of_serial || OF_CACHES.contains(name),
-        }
-    })
 }
 
 /// Counters of plans with data centres.
@@ -224,4 +202,5 @@ const COUNTERS: &[&str] = &[
     "writes_stalled",
     "limit_memory",
     "writes returned to full memory",
+    "erased value checked",
 ];

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::plan::{Fault, SeedRange};
+use crate::plan::Fault;
 use crate::rules::Share;
 use crate::run::{Ending, Report};
-use crate::{pairs, sometimes};
+use crate::{pairs, rules, sometimes};
 
 /// The sums of many runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,10 +99,14 @@ impl Sweep {
         pairs::all().map(|(_, name)| name).filter(|name| self.count(name) == 0).collect()
     }
 
-    /// The rare events and the pairs of features that the seeds of `range` are meant to have, and that these runs have not had.
-    pub fn missed_in(&self, range: SeedRange) -> Vec<&'static str> {
-        let pairs = pairs::all().filter(|(pair, _)| pairs::range_of(*pair) == range).map(|(_, name)| name);
-        sometimes::names_in(range).chain(pairs).filter(|name| self.count(name) == 0).collect()
+    /// The rare events and the pairs of features that these runs have not had.
+    pub fn missed(&self) -> Vec<&'static str> {
+        self.never_fired().chain(self.unjudged_pairs()).collect()
+    }
+
+    /// Describes the rules that were judged too seldom, if the runs have random plans of the usual shape without forced features.
+    pub fn missed_floors(&self) -> Vec<String> {
+        rules::missed_floors(&self.sometimes, self.runs)
     }
 
     /// How often each rule with conditions was judged.

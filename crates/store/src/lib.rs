@@ -106,6 +106,7 @@ mod keys;
 mod keyspace;
 mod loading;
 pub mod log;
+mod maintenance;
 mod memory;
 mod order;
 mod ordered_index;
@@ -144,6 +145,11 @@ pub mod internal {
     pub use crate::disk::protocols::{KnownPeer, publish_protocols, read_protocols};
     pub use crate::eviction::{CacheUsage, SampledRecord};
     pub use crate::keys::ListedValues;
+    pub use crate::maintenance::{
+        Appended, AppendedRecords, CheckpointStep, Checkpointer, Compactor, CompactorEvent, DiskContext,
+        DiskSettings, Eraser, Erasures, HintBacklog, HintCommand, HintDeletion, HintEvent, HintKeeper,
+        HintOperation, HintRefusal, HintResult, LogMarks,
+    };
     pub use crate::order::Bounds;
     pub use crate::range_page::{RangeBounds, RangeRecords};
 }

@@ -109,6 +109,11 @@ const TABLE: &[(&str, Kind, &str)] = &[
     ("store.compression", R, "a shard switches the compression of its values in memory on or off"),
     ("store.small_piece", R, "a merge or a start reads only the next few entries of a bucket"),
     ("range.small_page", R, "a shard returns only a few keys and bytes of a range"),
+    ("erasure.hints_erased", C, "an erasure has erased the hint logs, and not the log"),
+    ("erasure.log_continued", C, "the log continues in a clean segment, the others still exist"),
+    ("erasure.log_erased", C, "the log is erased, the runs are not"),
+    ("erasure.runs_erased", C, "the runs are erased, the time of the erasure is not stored"),
+    ("merge.impatient", R, "merges and samples of runs do not wait until checkpoints have paused"),
 ];
 
 impl Point {

@@ -452,3 +452,13 @@ pub mod aside {
         StandInsEndEarly: "purges stop waiting for stand-ins as soon as a keyspace is not sloppy",
     }
 }
+
+/// Bugs in the erasure of deleted values.
+pub mod erasure {
+    mutants! {
+        #[non_exhaustive]
+        HintsNotErased: "an erasure leaves the bytes of delivered hints in their logs",
+        LogNotErased: "an erasure leaves the spare segments of the log",
+        RunsNotErased: "an erasure rewrites no run",
+    }
+}

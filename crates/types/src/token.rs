@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Partitions of the ring; a power of two, fixed when the cluster is created.
-pub const PARTITIONS: usize = 4096;
+// Much of a simulated run is spent on partitions that are empty, so large sweeps are built with fewer. No server compiles with that.
+pub const PARTITIONS: usize = if cfg!(few_partitions) { 256 } else { 4096 };
 const PARTITION_BITS: u32 = PARTITIONS.trailing_zeros();
 
 /// A position on the ring: the seeded xxh3 hash of a key.

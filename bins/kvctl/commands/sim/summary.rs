@@ -52,8 +52,8 @@ pub fn of(results: &Results, name: Option<&str>, again: Option<String>) -> Answe
         let _ = writeln!(text, "trace: {hash}: the same on every machine for this plan and version");
     }
     // A single run or a scenario need not have every rare event.
-    if let Some(range) = results.range.filter(|_| total.runs > 1) {
-        write_missed(&total.missed_in(range), &mut text);
+    if results.is_random && total.runs > 1 {
+        write_missed(&total.missed(), &mut text);
     }
     if results.sweeps.len() > 1 {
         write_variants(&results.sweeps, &mut text);
@@ -85,16 +85,7 @@ pub fn of(results: &Results, name: Option<&str>, again: Option<String>) -> Answe
 
 /// The rules that were judged less often than their recorded floors allow.
 fn fallen_shares(results: &Results, total: &Sweep) -> Vec<String> {
-    let Some(range) = results.range.filter(|_| results.has_usual_shape) else { return Vec::new() };
-    let describe = |share: &Share| {
-        let floor = share.missed_floor(range)?;
-        Some(format!(
-            "{} was judged in {:.0} % of its cases, and its floor is {floor} %",
-            share.rule,
-            share.percent()
-        ))
-    };
-    total.shares().iter().filter_map(describe).collect()
+    if results.has_floors { total.missed_floors() } else { Vec::new() }
 }
 
 fn write_missed(missed: &[&str], text: &mut String) {
@@ -203,6 +194,6 @@ fn fields(results: &Results, total: &Sweep, hash: Option<&str>, name: Option<&st
         "trace_hash": hash, "simulated_s": total.simulated.as_secs_f64(), "events": total.events, "took_s": results.took.as_secs_f64(),
         "faults": total.faults, "operations": total.operations, "network": total.network, "judged": total.judged,
         "never_fired": total.never_fired().collect::<Vec<_>>(), "happened": total.sometimes, "reads": reads,
-        "rules": rules, "missed": results.range.map(|range| total.missed_in(range)),
+        "rules": rules, "missed": results.is_random.then(|| total.missed()),
     })
 }

@@ -73,6 +73,8 @@ pub enum Event {
     Placement(PlacementEvent),
     /// The data centres of a keyspace, at first and after each change.
     Datacenters(DatacentersEvent),
+    /// A keyspace has become serial.
+    Serial { at_ns: u64, keyspace: String },
     /// A replica's copy of a key.
     Copy(CopyEvent),
     /// A replica's digests of a bucket.
@@ -447,6 +449,7 @@ impl Event {
             | Event::Requests(RequestCounts { at_ns, .. })
             | Event::Sometimes(Counter { at_ns, .. })
             | Event::Settled { at_ns }
+            | Event::Serial { at_ns, .. }
             | Event::Placement(PlacementEvent { at_ns, .. })
             | Event::Datacenters(DatacentersEvent { at_ns, .. })
             | Event::Drained { at_ns } => *at_ns,

@@ -135,6 +135,10 @@ pub struct History {
     last_ns: u64,
     torn_line: Option<u64>,
     ballots: Option<BTreeMap<KeyName, BTreeSet<Timestamp>>>,
+    /// The keyspaces that are caches; `None`: unknown.
+    caches: Option<BTreeSet<usize>>,
+    /// The keyspaces in which a read has found an evicted key.
+    evicting: BTreeSet<usize>,
 }
 
 /// The events that are neither operations nor copies.
@@ -152,6 +156,8 @@ pub struct Observed {
     pub placements: Vec<(usize, PlacementEvent)>,
     /// The data centres of keyspaces, each with the keyspace's index.
     pub datacenters: Vec<(usize, DatacentersEvent)>,
+    /// When keyspaces became serial, by their indexes.
+    serial: BTreeMap<usize, Mono>,
     /// Queues.
     pub queues: Vec<QueueDepth>,
     /// The names of all data centres so far.
@@ -185,6 +191,8 @@ impl History {
             last_ns: 0,
             torn_line: None,
             ballots: None,
+            caches: None,
+            evicting: BTreeSet::new(),
         }
     }
 
@@ -219,6 +227,10 @@ impl History {
                 self.observed.placements.push((keyspace, event));
             }
             Event::Datacenters(event) => self.add_datacenters(event)?,
+            Event::Serial { at_ns, keyspace } => {
+                let keyspace = self.keyspace(Some(&keyspace))?;
+                self.observed.serial.entry(keyspace).or_insert(Mono(at_ns));
+            }
             Event::Node(event) => observed.nodes.push(event),
             Event::Bucket(digests) => observed.buckets.push(digests),
             Event::State(state) => observed.states.push(state),
@@ -283,6 +295,9 @@ impl History {
             return;
         };
         let keyspace = self.ops[at].keyspace;
+        if matches!(complete.outcome, Outcome::NotFound { expired: Some(version) } if version.is_of_mark()) {
+            self.evicting.insert(keyspace);
+        }
         let scanned = match &complete.outcome {
             Outcome::Scanned { entries, absent } => {
                 let keys =
@@ -375,6 +390,23 @@ impl History {
     pub(crate) fn ballots(&self, key: KeyNumber) -> Option<&BTreeSet<Timestamp>> {
         static NONE: BTreeSet<Timestamp> = BTreeSet::new();
         Some(self.ballots.as_ref()?.get(&self.keys[key as usize]).unwrap_or(&NONE))
+    }
+
+    /// Tells which keyspaces are caches, by their indexes in the header.
+    ///
+    /// Without this list, a keyspace counts as a cache if a read answers *not found* with the version of a mark. Other
+    /// keyspaces answer *deleted* then.
+    pub fn set_caches(&mut self, caches: BTreeSet<usize>) {
+        self.caches = Some(caches);
+    }
+
+    pub(crate) fn is_cache(&self, keyspace: usize) -> bool {
+        self.caches.as_ref().unwrap_or(&self.evicting).contains(&keyspace)
+    }
+
+    /// Whether the keyspace with this index was serial by `time`.
+    pub(crate) fn is_serial_at(&self, keyspace: usize, time: Mono) -> bool {
+        self.observed.serial.get(&keyspace).is_some_and(|since| *since <= time)
     }
 
     /// All keys, in the order in which they first appear.

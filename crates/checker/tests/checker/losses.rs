@@ -10,11 +10,11 @@ use quorate_types::{Key, Level, NodeId, Timestamp, Version};
 use crate::model::{N, header, node};
 use crate::{history, verdict};
 
-fn key() -> Key {
+pub fn key() -> Key {
     Key::new(&b"k"[..]).unwrap()
 }
 
-fn version(number: u64) -> Version {
+pub fn version(number: u64) -> Version {
     Version::new(Timestamp::from_parts(number, 0), node(0))
 }
 
@@ -28,7 +28,7 @@ fn held(number: u64) -> StoredRecord {
     }
 }
 
-fn asked(at_ns: u64, id: u64, level: Level, ask: Request) -> Event {
+pub fn asked(at_ns: u64, id: u64, level: Level, ask: Request) -> Event {
     let (client, session, keyspace, coordinator, retry_of) = (1, None, None, None, None);
     Event::Invoke(Invoke {
         at_ns,
@@ -43,12 +43,12 @@ fn asked(at_ns: u64, id: u64, level: Level, ask: Request) -> Event {
     })
 }
 
-fn answered(at_ns: u64, id: u64, outcome: Outcome) -> Event {
+pub fn answered(at_ns: u64, id: u64, outcome: Outcome) -> Event {
     Event::Complete(Complete { at_ns, id, coordinator: None, outcome })
 }
 
 /// A put from `at` to `at + 1`, acknowledged.
-fn put(at: u64, id: u64, level: Level) -> [Event; 2] {
+pub fn put(at: u64, id: u64, level: Level) -> [Event; 2] {
     let value = held(id).value.unwrap();
     let required = level.required(N).unwrap() as u8;
     let written = Outcome::Written { version: version(id), expires_at_ms: None, acked: required, required };
@@ -57,7 +57,7 @@ fn put(at: u64, id: u64, level: Level) -> [Event; 2] {
 }
 
 /// A get from `at` to `at + 1` that finds what put number `shows` wrote.
-fn get(at: u64, id: u64, level: Level, shows: u64) -> [Event; 2] {
+pub fn get(at: u64, id: u64, level: Level, shows: u64) -> [Event; 2] {
     [asked(at, id, level, Request::Get { key: key() }), answered(at + 1, id, Outcome::Found(held(shows)))]
 }
 

@@ -8,6 +8,7 @@ mod atomic;
 mod datacenters;
 mod format;
 mod good;
+mod kinds;
 mod losses;
 mod model;
 mod order;

@@ -7,9 +7,9 @@ use quorate_store::Hint;
 use quorate_types::internal::Limit;
 use quorate_types::{NodeId, Refusal, crash_point, mutant, rarely};
 
+use crate::HintCommand;
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::effects::HintCommand;
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::waiter::PeerWrite;

@@ -1,44 +1,31 @@
-//! The thread that writes checkpoints: it takes the changes of each shard, writes them as a run, and then truncates the log.
-//!
-//! Invariants:
-//! - a slow disk slows down the checkpoint, not the shards, until their changes reach a limit;
-//! - a failed checkpoint leaves the last one and the whole log in place, and is tried again. If the disk is full, writes are refused
-//!   until it succeeds;
-//! - without changes, nothing is written.
-//!
-//! The order of the steps, which makes every crash safe, is in the store (`disk::Checkpoints`).
+//! The thread that takes the steps of the store's [`Checkpointer`], and collects the changes of the shards for it.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_http::{Checkpointed, NodeEvent};
 use quorate_node::internal::Event;
-use quorate_store::disk::{Checkpoints, SpaceLevel, lock_checkpoints};
-use quorate_store::{Changes, DiskError};
+use quorate_store::DiskError;
+use quorate_store::disk::{Checkpoints, lock_checkpoints};
+use quorate_store::internal::{CheckpointStep, Checkpointer, Eraser};
+use quorate_types::Mono;
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tracing::{error, info};
 
-use super::erasure::Eraser;
+use super::context;
 use super::merges::MergeThread;
 use crate::error::StartError;
 use crate::inbox::message::{ChangesRequest, ShardMessage, TakenChanges};
 use crate::state::NodeState;
 use crate::state::disk_space::DiskSpaceMonitor;
-use crate::state::erasures::ErasureTask;
 
-/// How often the thread checks the disk's space and the size of the log, and whether the node is stopped.
+/// How often the thread looks whether the node is stopped while it waits for a shard.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
-/// The least time between two checkpoints that the log's size triggers, and after a failed one.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Checkpoints that nobody asked for are logged and published as events this often.
 const REPORT_EVERY: Duration = Duration::from_mins(1);
-/// With so many runs, merges are behind or fail. Time alone then triggers no checkpoint, and the others are spaced, which slows
-/// down writes.
-const RUNS_MAX: usize = 64;
-const SPACED_BY: Duration = Duration::from_millis(500);
 
 /// Why there is no new checkpoint. The last one and the log are unchanged.
 #[derive(Debug, Error)]
@@ -101,13 +88,9 @@ impl CheckpointThread {
         let writer = Writer {
             state: Arc::clone(state),
             checkpoints,
+            checkpointer: Checkpointer::new(state.inboxes.len(), state.clock.mono()),
             published,
-            spares: Vec::new(),
-            last: Instant::now(),
-            last_written: Instant::now(),
             reported: None,
-            is_hurried: false,
-            failure: None,
             disk_space: DiskSpaceMonitor::default(),
         };
         let writer = state.spawn("checkpoint", move || writer.run(&received))?;
@@ -148,86 +131,74 @@ pub(super) fn announce_runs(state: &NodeState, checkpoints: &Checkpoints) {
 struct Writer {
     state: Arc<NodeState>,
     checkpoints: Arc<Mutex<Checkpoints>>,
+    checkpointer: Checkpointer,
     published: mpsc::Sender<()>,
-    /// The memory of the last checkpoint's changes.
-    spares: Vec<Changes>,
-    last: Instant,
-    last_written: Instant,
-    reported: Option<Instant>,
-    is_hurried: bool,
-    /// The error of the last attempt, if it failed.
-    failure: Option<DiskError>,
+    /// When it last logged a checkpoint.
+    reported: Option<Mono>,
     disk_space: DiskSpaceMonitor,
 }
 
 impl Writer {
     fn run(mut self, requests: &mpsc::Receiver<Option<AfterCheckpoint>>) {
+        let mut wait = Duration::ZERO;
         while !self.state.run_state.is_stopped() {
-            let interval = self.state.security.policy().config.checkpoint.checkpoint_interval;
-            self.disk_space.check(&self.state, self.failure.as_ref());
-            let left = interval.checked_sub(self.last.elapsed());
-            match requests.recv_timeout(left.map_or(CHECK_EVERY, |left| left.min(CHECK_EVERY))) {
-                Ok(Some(then)) => {
+            self.disk_space.check(&self.state, self.checkpointer.failure());
+            let request = requests.recv_timeout(wait);
+            match request {
+                Ok(Some(_)) => {
                     self.reported = None;
-                    let written = self.checkpoint().map_err(|failure| failure.to_string());
-                    then(
-                        written
-                            .map(|()| lock_checkpoints(&self.checkpoints))
-                            .as_deref()
-                            .map_err(String::clone),
-                    );
+                    self.checkpointer.request();
                 }
-                Ok(None) => self.is_hurried = true,
+                Ok(None) => self.checkpointer.hurry(),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if self.state.storage.erasures.lock().task == ErasureTask::Checkpoint {
-                let written = self.checkpoint();
-                self.state.storage.erasures.lock().end_task(written);
-            } else if self.is_due(interval) {
-                let _ = self.checkpoint();
+            let result = self.take_steps().map_err(|failure| failure.to_string());
+            wait = *result.as_ref().unwrap_or(&CHECK_EVERY);
+            if let Ok(Some(then)) = request {
+                then(result.map(|_| lock_checkpoints(&self.checkpoints)).as_deref().map_err(String::clone));
             }
         }
     }
 
-    fn is_due(&self, interval: Duration) -> bool {
-        let (since, info) = (self.last.elapsed(), &self.state.info);
-        if self.failure.is_some() {
-            return since >= RETRY_AFTER && info.wal.stopped().is_none();
+    /// Goes on until a checkpoint has ended or none is due. Returns the time until the next step.
+    fn take_steps(&mut self) -> Result<Duration, CheckpointFailure> {
+        let state = Arc::clone(&self.state);
+        loop {
+            let cx = context(&state);
+            match self.checkpointer.step(&cx, &self.checkpoints, || state.storage.has_changes()) {
+                CheckpointStep::Idle { until } => return Ok(until.since(cx.now.mono)),
+                CheckpointStep::Collect => self.collect()?,
+                CheckpointStep::Published { begun, follows_failure } => {
+                    self.reported.take_if(|_| follows_failure);
+                    self.on_published(begun);
+                    if !self.checkpointer.is_busy() {
+                        return Ok(Duration::ZERO);
+                    }
+                }
+                CheckpointStep::Failed { failure, follows_failure } => {
+                    state.counters.checkpoints_failed.increment();
+                    if !follows_failure {
+                        error!(%failure, "checkpoint failed: the last one and the whole log are kept, and it is tried again");
+                        state.events.publish(&NodeEvent::CheckpointFailed { why: failure.to_string() });
+                    }
+                    return Err(failure.into());
+                }
+            }
         }
-        let is_large =
-            || info.wal.stats().retained_bytes > self.state.security.policy().config.wal.wal_bytes_max.0;
-        let has_few_runs = || lock_checkpoints(&self.checkpoints).catalog().runs.len() < RUNS_MAX;
-        (self.is_hurried || since >= interval) && has_few_runs()
-            || self.is_hurried && since >= SPACED_BY
-            || since >= RETRY_AFTER && (is_large() || info.disk_room().level >= SpaceLevel::Low)
     }
 
-    /// Afterwards the runs have every write that was applied before the call.
-    fn checkpoint(&mut self) -> Result<(), CheckpointFailure> {
-        self.last = Instant::now();
-        if self.failure.is_some() {
-            self.write()?;
-        }
-        self.is_hurried = false;
-        let covered = lock_checkpoints(&self.checkpoints).manifest().replay_point;
-        if self.state.info.wal.committed_lsn() <= covered && !self.state.storage.has_changes() {
-            if self.last_written.elapsed() >= Changes::KEPT_FOR {
-                self.spares.clear();
-            }
-            return Ok(());
-        }
-        let requests: Vec<_> =
-            (0..self.state.inboxes.len()).map(|shard| self.request_changes(shard)).collect();
-        for request in requests {
+    fn collect(&mut self) -> Result<(), CheckpointFailure> {
+        let missing = lock_checkpoints(&self.checkpoints).added()..self.state.inboxes.len();
+        for request in missing.map(|shard| self.request_changes(shard)).collect::<Vec<_>>() {
             let TakenChanges { changes, applied, ceiling } = self.receive(&request)?;
             lock_checkpoints(&self.checkpoints).add(changes, applied, ceiling);
         }
-        self.write()
+        Ok(())
     }
 
     fn request_changes(&mut self, shard: usize) -> mpsc::Receiver<TakenChanges> {
-        let ((reply, taken), spare) = (mpsc::channel(), self.spares.pop().unwrap_or_default());
+        let ((reply, taken), spare) = (mpsc::channel(), self.checkpointer.take_spare());
         self.state.inboxes[shard].push(ShardMessage::TakeChanges(Box::new(ChangesRequest { spare, reply })));
         taken
     }
@@ -242,35 +213,19 @@ impl Writer {
         }
     }
 
-    /// Writes the changes that were added.
-    fn write(&mut self) -> Result<(), CheckpointFailure> {
-        let state = &self.state;
-        let written =
-            state.info.retry_if_full(|| Checkpoints::write_shared(&self.checkpoints, &state.info.wal));
-        self.spares = match written {
-            Ok(spares) => spares,
-            Err(failure) => {
-                state.counters.checkpoints_failed.increment();
-                if self.failure.replace(failure.clone()).is_none() {
-                    error!(%failure, "checkpoint failed: the last one and the whole log are kept, and it is tried again");
-                    state.events.publish(&NodeEvent::CheckpointFailed { why: failure.to_string() });
-                }
-                return Err(failure.into());
-            }
-        };
-        self.last_written = Instant::now();
-        let checkpoints = lock_checkpoints(&self.checkpoints);
+    fn on_published(&mut self, begun: Mono) {
+        let (state, checkpoints) = (&self.state, lock_checkpoints(&self.checkpoints));
         announce_runs(state, &checkpoints);
-        let (checkpoint, took) = (checkpoints.manifest().checkpoint, self.last.elapsed());
+        let now = state.clock.mono();
+        let (checkpoint, took) = (checkpoints.manifest().checkpoint, now.since(begun));
         state.storage.on_checkpoint(took);
         state.counters.checkpoints_published.increment();
         let _ = self.published.send(());
-        if self.failure.take().is_some() || self.reported.is_none_or(|at| at.elapsed() >= REPORT_EVERY) {
-            self.reported = Some(Instant::now());
+        if self.reported.is_none_or(|at| now.since(at) >= REPORT_EVERY) {
+            self.reported = Some(now);
             let took_ms = took.as_millis() as u64;
             info!(checkpoint, took_ms, "checkpoint published");
             state.events.publish(&NodeEvent::CheckpointPublished { checkpoint, took_ms });
         }
-        Ok(())
     }
 }

@@ -155,7 +155,7 @@ impl Snapshots {
         ];
         numbers.push(("has_damage", report.has_damage.into()));
         numbers.push(("last_backup_ms", self.state.storage.last_backup_ms.load(Ordering::Relaxed)));
-        numbers.push(("last_erasure_ms", self.state.storage.erasures.lock().last_ms));
+        numbers.push(("last_erasure_ms", self.state.storage.erasures.last_ms()));
         numbers.push(("purge_delay_ms", self.state.info.config.purge_delay().as_millis() as u64));
         if let Some((ago, took)) = report.last_checkpoint {
             numbers.push(("checkpoint_ago_us", ago.as_micros() as u64));

@@ -23,7 +23,7 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         Figure::PartitionsBehind.entry(state.peer_health.partitions_behind()),
         Figure::StartedEmpty.entry(state.info.started_empty.into()),
         Figure::WasBehind.entry(state.peer_health.was_behind().into()),
-        Figure::ErasureFailing.entry(state.storage.erasures.lock().failure.is_some().into()),
+        Figure::ErasureFailing.entry(state.storage.erasures.is_failing().into()),
         Figure::Indexing.entry(state.storage.is_indexing_since_start().into()),
         Figure::LostValues.entry(storage.lost_values),
         Figure::DiskDataBytes.entry(storage.run_bytes + storage.log_bytes),

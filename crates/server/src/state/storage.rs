@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_node::{Fullness, LogWait};
 use quorate_store::MemoryUse;
 use quorate_store::disk::Checkpoints;
+use quorate_store::internal::Erasures;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wal::Wal;
 use quorate_wire::SnapshotSummary;
@@ -14,7 +15,6 @@ use tokio::sync::watch;
 use crate::config::Config;
 use crate::mutex::Mutex;
 use crate::state::clock::wall_ms;
-use crate::state::erasures::Erasures;
 use crate::state::memory_budget::MemoryBudget;
 use crate::state::process::resident_bytes;
 
@@ -27,7 +27,7 @@ pub(crate) struct Storage {
     pub(crate) last_backup_ms: AtomicU64,
     /// The memory that is lent to a large run of a serial keyspace.
     pub(crate) lent_bytes: AtomicU64,
-    pub(crate) erasures: Mutex<Erasures>,
+    pub(crate) erasures: Erasures,
     scrub_interval: Mutex<Duration>,
     wal: Wal,
     shards: Vec<Mutex<ShardStorage>>,
@@ -105,7 +105,7 @@ impl Storage {
             lent_bytes: AtomicU64::new(0),
             snapshots: watch::Sender::default(),
             last_backup_ms: AtomicU64::new(0),
-            erasures: Mutex::default(),
+            erasures: Erasures::default(),
             scrub_interval: Mutex::new(config.scrub_interval()),
             wal,
             shards: (0..shards).map(|_| Mutex::default()).collect(),

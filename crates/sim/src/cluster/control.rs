@@ -19,8 +19,8 @@ use super::disks::{DiskImage, SECTOR_BYTES, files, flip_bit, hint_segments, is_r
 use super::machine::{DiskEvent, Moment};
 use super::process::Process;
 use super::responses::ClientResponse;
-use super::run_files::{schedule_interval, schedule_space_check};
 use super::start_queues::{ClientKind, Started};
+use super::tasks::Work;
 use super::{Capacity, Cluster, Storage, WriteResult, backups, node_id};
 use crate::history::HintCounts;
 use crate::kernel::TraceEvent;
@@ -278,16 +278,10 @@ impl Cluster {
     /// Sets how all replicas use memory and disk from now on.
     pub fn set_storage(&mut self, storage: Storage) {
         self.invariants.on_storage(&storage);
-        let watched_space = self.storage.watches_space();
-        let had_interval = std::mem::replace(&mut self.storage, storage).checkpoint_interval_ms.is_some();
+        self.storage = storage;
         for k in 1..=self.spec.nodes {
             self.replicas[k].apply_memory_limits(&storage);
-            if !watched_space {
-                schedule_space_check(&mut self.host(k).1, Duration::ZERO);
-            }
-            if !had_interval {
-                schedule_interval(&mut self.host(k).1);
-            }
+            self.in_process(k, |process, host| process.files.wake(host));
         }
     }
 
@@ -302,12 +296,20 @@ impl Cluster {
     /// If the disk fails.
     pub fn checkpoint(&mut self, k: usize) {
         assert!(self.is_up(k), "the replica runs");
+        if self.replicas[k].running().waits_for_sync(Work::Checkpoint) {
+            self.end_sync(k);
+        }
         self.in_process(k, Process::checkpoint);
     }
 
     /// Begins a checkpoint of replica `k`, unless one is being written.
     pub fn begin_checkpoint(&mut self, k: usize) {
         self.in_process(k, |process, host| process.files.begin_checkpoint(host));
+    }
+
+    /// Does on replica `k`, which runs, what `kvctl vacuum` does. Returns the number of the erasure.
+    pub(crate) fn request_erasure(&mut self, k: usize) -> u64 {
+        self.replicas[k].running().disk.erasures.request()
     }
 
     /// Scrubs all runs of replica `k`, which must run, at once.

@@ -6,7 +6,7 @@
 //!
 //! | | | |
 //! |---|---|---|
-//! | T1 | all nodes have the same topology of one epoch | here |
+//! | T1 | all nodes have the same topology of one epoch, unless it comes from their configurations and these differ | here |
 //! | T2 | an acknowledged write is durable at its level in every replica set; no read is answered across a change of replicas | [`requests`] |
 //! | T3 | a copy is complete only after pulls from all replicas that are not lost; only a node in no set drops its copy | [`copies`] |
 //! | T4 | a step is decided by a majority of the disks that the topology names, or by all members | [`votes`] |
@@ -219,6 +219,9 @@ impl Invariants {
 
     pub fn on_disk_lost(&mut self, k: usize) {
         self.promises.forget_promises(k);
+        for journals in self.converted.iter_mut().map(|it| &mut it.journals).chain([&mut self.journals]) {
+            journals.on_disk_lost(k);
+        }
         self.observed.topologies.forget(k);
     }
 
@@ -355,7 +358,9 @@ impl Invariants {
                 Some(converted) => converted.journals.on_topology(cx),
                 None => self.converted = Converted::of(cx, topology),
             }
-        } else if cx.topologies[&epoch] != *topology {
+        } else if cx.topologies[&epoch] != *topology
+            && (topology.is_founded() || replicas[k].listed.is_none())
+        {
             cx.violated(format!("n{k} has another topology of epoch {epoch} than other nodes"));
         }
         let Some(before) = before.filter(|before| before.is_disk_registered) else { return };

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::KeyspaceSpec;
 
+/// The name of the keyspace that the steps of a plan create and drop.
+pub(crate) const REUSED_KEYSPACE: &str = "reused";
+
 /// The kind of a keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]

@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 
 use quorate_node::internal::{Effects, Event};
+use quorate_store::internal::{Appended, AppendedRecords, LogMarks};
 use quorate_wal::{Lsn, Underway, Wal};
 
 use super::machine::Host;
@@ -21,9 +22,9 @@ pub(crate) struct LogWriter {
     batch: Option<Underway>,
     wal: Wal,
     /// For each shard, the appended records that it has not applied yet.
-    outstanding: Vec<VecDeque<Appended>>,
-    /// For each shard, the last sequence number that was reported as durable. It may not have handled that yet.
-    reported: Vec<u64>,
+    records: Vec<AppendedRecords>,
+    /// The last record that was written while the policy did not ask for a sync.
+    written: Lsn,
     /// The records that wait for a sync, with their shard. It may have applied them already.
     unsynced: VecDeque<(usize, Appended)>,
     /// The last record for which a shard has requested a sync.
@@ -31,24 +32,13 @@ pub(crate) struct LogWriter {
     has_failed: bool,
 }
 
-/// The records that one tick appended to the log.
-#[derive(Clone, Copy, Debug)]
-struct Appended {
-    first: Lsn,
-    last: Lsn,
-    /// The sequence number of the last record.
-    through: u64,
-    must_sync: bool,
-}
-
 impl LogWriter {
     pub fn new(wal: Wal, shards: usize) -> LogWriter {
-        let (outstanding, reported) = (vec![VecDeque::new(); shards], vec![0; shards]);
         LogWriter {
             batch: None,
             wal,
-            outstanding,
-            reported,
+            records: vec![AppendedRecords::default(); shards],
+            written: Lsn::ZERO,
             unsynced: VecDeque::new(),
             requested: Lsn::ZERO,
             has_failed: false,
@@ -67,18 +57,19 @@ impl LogWriter {
         self.unsynced.is_empty()
     }
 
-    /// The LSN up to which the shard has applied everything that it appended. A checkpoint covers the log up to here;
-    /// later records may not be in memory yet.
-    pub fn applied_through(&self, shard: usize) -> Lsn {
-        let is_reported = |(of, it): &(usize, Appended)| *of == shard && it.through <= self.reported[shard];
-        match self.outstanding[shard].front() {
-            // A server would sync the log before it publishes such a checkpoint.
-            Some(oldest) if self.unsynced.iter().any(is_reported) => {
-                Lsn::new(oldest.first.get() - 1).min(self.wal.durable_lsn())
-            }
-            Some(oldest) => Lsn::new(oldest.first.get() - 1),
-            None => self.wal.durable_lsn(),
-        }
+    /// Whether a batch is being synced. A thread that needs the log to itself must wait for that.
+    pub fn is_syncing(&self) -> bool {
+        self.batch.is_some()
+    }
+
+    pub fn marks(&self) -> LogMarks {
+        let durable = self.wal.durable_lsn();
+        LogMarks { committed: self.written.max(durable), durable }
+    }
+
+    /// How far a checkpoint may cover the log, for a shard that has `applied` its records up to this sequence number.
+    pub fn replay_point(&self, shard: usize, applied: u64) -> Lsn {
+        self.records[shard].replay_point(applied, self.marks())
     }
 
     fn stage(&mut self, shard: usize, out: &Effects) -> Result<(), quorate_wal::Error> {
@@ -90,29 +81,23 @@ impl LogWriter {
         }
         let must_sync = out.log.records().any(|record| record.must_be_durable);
         let appended = Appended { first: first.unwrap_or(last), last, through, must_sync };
-        self.outstanding[shard].push_back(appended);
+        self.records[shard].push(appended);
         self.unsynced.push_back((shard, appended));
         Ok(())
     }
 
-    /// Tells each shard which records it may apply: the durable ones, and those up to `written` that need no sync.
-    fn report(&mut self, host: &mut Host<'_>, written: Lsn) {
-        let durable = self.wal.durable_lsn();
-        let is_safe = |it: &&Appended| it.last <= durable || it.last <= written && !it.must_sync;
-        for (shard, reported) in self.reported.iter_mut().enumerate() {
-            let safe = self.outstanding[shard].iter().take_while(is_safe).last();
-            if let Some(&Appended { through, .. }) = safe.filter(|safe| safe.through > *reported) {
-                *reported = through;
+    /// Tells each shard which records it may apply.
+    fn report(&mut self, host: &mut Host<'_>) {
+        let marks = self.marks();
+        for (shard, records) in self.records.iter_mut().enumerate() {
+            if let Some(through) = records.newly_committed(marks) {
                 host.feed(shard, Event::Logged { through });
             }
         }
     }
 
-    /// Forgets the records that the shard has applied. Durable ones may still wait.
     pub fn forget_applied(&mut self, shard: usize, through: u64) {
-        while self.outstanding[shard].front().is_some_and(|oldest| oldest.through <= through) {
-            self.outstanding[shard].pop_front();
-        }
+        self.records[shard].forget_applied(through);
     }
 
     /// Writes the staged records without sync. Whether there is a new batch to sync.
@@ -142,7 +127,8 @@ impl LogWriter {
 
     /// Has the records of `shard` synced, now or after the batch that is under way.
     pub fn request_sync(&mut self, host: &mut Host<'_>, shard: usize) {
-        if let Some(newest) = self.outstanding[shard].back().filter(|newest| newest.last > self.requested) {
+        let newest = self.records[shard].outstanding().back();
+        if let Some(newest) = newest.filter(|newest| newest.last > self.requested) {
             self.requested = newest.last;
             self.begin_batch(host);
         }
@@ -156,7 +142,8 @@ impl LogWriter {
                 let takes = host.sync_time();
                 host.schedule(takes, Work::Synced);
                 if let Some(batch) = self.batch.as_ref().filter(|_| !host.storage.syncs_every_write) {
-                    self.report(host, batch.last_lsn());
+                    self.written = batch.last_lsn();
+                    self.report(host);
                 }
             }
             Err(quorate_wal::Error::NoRoom { .. }) if host.storage.watches_space() => {}
@@ -164,27 +151,34 @@ impl LogWriter {
         }
     }
 
-    /// Ends the sync. Returns the shard and the last sequence number of each tick whose records have become durable.
-    pub fn end_batch(&mut self, host: &mut Host<'_>) -> Vec<(usize, u64)> {
-        let Some(batch) = self.batch.take() else { return Vec::new() };
+    /// Ends the sync of the batch.
+    pub fn end_batch(&mut self, host: &mut Host<'_>) {
+        let Some(batch) = self.batch.take() else { return };
         let is_synced = batch.complete().is_ok();
         host.kernel.record(host.k(), 0, "synced", [self.wal.durable_lsn().get(), u64::from(is_synced)]);
+        if !is_synced {
+            self.fail(host);
+        }
+    }
+
+    /// Tells the shards what has become of their records, after a batch or the step of a thread that may have synced the log. Returns the
+    /// shard and the last sequence number of each tick whose records have become durable.
+    pub fn take_durable(&mut self, host: &mut Host<'_>) -> Vec<(usize, u64)> {
         if host.detect_power_loss() {
             return Vec::new();
         }
-        self.report(host, Lsn::ZERO);
-        let durable = self.unsynced.iter().take_while(|(_, it)| it.last <= self.wal.durable_lsn()).count();
-        let logged = self.unsynced.drain(..durable).map(|(shard, it)| (shard, it.through)).collect();
-        if !is_synced {
+        self.report(host);
+        if !self.has_failed && self.wal.stopped().is_some() {
             self.fail(host);
-        } else if !host.machine.is_paused() {
-            self.begin_batch(host);
         }
-        logged
+        let durable = self.unsynced.iter().take_while(|(_, it)| it.last <= self.wal.durable_lsn()).count();
+        self.unsynced.drain(..durable).map(|(shard, it)| (shard, it.through)).collect()
     }
 
     fn fail(&mut self, host: &mut Host<'_>) {
         if !host.detect_power_loss() {
+            self.report(host);
+            self.records.iter_mut().for_each(AppendedRecords::on_log_failed);
             (self.has_failed, self.batch) = (true, None);
             host.incidents.log_failures.push(host.k());
             host.feed_all(|| Event::LogFailed);

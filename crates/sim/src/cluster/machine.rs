@@ -12,7 +12,7 @@ use quorate_node::CrossShardMessage;
 use quorate_node::internal::{Event, Shard};
 use quorate_store::DiskError;
 use quorate_types::failpoints::{self, Crash, Failpoints, Point, Seeds};
-use quorate_types::{Mono, NodeId};
+use quorate_types::{Mono, NodeId, Now};
 use quorate_wal::testkit::SimIo;
 use serde::{Deserialize, Serialize};
 
@@ -347,8 +347,8 @@ impl Host<'_> {
         &self.machine.tuning
     }
 
-    pub fn wall_ms(&self) -> u64 {
-        self.machine.wall.wall_ms(self.kernel.now())
+    pub fn now(&self) -> Now {
+        Now { mono: self.kernel.now(), wall_ms: self.machine.wall.wall_ms(self.kernel.now()) }
     }
 
     pub fn feed(&mut self, shard: usize, event: Event) {

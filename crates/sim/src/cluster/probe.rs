@@ -141,7 +141,7 @@ impl Cluster {
 
     /// Node `k`, which runs, finds a hint on its disk.
     pub fn add_hint(&mut self, k: usize, target: NodeId, hint: &Hint) {
-        self.in_process(k, |process, host| process.hints.add(host, target, hint));
+        self.in_process(k, |process, host| process.hints.add(host, &process.disk, target, hint));
     }
 
     /// Resets the link that a shard of node `from` has dialled to the shard with the same number of node `to`.

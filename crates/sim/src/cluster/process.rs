@@ -8,23 +8,25 @@ use std::time::Duration;
 use quorate_node::internal::{Effects, Event, Shard};
 use quorate_node::{AgreementStart, LineageGuard, Queue, ShardConfig, Topology, TopologyState};
 use quorate_store::disk::{
-    self, DiskSpace, Identity, OpenOptions, RecoveryReport, SpaceLimits, publish_topology,
+    self, DiskSpace, Identity, Merger, OpenOptions, RecoveryReport, SpaceLimits, publish_topology,
 };
 use quorate_store::hints::HintLogs;
+use quorate_store::internal::{Compactor, Eraser, Erasures};
 use quorate_store::{DiskError, LostValue, MemoryLimits, Store, record_digest};
 use quorate_types::{
-    BucketId, CausalContext, ClusterId, Generation, KeyspaceId, Now, PageStart, PartitionId, Siblings,
+    BucketId, CausalContext, ClusterId, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId, Siblings,
 };
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options};
 use quorate_wire::KeyspaceSpec;
 
+use super::disk_threads::SharedDisk;
 use super::executions::Executions;
 use super::hint_writer::HintWriter;
 use super::log_writer::LogWriter;
 use super::machine::{DIR, DiskEvent, Host, Machine};
 use super::probe::Setup;
-use super::run_files::{RETRY_AFTER, RunFiles};
+use super::run_files::RunFiles;
 use super::start_queues::StartQueues;
 use super::tasks::Work;
 use super::{ClusterSpec, KeyspaceKind, Kinds, Membership, Storage};
@@ -32,6 +34,8 @@ use crate::interpreter::ListScripts;
 
 /// How long after a failure the state of the agreement is saved again.
 const SAVE_AGAIN_AFTER: Duration = Duration::from_millis(20);
+/// How long work is put off during a pause.
+const PAUSED_FOR: Duration = Duration::from_millis(100);
 /// The disk space that a replica holds back. It is smaller than that of a server.
 pub(crate) const RESERVE_BYTES: u64 = 512 << 10;
 
@@ -43,7 +47,10 @@ pub(crate) struct Process {
     shards: Vec<Shard>,
     pub start_queues: StartQueues,
     pub lineage: LineageGuard,
+    pub disk: SharedDisk,
     pub files: RunFiles,
+    /// The steps of threads that wait for the sync of the log.
+    blocked: Vec<Work>,
     /// While it loads: all its data, read from a copy of the disk. Only for inspection.
     preview: Option<Store>,
     pub hints: HintWriter,
@@ -81,10 +88,27 @@ pub(crate) struct Start<'a> {
     pub now: Now,
 }
 
+impl Start<'_> {
+    fn shard_config(&self, node: NodeId, generation: Generation, shard: usize, shards: usize) -> ShardConfig {
+        let &Start { spec, kinds, setup, membership, storage, .. } = self;
+        let mut config = spec.shard_config(node, generation, shard, shards);
+        let serial = kinds.serial_space(&spec.keyspaces).map(|space| kinds.of(&spec.keyspaces[space]));
+        if let Some(
+            KeyspaceKind::Serial { page_bytes: Some(bytes) }
+            | KeyspaceKind::Notifying { page_bytes: Some(bytes) },
+        ) = serial
+        {
+            config.limits.serial_page_bytes = bytes;
+        }
+        let config = setup.map(|setup| setup.shard_config(&config)).unwrap_or(config);
+        ShardConfig { membership: membership.config(storage), ..config }
+    }
+}
+
 impl Process {
     /// Recovers from the disk of `machine`.
     pub fn open(machine: &Machine, start: &Start<'_>) -> Result<(Process, RecoveryReport), DiskError> {
-        let &Start { spec, kinds, setup, entries, membership, ref initial, limits, storage, now } = start;
+        let &Start { spec, entries, ref initial, limits, storage, now, .. } = start;
         let (dir, node, shards) = (Path::new(DIR), machine.id(), machine.shards());
         let io: Arc<dyn Io> = Arc::new(machine.disk().clone());
         let identity = Identity {
@@ -125,29 +149,29 @@ impl Process {
             AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, Some(initial), entries);
         let agreement = agreement.expect("its checksum is right, so a node wrote it");
         let shard = |(shard, store)| {
-            let mut config = spec.shard_config(node, opened.generation, shard, shards);
-            let serial = kinds.serial_space(&spec.keyspaces).map(|space| kinds.of(&spec.keyspaces[space]));
-            if let Some(
-                KeyspaceKind::Serial { page_bytes: Some(bytes) }
-                | KeyspaceKind::Notifying { page_bytes: Some(bytes) },
-            ) = serial
-            {
-                config.limits.serial_page_bytes = bytes;
-            }
-            let config = setup.map(|setup| setup.shard_config(&config)).unwrap_or(config);
-            let config = ShardConfig { membership: membership.config(storage), ..config };
+            let config = start.shard_config(node, opened.generation, shard, shards);
             let mut shard = Shard::with_agreement(config, &agreement, store, opened.clock_start);
             shard.set_interpreter(Box::new(ListScripts));
             shard
         };
+        let erasures = Erasures::default();
+        let (merger, eraser) =
+            (Merger::eager().with_space(Arc::clone(&space)), Eraser::open(io, dir, node, now, &erasures));
         let process = Process {
             shards: opened.stores.into_iter().enumerate().map(shard).collect(),
             start_queues: StartQueues::new(node, shards),
-            log: LogWriter::new(opened.wal, shards),
+            log: LogWriter::new(opened.wal.clone(), shards),
             lineage: agreement.lineage_guard(node, &node.to_string()),
-            files: RunFiles::new(opened.checkpoints, space),
+            disk: SharedDisk { wal: opened.wal, space, erasures },
+            files: RunFiles::new(
+                opened.checkpoints,
+                Compactor::new(merger, eraser, now.mono),
+                shards,
+                now.mono,
+            ),
+            blocked: Vec::new(),
             preview,
-            hints: HintWriter::new(hints),
+            hints: HintWriter::new(hints, shards),
             executions: Executions::default(),
             topology: None,
             generation: opened.generation,
@@ -175,8 +199,7 @@ impl Process {
             return None;
         }
         let losses = |shard: &Shard| (shard.store().lost_values().len(), shard.counters().values_given_up);
-        let (now, before) =
-            (Now { mono: host.kernel.now(), wall_ms: host.wall_ms() }, losses(&self.shards[index]));
+        let (now, before) = (host.now(), losses(&self.shards[index]));
         let out = host.machine.with_points(|machine| self.handle_events(machine, index, now)).flatten();
         let after = losses(&self.shards[index]);
         if after.0 > before.0 {
@@ -236,11 +259,10 @@ impl Process {
 
     pub fn run_hint_commands(&mut self, host: &mut Host<'_>, shard: usize, out: &mut Effects) {
         for command in out.hints.drain(..) {
-            self.hints.run(host, shard, command);
+            self.hints.take(host, &self.disk, shard, command);
             if host.detect_power_loss() {
                 return;
             }
-            self.hints.report_damaged(host);
         }
     }
 
@@ -259,8 +281,9 @@ impl Process {
         }
         out.fetches.drain(..).for_each(|fetch| self.files.begin_fetch(host, shard, fetch));
         out.executions.drain(..).for_each(|run| self.executions.begin(host, shard, run));
-        if self.shards[shard].store().needs_checkpoint() {
-            self.files.begin_checkpoint(host);
+        let store = self.shards[shard].store();
+        if store.needs_checkpoint() || store.awaits_format() {
+            self.files.hurry_checkpoint(host);
         }
     }
 
@@ -269,16 +292,16 @@ impl Process {
         match work {
             Work::Tick { .. } | Work::Synced => unreachable!("the cluster runs {work:?} to check its result"),
             Work::SaveTopology => self.save_topology(host),
-            Work::HintsSynced { target } => self.hints.sync(host, target),
-            _ if host.machine.is_paused() => host.schedule(RETRY_AFTER, work),
-            Work::Checkpoint => self.files.continue_checkpoint(host, &mut self.shards, &self.log),
-            Work::Merge => self.files.continue_merge(host),
-            Work::Interval => self.files.on_interval(host, &self.shards),
+            Work::Hints if self.hints.is_syncing() => self.hints.step(host, &self.disk),
+            _ if host.machine.is_paused() => host.schedule(PAUSED_FOR, work),
+            _ if self.waits_for_sync(work) => self.blocked.push(work),
+            Work::Hints => self.hints.step(host, &self.disk),
+            Work::Merge => self.files.step_merges(host, &self.disk),
             Work::Fetch { shard, number } => self.files.end_fetch(host, shard, number),
             Work::Executed { shard, number } => self.executions.end(host, shard, number),
-            Work::CheckSpace => {
-                self.files.on_space_check(host, &mut self.shards, self.log.wal());
-                if host.exit.is_none() {
+            Work::Checkpoint => {
+                self.files.step_checkpoints(host, &self.disk, &mut self.shards, &self.log);
+                if host.exit.is_none() && host.storage.watches_space() {
                     // Records may have waited for a segment.
                     self.log.begin_batch(host);
                 }
@@ -286,11 +309,35 @@ impl Process {
         }
     }
 
+    /// Whether the step could block on the batch that is being synced. A checkpoint syncs the log up to its replay point, and an erasure
+    /// begins a new segment.
+    pub fn waits_for_sync(&self, work: Work) -> bool {
+        let marks = self.log.marks();
+        self.log.is_syncing()
+            && match work {
+                Work::Checkpoint => marks.committed > marks.durable,
+                Work::Merge => self.disk.erasures.is_in_progress(),
+                _ => false,
+            }
+    }
+
+    /// Takes the steps that have waited for a sync, and begins the next batch.
+    pub fn continue_after_sync(&mut self, host: &mut Host<'_>) {
+        for work in std::mem::take(&mut self.blocked) {
+            if host.exit.is_none() {
+                self.run(host, work);
+            }
+        }
+        if host.exit.is_none() && !host.machine.is_paused() {
+            self.log.begin_batch(host);
+        }
+    }
+
     /// A state is reported as saved only when it is durable. After a crash before that, the disk has it or the previous one.
     fn save_topology(&mut self, host: &mut Host<'_>) {
         let Some(state) = self.topology.take() else { return };
         let publish = || publish_topology(host.machine.disk(), Path::new(DIR), &state.payload);
-        match self.files.space().retry_if_full(self.log.wal(), publish) {
+        match self.disk.space.retry_if_full(self.log.wal(), publish) {
             _ if host.detect_power_loss() => {}
             Ok(()) => host.feed(0, Event::TopologySaved { number: state.number }),
             Err(_) => {
@@ -301,7 +348,7 @@ impl Process {
     }
 
     pub fn checkpoint(&mut self, host: &mut Host<'_>) {
-        self.files.checkpoint(host, &mut self.shards, &self.log);
+        self.files.checkpoint(host, &self.disk, &mut self.shards, &self.log);
     }
 
     /// Does what `kvctl lost give-up` does. Returns the values of `lost` that it has given up.

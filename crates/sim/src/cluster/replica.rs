@@ -1,6 +1,7 @@
 //! The replicas of a cluster. Each is a machine, on which a process runs or does not.
 
 use std::ops::{Index, IndexMut};
+use std::sync::Arc;
 
 use quorate_node::Topology;
 use quorate_node::internal::Shard;
@@ -19,6 +20,8 @@ use crate::random::Streams;
 
 pub(crate) struct Replica {
     pub machine: Machine,
+    /// The first topology by its own configuration, if that has a keyspace which the cluster did not start with.
+    pub listed: Option<Arc<Topology>>,
     process: Option<Process>,
     /// The last durable LSN when it last stopped.
     durable_at_stop: Lsn,
@@ -127,6 +130,7 @@ impl Replicas {
         let machine = Machine::new(self.0.len() + 1, streams, spec);
         self.0.push(Replica {
             machine,
+            listed: None,
             process: None,
             durable_at_stop: Lsn::ZERO,
             report: None,

@@ -10,9 +10,12 @@ pub struct Storage {
     /// `checkpoint_interval`; `None`: only checkpoints that are planned or needed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checkpoint_interval_ms: Option<u64>,
-    /// `scrub_interval`. The scrub takes one step in each checkpoint interval.
+    /// `scrub_interval`, as far as it concerns the scrub; `None`: there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scrub_interval_ms: Option<u64>,
+    /// The same for the erasure of deleted values. At the end of a run, the operator asks for one more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub erasure_interval_ms: Option<u64>,
     /// A shard with more memory evicts values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_bytes_max: Option<usize>,
@@ -48,6 +51,7 @@ impl Default for Storage {
         Storage {
             checkpoint_interval_ms: None,
             scrub_interval_ms: None,
+            erasure_interval_ms: None,
             memory_bytes_max: None,
             changes_bytes_max: None,
             read_us_most: 100,

@@ -1,7 +1,6 @@
 //! The tasks that wait in the kernel's queue.
 
 use quorate_node::LinkId;
-use quorate_types::NodeId;
 
 /// The number of a node and that of its shard.
 pub(super) type ShardId = (usize, usize);
@@ -27,20 +26,16 @@ pub(crate) enum Work {
     Tick { shard: usize },
     /// A sync of the log ends.
     Synced,
-    /// A checkpoint takes its next step.
+    /// The checkpoint thread takes its next step.
     Checkpoint,
-    /// A merge takes its next step.
+    /// The merge thread takes its next step.
     Merge,
-    /// A checkpoint interval ends.
-    Interval,
-    /// A replica measures its free disk space.
-    CheckSpace,
+    /// The hint thread takes its next step.
+    Hints,
     /// A read from the runs ends.
     Fetch { shard: usize, number: u64 },
     /// An execution of a large run ends.
     Executed { shard: usize, number: u64 },
     /// The state of the agreement on the topology is saved.
     SaveTopology,
-    /// A sync of the hint logs ends.
-    HintsSynced { target: NodeId },
 }

@@ -6,8 +6,7 @@ use quorate_types::Consistency::{self, All, One, Quorum};
 use quorate_types::failpoints::Point;
 
 use super::{
-    Action, Change, ClientRequest, Condition, Fault, Plan, RequestKind, Restart, SerialClients, SerialKind,
-    SessionRequest, Step, serial,
+    Action, Change, ClientRequest, Condition, Fault, Plan, RequestKind, Restart, SessionRequest, Step, serial,
 };
 use crate::cluster::{KeyspaceKind, KeyspaceSpec, Moment, ReadRepairPolicy};
 use crate::cuts::Cut;
@@ -47,53 +46,27 @@ pub(super) fn keyspaces(draw: &mut Stream, plan: &mut Plan) {
     if plan.cluster.tuning.rare_branches {
         plan.run_ms += RARE_BRANCHES_EXTRA_MS;
     }
+    quick_purges(draw, plan);
+}
+
+pub(super) fn quick_purges(_: &mut Stream, plan: &mut Plan) {
     let tuning = &mut plan.cluster.tuning;
     (tuning.repair_interval_ms, tuning.clock_skew_max_ms, tuning.purge_delay_ms) = (1_000, 100, 1_000);
     (plan.storage.syncs_every_write, plan.storage.set_aside_after_ms) = (true, Some(1_000));
 }
 
-/// Random requests for both keyspaces. Some plans also have changes, sessions, truncations or watchers, and half have few partitions.
-pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
-    super::draw::asks(draw, plan);
-    plan.steps.truncate((plan.run_ms / 100) as usize);
-    super::inspections::inspections(draw, plan);
-    super::sessions::requests(draw, plan);
-    super::mixed::watchers(draw, plan);
-    if draw.one_in(2) {
-        super::inspections::truncations(draw, plan);
-        super::atomic::requests(draw, plan);
-        // These may have chosen the keyspace with siblings, which takes only the requests of sessions.
-        let spaces = &plan.cluster.keyspaces;
-        plan.steps.retain(|step| !matches!(&step.act, Action::Ask(ask) if spaces[ask.space].has_siblings()));
-    }
-    if draw.one_in(2) {
-        super::draw::few_partitions(draw, plan);
-    }
+/// What else happens until the member returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Meanwhile {
+    /// So the others must purge without it.
+    Nothing,
+    FaultsOrChanges,
 }
 
-/// Half of the plans have a serial keyspace, with deletions, expiries and backups.
-pub(super) fn serial_keyspace(draw: &mut Stream, plan: &mut Plan) {
-    use SerialKind::{Backups, Expiry, Flushes, Large, Lists, Native, Reads, Scans, Strings};
-    if draw.one_in(2) {
-        return;
-    }
-    let jobs = KeyspaceSpec { name: "serial-64".to_owned(), ..plan.cluster.keyspaces[0].clone() };
-    plan.cluster.keyspaces.push(jobs);
-    let what = vec![Reads, Reads, Strings, Lists, Large, Expiry, Native, Scans];
-    plan.add_serial_clients(0, SerialClients::new(120, what));
-    plan.add_serial_clients(0, SerialClients::new(900, vec![Backups]));
-    if draw.one_in(6) {
-        plan.add_serial_clients(0, SerialClients::new(5_000, vec![Flushes]));
-    }
-}
-
-/// The absence and the requests around it. Half of the plans have no other fault until the return, and so must purge.
-pub(super) fn absence(draw: &mut Stream, plan: &mut Plan) {
-    let (away, is_calm) =
-        (LEAVES_MS..plan.run_ms - AFTER_MS, plan.faults().next().is_none() && !draw.one_in(3));
-    if !is_calm {
-        other_faults(draw, plan);
-    }
+/// The absence and the requests around it.
+pub(super) fn absence(draw: &mut Stream, plan: &mut Plan, meanwhile: Meanwhile) {
+    let is_calm = meanwhile == Meanwhile::Nothing;
+    let away = LEAVES_MS..plan.run_ms - AFTER_MS;
     allow_purges(draw, plan, if is_calm { 1 } else { away.end });
     let founders = plan.cluster.nodes - plan.membership.spares;
     let member = 1 + draw.below(founders as u64) as usize;
@@ -114,17 +87,6 @@ pub(super) fn absence(draw: &mut Stream, plan: &mut Plan) {
     }
     let mut keys = Keys { member, away, next_id: IDS };
     (0..2).for_each(|space| keys.add_all(draw, plan, space));
-    plan.restore = draw.one_in(8);
-}
-
-fn other_faults(draw: &mut Stream, plan: &mut Plan) {
-    if plan.cluster.keyspaces[0].n == 3 {
-        serial::moves(draw, plan);
-    }
-    if draw.one_in(2) {
-        serial::clocks(draw, plan);
-        serial::faults(draw, plan);
-    }
 }
 
 /// The operator allows it for the first keyspace, at once or before `within_ms`.

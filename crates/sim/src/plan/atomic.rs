@@ -14,12 +14,9 @@ const IDS: u64 = 2_000_000;
 const TRUNCATED_IDS: u64 = 3_000_000;
 const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
-/// In a third of the seeds: bursts of requests for one key each through all nodes, and a counter with many increments.
+/// Bursts of requests for one key each through all nodes, and a counter with many increments.
 pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
     use RequestKind::{Create, Delete, DeleteIfExists, Get, Increment, Swap, Update};
-    if !draw.one_in(3) || plan.converges_by_hints() && draw.one_in(2) {
-        return;
-    }
     let (mut ids, is_reordered) = (IDS.., draw.one_in(2));
     for _ in 0..4 {
         overtaken_puts(draw, plan, &mut ids);

@@ -2,19 +2,19 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Fault, Plan, Restart, SerialClients, SerialExpect, SerialKind, Step, serial};
+use super::{Action, Fault, Plan, Restart, SerialClients, SerialExpect, SerialKind, Step, lasting};
 use crate::cluster::{Remedy, Tuning};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
 /// After this time, all nodes know that one of them is dead or full.
-const NOTICED_MS: u64 = 4_000;
+pub(super) const NOTICED_MS: u64 = 4_000;
 /// After this time, all nodes have ranked the runners by a cut link.
-const RANKED_MS: u64 = 8_000;
+pub(super) const RANKED_MS: u64 = 8_000;
 /// A disk with so much free space is full, but still has its reserve.
 const FULL_ROOM_BYTES: u64 = 150_000;
 /// A request may wait for the large runs of all other clients.
-const SERVED: SerialExpect = SerialExpect::ServedWithinMs(10_000);
+pub(super) const SERVED: SerialExpect = SerialExpect::ServedWithinMs(10_000);
 
 /// Jobs in the serial keyspace, and the workers that run them. All repeat a request until it succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,10 +62,8 @@ impl Plan {
     }
 }
 
-/// Replaces the keyspaces by a serial one whose journal has 7 KiB, so that a few dozen jobs need a commit in parts.
-pub(super) fn keyspace(draw: &mut Stream, plan: &mut Plan) {
-    serial::keyspace(draw, plan);
-    pick(draw, &["serial-64", "serial-128", "serial-256"]).clone_into(&mut plan.cluster.keyspaces[0].name);
+/// Gives the journal 7 KiB, so that a few dozen jobs need a commit in parts.
+pub(super) fn small_journal(draw: &mut Stream, plan: &mut Plan) {
     // The smallest limits of links outlast the faults, and would refuse the reads of a large run for ever.
     let Tuning { peer_requests_max, link_outstanding_batches_max, link_outstanding_bytes_max, .. } =
         Tuning::default();
@@ -115,25 +113,8 @@ pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-/// A third of the plans with three copies have one condition that lasts, and clients that must be served meanwhile. The others
-/// have the moves, clocks and faults of any serial keyspace, and half of them full disks too.
-pub(super) fn faults(draw: &mut Stream, plan: &mut Plan) {
-    if plan.cluster.keyspaces[0].n == 3 && draw.one_in(3) {
-        return lasting_fault(draw, plan);
-    }
-    serial::moves(draw, plan);
-    serial::clocks(draw, plan);
-    serial::faults(draw, plan);
-    if draw.one_in(2) {
-        let (at_ms, ms) = (draw.below(plan.run_ms), 500 + draw.below(4_000));
-        let all: Vec<usize> = (1..=plan.cluster.nodes).collect();
-        let nodes = if draw.one_in(2) { all } else { vec![pick(draw, &plan.journal_replicas())] };
-        fill_disks(plan, &nodes, at_ms, ms);
-    }
-}
-
-fn fill_disks(plan: &mut Plan, nodes: &[usize], at_ms: u64, ms: u64) {
-    // This makes replicas watch their disk space. No remedy is tried in a serial keyspace.
+pub(super) fn fill_disks(plan: &mut Plan, nodes: &[usize], at_ms: u64, ms: u64) {
+    // This makes replicas watch their disk space.
     plan.storage.full_disks = Some(Remedy::Delete);
     for &node in nodes {
         // A replica creates its reserve when the run begins.
@@ -142,14 +123,9 @@ fn fill_disks(plan: &mut Plan, nodes: &[usize], at_ms: u64, ms: u64) {
 }
 
 /// One node is dead, frozen or full, one link is cut, or no majority has room. That lasts until the faults end.
-fn lasting_fault(draw: &mut Stream, plan: &mut Plan) {
+pub(super) fn lasting_fault(draw: &mut Stream, plan: &mut Plan) {
     use SerialKind::{Bulk, Pops, Pushes};
-    let Tuning { clock_skew_max_ms, purge_delay_ms, .. } = Tuning::default();
-    // Deadlines are then those of a real node, which allow for a runner that is silent.
-    let tuning = &mut plan.cluster.tuning;
-    (tuning.clock_skew_max_ms, tuning.purge_delay_ms) = (clock_skew_max_ms, purge_delay_ms);
-    tuning.rare_branches = false;
-    plan.storage.execution_ms_most = plan.storage.execution_ms_most.min(Some(300));
+    lasting::real_deadlines(plan);
     let (replicas, ms) = (plan.journal_replicas(), plan.run_ms);
     let (node, other) = (replicas[pick(draw, &[0, 0, 1])], replicas[2]);
     let all: Vec<usize> = (1..=plan.cluster.nodes).collect();

@@ -3,8 +3,7 @@
 use quorate_types::Consistency;
 use serde::{Deserialize, Serialize};
 
-use super::draw::cut;
-use super::{Action, Fault, Plan, Step};
+use super::{Action, Plan, Step};
 use crate::cluster::Tuning;
 use crate::history::text;
 use crate::random::{Stream, pick};
@@ -74,35 +73,38 @@ impl Plan {
     }
 }
 
-/// Slow shards, disks and links. The limits are those of a real node, because small ones refuse requests without any load.
-pub(super) fn capacity(draw: &mut Stream, plan: &mut Plan) {
-    let (sync_us_most, turn_us) = (pick(draw, &[200, 2_000]), pick(draw, &[0, 20, 300]));
-    plan.cluster.tuning = Tuning { sync_us_most, turn_us, ..Tuning::default() };
-    plan.cluster.keyspaces.truncate(1);
-    // The requests of a burst grow with the number of shards, and so does the time of a run.
-    plan.cluster.shards = pick(draw, &[1, 1, 1, 2]);
-    plan.capacity.event_us = Some(pick(draw, &[100, 120]));
-    plan.capacity.disk_bytes_per_second = pick(draw, &[None, Some(1 << 20), Some(10 << 20)]);
-    plan.capacity.link_bytes_per_second = pick(draw, &[None, Some(1 << 20), Some(10 << 20)]);
-}
-
-/// One burst. Half of the plans have a fault while it lasts.
+/// A burst in any keyspace without siblings. The limits are those of a real node.
 pub(super) fn burst(draw: &mut Stream, plan: &mut Plan) {
     use BurstKind::{Get, Increment, Put, Script};
+    let Tuning { repair_interval_ms, purge_delay_ms, clock_skew_max_ms, wal_segment_bytes, .. } =
+        plan.cluster.tuning;
+    let (sync_us_most, turn_us) = (pick(draw, &[200, 2_000]), pick(draw, &[0, 20, 300]));
+    plan.cluster.tuning = Tuning {
+        wal_segment_bytes,
+        sync_us_most,
+        turn_us,
+        clock_skew_max_ms,
+        repair_interval_ms,
+        // A node raises it to this. With less, it forgets changes whose clients still wait.
+        purge_delay_ms: purge_delay_ms.max(2 * (Burst::DEADLINE_MS + clock_skew_max_ms)),
+        ..Tuning::default()
+    };
+    // The requests of a burst grow with the capacity, and so does the time of a run.
+    (plan.cluster.shards, plan.capacity.event_us) = (1, Some(200));
+    let spaces = &plan.cluster.keyspaces;
+    let spaces: Vec<usize> = (0..spaces.len()).filter(|space| !spaces[*space].has_siblings()).collect();
     let burst = Burst {
-        what: pick(draw, &[Get, Put, Put, Increment, Increment, Script]),
-        bytes: pick(draw, &[0, 0, 1_000]),
-        work_ms: 3_000,
+        what: pick(draw, &[Get, Put, Put, Increment, Script]),
+        space: pick(draw, &spaces),
+        bytes: pick(draw, &[0, 0, 200]),
+        work_ms: pick(draw, &[1_000, 1_000, 2_500]),
         ..Burst::default()
     };
-    let at_ms = draw.below(plan.run_ms.div_ceil(4));
-    plan.steps.push(Step { at_ms, act: Action::Burst(burst) });
-    let (nodes, node, ms) = (plan.cluster.nodes, plan.random_node(draw), 100 + draw.below(3_000));
-    let fault = match draw.below(8) {
-        0 | 1 => Fault::Cut { ways: cut(draw, nodes, node, 1 + node % nodes), ms, flap_ms: 0 },
-        2 => Fault::Stall { node, ms },
-        3 => Fault::SlowDisk { node, sync_ms: pick(draw, &[30, 300, 1_200]), ms },
-        _ => return,
-    };
-    plan.add_fault(at_ms + 500 + draw.below(2_000), fault);
+    plan.steps.push(Step { at_ms: draw.below(plan.run_ms.div_ceil(2)), act: Action::Burst(burst) });
+}
+
+/// Limits the rates of disks and links.
+pub(super) fn rates(draw: &mut Stream, plan: &mut Plan) {
+    let mut rate = || pick(draw, &[None, None, Some(1 << 20), Some(10 << 20)]);
+    (plan.capacity.disk_bytes_per_second, plan.capacity.link_bytes_per_second) = (rate(), rate());
 }

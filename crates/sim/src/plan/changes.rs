@@ -7,7 +7,8 @@ use quorate_types::Consistency;
 use quorate_wire::{Capacity, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, NodeSettings};
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Fault, Plan, Restart, Step};
+use super::{Action, Fault, Plan, Restart, ReusedKind, Step};
+use crate::cluster::REUSED_KEYSPACE;
 use crate::random::{Stream, pick};
 
 /// A change, as by `kvctl topology` or `kvctl keyspace`.
@@ -67,6 +68,10 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         home: Option<String>,
     },
+    /// Creates the keyspace `reused`.
+    Create { kind: ReusedKind },
+    /// Drops the keyspace `reused`.
+    Drop,
     /// Adds all nodes of a data centre.
     AddDatacenter { name: String },
     /// Renames a data centre. Later steps still use its first name.
@@ -80,6 +85,11 @@ pub enum Change {
 }
 
 impl Change {
+    /// Whether it creates or drops the keyspace `reused`.
+    pub(crate) fn is_reuse(&self) -> bool {
+        matches!(self, Change::Create { .. } | Change::Drop)
+    }
+
     /// The nodes that it names.
     pub(super) fn nodes(&self) -> Vec<usize> {
         match self {
@@ -92,6 +102,8 @@ impl Change {
             | Change::Serial { .. }
             | Change::Order { .. }
             | Change::Place { .. }
+            | Change::Create { .. }
+            | Change::Drop
             | Change::AddDatacenter { .. }
             | Change::RenameDatacenter { .. }
             | Change::RemoveDatacenter { .. } => Vec::new(),
@@ -137,6 +149,10 @@ impl Change {
                 edit.copies = Copies(copies.iter().map(|(name, count)| (present(name), *count)).collect());
                 edit.home = home.as_deref().map(present);
             }),
+            Change::Create { kind } => {
+                ClusterChange::CreateKeyspace { name: REUSED_KEYSPACE.to_owned(), edit: kind.edit() }
+            }
+            Change::Drop => Basic::DropKeyspace { name: REUSED_KEYSPACE.to_owned(), is_forced: false }.into(),
             Change::AddDatacenter { ref name } => add(name, plan.datacenters.nodes_in(name)),
             Change::RenameDatacenter { ref name, ref to } => {
                 ClusterChange::RenameDatacenter { name: present(name), to: to.clone() }
@@ -148,10 +164,10 @@ impl Change {
     }
 }
 
-/// In a third of the seeds members and keyspaces change, without waiting for each other. Some changes are refused.
+/// Members and keyspaces change, without waiting for each other. Some changes are refused.
 pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
     let nodes = plan.cluster.nodes;
-    if !draw.one_in(3) || nodes < 3 {
+    if nodes < 3 {
         return;
     }
     let founders = (nodes - pick(draw, &[0, 1, 1, 1, 2])).max(2);
@@ -196,6 +212,15 @@ pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
         }
         plan.add_change(draw, at_ms, change);
         at_ms += if draw.one_in(5) { 0 } else { 1 + draw.below(plan.run_ms.div_ceil(2)) };
+    }
+}
+
+/// In half of the plans, the last keyspace gets other replicas too. It is a serial one, a cache, or one with siblings.
+pub(super) fn of_last_keyspace(draw: &mut Stream, plan: &mut Plan) {
+    if draw.one_in(2) {
+        let (space, at_ms) = (plan.cluster.keyspaces.len() - 1, draw.below(plan.run_ms));
+        let n = Some(pick(draw, &[2, 3, 4, 5]).min(plan.cluster.nodes - plan.membership.spares));
+        plan.add_change(draw, at_ms, Change::Alter { space, n, sloppy: None });
     }
 }
 

@@ -4,7 +4,7 @@
 
 use quorate_types::Consistency;
 
-use super::draw::SHORT_DEADLINE_MS;
+use super::ordinary::SHORT_DEADLINE_MS;
 use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart};
 use crate::clocks::ClockError;
 use crate::cluster::Tuning;

@@ -1,11 +1,15 @@
 //! The clients of a keyspace that becomes serial, and the random plans in which that happens.
 
+use quorate_types::Consistency::{Linearizable, One, Quorum};
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Change, Fault, Plan, Restart, Step, serial};
+use super::load::Drawn;
+use super::{Action, Change, DISTANT_TTL_MS, ListProgram, Plan, RequestKind, Step};
 use crate::cluster::{KeyspaceKind, KeyspaceSpec};
-use crate::cuts::Cut;
 use crate::random::{Stream, pick};
+
+pub(super) const CLIENT: u64 = 19;
+const REGISTERS: u64 = 12;
 
 /// Random puts, deletes, increments, pushes and reads through all nodes, in an ordinary keyspace. If no step makes that serial, the
 /// operator does so after the faults.
@@ -25,6 +29,13 @@ pub struct ConversionClients {
 }
 
 impl Plan {
+    /// Whether the keyspace with this index becomes serial.
+    pub(crate) fn converts(&self, space: usize) -> bool {
+        self.steps
+            .iter()
+            .any(|step| matches!(step.act, Action::Conversion(clients) if clients.space == space))
+    }
+
     /// Refuses to make the keyspace with this index serial, unless only [`ConversionClients`] can use it.
     pub(super) fn check_conversion(&self, space: usize) -> Result<(), String> {
         let is_ordinary =
@@ -32,7 +43,7 @@ impl Plan {
         let is_other = |step: &Step| match &step.act {
             Action::Conversion(ConversionClients { space: other, .. })
             | Action::Change { what: Change::Serial { space: other }, .. } => *other != space,
-            action => action.request().is_some_and(|ask| ask.space == space),
+            action => action.request().is_some_and(|ask| ask.space == space && ask.client != CLIENT),
         };
         if space > 0 && is_ordinary && !self.steps.iter().any(is_other) {
             return Ok(());
@@ -41,21 +52,36 @@ impl Plan {
     }
 }
 
-/// One ordinary keyspace, whose requests show that the conversion of another does not disturb it.
-pub(super) fn keyspace(draw: &mut Stream, plan: &mut Plan) {
-    plan.cluster.keyspaces.truncate(1);
-    plan.cluster.keyspaces[0].n = pick(draw, &[1, 2, 3, 3, 3, 3, 3, 3]).min(plan.cluster.nodes);
-    serial::settings(draw, plan);
+/// Draws the request `id` of [`ConversionClients`].
+pub(super) fn request(draw: &mut Stream, id: u64) -> Drawn {
+    let (register, put) = (draw.below(REGISTERS), |ttl_ms| RequestKind::Put { ttl_ms, bytes: 0 });
+    // Later requests get other counters, because the search for an order takes only a few dozen.
+    let (key, counter) =
+        (format!("converted-{register}"), format!("converted-counter-{}-{}", id / 200, draw.below(3)));
+    match draw.below(20) {
+        0..4 => (key, pick(draw, &[Quorum, Quorum, Linearizable]), put(None)),
+        4 => (key, Quorum, RequestKind::Delete),
+        5 => (key, Quorum, RequestKind::Expire { ttl_ms: DISTANT_TTL_MS }),
+        6..10 => (key, Quorum, RequestKind::Get),
+        // No later write hides the loss of one of these.
+        10..13 => (format!("converted-of-{id}"), One, put(None)),
+        13 => (format!("converted-expiring-{register}"), Quorum, put(Some(200))),
+        14..17 => (counter, Linearizable, RequestKind::Increment),
+        17 => (counter, Quorum, RequestKind::Get),
+        _ => (
+            format!("converted-list-{}", draw.below(3)),
+            Linearizable,
+            RequestKind::Program(ListProgram::Push),
+        ),
+    }
 }
 
-/// The keyspace that becomes serial, and the clients of both.
-pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
-    super::draw::asks(draw, plan);
-    plan.steps.truncate(if plan.storage.syncs_every_write { (plan.run_ms / 100) as usize } else { 0 });
+/// Adds the keyspace that becomes serial, with its clients.
+pub(super) fn keyspace(draw: &mut Stream, plan: &mut Plan) {
     let converted = KeyspaceSpec { name: "converted".to_owned(), ..plan.cluster.keyspaces[0].clone() };
     plan.cluster.keyspaces.push(converted);
     let clients = ConversionClients {
-        space: 1,
+        space: plan.cluster.keyspaces.len() - 1,
         every_ms: pick(draw, &[8, 15, 30]),
         for_ms: plan.run_ms,
         truncate: draw.one_in(6),
@@ -63,45 +89,11 @@ pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
     plan.steps.push(Step { at_ms: 0, act: Action::Conversion(clients) });
 }
 
-/// The operator tries several times. Faults hit just before and during these attempts, and in a third of the plans at any time.
+/// The operator tries several times to make the last keyspace serial.
 pub(super) fn attempts(draw: &mut Stream, plan: &mut Plan) {
-    let mut at_ms = plan.run_ms / 6 + draw.below(plan.run_ms / 4);
+    let mut at_ms = plan.run_ms / 6 + draw.below(plan.run_ms.div_ceil(4));
     while at_ms < plan.run_ms * 5 / 6 {
-        plan.add_change(draw, at_ms, Change::Serial { space: 1 });
-        // This leaves hints, open promises and differences behind.
-        if !draw.one_in(3) {
-            let before_ms = at_ms.saturating_sub(200 + draw.below(800));
-            add_fault(draw, plan, before_ms);
-        }
-        if !draw.one_in(3) {
-            let within_ms = pick(draw, &[10, 50, 200, 600]);
-            let during_ms = at_ms + draw.below(within_ms);
-            add_fault(draw, plan, during_ms);
-        }
+        plan.add_change(draw, at_ms, Change::Serial { space: plan.cluster.keyspaces.len() - 1 });
         at_ms += plan.run_ms / 6 + 1;
     }
-    if draw.one_in(2) {
-        serial::moves(draw, plan);
-    }
-    serial::clocks(draw, plan);
-    if draw.one_in(3) {
-        serial::faults(draw, plan);
-    }
-}
-
-fn add_fault(draw: &mut Stream, plan: &mut Plan, at_ms: u64) {
-    let (node, ms) = (plan.random_node(draw), pick(draw, &[50, 150, 150, 600, 1_500]));
-    let other = 1 + (node + draw.below(plan.cluster.nodes.max(2) as u64 - 1) as usize) % plan.cluster.nodes;
-    let back = Restart { after_ms: ms, shards: 1 + draw.below(2) as usize, ..Restart::default() };
-    let fault = match draw.below(9) {
-        0 | 1 => Fault::Kill { node, back },
-        2 => Fault::CutPower { node, back },
-        3 => Fault::CutPowerAfter { node, operations: 1 + draw.below(20), back },
-        4 => Fault::CutPowerOfAll { back },
-        5 => Fault::Pause { node, ms },
-        6 => Fault::Stall { node, ms },
-        7 => Fault::Clog { from: node, to: other, ms },
-        _ => Fault::Cut { ways: Cut::Partial { a: node, b: other }, ms, flap_ms: 0 },
-    };
-    plan.add_fault(at_ms, fault);
 }

@@ -1,22 +1,15 @@
-//! Crashes at named points of the code. They have a random stream of their own, so that all other steps of a seed stay
-//! the same.
+//! Crashes at named points of the code.
 
 use quorate_types::failpoints::{Kind, Point};
 use serde::{Deserialize, Deserializer, Serializer, de};
 
 use super::{Fault, Plan, Restart};
-use crate::cluster::{Cluster, Moment};
+use crate::cluster::Moment;
 use crate::random::{Stream, pick};
 
-/// Adds crashes at a few points to two thirds of the plans that have other crashes. Plans without any stay so, because
-/// only there must hints alone make all copies equal. Turns on rare branches in three quarters of all plans.
-pub(super) fn crashes(draw: &mut Stream, plan: &mut Plan) {
-    plan.cluster.tuning.rare_branches = !draw.one_in(4);
-    if !plan.may_lose_state() || draw.one_in(3) {
-        return;
-    }
-    let all = Cluster::crash_points();
-    let points: Vec<Point> = (0..=draw.below(6)).map(|_| pick(draw, &all)).collect();
+/// Adds crashes at a few of `all` points.
+pub(super) fn crashes(draw: &mut Stream, plan: &mut Plan, all: &[Point]) {
+    let points: Vec<Point> = (0..=draw.below(6)).map(|_| pick(draw, all)).collect();
     let between = pick(draw, &[300, 900, 2_500]);
     let mut at_ms = draw.below(between);
     while at_ms < plan.run_ms {

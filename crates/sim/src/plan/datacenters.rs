@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_types::Consistency;
 
 use super::{Action, Change, ClientRequest, Fault, Plan, RequestKind, Restart, SessionRequest};
-use crate::cluster::{Datacenters, Tuning};
+use crate::cluster::Datacenters;
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
 const NAMES: [&str; 3] = ["eu", "us", "asia"];
 /// More frequent rounds would be most of the work of a run.
-const REPAIR_INTERVAL_MS_MIN: u64 = 3_000;
+pub(super) const REPAIR_INTERVAL_MS_MIN: u64 = 3_000;
 /// Hundreds of pulls run at once over a long link. A tick for each of their messages would make a run slow.
 const MOVING_TURN_US_MIN: u64 = 1_000;
 /// The nodes of each data centre.
@@ -141,29 +141,9 @@ fn level(draw: &mut Stream, usage: Usage, ask: &ClientRequest) -> Consistency {
     }
 }
 
-/// Leaves a third of the plans no faults and no small limits, so that G2 to G5 apply, and a third few faults, so that
-/// changes make progress.
-pub(super) fn fewer_faults(draw: &mut Stream, plan: &mut Plan) {
-    let kept_percent = pick(draw, &[0, 25, 100]);
-    plan.steps.retain(|step| match step.act {
-        Action::Fault(Fault::Clock { .. }) => kept_percent == 100,
-        Action::Fault(_) => draw.below(100) < kept_percent,
-        _ => true,
-    });
-    plan.cluster.tuning.repair_interval_ms =
-        plan.cluster.tuning.repair_interval_ms.max(REPAIR_INTERVAL_MS_MIN);
-    if kept_percent == 0 {
-        let Tuning {
-            repair_interval_ms, purge_delay_ms, clock_skew_max_ms, hint_bytes_per_target_max, ..
-        } = plan.cluster.tuning;
-        plan.cluster.tuning = Tuning {
-            hint_bytes_per_target_max,
-            clock_skew_max_ms,
-            repair_interval_ms,
-            purge_delay_ms,
-            ..Tuning::default()
-        };
-    }
+pub(super) fn rarer_repair(_: &mut Stream, plan: &mut Plan) {
+    let interval_ms = &mut plan.cluster.tuning.repair_interval_ms;
+    *interval_ms = REPAIR_INTERVAL_MS_MIN.max(*interval_ms);
 }
 
 /// Cuts data centres off, up to three times. Half of the plans without other faults replace members that are missing.

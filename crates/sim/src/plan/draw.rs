@@ -1,25 +1,27 @@
-//! A plan from a seed: which kinds of fault there are, how often, and how everything is set, is drawn per seed too.
+//! A plan from a seed. The seed draws its [features](super::features), and each stage that applies adds its steps or settings.
 //!
-//! Source: Groce et al., Swarm Testing (ISSTA 2012): leaving kinds of fault out finds what their mixture hides.
+//! Each stage has a random stream of its own. A stage sees what the earlier ones have drawn, and uses any keyspace that exists by then.
+//! So the stages of ordinary keyspaces come before those that add other kinds.
 
-use quorate_types::Consistency;
-
-use super::ranges::{FIRST_CACHE_SEED, FIRST_CAPACITY_SEED, SeedRange};
-use super::{
-    Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, absences, backlogs,
-    bursts, changes, combinations, conversions, crash_points, datacenters, disks, inspections, mixed,
-    ordered, relays, serial, watches,
+use super::absences::Meanwhile;
+use super::features::Feature::{
+    Absence, Atomic, Backlog, Burst, Busy, Cache, Changes, ColdValues, Conversion, Crashes, Datacenters,
+    Erasure, Faults, FewPartitions, FullDisks, FullMemory, Lasting, LazySync, Linearizable, Notifications,
+    Ordered, Ordinary, Redis, Repair, Restore, Reuse, RollingRestart, Serial, Sessions, Truncations,
+    Watchers,
 };
-use crate::clocks::ClockError;
-use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
-use crate::cuts::Cut;
+use super::features::{Feature, Features, Forced};
+use super::{
+    Action, Change, Fault, Plan, SerialClients, SerialKind, Step, absences, atomic, backlogs, bursts, cache,
+    changes, combinations, conversions, crash_points, datacenters, disks, inspections, lasting, ordered,
+    ordinary, programs, random_faults, redis, relays, released, reuse, serial, sessions, storage, watches,
+};
+use crate::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, ReadRepairPolicy, Tuning};
 use crate::kernel::Order;
 use crate::random::{Stream, Streams, pick};
 
-/// Keys that many clients write.
-pub(super) const HOT_KEYS: u64 = 6;
-/// Kinds of fault that [`one_fault`] knows.
-const KINDS: u64 = 18;
+/// Seeds below this one keep the plans that earlier releases gave them. The plans of the others may change with any commit.
+pub const FIRST_CURRENT_SEED: u64 = 11_000_000_000;
 
 /// The fixed parameters of a random plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,244 +39,127 @@ impl Default for Shape {
 }
 
 /// Adds steps or settings to a plan.
-type Stage = fn(&mut Stream, &mut Plan);
+type Stage = fn(&mut Stream, &mut Plan, Features);
 
-/// The stages in their order, each with the name of its random stream. Another name would change the plans of all seeds.
-const STAGES: &[(&str, Stage)] = &[
-    ("plan: linearizable", linearizable),
-    ("plan: lost disks", lost_disks),
-    ("plan: faults", faults),
-    ("plan: points", crash_points::crashes),
-    ("plan: traps", combinations::combinations),
-    ("plan: clients", asks),
-    ("plan: checkpoints", checkpoints),
-    ("plan: duplicates", again),
-    ("plan: disks that lie", disks::disk_faults),
-    ("plan: long waits", disks::long_stalls),
-    ("plan: looks", inspections::inspections),
-    ("plan: truncations", inspections::truncations),
-    ("plan: two phases", combinations::two_phases),
-    ("plan: duplicate acks", combinations::duplicate_acks),
-    ("plan: atomic", super::atomic::requests),
-    ("plan: quorum puts", super::atomic::quorum_puts),
-    ("plan: relays", relays::relays),
-    ("plan: slow changes", relays::slow_changes),
-    ("plan: changes around truncations", super::atomic::around_truncations),
-    ("plan: repair", repair),
-    ("plan: changes", changes::changes),
-    ("plan: writes during moves", combinations::writes_during_moves),
-    ("plan: sessions", super::sessions::requests),
-    ("plan: storage", super::storage::storage),
-    ("plan: fast machines", relays::fast_machines),
-    ("plan: restores", super::restores::restores),
-    ("plan: full disks", disks::full_disks),
-    ("plan: full memory", super::storage::full_memory),
-    ("plan: rotten hints", disks::rotten_hints),
-    ("plan: programs", super::programs::requests),
-];
+/// Declares the stages in their order. Each has the name of its random stream, the features that it needs, and those that prevent it.
+macro_rules! stages {
+    ($($name:literal [$($with:ident)* $(! $without:ident)*] $stage:expr,)*) => {
+        const STAGES: &[(&str, &[Feature], &[Feature], Stage)] = &[$(($name, &[$($with),*], &[$($without),*], $stage)),*];
+    };
+}
 
-/// The stages of a plan with data centres. They leave out most faults of storage, which concern one node.
-const DATACENTER_STAGES: &[(&str, Stage)] = &[
-    ("plan: data centres", datacenters::layout),
-    ("plan: linearizable", linearizable),
-    ("plan: lost disks", lost_disks),
-    ("plan: faults", faults),
-    ("plan: points", crash_points::crashes),
-    ("plan: clients", asks),
-    ("plan: duplicates", again),
-    ("plan: looks", inspections::inspections),
-    ("plan: truncations", inspections::truncations),
-    ("plan: atomic", super::atomic::requests),
-    ("plan: quorum puts", super::atomic::quorum_puts),
-    ("plan: relays", relays::relays),
-    ("plan: slow changes", relays::slow_changes),
-    ("plan: changes around truncations", super::atomic::around_truncations),
-    ("plan: repair", repair),
-    ("plan: fewer faults", datacenters::fewer_faults),
-    ("plan: changes", datacenters::changes),
-    ("plan: sessions", super::sessions::requests),
-    ("plan: programs", super::programs::requests),
-    ("plan: levels", datacenters::levels),
-    ("plan: cuts", datacenters::cuts),
-    ("plan: restores", super::restores::restores),
-];
+/// The stage that calls a function which does not depend on other features.
+macro_rules! call {
+    ($function:path) => {
+        |draw, plan, _| $function(draw, plan)
+    };
+}
 
-/// The stages that follow all others in a plan with watchers.
-const WATCH_STAGES: &[(&str, Stage)] = &[
-    ("plan: rolling restart", watches::rolling_restart),
-    ("plan: checkpoints and purges", watches::checkpoints_and_purges),
-    ("plan: watched writes", watches::writes),
-    ("plan: watchers", watches::watchers),
-];
-
-/// The stage that follows those in a plan with Redis clients.
-const REDIS_STAGES: &[(&str, Stage)] = &[("plan: redis", super::redis::clients)];
-
-/// The last stage of a plan with a cache.
-const CACHE_STAGES: &[(&str, Stage)] = &[("plan: cache", super::cache::clients)];
-
-/// The stages of a plan with a limited capacity. It has few faults, because most rules for bursts need a healthy cluster.
-const CAPACITY_STAGES: &[(&str, Stage)] = &[
-    ("plan: capacity", bursts::capacity),
-    ("plan: clients", asks),
-    ("plan: atomic", super::atomic::requests),
-    ("plan: burst", bursts::burst),
-    ("plan: repair", repair),
-    ("plan: changes", changes::changes),
-    ("plan: programs", super::programs::requests),
-];
-
-/// The stages of a plan with a serial keyspace, which is its only one.
-const SERIAL_STAGES: &[(&str, Stage)] = &[
-    ("plan: serial keyspace", serial::keyspace),
-    ("plan: serial data centres", serial::datacenters),
-    ("plan: serial clients", serial::clients),
-    ("plan: serial watcher", serial::watcher),
-    ("plan: restores", super::restores::restores),
-    ("plan: serial moves", serial::moves),
-    ("plan: serial clocks", serial::clocks),
-    ("plan: serial faults", serial::faults),
-    ("plan: serial notifications", serial::notifications),
-];
-
-/// The stages of a plan with a job queue, whose serial keyspace is its only one.
-const BACKLOG_STAGES: &[(&str, Stage)] = &[
-    ("plan: backlog keyspace", backlogs::keyspace),
-    ("plan: serial data centres", serial::datacenters),
-    ("plan: backlog jobs", backlogs::jobs),
-    ("plan: backlog clients", backlogs::clients),
-    ("plan: serial watcher", serial::watcher),
-    ("plan: restores", super::restores::restores),
-    ("plan: backlog faults", backlogs::faults),
-];
-
-/// The stages of a plan that may have any features together. Each stage draws by itself whether it adds its feature.
-const MIXED_STAGES: &[(&str, Stage)] = &[
-    ("plan: mixed keyspace", mixed::keyspace),
-    ("plan: serial data centres", serial::datacenters),
-    ("plan: clients", asks),
-    ("plan: truncations", inspections::truncations),
-    ("plan: atomic", super::atomic::requests),
-    ("plan: sessions", super::sessions::requests),
-    ("plan: programs", super::programs::requests),
-    ("plan: mixed redis", mixed::redis_clients),
-    ("plan: mixed serial keyspace", mixed::serial_keyspace),
-    ("plan: mixed watchers", mixed::watchers),
-    ("plan: mixed cache", mixed::cache),
-    ("plan: mixed stand-ins", mixed::stand_ins),
-    ("plan: serial moves", serial::moves),
-    ("plan: mixed burst", mixed::burst),
-    ("plan: mixed restore", mixed::restore),
-    ("plan: mixed full disks", mixed::full_disks),
-    ("plan: mixed faults", mixed::faults),
-    ("plan: mixed steps", mixed::reconcile),
-];
-
-/// The stages of a plan in which a member is set aside.
-const ABSENCE_STAGES: &[(&str, Stage)] = &[
-    ("plan: absence keyspaces", absences::keyspaces),
-    ("plan: absence clients", absences::clients),
-    ("plan: absence serial keyspace", absences::serial_keyspace),
-    ("plan: mixed cache", mixed::cache),
-    ("plan: absence", absences::absence),
-    ("plan: mixed steps", mixed::reconcile),
-];
-
-/// The stages of a plan in which a keyspace becomes serial.
-const CONVERSION_STAGES: &[(&str, Stage)] = &[
-    ("plan: conversion keyspace", conversions::keyspace),
-    ("plan: serial data centres", serial::datacenters),
-    ("plan: conversion clients", conversions::clients),
-    ("plan: conversion attempts", conversions::attempts),
-    ("plan: mixed steps", mixed::reconcile),
-];
-
-/// The stage that follows [`STAGES`] in a plan with few partitions.
-const PARTITION_STAGES: &[(&str, Stage)] = &[("plan: few partitions", few_partitions)];
-
-/// The stages that follow all others in a plan with ordered keyspaces.
-const ORDERED_STAGES: &[(&str, Stage)] = &[
-    ("plan: ordered keyspaces", ordered::keyspaces),
-    ("plan: ordered rows", ordered::rows),
-    ("plan: range clients", ordered::clients),
-    ("plan: mixed steps", mixed::reconcile),
-];
+stages! {
+    "data centres" [Datacenters] |draw, plan, features| {
+        datacenters::layout(draw, plan);
+        // A serial keyspace can't have a home.
+        plan.datacenters.home.take_if(|_| features.has_one_of(&[Serial, Conversion]));
+    },
+    "replicas of a lasting fault" [Lasting] call!(lasting::cluster),
+    "rare branches" [] |draw, plan, _| plan.cluster.tuning.rare_branches = !draw.one_in(3),
+    "lazy start" [] call!(storage::lazy_start),
+    "linearizable" [Linearizable] call!(ordinary::linearizable),
+    "settings for serial keyspaces" [!Absence] serial_settings,
+    "keyspaces of an absence" [Absence] call!(absences::keyspaces),
+    "only a serial keyspace" [Serial !Ordinary] serial_keyspace,
+    "faults" [Faults] random_faults::throughout,
+    "crash points" [Crashes] crashes_at_points,
+    "traps" [Ordinary] call!(combinations::combinations),
+    "clients" [Ordinary] call!(ordinary::asks),
+    "checkpoints" [] call!(storage::checkpoints),
+    "duplicates" [] call!(ordinary::again),
+    "long stalls" [Faults] call!(disks::long_stalls),
+    "inspections" [Ordinary] call!(inspections::inspections),
+    "truncations" [Truncations] call!(inspections::truncations),
+    "two phases" [Ordinary Faults] call!(combinations::two_phases),
+    "duplicate acks" [Ordinary Faults] call!(combinations::duplicate_acks),
+    "atomic" [Atomic] call!(atomic::requests),
+    "quorum puts" [Atomic] call!(atomic::quorum_puts),
+    "relays" [Ordinary] call!(relays::relays),
+    "slow changes" [Atomic] call!(relays::slow_changes),
+    "changes around truncations" [Truncations] call!(atomic::around_truncations),
+    "programs" [Ordinary] call!(programs::requests),
+    "busy clients" [Busy] call!(ordinary::busy),
+    "repair" [Repair !Serial !Conversion !Absence] call!(ordinary::repair),
+    "repair between data centres" [Datacenters] call!(datacenters::rarer_repair),
+    "changes" [Changes !Datacenters] call!(changes::changes),
+    "changes of data centres" [Datacenters] call!(datacenters::changes),
+    "writes during moves" [Ordinary] call!(combinations::writes_during_moves),
+    "sessions" [Sessions] call!(sessions::requests),
+    "levels in data centres" [Datacenters] call!(datacenters::levels),
+    "cold values" [ColdValues] call!(storage::cold_values),
+    "erasures" [Erasure] call!(storage::erasures),
+    "few partitions" [FewPartitions] call!(storage::few_partitions),
+    "rotten hints" [Crashes Ordinary] call!(disks::rotten_hints),
+    "redis clients" [Redis] call!(redis::clients),
+    "serial keyspace" [Serial Ordinary] serial_keyspace,
+    "serial clients" [Serial !Backlog] call!(serial::clients),
+    "sets and streams" [Serial !Backlog] call!(serial::collection_clients),
+    "small journal" [Backlog] call!(backlogs::small_journal),
+    "jobs" [Backlog] call!(backlogs::jobs),
+    "clients beside jobs" [Backlog] call!(backlogs::clients),
+    "clocks of a serial keyspace" [Serial Faults] call!(serial::clocks),
+    "checkpoints and purges for watchers" [Watchers] call!(watches::checkpoints_and_purges),
+    "watched writes" [Watchers Ordinary] call!(watches::writes),
+    "watchers" [Watchers] call!(watches::watchers),
+    "cache" [Cache] call!(cache::clients),
+    "burst" [Burst] call!(bursts::burst),
+    "rates" [Burst] call!(bursts::rates),
+    "replicas of the last keyspace" [Changes !Datacenters] call!(changes::of_last_keyspace),
+    "keyspace that becomes serial" [Conversion] call!(conversions::keyspace),
+    "attempts to convert" [Conversion] call!(conversions::attempts),
+    "ordered keyspaces" [Ordered] call!(ordered::keyspaces),
+    "ordered rows" [Ordered] call!(ordered::rows),
+    "range clients" [Ordered] call!(ordered::clients),
+    "keyspaces of one name" [Reuse] reuse::keyspaces,
+    "entries for that name" [Reuse] call!(reuse::entries),
+    "faults around changes" [Faults] random_faults::around_changes,
+    "full disks" [FullDisks] call!(disks::full_disks),
+    "no faults" [!Faults] |_, plan, _| remove_faults_and_small_limits(plan),
+    "fast machines" [Faults !Burst] call!(relays::fast_machines),
+    "cuts between data centres" [Datacenters !Absence] call!(datacenters::cuts),
+    "rolling restart" [RollingRestart] call!(watches::rolling_restart),
+    "lasting fault" [Lasting] lasting_fault,
+    "quick purges" [Absence] call!(absences::quick_purges),
+    "absence" [Absence] absence,
+    "full memory" [FullMemory] call!(storage::full_memory),
+    "restore" [Restore] |_, plan, _| plan.restore = true,
+    "one lost disk" [] keep_a_majority_of_disks,
+    "deadlines and levels" [] call!(ordinary::reconcile),
+}
 
 impl Plan {
-    /// Whether the plan of a seed has data centres, unless the number of nodes is given: every fifth from 100 on.
-    pub fn draws_datacenters(seed: u64) -> bool {
-        (100..FIRST_CAPACITY_SEED).contains(&seed) && seed.is_multiple_of(5)
-    }
-
-    /// Whether the plan of a seed has watchers: every seventh from 101 on.
-    pub fn draws_watchers(seed: u64) -> bool {
-        (101..FIRST_CAPACITY_SEED).contains(&seed) && (seed - 101).is_multiple_of(7)
-    }
-
-    /// Whether the plan of a seed has Redis clients, unless its first keyspace has siblings: every third from 102 on.
-    pub fn draws_redis(seed: u64) -> bool {
-        (102..FIRST_CAPACITY_SEED).contains(&seed) && seed.is_multiple_of(3)
-    }
-
-    /// Whether the plan of a seed has a cache: every eighth from 103 on, and all from 500,000,000 on.
-    pub fn draws_cache(seed: u64) -> bool {
-        (103..FIRST_CAPACITY_SEED).contains(&seed) && (seed % 8 == 7 || seed >= FIRST_CACHE_SEED)
-    }
-
     /// The plan of a seed.
     pub fn draw(seed: u64, shape: Shape) -> Plan {
-        match SeedRange::of(seed) {
-            SeedRange::General => Plan::draw_general(seed, shape),
-            SeedRange::Bursts => Plan::draw_stages(seed, shape, CAPACITY_STAGES),
-            SeedRange::Serial => Plan::draw_stages(seed, shape, SERIAL_STAGES),
-            SeedRange::Mixed => Plan::draw_stages(seed, shape, MIXED_STAGES),
-            SeedRange::Backlogs => Plan::draw_stages(seed, shape, BACKLOG_STAGES),
-            SeedRange::Absences => Plan::draw_stages(seed, shape, ABSENCE_STAGES),
-            SeedRange::Conversions => Plan::draw_stages(seed, shape, CONVERSION_STAGES),
-            SeedRange::FewPartitions => Plan::draw_stages(seed, shape, &[STAGES, PARTITION_STAGES].concat()),
-            SeedRange::Ordered => Plan::draw_ordered(seed, shape),
+        if seed < FIRST_CURRENT_SEED {
+            return released::draw(seed, shape);
         }
+        Plan::draw_with(seed, shape, Forced::default())
     }
 
-    /// The last digit of the seed says which kind of plan gets ordered keyspaces.
-    fn draw_ordered(seed: u64, shape: Shape) -> Plan {
-        let first: &[_] = match seed % 10 {
-            0 | 5 if shape.nodes.is_none() => &[DATACENTER_STAGES],
-            1 | 6 => &[MIXED_STAGES],
-            2 => &[STAGES, WATCH_STAGES],
-            3 => &[SERIAL_STAGES],
-            4 => &[CONVERSION_STAGES],
-            7 => &[ABSENCE_STAGES],
-            8 => &[STAGES, CACHE_STAGES],
-            _ => &[STAGES],
-        };
-        Plan::draw_stages(seed, shape, &[&first.concat(), ORDERED_STAGES].concat())
-    }
-
-    fn draw_general(seed: u64, shape: Shape) -> Plan {
-        let first =
-            if Plan::draws_datacenters(seed) && shape.nodes.is_none() { DATACENTER_STAGES } else { STAGES };
-        let last = if Plan::draws_watchers(seed) { WATCH_STAGES } else { &[] };
-        let redis = if Plan::draws_redis(seed) { REDIS_STAGES } else { &[] };
-        let cache = if Plan::draws_cache(seed) { CACHE_STAGES } else { &[] };
-        Plan::draw_stages(seed, shape, &[first, last, redis, cache].concat())
-    }
-
-    /// The plan of a seed without data centres, watchers, Redis clients and a cache.
-    #[cfg(feature = "mutants")]
-    pub fn draw_basic(seed: u64, shape: Shape) -> Plan {
-        Plan::draw_stages(seed, shape, STAGES)
-    }
-
-    fn draw_stages(seed: u64, shape: Shape, stages: &[(&str, Stage)]) -> Plan {
-        let streams = Streams::new(seed);
-        let cluster = cluster(&mut streams.stream("plan: cluster", &[]), shape);
-        let mut plan = Plan { seed, run_ms: shape.run_ms, cluster, ..Plan::default() };
-        for (name, stage) in stages {
-            stage(&mut streams.stream(name, &[]), &mut plan);
+    /// A plan with some `forced` features. Any seed will do.
+    pub fn draw_with(seed: u64, shape: Shape, forced: Forced) -> Plan {
+        let (streams, mut plan) = (Streams::new(seed), Plan::without_steps(seed, shape));
+        let features = Features::draw(&mut streams.stream("features", &[]), shape, forced);
+        for (name, with, without, stage) in STAGES {
+            if with.iter().all(|feature| features.has(*feature)) && !features.has_one_of(without) {
+                stage(&mut streams.stream(name, &[]), &mut plan, features);
+            }
         }
         plan.steps.sort_by_key(|step| step.at_ms);
         plan
+    }
+
+    /// Draws the cluster of a seed.
+    pub(super) fn without_steps(seed: u64, shape: Shape) -> Plan {
+        let cluster = cluster(&mut Streams::new(seed).stream("plan: cluster", &[]), shape);
+        Plan { seed, run_ms: shape.run_ms, cluster, ..Plan::default() }
     }
 
     pub(super) fn add_fault(&mut self, at_ms: u64, fault: Fault) {
@@ -333,260 +218,94 @@ fn tuning(draw: &mut Stream) -> Tuning {
     }
 }
 
-/// The longest deadline of requests in plans with quick purges.
-pub(super) const SHORT_DEADLINE_MS: u32 = 400;
-
-/// Draws how often replicas are compared: at most some twenty times in a run, because that takes time. In half of these plans
-/// purges happen within the run. `purge_delay` must be longer than requests take and clocks differ, so these have small limits
-/// then.
-///
-/// Anti-entropy hides bugs of hints and read repair, so a third of the plans have none, and neither have those in which hints
-/// alone must make the copies equal. Plans with truncations need it: a mark that a link loses leaves no hint. Nor does a proposal.
-fn repair(draw: &mut Stream, plan: &mut Plan) {
-    let needs_it = plan.requests().any(|ask| ask.what == RequestKind::Truncate || ask.what.is_atomic());
-    if (draw.one_in(3) || plan.converges_by_hints()) && !needs_it {
-        return;
-    }
-    let tuning = &mut plan.cluster.tuning;
-    tuning.repair_interval_ms = pick(draw, &[1_000, 2_000, 3_000]).max(plan.run_ms / 20);
-    let mut deadline_ms = 2_000_u32;
-    if draw.one_in(2) && tuning.clock_skew_max_ms == Tuning::default().clock_skew_max_ms {
-        let is_quick = draw.one_in(2);
-        (tuning.clock_skew_max_ms, deadline_ms) =
-            if is_quick { (100, SHORT_DEADLINE_MS) } else { (500, deadline_ms) };
-    }
-    tuning.purge_delay_ms = 2 * (u64::from(deadline_ms) + tuning.clock_skew_max_ms);
-    if tuning.clock_skew_max_ms <= 500 {
-        plan.cluster.keyspaces.iter_mut().for_each(|space| space.hinted_handoff &= draw.one_in(2));
-        combinations::deletions(draw, plan, u64::from(deadline_ms));
-    }
-    for step in &mut plan.steps {
-        if let Action::Ask(ask) = &mut step.act {
-            ask.time_left_ms = ask.time_left_ms.min(deadline_ms);
-        }
+fn serial_settings(draw: &mut Stream, plan: &mut Plan, features: Features) {
+    if features.has_one_of(&[Serial, Conversion]) {
+        // Pages are freed only after this time.
+        plan.cluster.tuning.clock_skew_max_ms = Tuning::default().clock_skew_max_ms;
+        serial::settings(draw, plan);
+        plan.storage.syncs_every_write = !features.has(LazySync);
     }
 }
 
-/// All keys fall into a few partitions, which then have many slices, and each record that a step examines takes time.
-pub(super) fn few_partitions(draw: &mut Stream, plan: &mut Plan) {
-    (plan.partitions, plan.capacity.record_ns) = (Some(pick(draw, &[1, 2, 8])), Some(1_000));
-}
-
-fn faults(draw: &mut Stream, plan: &mut Plan) {
-    let kinds: Vec<u64> = (0..KINDS).filter(|_| !draw.one_in(3)).collect();
-    let gentle = draw.one_in(4);
-    let clocks: &[u64] = if draw.one_in(3) { &[1_000, 4_500, 20_000, 4 * 3_600_000] } else { &[1_000] };
-    if kinds.is_empty() {
-        return;
+/// Adds a serial keyspace. Without ordinary clients, it is the only one.
+fn serial_keyspace(draw: &mut Stream, plan: &mut Plan, features: Features) {
+    let large = if features.has(Backlog) { Some(128) } else { None };
+    let page_bytes = pick(draw, &[Some(64), Some(64), Some(256), large]);
+    if features.has(Notifications) {
+        serial::add_keyspace(plan, KeyspaceKind::Notifying { page_bytes });
+        plan.add_serial_clients(0, SerialClients::new(150, vec![SerialKind::Expiry]));
+    } else {
+        serial::add_keyspace(plan, KeyspaceKind::Serial { page_bytes });
     }
-    let between = pick(draw, &[150, 400, 900]);
-    let mut at_ms = draw.below(500);
-    while at_ms < plan.run_ms {
-        let kind = kinds[draw.below(kinds.len() as u64) as usize];
-        let fault = one_fault(draw, &plan.cluster, kind, clocks);
-        if !(gentle && fault.may_lose_state()) {
-            plan.add_fault(at_ms, fault);
-        }
-        at_ms += 1 + draw.below(2 * between);
+    if !features.has(Ordinary) {
+        plan.cluster.keyspaces.drain(..plan.cluster.keyspaces.len() - 1);
     }
 }
 
-fn one_fault(draw: &mut Stream, cluster: &ClusterSpec, kind: u64, clocks: &[u64]) -> Fault {
-    let nodes = cluster.nodes;
-    let node = 1 + draw.below(nodes as u64) as usize;
-    let to = if nodes == 1 { 1 } else { 1 + (node + draw.below(nodes as u64 - 1) as usize) % nodes };
-    let ms = 100 + draw.below(4_000);
-    let dark_after = draw.one_in(4).then(|| 1 + draw.below(40));
-    let (after_ms, shards) = (50 + draw.below(3_500), 1 + draw.below(2) as usize);
-    let back = Restart { after_ms, shards, dark_after, ..Restart::default() };
-    match kind {
-        0 => Fault::Kill { node, back },
-        1 => Fault::CutPower { node, back },
-        2 => Fault::CutPowerAfter { node, operations: 1 + draw.below(60), back },
-        3 => Fault::CutPowerOfAll { back },
-        4 => Fault::Pause { node, ms },
-        5 | 6 => {
-            let flap_ms = if draw.one_in(4) { 20 + draw.below(600) } else { 0 };
-            Fault::Cut { ways: cut(draw, nodes, node, to), ms, flap_ms }
-        }
-        7 => Fault::Clog { from: node, to, ms },
-        8 | 9 if draw.one_in(3) => Fault::Link { from: node, to, weather: weather(draw) },
-        8 | 9 => Fault::Weather(weather(draw)),
-        10 => Fault::FailSync { node, syncs: 1 + draw.below(20), back },
-        11 if draw.one_in(2) => Fault::FailWrite { node, writes: 1 + draw.below(40), back },
-        11 => Fault::Full { node, room_bytes: draw.below(100_000), ms },
-        12 => Fault::ShortWrites { node, one_in: pick(draw, &[3, 20]), ms },
-        13 => Fault::Stall { node, ms },
-        14 => Fault::Checkpoint { node },
-        _ => Fault::Clock { node, error: clock(draw, clocks) },
+/// Two thirds of the plans with crashes have some at named points. With erasures, those of the disk threads have more.
+fn crashes_at_points(draw: &mut Stream, plan: &mut Plan, features: Features) {
+    let mut points = Cluster::crash_points();
+    if features.has(Erasure) && draw.one_in(2) {
+        points.retain(|point| ["erasure.", "merge."].iter().any(|thread| point.name().starts_with(thread)));
     }
-}
-
-pub(super) fn cut(draw: &mut Stream, nodes: usize, node: usize, to: usize) -> Cut {
-    let mask = 1 + draw.below((1 << nodes) - 1);
-    let side = (1..=nodes).filter(|k| mask >> (k - 1) & 1 == 1).collect();
-    match draw.below(8) {
-        0 => Cut::OneWay { from: node, to },
-        1 => Cut::Partial { a: node, b: to },
-        2 => Cut::Mute { side },
-        3 => Cut::Bridge { over: node },
-        4 => Cut::Ring,
-        5 => Cut::Sides { side: vec![node] },
-        _ => Cut::Sides { side },
-    }
-}
-
-pub(super) fn weather(draw: &mut Stream) -> LinkConditions {
-    let more_us = pick(draw, &[1_000, 20_000, 150_000, 700_000]);
-    let mut chance = || pick(draw, &[0, 0, 20_000, 150_000]);
-    let (loss, duplication, reordering) = (chance(), chance(), chance());
-    let tailed = draw.one_in(2);
-    LinkConditions {
-        least_us: 50,
-        more_us: if tailed { more_us / 4 } else { more_us },
-        tailed,
-        loss,
-        duplication,
-        reordering,
-        reorder_by_us: more_us * 3,
-    }
-}
-
-pub(super) fn clock(draw: &mut Stream, clocks: &[u64]) -> ClockError {
-    let most = pick(draw, clocks);
-    let ms = draw.below(2 * most).cast_signed() - most.cast_signed();
-    match draw.below(6) {
-        0 => ClockError::Drift { ppm: (ms * 20).clamp(-200_000, 200_000) },
-        1 => ClockError::Strobe { ms, every_ms: 1 + draw.below(400) },
-        2 => ClockError::None,
-        _ => ClockError::Step { ms },
-    }
-}
-
-pub(super) fn asks(draw: &mut Stream, plan: &mut Plan) {
-    let per_second = pick(draw, &[13, 28, 45]);
-    let count = plan.run_ms * per_second / 1_000;
-    let mix = draw.below(3);
-    let (ttls, larges, impatient) = (draw.one_in(2), draw.one_in(2), draw.one_in(3));
-    for id in 0..count {
-        let space = plan.random_keyspace(draw);
-        let key = match draw.below(3) {
-            0 => format!("unique-{id}"),
-            _ => format!("hot-{}", draw.below(HOT_KEYS)),
-        };
-        let ttl_ms = (ttls && draw.one_in(4)).then(|| 20 + draw.below(4_000));
-        let what = match draw.below(8) {
-            0..4 => RequestKind::Put { ttl_ms, bytes: if larges && draw.one_in(6) { 4_500 } else { 0 } },
-            4 => RequestKind::Delete,
-            _ => RequestKind::Get,
-        };
-        let ask = ClientRequest {
-            id,
-            client: draw.below(4),
-            by: plan.random_node(draw),
-            space,
-            key,
-            level: level(draw, mix, plan.cluster.keyspaces[space].n),
-            time_left_ms: if impatient && draw.one_in(3) { pick(draw, &[5, 60, 400]) } else { 2_000 },
-            what,
-            retry_by: (!draw.one_in(3)).then(|| plan.random_node(draw)),
-            expect: None,
-        };
-        plan.add_request(draw.below(plan.run_ms), ask);
-    }
-}
-
-fn level(draw: &mut Stream, mix: u64, n: usize) -> Consistency {
-    let quorum = Consistency::Quorum;
-    match mix {
-        0 => quorum,
-        1 => pick(draw, &[quorum, quorum, Consistency::One, Consistency::All]),
-        _ => pick(draw, &[Consistency::One, quorum, Consistency::All, Consistency::Exactly(n.min(2) as u8)]),
-    }
-}
-
-/// In half of the seeds every replica takes checkpoints all the time, so that crashes find every stage of one; in long runs
-/// less often, or checkpoints would be most of what they do.
-fn checkpoints(draw: &mut Stream, plan: &mut Plan) {
-    if draw.one_in(2) {
-        return;
-    }
-    let every = pick(draw, &[60, 200, 600]).max(plan.run_ms / 200);
-    for node in 1..=plan.cluster.nodes {
-        let mut at_ms = draw.below(every);
-        while at_ms < plan.run_ms {
-            plan.add_fault(at_ms, Fault::Checkpoint { node });
-            at_ms += 1 + draw.below(2 * every);
-        }
-    }
-}
-
-/// Ids of requests at LINEARIZABLE begin here.
-const LINEARIZABLE_IDS: u64 = 500_000;
-
-/// In a third of the seeds some keys are written and read at LINEARIZABLE alone, often with clocks that are 10 s wrong, within
-/// the allowed skew.
-fn linearizable(draw: &mut Stream, plan: &mut Plan) {
     if !draw.one_in(3) {
-        return;
-    }
-    if draw.one_in(2) {
-        plan.cluster.tuning.clock_skew_max_ms = 60_000;
-        for node in 1..=plan.cluster.nodes {
-            let ms = draw.below(20_000).cast_signed() - 10_000;
-            let error = ClockError::Step { ms };
-            plan.add_fault(0, Fault::Clock { node, error });
-        }
-    }
-    let (per_second, keys) = (pick(draw, &[6, 12, 20]), pick(draw, &[1, 2, 3]));
-    for id in 0..plan.run_ms * per_second / 1_000 {
-        let what = match draw.below(8) {
-            0..3 => RequestKind::Put { ttl_ms: None, bytes: 0 },
-            3 => RequestKind::Delete,
-            _ => RequestKind::Get,
-        };
-        let (client, by) = (4 + draw.below(3), plan.random_node(draw));
-        let key = format!("register-{}", draw.below(keys));
-        let retry_by = draw.one_in(2).then(|| plan.random_node(draw));
-        let ask = ClientRequest::new(LINEARIZABLE_IDS + id, by, key, Consistency::Linearizable, what);
-        let ask = ClientRequest { client, retry_by, ..ask };
-        plan.add_request(draw.below(plan.run_ms), ask);
+        crash_points::crashes(draw, plan, &points);
     }
 }
 
-/// In a sixth of the seeds disks are lost: emptied, put back to an older state, rotten.
-fn lost_disks(draw: &mut Stream, plan: &mut Plan) {
-    if !draw.one_in(6) {
-        return;
-    }
-    for _ in 0..=draw.below(3) {
-        let node = plan.random_node(draw);
-        let (after_ms, shards) = (50 + draw.below(3_500), 1 + draw.below(2) as usize);
-        let back = Restart { after_ms, shards, ..Restart::default() };
-        let at_ms = draw.below(plan.run_ms);
-        let fault = match draw.below(4) {
-            0 | 1 => Fault::Wipe { node, back },
-            2 => {
-                let kept_at = draw.below(at_ms.max(1));
-                plan.add_fault(kept_at, Fault::SaveDisk { node });
-                Fault::OldDisk { node, back }
-            }
-            _ => Fault::Rot { node, bits: 1 + draw.below(3), back },
-        };
-        plan.add_fault(at_ms, fault);
+/// Takes back the faults that other stages have added for their clients, and gives the nodes the limits of real ones.
+fn remove_faults_and_small_limits(plan: &mut Plan) {
+    plan.steps.retain(|step| match &step.act {
+        Action::Fault(fault) => matches!(fault, Fault::Checkpoint { .. }),
+        action => !action.gives_up_members(),
+    });
+    let Tuning { wal_segment_bytes, turn_us, clock_skew_max_ms, repair_interval_ms, purge_delay_ms, .. } =
+        plan.cluster.tuning;
+    plan.cluster.tuning = Tuning {
+        wal_segment_bytes,
+        turn_us,
+        clock_skew_max_ms,
+        repair_interval_ms,
+        purge_delay_ms,
+        ..Tuning::default()
+    };
+    plan.storage.changes_bytes_max = None;
+    plan.storage.read_us_most = plan.storage.read_us_most.min(3_000);
+}
+
+fn absence(draw: &mut Stream, plan: &mut Plan, features: Features) {
+    let is_disturbed = features.has_one_of(&[Faults, Changes, Datacenters, Conversion]);
+    absences::absence(draw, plan, if is_disturbed { Meanwhile::FaultsOrChanges } else { Meanwhile::Nothing });
+}
+
+/// A job queue alone also meets conditions in which no majority has room.
+fn lasting_fault(draw: &mut Stream, plan: &mut Plan, features: Features) {
+    if features.has(Backlog) && plan.cluster.nodes >= 3 && (!features.has(Ordinary) || draw.one_in(2)) {
+        backlogs::lasting_fault(draw, plan);
+    } else {
+        lasting::fault_and_clients(draw, plan);
     }
 }
 
-/// Some requests are sent again, soon or late.
-fn again(draw: &mut Stream, plan: &mut Plan) {
-    let mut more = Vec::new();
-    for step in &plan.steps {
-        if let Action::Ask(ask) = &step.act
-            && draw.one_in(8)
-        {
-            let within_ms = pick(draw, &[3, 100, 2_500]);
-            more.push(Step { at_ms: step.at_ms + draw.below(within_ms), act: Action::Again(ask.id) });
-        }
+/// The rules of a serial keyspace and of an absence hold only while a majority keeps its disks. So with these, only one node may lose
+/// or damage its disk, and none if that could be a majority.
+fn keep_a_majority_of_disks(_: &mut Stream, plan: &mut Plan, features: Features) {
+    if !features.has_one_of(&[Serial, Conversion, Reuse, Absence]) {
+        return;
     }
-    plan.steps.extend(more);
+    let lowers_to_one =
+        |step: &Step| matches!(step.act, Action::Change { what: Change::Alter { n: Some(1), .. }, .. });
+    let has_only_copy = features.has(Datacenters)
+        || plan.cluster.keyspaces.iter().any(|space| space.n == 1)
+        || plan.steps.iter().any(lowers_to_one);
+    let declared_lost = plan.steps.iter().find_map(|step| match &step.act {
+        Action::Change { what, .. } if step.act.gives_up_members() => what.nodes().first().copied(),
+        _ => None,
+    });
+    let first = declared_lost.or_else(|| plan.faults().find_map(|(_, fault)| fault.damaged_node()));
+    let victim = first.filter(|_| !has_only_copy);
+    plan.steps.retain(|step| match &step.act {
+        Action::Fault(fault) => fault.damaged_node().is_none_or(|node| Some(node) == victim),
+        action => victim.is_some() || !action.gives_up_members(),
+    });
 }

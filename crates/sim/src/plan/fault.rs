@@ -263,6 +263,20 @@ impl Fault {
         )
     }
 
+    /// The node that may lose durable data by it.
+    pub(crate) fn damaged_node(&self) -> Option<usize> {
+        match self {
+            Fault::Wipe { node, .. }
+            | Fault::OldDisk { node, .. }
+            | Fault::Rot { node, .. }
+            | Fault::RotAlive { node, .. }
+            | Fault::RotRuns { node, .. }
+            | Fault::StaleReads { node, .. }
+            | Fault::MisdirectWrite { node, .. } => Some(*node),
+            _ => None,
+        }
+    }
+
     /// The largest error of a wall clock that it causes, milliseconds.
     pub(crate) fn clock_error_ms(&self, run_ms: u64) -> u64 {
         match self {

@@ -1,9 +1,8 @@
-//! Requests for pages, explanations and truncations. They have random streams of their own, so that all other steps of
-//! a seed stay the same.
+//! Requests for pages, explanations and truncations.
 
 use quorate_types::Consistency;
 
-use super::draw::HOT_KEYS;
+use super::ordinary::HOT_KEYS;
 use super::{ClientRequest, Plan, RequestKind};
 use crate::random::{Stream, pick};
 
@@ -33,11 +32,8 @@ pub(super) fn inspections(draw: &mut Stream, plan: &mut Plan) {
 /// The first id of truncations.
 const TRUNCATION_IDS: u64 = 900_000;
 
-/// In a quarter of the seeds, a keyspace is truncated a few times. Its LINEARIZABLE keys are then not checked.
+/// A keyspace is truncated a few times. Its LINEARIZABLE keys are then not checked.
 pub(super) fn truncations(draw: &mut Stream, plan: &mut Plan) {
-    if !draw.one_in(4) {
-        return;
-    }
     let space = plan.random_keyspace(draw);
     for id in TRUNCATION_IDS..=TRUNCATION_IDS + draw.below(5) {
         let by = plan.random_node(draw);

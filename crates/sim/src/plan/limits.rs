@@ -102,6 +102,7 @@ const LIMITS: &[Limit] = &[
     ("moves_max", 1, MILLION),
     ("checkpoint_interval_ms", 1, MS),
     ("scrub_interval_ms", 2, MS),
+    ("erasure_interval_ms", 2, MS),
     ("changes_bytes_max", 1, 1 << 30),
     ("read_us_most", 1, HOUR_US),
     ("event_us", 50, 10_000),

@@ -1,11 +1,15 @@
-//! Random requests of a scenario.
+//! Random requests that become steps before a run: those of loads, and those of the clients of caches and conversions.
+
+use std::mem::take;
 
 use quorate_types::Consistency;
 use serde::{Deserialize, Serialize};
 
-use super::{Action, ClientRequest, Plan, RequestKind, Step};
+use super::{
+    Action, CacheClients, ClientRequest, ConversionClients, Plan, RequestKind, Step, cache, conversions,
+};
 use crate::history::text;
-use crate::random::Streams;
+use crate::random::{Stream, Streams};
 
 /// A description of many random requests, which are drawn from the seed before the run begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,18 +73,89 @@ pub struct Grid {
 const CLIENTS: u64 = 8;
 /// The first id of requests of loads.
 const FIRST_ID: u64 = 1_000_000;
+/// The first id of the requests of caches and conversions.
+const FIRST_PERIODIC_ID: u64 = 1_000_000_000;
+/// The mean number of truncations that the clients of one step request, at most.
+const TRUNCATIONS_MAX: u64 = 5;
+
+/// The key, level and operation of a request.
+pub(super) type Drawn = (String, Consistency, RequestKind);
+
+/// Clients that send a request at fixed intervals, each through a random node.
+struct Periodic {
+    client: u64,
+    space: usize,
+    every_ms: u64,
+    for_ms: u64,
+    truncate: bool,
+    /// Draws the request with an id.
+    request: fn(&mut Stream, u64) -> Drawn,
+}
+
+impl Periodic {
+    /// Takes the requests out of a step. The step stays, because it tells the kind of its keyspace.
+    fn take(action: &mut Action) -> Option<Periodic> {
+        match action {
+            Action::Cache(CacheClients { space, every_ms, for_ms, truncate }) => {
+                let (space, every_ms, for_ms, truncate) = (*space, *every_ms, take(for_ms), *truncate);
+                Some(Periodic {
+                    client: cache::CLIENT,
+                    space,
+                    every_ms,
+                    for_ms,
+                    truncate,
+                    request: cache::request,
+                })
+            }
+            Action::Conversion(ConversionClients { space, every_ms, for_ms, truncate }) => {
+                let (space, every_ms, for_ms, truncate) = (*space, *every_ms, take(for_ms), *truncate);
+                let (client, request) = (conversions::CLIENT, conversions::request);
+                Some(Periodic { client, space, every_ms, for_ms, truncate, request })
+            }
+            _ => None,
+        }
+    }
+}
 
 impl Plan {
-    /// The plan with the requests of its loads as steps.
+    /// The plan with the requests of its loads, and of the clients of its caches and conversions, as steps.
     #[must_use]
     pub fn with_loads_drawn(&self) -> Plan {
         let mut plan = self.clone();
-        for (which, load) in std::mem::take(&mut plan.loads).into_iter().enumerate() {
+        for (which, load) in take(&mut plan.loads).into_iter().enumerate() {
             plan.draw_load(which as u64, &load);
+        }
+        let periodic = |step: &mut Step| Some((step.at_ms, Periodic::take(&mut step.act)?));
+        let (groups, mut id): (Vec<_>, _) =
+            (plan.steps.iter_mut().filter_map(periodic).collect(), FIRST_PERIODIC_ID);
+        for (from_ms, clients) in groups {
+            id += plan.draw_periodic(id, from_ms, &clients);
         }
         // Stable: steps of one time stay in their order.
         plan.steps.sort_by_key(|step| step.at_ms);
         plan
+    }
+
+    /// Returns the number of requests.
+    fn draw_periodic(&mut self, first_id: u64, from_ms: u64, clients: &Periodic) -> u64 {
+        let mut draw = Streams::new(self.seed).stream("plan: periodic clients", &[first_id]);
+        let (client, space, every_ms) = (clients.client, clients.space, clients.every_ms.max(1));
+        let requests = clients.for_ms.min(self.run_ms.saturating_sub(from_ms)).div_ceil(every_ms);
+        // A member that is declared lost may run again, and answer by itself.
+        let needs_majority = self.steps.iter().any(|step| step.act.gives_up_members());
+        for i in 0..requests {
+            let (key, level, what) = if clients.truncate && draw.one_in((requests / TRUNCATIONS_MAX).max(120))
+            {
+                ("truncated".to_owned(), Consistency::Quorum, RequestKind::Truncate)
+            } else {
+                (clients.request)(&mut draw, first_id + i)
+            };
+            let level = if needs_majority && level == Consistency::One { Consistency::Quorum } else { level };
+            let ask = ClientRequest::new(first_id + i, self.random_node(&mut draw), key, level, what);
+            let time_left_ms = self.longest_deadline_ms();
+            self.add_request(from_ms + i * every_ms, ClientRequest { client, space, time_left_ms, ..ask });
+        }
+        requests
     }
 
     fn draw_load(&mut self, which: u64, load: &Load) {

@@ -55,9 +55,9 @@ impl Plan {
         Ok(())
     }
 
-    /// The history does not have the keys with `expire`, so it could not judge any other request for them.
+    /// The history does not have the keys whose values `expire` may remove, so it could not judge any other request for them.
     fn check_expiries(&self) -> Result<(), PlanInvalid> {
-        let changes = self.requests().filter(|ask| matches!(ask.what, RequestKind::Expire { .. }));
+        let changes = self.requests().filter(|ask| ask.what.may_expire_value());
         let keys: BTreeSet<_> = changes.map(|ask| &ask.key).collect();
         let is_allowed = |ask: &ClientRequest| {
             ask.expect.is_none()
@@ -124,6 +124,9 @@ impl EarlierRequests {
                 plan.check_conversion(*space).map(|()| vec![*by])?
             }
             Action::Conversion(clients) => plan.check_conversion(clients.space).map(|()| Vec::new())?,
+            Action::Change { by: node, what: Change::Create { .. } | Change::Drop }
+            | Action::Configure { node, .. } => plan.check_reuse().map(|()| vec![*node])?,
+            Action::Reuse(_) => plan.check_reuse().map(|()| Vec::new())?,
             Action::Change { by, what } => [what.nodes(), vec![*by]].concat(),
             Action::Session(request) => request.ask.retry_by.into_iter().chain([request.ask.by]).collect(),
             Action::Watch { what, .. } => what.check(cluster)?.into_iter().collect(),

@@ -5,10 +5,9 @@ use std::fmt;
 use quorate_types::BucketId;
 use serde::{Deserialize, Serialize};
 
-use super::draw::{clock, cut, weather};
-use super::{Action, Change, Fault, LinkConditions, Plan, Restart, Step, WatchAction, WatchSpec};
+use super::{Action, Fault, Plan, Step};
 use crate::clocks::ClockError;
-use crate::cluster::{ClusterSpec, KeyspaceSpec, Tuning, node_id};
+use crate::cluster::{KeyspaceKind, KeyspaceSpec, Tuning, node_id};
 use crate::random::{Stream, pick};
 
 /// Random requests for the serial keyspace.
@@ -154,13 +153,12 @@ impl Plan {
     }
 }
 
-/// Replaces the keyspaces by a serial one.
-pub(super) fn keyspace(draw: &mut Stream, plan: &mut Plan) {
-    let ClusterSpec { nodes, keyspaces, .. } = &mut plan.cluster;
-    let name = pick(draw, &["serial-64", "serial-64", "serial-128", "serial-256", "serial"]).to_owned();
-    let n = pick(draw, &[1, 2, 3, 3, 3, 3, 3, 3]).min(*nodes);
-    *keyspaces = vec![KeyspaceSpec { name, n, ..keyspaces[0].clone() }];
-    settings(draw, plan);
+/// Adds a keyspace of this `kind` with the replicas of the first one.
+pub(super) fn add_keyspace(plan: &mut Plan, kind: KeyspaceKind) {
+    plan.kinds.by_name.insert("jobs".to_owned(), kind);
+    plan.cluster
+        .keyspaces
+        .push(KeyspaceSpec { name: "jobs".to_owned(), ..plan.cluster.keyspaces[0].clone() });
 }
 
 /// Draws the settings of the nodes and of their storage. Most of these plans purge within seconds.
@@ -182,51 +180,6 @@ pub(super) fn settings(draw: &mut Stream, plan: &mut Plan) {
         storage.checkpoint_interval_ms = Some(500.max(plan.run_ms / 300));
         storage.memory_bytes_max = Some(0);
         storage.read_us_most = pick(draw, &[100, 3_000]);
-    }
-}
-
-/// An eighth of the plans have one copy in each of three data centres, and no home.
-pub(super) fn datacenters(draw: &mut Stream, plan: &mut Plan) {
-    if !draw.one_in(8) || plan.cluster.nodes < 3 {
-        return;
-    }
-    for (first, name) in (1..).zip(["eu", "us", "asia"]) {
-        plan.datacenters.nodes.insert(name.to_owned(), (first..=plan.cluster.nodes).step_by(3).collect());
-        plan.datacenters.copies.insert(name.to_owned(), 1);
-    }
-    (plan.datacenters.rtt_ms, plan.cluster.keyspaces[0].n) = (pick(draw, &[4, 30]), 3);
-}
-
-/// The late seeds have keyspace notifications, and further clients whose keys expire. A quarter of them have no faults, so that no
-/// event may be lost.
-pub(super) fn notifications(draw: &mut Stream, plan: &mut Plan) {
-    use crate::cluster::KeyspaceKind::{Notifying, Serial};
-    let space = &plan.cluster.keyspaces[0];
-    let (Serial { page_bytes }, super::ranges::FIRST_NOTIFYING_SEED..) = (plan.kinds.of(space), plan.seed)
-    else {
-        return;
-    };
-    plan.kinds = plan.kinds.clone().with(&space.name, Notifying { page_bytes });
-    plan.add_serial_clients(0, SerialClients::new(150, vec![SerialKind::Expiry]));
-    if draw.one_in(4) {
-        plan.steps.retain(|step| !matches!(step.act, Action::Fault(_) | Action::Change { .. }));
-        let Tuning { peer_requests_max, link_outstanding_batches_max, link_outstanding_bytes_max, .. } =
-            Tuning::default();
-        plan.cluster.tuning = Tuning {
-            peer_requests_max,
-            link_outstanding_batches_max,
-            link_outstanding_bytes_max,
-            rare_branches: false,
-            ..plan.cluster.tuning.clone()
-        };
-    }
-}
-
-/// An eighth of the plans have a watcher of all keys.
-pub(super) fn watcher(draw: &mut Stream, plan: &mut Plan) {
-    if draw.one_in(8) {
-        let what = WatchAction::Start(WatchSpec { by: plan.random_node(draw), ..WatchSpec::default() });
-        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: Action::Watch { watcher: 1, what } });
     }
 }
 
@@ -252,36 +205,12 @@ pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-/// Up to a third of the plans move copies, and a quarter lose a disk. No plan loses two, which could be a majority.
-pub(super) fn moves(draw: &mut Stream, plan: &mut Plan) {
-    let (nodes, n) = (plan.cluster.nodes, plan.cluster.keyspaces[0].n);
-    let (moves, loses) =
-        (draw.one_in(3) && nodes > n && plan.datacenters.is_default(), draw.one_in(4) && n > 1);
-    if moves {
-        plan.membership.spares = 1;
-        plan.membership.moves_max = pick(draw, &[Some(1_024), Some(4_096)]);
-    }
-    let (at_ms, node) = (draw.below(plan.run_ms * 2 / 3), pick(draw, &plan.journal_replicas()));
-    let is_replaced = moves && draw.one_in(2);
-    if loses {
-        let at_ms = if is_replaced { at_ms.saturating_sub(100) } else { draw.below(plan.run_ms) };
-        plan.add_fault(at_ms, Fault::Wipe { node, back: restart(draw) });
-    }
-    if is_replaced {
-        plan.add_change(draw, at_ms, Change::Replace { node, with: nodes, lost: loses });
-    } else if moves {
-        let next = if draw.one_in(2) {
-            Change::Remove { node, lost: false }
-        } else {
-            Change::Alter {
-                space: plan.serial_space().unwrap_or(0),
-                n: Some(if n == 3 { 2 } else { n + 1 }),
-                sloppy: None,
-            }
-        };
-        plan.add_change(draw, at_ms, Change::Add { node: nodes });
-        let next_ms = at_ms + 1 + draw.below(plan.run_ms / 3);
-        plan.add_change(draw, next_ms, next);
+/// Most plans have clients of sets and of streams.
+pub(super) fn collection_clients(draw: &mut Stream, plan: &mut Plan) {
+    for kind in [SerialKind::Sets, SerialKind::Streams] {
+        if !draw.one_in(3) {
+            plan.add_serial_clients(0, SerialClients::new(60, vec![kind]));
+        }
     }
 }
 
@@ -302,50 +231,4 @@ pub(super) fn clocks(draw: &mut Stream, plan: &mut Plan) {
             plan.add_fault(right_ms, Fault::Clock { node, error: ClockError::None });
         }
     }
-}
-
-/// Half of the faults hit the first runner, and in a third of the plans it stops together with the clients.
-pub(super) fn faults(draw: &mut Stream, plan: &mut Plan) {
-    let (nodes, runner) = (plan.cluster.nodes, plan.journal_replicas()[0]);
-    let kinds: Vec<u64> = (0..12).filter(|_| !draw.one_in(3)).collect();
-    let (between, skew_ms) = (pick(draw, &[200, 500, 1_200]), plan.cluster.tuning.clock_skew_max_ms);
-    let clocks = [skew_ms / 2, pick(draw, &[skew_ms / 2, 3_000, 12_000])];
-    let mut at_ms = draw.below(2_000);
-    while at_ms < plan.run_ms && !kinds.is_empty() {
-        let node = if draw.one_in(2) { runner } else { plan.random_node(draw) };
-        let to = 1 + (node + draw.below(nodes.max(2) as u64 - 1) as usize) % nodes;
-        let (longest_ms, back) = (pick(draw, &[500, 1_000, 3_000]), restart(draw));
-        let ms = 50 + draw.below(longest_ms);
-        let fault = match pick(draw, &kinds) {
-            0 => Fault::Kill { node, back },
-            1 => Fault::CutPower { node, back },
-            2 => Fault::CutPowerAfter { node, operations: 1 + draw.below(30), back },
-            3 if draw.one_in(2) => Fault::CutPowerOfAll { back },
-            3 | 4 => Fault::Pause { node, ms },
-            5 | 6 => Fault::Cut { ways: cut(draw, nodes, node, to), ms, flap_ms: pick(draw, &[0, 0, 150]) },
-            7 if draw.one_in(2) => Fault::Clog { from: node, to, ms },
-            7 => Fault::Clog { from: to, to: node, ms },
-            8 => {
-                let mut conditions = weather(draw);
-                conditions.more_us = conditions.more_us.min(20_000);
-                plan.add_fault(plan.run_ms.min(at_ms + ms), Fault::Weather(LinkConditions::default()));
-                Fault::Weather(conditions)
-            }
-            9 => Fault::Stall { node, ms },
-            10 if draw.one_in(2) => Fault::MemoryFull { node, ms },
-            10 => Fault::FailSync { node, syncs: 1 + draw.below(20), back },
-            _ => Fault::Clock { node, error: clock(draw, &clocks) },
-        };
-        plan.add_fault(at_ms, fault);
-        at_ms += 1 + draw.below(2 * between);
-    }
-    if draw.one_in(3) {
-        plan.add_fault(plan.run_ms, Fault::CutPowerOfAll { back: restart(draw) });
-    }
-}
-
-fn restart(draw: &mut Stream) -> Restart {
-    let longest_ms = pick(draw, &[300, 1_000, 3_000]);
-    let (after_ms, shards) = (20 + draw.below(longest_ms), 1 + draw.below(2) as usize);
-    Restart { after_ms, shards, ..Restart::default() }
 }

@@ -6,7 +6,7 @@ use quorate_types::Consistency;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Change, ClientRequest, Expect, Fault, Plan, PlanInvalid, RequestKind, Restart, Step};
-use crate::cluster::{KeyspaceSpec, REPAIR_INTERVAL_MS};
+use crate::cluster::KeyspaceSpec;
 use crate::random::{Stream, pick};
 
 /// The first id of random requests.
@@ -70,19 +70,16 @@ impl Plan {
     }
 }
 
-/// In a quarter of the seeds: a keyspace with siblings that is like the first one, and bursts of requests for keys of both.
+/// A keyspace with siblings that is like the first one, and bursts of requests for keys of both.
 pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
     use RequestKind::{Delete, Get, Put, Truncate};
-    if !draw.one_in(4) {
-        return;
-    }
     let siblings = add_keyspace(draw, plan);
     let loses_member = plan.has_change(|it| {
         matches!(it, Change::Remove { lost: true, .. } | Change::Replace { lost: true, .. })
     });
     let least = if loses_member { Consistency::Quorum } else { Consistency::One };
     let tuning = &plan.cluster.tuning;
-    let truncates = tuning.repair_interval_ms != REPAIR_INTERVAL_MS && draw.one_in(4);
+    let truncates = plan.has_repair() && draw.one_in(4);
     let (deadline_ms, mut ids) = ((tuning.purge_delay_ms * 2 / 5).min(2_000) as u32, IDS..);
     for burst in 0..=plan.run_ms.isqrt() / 3 {
         let (space, deletes) = (pick(draw, &[0, siblings, siblings]), pick(draw, &[1, 1, 5]));

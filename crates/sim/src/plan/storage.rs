@@ -1,16 +1,16 @@
-//! Little memory, many checkpoints, slow reads and damaged runs.
+//! Little memory, many checkpoints, slow reads, damaged runs and erasures.
 
 use super::{Action, Fault, Plan, RequestKind, Restart};
-use crate::cluster::{Remedy, Tuning};
+use crate::cluster::Remedy;
 use crate::random::{Stream, pick};
 
-/// Two fifths of the plans stress the storage engine. The others mostly load their data before they serve, which takes
-/// fewer events.
-pub(super) fn storage(draw: &mut Stream, plan: &mut Plan) {
-    if draw.below(5) >= 2 {
-        plan.storage.lazy_start = draw.one_in(4);
-        return;
-    }
+/// Most plans load their data before they serve, which takes fewer events.
+pub(super) fn lazy_start(draw: &mut Stream, plan: &mut Plan) {
+    plan.storage.lazy_start = draw.one_in(4);
+}
+
+/// Stresses the storage engine.
+pub(super) fn cold_values(draw: &mut Stream, plan: &mut Plan) {
     let (storage, is_long) = (&mut plan.storage, plan.run_ms > 30_000);
     storage.checkpoint_interval_ms = Some(pick(draw, &[30, 100, 100, 500]).max(plan.run_ms / 300));
     storage.scrub_interval_ms = draw.one_in(2).then_some(2_000);
@@ -50,14 +50,12 @@ pub(super) fn storage(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-/// In about a tenth of the plans, keys fill the memory at the end.
+/// Keys fill the memory at the end.
 pub(super) fn full_memory(draw: &mut Stream, plan: &mut Plan) {
     use Remedy::{Delete, Drop, Truncate};
-    if plan.storage.full_disks.is_some() || plan.ends_with_restore() || !draw.one_in(9) {
-        return;
-    }
-    // A deleted key is purged only by repair, and only when the clocks have passed its version.
-    let purges = plan.cluster.tuning.repair_interval_ms < Tuning::default().repair_interval_ms
+    // A deleted key is purged only by repair, and only when the clocks have passed its version. The client waits for a minute.
+    let purges = plan.has_repair()
+        && plan.cluster.tuning.purge_delay_ms < 30_000
         && !plan.faults().any(|(_, fault)| matches!(fault, Fault::Clock { .. }));
     plan.storage.full_memory = Some(if purges { Delete } else { pick(draw, &[Truncate, Drop]) });
 }
@@ -74,4 +72,30 @@ fn rot(draw: &mut Stream, plan: &mut Plan) {
         let (bits, place) = (pick(draw, &[1, 1, 3, 10]), draw.below(1 << 32));
         plan.add_fault(at_ms, Fault::RotRuns { node, bits, place });
     }
+}
+
+/// In half of the seeds every replica takes checkpoints all the time, so that crashes find every stage of one; in long runs
+/// less often, or checkpoints would be most of what they do.
+pub(super) fn checkpoints(draw: &mut Stream, plan: &mut Plan) {
+    if draw.one_in(2) {
+        return;
+    }
+    let every = pick(draw, &[60, 200, 600]).max(plan.run_ms / 200);
+    for node in 1..=plan.cluster.nodes {
+        let mut at_ms = draw.below(every);
+        while at_ms < plan.run_ms {
+            plan.add_fault(at_ms, Fault::Checkpoint { node });
+            at_ms += 1 + draw.below(2 * every);
+        }
+    }
+}
+
+/// All keys fall into a few partitions, which then have many slices, and each record that a step examines takes time.
+pub(super) fn few_partitions(draw: &mut Stream, plan: &mut Plan) {
+    (plan.partitions, plan.capacity.record_ns) = (Some(pick(draw, &[1, 2, 8])), Some(1_000));
+}
+
+/// Each replica begins an erasure every second or two.
+pub(super) fn erasures(draw: &mut Stream, plan: &mut Plan) {
+    plan.storage.erasure_interval_ms = Some(pick(draw, &[2_000, 4_000]).max(plan.run_ms / 10));
 }

@@ -3,9 +3,9 @@
 use quorate_types::{Consistency, Key};
 use serde::{Deserialize, Serialize};
 
-use super::draw::{HOT_KEYS, SHORT_DEADLINE_MS};
+use super::ordinary::{HOT_KEYS, SHORT_DEADLINE_MS};
 use super::{Action, Change, ClientRequest, Fault, Plan, RequestKind, Restart, SessionRequest, Step};
-use crate::cluster::{ClusterSpec, Storage, Tuning};
+use crate::cluster::{ClusterSpec, Tuning};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -119,20 +119,8 @@ impl Plan {
     }
 }
 
-/// In a third of the plans, replaces the faults and small limits by a rolling restart, so that W3 applies.
+/// Restarts one node at a time, so that W3 applies.
 pub(super) fn rolling_restart(draw: &mut Stream, plan: &mut Plan) {
-    if !draw.one_in(3) {
-        return;
-    }
-    plan.steps.retain(|step| match step.act {
-        Action::Fault(ref fault) => matches!(fault, Fault::Cut { ways: Cut::Datacenter(_), .. }),
-        Action::Change { what: Change::Force { .. }, .. } => true,
-        _ => !step.act.gives_up_members(),
-    });
-    let Tuning { repair_interval_ms, purge_delay_ms, clock_skew_max_ms, turn_us, .. } = plan.cluster.tuning;
-    plan.cluster.tuning =
-        Tuning { turn_us, clock_skew_max_ms, repair_interval_ms, purge_delay_ms, ..Tuning::default() };
-    (plan.storage, plan.membership.replace_after_ms) = (Storage::default(), None);
     let mut at_ms = draw.below(plan.run_ms.min(5_000));
     while at_ms < plan.run_ms {
         let (node, after_ms) = (plan.random_node(draw), 50 + draw.below(1_000));

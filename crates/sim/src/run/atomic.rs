@@ -7,6 +7,9 @@
 //!
 //! A truncation is a delete of each key. Below a majority it counts as never acknowledged.
 //!
+//! An eviction is a delete just before the change that notices it, if its mark is as new as all earlier writes (E2). While a mark
+//! spreads, a read may miss a value on which a change still builds, so the reads of a cache count only if they find a value.
+//!
 //! Puts and deletes from QUORUM up are part of that order (O2), and so are reads of a majority that repair before they
 //! answer (O3). Until such a put is acknowledged it may move to another version, so reads and false conditions that may
 //! have seen it under an earlier one are left out.
@@ -21,7 +24,7 @@ use quorate_types::{
 use quorate_wire::internal::{RequestBody, Response, ResponseBody};
 use quorate_wire::{Changed, Command, CommandResult, Condition, ExpiryRequest, SENT_ONCE};
 
-use super::context::Context;
+use super::context::{Context, Sender};
 use super::losses::may_lose_changes;
 use super::recorder::{Key, Truncation};
 use crate::cluster::put_body;
@@ -53,6 +56,8 @@ struct Recorded {
     failure: Option<Expect>,
     /// The version in its answer.
     version: Option<Version>,
+    /// The version that a change was computed from.
+    based_on: Option<Version>,
 }
 
 /// The value that a request writes: increments never reach that of another. It has 19 digits, so it can be evicted.
@@ -123,6 +128,7 @@ impl AtomicKeys {
             operation,
             failure: None,
             version: None,
+            based_on: None,
         });
         cx.cluster.track(name.space, &name.name);
         self.send(cx, name, index, request.by, request.time_left_ms);
@@ -131,15 +137,15 @@ impl AtomicKeys {
 
     fn send(&mut self, cx: &mut Context<'_>, key: Key, index: usize, by: usize, time_left_ms: u32) {
         let Recorded { request, body, .. } = &self.keys[&key].requests[index];
-        let sent = cx.send(request.client, by, time_left_ms, body.clone());
+        let sent = cx.send(Sender::Atomic, request.client, by, time_left_ms, body.clone());
         self.sent.insert(sent.request.number, (key, index));
     }
 
-    /// Records an answer if it is for such a key. Returns whether it is.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, response: &ClientResponse) -> bool {
-        let Some((key, index)) = self.sent.remove(&response.number) else { return false };
+    /// Records an answer, and retries an indeterminate write.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, response: &ClientResponse) {
+        let Some((key, index)) = self.sent.remove(&response.number) else { return };
         let Some((known, answer)) = self.keys.get_mut(&key).zip(response.response.as_ref()) else {
-            return true;
+            return;
         };
         let retry_by = known.record(index, response.at, answer);
         let Recorded { request, operation, failure, .. } = &known.requests[index];
@@ -155,7 +161,6 @@ impl AtomicKeys {
         if let Some(by) = retry_by.filter(|by| cx.takes_requests(*by)) {
             self.send(cx, key, index, by, (cx.plan.cluster.tuning.purge_delay_ms / 3).min(2_000) as u32);
         }
-        true
     }
 
     /// Checks all answers.
@@ -167,9 +172,7 @@ impl AtomicKeys {
             }
             if must_be_linearizable(cx, key, known) {
                 let truncations = truncations_of(cx, key);
-                wrong.extend(
-                    known.interleaved().or_else(|| known.unexplained(ordered_reads(cx, key), &truncations)),
-                );
+                wrong.extend(known.interleaved().or_else(|| known.unexplained(cx, key, &truncations)));
                 cx.add("key with changes and truncations checked", (!truncations.is_empty()).into());
                 let has_quorum_puts = known.requests.iter().any(Recorded::may_move);
                 cx.add("key with changes and quorum puts checked", has_quorum_puts.into());
@@ -224,6 +227,7 @@ impl AtomicKey {
         let (answer, version) = match &response.body {
             ResponseBody::Changed(changed) => {
                 let Changed { is_written, is_repeated, version, based_on, .. } = **changed;
+                recorded.based_on = based_on;
                 self.links.extend(
                     version.filter(|_| is_written && !is_repeated).map(|version| (based_on, version)),
                 );
@@ -280,11 +284,36 @@ impl AtomicKey {
         self.requests.iter().any(|put| put.may_move() && fits(put) && is_open(put) && !has_that_version(put))
     }
 
-    /// Checks the writes, the reads at the levels `ordered_reads`, and the last read.
-    fn unexplained(&self, ordered_reads: &[Consistency], truncations: &[Truncation]) -> Option<String> {
+    /// The eviction that `change` may have noticed, if the key is in a cache.
+    fn eviction_before(&self, change: &Recorded) -> Option<Truncation> {
+        let Operation { action, begun, answer } = change.operation;
+        let is_newer = |write: &Recorded| {
+            write.operation.action != Action::Get
+                && write.operation.answer.is_some_and(|(at, _)| at < begun)
+                && write.version > change.based_on
+        };
+        let finds_nothing = match (action, answer.map(|(_, answer)| answer)) {
+            (Action::Get | Action::Put(_), _) | (Action::Swap(..), Some(_)) => false,
+            (_, None) => return change.may_exist().then_some(Truncation { begun, acknowledged: None }),
+            (Action::Increment(by), Some(answer)) => answer == Answer::Value(Some(by)),
+            (Action::Create(_), Some(answer)) => answer == Answer::Written,
+            (Action::Update(_), Some(answer)) => answer == Answer::Unmet,
+        };
+        (finds_nothing && !self.requests.iter().any(is_newer))
+            .then_some(Truncation { begun, acknowledged: answer.map(|(at, _)| at) })
+    }
+
+    /// Checks the writes, the reads at levels that are ordered, and the last read.
+    fn unexplained(&self, cx: &Context<'_>, key: &Key, truncations: &[Truncation]) -> Option<String> {
+        let (ordered_reads, is_cache) = (ordered_reads(cx, key), cx.plan.is_cache(key.space));
+        let evictions = self.requests.iter().filter(|_| is_cache).filter_map(|one| self.eviction_before(one));
+        let truncations: Vec<Truncation> = truncations.iter().copied().chain(evictions).collect();
         let is_last = |one: &Recorded| self.requests.last().is_some_and(|last| std::ptr::eq(last, one));
         let counts = |one: &&Recorded| match one.operation.action {
             Action::Get if one.operation.answer.is_none() => false,
+            Action::Get if is_cache && matches!(one.operation.answer, Some((_, Answer::Value(None)))) => {
+                false
+            }
             Action::Get => {
                 is_last(one) || (ordered_reads.contains(&one.request.level) && !self.may_be_early(one))
             }
@@ -295,7 +324,7 @@ impl AtomicKey {
         if self.requests.len() > OPERATIONS_MAX / 2
             && operations.iter().all(|one| matches!(one.action, Action::Get | Action::Increment(_)))
         {
-            return miscounted(&operations, truncations);
+            return miscounted(&operations, &truncations);
         }
         operations.extend(truncations.iter().map(|&Truncation { begun, acknowledged }| Operation {
             action: Action::Put(None),

@@ -1,10 +1,11 @@
 //! Sends bursts of load, and judges by the replies how the cluster bears them:
 //!
-//! - B1: no request fails, and successes never fall below half of the capacity;
-//! - B2: five seconds after the burst, the cluster has its capacity again;
-//! - B3: no node declares a peer down;
-//! - B4: each request that was started is answered by its deadline;
-//! - B5: no connection waits for a second while the others of its shard are served.
+//! - B1: without faults, no request fails, and successes never fall below half of the capacity. After a node is removed or `n` is
+//!   changed, the capacity counts as a sixth of the measured one;
+//! - B2: five seconds after the burst, the cluster has four fifths of its capacity again. Soon after a fault, a lower rate is measured again;
+//! - B3: without faults, no node declares a peer down;
+//! - B4: each request that was started is answered by its deadline, or by twice that if it is a change. It may wait a little longer in an inbox;
+//! - B5: without faults, no connection waits for a second while the others of its shard are served.
 //!
 //! The capacity is measured, not computed: it is the rate of successes while each shard has a few requests at a time.
 //!
@@ -115,13 +116,15 @@ impl Bursts {
         self.running.as_ref().map(|running| running.in_window.since + WINDOW)
     }
 
-    /// Returns whether the answer is for a burst.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
-        let is_of_burst = Clients::owns(answer.session);
-        if let Some(running) = self.running.as_mut().filter(|_| is_of_burst) {
+    /// Whether `session` is that of a client of a burst.
+    pub fn owns(session: u64) -> bool {
+        Clients::owns(session)
+    }
+
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
+        if let Some(running) = &mut self.running {
             running.on_answer(cx, answer);
         }
-        is_of_burst
     }
 
     /// Judges what is over, and starts the requests that have room.

@@ -14,7 +14,9 @@ use super::liveness::{LAST_KEYS, check_overwrites};
 use super::recorder::Key;
 use super::requests::{Intent, Op, READER, WRITER, value};
 use super::sessions::circumstances;
-use super::{Run, absences, datacenters, full_disks, full_memory, pairs, ranges, watches};
+use super::{
+    Run, absences, conversions, datacenters, erasures, full_disks, full_memory, pairs, ranges, watches,
+};
 use crate::cluster::{Capacity, KeyspaceSpec, ReadRepairPolicy};
 use crate::history::{Event, NodeEventKind, StateTime};
 use crate::plan::{ClientRequest, RequestKind};
@@ -27,7 +29,8 @@ const WATCH_MAX: Duration = Duration::from_mins(1);
 const SYNC_MAX: Duration = Duration::from_secs(1);
 
 impl Run<'_> {
-    /// All checks. Their order matters, because some change the data that later ones look at.
+    /// All checks. Their order matters, because some change the data that later ones look at. Each skips the keyspaces that it
+    /// does not concern.
     pub(super) fn check(&mut self) {
         if self.cx.plan.serial_space().is_some() {
             self.check_serial();
@@ -35,8 +38,9 @@ impl Run<'_> {
         self.requests.check_expectations(&mut self.cx, &self.atomic);
         datacenters::check(&mut self.cx);
         self.redis.check(&mut self.cx);
-        self.caches.check(&mut self.cx);
-        self.conversions.check(&mut self.cx);
+        self.caches.check_sizes(&mut self.cx);
+        conversions::check(&mut self.cx);
+        self.operator.record_topologies(&mut self.cx);
         // The requests of the checks follow each other quickly.
         self.cx.cluster.set_round_trip(Duration::ZERO);
         self.cx.cluster.set_capacity(Capacity::default());
@@ -60,7 +64,6 @@ impl Run<'_> {
         self.check_watchers();
         self.expiries.read_all(&mut self.cx);
         self.redis.read_all(&mut self.cx);
-        self.caches.read_all(&mut self.cx);
         for key in self.read_all() {
             self.cx.fail_key(&key, "reads at ALL fail after the faults".to_owned());
         }
@@ -68,9 +71,7 @@ impl Run<'_> {
         let has_read_repair = |space: &KeyspaceSpec| space.read_repair != ReadRepairPolicy::Off;
         self.check_convergence("a read at ALL", has_read_repair, |_, _| false);
         ranges::end::check(&mut self.cx);
-        if !self.cx.plan.cluster.keyspaces[0].has_siblings() {
-            self.check_writes();
-        }
+        self.check_writes();
         self.cx.report_cluster_violations();
         self.check_idle();
         self.wait_for_repair();
@@ -81,28 +82,13 @@ impl Run<'_> {
         }
         count_at_end(&mut self.cx);
         self.cx.keep_last_events();
+        erasures::check(self);
         self.restart_all();
         check_overwrites(self);
         self.cx.report_cluster_violations();
         count_points(&mut self.cx);
         self.cx.check_history();
         self.check_recovery();
-        if !self.cx.plan.is_scenario() && self.cx.has_passed() {
-            pairs::count(&mut self.cx);
-        }
-    }
-
-    /// All checks of a plan whose first keyspace is serial. Its requests are not in the history.
-    pub(super) fn check_with_serial_keyspace(&mut self) {
-        self.cx.report_cluster_violations();
-        self.check_serial();
-        self.wait_for_repair();
-        self.check_watchers();
-        ranges::end::check(&mut self.cx);
-        self.check_idle();
-        self.cx.report_cluster_violations();
-        count_at_end(&mut self.cx);
-        self.check_serial_restore();
         if !self.cx.plan.is_scenario() && self.cx.has_passed() {
             pairs::count(&mut self.cx);
         }
@@ -122,7 +108,7 @@ impl Run<'_> {
         if self.cx.plan.serial_space().is_some() {
             self.check_serial_restore();
         } else if self.cx.plan.ends_with_restore() && self.cx.has_passed() {
-            restore::check(&mut self.cx, &mut self.watchers, self.caches.names().cloned().collect());
+            restore::check(&mut self.cx, &mut self.watchers);
         }
         if let Some(remedy) = storage.full_disks.filter(|_| self.cx.has_passed()) {
             match full_disks::fill_and_recover(&mut self.cx.cluster, remedy) {
@@ -241,8 +227,11 @@ impl Run<'_> {
         keys
     }
 
-    /// Checks that a write at ALL succeeds through every replica.
+    /// Checks that a write at ALL succeeds through every replica, if the history can have the keys of the first keyspace.
     fn check_writes(&mut self) {
+        if self.cx.plan.cluster.keyspaces[0].has_siblings() || self.cx.plan.serial_space() == Some(0) {
+            return;
+        }
         for by in self.cx.nodes() {
             let key = Key { space: 0, name: format!("{LAST_KEYS}{by}") };
             let value = value("last", by as u64, 0);
@@ -269,10 +258,11 @@ impl Run<'_> {
         let spaces = &self.cx.plan.cluster.keyspaces;
         let is_checked = |key: &&Key| those(&spaces[key.space]) && !is_exempt(&self.cx, key);
         let keys: Vec<Key> = self.cx.recorder.keys.iter().filter(is_checked).cloned().collect();
-        // The keys of bursts are not in the history, so only anti-entropy must make their copies equal.
+        // The keys of bursts and of serial clients are not in the history, so only anti-entropy must make their copies equal.
         let are_all = spaces.iter().all(&those)
             && keys.len() == self.cx.recorder.keys.len()
-            && !self.cx.plan.has_bursts();
+            && !self.cx.plan.has_bursts()
+            && (self.cx.plan.has_repair() || self.cx.plan.serial_space().is_none());
         for key in keys {
             let name = key.name.as_bytes();
             let replicas = self.cx.cluster.replicas_in(key.space, name).into_iter();

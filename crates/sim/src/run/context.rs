@@ -1,17 +1,19 @@
 //! What all parts of a run share: the plan, the cluster, the history, and a place to report to.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use quorate_types::{BucketId, Consistency, Mono, Record, Timestamp};
 use quorate_wire::internal::{Request, RequestBody};
 
 use super::Tally;
+use super::bursts::Bursts;
 use super::pairs::{Judged, OF_PLAIN_KEYS};
 use super::recorder::{Key, Recorder};
 use super::report::Violation;
 use crate::check::check;
+use crate::cluster::responses::ClientResponse;
 use crate::cluster::{Cluster, Topologies, counted_groups, node_id};
 use crate::history::{KeyName, NodeEventKind};
 use crate::kernel::TraceEvent;
@@ -33,6 +35,10 @@ pub(super) struct Context<'a> {
     /// How many of the cluster's own violations are among the findings.
     reported: usize,
     requests_sent: u64,
+    /// Who waits for each unanswered request, by its session and number.
+    senders: BTreeMap<(u64, u64), Sender>,
+    /// The keyspaces that stay ordinary.
+    ordinary: BTreeSet<usize>,
     /// The actual names of the keys that the plan places.
     key_names: BTreeMap<String, String>,
 }
@@ -49,6 +55,23 @@ pub(super) struct Findings {
     pub last_events: Vec<TraceEvent>,
     /// The checker's report, at the end.
     pub checked: Option<crate::check::Report>,
+}
+
+/// The part of a run that has sent a request, and gets its answer.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Sender {
+    Requests,
+    Atomic,
+    Programs,
+    Sessions,
+    Expiries,
+    Watchers,
+    Operator,
+    Bursts,
+    Redis,
+    Reuse,
+    Serial,
+    Ranges,
 }
 
 /// A request as it was sent.
@@ -73,6 +96,8 @@ impl<'a> Context<'a> {
             cluster.record_changes();
         }
         let (key_names, is_quiescent) = (key_names(&plan, &cluster), false);
+        let ordinary =
+            (0..plan.cluster.keyspaces.len()).filter(|space| plan.stays_ordinary(*space)).collect();
         Context {
             plan,
             cluster,
@@ -83,6 +108,8 @@ impl<'a> Context<'a> {
             findings: Findings::default(),
             reported: 0,
             requests_sent: 0,
+            senders: BTreeMap::new(),
+            ordinary,
             key_names,
         }
     }
@@ -97,6 +124,16 @@ impl<'a> Context<'a> {
 
     pub fn nodes(&self) -> RangeInclusive<usize> {
         1..=self.plan.cluster.nodes
+    }
+
+    /// The indexes of the plan's keyspaces.
+    pub fn spaces(&self) -> Range<usize> {
+        0..self.plan.cluster.keyspaces.len()
+    }
+
+    /// Whether the keyspace with this index is an ordinary one throughout the run.
+    pub fn stays_ordinary(&self, space: usize) -> bool {
+        self.ordinary.contains(&space)
     }
 
     pub fn running(&self) -> impl Iterator<Item = usize> {
@@ -169,13 +206,28 @@ impl<'a> Context<'a> {
     }
 
     /// Sends a request in the session that `client` has with this incarnation of node `by`.
-    pub fn send(&mut self, client: u64, by: usize, time_left_ms: u32, body: RequestBody) -> Sent {
+    pub fn send(
+        &mut self,
+        sender: Sender,
+        client: u64,
+        by: usize,
+        time_left_ms: u32,
+        body: RequestBody,
+    ) -> Sent {
         self.requests_sent += 1;
         let request = Request { number: self.requests_sent, time_left_ms, want_receipt: false, body };
         let incarnation = self.cluster.incarnation(by);
         let session = client << 32 | (by as u64) << 24 | incarnation;
+        self.senders.insert((session, request.number), sender);
         self.cluster.send_traced(session, by, request.clone(), None);
         Sent { by, incarnation, session, request }
+    }
+
+    /// Who gets `answer`. A further answer to one request goes into the history, where only a duplicate excuses it.
+    pub fn take_sender(&mut self, answer: &ClientResponse) -> Sender {
+        // Bursts number their requests themselves.
+        let other = if Bursts::owns(answer.session) { Sender::Bursts } else { Sender::Requests };
+        self.senders.remove(&(answer.session, answer.number)).unwrap_or(other)
     }
 
     pub fn requests_sent(&self) -> u64 {
@@ -266,6 +318,8 @@ impl<'a> Context<'a> {
             Some((KeyName { keyspace: key.space, key: key.bytes() }, ballots.clone()))
         });
         self.recorder.history.set_ballots(ballots.collect());
+        let caches = self.spaces().filter(|space| self.plan.is_cache(*space)).collect();
+        self.recorder.history.set_caches(caches);
         let history = &self.recorder.history;
         let report = check(history);
         let name = |key: u32| {

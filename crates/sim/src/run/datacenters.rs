@@ -100,6 +100,7 @@ fn is_local(cx: &Context<'_>, op: &Op) -> bool {
     let near = cx.plan.datacenters.nodes_in(cx.plan.datacenters.of(op.by));
     (op.level.is_local() || matches!(op.level, Consistency::One | Consistency::Quorum))
         && !matches!(op.intent, Intent::Truncate | Intent::Page { .. })
+        && cx.stays_ordinary(op.key.space)
         && cx.ballots(&op.key).is_none()
         && cx.topologies().after(0).all(|topology| topology.is_active(node_id(op.by)))
         && cx.groups_ever_counted(&op.key, op.level, op.by).flatten().all(|k| near.contains(&k))
@@ -194,7 +195,8 @@ struct MissingWrite {
 impl Lags {
     pub fn new(cx: &Context<'_>) -> Lags {
         let has_wrong_clock = cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::Clock { .. }));
-        let truncates = cx.plan.requests().any(|request| request.what == RequestKind::Truncate);
+        let truncates =
+            cx.plan.requests().any(|ask| ask.what == RequestKind::Truncate && cx.stays_ordinary(ask.space));
         let excuses = [(Excuse::WrongClocks, has_wrong_clock), (Excuse::Truncations, truncates)];
         Lags { excuses, has_failed: false, missing: Vec::new() }
     }
@@ -204,6 +206,7 @@ impl Lags {
         let Some(&Outcome::Written { version, .. }) = cx.recorder.outcome(id) else { return };
         let ([clocks, truncations], losses) = (self.excuses, Losses::of_cluster(cx).count());
         if cx.plan.datacenters.is_default()
+            || !cx.stays_ordinary(cx.recorder.ops[id].key.space)
             || !cx.must_judge(Rule::G4, [clocks, truncations, (Excuse::LostDisks, losses > 0)])
         {
             return;

@@ -3,10 +3,11 @@
 //! Invariants:
 //! - no fault destroys the last intact disk that has the newest topology: no agreement survives that;
 //! - a replica that refuses to start from a corrupt disk gets an empty one;
-//! - a replica with a sound disk never finds damage;
-//! - a replica that had applied its whole log has the same records, seals and purges after its restart;
-//! - a log that ends before what was durable counts as a lost disk if the disk was corrupt or returned old data.
-//!   Otherwise it is a violation.
+//! - D1: a replica that had applied its whole log has the same records, votes, seals and purges after its restart;
+//! - D2: a replica with a sound disk never finds damage, and after the faults no damage is left;
+//! - X2, X3: at each stop and at the end, the slices and ordered indexes of a replica match its records;
+//! - a log that ends before what was durable counts as a lost disk if the disk was corrupt or returned old data, because damage
+//!   to its last batch looks like a torn write. Otherwise it is a violation. A value that is given up counts as a lost disk too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,18 +80,10 @@ impl Disks {
 
     /// Whether `fault` may destroy the only intact disk of a voter that remembers a decided topology.
     pub fn would_erase_epoch(&self, cx: &Context<'_>, fault: &Fault) -> bool {
-        let (Fault::Wipe { node, .. }
-        | Fault::OldDisk { node, .. }
-        | Fault::Rot { node, .. }
-        | Fault::RotAlive { node, .. }
-        | Fault::RotRuns { node, .. }
-        | Fault::MisdirectWrite { node, .. }) = fault
-        else {
-            return false;
-        };
+        let Some(node) = fault.damaged_node() else { return false };
         cx.topologies()
             .voters_that_remember()
-            .any(|voters| voters.filter(|k| !self.corrupt.contains_key(k)).eq([*node]))
+            .any(|voters| voters.filter(|k| !self.corrupt.contains_key(k)).eq([node]))
     }
 
     /// Applies a fault that saves or changes the data of a disk.

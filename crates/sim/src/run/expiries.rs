@@ -1,4 +1,6 @@
 //! Keys whose expiry is changed without their value. A history can't express that, so only watchers judge these keys.
+//!
+//! An expiry that lies beyond the run removes nothing, so the other requests for its key stay in the history.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,36 +9,33 @@ use bytes::Bytes;
 use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::RequestBody;
 
-use super::context::Context;
+use super::context::{Context, Sender};
 use super::recorder::Key;
 use super::requests::value;
 use super::watches::read;
 use crate::cluster::put_body;
-use crate::cluster::responses::ClientResponse;
 use crate::plan::{ClientRequest, RequestKind};
 
 pub(super) struct Expiries {
     keys: BTreeSet<Key>,
-    /// The numbers of the unanswered requests.
-    sent: BTreeSet<u64>,
 }
 
 impl Expiries {
     pub fn new(cx: &Context<'_>) -> Expiries {
-        let changes = cx.plan.requests().filter(|ask| matches!(ask.what, RequestKind::Expire { .. }));
-        Expiries { keys: changes.map(|ask| cx.key(ask.space, &ask.key)).collect(), sent: BTreeSet::new() }
+        let changes = cx.plan.requests().filter(|ask| ask.what.may_expire_value());
+        Expiries { keys: changes.map(|ask| cx.key(ask.space, &ask.key)).collect() }
     }
 
     pub fn names(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter()
     }
 
-    /// Sends a request if it is for one of these keys, and returns whether it is.
-    pub fn request(&mut self, cx: &mut Context<'_>, ask: &ClientRequest) -> bool {
-        let Some(key) = self.keys.get(&cx.key(ask.space, &ask.key)) else { return false };
-        let (keyspace, key) = (cx.plan.cluster.keyspaces[ask.space].id(), Bytes::from(key.name.clone()));
+    /// Sends a request if it changes an expiry or writes one of these keys, and returns whether it does.
+    pub fn request(&self, cx: &mut Context<'_>, ask: &ClientRequest) -> bool {
+        let name = cx.key(ask.space, &ask.key);
+        let (keyspace, key) = (cx.plan.cluster.keyspaces[ask.space].id(), Bytes::from(name.name.clone()));
         let body = match ask.what {
-            RequestKind::Put { bytes, .. } => {
+            RequestKind::Put { bytes, .. } if self.keys.contains(&name) => {
                 put_body(keyspace, key, value("w", ask.id, bytes).into(), ask.level)
             }
             RequestKind::Expire { ttl_ms } => {
@@ -45,7 +44,7 @@ impl Expiries {
             }
             _ => return false,
         };
-        self.sent.insert(cx.send(ask.client, ask.by, ask.time_left_ms, body).request.number);
+        cx.send(Sender::Expiries, ask.client, ask.by, ask.time_left_ms, body);
         true
     }
 
@@ -58,10 +57,5 @@ impl Expiries {
             // A repair in the background may be skipped at a limit, so each must end before the next read.
             cx.cluster.run_for(Duration::from_millis(100));
         }
-    }
-
-    /// Returns whether an answer is for one of these keys.
-    pub fn on_answer(&mut self, answer: &ClientResponse) -> bool {
-        self.sent.remove(&answer.number)
     }
 }

@@ -164,7 +164,7 @@ impl Faults {
         }
         let mut storage = cx.plan.storage;
         storage.read_us_most = storage.read_us_most.min(READ_US_MAX);
-        storage.execution_ms_most = None;
+        (storage.execution_ms_most, storage.erasure_interval_ms) = (None, None);
         cx.cluster.set_storage(storage);
     }
 

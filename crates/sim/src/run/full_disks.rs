@@ -16,7 +16,7 @@ use crate::cluster::{Cluster, RESERVE_BYTES, Remedy, files, node_id, put_body};
 
 /// The keyspace that fills the disks, and one whose data must stay.
 pub(super) const FILLER: &str = "filler";
-const KEPT: &str = "kept";
+const KEPT: &str = "beside-the-filler";
 const FREE_BYTES: u64 = 2 << 20;
 /// The record of such a value needs log segments of 64 KiB.
 const VALUE_BYTES: usize = 5_000;
@@ -106,8 +106,8 @@ impl Client<'_> {
 
     fn change(&mut self, k: usize, change: Change) -> Result<(), String> {
         self.changes += 1;
-        // The changes of the plan count their ids upwards.
-        let (what, id) = (format!("{change:?}"), u64::MAX - self.changes);
+        // These ids are above those of all earlier changes.
+        let (what, id) = (format!("{change:?}"), 2_000_000 + self.changes);
         self.repeat(&what, k, &RequestBody::Admin(Box::new(Admin::Apply { id, change })), is_applied)
     }
 
@@ -129,7 +129,7 @@ impl Client<'_> {
 
     fn describe_disk(&self, k: usize) -> String {
         let replica = self.cluster.replica(k);
-        let room = replica.process().map(|process| process.files.space().room(process.log.wal()));
+        let room = replica.process().map(|process| process.disk.space.room(process.log.wal()));
         let sizes: Vec<_> = files(replica.machine.disk()).map(|(path, bytes)| (path, bytes.len())).collect();
         format!("  n{k}: {room:?}, {sizes:?}")
     }

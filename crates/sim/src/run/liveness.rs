@@ -105,8 +105,9 @@ fn check_keys_given_up(run: &mut Run<'_>) {
 }
 
 fn newest_keys<'a>(cx: &Context<'_>, keys: impl Iterator<Item = &'a Key>) -> Vec<Key> {
-    let mut keys: Vec<&Key> =
-        keys.filter(|key| !cx.plan.cluster.keyspaces[key.space].has_siblings()).collect();
+    let mut keys: Vec<&Key> = keys
+        .filter(|key| cx.stays_ordinary(key.space) && !cx.plan.cluster.keyspaces[key.space].has_siblings())
+        .collect();
     keys.sort_by_cached_key(|key| Reverse(versions(cx, key).max()));
     keys.into_iter().take(KEYS).cloned().collect()
 }

@@ -9,7 +9,7 @@ use quorate_types::{Mono, PartitionId};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Admin, AdminReply, ChangeRefusedKind};
 
-use super::context::Context;
+use super::context::{Context, Sender};
 use super::datacenters::record_layout;
 use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
@@ -62,20 +62,24 @@ impl Operator {
             return;
         }
         for (id, (change, by, _)) in due {
-            if cx.cluster.is_up(by) {
+            // A creation that overtakes the drop before it would be refused.
+            let is_in_order =
+                !change.is_reuse() || !self.open.range(..id).any(|(_, (earlier, ..))| earlier.is_reuse());
+            if cx.cluster.is_up(by) && is_in_order {
                 let admin = Admin::apply(id, change.request(&cx.plan, cx.cluster.topology()));
-                let sent = cx.send(OPERATOR, by, TIMEOUT_MS, RequestBody::Admin(Box::new(admin)));
+                let sent =
+                    cx.send(Sender::Operator, OPERATOR, by, TIMEOUT_MS, RequestBody::Admin(Box::new(admin)));
                 self.sent.insert(sent.request.number, id);
             }
             self.open.insert(id, (change, 1 + by % cx.plan.cluster.nodes, now + REPEAT_AFTER));
         }
     }
 
-    /// Handles an answer if it is for the operator. Returns whether it is.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
-        let Some(id) = self.sent.remove(&answer.number) else { return false };
+    /// Ends a change if the answer is final.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
+        let Some(id) = self.sent.remove(&answer.number) else { return };
         let Some(ResponseBody::Admin(reply)) = answer.response.as_ref().map(|response| &response.body) else {
-            return true;
+            return;
         };
         let (what, text) = match &**reply {
             AdminReply::Applied(report) => {
@@ -84,13 +88,12 @@ impl Operator {
             AdminReply::Refused(why) if why.kind != ChangeRefusedKind::Unavailable => {
                 ("change refused", why.to_string())
             }
-            _ => return true,
+            _ => return,
         };
         if self.open.remove(&id).is_some() {
             cx.count(what);
             cx.report(RunEvent::Text(&text));
         }
-        true
     }
 
     /// Records the topologies that were decided since the last call.
@@ -99,11 +102,14 @@ impl Operator {
             let old = std::mem::replace(&mut self.topology, Arc::clone(&new));
             cx.add("copies moved", new.view().copies_moved.saturating_sub(old.view().copies_moved));
             cx.add("member set aside", (old.aside().is_none() && new.aside().is_some()).into());
-            if let Some((keyspace, _)) =
-                old.conversion().filter(|_| new.conversion().is_none() && !cx.is_quiescent)
-            {
+            if let Some((keyspace, _)) = old.conversion().filter(|_| new.conversion().is_none()) {
                 let is_serial = new.keyspace(keyspace.id()).is_some_and(|it| it.spec().is_serial());
-                cx.count(if is_serial { "keyspace converted under load" } else { "conversion cancelled" });
+                let what = if is_serial { "keyspace converted under load" } else { "conversion cancelled" };
+                cx.add(what, (!cx.is_quiescent).into());
+                if is_serial {
+                    let keyspace = keyspace.spec().name.clone();
+                    cx.recorder.record(cx.now(), |at_ns| Event::Serial { at_ns, keyspace });
+                }
             }
             if new.last_change() != old.last_change() {
                 self.record_change(cx, &old, &new);
@@ -112,11 +118,16 @@ impl Operator {
     }
 
     fn record_change(&mut self, cx: &mut Context<'_>, old: &Topology, new: &Topology) {
-        for (before, after) in old.keyspaces().zip(new.keyspaces()) {
+        for (before, after) in old.keyspaces().filter_map(|before| Some((before, new.keyspace(before.id())?)))
+        {
             let gained = |partition| {
                 after.goal(partition).iter().filter(move |node| !before.goal(partition).contains(node))
             };
             self.copies_to_move += PartitionId::all().flat_map(gained).count() as u64;
+            // The history has only the keyspaces that the cluster starts with.
+            if cx.plan.cluster.keyspaces.iter().all(|space| space.id() != after.id()) {
+                continue;
+            }
             let (keyspace, n, sloppy) =
                 (Some(after.entry.spec.name.clone()), after.policy().n as u8, after.policy().sloppy);
             cx.recorder

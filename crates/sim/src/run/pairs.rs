@@ -13,6 +13,7 @@ use crate::plan::{Action, Fault, RequestKind};
 pub(super) const OF_PLAIN_KEYS: &[Feature] = &[
     Feature::Expiry,
     Feature::Truncation,
+    Feature::Eviction,
     Feature::Purges,
     Feature::Sloppy,
     Feature::Datacenters,
@@ -76,6 +77,7 @@ fn features_of_bucket(cx: &Context<'_>, key: &Key) -> impl Iterator<Item = Featu
     };
     present([
         (Feature::Purges, cx.running().any(is_purged)),
+        (Feature::Eviction, cx.plan.is_cache(key.space)),
         (Feature::Siblings, cx.plan.cluster.keyspaces[key.space].has_siblings()),
         (Feature::Sloppy, topology.keyspace(bucket.keyspace).is_some_and(|it| it.entry.was_sloppy)),
         (Feature::Datacenters, topology.has_datacenters()),

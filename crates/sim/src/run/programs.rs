@@ -4,7 +4,8 @@
 //!   an unknown outcome appears at most once, and one whose push failed or was aborted never does;
 //! - L2: a program publishes exactly the element that it pushed;
 //! - L3: a transaction after `WATCH` finds the list as its client read it;
-//! - L4: an element that was pushed before a truncation is gone after it. Only a truncation excuses the loss of an element.
+//! - L4: an element that was pushed before a truncation is gone after it. Only a truncation or an eviction excuses the loss of an
+//!   element.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -17,7 +18,7 @@ use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Executed, Instruction, Output, Program, Reply, Script, Watch, Writes};
 
 use super::atomic::truncations_of;
-use super::context::Context;
+use super::context::{Context, Sender};
 use super::losses::may_lose_changes;
 use super::recorder::{Key, Truncation};
 use crate::cluster::responses::ClientResponse;
@@ -71,12 +72,12 @@ impl Programs {
 
     fn send(&mut self, cx: &mut Context<'_>, sent: Sent, body: RequestBody) {
         let ClientRequest { client, by, time_left_ms, .. } = sent.request;
-        self.unknown.insert(cx.send(client, by, time_left_ms, body).request.number, sent);
+        self.unknown.insert(cx.send(Sender::Programs, client, by, time_left_ms, body).request.number, sent);
     }
 
-    /// Records an answer if it is for a list. Returns whether it is.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
-        let Some(sent) = self.unknown.remove(&answer.number) else { return false };
+    /// Records an answer, and sends the transaction that follows a read.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
+        let Some(sent) = self.unknown.remove(&answer.number) else { return };
         let body = answer.response.as_ref().map(|response| &response.body);
         cx.report(RunEvent::Text(&format!("#{} {}: {:?}: {body:?}", sent.request.id, sent.key, sent.kind)));
         match body {
@@ -92,7 +93,6 @@ impl Programs {
             Some(ResponseBody::Executed(executed)) => self.record(cx, &sent, executed),
             Some(_) => {}
         }
-        true
     }
 
     fn record(&mut self, cx: &mut Context<'_>, sent: &Sent, executed: &Executed) {
@@ -138,8 +138,12 @@ impl Programs {
                 _ => None,
             });
             let unknown: Vec<_> = self.unknown.values().filter(|sent| sent.key == *key).collect();
+            let mut truncations = truncations_of(cx, key);
+            truncations.extend(
+                cx.plan.is_cache(key.space).then_some(Truncation { begun: cx.begin, acknowledged: None }),
+            );
             let wrong = match left {
-                Some(left) => list.miscounted(&left, &unknown, &truncations_of(cx, key)),
+                Some(left) => list.miscounted(&left, &unknown, &truncations),
                 None => Some("no node can read the list after the faults".to_owned()),
             };
             for what in list.unnoticed_changes.iter().cloned().chain(wrong) {

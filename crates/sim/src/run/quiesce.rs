@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::Run;
 use super::context::Context;
 use super::relays::Relays;
-use crate::cluster::{REPAIR_INTERVAL_MS, node_id};
+use crate::cluster::node_id;
 use crate::observe::RunEvent;
 use crate::plan::Restart;
 
@@ -126,7 +126,7 @@ impl Run<'_> {
     /// If the plan has anti-entropy: waits for two rounds and a purge, until all copies are equal.
     pub(super) fn wait_for_repair(&mut self) {
         let tuning = &self.cx.plan.cluster.tuning;
-        if tuning.repair_interval_ms == REPAIR_INTERVAL_MS {
+        if !self.cx.plan.has_repair() {
             return;
         }
         // A round waits so long for a message that was lost while its link stayed open.
@@ -161,8 +161,7 @@ fn is_sound(cx: &Context<'_>, k: usize) -> bool {
 /// Whether node `k` has lost a value that it can neither restore nor give up. Only anti-entropy brings a newer one, and
 /// only to a member.
 fn is_beyond_repair(cx: &Context<'_>, k: usize) -> bool {
-    let has_repair = cx.plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
-        && !cx.cluster.topology().is_lost(node_id(k));
+    let has_repair = cx.plan.has_repair() && !cx.cluster.topology().is_lost(node_id(k));
     cx.cluster.replica(k).lost_values().iter().any(|lost| {
         let others = cx.cluster.other_copies(k, lost);
         let is_restored = others.iter().flatten().any(|it| it.is_eq() || it.is_gt() && has_repair);

@@ -19,9 +19,10 @@ use quorate_types::{Consistency, KeyspaceId, Mono, Now, Record};
 use quorate_wire::internal::{RangeRequest, RequestBody, ResponseBody};
 use quorate_wire::{Entries, PageOutcome, ScanContent};
 
-use super::context::Context;
+use super::context::{Context, Sender};
 use super::recorder::Key;
 use super::requests::{Intent, Op};
+use super::timer::Timer;
 use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
 use crate::history::{Absent, Entry, Outcome, StoredRecord};
@@ -47,8 +48,7 @@ pub(super) struct Ranges {
 struct Group {
     clients: RangeClients,
     draw: Stream,
-    next: Option<Mono>,
-    until: Mono,
+    timer: Timer,
     unfinished: VecDeque<Query>,
     seen: VecDeque<Bytes>,
 }
@@ -89,24 +89,22 @@ pub(super) struct Page {
 impl Ranges {
     pub fn begin(&mut self, cx: &Context<'_>, clients: &RangeClients) {
         let draw = Streams::new(cx.plan.seed).stream("range clients", &[self.groups.len() as u64]);
-        let (next, until, (unfinished, seen)) =
-            (Some(cx.now()), cx.after(clients.for_ms), Default::default());
-        self.groups.push(Group { clients: clients.clone(), draw, next, until, unfinished, seen });
+        let (timer, (unfinished, seen)) = (Timer::start(cx, clients.for_ms), Default::default());
+        self.groups.push(Group { clients: clients.clone(), draw, timer, unfinished, seen });
     }
 
     pub fn next_timer(&self) -> Option<Mono> {
-        self.groups.iter().filter_map(|group| group.next).min()
+        self.groups.iter().filter_map(|group| group.timer.next).min()
     }
 
     /// Sends the requests that are due.
     pub fn advance(&mut self, cx: &mut Context<'_>) {
         for (index, group) in self.groups.iter_mut().enumerate() {
-            if group.next.is_none_or(|due| due > cx.now()) {
+            if !group.timer.is_due(cx) {
                 continue;
             }
             let RangeClients { space, every_ms, ref by, .. } = group.clients;
-            group.next =
-                Some(cx.after(every_ms.max(1))).filter(|next| *next < group.until && !cx.is_quiescent);
+            group.timer.schedule(cx, every_ms);
             let any = 1 + group.draw.below(cx.plan.cluster.nodes as u64) as usize;
             let by = if by.is_empty() { any } else { pick(&mut group.draw, by) };
             if !cx.takes_requests(by) {
@@ -114,7 +112,7 @@ impl Ranges {
             }
             let query = group.next_query();
             let body = query.request(cx.plan.cluster.keyspaces[space].id());
-            let sent = cx.send(CLIENT, by, cx.plan.longest_deadline_ms(), body);
+            let sent = cx.send(Sender::Ranges, CLIENT, by, cx.plan.longest_deadline_ms(), body);
             let op = cx.recorder.keys.iter().any(|key| key.space == space).then(|| {
                 // The key of a page only names its keyspace.
                 let (key, intent) =
@@ -127,12 +125,7 @@ impl Ranges {
         }
     }
 
-    /// Whether `answer` is for one of these clients.
-    pub fn expects(&self, answer: &ClientResponse) -> bool {
-        self.unanswered.contains_key(&answer.number)
-    }
-
-    /// Takes an answer that it [expects](Ranges::expects). Returns its page, if it has a valid one.
+    /// Takes an answer. Returns its page, if it has a valid one.
     pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> Option<Page> {
         let Unanswered { group, query, by, sent, op } = self.unanswered.remove(&answer.number)?;
         let (group, body) = (&mut self.groups[group], answer.response.as_ref().map(|it| &it.body));
@@ -306,6 +299,11 @@ impl Page {
             entries.push(Entry { key: key.bytes(), record });
         }
         cx.add("key in a range checked", entries.len() as u64);
+        if cx.plan.is_cache(self.space) {
+            cx.add("cached key in a range checked", entries.len() as u64);
+        } else if !cx.stays_ordinary(self.space) {
+            cx.add("range around a conversion checked", entries.len() as u64);
+        }
         cx.add("key absent from a range checked", absent.len() as u64);
         Outcome::Scanned { entries, absent }
     }

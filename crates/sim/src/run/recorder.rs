@@ -12,7 +12,8 @@ use crate::cluster::responses::ClientResponse;
 use crate::cluster::{Cluster, KeyspaceSpec, aside_in, node_id};
 use crate::history::{
     Complete, CopyEvent, CopyTime, Counter, Duplicate, Event, FORMAT_VERSION, Header, History, Initial,
-    Invoke, Limits, NodeEvent, NodeEventKind, NodeName, Outcome, Promise, StateTime, StoredRecord, Value,
+    Invoke, Limits, NodeEvent, NodeEventKind, NodeName, Outcome, Promise, StateTime, StoredRecord, Sync,
+    Value,
 };
 use crate::plan::Plan;
 
@@ -377,6 +378,11 @@ pub fn history_header(plan: &Plan) -> Header {
     let promise = |(index, space): (usize, &KeyspaceSpec)| Promise {
         purge_by_majority: plan.may_purge_by_majority(index),
         read_repair: Some(space.read_repair),
+        sync: if plan.converts(index) && !plan.storage.syncs_every_write {
+            Sync::Later
+        } else {
+            Sync::Always
+        },
         ..Promise::of(&space.name, plan.datacenters.total_copies(space.n) as u8)
     };
     Header {

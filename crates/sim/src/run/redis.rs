@@ -7,7 +7,7 @@
 //! The connections and the queues of held messages are production code. The way of a message between the nodes is not: it takes
 //! no time within a data centre, half a round trip between two, and is never lost.
 
-mod connection;
+pub(super) mod connection;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -120,12 +120,11 @@ impl Redis {
         self.groups.iter().filter_map(|group| group.next_tick).chain(arrivals).min()
     }
 
-    /// Takes an answer if it is for a Redis connection. Returns whether it is.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
         let open = self.groups.iter_mut().flat_map(|Group { writer, readers, .. }| {
             readers.iter_mut().map(|reader| &mut reader.connection).chain([writer])
         });
-        open.chain(&mut self.closed).any(|connection| connection.on_answer(cx, answer))
+        open.chain(&mut self.closed).for_each(|connection| connection.on_answer(cx, answer));
     }
 
     /// Takes replies, moves messages, and sends the commands that are due.

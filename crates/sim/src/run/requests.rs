@@ -9,11 +9,12 @@ use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, ScanScope};
 
 use super::atomic::AtomicKeys;
-use super::context::{Context, Sent};
+use super::context::{Context, Sender, Sent};
 use super::recorder::{Key, Recorder, retry_version};
 use crate::cluster::responses::ClientResponse;
 use crate::history::{self, Outcome, Value};
 use crate::plan::{ClientRequest, Expect, RequestKind};
+use crate::rules::Rule;
 
 /// Clients other than those of the plan.
 const RETRIER: u64 = 9;
@@ -103,6 +104,9 @@ impl Requests {
                 let (value, expires) = (value("w", request.id, *bytes), ttl_ms.is_some());
                 (Intent::Put { value, expires }, ttl_ms.map_or(ExpiryRequest::Never, ExpiryRequest::TtlMs))
             }
+            RequestKind::PutKeepingExpiry { bytes } => {
+                (Intent::Put { value: value("w", request.id, *bytes), expires: true }, ExpiryRequest::Keep)
+            }
             RequestKind::Delete => (Intent::Delete, ExpiryRequest::Never),
             RequestKind::Truncate => (Intent::Truncate, ExpiryRequest::Never),
             RequestKind::Page { limit } => (Intent::Page { limit: *limit }, ExpiryRequest::Never),
@@ -130,9 +134,10 @@ impl Requests {
         time_left_ms: u32,
     ) -> (usize, Sent) {
         let (by, body) = (op.by, body(cx, &op, expiry, version));
-        // A coordinator whose log has failed must not write any more.
-        let must_fail = op.writes() && cx.cluster.refuses_writes(by) && !cx.cluster.is_paused(by);
-        let sent = cx.send(op.client, by, time_left_ms, body);
+        // A coordinator whose log has failed must not write any more. In a serial keyspace, the runner writes for it.
+        let has_failed = cx.cluster.refuses_writes(by) && !cx.cluster.is_paused(by);
+        let must_fail = op.writes() && has_failed && !cx.plan.converts(op.key.space);
+        let sent = cx.send(Sender::Requests, op.client, by, time_left_ms, body);
         if !matches!(op.intent, Intent::Page { .. }) {
             cx.cluster.track(op.key.space, &op.key.name);
         }
@@ -154,7 +159,7 @@ impl Requests {
         let key = cx.key(request.space, &request.key);
         let keyspace = cx.plan.cluster.keyspaces[request.space].id();
         let body = RequestBody::Explain { keyspace, key: Bytes::copy_from_slice(key.name.as_bytes()) };
-        let sent = cx.send(request.client, request.by, request.time_left_ms, body);
+        let sent = cx.send(Sender::Requests, request.client, request.by, request.time_left_ms, body);
         self.explains.insert((sent.session, sent.request.number), key);
     }
 
@@ -237,6 +242,10 @@ impl Requests {
                 let what = format!("#{} by n{}: expected: {expect}; it was {actual}", request.id, request.by);
                 wrong.push((cx.key(request.space, &request.key), what));
             }
+        }
+        // In a random plan, only the clients of a lasting fault expect anything.
+        for _ in 0..if cx.plan.is_scenario() { 0 } else { self.expected.len() } {
+            cx.must_judge(Rule::A1, []);
         }
         for (key, what) in wrong {
             cx.fail_key(&key, what);

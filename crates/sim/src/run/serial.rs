@@ -24,9 +24,10 @@ use self::history::{Moment, NEVER, Operation, Outcome};
 use self::model::describe;
 use self::workers::Workers;
 use self::workload::{Form, Program, STRINGS, draw_program};
-use super::context::{Context, Sent};
+use super::context::{Context, Sender, Sent};
 use super::ranges::Page;
 use super::recorder::Key;
+use super::timer::Timer;
 use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
 use crate::plan::{Jobs, SerialClients, SerialKind};
@@ -52,8 +53,7 @@ pub(super) struct Serial {
 struct Group {
     clients: SerialClients,
     draw: Stream,
-    next: Option<Mono>,
-    until: Mono,
+    timer: Timer,
 }
 
 /// All requests so far. The id of each is its index.
@@ -87,8 +87,7 @@ impl Serial {
 
     pub fn begin(&mut self, cx: &Context<'_>, clients: &SerialClients) {
         let draw = Streams::new(cx.plan.seed).stream("serial clients", &[self.groups.len() as u64]);
-        let (clients, until) = (clients.clone(), cx.after(clients.for_ms));
-        let mut group = Group { clients, draw, next: None, until };
+        let mut group = Group { clients: clients.clone(), draw, timer: Timer::start(cx, clients.for_ms) };
         group.schedule(cx);
         self.groups.push(group);
     }
@@ -100,7 +99,7 @@ impl Serial {
     pub fn next_timer(&self) -> Option<Mono> {
         let disconnects = self.requests.unanswered.values().filter_map(|it| it.disconnects_at);
         let others = [self.backup.as_ref().and_then(Backup::next_timer), self.workers.next_timer()];
-        self.groups.iter().map(|group| group.next).chain(others).flatten().chain(disconnects).min()
+        self.groups.iter().map(|group| group.timer.next).chain(others).flatten().chain(disconnects).min()
     }
 
     /// Ends the requests that will get no answer, and sends those that are due.
@@ -109,7 +108,7 @@ impl Serial {
         self.backup.take_if(|backup| !backup.advance(cx, &mut self.requests));
         self.workers.advance(cx, &mut self.requests);
         for group in &mut self.groups {
-            if group.next.is_none_or(|due| due > cx.now()) {
+            if !group.timer.is_due(cx) {
                 continue;
             }
             group.schedule(cx);
@@ -135,9 +134,9 @@ impl Serial {
         }
     }
 
-    /// Takes an answer if it is for one of these clients. Returns whether it is.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
-        let Some(Response { body, .. }) = &answer.response else { return false };
+    /// Records an answer.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
+        let Some(Response { body, .. }) = &answer.response else { return };
         let Some(Unanswered { id, .. }) = self.requests.unanswered.remove(&answer.number) else {
             return self.requests.on_late_answer(cx, answer.number, body);
         };
@@ -162,7 +161,6 @@ impl Serial {
             let program = Program::after_watch(draw, next_id, watch, describe(reply), token.clone());
             self.requests.send(cx, by, program, None);
         }
-        true
     }
 
     /// K2: a page of a range reads each string that it covers, though not all at one time.
@@ -180,8 +178,7 @@ impl Serial {
 
 impl Group {
     fn schedule(&mut self, cx: &Context<'_>) {
-        let next = cx.after(1 + self.draw.below(2 * self.clients.every_ms.max(1)));
-        self.next = (next < self.until && !cx.is_quiescent).then_some(next);
+        self.timer.schedule(cx, 1 + self.draw.below(2 * self.clients.every_ms.max(1)));
     }
 }
 
@@ -213,7 +210,7 @@ impl Requests {
         let body = program.body(&cx.cluster);
         let client = if is_blocking { FIRST_BLOCKING_CLIENT + id as u64 } else { CLIENT };
         cx.report(RunEvent::Text(&format!("#{id} through n{by}: {:.300}", program.commands.join("; "))));
-        let sent = cx.send(client, by, cx.plan.longest_deadline_ms(), body);
+        let sent = cx.send(Sender::Serial, client, by, cx.plan.longest_deadline_ms(), body);
         self.unanswered.insert(sent.request.number, Unanswered { id, sent, is_blocking, disconnects_at });
         let (sent, outcome) = (self.moment(cx), Outcome::Unknown);
         self.operations.push(Operation { id: id as u64, by, program, sent, ended: NEVER, outcome });
@@ -235,14 +232,13 @@ impl Requests {
     }
 
     /// Takes an answer if its client has disconnected. A pop that has written stays unknown, so that J1 judges when it ran.
-    fn on_late_answer(&mut self, cx: &mut Context<'_>, number: u64, body: &ResponseBody) -> bool {
-        let Some(id) = self.abandoned.remove(&number) else { return false };
+    fn on_late_answer(&mut self, cx: &mut Context<'_>, number: u64, body: &ResponseBody) {
+        let Some(id) = self.abandoned.remove(&number) else { return };
         cx.report(RunEvent::Text(&format!("#{id}, too late: {body:?}")));
         let operation = &mut self.operations[id];
         if matches!(outcome(&operation.program, body), Ok(Outcome::NotRun | Outcome::Ran(_, None))) {
             operation.outcome = Outcome::NotRun;
         }
-        true
     }
 
     /// Ends the requests whose process has stopped or whose client disconnects. Their outcome stays unknown.

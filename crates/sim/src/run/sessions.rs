@@ -9,7 +9,7 @@ use quorate_types::{CausalContext, Consistency, Mono, ReadOutcome, Version, Writ
 use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 
-use super::context::Context;
+use super::context::{Context, Sender};
 use super::losses::Losses;
 use super::pairs::OF_PLAIN_KEYS;
 use super::ranges::Page;
@@ -93,15 +93,15 @@ impl Sessions {
         by: usize,
         time_left_ms: u32,
     ) {
-        let sent = cx.send(CLIENT, by, time_left_ms, request.2.clone());
+        let sent = cx.send(Sender::Sessions, CLIENT, by, time_left_ms, request.2.clone());
         self.sent.insert(sent.request.number, request);
     }
 
-    /// Records an answer if it is for a session, and returns whether it is.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
+    /// Records an answer, and retries an indeterminate write.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
         let body = answer.response.as_ref().map(|it| &it.body);
-        let Some((key, index, mut request)) = self.sent.remove(&answer.number) else { return false };
-        let (Some(body), Some(operations)) = (body, self.keys.get_mut(&key)) else { return true };
+        let Some((key, index, mut request)) = self.sent.remove(&answer.number) else { return };
+        let (Some(body), Some(operations)) = (body, self.keys.get_mut(&key)) else { return };
         let operation = &mut operations[index];
         let ClientRequest { id, client, level, retry_by, time_left_ms, ref what, .. } = operation.request.ask;
         let mut text = format!("#{id} {key}: client {client}: {what:?}: ");
@@ -136,7 +136,6 @@ impl Sessions {
             operation.ending = if operation.is_retried { Ending::Unknown } else { Ending::Failed };
         }
         cx.report(RunEvent::Text(&text));
-        true
     }
 
     /// K2: a page of a majority has each key that was written before, if nothing can have removed all its values.

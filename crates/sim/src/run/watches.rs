@@ -1,8 +1,9 @@
 //! The watchers of a run, and what is promised to them:
 //!
-//! - W1: after the last write, a watcher catches up and has what reads at ALL return;
+//! - W1: after the last write, a watcher catches up and has what reads at ALL return. It is reset after a restore;
 //! - W2: the versions of a key never fall, and each delivered record is on a majority;
-//! - W3: each reset has a cause, and the failure of one replica at a time is none for a watcher that keeps up;
+//! - W3: each reset has a cause, and the failure of one replica at a time is none for a watcher that keeps up. Neither are
+//!   purges and moves, while some replica keeps its history;
 //! - W4: answers and the memory of nodes are bounded, and no write waits for a watcher.
 //!
 //! [`client`] sends the requests of one watcher, and [`view`] judges its events.
@@ -70,9 +71,8 @@ impl Watchers {
         }
     }
 
-    /// Handles an answer if it is for a watcher, and returns whether it is.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
-        self.0.values_mut().any(|client| client.on_answer(cx, answer))
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
+        self.0.values_mut().for_each(|client| client.on_answer(cx, answer));
     }
 
     /// The state of a watcher as text, unless it has caught up with so many keys and after so many resets.
@@ -165,6 +165,7 @@ fn loads(cx: &Context<'_>) -> impl Iterator<Item = (usize, WatchLoad)> {
 fn largest_value(cx: &Context<'_>) -> usize {
     let requests = cx.plan.steps.iter().filter_map(|step| step.act.request());
     requests
+        .filter(|ask| !cx.plan.is_cache(ask.space))
         .map(|ask| if let RequestKind::Put { bytes, .. } = ask.what { bytes } else { 0 })
         .max()
         .unwrap_or(0)
@@ -184,6 +185,7 @@ pub(super) fn check_write_times(cx: &mut Context<'_>) {
         let due = recorded.begun + local_time_max(cx);
         let is_late = recorded.answers.first().is_none_or(|answer| answer.at > due);
         if op.writes()
+            && cx.stays_ordinary(op.key.space)
             && cx.ballots(&op.key).is_none()
             && cx.must_judge(Rule::W4, [(Excuse::SmallLimits, is_limited), (Excuse::Faults, due >= end)])
         {

@@ -1,48 +1,48 @@
 //! Random clusters, faults and requests: all invariants hold with every seed.
 //!
-//! `CHAOS_SEED=17 cargo test --profile optimised --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from
-//! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
-//! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
-//! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst, `CHAOS_SERIAL=1` those with a serial
-//! keyspace alone, `CHAOS_MIXED=1` those that mix all features, `CHAOS_BACKLOGS=1` those whose workers fall behind,
-//! `CHAOS_ABSENCES=1` those in which a member is set aside, `CHAOS_PARTITIONS=1` those with few partitions,
-//! `CHAOS_CONVERSIONS=1` those in which a keyspace becomes serial, and `CHAOS_ORDERED=1` those with ranges.
+//! `CHAOS_SEED=17 cargo test --profile optimised --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from `CHAOS_FROM` on.
+//! `CHAOS_WITH=serial,no-faults` forces features. `CHAOS_FIRST=1` stops at the first failure, and `CHAOS_MS=100000` sets the duration of
+//! each run.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use quorate_sim::plan::{Fault, Plan, SeedRange, Shape};
+use quorate_sim::plan::{FIRST_CURRENT_SEED, Fault, Forced, Plan, Shape};
 use quorate_sim::run::run;
-use quorate_sim::sometimes::{self, OF_CACHES, OF_DATACENTERS, OF_REDIS, OF_WATCHERS};
 use quorate_sim::sweep::Sweep;
 
 use crate::number;
 
 /// Seeds unless `CHAOS_SEEDS` is set, as it is by `.ci/run` and `.ci/nightly`.
 const SEEDS: u64 = if all_tests::enabled!() { 6 } else { 1 };
-/// With so many seeds, every event happens that is not [`RARE`].
-const SEEDS_FOR_ALL_EVENTS: u64 = 70;
-/// With so many seeds of all kinds, every pair of features is judged.
-const SEEDS_FOR_ALL_PAIRS: u64 = 1_000;
-/// The least share of the runs with an absence in which a majority purges. Other faults prevent that in some.
-const PURGING_PERCENT_MIN: u64 = 60;
-/// The same for the runs in which a keyspace becomes serial while there are clients and faults. The others convert afterwards.
-const CONVERTING_PERCENT_MIN: u64 = 40;
-/// The least share of the commits of serial keyspaces that skip their first phase. Those of an only copy have none to skip.
-const PREPARED_PERCENT_MIN: u64 = 25;
+/// With so many seeds, every pair of features is judged, and every event happens that is not [`RARE`].
+const SEEDS_FOR_ALL_EVENTS: u64 = 1_000;
+/// Counters, each with its least share of another counter in percent.
+const SHARES: [(&str, u64, &str); 3] = [
+    // Other faults prevent these two in many runs.
+    ("run with a purge by a majority", 40, "member set aside"),
+    ("keyspace converted under load", 25, "conversion cancelled"),
+    // The commits of an only copy have no first phase to skip.
+    ("change_rounds_prepared", 25, "serial_commits"),
+];
 
-/// Runs those of `seeds` that no other thread has taken.
-fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
+/// Runs the seeds from `next` up to `end` that no other thread has taken.
+fn sweep_from(next: &AtomicU64, end: u64) -> Sweep {
     let shape = Shape { run_ms: number("CHAOS_MS").unwrap_or(9_000), ..Shape::default() };
+    let is_plain = !all_tests::enabled!() && number("CHAOS_SEED").or(number("CHAOS_SEEDS")).is_none();
+    let forced = std::env::var("CHAOS_WITH").ok().map(|text| text.parse::<Forced>().unwrap());
+    let forced = forced.or(is_plain.then(|| Forced::default().without_costly()));
     let mut sweep = Sweep::default();
-    while let Some(&seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
-        let report = run(&Plan::draw(seed, shape));
+    while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| *seed < end) {
+        let report =
+            run(&forced.map_or_else(|| Plan::draw(seed, shape), |it| Plan::draw_with(seed, shape, it)));
         sweep.add(&report);
         if !report.passed() {
-            let again = format!("CHAOS_SEED={seed} CHAOS_MS={}", shape.run_ms);
+            let with = forced.map_or(String::new(), |forced| format!(" CHAOS_WITH={forced}"));
+            let again = format!("CHAOS_SEED={seed} CHAOS_MS={}{with}", shape.run_ms);
             eprintln!("{}again: {again} cargo test --profile optimised --test sim chaos", report.text);
             if number("CHAOS_FIRST").is_some() {
-                next.store(seeds.len(), Ordering::Relaxed);
+                next.store(end, Ordering::Relaxed);
             }
         }
     }
@@ -52,31 +52,12 @@ fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
 #[test]
 fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_holds() {
     let one = number("CHAOS_SEED");
-    let ranges = [
-        ("CHAOS_CAPACITY", SeedRange::Bursts),
-        ("CHAOS_SERIAL", SeedRange::Serial),
-        ("CHAOS_MIXED", SeedRange::Mixed),
-        ("CHAOS_BACKLOGS", SeedRange::Backlogs),
-        ("CHAOS_ABSENCES", SeedRange::Absences),
-        ("CHAOS_PARTITIONS", SeedRange::FewPartitions),
-        ("CHAOS_CONVERSIONS", SeedRange::Conversions),
-        ("CHAOS_ORDERED", SeedRange::Ordered),
-    ];
-    let offset =
-        ranges.iter().find(|(name, _)| number(name).is_some()).map_or(0, |(_, range)| range.first_seed());
-    let from = one.unwrap_or(offset + number("CHAOS_FROM").unwrap_or(1));
+    let from = one.or(number("CHAOS_FROM")).unwrap_or(FIRST_CURRENT_SEED);
     let count = if one.is_some() { 1 } else { number("CHAOS_SEEDS").unwrap_or(SEEDS) };
-    let only_datacenters = number("CHAOS_DATACENTERS").is_some();
-    let only_watchers = number("CHAOS_WATCHES").is_some();
-    let is_wanted = |seed: &u64| {
-        (!only_datacenters || Plan::draws_datacenters(*seed))
-            && (!only_watchers || Plan::draws_watchers(*seed))
-    };
-    let seeds: Vec<u64> = (from..).filter(is_wanted).take(count as usize).collect();
-    let (next, mut sweep) = (AtomicUsize::new(0), Sweep::default());
+    let (next, mut sweep) = (AtomicU64::new(from), Sweep::default());
     thread::scope(|scope| {
         let cores = thread::available_parallelism().map_or(1, usize::from);
-        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(|| sweep_from(&next, &seeds))).collect();
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(|| sweep_from(&next, from + count))).collect();
         for thread in threads {
             sweep.merge(thread.join().unwrap());
         }
@@ -86,56 +67,24 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     }
     assert!(sweep.bad.is_empty(), "{} of {count} seeds: {:?}", sweep.bad.len(), sweep.bad);
     assert!(sweep.undecided.is_empty(), "undecided: {:?}", sweep.undecided);
-    let (range, is_filtered) = (SeedRange::of(from), only_datacenters || only_watchers);
-    // The floors are those of whole ranges, and of runs of the usual length.
-    for share in sweep.shares().iter().filter(|_| !is_filtered && number("CHAOS_MS").is_none()) {
-        assert_eq!(share.missed_floor(range), None, "only {:.0} % are judged: {share:?}", share.percent());
-    }
-    if range == SeedRange::Absences && count >= SEEDS_FOR_ALL_EVENTS {
-        let purging = sweep.count("run with a purge by a majority");
-        assert!(100 * purging >= PURGING_PERCENT_MIN * count, "only {purging} runs purge without a member");
-    }
-    if range == SeedRange::Conversions && count >= SEEDS_FOR_ALL_EVENTS {
-        let converted = sweep.count("keyspace converted under load");
-        assert!(
-            100 * converted >= CONVERTING_PERCENT_MIN * count,
-            "only {converted} runs convert before the faults end"
-        );
-    }
-    if matches!(range, SeedRange::Serial | SeedRange::Backlogs | SeedRange::Conversions)
-        && count >= SEEDS_FOR_ALL_EVENTS
+    // The floors were recorded for plans of the usual length without forced features.
+    if from >= FIRST_CURRENT_SEED
+        && ["CHAOS_MS", "CHAOS_WITH"].iter().all(|name| std::env::var(name).is_err())
     {
-        let (prepared, commits) = (sweep.count("change_rounds_prepared"), sweep.count("serial_commits"));
-        assert!(
-            100 * prepared >= PREPARED_PERCENT_MIN * commits,
-            "only {prepared} of {commits} commits are prepared"
-        );
+        assert_eq!(sweep.missed_floors(), [] as [String; 0]);
+        if count >= SEEDS_FOR_ALL_EVENTS {
+            assert_everything_happens(&sweep);
+        }
     }
-    let is_expected = |name: &str| match range {
-        _ if sometimes::names().all(|event| event != name) => count >= SEEDS_FOR_ALL_PAIRS && !is_filtered,
-        SeedRange::General => count >= SEEDS_FOR_ALL_EVENTS && is_in_general_sweep(name, &seeds),
-        SeedRange::Mixed => count >= SEEDS_FOR_ALL_PAIRS,
-        // Only one plan in sixteen ends with such a restore.
-        _ if name == "backup without a member restored" => count >= 3 * SEEDS_FOR_ALL_EVENTS,
-        _ => count >= SEEDS_FOR_ALL_EVENTS,
-    };
-    let missing: Vec<_> = sweep.missed_in(range).into_iter().filter(|name| is_expected(name)).collect();
-    assert!(missing.is_empty(), "never happened: {missing:?}");
 }
 
-/// Whether the event `name` must happen in these `seeds` of the general range.
-fn is_in_general_sweep(name: &str, seeds: &[u64]) -> bool {
-    let with = |draws: fn(u64) -> bool| seeds.iter().filter(|seed| draws(**seed)).count() as u64;
-    let needs_datacenters = OF_DATACENTERS.contains(&name)
-        || ["data centre cut off", "read after a far message checked"].contains(&name);
-    let is_unlikely = RARE.contains(&name)
-        || (OF_REDIS.contains(&name) && with(Plan::draws_redis) < SEEDS_FOR_ALL_EVENTS)
-        || (OF_CACHES.contains(&name) && with(Plan::draws_cache) < SEEDS_FOR_ALL_EVENTS)
-        // A plan with a cache needs repair.
-        || (name == "converged by hints alone" && with(Plan::draws_cache) == seeds.len() as u64);
-    !is_unlikely
-        && needs_datacenters == number("CHAOS_DATACENTERS").is_some()
-        && OF_WATCHERS.contains(&name) == number("CHAOS_WATCHES").is_some()
+fn assert_everything_happens(sweep: &Sweep) {
+    for (part, percent, whole) in SHARES {
+        let (some, all) = (sweep.count(part), sweep.count(whole));
+        assert!(100 * some >= percent * all, "only {some} times {part:?} for {all} times {whole:?}");
+    }
+    let missing: Vec<_> = sweep.missed().into_iter().filter(|name| !RARE.contains(name)).collect();
+    assert!(missing.is_empty(), "never happened: {missing:?}");
 }
 
 /// `LOST_PLANS=20` asks for that many plans in which a value is given up.

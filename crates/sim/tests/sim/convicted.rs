@@ -141,6 +141,8 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
         &["FlushKeepsWrites", "FlushIgnored", "MarkBeforeCommit", "SettledEarly", "WriteUnnoticed"],
     ),
     ("ours-snapshot-before-the-flush-is-logged", &["SettledBeforeMark"]),
+    ("ours-empty-node-runs-all-commands-on-one-key", &["JournalKeyRunsAsOrdinary"]),
+    ("ours-returning-node-writes-past-the-runner", &["GuardOnlyIfConverted"]),
     ("serial-flush", &["OneAckCounts"]),
     ("serial-late-acknowledgement", &["OlderAckCounts"]),
     ("serial-pages", &["PageIdReused", "OverwriteLeaksPages", "ExpiryLeaksPages", "FreeingKeepsHead"]),

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 
 use quorate_types::BucketId;
 
-use super::catalog::RunFile;
+use super::catalog::{RunFile, runs_dir};
 use super::checkpoints::{Checkpoints, Truncations};
 use super::merge::{Merger, lock_checkpoints};
 use super::survivors::{Fate, Survivors};
@@ -86,7 +86,7 @@ impl RunErasure {
         }
         let at = runs.all.partition_point(|run| run.file.last <= self.clean_through);
         let Some(run) = runs.all.get(at).filter(|run| run.file.first <= self.through) else {
-            return Ok(ErasureStep::Done);
+            return sync_removals(checkpoints).map(|()| ErasureStep::Done);
         };
         let first = self.position.filter(|(id, _)| *id == run.file.id).map_or(0, |(_, next)| next);
         let (mut survivors, mut bytes) = (Survivors::of_index(&runs, &truncations, at), 0);
@@ -104,6 +104,18 @@ impl RunErasure {
         }
         self.clean_through = run.file.last;
         Ok(ErasureStep::Continued)
+    }
+}
+
+/// Makes the removal of replaced runs durable. Otherwise a power cut could bring their files back until the next start.
+fn sync_removals(checkpoints: &Mutex<Checkpoints>) -> Result<(), DiskError> {
+    let (io, dir) = {
+        let checkpoints = lock_checkpoints(checkpoints);
+        (checkpoints.io.clone(), runs_dir(&checkpoints.dir))
+    };
+    match io.sync_dir(&dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        synced => synced.map_err(DiskError::io("sync", &dir)),
     }
 }
 

@@ -67,6 +67,9 @@ pub(super) fn move_aside(io: &dyn Io, dir: &Path) -> Result<PathBuf, DiskError> 
 /// Deletes the logs that were set aside in `hints_dir`.
 pub(super) fn remove_all(io: &dyn Io, hints_dir: &Path) -> Result<(), DiskError> {
     let all = disk::names(io, hints_dir)?.into_iter().map(|name| hints_dir.join(name));
-    all.filter(|dir| dir.extension().is_some_and(|it| it == EXTENSION))
-        .try_for_each(|dir| snapshot::remove_tree(io, &dir))
+    all.filter(|dir| dir.extension().is_some_and(|it| it == EXTENSION)).try_for_each(|dir| {
+        snapshot::remove_tree(io, &dir)?;
+        // Otherwise a power cut could bring its hints back after an erasure.
+        io.sync_dir(hints_dir).map_err(DiskError::io("sync", hints_dir))
+    })
 }

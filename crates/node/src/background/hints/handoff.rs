@@ -23,8 +23,7 @@ use quorate_types::{Mono, NodeId, Now, Refusal, mutant, rarely};
 
 use crate::config::HandoffConfig;
 use crate::cross_shard::HintSlot;
-use crate::effects::HintCommand;
-use crate::event::HintBacklog;
+use crate::{HintBacklog, HintCommand};
 
 /// One more page may be in flight for each of these in the round trip to the target.
 const DISTANCE_PER_PAGE: Duration = Duration::from_millis(15);

@@ -36,6 +36,8 @@ pub(crate) struct Journals {
     committed: BTreeMap<Bytes, BTreeSet<(Version, Option<u64>)>>,
     /// The timestamps of all committed flushes.
     flushes: BTreeSet<Timestamp>,
+    /// The nodes whose disks have gone back to an older state, or were lost.
+    outdated: BTreeSet<usize>,
     /// When each journal was first logged, by the timestamp of its commit.
     logged_at: BTreeMap<Timestamp, Mono>,
     /// How many requests of each node may have written in each commit, and when that was first logged.
@@ -103,6 +105,10 @@ impl Journals {
         }
     }
 
+    pub fn on_disk_lost(&mut self, k: usize) {
+        self.outdated.insert(k);
+    }
+
     /// Checks an entry that node `k` logs.
     pub fn check_entry(&mut self, cx: &mut Context<'_>, k: usize, entry: &LogEntry<'_>) {
         let Some((serial, journal)) = &self.keyspace else { return };
@@ -118,11 +124,12 @@ impl Journals {
                 let state = (record.version, record.value.map(value_hash));
                 // A read repair gives a replica that has missed a flush a tombstone with its mark.
                 let is_flushed = record.value.is_none() && self.flushes.contains(&record.version.timestamp);
-                // A member that returns deletes what the others have purged, under the version that it has.
+                // A member that returns, or has an old disk, deletes what the others have purged, under the version that it has.
                 let is_returning = |topology: &Arc<Topology>| {
                     aside_in(topology, keyspace) == Some(Aside::Returning(node_id(k)))
                 };
-                let is_outdated = record.value.is_none() && cx.topologies.values().any(is_returning);
+                let is_outdated = record.value.is_none()
+                    && (self.outdated.contains(&k) || cx.topologies.values().any(is_returning));
                 if !is_flushed
                     && !is_outdated
                     && !self.committed.get(key).is_some_and(|states| states.contains(&state))

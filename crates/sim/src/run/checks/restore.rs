@@ -30,18 +30,14 @@ const RESTORE_MS_MAX: u64 = 1_800_000;
 /// The values of a key, each with the time at which it expires.
 type Values = Vec<(Bytes, Option<u64>)>;
 
-pub(super) fn check(cx: &mut Context<'_>, watchers: &mut Watchers, cached: Vec<Key>) {
-    let failed = back_up_and_restore(cx, watchers, cached).err();
+pub(super) fn check(cx: &mut Context<'_>, watchers: &mut Watchers) {
+    let failed = back_up_and_restore(cx, watchers).err();
     for what in failed.into_iter().chain(cx.cluster.violations().to_vec()) {
         cx.fail(format!("in the restore of a backup, {what}"));
     }
 }
 
-fn back_up_and_restore(
-    cx: &mut Context<'_>,
-    watchers: &mut Watchers,
-    cached: Vec<Key>,
-) -> Result<(), String> {
+fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<(), String> {
     let streams = Streams::new(cx.plan.seed);
     let mut draw = streams.stream("restore", &[]);
     let is_member = |k: &usize| cx.cluster.topology().voters().contains(&node_id(*k));
@@ -49,7 +45,7 @@ fn back_up_and_restore(
     let mut expected = vec![put(cx, members[0], "before-the-backup")?];
     let asked = cx.plan.steps.iter().filter_map(|step| step.act.request());
     let keys: BTreeSet<Key> =
-        asked.map(|ask| cx.key(ask.space, &ask.key)).chain(cx.recorder.keys.clone()).chain(cached).collect();
+        asked.map(|ask| cx.key(ask.space, &ask.key)).chain(cx.recorder.keys.clone()).collect();
     let end_ms = cx.cluster.now().wall_ms + RESTORE_MS_MAX;
     for key in keys {
         let values = read(cx, members[0], &key)?;
@@ -114,9 +110,9 @@ fn purge_without_a_member(
     expected: &mut Vec<(Key, Values)>,
 ) -> Result<Option<usize>, String> {
     let keyspace = cx.cluster.topology().keyspace(cx.cluster.keyspace()).expect("plans drop no keyspace");
-    // A node that has joined could not start with an empty disk in the restored cluster.
-    if !keyspace.spec().options.purge_by_majority || keyspace.policy().n < 3 || cx.plan.membership.spares > 0
-    {
+    // A node that has joined could not start with an empty disk in the restored cluster. In a data centre, a majority may need each replica.
+    let is_plain = cx.plan.membership.spares == 0 && cx.plan.datacenters.is_default();
+    if !keyspace.spec().options.purge_by_majority || keyspace.policy().n < 3 || !is_plain {
         return Ok(None);
     }
     let (key, _) = put(cx, by, "purged-before-the-backup")?;

@@ -3,25 +3,29 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_node::Placement;
 use quorate_resp::internal::{Connection, Effects};
 use quorate_resp::{DriverReply, DriverRequest, Limits, Peer, ServerInfo, Settings};
-use quorate_types::{Consistency, Mono};
+use quorate_types::{Consistency, KeyspaceId, Mono};
 use quorate_wire::internal::Response;
 use quorate_wire::{Broadcast, BroadcastReply};
 
 use crate::cluster::ClientKind;
 use crate::cluster::responses::ClientResponse;
-use crate::run::context::Context;
+use crate::run::context::{Context, Sender};
 
-/// The client that sends the requests of all connections.
+/// The client that sends the requests of all connections to the first keyspace.
 const CLIENT: u64 = 17;
 const DEADLINE_MS: u32 = 2_000;
 
 /// A connection to one process of a node.
-pub(super) struct RedisConnection {
+pub(in crate::run) struct RedisConnection {
     pub node: usize,
+    client: (Sender, u64),
     incarnation: u64,
     machine: Connection,
+    /// Its settings and the tag of the topology that they were last derived from, if they follow the topology.
+    following: Option<(Settings, Option<u64>)>,
     /// The number that the machine gave each request in progress, by its number in the run.
     numbers: BTreeMap<u64, u64>,
     /// The messages to send, each with the time of the last write before it.
@@ -30,24 +34,45 @@ pub(super) struct RedisConnection {
 
 impl RedisConnection {
     pub fn open(cx: &Context<'_>, node: usize) -> RedisConnection {
-        let (keyspace, level) = (&cx.plan.cluster.keyspaces[0], Some(Consistency::LocalQuorum));
-        let settings = Settings {
-            limits: Limits::default(),
-            keyspace: keyspace.id(),
-            hash_seed: cx.cluster.topology().ring().seed(),
-            read: level,
-            write: level,
-            password: None,
-            cluster: None,
-            about: ServerInfo {
-                keyspace: keyspace.name.clone(),
-                replicas: keyspace.n,
-                ..ServerInfo::default()
-            },
-        };
+        let keyspace = &cx.plan.cluster.keyspaces[0];
+        let mut settings = settings(cx, &keyspace.name, Some(Consistency::LocalQuorum));
+        settings.about.replicas = keyspace.n;
+        RedisConnection::new(cx, node, (Sender::Redis, CLIENT), settings)
+    }
+
+    /// A connection of `client` to the keyspace `name`, whose kind and levels it takes from the topology of its node.
+    pub fn open_in(cx: &Context<'_>, node: usize, client: (Sender, u64), name: &str) -> RedisConnection {
+        let settings = settings(cx, name, None);
+        RedisConnection {
+            following: Some((settings.clone(), None)),
+            ..RedisConnection::new(cx, node, client, settings)
+        }
+    }
+
+    fn new(cx: &Context<'_>, node: usize, client: (Sender, u64), settings: Settings) -> RedisConnection {
         let machine = Connection::new(Arc::new(settings), Peer::default(), cx.cluster.now_at(node));
         let incarnation = cx.cluster.incarnation(node);
-        RedisConnection { node, incarnation, machine, numbers: BTreeMap::new(), published: Vec::new() }
+        let (following, numbers, published) = Default::default();
+        RedisConnection { node, client, incarnation, machine, following, numbers, published }
+    }
+
+    /// Tells the machine the kind of its keyspace, as a server does after each new topology. The connection is on the first shard.
+    fn follow_topology(&mut self, cx: &Context<'_>) {
+        let Some((settings, tag)) = &mut self.following else { return };
+        let topology = &cx.cluster.active_topology(self.node).topology;
+        if tag.replace(topology.tag()) == Some(topology.tag()) {
+            return;
+        }
+        let (mut settings, keyspace) = (settings.clone(), topology.keyspace(settings.keyspace));
+        if let Some(keyspace) = keyspace {
+            let about = &mut settings.about;
+            (about.is_serial, about.has_siblings) =
+                (keyspace.spec().is_serial(), keyspace.policy().has_siblings());
+            (about.cache_bytes_max, about.replicas) =
+                (keyspace.spec().options.cache_bytes_max, keyspace.policy().n);
+        }
+        self.machine.set_settings(Arc::new(settings));
+        self.machine.set_policy(keyspace.map(Placement::policy));
     }
 
     pub fn is_open(&self, cx: &Context<'_>) -> bool {
@@ -55,15 +80,17 @@ impl RedisConnection {
     }
 
     pub fn send(&mut self, cx: &mut Context<'_>, commands: String) {
+        self.follow_topology(cx);
         let mut effects = Effects::default();
         self.machine.on_bytes(cx.cluster.now_at(self.node), commands.into(), &mut effects);
         self.carry_out(cx, effects);
     }
 
-    /// Takes an answer if it is for this connection. Returns whether it is.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
-        let Some(number) = self.numbers.remove(&answer.number) else { return false };
+    /// Takes an answer if it is for this connection.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
+        let Some(number) = self.numbers.remove(&answer.number) else { return };
         if let Some(response) = answer.response.clone().filter(|_| self.is_open(cx)) {
+            self.follow_topology(cx);
             let mut effects = Effects::default();
             self.machine.on_response(
                 cx.cluster.now_at(self.node),
@@ -72,7 +99,6 @@ impl RedisConnection {
             );
             self.carry_out(cx, effects);
         }
-        true
     }
 
     /// The new replies, each as one line: a string without its length.
@@ -92,9 +118,23 @@ impl RedisConnection {
             self.machine.on_driver_reply(cx.cluster.now_at(self.node), id, &reply, &mut effects);
         }
         for request in effects.asks {
-            let sent = cx.send(CLIENT, self.node, DEADLINE_MS, request.body);
+            let (sender, client) = self.client;
+            let sent = cx.send(sender, client, self.node, DEADLINE_MS, request.body);
             cx.cluster.set_client_kind(sent.session, self.node, ClientKind::Redis);
             self.numbers.insert(sent.request.number, request.number);
         }
+    }
+}
+
+fn settings(cx: &Context<'_>, keyspace: &str, level: Option<Consistency>) -> Settings {
+    Settings {
+        limits: Limits::default(),
+        keyspace: KeyspaceId::of_name(keyspace),
+        hash_seed: cx.cluster.topology().ring().seed(),
+        read: level,
+        write: level,
+        password: None,
+        cluster: None,
+        about: ServerInfo { keyspace: keyspace.to_owned(), ..ServerInfo::default() },
     }
 }

@@ -4,7 +4,8 @@
 //! - J4: after the faults, without further requests, the journal becomes empty and all that is due is freed;
 //! - J7: the workers drain their queue;
 //! - J9: clients that wait for an element cause no commits;
-//! - every request is answered, and one fails only if there was a fault.
+//! - every request is answered, and one fails only if there was a fault, or its deadline passed behind `KEYS` in a script or the pause of a
+//!   backup. Beside large runs, only Redis commands must succeed.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! Judges what the clients of a serial keyspace have seen:
 //!
-//! - J1: all requests and backups have one order that agrees with their times, and in which the [`Model`] gives their replies;
+//! - J1: all requests and backups have one order that agrees with their times, and in which the [`Model`] gives their replies. A
+//!   refused request has no effect, and a key with an expiry may be missing at any time;
 //! - J5: without faults, no client stays blocked for two seconds on a key that has elements.
 //!
 //! Little must be searched. Acknowledged writes must be in the order of their versions, and a read takes the first place that

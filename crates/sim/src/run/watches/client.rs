@@ -14,7 +14,7 @@ use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
 use crate::plan::WatchSpec;
 use crate::random::Streams;
-use crate::run::context::{Context, Sent};
+use crate::run::context::{Context, Sender, Sent};
 use crate::run::losses::Losses;
 
 /// Each connection counts as a client of its own, with a number above this one.
@@ -165,20 +165,19 @@ impl Client {
 
     fn send(&mut self, cx: &mut Context<'_>, body: RequestBody) {
         let client = self.connection.as_ref().map_or(FIRST_CLIENT + cx.requests_sent(), |it| it.client);
-        let last = cx.send(client, self.by, TIMEOUT_MS, body);
+        let last = cx.send(Sender::Watchers, client, self.by, TIMEOUT_MS, body);
         self.unanswered.insert(last.request.number);
         (self.connection, self.due) = (Some(Connection { client, last }), cx.after(TIMEOUT_MS.into()));
     }
 
-    /// Handles an answer if it is for this watcher, and returns whether it is.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
-        let is_ours = self.unanswered.remove(&answer.number);
+    /// Handles an answer if it is for this watcher.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
+        self.unanswered.remove(&answer.number);
         if let Some(response) = &answer.response
             && self.last_request() == Some(answer.number)
         {
             self.on_response(cx, &response.body);
         }
-        is_ours
     }
 
     fn on_response(&mut self, cx: &mut Context<'_>, body: &ResponseBody) {

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use bytes::Buf;
-use quorate_types::Token;
+use quorate_types::{PARTITIONS, Token};
 
 use super::Section;
 use crate::packed::read_u32;
@@ -38,7 +38,7 @@ fn unpack([a, b, c, d, e, f]: [u8; ROW_BYTES]) -> u64 {
 
 /// The 32 bits of a token below its partition.
 pub(super) fn token_bits(token: Token) -> u32 {
-    (token.0 >> 20) as u32
+    (token.0 >> (32 - PARTITIONS.ilog2())) as u32
 }
 
 /// The rows at the beginning of an index.

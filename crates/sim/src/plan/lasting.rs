@@ -1,0 +1,109 @@
+//! A fault outside a healthy majority that lasts for the whole run, and the clients that every keyspace must serve meanwhile.
+//!
+//! A1: once the fault is noticed, each put, increment, read and range at QUORUM through a healthy node succeeds. J8 says the same of a
+//! serial keyspace.
+//!
+//! Source: the liveness mode of TigerBeetle's simulator.
+
+use quorate_types::Consistency::{Linearizable, Quorum};
+
+use super::backlogs::{NOTICED_MS, RANKED_MS, SERVED, fill_disks};
+use super::{
+    Action, ClientRequest, Expect, Fault, Plan, RangeClients, RequestKind, Restart, SerialClients,
+    SerialKind, Step,
+};
+use crate::cluster::Tuning;
+use crate::cuts::Cut;
+use crate::random::{Stream, pick};
+
+/// The first id of their requests.
+const IDS: u64 = 90_000_000;
+/// The time between two puts in one keyspace. The read of each follows before the next.
+const EVERY_MS: usize = 400;
+
+/// Three replicas, and time for the clients after the fault was noticed.
+pub(super) fn cluster(_: &mut Stream, plan: &mut Plan) {
+    plan.cluster.keyspaces.iter_mut().for_each(|space| space.n = plan.cluster.nodes.min(3));
+    plan.run_ms = plan.run_ms.max(RANKED_MS + 3_000);
+}
+
+/// Gives the nodes the deadlines of real ones, which allow for a replica that is silent.
+pub(super) fn real_deadlines(plan: &mut Plan) {
+    let Tuning { clock_skew_max_ms, purge_delay_ms, .. } = Tuning::default();
+    let tuning = &mut plan.cluster.tuning;
+    (tuning.clock_skew_max_ms, tuning.purge_delay_ms) = (clock_skew_max_ms, purge_delay_ms);
+    tuning.rare_branches = false;
+    plan.storage.execution_ms_most = plan.storage.execution_ms_most.min(Some(300));
+}
+
+pub(super) fn fault_and_clients(draw: &mut Stream, plan: &mut Plan) {
+    real_deadlines(plan);
+    let (replicas, ms) = (plan.journal_replicas(), plan.run_ms);
+    let (node, other) = (replicas[pick(draw, &[0, 0, 1]) % replicas.len()], replicas[replicas.len() - 1]);
+    let at_ms = draw.below(1_000);
+    let mut from_ms = at_ms + NOTICED_MS;
+    match draw.below(6) {
+        0 => {
+            plan.add_fault(at_ms, Fault::Kill { node, back: Restart { after_ms: ms, ..Restart::default() } });
+        }
+        1 => plan.add_fault(at_ms, Fault::Pause { node, ms }),
+        2 => plan.add_fault(at_ms, Fault::MemoryFull { node, ms }),
+        3 => fill_disks(plan, &[node], at_ms, ms),
+        4 => plan.add_fault(at_ms, Fault::Cut { ways: Cut::Sides { side: vec![node] }, ms, flap_ms: 0 }),
+        _ => {
+            plan.add_fault(0, Fault::Cut { ways: Cut::Partial { a: node, b: other }, ms, flap_ms: 0 });
+            from_ms = RANKED_MS;
+        }
+    }
+    let healthy: Vec<usize> = (1..=plan.cluster.nodes).filter(|k| *k != node).collect();
+    let mut ids = IDS..;
+    for (space, keyspace) in plan.cluster.keyspaces.clone().iter().enumerate() {
+        if plan.kinds.is_ordered(keyspace) && !plan.has_changes() {
+            let (for_ms, levels, by) = (ms - from_ms, vec![Quorum], healthy.clone());
+            let clients = RangeClients { space, every_ms: 150, for_ms, levels, by, must_succeed: true };
+            plan.steps.push(Step { at_ms: from_ms, act: Action::Ranges(clients) });
+        }
+        if plan.kinds.of(keyspace).is_serial() {
+            let clients = SerialClients::new(75, vec![SerialKind::Pops, SerialKind::Pushes]);
+            plan.add_serial_clients(
+                from_ms,
+                SerialClients { by: healthy.clone(), expect: Some(SERVED), ..clients },
+            );
+        } else if !plan.converts(space) {
+            for at_ms in (from_ms..ms - EVERY_MS as u64).step_by(EVERY_MS) {
+                add_requests(plan, space, at_ms, |key, level, what| {
+                    let id = ids.next().expect("there are enough ids");
+                    let request =
+                        ClientRequest::new(id, pick(draw, &healthy), format!("{key}-{space}"), level, what);
+                    ClientRequest { client: 8, space, expect: Some(Expect::Written), ..request }
+                });
+            }
+        }
+    }
+}
+
+/// Adds a put, and unless the keyspace has siblings or may lose the key, a read of it and an increment. `request` makes one that must be
+/// written.
+fn add_requests(
+    plan: &mut Plan,
+    space: usize,
+    at_ms: u64,
+    mut request: impl FnMut(&str, quorate_types::Consistency, RequestKind) -> ClientRequest,
+) {
+    let put = request("served", Quorum, RequestKind::Put { ttl_ms: None, bytes: 0 });
+    if plan.cluster.keyspaces[space].has_siblings() {
+        return plan.steps.push(Step { at_ms, act: Action::Session(put.into()) });
+    }
+    if !plan.truncates(space) && !plan.is_cache(space) {
+        let get = ClientRequest {
+            expect: Some(Expect::Sees(put.id)),
+            ..request("served", Quorum, RequestKind::Get)
+        };
+        plan.add_request(at_ms + EVERY_MS as u64 / 2, get);
+        // A proposal that a replica misses leaves no hint.
+        if plan.has_repair() {
+            plan.add_request(at_ms, request("counted", Linearizable, RequestKind::Increment));
+        }
+    }
+    plan.add_request(at_ms, put);
+}
