@@ -115,6 +115,11 @@ impl Context<'_> {
         }
     }
 
+    /// Whether this is the number of the votes of a keyspace, which may have been dropped since.
+    fn holds_votes(&self, number: KeyspaceId) -> bool {
+        self.topologies.values().any(|topology| topology.keyspace(number.for_votes()).is_some())
+    }
+
     fn partition_of(&self, key: &[u8]) -> PartitionId {
         self.ring.token(key).partition()
     }
@@ -324,7 +329,7 @@ impl Invariants {
                 Ok(LogEntry::Vote { keyspace, key, vote, .. }) => {
                     self.promises.check_key_vote(cx, k, keyspace, key, KeyVote(vote));
                 }
-                Ok(LogEntry::Purge(mark)) if newest.keyspace(mark.keyspace.for_votes()).is_none() => {
+                Ok(LogEntry::Purge(mark)) if !cx.holds_votes(mark.keyspace) => {
                     if self.copies.check_purge(cx, (k, epoch), mark) {
                         self.purged.note_purge(cx, (k, epoch), mark);
                     }
