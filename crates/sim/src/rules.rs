@@ -10,6 +10,7 @@ use std::sync::LazyLock;
 use crate::run::Tally;
 
 /// Declares the rules. Each has its floor, which is three fifths of the percentage of runs that count for it in a sweep.
+/// It is 0 for a rule whose conditions hold in less than one percent of the plans.
 macro_rules! rules {
     ($($rule:ident $floor:literal,)*) => {
         /// A rule of docs/internals/simulation.md that has conditions.
@@ -30,15 +31,15 @@ rules! {
     C2 33,
     E5 4,
     G2 1,
-    G3 1,
+    G3 0,
     G4 1,
     G5 1,
     J5 1,
-    J6 1,
+    J6 0,
     J8 2,
     J9 6,
     J10 4,
-    J11 1,
+    J11 0,
     K1 8,
     L1 30,
     N2 3,
@@ -47,7 +48,7 @@ rules! {
     S3 12,
     W1 14,
     W2 13,
-    W3 1,
+    W3 0,
     W4 1,
     Y1 13,
 }
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn every_floor_fails_a_sweep_of_a_thousand_runs_that_never_judge_its_rule() {
-        assert_eq!(missed_floors(&Tally::new(), 1_000).len(), RULES.len());
+        let with_floor = RULES.iter().filter(|(.., floor)| *floor > 0).count();
+        assert_eq!(missed_floors(&Tally::new(), 1_000).len(), with_floor);
         assert_eq!(missed_floors(&Tally::new(), 4), [] as [String; 0]);
         let at_floors =
             RULES.iter().zip(COUNTERS.iter()).map(|(rule, it)| (it.runs.as_str(), 10 * u64::from(rule.2)));
