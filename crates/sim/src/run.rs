@@ -209,10 +209,10 @@ impl<'a> Run<'a> {
                 Action::Ranges(clients) => self.ranges.begin(&self.cx, clients),
                 Action::Reuse(clients) => self.reuse.begin(&self.cx, *clients),
                 Action::Configure { node, serial: false } => {
-                    self.cx.cluster.configure(*node, KeyspaceKind::Ordinary)
+                    self.cx.cluster.configure(*node, KeyspaceKind::Ordinary);
                 }
                 Action::Configure { node, serial: true } => {
-                    self.cx.cluster.configure(*node, KeyspaceKind::Serial { page_bytes: None })
+                    self.cx.cluster.configure(*node, KeyspaceKind::Serial { page_bytes: None });
                 }
                 Action::Again(id) => self.requests.duplicate(&mut self.cx, *id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
