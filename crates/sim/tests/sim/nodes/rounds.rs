@@ -157,6 +157,7 @@ fn a_change_whose_sync_is_deferred_survives_a_power_cut_of_its_coordinator() {
     assert!(change(&mut cluster, replicas[0], lock("first")).is_written);
     cluster.sim.cut_power(replicas[0] + 1);
     cluster.start(replicas[0]);
+    cluster.run_until(SECOND, |cluster| !cluster.sim.is_loading(replicas[0] + 1));
     assert_ne!(cluster.copies("k")[0].as_deref(), Some("first"));
     cluster.run(SECOND / 2);
     assert_eq!(change(&mut cluster, replicas[0], lock("second")).results, [CommandResult::Unmet]);
