@@ -52,7 +52,7 @@ impl HintBacklog {
     }
 }
 
-/// What a shard is told. Each becomes the shard's event with the same fields, where these are described.
+/// A result of the hint thread. It becomes the shard's event with the same fields, which describes them.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the events of a shard describe the fields")]
 pub enum HintResult {
