@@ -4,7 +4,7 @@
 //! 1. A Redis command becomes a program (`resp/handlers/serial.rs`), and `clients` converts any other request. It goes to the shard
 //!    that owns the *journal*, the record on which all writes of the keyspace are committed. The *sender* there queues it.
 //! 2. The sender passes one batch at a time to the first replica of the journal in the `ranking`. If that node does not answer, the
-//!    next one gets the batch too, after 250 ms at the earliest (`serial/sender/flight.rs`).
+//!    next one gets the batch too, after 250 ms at the earliest, and later over long links (`serial/sender/flight.rs`).
 //! 3. The *runner* on that node executes the requests in order, each in a `Database` (`commands/database.rs`). It assumes that
 //!    uncached keys are absent, and then reads them at QUORUM. If one exists, the affected requests run again
 //!    (`serial/runner/run.rs`).

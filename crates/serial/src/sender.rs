@@ -108,6 +108,11 @@ impl<Ticket> Sender<Ticket> {
         self.waiters.peeks.are_allowed = false;
     }
 
+    /// Sets the round trip of the long links that a commit needs. A runner gets time for several before another is asked too.
+    pub fn set_distance(&mut self, distance: Duration) {
+        self.runners.distance = distance;
+    }
+
     /// Queues a request. [`Sender::poll`] sends it.
     pub fn submit(
         &mut self,
@@ -180,7 +185,7 @@ impl<Ticket> Sender<Ticket> {
                 return self.finish(now, flight, vec![WorkResult::Unknown; unknown], out);
             }
             BatchReply::Working => {
-                flight.on_working(now, from);
+                flight.on_working(now, from, &self.runners);
                 (self.flight, self.last_progress) = (Some(flight), now);
                 return;
             }

@@ -64,7 +64,10 @@ impl Requests {
                 let mut condition = replaces.map_or(Condition::Absent, Condition::Version);
                 mutant!(serial::CommitUnconditional => condition = Condition::Always);
                 let commands = vec![Command::Set { value, expiry: ExpiryRequest::Never, condition }];
-                let change = ClientChange::of_commands(head, commands, Some(SENT_ONCE)).after(flushed);
+                // If the journal's version is ahead of the clock, replicas would refuse a ballot from the clock, and each commit would back off.
+                let mut after = replaces.map_or(flushed, |version| flushed.max(version.timestamp));
+                mutant!(serial::NextUsedTwice => after = flushed);
+                let change = ClientChange::of_commands(head, commands, Some(SENT_ONCE)).after(after);
                 self.start_commit(cx, replica, if prepares_next { change.preparing_next() } else { change });
             }
             Access::Put(_, state) => {

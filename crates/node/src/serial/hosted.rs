@@ -106,6 +106,7 @@ impl Hosted {
         } else {
             self.sender.allow_peeks();
         }
+        self.sender.set_distance(self.distance_of_commits(cx, &runners));
         // Results reach the sender before it sends, and its batch reaches the runner before that runs.
         self.carry_out_for_runner(cx, replica, steps);
         self.sender.poll(cx.now, &runners, &mut self.of_sender);
@@ -132,7 +133,25 @@ impl Hosted {
 
     /// The live replicas of the journal, the best runner first.
     fn runners(&mut self, cx: &Context, replica: &LocalReplica) -> Vec<NodeId> {
-        self.ranking.runners(cx, replica, BucketId { keyspace: self.id.keyspace, partition: self.partition })
+        self.ranking.runners(cx, replica, self.bucket())
+    }
+
+    /// The longest round trip to the first of the live `runners`, or to a majority of all replicas. A far minority delays no commit.
+    fn distance_of_commits(&self, cx: &Context, runners: &[NodeId]) -> Duration {
+        let detector = cx.peers.detector();
+        if detector.distance_max().is_zero() {
+            return Duration::ZERO;
+        }
+        let mut distances: Vec<Duration> = runners.iter().map(|node| detector.distance(*node)).collect();
+        let first = distances.first().copied();
+        distances.sort_unstable();
+        let replicas = cx.topology.current().replicas(self.bucket()).len();
+        first.max(distances.get(replicas / 2).copied()).unwrap_or_default()
+    }
+
+    /// The bucket of the journal.
+    fn bucket(&self) -> BucketId {
+        BucketId { keyspace: self.id.keyspace, partition: self.partition }
     }
 
     fn poll_runner(

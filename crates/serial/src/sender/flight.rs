@@ -13,6 +13,8 @@ use super::request::{Request, scripts_of};
 /// How long a runner may be silent before the next one gets the batch too. The time doubles with each such attempt.
 const PATIENCE_MIN: Duration = Duration::from_millis(250);
 const PATIENCE_MAX: Duration = Duration::from_secs(2);
+/// Over long links, these round trips are added: to the runner, for its reads, and for both phases of its commit.
+const SILENT_ROUND_TRIPS: u32 = 4;
 /// The pause after all runners have failed.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The pause after a batch was handed back again, or while another runner has it. That one reports its progress within this time.
@@ -30,13 +32,21 @@ pub(super) struct Runners {
     preferred: Option<(NodeId, Mono)>,
     /// The smoothed time until a runner first answers a batch. A slow disk or a long link must not look like a dead runner.
     latency: Duration,
+    /// The round trip of the long links that a commit needs, or zero. Unlike `latency`, it is known before the first batch.
+    pub(super) distance: Duration,
     /// The runner that answered last, and the scripts that it has got.
     scripts: (NodeId, BTreeSet<[u8; 20]>),
 }
 
 impl Runners {
     pub(super) fn new(own: NodeId) -> Runners {
-        Runners { own, preferred: None, latency: Duration::ZERO, scripts: (own, BTreeSet::new()) }
+        Runners {
+            own,
+            preferred: None,
+            latency: Duration::ZERO,
+            distance: Duration::ZERO,
+            scripts: (own, BTreeSet::new()),
+        }
     }
 
     pub(super) fn on_results<Ticket>(&mut self, now: Mono, from: NodeId, flight: &mut Flight<Ticket>) {
@@ -51,6 +61,10 @@ impl Runners {
         }
         let scripts = flight.requests.iter_mut().flat_map(|request| scripts_of(&mut request.work));
         self.scripts.1.extend(scripts.map(|script| script.sha));
+    }
+
+    fn patience_min(&self) -> Duration {
+        PATIENCE_MIN + SILENT_ROUND_TRIPS * self.distance
     }
 
     fn knows(&self, runner: NodeId, sha: &[u8; 20]) -> bool {
@@ -115,12 +129,12 @@ impl<Ticket> Flight<Ticket> {
     }
 
     /// A runner is making progress with it, so no other gets it yet, and its clients go on waiting.
-    pub(super) fn on_working(&mut self, now: Mono, from: NodeId) {
+    pub(super) fn on_working(&mut self, now: Mono, from: NodeId, runners: &Runners) {
         self.working_since.get_or_insert(now);
         if self.worker.is_none_or(|(worker, _)| worker == from) {
             self.worker = Some((from, now));
         }
-        self.next_attempt = self.next_attempt.max(now + 2 * PATIENCE_MIN);
+        self.next_attempt = self.next_attempt.max(now + PATIENCE_MIN + runners.patience_min());
         self.requests.iter_mut().for_each(|request| request.on_sent(now));
     }
 
@@ -169,7 +183,7 @@ impl<Ticket> Flight<Ticket> {
         self.first_runner.get_or_insert(runner);
         self.tried.push(runner);
         self.copies += 1;
-        let patience = PATIENCE_MIN.max(4 * runners.latency);
+        let patience = runners.patience_min().max(4 * runners.latency);
         self.next_attempt = now + (patience * (1 << self.silences.min(3))).min(PATIENCE_MAX.max(patience));
         self.silences += 1;
         out.push(SenderEffect::Send(runner, self.batch(now, keyspace, runner, runners)));

@@ -61,7 +61,7 @@ impl<Ticket> Pauses<Ticket> {
                 runners.on_results(now, from, &mut flight);
                 flight.requests[0].answer(results.swap_remove(0), out);
             }
-            BatchReply::Working => self.flights[at].on_working(now, from),
+            BatchReply::Working => self.flights[at].on_working(now, from, runners),
             other => self.flights[at].on_failure(now, from, other, runners),
         }
     }
