@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use quorate_coordinator::Origin;
 use quorate_types::{Mono, Now, PARTITIONS, PartitionId, rarely};
 use quorate_wire::internal::{Request, RequestBody};
 use quorate_wire::{PeerMessage, ReplicaWrite};
@@ -17,6 +18,7 @@ use quorate_wire::{PeerMessage, ReplicaWrite};
 use crate::context::Context;
 use crate::event::Event;
 use crate::replica::LocalReplica;
+use crate::requests::may_block;
 use crate::topology::ShardTopology;
 
 /// The writes of peers that wait take at most this part of the memory for keys, or [`BATCH_BYTES_MIN`] if that is more.
@@ -93,6 +95,22 @@ impl Deferred {
         self.due = self.due.into_iter().chain(deadline).min();
         self.requests.push_back(DeferredRequest { event, partition, deadline });
         None
+    }
+
+    /// Removes the blocking commands of a connection.
+    pub(crate) fn take_blocking(&mut self, connection: u64) -> Vec<Origin> {
+        let mut taken = Vec::new();
+        self.requests.retain(|deferred| {
+            let (origin, request) = match &deferred.event {
+                Event::Request { origin, request } => (origin, request),
+                Event::TracedRequest(traced) => (&traced.origin, &traced.request),
+                _ => return true,
+            };
+            let is_meant = origin.connection == connection && may_block(request);
+            taken.extend(is_meant.then_some(*origin));
+            !is_meant
+        });
+        taken
     }
 
     /// Removes the oldest batch of writes if they take too much memory. Its writes to partitions that are not loaded are refused,

@@ -31,7 +31,7 @@ use quorate_coordinator::{
     WatchRead,
 };
 use quorate_membership::Topology;
-use quorate_serial::{is_journal_key, journal_key};
+use quorate_serial::{is_journal_key, journal_key, program_may_block};
 use quorate_store::Store;
 use quorate_types::internal::Limit;
 use quorate_types::{
@@ -252,7 +252,7 @@ impl Requests {
         let started = if replica.draining().is_some() {
             Err(Refusal::ShuttingDown)
         } else if self.held.must_hold(cx, &request.body) {
-            self.held.hold(cx, origin, request)
+            self.held.hold(cx, &mut self.sessions, origin, request)
         } else if cx.topology.has_serial()
             && ordered_in(&request.body).is_some_and(|it| cx.topology.is_serial(it))
         {
@@ -377,8 +377,10 @@ impl Requests {
 
     /// Ends the requests whose deadlines have passed.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
-        if self.held.next_timer().is_some_and(|at| at <= cx.now.mono) {
-            self.retry_held(cx, replica);
+        match self.held.next_timer() {
+            Some(at) if at <= cx.now.mono => self.retry_held(cx, replica),
+            Some(_) => {}
+            None => self.sessions.release_all(),
         }
         self.make_direct_reads_tasks(cx, Some(cx.now.mono));
         if self.coordinator.next_timer().is_some_and(|at| at <= cx.now.mono) {
@@ -440,6 +442,11 @@ impl Requests {
             && self.truncations.len() == 0
             && self.held.next_timer().is_none()
     }
+}
+
+/// Whether it is a Redis command that waits if it finds nothing.
+pub(crate) fn may_block(request: &Request) -> bool {
+    matches!(&request.body, RequestBody::Program { program, .. } if program_may_block(program))
 }
 
 /// The keyspace through whose journal a request goes, if that is serial. The others look at replicas, and change nothing.

@@ -200,7 +200,10 @@ impl Shard {
                 self.requests.sessions_mut().on_closed(now.mono, session);
                 self.watches.on_session_closed(cx, replica, session);
             }
-            Event::ConnectionClosed { connection } => self.serial.unblock(now.mono, Some(connection)),
+            Event::ConnectionClosed { connection } => {
+                self.requests.refuse_abandoned(cx, connection, self.deferred.take_blocking(connection));
+                self.serial.unblock(now.mono, Some(connection));
+            }
             Event::LinkUp { link, peer, direction } => self.on_link_up(now, link, peer, direction, out),
             Event::LinkDown { link, why } => self.on_link_down(now, link, why, out),
             Event::DialFailed { peer, why } => cx.peers.detector_mut().on_dial_failed(now.mono, peer, why),

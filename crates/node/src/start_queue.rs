@@ -21,7 +21,7 @@ use hashbrown::{HashMap, HashSet};
 use quorate_coordinator::{Origin, Tag};
 use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::{KeyspaceId, Mono, Refusal, Trace, mutant};
+use quorate_types::{KeyspaceId, Mono, Refusal, SessionId, Trace, mutant};
 use quorate_wire::Verb;
 use quorate_wire::internal::Request;
 
@@ -276,8 +276,7 @@ impl StartQueue {
     #[inline]
     pub fn try_start(&mut self, origin: &Origin, request: &Request) -> bool {
         if !takes_budget(origin) {
-            self.start_beside_budget(origin, request);
-            return true;
+            return self.try_start_beside_budget(origin, request);
         }
         if self.converting.is_some()
             && !self.queues.contains_key(&origin.connection)
@@ -303,7 +302,19 @@ impl StartQueue {
         }
     }
 
+    /// A write must not overtake the waiting ones of its session, which would then be dropped as too old, or would
+    /// survive a truncation that was sent after them.
     #[inline(never)]
+    fn try_start_beside_budget(&mut self, origin: &Origin, request: &Request) -> bool {
+        let would_overtake = origin.session != SessionId::NONE
+            && request.body.is_write()
+            && self.queues.contains_key(&origin.connection);
+        if !would_overtake {
+            self.start_beside_budget(origin, request);
+        }
+        !would_overtake
+    }
+
     fn start_beside_budget(&mut self, origin: &Origin, request: &Request) {
         if Labels::of(origin.tag).is_serial() {
             let weight = Budget::weight(Budget::bytes_of(&request.body));
@@ -407,7 +418,9 @@ impl StartQueue {
             }
             // The budget follows the latency without this wait, which it causes itself.
             next.origin.tag = Tag::new(now, next.origin.tag.own()).with_slot(next.origin.tag.slot());
-            if self.converting.is_none() || !self.try_start_held(&next.origin, &next.request) {
+            if !takes_budget(&next.origin) {
+                self.start_beside_budget(&next.origin, &next.request);
+            } else if self.converting.is_none() || !self.try_start_held(&next.origin, &next.request) {
                 self.start(&next.origin, Budget::weight(Budget::bytes_of(&next.request.body)));
             }
             return Some(next);
@@ -456,7 +469,7 @@ impl StartQueue {
     }
 }
 
-/// Whether a request counts as work. Those of operators must get through under any load, and those of watches wait on purpose.
+/// Whether a request counts as work. Those of operators must not wait for other clients, and those of watches wait on purpose.
 /// The commands of a serial keyspace wait in its own queue, so that a busy one does not use up the budget of the others.
 #[inline]
 fn takes_budget(origin: &Origin) -> bool {

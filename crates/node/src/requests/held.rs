@@ -15,7 +15,8 @@ use quorate_types::internal::Limit;
 use quorate_types::{Mono, Refusal};
 use quorate_wire::internal::{Request, RequestBody};
 
-use super::{Requests, ordered_in};
+use super::sessions::Sessions;
+use super::{Requests, may_block, ordered_in};
 use crate::budget::Budget;
 use crate::context::Context;
 use crate::replica::LocalReplica;
@@ -51,25 +52,57 @@ impl HeldRequests {
 
     /// Keeps a request, within the limits of those that the coordinator works on.
     #[cold]
-    pub(super) fn hold(&mut self, cx: &mut Context, origin: Origin, request: Request) -> Result<(), Refusal> {
+    pub(super) fn hold(
+        &mut self,
+        cx: &mut Context,
+        sessions: &mut Sessions,
+        origin: Origin,
+        request: Request,
+    ) -> Result<(), Refusal> {
         let (limits, bytes) = (&cx.config.coordinator, self.bytes + Budget::bytes_of(&request.body));
         if request.time_left_ms == 0
             || self.requests.len() >= limits.requests_max
             || bytes as u64 > limits.request_bytes_max
         {
-            let limit = if cx.topology.converting().is_some() { Limit::Conversion } else { Limit::Loading };
+            let limit = holding_limit(cx);
             cx.counters.hits.add(limit);
             return Err(Refusal::overloaded(limit));
         }
         let deadline = cx.now.mono + Duration::from_millis(request.time_left_ms.into());
         (self.bytes, self.due) =
             (bytes, earliest(&[self.due, Some(deadline.max(cx.now.mono + EXPIRE_EVERY))]));
+        if request.body.is_write() {
+            sessions.reserve(origin);
+        }
         self.requests.push_back((origin, request, deadline));
         Ok(())
     }
 }
 
+/// Why requests wait.
+fn holding_limit(cx: &Context) -> Limit {
+    if cx.topology.converting().is_some() { Limit::Conversion } else { Limit::Loading }
+}
+
 impl Requests {
+    /// Refuses the blocking commands of a closed `connection` that are held, and those that were `deferred`. If they started later,
+    /// nothing would end their wait, and they would take elements that no client receives.
+    pub(crate) fn refuse_abandoned(&mut self, cx: &mut Context, connection: u64, deferred: Vec<Origin>) {
+        cx.counters.requests += deferred.len() as u64;
+        let mut abandoned = deferred;
+        self.held.requests.retain(|(origin, request, _)| {
+            let is_abandoned = origin.connection == connection && may_block(request);
+            if is_abandoned {
+                self.held.bytes -= Budget::bytes_of(&request.body);
+                abandoned.push(*origin);
+            }
+            !is_abandoned
+        });
+        for origin in abandoned {
+            self.sessions.refuse(cx, origin, Refusal::overloaded(holding_limit(cx)));
+        }
+    }
+
     /// Treats all held requests as new ones. So each starts, is refused at its deadline, or is held again.
     pub(crate) fn retry_held(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
         for (origin, mut request, deadline) in std::mem::take(&mut self.held).requests {

@@ -6,12 +6,12 @@
 //! Invariants:
 //! - at most one write per session and request number is in flight here;
 //! - a number more than [`session_numbers`](crate::ShardLimits) behind the newest is dropped unanswered: whether it
-//!   was executed is no longer known;
+//!   was executed is no longer known. A new write that the shard itself holds back is exempt;
 //! - writes that were refused before anything was sent, or found too few live replicas, are forgotten: the client may
 //!   retry them under the same number;
 //! - a retry that carries a version is executed again unless it was written or decided; the same version makes that harmless.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
@@ -83,12 +83,15 @@ pub(crate) struct Sessions {
     grace: Duration,
     /// No session expires before this time.
     next_forget: Option<Mono>,
+    /// The held writes that were new at their arrival, and of which no copy has been admitted since.
+    reserved: BTreeSet<(SessionId, u64)>,
 }
 
 impl Sessions {
     pub(crate) fn new(numbers: usize, slots_max: usize, grace: Duration) -> Sessions {
         let numbers = numbers.max(1);
-        Sessions { known: BTreeMap::new(), slots: 0, numbers, slots_max, grace, next_forget: None }
+        let (known, reserved) = Default::default();
+        Sessions { known, slots: 0, numbers, slots_max, grace, next_forget: None, reserved }
     }
 
     /// Request numbers remembered over all sessions.
@@ -108,7 +111,32 @@ impl Sessions {
         if self.slots > self.slots_max {
             self.evict_idlest(origin.session);
         }
+        // Only one copy finds the reservation, so the write still runs at most once.
+        if !self.reserved.is_empty() && self.release(origin) && admission == Admission::TooOld {
+            return Admission::Execute;
+        }
         admission
+    }
+
+    /// A write is held while later ones of its session go on. If it is new, no number of later ones makes it too old.
+    pub(crate) fn reserve(&mut self, origin: Origin) {
+        let is_new = self.known.get_mut(&origin.session).is_none_or(|session| {
+            origin.number >= session.first && matches!(session.at(origin.number), None | Some(Slot::Vacant))
+        });
+        if is_new && origin.session != SessionId::NONE {
+            self.reserved.insert((origin.session, origin.number));
+        }
+    }
+
+    /// No write is held any more. Reservations may be left, because not every kind of write asks for admission.
+    pub(crate) fn release_all(&mut self) {
+        self.reserved.clear();
+    }
+
+    /// Ends the reservation of a write. Returns whether it had one.
+    #[cold]
+    fn release(&mut self, origin: Origin) -> bool {
+        self.reserved.remove(&(origin.session, origin.number))
     }
 
     /// A write is answered. Updates the connection that the answer goes to.
@@ -207,6 +235,7 @@ impl Sessions {
     /// Refuses a request; nothing of it was sent.
     pub(crate) fn refuse(&mut self, cx: &mut Context, origin: Origin, refusal: Refusal) {
         cx.counters.requests_refused += 1;
+        self.release(origin);
         match refusal {
             Refusal::ValueTooLarge { .. } => cx.counters.hits.add(Limit::ValueBytes),
             Refusal::KeyLength { .. } => cx.counters.hits.add(Limit::KeyBytes),
@@ -321,6 +350,19 @@ mod tests {
 
     fn admit(sessions: &mut Sessions, number: u64) -> Admission {
         sessions.admit(Mono(number), origin(1, number), None)
+    }
+
+    #[test]
+    fn a_held_write_runs_once_however_old_it_becomes_unless_it_had_run_before() {
+        let mut sessions = sessions();
+        assert_eq!(admit(&mut sessions, 1), Admission::Execute);
+        for number in [1, 2, 2] {
+            sessions.reserve(origin(1, number));
+        }
+        assert_eq!(admit(&mut sessions, 100), Admission::Execute);
+        sessions.reserve(origin(1, 3));
+        let executes = [1, 2, 2, 3].map(|number| admit(&mut sessions, number) == Admission::Execute);
+        assert_eq!(executes, [false, true, false, false]);
     }
 
     #[test]

@@ -229,3 +229,26 @@ fn waiting_requests_end_a_tick_only_while_the_budget_has_room() {
     queue.end_tick();
     assert_eq!(queue.cost_of_waiting(), 0);
 }
+
+#[test]
+fn a_truncation_waits_only_for_the_earlier_requests_of_its_own_connection() {
+    let truncation = |connection| {
+        let mut waiting = put(connection, 100, 0, at(0));
+        waiting.request.body =
+            RequestBody::Truncate { keyspace: KeyspaceId(1), level: None, version: None, force: false };
+        waiting.origin.tag = Tag::new(at(0), Labels::of_request(&waiting.request.body, || None).0);
+        waiting.origin.session = SessionId(1 + connection);
+        waiting
+    };
+    let mut queue = queue(4);
+    let mut started = offer(&mut queue, NATIVE, 100, at(0));
+    let [own, other] = [NATIVE, NATIVE + 1].map(truncation);
+    assert!(queue.try_start(&other.origin, &other.request));
+    assert!(!queue.try_start(&own.origin, &own.request));
+    queue.push(at(0), own).unwrap();
+    for number in 0..=100 {
+        assert_eq!(started[number].number, number as u64);
+        queue.finish(&started[number]);
+        started.extend(std::iter::from_fn(|| queue.start_next(at(0), |_| true)).map(|next| next.origin));
+    }
+}
