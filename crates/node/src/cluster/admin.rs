@@ -256,7 +256,9 @@ pub(super) fn plan(
         ClusterChange::CreateKeyspace { name, .. } => replica.store().newest_of(KeyspaceId::of_name(name)),
         _ => Timestamp(0),
     };
-    let time = newest.max(Timestamp::from_parts(cx.clock.fastest_ms(cx.now, cx.peers), 0));
+    // The mark of a new keyspace tells it from the earlier ones of its name, so it must not repeat one that is ahead of the clocks.
+    let time = Timestamp(newest.0.saturating_add(1))
+        .max(Timestamp::from_parts(cx.clock.fastest_ms(cx.now, cx.peers), 0));
     let (planned, next) = topology.plan(id, change, time)?;
     if converts(topology, change) {
         check_all_up(cx, topology, "a keyspace can't become serial", "start or remove that node")?;
