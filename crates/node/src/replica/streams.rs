@@ -400,7 +400,7 @@ fn current_position(cx: &Context, store: &Store, request: &ChangesRequest) -> Re
     let mut disk = active.topology.disk_of(cx.config.node).map_or(0, |disk| disk.0 as u64);
     let mut checkpoint = store.published_checkpoint();
     mutant!(watches::DiskIgnored => disk = 0);
-    mutant!(watches::CursorIsTimestamp => checkpoint = store.newest_of(request.keyspace).0);
+    mutant!(watches::CursorIsTimestamp => checkpoint = checkpoint.max(store.newest_of(request.keyspace).0));
     Ok(Position { disk: disk ^ u64::from(store.start_id()), checkpoint, epoch: active.topology.epoch() })
 }
 

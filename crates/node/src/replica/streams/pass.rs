@@ -95,7 +95,8 @@ impl<'a> Pass<'a> {
     pub(super) fn page_of_index(&self, keys_max: usize) -> (Option<ChangedKeys>, usize) {
         let ChangesRequest { keyspace, ref filter, since, .. } = *self.request;
         let WatchFilter::Prefix(prefix) = filter else { return (None, 0) };
-        if since == Since::Now || !self.store.is_all_indexed(keyspace) {
+        // An empty prefix matches all keys, so the index would spare none.
+        if prefix.is_empty() || since == Since::Now || !self.store.is_all_indexed(keyspace) {
             return (None, 0);
         }
         let (range, mark) = (KeyRange::default().with_prefix(prefix), self.store.truncation(keyspace));
