@@ -186,8 +186,7 @@ impl HintLogs {
     #[doc(hidden)]
     pub fn erase(&mut self, erased: &mut BTreeSet<NodeId>) -> Result<(), DiskError> {
         for (target, log) in &mut self.logs {
-            if !erased.contains(target) && log.status().taken == 0 {
-                log.erase()?;
+            if !erased.contains(target) && log.erase()? {
                 erased.insert(*target);
             }
         }

@@ -222,17 +222,18 @@ impl TargetLog {
         Ok(())
     }
 
-    /// Removes the bytes of all hints from the files. None may be pending.
-    pub fn erase(&mut self) -> Result<(), DiskError> {
-        assert!(self.pending.is_empty(), "{} hints would be lost", self.pending.hints());
-        if let Some(failure) = self
+    /// Removes the bytes of all hints from the files, unless any is pending. Returns whether it has.
+    pub fn erase(&mut self) -> Result<bool, DiskError> {
+        let stopped = self
             .log
             .as_ref()
-            .map_or_else(|failure| Some(failure.clone()), |log| log.wal.stopped().map(Into::into))
-        {
-            // Reopening may find hints whose sync has failed, so the caller must look again.
-            self.recover(failure.clone());
-            return Err(failure);
+            .map_or_else(|failure| Some(failure.clone()), |log| log.wal.stopped().map(Into::into));
+        if let Some(failure) = stopped.filter(|_| self.pending.is_empty()) {
+            self.recover(failure);
+        }
+        // Reopening may have found hints whose sync had failed.
+        if !self.pending.is_empty() {
+            return Ok(false);
         }
         self.sync()?;
         let log = self.log.as_mut().map_err(|failure| failure.clone())?;
@@ -240,7 +241,7 @@ impl TargetLog {
         log.wal.checkpoint(log.wal.begin_erasure()?);
         let is_erased = log.wal.finish_erasure()?;
         assert!(is_erased, "a checkpoint of all records has left a segment in {}", self.dir.display());
-        Ok(())
+        Ok(true)
     }
 
     pub fn status(&self) -> HintStatus {

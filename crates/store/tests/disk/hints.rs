@@ -161,6 +161,21 @@ fn a_corrupt_hint_log_is_named_and_nothing_is_overwritten() {
 }
 
 #[test]
+fn the_erasure_after_one_that_has_stopped_the_log_succeeds() {
+    let sim = SimIo::new(7);
+    let mut hints = open(&Disk::on(Arc::new(sim.clone())), OPTIONS);
+    take(&mut hints, [hint(0)]);
+    hints.sync();
+    hints.discard(TARGET).unwrap();
+    hints.sync();
+    let mut erased = std::collections::BTreeSet::new();
+    sim.fail_sync_after(1);
+    hints.erase(&mut erased).unwrap_err();
+    hints.erase(&mut erased).unwrap();
+    assert_eq!(erased, [TARGET].into());
+}
+
+#[test]
 fn after_a_sync_that_failed_the_log_goes_on_with_all_that_was_durable() {
     let sim = SimIo::new(7);
     let disk = Disk::on(Arc::new(sim.clone()));
