@@ -9,7 +9,8 @@
 //!   A put that has expired before its round becomes a tombstone;
 //! - a value on an older copy of a disk becomes a tombstone with the same version, if its deletion was purged meanwhile;
 //! - a cache has marks that no client has asked for. A read reports them as *not found*, and never as *deleted*;
-//! - a serial keyspace does not show whether another request has changed the expiry of a value.
+//! - a serial keyspace does not show whether another request has changed the expiry of a value. Nor does a cache, once a round has
+//!   given both one version.
 //!
 //! Source: Jepsen's "garbage reads"; a retry that got a new version, and so was one write under two versions.
 
@@ -203,6 +204,7 @@ fn contradiction(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'_>) ->
     }
     let is_other = match write.written {
         _ if record.expiry_version.is_some() || register.becomes_serial() => false,
+        _ if register.is_in_cache && write.versions().all(|version| version != seen.version) => false,
         Some(Outcome::Written { expires_at_ms, .. }) if *expires_at_ms != record.expires_at_ms => true,
         _ => !write.expires && record.expires_at_ms.is_some(),
     };

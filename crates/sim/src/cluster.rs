@@ -42,7 +42,7 @@ mod storage;
 mod tasks;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use quorate_node::Topology;
@@ -188,6 +188,9 @@ impl Cluster {
         let mut cluster =
             Cluster::new(plan.seed, spec, listed, plan.membership, datacenters, LinkFaults::default());
         cluster.storage.set_aside_after_ms = plan.storage.set_aside_after_ms;
+        if let Some(older) = &plan.older {
+            older.nodes.iter().for_each(|k| cluster.set_protocol(*k, older.protocol));
+        }
         cluster.start_all();
         cluster.set_storage(plan.storage);
         cluster.set_capacity(plan.capacity);
@@ -331,6 +334,8 @@ impl Cluster {
             }
             Task::Process { k, incarnation, .. } if !self.is_up(k) || self.incarnation(k) != incarnation => {}
             Task::Process { k, work: Work::Tick { shard }, .. } => self.run_tick(k, shard),
+            // A step of a simulated disk thread would end the process before its last frames have arrived.
+            Task::Process { k, .. } if self.replicas[k].machine.has_crashed() => {}
             task @ Task::Process { k, work: Work::Synced, .. } => {
                 if let Some(held) = self.probe.as_mut().and_then(|probe| probe.held_logs.get_mut(&k)) {
                     return *held = Some(task);
@@ -598,5 +603,10 @@ impl fmt::Debug for Cluster {
 
 /// The id of node `k`.
 pub fn node_id(k: usize) -> NodeId {
-    NodeId::of_name(&format!("n{k}"))
+    fn of_number(k: usize) -> NodeId {
+        NodeId::of_name(&format!("n{k}"))
+    }
+    // The invariants ask for these in every tick.
+    static FIRST: LazyLock<[NodeId; 16]> = LazyLock::new(|| std::array::from_fn(of_number));
+    FIRST.get(k).copied().unwrap_or_else(|| of_number(k))
 }

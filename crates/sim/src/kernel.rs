@@ -18,6 +18,9 @@ mod trace;
 pub use crate::released::kernel::*;
 pub use trace::{CHECKPOINT_EVERY, Trace, TraceEvent};
 
+/// After so many steps at one instant, a run fails instead of hanging.
+const STEPS_AT_ONE_TIME_MAX: u32 = 5_000_000;
+
 /// The order of simultaneous events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -38,6 +41,8 @@ pub struct Kernel<A> {
     random: Stream,
     queue: BTreeMap<(Mono, u64, u64), A>,
     scheduled: u64,
+    /// How often the clock was advanced without moving.
+    steps_at_now: u32,
     /// Everything that happened so far.
     pub trace: Trace,
 }
@@ -51,6 +56,7 @@ impl<A> Kernel<A> {
             random: streams.stream("order", &[]),
             queue: BTreeMap::new(),
             scheduled: 0,
+            steps_at_now: 0,
             trace: Trace::default(),
         }
     }
@@ -89,6 +95,8 @@ impl<A> Kernel<A> {
 
     /// Advances the clock to `when`, unless that is in the past.
     pub fn advance_to(&mut self, when: Mono) {
+        self.steps_at_now = if when > self.now { 0 } else { self.steps_at_now + 1 };
+        assert!(self.steps_at_now < STEPS_AT_ONE_TIME_MAX, "a node is busy for ever, so no time passes");
         self.now = self.now.max(when);
     }
 

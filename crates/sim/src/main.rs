@@ -17,13 +17,8 @@ use quorate_sim::run::{run, silence_panics};
 /// The default number of ranges.
 const RANGES: u64 = 5;
 
-/// Random plans don't find these reliably. Their scenarios do: see tests/sim/convicted.rs.
-const FOUND_BY_SCENARIO: [&str; 2] = [
-    // It needs a backup, a purge and a restore in a row, which takes longer than a random plan.
-    "PurgedSiblingsRestored",
-    // A round must read its key just while the mark is on its way, and no other fault may disturb the round or the truncation.
-    "MarkIgnoresRounds",
-];
+/// It needs a backup, a purge and a restore in a row, which takes longer than a random plan. A scenario finds it: see tests/sim/convicted.rs.
+const FOUND_BY_SCENARIO: &str = "PurgedSiblingsRestored";
 
 /// The arguments.
 struct Args {
@@ -52,8 +47,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
     }
     if args.mutants.is_empty() && args.plan.is_none() {
         args.mutants = Mutant::all();
-        args.mutants
-            .retain(|it| !FOUND_BY_SCENARIO.contains(&it.to_string().as_str()) && !it.needs_scenario());
+        args.mutants.retain(|it| it.to_string() != FOUND_BY_SCENARIO && !it.needs_scenario());
     }
     Ok(args)
 }

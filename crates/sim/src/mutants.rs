@@ -77,7 +77,7 @@ const LISTS: &[List] = &[
 const NEEDS: &[(&[&str], &str)] = &[
     (&["GuardOnlyIfConverted"], "reuse,crashes,no-lost-disks,no-corruption,no-changes"),
     (&["JournalKeyRunsAsOrdinary"], "reuse,lost-disks"),
-    (&["MarkIgnoresRounds"], "truncations,no-faults,no-lasting,no-rolling-restart"),
+    (&["MarkIgnoresRounds"], "truncations,faults,no-crashes,no-changes,no-atomic"),
     (&["NoHintFor", "HintDeleted", "FailedHint"], "faults,no-crashes,no-repair,no-changes"),
     (&["Truncation"], "truncations,crashes"),
     (&["Sibling", "Dots", "Session"], "sessions,crashes"),

@@ -38,6 +38,7 @@ mod reuse;
 mod serial;
 mod sessions;
 mod storage;
+mod upgrades;
 mod watches;
 
 use std::time::Duration;
@@ -68,8 +69,10 @@ pub use ordered::RangeClients;
 pub use programs::ListProgram;
 pub use redis::RedisClients;
 pub use reuse::{ReuseClients, ReusedKind};
+pub(crate) use serial::COMMAND_ROUND_TRIPS;
 pub use serial::{SerialClients, SerialExpect, SerialKind};
 pub use sessions::SessionRequest;
+pub use upgrades::OlderNodes;
 pub use watches::{WatchAction, WatchSpec};
 
 /// The names of the arrays of tables in a file.
@@ -113,6 +116,9 @@ pub struct Plan {
     /// Its first members.
     #[serde(default, skip_serializing_if = "Membership::is_default")]
     pub membership: Membership,
+    /// Its nodes of an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub older: Option<OlderNodes>,
     /// Its data centres.
     #[serde(default, skip_serializing_if = "Datacenters::is_default")]
     pub datacenters: Datacenters,
@@ -222,6 +228,11 @@ pub enum Action {
 }
 
 impl Action {
+    /// Whether it is a fault that may delay or fail requests. A checkpoint must not.
+    pub(crate) fn is_disturbance(&self) -> bool {
+        matches!(self, Action::Fault(fault) if !matches!(fault, Fault::Checkpoint { .. }))
+    }
+
     /// The request of a client, with or without a session.
     pub(crate) fn request(&self) -> Option<&ClientRequest> {
         match self {

@@ -95,6 +95,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
     fn simplify_cluster(&mut self) {
         self.try_plan(Plan { membership: Membership::default(), ..self.best.clone() });
         self.try_plan(Plan { storage: Storage::default(), ..self.best.clone() });
+        self.try_plan(Plan { older: None, ..self.best.clone() });
         for change in CHANGES {
             let mut plan = self.best.clone();
             change(&mut plan.cluster);

@@ -309,7 +309,11 @@ impl Cluster {
 
     /// Does on replica `k`, which runs, what `kvctl vacuum` does. Returns the number of the erasure.
     pub(crate) fn request_erasure(&mut self, k: usize) -> u64 {
-        self.replicas[k].running().disk.erasures.request()
+        let disk = &self.replicas[k].running().disk;
+        // A server does this all the time. Unless the plan says so, a simulated node would not notice that its disk has room again.
+        disk.wal.retry_preparation();
+        disk.space.check(&disk.wal, None).expect("the faults have ended");
+        disk.erasures.request()
     }
 
     /// Scrubs all runs of replica `k`, which must run, at once.

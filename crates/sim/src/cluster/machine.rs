@@ -50,6 +50,8 @@ pub(crate) struct Machine {
     /// The number of shards now, or at the next start.
     shards: usize,
     is_paused: bool,
+    /// Whether it has crashed in a tick, and that is not yet handled.
+    has_crashed: bool,
     /// One for each shard; empty while the process is down.
     inboxes: Vec<Inbox>,
     disk: SimIo,
@@ -100,6 +102,7 @@ impl Machine {
             incarnation: 0,
             shards: spec.shards,
             is_paused: false,
+            has_crashed: false,
             inboxes: Vec::new(),
             disk: SimIo::new(streams.number("disk", &[k as u64])),
             stalled_until: Mono(0),
@@ -129,6 +132,10 @@ impl Machine {
         self.is_paused
     }
 
+    pub fn has_crashed(&self) -> bool {
+        self.has_crashed
+    }
+
     pub fn disk(&self) -> &SimIo {
         &self.disk
     }
@@ -156,7 +163,7 @@ impl Machine {
     }
 
     pub fn on_stop(&mut self) {
-        self.is_paused = false;
+        (self.is_paused, self.has_crashed) = (false, false);
         self.inboxes.clear();
     }
 
@@ -236,6 +243,7 @@ impl Machine {
 
     /// Runs no more ticks after a crash that is not yet handled.
     pub fn stop_ticks(&mut self) {
+        self.has_crashed = true;
         for inbox in &mut self.inboxes {
             (inbox.timer, inbox.scheduled) = (None, true);
         }

@@ -128,11 +128,7 @@ fn block_links(draw: &mut Stream, plan: &mut Plan, from_ms: u64, within_ms: u64)
 fn overtaken_puts(draw: &mut Stream, plan: &mut Plan, ids: &mut RangeFrom<u64>) {
     let (at_ms, slow) = (draw.below(plan.run_ms), plan.random_node(draw));
     let other = 1 + slow % plan.cluster.nodes;
-    for to in 1..=plan.cluster.nodes {
-        let link = |weather| Fault::Link { from: slow, to, weather };
-        plan.add_fault(at_ms, link(LinkConditions { least_us: 150_000, ..LinkConditions::default() }));
-        plan.add_fault(at_ms + 400, link(LinkConditions::default()));
-    }
+    plan.delay_links_from(slow, at_ms, 150);
     for _ in 0..2 {
         let key = format!("overtaken-{}", ids.start - IDS);
         let requests = [(1, slow, PUT), (170, other, RequestKind::Increment)];

@@ -215,12 +215,18 @@ pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-/// In half of the plans, the last keyspace gets other replicas too. It is a serial one, a cache, or one with siblings.
-pub(super) fn of_last_keyspace(draw: &mut Stream, plan: &mut Plan) {
+/// In half of the plans, a keyspace that a later stage has added gets other replicas too. One that will become serial may have stand-ins first.
+pub(super) fn of_added_keyspace(draw: &mut Stream, plan: &mut Plan) {
+    let (space, at_ms) = (plan.added_keyspace(), draw.below(plan.run_ms));
     if draw.one_in(2) {
-        let (space, at_ms) = (plan.cluster.keyspaces.len() - 1, draw.below(plan.run_ms));
-        let n = Some(pick(draw, &[2, 3, 4, 5]).min(plan.cluster.nodes - plan.membership.spares));
-        plan.add_change(draw, at_ms, Change::Alter { space, n, sloppy: None });
+        let n_min = 1 + usize::from(plan.steps.iter().any(|step| step.act.gives_up_members()));
+        let n = pick(draw, &[n_min, 2, 3, 4, 5]).min(plan.cluster.nodes - plan.membership.spares);
+        plan.add_change(draw, at_ms, Change::Alter { space, n: Some(n), sloppy: None });
+    }
+    if plan.converts(space) && draw.one_in(3) {
+        for (at_ms, sloppy) in [(0, true), (plan.run_ms / 4, false)] {
+            plan.add_change(draw, at_ms, Change::Alter { space, n: None, sloppy: Some(sloppy) });
+        }
     }
 }
 

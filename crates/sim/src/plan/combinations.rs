@@ -23,6 +23,8 @@ const DUPLICATE_ACKS_IDS: u64 = 790_000;
 const TRUNCATION_IDS: u64 = 795_000;
 /// The first id of the requests of [`writes_during_moves`].
 const MOVE_IDS: u64 = 796_000;
+/// The first id of the requests of [`slow_truncation`].
+const SLOW_TRUNCATION_IDS: u64 = 795_500;
 const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 /// Adds combinations to the plan, if it has faults after which replicas may lose data.
@@ -111,6 +113,26 @@ pub(super) fn missed_truncation(draw: &mut Stream, plan: &mut Plan, space: usize
         combinations.ask(at_ms + 600, request(away, key, Consistency::One, RequestKind::Get));
     }
     combinations.ask(at_ms + 210, request(writer, 0, Consistency::All, RequestKind::Truncate));
+}
+
+/// A truncation through a node with slow links. Counters are incremented before it, while its mark is on its way, and after it.
+pub(super) fn slow_truncation(draw: &mut Stream, plan: &mut Plan) {
+    let truncated = (0..plan.cluster.keyspaces.len()).find(|space| plan.truncates(*space));
+    let Some(space) = truncated.filter(|_| plan.run_ms >= 2_000) else { return };
+    let (at_ms, slow) = (draw.below(plan.run_ms - 1_000), plan.random_node(draw));
+    plan.delay_links_from(slow, at_ms + 100, 50);
+    let other = 1 + slow % plan.cluster.nodes;
+    let request = |by, key: u64, what| ClientRequest {
+        space,
+        ..ClientRequest::new(0, by, format!("recounted-{key}"), Consistency::Quorum, what)
+    };
+    let mut combinations = Combinations { plan, ids: SLOW_TRUNCATION_IDS };
+    combinations.ask(at_ms + 200, request(slow, 0, RequestKind::Truncate));
+    for key in 1..=4 {
+        for after_ms in [0, 245 + 10 * key, 700] {
+            combinations.ask(at_ms + after_ms, request(other, key, RequestKind::Increment));
+        }
+    }
 }
 
 /// Keys that are deleted while one replica is cut off, or while an older value is still on its way to it, and then read.

@@ -72,6 +72,20 @@ pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
+/// A keyspace that a later stage has added gets other copies too. One that will become serial may have a home first.
+pub(super) fn of_added_keyspace(draw: &mut Stream, plan: &mut Plan) {
+    let (space, at_ms) = (plan.added_keyspace(), draw.below(plan.run_ms));
+    let name = plan.datacenters.of(plan.random_node(draw)).to_owned();
+    plan.cluster.tuning.turn_us = plan.cluster.tuning.turn_us.max(MOVING_TURN_US_MIN);
+    if plan.converts(space) && draw.one_in(2) {
+        for (at_ms, home) in [(0, name), (plan.run_ms / 4, "none".to_owned())] {
+            plan.add_change(draw, at_ms, Change::Place { space, copies: BTreeMap::new(), home: Some(home) });
+        }
+    } else if let Change::Place { copies, home, .. } = other_copies(draw, plan, name) {
+        plan.add_change(draw, at_ms, Change::Place { space, copies, home });
+    }
+}
+
 /// Gives a data centre another number of copies than it has at first.
 fn other_copies(draw: &mut Stream, plan: &Plan, name: String) -> Change {
     let Datacenters { nodes, copies, home, .. } = &plan.datacenters;

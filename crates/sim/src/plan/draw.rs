@@ -5,16 +5,17 @@
 
 use super::absences::Meanwhile;
 use super::features::Feature::{
-    Absence, Atomic, Backlog, Burst, Busy, Cache, Changes, ColdValues, Conversion, Crashes, Datacenters,
-    Erasure, Faults, FewPartitions, FullDisks, FullMemory, Lasting, LazySync, Linearizable, Notifications,
-    Ordered, Ordinary, Redis, Repair, Restore, Reuse, RollingRestart, Serial, Sessions, Truncations,
-    Watchers,
+    Absence, Atomic, Backlog, Burst, Busy, Cache, Calm, Changes, ColdValues, Conversion, Crashes,
+    Datacenters, Erasure, Faults, FewPartitions, FullDisks, FullMemory, Lasting, LazySync, Linearizable,
+    Notifications, Older, Ordered, Ordinary, Redis, Repair, Restore, Reuse, RollingRestart, Serial, Sessions,
+    Truncations, Watchers,
 };
 use super::features::{Feature, Features, Forced};
 use super::{
-    Action, Change, Fault, Plan, SerialClients, SerialKind, Step, absences, atomic, backlogs, bursts, cache,
-    changes, combinations, conversions, crash_points, datacenters, disks, inspections, lasting, ordered,
-    ordinary, programs, random_faults, redis, relays, released, reuse, serial, sessions, storage, watches,
+    Action, Change, Fault, LinkConditions, Plan, SerialClients, SerialKind, Step, absences, atomic, backlogs,
+    bursts, cache, changes, combinations, conversions, crash_points, datacenters, disks, inspections,
+    lasting, ordered, ordinary, programs, random_faults, redis, relays, released, reuse, serial, sessions,
+    storage, upgrades, watches,
 };
 use crate::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, ReadRepairPolicy, Tuning};
 use crate::kernel::Order;
@@ -84,6 +85,7 @@ stages! {
     "relays" [Ordinary] call!(relays::relays),
     "slow changes" [Atomic] call!(relays::slow_changes),
     "changes around truncations" [Truncations] call!(atomic::around_truncations),
+    "slow truncation" [Truncations Faults] call!(combinations::slow_truncation),
     "programs" [Ordinary] call!(programs::requests),
     "busy clients" [Busy] call!(ordinary::busy),
     "repair" [Repair !Serial !Conversion !Absence] call!(ordinary::repair),
@@ -111,9 +113,10 @@ stages! {
     "cache" [Cache] call!(cache::clients),
     "burst" [Burst] call!(bursts::burst),
     "rates" [Burst] call!(bursts::rates),
-    "replicas of the last keyspace" [Changes !Datacenters] call!(changes::of_last_keyspace),
     "keyspace that becomes serial" [Conversion] call!(conversions::keyspace),
     "attempts to convert" [Conversion] call!(conversions::attempts),
+    "replicas of an added keyspace" [Changes !Datacenters] call!(changes::of_added_keyspace),
+    "copies of an added keyspace" [Changes Datacenters] call!(datacenters::of_added_keyspace),
     "ordered keyspaces" [Ordered] call!(ordered::keyspaces),
     "ordered rows" [Ordered] call!(ordered::rows),
     "range clients" [Ordered] call!(ordered::clients),
@@ -123,14 +126,17 @@ stages! {
     "full disks" [FullDisks] call!(disks::full_disks),
     "no faults" [!Faults] |_, plan, _| remove_faults_and_small_limits(plan),
     "fast machines" [Faults !Burst] call!(relays::fast_machines),
-    "cuts between data centres" [Datacenters !Absence] call!(datacenters::cuts),
+    "cuts between data centres" [Datacenters !Absence !Calm] call!(datacenters::cuts),
     "rolling restart" [RollingRestart] call!(watches::rolling_restart),
     "lasting fault" [Lasting] lasting_fault,
     "quick purges" [Absence] call!(absences::quick_purges),
     "absence" [Absence] absence,
     "full memory" [FullMemory] call!(storage::full_memory),
+    "older nodes" [Older] upgrades::older_nodes,
+    "no changes" [Calm] |_, plan, _| plan.steps.retain(|step| !matches!(step.act, Action::Change { .. })),
     "restore" [Restore] |_, plan, _| plan.restore = true,
     "one lost disk" [] keep_a_majority_of_disks,
+    "distance of a serial keyspace" [Serial Datacenters] call!(serial::distance),
     "deadlines and levels" [] call!(ordinary::reconcile),
 }
 
@@ -164,6 +170,23 @@ impl Plan {
 
     pub(super) fn add_fault(&mut self, at_ms: u64, fault: Fault) {
         self.steps.push(Step { at_ms, act: Action::Fault(fault) });
+    }
+
+    /// For 400 ms, all that node `from` sends arrives after `delay_ms`.
+    pub(super) fn delay_links_from(&mut self, from: usize, at_ms: u64, delay_ms: u64) {
+        for to in 1..=self.cluster.nodes {
+            let link = |weather| Fault::Link { from, to, weather };
+            self.add_fault(
+                at_ms,
+                link(LinkConditions { least_us: 1_000 * delay_ms, ..LinkConditions::default() }),
+            );
+            self.add_fault(at_ms + 400, link(LinkConditions::default()));
+        }
+    }
+
+    /// The keyspace that is serial, or else the last one, which may become serial, be a cache, or have siblings.
+    pub(super) fn added_keyspace(&self) -> usize {
+        self.serial_space().unwrap_or(self.cluster.keyspaces.len() - 1)
     }
 
     pub(super) fn random_node(&self, draw: &mut Stream) -> usize {
@@ -255,10 +278,7 @@ fn crashes_at_points(draw: &mut Stream, plan: &mut Plan, features: Features) {
 
 /// Takes back the faults that other stages have added for their clients, and gives the nodes the limits of real ones.
 fn remove_faults_and_small_limits(plan: &mut Plan) {
-    plan.steps.retain(|step| match &step.act {
-        Action::Fault(fault) => matches!(fault, Fault::Checkpoint { .. }),
-        action => !action.gives_up_members(),
-    });
+    plan.steps.retain(|step| !step.act.is_disturbance() && !step.act.gives_up_members());
     let Tuning { wal_segment_bytes, turn_us, clock_skew_max_ms, repair_interval_ms, purge_delay_ms, .. } =
         plan.cluster.tuning;
     plan.cluster.tuning = Tuning {
@@ -274,6 +294,9 @@ fn remove_faults_and_small_limits(plan: &mut Plan) {
 }
 
 fn absence(draw: &mut Stream, plan: &mut Plan, features: Features) {
+    if features.has(Changes) && draw.one_in(3) {
+        plan.membership.replace_after_ms = Some(pick(draw, &[3_000, 8_000]));
+    }
     let is_disturbed = features.has_one_of(&[Faults, Changes, Datacenters, Conversion]);
     absences::absence(draw, plan, if is_disturbed { Meanwhile::FaultsOrChanges } else { Meanwhile::Nothing });
 }
@@ -281,7 +304,7 @@ fn absence(draw: &mut Stream, plan: &mut Plan, features: Features) {
 /// A job queue alone also meets conditions in which no majority has room.
 fn lasting_fault(draw: &mut Stream, plan: &mut Plan, features: Features) {
     if features.has(Backlog) && plan.cluster.nodes >= 3 && (!features.has(Ordinary) || draw.one_in(2)) {
-        backlogs::lasting_fault(draw, plan);
+        lasting::beside_jobs(draw, plan);
     } else {
         lasting::fault_and_clients(draw, plan);
     }

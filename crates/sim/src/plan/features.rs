@@ -6,9 +6,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use Feature::{
-    Absence, Atomic, Backlog, Burst, Cache, Changes, Conversion, Corruption, Crashes, Datacenters, Erasure,
-    Faults, FullDisks, FullMemory, Lasting, LazySync, Linearizable, LostDisks, Notifications, Ordinary,
-    Redis, Repair, Restore, Reuse, RollingRestart, Serial, Sessions, Truncations,
+    Absence, Atomic, Backlog, Burst, Cache, Calm, Changes, Conversion, Corruption, Crashes, Datacenters,
+    Erasure, Faults, FullDisks, FullMemory, Lasting, LazySync, Linearizable, LostDisks, Notifications, Older,
+    Ordered, Ordinary, Redis, Repair, Restore, Reuse, RollingRestart, Serial, Sessions, Truncations,
 };
 
 use super::Shape;
@@ -26,6 +26,8 @@ macro_rules! features {
 }
 
 features! {
+    /// Nothing fails or changes. Only then do some rules promise anything.
+    Calm "calm" 12 false,
     /// Records are applied before they are synced, unless their shard asks for a sync.
     LazySync "lazy-sync" 10 true,
     /// One member is away for so long that the others purge without it.
@@ -42,7 +44,7 @@ features! {
     Burst "burst" 15 true,
     Datacenters "datacenters" 22 true,
     Serial "serial" 25 true,
-    Notifications "notifications" 33 false,
+    Notifications "notifications" 40 false,
     /// Keyspaces that are neither serial nor caches, with puts, deletes and gets.
     Ordinary "ordinary" 100 false,
     Cache "cache" 33 true,
@@ -53,11 +55,13 @@ features! {
     Reuse "reuse" 25 true,
     /// Ordered keyspaces, with clients that read ranges.
     Ordered "ordered" 33 true,
+    /// Some nodes speak an older protocol, and may be upgraded when they restart.
+    Older "older" 30 false,
     Erasure "erasure" 33 true,
     /// Ten times as many puts, deletes and gets.
     Busy "busy" 75 true,
     /// Faults at random times, and small limits. Many rules are judged only without them.
-    Faults "faults" 82 false,
+    Faults "faults" 92 false,
     /// Among these, faults after which a node may lose what it has not synced, or refuse writes.
     Crashes "crashes" 75 false,
     /// Among those, disks that are emptied or go back to an older state.
@@ -100,6 +104,14 @@ const WITH_REPAIR: &[Feature] = &[Absence, Conversion, Serial, Cache, Erasure, A
 
 /// The combinations that plans leave out, each with its reason.
 const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
+    (Calm, &[Faults, Lasting, RollingRestart, Absence], "nothing may fail"),
+    (Calm, &[Changes, Conversion, Reuse], "the topology must stay the same"),
+    (
+        Older,
+        &[Absence, Backlog, Conversion, Notifications, Ordered],
+        "it is refused until all nodes are upgraded",
+    ),
+    (Older, &[Lasting], "an older node may run a serial keyspace although it is full or cut off"),
     (LazySync, &[Ordinary], "an ordinary keyspace survives a power cut only if every write is synced"),
     (Lasting, &[Faults, RollingRestart, Absence, Changes], "all other nodes must be healthy members"),
     (
@@ -109,7 +121,7 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
     ),
     (RollingRestart, &[Faults, Absence], "only one node may fail at a time"),
     (Absence, &[Burst], "purges within seconds need shorter deadlines than a burst has"),
-    (Conversion, &[Serial], "a simulated cluster has one serial keyspace"),
+    (Conversion, &[Serial], "the invariants follow the journal of only one keyspace"),
     (Reuse, &[Datacenters], "its keyspace names no data centres"),
     (Reuse, &[Lasting], "a lasting fault is judged only while the topology stays the same"),
     (Restore, &[Corruption], "a backup fails on damage that no node has found yet"),
@@ -127,14 +139,15 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
 pub(crate) struct Features(u64);
 
 impl Features {
-    /// In half of the plans, costly features are rarer. Those run faster, and fewer of their rules are excused.
+    /// In half of the plans that are not calm, costly features are rarer. Those run faster, and fewer of their rules are excused.
     pub fn draw(draw: &mut Stream, shape: Shape, mut forced: Forced) -> Features {
         if shape.nodes.is_some() {
             forced.without = forced.without.with(Datacenters);
         }
         let (mut features, rarer_by) = (forced.with, pick(draw, &[1, 2]));
         for &(feature, _, percent, is_costly) in FEATURES {
-            let is_drawn = draw.below(if is_costly { 100 * rarer_by } else { 100 }) < percent;
+            let is_drawn =
+                draw.below(if is_costly && !features.has(Calm) { 100 * rarer_by } else { 100 }) < percent;
             // An earlier feature that is missing was not drawn, so a later one does not bring it back.
             let is_late = needs_of(feature).any(|need| need < feature && !features.has(need));
             let more = features.with_needs(feature);
@@ -281,7 +294,7 @@ mod tests {
     #[test]
     fn features_that_are_unknown_or_exclude_each_other_are_refused_with_the_reason() {
         let error = |text: &str| text.parse::<Forced>().unwrap_err();
-        assert!(error("seriel").starts_with("there is no feature \"seriel\"; the features are lazy-sync, "));
+        assert!(error("seriel").starts_with("there is no feature \"seriel\"; the features are calm, "));
         assert_eq!(
             error("rolling-restart,crashes"),
             "no plan has both rolling-restart and faults: only one node may fail at a time"

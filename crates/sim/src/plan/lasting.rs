@@ -7,15 +7,22 @@
 
 use quorate_types::Consistency::{Linearizable, Quorum};
 
-use super::backlogs::{NOTICED_MS, RANKED_MS, SERVED, fill_disks};
 use super::{
     Action, ClientRequest, Expect, Fault, Plan, RangeClients, RequestKind, Restart, SerialClients,
-    SerialKind, Step,
+    SerialExpect, SerialKind, Step,
 };
-use crate::cluster::Tuning;
+use crate::cluster::{Remedy, Tuning};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
+/// After this time, all nodes know that one of them is dead or full.
+const NOTICED_MS: u64 = 4_000;
+/// After this time, all nodes have ranked the runners by a cut link.
+const RANKED_MS: u64 = 8_000;
+/// A disk with so much free space is full, but still has its reserve.
+const FULL_ROOM_BYTES: u64 = 150_000;
+/// A request may wait for the large runs of all other clients.
+const SERVED: SerialExpect = SerialExpect::ServedWithinMs(10_000);
 /// The first id of their requests.
 const IDS: u64 = 90_000_000;
 /// The time between two puts in one keyspace. The read of each follows before the next.
@@ -28,7 +35,7 @@ pub(super) fn cluster(_: &mut Stream, plan: &mut Plan) {
 }
 
 /// Gives the nodes the deadlines of real ones, which allow for a replica that is silent.
-pub(super) fn real_deadlines(plan: &mut Plan) {
+fn real_deadlines(plan: &mut Plan) {
     let Tuning { clock_skew_max_ms, purge_delay_ms, .. } = Tuning::default();
     let tuning = &mut plan.cluster.tuning;
     (tuning.clock_skew_max_ms, tuning.purge_delay_ms) = (clock_skew_max_ms, purge_delay_ms);
@@ -106,4 +113,61 @@ fn add_requests(
         }
     }
     plan.add_request(at_ms, put);
+}
+
+pub(super) fn fill_disks(plan: &mut Plan, nodes: &[usize], at_ms: u64, ms: u64) {
+    // This makes replicas watch their disk space.
+    plan.storage.full_disks = Some(Remedy::Delete);
+    for &node in nodes {
+        // A replica creates its reserve when the run begins.
+        plan.add_fault(at_ms.max(1), Fault::Full { node, room_bytes: FULL_ROOM_BYTES, ms });
+    }
+}
+
+/// One node is dead, frozen or full, one link is cut, or no majority has room. That lasts until the faults end.
+pub(super) fn beside_jobs(draw: &mut Stream, plan: &mut Plan) {
+    use SerialKind::{Bulk, Pops, Pushes};
+    real_deadlines(plan);
+    let (replicas, ms) = (plan.journal_replicas(), plan.run_ms);
+    let (node, other) = (replicas[pick(draw, &[0, 0, 1])], replicas[2]);
+    let all: Vec<usize> = (1..=plan.cluster.nodes).collect();
+    let (mut by, at_ms) = (all.clone(), draw.below(ms.div_ceil(6)));
+    let kill = Fault::Kill { node, back: Restart { after_ms: ms, ..Restart::default() } };
+    let (mut from_ms, mut growth) = (at_ms + NOTICED_MS, Some(SERVED));
+    match draw.below(8) {
+        0 => plan.add_fault(at_ms, kill),
+        1 => {
+            plan.add_fault(at_ms, Fault::Pause { node, ms });
+            by.retain(|k| *k != node);
+        }
+        2 => plan.add_fault(at_ms, Fault::MemoryFull { node, ms }),
+        3 => fill_disks(plan, &[node], at_ms, ms),
+        4 => {
+            plan.add_fault(0, Fault::Cut { ways: Cut::Partial { a: node, b: other }, ms, flap_ms: 0 });
+            from_ms = RANKED_MS;
+        }
+        5 => {
+            // Deletions and merges may make room for a while, so pushes may succeed or fail.
+            fill_disks(plan, &all, at_ms, ms);
+            growth = None;
+        }
+        // With more nodes, these two may have no partition in common.
+        6 if all.len() <= 4 => {
+            plan.add_fault(at_ms, kill);
+            plan.add_fault(at_ms, Fault::MemoryFull { node: other, ms });
+            growth = Some(SerialExpect::NoRoom);
+        }
+        _ => {
+            for &node in &all {
+                plan.add_fault(at_ms, Fault::MemoryFull { node, ms });
+            }
+            growth = Some(SerialExpect::NoRoom);
+        }
+    }
+    let mut groups = vec![(150, Pops, Some(SERVED)), (150, Pushes, growth)];
+    groups.extend((growth == Some(SERVED)).then_some((900, Bulk, growth)));
+    for (every_ms, kind, expect) in groups {
+        let clients = SerialClients { by: by.clone(), expect, ..SerialClients::new(every_ms, vec![kind]) };
+        plan.add_serial_clients(from_ms, clients);
+    }
 }

@@ -26,6 +26,10 @@ impl Plan {
         for (place, load) in (1..).zip(&self.loads) {
             load.check(self.cluster.nodes).map_err(|what| PlanInvalid::Load { place, what })?;
         }
+        self.older
+            .iter()
+            .try_for_each(|older| older.check(self.cluster.nodes))
+            .map_err(PlanInvalid::Cluster)?;
         self.check_sessions()?;
         self.check_expiries()?;
         let mut earlier = EarlierRequests { loads: !self.loads.is_empty(), ..EarlierRequests::default() };

@@ -10,6 +10,9 @@ use crate::clocks::ClockError;
 use crate::cluster::{KeyspaceKind, KeyspaceSpec, Tuning, node_id};
 use crate::random::{Stream, pick};
 
+/// A command may wait for the commit before its own. Each takes a round trip to the runner, one for reads, and two for its phases.
+pub(crate) const COMMAND_ROUND_TRIPS: u32 = 8;
+
 /// Random requests for the serial keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -181,6 +184,12 @@ pub(super) fn settings(draw: &mut Stream, plan: &mut Plan) {
         storage.memory_bytes_max = Some(0);
         storage.read_us_most = pick(draw, &[100, 3_000]);
     }
+}
+
+/// Plans with quick purges have short deadlines. Their data centres must be near enough for a command to end in time.
+pub(super) fn distance(_: &mut Stream, plan: &mut Plan) {
+    let rtt_ms_max = plan.longest_deadline_ms() / COMMAND_ROUND_TRIPS;
+    plan.datacenters.rtt_ms = plan.datacenters.rtt_ms.min(rtt_ms_max.into());
 }
 
 /// Each plan leaves some kinds of request out.

@@ -31,10 +31,17 @@ fn convert(cx: &mut Context<'_>, space: usize) -> Result<(), String> {
     let (keyspace, mut last) = (cx.plan.cluster.keyspaces[space].id(), String::new());
     let by = cx.cluster.number_of(cx.cluster.topology().voters()[0]);
     for id in LAST_ATTEMPTS {
-        if cx.cluster.topology().keyspace(keyspace).is_some_and(|it| it.spec().is_serial()) {
-            return Ok(());
-        }
-        let change = Change::Serial { space }.request(&cx.plan, cx.cluster.topology());
+        let spec = cx.cluster.topology().keyspace(keyspace).expect("no plan drops it").spec();
+        // The refusal of a conversion tells the operator to end these settings first.
+        let change = match spec {
+            _ if spec.is_serial() => return Ok(()),
+            _ if spec.policy.sloppy => Change::Alter { space, n: None, sloppy: Some(false) },
+            _ if spec.options.home.is_some() => {
+                Change::Place { space, copies: [].into(), home: Some("none".to_owned()) }
+            }
+            _ => Change::Serial { space },
+        };
+        let change = change.request(&cx.plan, cx.cluster.topology());
         let reply = cx.cluster.execute(by, RequestBody::Admin(Box::new(Admin::apply(id, change))));
         if !is_applied(&reply) {
             last = format!("{reply:?}");

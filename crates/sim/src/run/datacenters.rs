@@ -26,6 +26,8 @@ use crate::rules::{Excuse, Rule};
 const LOCAL_DELAY: Duration = Duration::from_millis(10);
 /// The most syncs and ticks that a local request waits for.
 const LOCAL_STEPS: u32 = 8;
+/// The most reads from disk that it waits for.
+const LOCAL_READS: u32 = 2;
 /// The lag is computed from whole milliseconds.
 const LAG_RESOLUTION: Duration = Duration::from_millis(2);
 
@@ -50,7 +52,7 @@ pub(super) fn check(cx: &mut Context<'_>) {
     if cx.plan.datacenters.is_default() {
         return;
     }
-    let is_fault = |action: &Action| matches!(action, Action::Fault(_));
+    let is_fault = Action::is_disturbance;
     let is_other_fault = |action: &Action| {
         is_fault(action) && !matches!(action, Action::Fault(Fault::Cut { ways: Cut::Datacenter(_), .. }))
     };
@@ -92,7 +94,9 @@ pub(super) fn time_of_first(cx: &Context<'_>, wanted: impl Fn(&Action) -> bool) 
 
 pub(super) fn local_time_max(cx: &Context<'_>) -> Duration {
     let tuning = &cx.plan.cluster.tuning;
-    LOCAL_DELAY + LOCAL_STEPS * Duration::from_micros(tuning.sync_us_most + tuning.turn_us)
+    LOCAL_DELAY
+        + LOCAL_STEPS * Duration::from_micros(tuning.sync_us_most + tuning.turn_us)
+        + LOCAL_READS * Duration::from_micros(cx.plan.storage.read_us_most)
 }
 
 /// Whether an operation needs only replicas in the data centre of its coordinator, in every topology of the run.

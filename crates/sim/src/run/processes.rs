@@ -161,6 +161,10 @@ impl Processes {
                 self.stop(cx, k, if at.0 % 2 == 0 { NodeEventKind::Crash } else { NodeEventKind::PowerCut });
             }
             cx.cluster.set_shards(k, back.shards);
+            let upgrade_from_ms = cx.plan.older.as_ref().and_then(|older| older.upgrade_from_ms);
+            if upgrade_from_ms.is_some_and(|ms| Duration::from_millis(ms) <= now.since(cx.begin)) {
+                cx.cluster.set_protocol(k, cx.plan.cluster.tuning.protocol);
+            }
             if let Some(operations) = back.dark_after.filter(|_| !cx.is_quiescent) {
                 cx.cluster.cut_power_after(k, operations);
             }

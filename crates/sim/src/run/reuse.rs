@@ -21,6 +21,7 @@ use super::datacenters::time_of_first;
 use super::redis::connection::RedisConnection;
 use crate::cluster::REUSED_KEYSPACE;
 use crate::cluster::responses::ClientResponse;
+use crate::interpreter::SPIN;
 use crate::plan::{Action, ReuseClients};
 use crate::rules::{Excuse, Rule};
 
@@ -29,6 +30,8 @@ const CLIENT: u64 = 21;
 /// number of its next keys are read in advance.
 const FIRST_WRITES: u64 = 24;
 const FIRST_WRITES_EVERY: Duration = Duration::from_millis(3);
+/// In plans with large runs, a script follows each so many writes.
+const SPIN_EVERY: u64 = 40;
 /// A client sends nothing while it waits for so many replies.
 const UNANSWERED_MAX: usize = 96;
 
@@ -65,10 +68,12 @@ struct Client {
     due: Option<Mono>,
 }
 
-/// Each has its key, and the keyspace in which N2 covers the write of that key.
+/// A `SET` or `GET` has its key, and the keyspace in which N2 covers the write of that key.
 enum Command {
     Set(String, Option<Creation>),
     Get(String, Option<Creation>),
+    /// A script that uses up its time. Its large run competes for the node's allowance with those of the other serial keyspace.
+    Spin,
 }
 
 impl Reuse {
@@ -104,7 +109,7 @@ impl Reuse {
                     Command::Get(key, written_in) if !reply.starts_with('-') => {
                         check(cx, &key, written_in, &reply);
                     }
-                    Command::Set(..) | Command::Get(..) => {}
+                    Command::Set(..) | Command::Get(..) | Command::Spin => {}
                 }
             }
             client.due = client.due.filter(|_| is_sending);
@@ -141,10 +146,13 @@ impl Reuse {
         let set = Command::Set(key(client.connection.node, client.next_key), covered);
         client.next_key += 1;
         let written = self.unread.pop_front().map(|(key, creation)| Command::Get(key, Some(creation)));
-        for command in [set, Command::Get(future, None)].into_iter().chain(written) {
+        let spin =
+            (client.next_key.is_multiple_of(SPIN_EVERY) && cx.plan.has_large_runs()).then_some(Command::Spin);
+        for command in [set, Command::Get(future, None)].into_iter().chain(written).chain(spin) {
             let text = match &command {
                 Command::Set(key, _) => format!("SET {key} {}\r\n", value(key)),
                 Command::Get(key, _) => format!("GET {key}\r\n"),
+                Command::Spin => format!("EVAL {SPIN} 1 spun\r\n"),
             };
             client.unanswered.push_back(command);
             client.connection.send(cx, text);

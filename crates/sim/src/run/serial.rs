@@ -27,15 +27,17 @@ use self::workload::{Form, Program, STRINGS, draw_program};
 use super::context::{Context, Sender, Sent};
 use super::ranges::Page;
 use super::recorder::Key;
+use super::redis::connection::RedisConnection;
 use super::timer::Timer;
 use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
 use crate::plan::{Jobs, SerialClients, SerialKind};
 use crate::random::{Stream, Streams, pick};
 
-/// The client of all requests that do not block. Each of the others has a client of its own, and so a connection.
+/// The client of the native protocol.
 const CLIENT: u64 = 18;
-const FIRST_BLOCKING_CLIENT: u64 = 1_000_000;
+/// Each Redis command or transaction has a client of its own, and so a connection.
+const FIRST_REDIS_CLIENT: u64 = 1_000_000;
 /// A node gets no new request while it owes so many answers. This bounds the outcomes that a fault leaves unknown.
 const UNANSWERED_MAX: usize = 4;
 const BLOCKED_MAX: usize = 5;
@@ -70,6 +72,7 @@ struct Requests {
 struct Unanswered {
     id: usize,
     sent: Sent,
+    connection: Option<Box<RedisConnection>>,
     is_blocking: bool,
     disconnects_at: Option<Mono>,
 }
@@ -137,10 +140,18 @@ impl Serial {
     /// Records an answer.
     pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
         let Some(Response { body, .. }) = &answer.response else { return };
-        let Some(Unanswered { id, .. }) = self.requests.unanswered.remove(&answer.number) else {
+        let Some(mut unanswered) = self.requests.unanswered.remove(&answer.number) else {
             return self.requests.on_late_answer(cx, answer.number, body);
         };
-        let ended = self.requests.moment(cx);
+        if let Some(connection) = &mut unanswered.connection {
+            connection.on_answer(cx, answer);
+            // A read waits for the `WATCH` before it.
+            if let Some(sent) = connection.last_sent.take() {
+                self.requests.unanswered.insert(sent.request.number, Unanswered { sent, ..unanswered });
+                return;
+            }
+        }
+        let (id, ended) = (unanswered.id, self.requests.moment(cx));
         let operation = &mut self.requests.operations[id];
         operation.ended = ended;
         operation.outcome = outcome(&operation.program, body).unwrap_or_else(|why| {
@@ -151,15 +162,16 @@ impl Serial {
         let operation = &self.requests.operations[id];
         end::check_answer(cx, operation, &self.requests.operations, body);
         expectations::check(cx, operation, body);
-        let (by, draw) = (operation.by, &mut Streams::new(cx.plan.seed).stream("watch", &[id as u64]));
-        if let (Form::Watch, ResponseBody::Executed(executed)) = (operation.program.form, body)
-            && let [Reply::Array(tokens), reply] = executed.replies()
-            && let [Reply::Bulk(token)] = &tokens[..]
-            && cx.takes_requests(by)
-        {
-            let (next_id, watch) = (self.requests.next_id(), &self.requests.operations[id].program);
-            let program = Program::after_watch(draw, next_id, watch, describe(reply), token.clone());
-            self.requests.send(cx, by, program, None);
+        let Some(mut connection) = unanswered.connection.filter(|it| it.is_open(cx)) else { return };
+        let reply = connection.take_decoded().pop();
+        if !reply.as_ref().is_some_and(|reply| shows_outcome(operation, reply)) {
+            cx.fail(format!("#{id} gets {reply:?} from its Redis connection, for {body:?} (J1)"));
+        }
+        if let (Form::Watch, Outcome::Ran(replies, _)) = (operation.program.form, &operation.outcome) {
+            let draw = &mut Streams::new(cx.plan.seed).stream("watch", &[id as u64]);
+            let program =
+                Program::after_watch(draw, self.requests.next_id(), &operation.program, replies[0].clone());
+            self.requests.send_on(cx, connection.node, Some(connection), program, None);
         }
     }
 
@@ -206,12 +218,42 @@ impl Requests {
         program: Program,
         disconnects_at: Option<Mono>,
     ) -> usize {
+        let connection = program.uses_redis_connection().then(|| {
+            let name = &cx.plan.cluster.keyspaces[cx.cluster.serial_keyspace().0].name;
+            Box::new(RedisConnection::open_in(
+                cx,
+                by,
+                (Sender::Serial, FIRST_REDIS_CLIENT + self.next_id()),
+                name,
+            ))
+        });
+        self.send_on(cx, by, connection, program, disconnects_at)
+    }
+
+    /// Sends it through a Redis `connection` to node `by`, or else as a native client does.
+    fn send_on(
+        &mut self,
+        cx: &mut Context<'_>,
+        by: usize,
+        mut connection: Option<Box<RedisConnection>>,
+        program: Program,
+        disconnects_at: Option<Mono>,
+    ) -> usize {
         let (id, is_blocking) = (self.operations.len(), !program.awaited_keys().is_empty());
-        let body = program.body(&cx.cluster);
-        let client = if is_blocking { FIRST_BLOCKING_CLIENT + id as u64 } else { CLIENT };
         cx.report(RunEvent::Text(&format!("#{id} through n{by}: {:.300}", program.commands.join("; "))));
-        let sent = cx.send(Sender::Serial, client, by, cx.plan.longest_deadline_ms(), body);
-        self.unanswered.insert(sent.request.number, Unanswered { id, sent, is_blocking, disconnects_at });
+        let deadline_ms = cx.plan.longest_deadline_ms();
+        let sent = if let Some(connection) = &mut connection {
+            connection.deadline_ms = deadline_ms;
+            connection.send(cx, program.encode());
+            let sent = connection.last_sent.take();
+            sent.unwrap_or_else(|| {
+                panic!("#{id} does not reach its node: {:?}", connection.take_decoded().pop())
+            })
+        } else {
+            cx.send(Sender::Serial, CLIENT, by, deadline_ms, program.body(&cx.cluster))
+        };
+        self.unanswered
+            .insert(sent.request.number, Unanswered { id, sent, connection, is_blocking, disconnects_at });
         let (sent, outcome) = (self.moment(cx), Outcome::Unknown);
         self.operations.push(Operation { id: id as u64, by, program, sent, ended: NEVER, outcome });
         id
@@ -274,6 +316,22 @@ impl Outcome {
     }
 }
 
+/// Whether the last `reply` of its connection tells a Redis client the outcome with which `operation` is in the history.
+fn shows_outcome(operation: &Operation, reply: &Reply) -> bool {
+    let Operation { program, outcome, .. } = operation;
+    let may_have_run = |error: &str| error.starts_with("WRITETIMEOUT ");
+    match (outcome, reply) {
+        (Outcome::Ran(replies, _), Reply::Array(all)) if program.is_transaction() => {
+            all.iter().map(describe).eq(replies.iter().map(String::as_str))
+        }
+        (Outcome::Ran(replies, _), reply) => replies[..] == [describe(reply)],
+        (Outcome::Unknown, Reply::Error(error)) => may_have_run(error),
+        (Outcome::NotRun, Reply::Error(error)) => !may_have_run(error) || !program.may_write(),
+        (Outcome::NotRun, Reply::Null) => program.watched.is_some(),
+        _ => false,
+    }
+}
+
 /// The outcome of a `GET` that has found `record`.
 fn read_of(record: Option<&Record>) -> Outcome {
     let reply = record.and_then(|record| record.value.clone()).map_or(Reply::Null, Reply::Bulk);
@@ -290,12 +348,13 @@ fn outcome(program: &Program, body: &ResponseBody) -> Result<Outcome, &'static s
                 if !messages.eq(publications.iter().map(|it| String::from_utf8_lossy(&it.message))) {
                     return Err("publishes other messages than its own");
                 }
-                let own = &replies[usize::from(program.form == Form::Watch).min(replies.len())..];
-                if own.len() != program.commands.len() || executed.is_written && executed.version.is_none() {
+                if replies.len() != program.commands.len()
+                    || executed.is_written && executed.version.is_none()
+                {
                     return Err("lacks a reply or its version");
                 }
                 Outcome::Ran(
-                    own.iter().map(describe).collect(),
+                    replies.iter().map(describe).collect(),
                     executed.version.filter(|_| executed.is_written),
                 )
             }

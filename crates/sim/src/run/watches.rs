@@ -179,7 +179,7 @@ pub(super) fn check_write_times(cx: &mut Context<'_>) {
     if !cx.plan.datacenters.is_default() {
         return;
     }
-    let end = time_of_first(cx, |action| matches!(action, Action::Fault(_) | Action::Change { .. }));
+    let end = time_of_first(cx, |action| action.is_disturbance() || matches!(action, Action::Change { .. }));
     for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
         let recorded = &cx.recorder.history.ops()[id];
         let due = recorded.begun + local_time_max(cx);

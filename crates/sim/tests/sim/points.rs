@@ -27,8 +27,6 @@ fn three() -> Cluster {
 /// whether node 1 itself holds it after its return.
 fn after_a_crash_while_sending(moment: Moment) -> (usize, bool) {
     let mut cluster = three();
-    // The first checkpoint must be over. Its next step would notice the crash, and end the process before its frames arrive.
-    cluster.run_for(Duration::from_millis(20));
     cluster.crash_at(1, point("write.sent"), 1, moment);
     let request = cluster.put_request("key", "value", Level::Quorum);
     cluster.send(1, request);

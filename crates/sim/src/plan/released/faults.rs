@@ -4,8 +4,8 @@ use crate::cluster::{ClusterSpec, Tuning};
 use crate::cuts::Cut;
 use crate::plan::random_faults::{clock, cut, weather};
 use crate::plan::{
-    Action, Burst, BurstKind, Change, Fault, LinkConditions, Plan, Restart, Step, absences, backlogs,
-    datacenters, serial,
+    Action, Burst, BurstKind, Change, Fault, LinkConditions, Plan, Restart, Step, absences, datacenters,
+    lasting, serial,
 };
 use crate::random::{Stream, pick};
 
@@ -212,7 +212,7 @@ fn restart(draw: &mut Stream) -> Restart {
 /// have the moves, clocks and faults of any serial keyspace, and half of them full disks too.
 pub(super) fn backlog(draw: &mut Stream, plan: &mut Plan) {
     if plan.cluster.keyspaces[0].n == 3 && draw.one_in(3) {
-        return backlogs::lasting_fault(draw, plan);
+        return lasting::beside_jobs(draw, plan);
     }
     serial_moves(draw, plan);
     serial::clocks(draw, plan);
@@ -221,7 +221,7 @@ pub(super) fn backlog(draw: &mut Stream, plan: &mut Plan) {
         let (at_ms, ms) = (draw.below(plan.run_ms), 500 + draw.below(4_000));
         let all: Vec<usize> = (1..=plan.cluster.nodes).collect();
         let nodes = if draw.one_in(2) { all } else { vec![pick(draw, &plan.journal_replicas())] };
-        backlogs::fill_disks(plan, &nodes, at_ms, ms);
+        lasting::fill_disks(plan, &nodes, at_ms, ms);
     }
 }
 

@@ -118,6 +118,12 @@ fn purge_without_a_member(
     let (key, _) = put(cx, by, "purged-before-the-backup")?;
     let (cluster, name) = (&mut cx.cluster, key.name.clone());
     let others: Vec<usize> = cluster.replicas_of(name.as_bytes()).into_iter().filter(|k| *k != by).collect();
+    // After all clocks were far ahead, so are the versions, and a tombstone stays until its time has come.
+    let soon_ms = cluster.now().wall_ms + CATCH_UP_MAX.as_millis() as u64 / 2;
+    if cluster.copy(others[1], name.as_bytes()).is_some_and(|copy| copy.version.timestamp.wall_ms() > soon_ms)
+    {
+        return Ok(None);
+    }
     cluster.kill(others[0]);
     let (keyspace, level) = (cluster.keyspace(), Some(Consistency::Quorum));
     let delete = RequestBody::Delete { keyspace, key: name.clone().into(), level, version: None };

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_node::Placement;
 use quorate_resp::internal::{Connection, Effects};
 use quorate_resp::{DriverReply, DriverRequest, Limits, Peer, ServerInfo, Settings};
 use quorate_types::{Consistency, KeyspaceId, Mono};
 use quorate_wire::internal::Response;
-use quorate_wire::{Broadcast, BroadcastReply};
+use quorate_wire::{Broadcast, BroadcastReply, Reply};
 
 use crate::cluster::ClientKind;
 use crate::cluster::responses::ClientResponse;
-use crate::run::context::{Context, Sender};
+use crate::run::context::{Context, Sender, Sent};
 
 /// The client that sends the requests of all connections to the first keyspace.
 const CLIENT: u64 = 17;
@@ -23,6 +24,9 @@ pub(in crate::run) struct RedisConnection {
     pub node: usize,
     client: (Sender, u64),
     incarnation: u64,
+    pub deadline_ms: u32,
+    /// Its latest request to the node.
+    pub last_sent: Option<Sent>,
     machine: Connection,
     /// Its settings and the tag of the topology that they were last derived from, if they follow the topology.
     following: Option<(Settings, Option<u64>)>,
@@ -52,8 +56,18 @@ impl RedisConnection {
     fn new(cx: &Context<'_>, node: usize, client: (Sender, u64), settings: Settings) -> RedisConnection {
         let machine = Connection::new(Arc::new(settings), Peer::default(), cx.cluster.now_at(node));
         let incarnation = cx.cluster.incarnation(node);
-        let (following, numbers, published) = Default::default();
-        RedisConnection { node, client, incarnation, machine, following, numbers, published }
+        let (following, numbers, published, last_sent) = Default::default();
+        RedisConnection {
+            node,
+            client,
+            incarnation,
+            deadline_ms: DEADLINE_MS,
+            last_sent,
+            machine,
+            following,
+            numbers,
+            published,
+        }
     }
 
     /// Tells the machine the kind of its keyspace, as a server does after each new topology. The connection is on the first shard.
@@ -79,7 +93,7 @@ impl RedisConnection {
         cx.takes_requests(self.node) && cx.cluster.incarnation(self.node) == self.incarnation
     }
 
-    pub fn send(&mut self, cx: &mut Context<'_>, commands: String) {
+    pub fn send(&mut self, cx: &mut Context<'_>, commands: impl Into<Bytes>) {
         self.follow_topology(cx);
         let mut effects = Effects::default();
         self.machine.on_bytes(cx.cluster.now_at(self.node), commands.into(), &mut effects);
@@ -108,6 +122,12 @@ impl RedisConnection {
         String::from_utf8_lossy(&output).lines().filter(is_reply).map(str::to_owned).collect()
     }
 
+    /// The new replies of a connection that speaks RESP3.
+    pub fn take_decoded(&mut self) -> Vec<Reply> {
+        let mut output = self.machine.output().split().freeze();
+        std::iter::from_fn(|| decode(&mut output)).collect()
+    }
+
     fn carry_out(&mut self, cx: &mut Context<'_>, mut effects: Effects) {
         while !effects.driver_requests.is_empty() {
             let (id, DriverRequest::Broadcast(message)) = effects.driver_requests.remove(0) else {
@@ -119,11 +139,30 @@ impl RedisConnection {
         }
         for request in effects.asks {
             let (sender, client) = self.client;
-            let sent = cx.send(sender, client, self.node, DEADLINE_MS, request.body);
+            let sent = cx.send(sender, client, self.node, self.deadline_ms, request.body);
             cx.cluster.set_client_kind(sent.session, self.node, ClientKind::Redis);
             self.numbers.insert(sent.request.number, request.number);
+            self.last_sent = Some(sent);
         }
     }
+}
+
+/// Takes the first reply from `output`.
+fn decode(output: &mut Bytes) -> Option<Reply> {
+    let line = output.split_to(output.iter().position(|byte| *byte == b'\n')? + 1);
+    let text = str::from_utf8(&line[1..]).ok()?.trim_end();
+    let len = text.parse::<usize>().ok();
+    Some(match line[0] {
+        b'_' => Reply::Null,
+        b'+' => Reply::Status(text.to_owned().into()),
+        b'-' => Reply::Error(text.to_owned().into()),
+        b':' => Reply::Integer(text.parse().ok()?),
+        b'$' => Reply::Bulk(output.split_to(len? + 2).slice(..len?)),
+        b'*' => Reply::Array((0..len?).map(|_| decode(output)).collect::<Option<_>>()?),
+        b'~' => Reply::Set((0..len?).map(|_| decode(output)).collect::<Option<_>>()?),
+        b'%' => Reply::Map((0..len?).map(|_| decode(output).zip(decode(output))).collect::<Option<_>>()?),
+        _ => return None,
+    })
 }
 
 fn settings(cx: &Context<'_>, keyspace: &str, level: Option<Consistency>) -> Settings {

@@ -120,9 +120,13 @@ impl Backup {
                 && paused_at < ended + RIVALS_END_WITHIN
         };
         let [limits, faults] = excuses_at(cx, cx.now());
-        let has_waited = cx.now() >= self.begun.0 + self.pause || requests.operations.iter().any(was_slow);
-        let is_older = cx.plan.cluster.tuning.protocol < PROTOCOL_RUNNER_PAUSES;
-        cx.must_judge(Rule::J6, [limits, faults, (Excuse::Settings, is_older), (Excuse::Waiting, has_waited)])
+        let has_waited = requests.operations.iter().any(was_slow);
+        let is_older = cx.plan.oldest_protocol() < PROTOCOL_RUNNER_PAUSES;
+        cx.now() < self.begun.0 + self.pause
+            && cx.must_judge(
+                Rule::J6,
+                [limits, faults, (Excuse::Settings, is_older), (Excuse::Waiting, has_waited)],
+            )
     }
 
     /// `changed` is a first reply that differs from the last.

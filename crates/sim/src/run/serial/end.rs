@@ -5,7 +5,7 @@
 //! - J7: the workers drain their queue;
 //! - J9: clients that wait for an element cause no commits;
 //! - every request is answered, and one fails only if there was a fault, or its deadline passed behind `KEYS` in a script or the pause of a
-//!   backup. Beside large runs, only Redis commands must succeed.
+//!   backup. Beside large runs, or if long links take half of the deadline, only Redis commands must succeed.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::records::Records;
 use super::workload::{LAST_LIST, Program};
 use super::{Serial, expiries, notifications, restore};
 use crate::pairs::Feature;
-use crate::plan::{Action, Fault, SerialKind};
+use crate::plan::{Action, COMMAND_ROUND_TRIPS, SerialKind};
 use crate::rules::{Excuse, Rule};
 use crate::run::Run;
 use crate::run::context::Context;
@@ -28,6 +28,8 @@ use crate::run::datacenters::time_of_first;
 
 /// Longer than all expiries and errors of clocks in random plans.
 const DRAINED_WITHIN: Duration = Duration::from_mins(1);
+/// More commands than a worker of a random plan sends, one after the other.
+const DRAINING_COMMANDS: u32 = 400;
 /// The clients that wait at one node for the last push.
 const LAST_WAITERS: usize = 3;
 
@@ -51,7 +53,12 @@ impl Run<'_> {
         let commits = self.cx.cluster.invariants().journals().requests();
         // A large run holds up the clients that are woken meanwhile.
         let calm_until = if self.cx.plan.has_large_runs() { Mono(0) } else { first_fault(&self.cx) };
-        match history::check(&requests.operations, commits, &[Mono(0)..calm_until, calm_from..NEVER.0]) {
+        match history::check(
+            &requests.operations,
+            commits,
+            &[Mono(0)..calm_until, calm_from..NEVER.0],
+            WAKE_WITHIN + far_time(&self.cx),
+        ) {
             Ok(unknown) => self.cx.add("serial write with an unknown outcome found", unknown as u64),
             Err(what) => self.cx.fail(what),
         }
@@ -62,19 +69,19 @@ impl Run<'_> {
 
     /// J7.
     fn wait_for_workers(&mut self) {
-        let until = self.cx.now() + DRAINED_WITHIN;
+        let within = DRAINED_WITHIN + DRAINING_COMMANDS * far_time(&self.cx);
+        let until = self.cx.now() + within;
         while !self.serial.workers.have_ended() && self.cx.now() < until {
             self.run_for(Duration::from_millis(200));
         }
         if let Some(why) = self.serial.workers.end(&self.serial.requests.operations) {
-            self.cx
-                .fail(format!("the backlog has not drained {DRAINED_WITHIN:?} after the faults (J7): {why}"));
+            self.cx.fail(format!("the backlog has not drained {within:?} after the faults (J7): {why}"));
         }
     }
 
     /// J9, while clients are blocked at node `by`: neither their retries nor a further client that times out is committed.
     fn check_idle_waiters(&mut self, by: usize) {
-        let is_older = self.cx.plan.cluster.tuning.protocol < PROTOCOL_BACKLOGS;
+        let is_older = self.cx.plan.oldest_protocol() < PROTOCOL_BACKLOGS;
         let excuses = [(Excuse::SmallLimits, has_small_links(&self.cx)), (Excuse::Settings, is_older)];
         if !self.cx.must_judge(Rule::J9, excuses) {
             return;
@@ -123,12 +130,12 @@ impl Run<'_> {
             1 + by % nodes,
             Program::of([format!("RPUSH {LAST_LIST}{}", " last".repeat(LAST_WAITERS))]),
         );
-        self.run_for(WAKE_WITHIN + Duration::from_millis(500));
+        self.run_for(WAKE_WITHIN + far_time(&self.cx) + Duration::from_millis(500));
         self.cx.nodes().for_each(|by| send(self, by, Program::read_all()));
         if self.cx.plan.has_serial_clients(&[SerialKind::Sets, SerialKind::Streams]) {
             send(self, by, Program::read_sets_and_stream());
         }
-        self.run_for(Duration::from_secs(2));
+        self.run_for(Duration::from_secs(2) + far_time(&self.cx));
         for Operation { id, by, program, outcome, .. } in
             ids.iter().map(|id| &self.serial.requests.operations[*id])
         {
@@ -140,6 +147,11 @@ impl Run<'_> {
             }
         }
     }
+}
+
+/// What the links between data centres add to the time of a command.
+fn far_time(cx: &Context<'_>) -> Duration {
+    COMMAND_ROUND_TRIPS * cx.plan.datacenters.round_trip()
 }
 
 /// What keeps J3 or J4 from holding.
@@ -184,7 +196,8 @@ pub(super) fn check_answer(
     let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().into());
     let is_paused = *body == ResponseBody::Refused(Refusal::DeadlinePassed)
         && all.iter().any(|other| pause_after(other, sent.0) > deadline / 2);
-    let may_time_out = !program.is_patient() && (cx.plan.has_large_runs() || is_paused);
+    let may_time_out = !program.uses_redis_connection()
+        && (cx.plan.has_large_runs() || is_paused || 2 * far_time(cx) > deadline);
     if cx.must_judge(Rule::J5, [limits, faults, (Excuse::Waiting, may_time_out)]) && !is_expected {
         cx.fail(format!("#{id}, `{command:.100}`, fails without any fault: {body:?}"));
     }
@@ -226,9 +239,8 @@ fn first_fault(cx: &Context<'_>) -> Mono {
     if has_small_links(cx) {
         return Mono(0);
     }
-    let is_fault = |action: &Action| match action {
-        Action::Fault(Fault::Checkpoint { .. }) => false,
-        action => matches!(action, Action::Fault(_) | Action::Change { .. } | Action::Burst(_)),
+    let is_fault = |action: &Action| {
+        action.is_disturbance() || matches!(action, Action::Change { .. } | Action::Burst(_))
     };
     Mono(cx.begin.0.saturating_add(time_of_first(cx, is_fault).0))
 }

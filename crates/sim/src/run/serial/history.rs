@@ -23,7 +23,7 @@ use super::model::Model;
 use super::workload::{ORDER, Program};
 use crate::plan::SerialExpect;
 
-/// The limit of J5.
+/// The limit of J5 within one data centre.
 pub(super) const WAKE_WITHIN: Duration = Duration::from_secs(2);
 /// The search gives up after it has tried so many writes.
 const STEPS_MAX: usize = 200_000;
@@ -137,6 +137,7 @@ pub(super) fn check(
     operations: &[Operation],
     commits: &Commits,
     calm: &[Range<Mono>],
+    wake_within: Duration,
 ) -> Result<usize, String> {
     let (mut search, mut order) = (Search::new(operations, commits.clone()), Err(String::new()));
     for delay_max in DELAYS {
@@ -149,17 +150,22 @@ pub(super) fn check(
     let acknowledged =
         |writes: usize| search.writes.get(writes).map_or(end, |at| search.answered[*at].ended.0);
     let states: Vec<_> = order.iter().map(|prefix| (&prefix.model, acknowledged(prefix.writes))).collect();
-    operations.iter().try_for_each(|operation| check_waiting(operation, &states, calm))?;
+    operations.iter().try_for_each(|operation| check_waiting(operation, &states, calm, wake_within))?;
     Ok(order.last().map_or(0, |whole| whole.used.len()))
 }
 
 /// J5 for one request, or J8 if it expects to be served. Each state has the time of its end.
-fn check_waiting(waiter: &Operation, states: &[(&Model, Mono)], calm: &[Range<Mono>]) -> Result<(), String> {
+fn check_waiting(
+    waiter: &Operation,
+    states: &[(&Model, Mono)],
+    calm: &[Range<Mono>],
+    wake_within: Duration,
+) -> Result<(), String> {
     let (rule, limit, calm) = match waiter.program.expect {
         Some(SerialExpect::ServedWithinMs(ms)) => {
             ("J8", Duration::from_millis(ms), std::slice::from_ref(&ALWAYS))
         }
-        _ => ("J5", WAKE_WITHIN, calm),
+        _ => ("J5", wake_within, calm),
     };
     for key in waiter.program.awaited_keys() {
         let mut since = waiter.sent.0;
@@ -371,7 +377,7 @@ mod tests {
     use super::*;
 
     fn check(operations: &[Operation], calm: &[Range<Mono>]) -> Result<usize, String> {
-        super::check(operations, &[((Timestamp(9), 1), (1, Mono(3_500_000_000)))].into(), calm)
+        super::check(operations, &[((Timestamp(9), 1), (1, Mono(3_500_000_000)))].into(), calm, WAKE_WITHIN)
     }
 
     fn operation(by: usize, seconds: Range<u64>, command: &str, outcome: Outcome) -> Operation {

@@ -1,13 +1,13 @@
 //! Draws the requests of the clients. Every value and element contains the id of its request, so a reply shows who wrote it.
 
-use bytes::Bytes;
-use quorate_commands::{OwnedArgs, transaction_start};
+use bytes::{Bytes, BytesMut};
+use quorate_commands::OwnedArgs;
+use quorate_resp::{Proto, Writer};
 use quorate_serial::journal_key;
 use quorate_types::PageStart;
 use quorate_types::internal::Limit;
 use quorate_wire::internal::RequestBody;
-use quorate_wire::{Command, ExpiryRequest, Instruction, Script, Writes};
-use xxhash_rust::xxh3::xxh3_128;
+use quorate_wire::{Command, ExpiryRequest, Writes};
 
 use crate::cluster::Cluster;
 use crate::interpreter::{FLOOD, LISTS, REQUIRE, ROUTE, ROUTE_AND_ABORT, SORTED_KEYS, SPIN, keys_of_script};
@@ -34,10 +34,10 @@ const BULK_VALUE_BYTES: usize = 700;
 /// How a request reaches its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Form {
-    /// As a program of a Redis connection.
+    /// Through a Redis connection.
     #[default]
     Redis,
-    /// As a program that begins with `WATCH` of the key that it reads.
+    /// The same, after a `WATCH` of the key that it reads.
     Watch,
     /// As the request of the native protocol that does the same.
     Native,
@@ -54,8 +54,6 @@ pub(super) struct Program {
     pub form: Form,
     /// The read of a watched key and its reply, which must still be the same when the commands run.
     pub watched: Option<(String, String)>,
-    /// What `WATCH` has returned.
-    pub token: Bytes,
     pub is_burst: bool,
     pub expect: Option<SerialExpect>,
 }
@@ -79,8 +77,8 @@ impl Program {
     }
 
     /// The transaction that follows a `WATCH`, whose read has got `reply`.
-    pub fn after_watch(draw: &mut Stream, id: u64, watch: &Program, reply: String, token: Bytes) -> Program {
-        Program { watched: Some((watch.commands[0].clone(), reply)), token, ..transaction(draw, id) }
+    pub fn after_watch(draw: &mut Stream, id: u64, watch: &Program, reply: String) -> Program {
+        Program { watched: Some((watch.commands[0].clone(), reply)), ..transaction(draw, id) }
     }
 
     pub fn is_flush(&self) -> bool {
@@ -106,8 +104,8 @@ impl Program {
         self.is_aborted() || self.watched.is_some()
     }
 
-    /// Whether its client goes on waiting while a runner is busy. The others keep their deadlines.
-    pub fn is_patient(&self) -> bool {
+    /// Whether a Redis client sends it. Such a client goes on waiting while a runner is busy, and the others keep their deadlines.
+    pub fn uses_redis_connection(&self) -> bool {
         matches!(self.form, Form::Redis | Form::Watch) && !self.commands[0].starts_with("KV.SETTLE ")
     }
 
@@ -152,7 +150,7 @@ impl Program {
         !self.commands.iter().all(|command| reads.iter().any(|name| command.starts_with(name)))
     }
 
-    /// The request for it.
+    /// The request for it, if it passes no Redis connection.
     pub fn body(&self, cluster: &Cluster) -> RequestBody {
         let (_, keyspace) = cluster.serial_keyspace();
         let (words, level, version) = (self.words(), None, None);
@@ -163,7 +161,7 @@ impl Program {
                 let pause_ms = words[1].parse().expect("a pause is a number");
                 RequestBody::Settle { keyspace, journal: Some(journal_key(keyspace)), pause_ms }
             }
-            (Form::Redis | Form::Watch, _) => RequestBody::Program {
+            (Form::Redis, _) => RequestBody::Program {
                 keyspace,
                 key: Some(journal_key(keyspace)),
                 program: Box::new(self.for_node()),
@@ -189,41 +187,50 @@ impl Program {
         }
     }
 
-    /// What a Redis connection makes of it.
-    pub fn for_node(&self) -> quorate_wire::Program {
-        let start = match &self.watched {
-            Some((read, _)) => {
-                let key = Bytes::from(read.split(' ').nth(1).expect("a read has a key").to_owned());
-                Some(transaction_start([(&key, &self.token)].into_iter()))
-            }
-            None if self.form == Form::Watch => Some(instruction(&format!("WATCH {}", self.words()[1]))),
-            None => (self.commands.len() > 1).then(|| transaction_start(std::iter::empty())),
+    /// What a Redis client sends for it.
+    pub fn encode(&self) -> BytesMut {
+        let mut bytes = BytesMut::new();
+        let mut writer = Writer::new(&mut bytes, Proto::Resp2);
+        let mut add = |command: &str| {
+            writer.array(command.split(' ').count());
+            command.split(' ').for_each(|word| writer.bulk(word.as_bytes()));
         };
+        add("HELLO 3");
+        if self.form == Form::Watch {
+            add(&format!("WATCH {}", self.words()[1]));
+        } else if self.is_transaction() {
+            add("MULTI");
+        }
+        for command in &self.commands {
+            let (source, rest) = command.split_once(' ').unwrap_or((command, ""));
+            match keys_of_script(source, rest.split(' ').count()) {
+                Some(keys) if self.may_write() => add(&format!("EVAL {source} {keys} {rest}")),
+                Some(keys) => add(&format!("EVAL_RO {source} {keys} {rest}")),
+                None => add(command),
+            }
+        }
+        if self.is_transaction() {
+            add("EXEC");
+        }
+        bytes
+    }
+
+    pub fn is_transaction(&self) -> bool {
+        self.commands.len() > 1
+    }
+
+    /// Its commands as one program, for those who have no connection.
+    pub fn for_node(&self) -> quorate_wire::Program {
+        let instruction =
+            |command: &String| command.split(' ').collect::<OwnedArgs>().args().to_instruction();
         quorate_wire::Program {
-            instructions: start.into_iter().chain(self.commands.iter().map(|it| instruction(it))).collect(),
+            instructions: self.commands.iter().map(instruction).collect(),
             writes: if self.may_write() { Writes::Usually } else { Writes::Never },
             may_write: self.may_write(),
             may_publish: true,
             ..quorate_wire::Program::default()
         }
     }
-}
-
-fn instruction(command: &str) -> Instruction {
-    let (source, rest) = command.split_once(' ').unwrap_or((command, ""));
-    let Some(keys) = keys_of_script(source, rest.split(' ').count()) else {
-        return command.split(' ').collect::<OwnedArgs>().args().to_instruction();
-    };
-    let mut sha = [0; 20];
-    sha[..16].copy_from_slice(&xxh3_128(source.as_bytes()).to_le_bytes());
-    let arguments = rest.split(' ').map(|word| word.to_owned().into()).collect();
-    Instruction::Script(Script {
-        source: source.to_owned().into(),
-        sha,
-        arguments,
-        keys,
-        ..Script::default()
-    })
 }
 
 /// A request of this kind. That of a burst is one of its transactions, and that of a backup its first `KV.SETTLE`.

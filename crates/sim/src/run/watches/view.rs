@@ -109,7 +109,8 @@ impl View {
                         (Beginning::Listing, false, self.resets + 1);
                 }
                 WatchEvent::Synced => {
-                    let must_keep_cursor = cx.must_judge(Rule::W3, self.excuses_for_reset(cx, by));
+                    let must_keep_cursor =
+                        self.keeps_up && cx.must_judge(Rule::W3, self.excuses_for_reset(cx, by));
                     cx.add("watcher synced that must not be reset", must_keep_cursor.into());
                     self.is_synced = true;
                     if cx.cluster.topology().is_balanced() {
@@ -224,8 +225,7 @@ impl View {
     fn must_follow_moves(&self, cx: &Context<'_>, by: usize) -> bool {
         let plan = &cx.plan;
         self.first_synced_by == Some(by)
-            && plan.faults().next().is_none()
-            && !plan.steps.iter().any(|step| step.act.gives_up_members())
+            && !plan.steps.iter().any(|step| step.act.is_disturbance() || step.act.gives_up_members())
             && ROUND_TRIPS_OF_LISTING * plan.datacenters.rtt_ms <= plan.cluster.tuning.purge_delay_ms
     }
 
