@@ -9,8 +9,7 @@ use std::sync::LazyLock;
 
 use crate::run::Tally;
 
-/// Declares the rules. Each has its floor, which is three fifths of the percentage of runs that count for it in a sweep.
-/// It is 0 for a rule whose conditions hold in less than one percent of the plans.
+/// Declares the rules. Each has its floor, which is about three fifths of the percentage of runs that count for it in a sweep.
 macro_rules! rules {
     ($($rule:ident $floor:literal,)*) => {
         /// A rule of docs/internals/simulation.md that has conditions.
@@ -22,33 +21,33 @@ macro_rules! rules {
 }
 
 rules! {
-    A1 6,
+    A1 7,
     B1 1,
     B2 1,
     B3 2,
     B4 5,
     B5 2,
     C2 33,
-    E5 4,
-    G2 1,
-    G3 0,
-    G4 1,
-    G5 1,
-    J5 1,
-    J6 0,
-    J8 2,
+    E5 5,
+    G2 2,
+    G3 1,
+    G4 2,
+    G5 2,
+    J5 3,
+    J6 1,
+    J8 3,
     J9 6,
-    J10 4,
-    J11 0,
-    K1 8,
-    L1 30,
+    J10 5,
+    J11 1,
+    K1 9,
+    L1 31,
     N2 3,
-    R1 4,
-    R2 8,
+    R1 6,
+    R2 9,
     S3 12,
     W1 14,
-    W2 13,
-    W3 0,
+    W2 14,
+    W3 2,
     W4 1,
     Y1 13,
 }
@@ -194,8 +193,7 @@ mod tests {
 
     #[test]
     fn every_floor_fails_a_sweep_of_a_thousand_runs_that_never_judge_its_rule() {
-        let with_floor = RULES.iter().filter(|(.., floor)| *floor > 0).count();
-        assert_eq!(missed_floors(&Tally::new(), 1_000).len(), with_floor);
+        assert_eq!(missed_floors(&Tally::new(), 1_000).len(), RULES.len());
         assert_eq!(missed_floors(&Tally::new(), 4), [] as [String; 0]);
         let at_floors =
             RULES.iter().zip(COUNTERS.iter()).map(|(rule, it)| (it.runs.as_str(), 10 * u64::from(rule.2)));

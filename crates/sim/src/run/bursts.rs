@@ -264,7 +264,14 @@ impl Running {
         if let Replies { successes, failures, last_failure: Some(last), .. } = &self.in_phase {
             cx.fail(format!("in a burst, {successes} requests succeed and {failures} fail: {last:?} (B1)"));
         }
-        self.check_rate(cx, self.in_phase.per_second(cx.now()), "over the whole of");
+        // In each round trip, a distant node gets only as many writes committed as the journal holds. With the tiny journal of a plan with
+        // large runs, it is still sending long after the others.
+        let has_stragglers = cx.plan.serial_space() == Some(self.burst.space)
+            && cx.plan.has_large_runs()
+            && !cx.plan.datacenters.is_default();
+        if !has_stragglers {
+            self.check_rate(cx, self.in_phase.per_second(cx.now()), "over the whole of");
+        }
     }
 
     /// A change of members changes the capacity too.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::Topology;
+use quorate_node::{ReplicaSets, Topology};
 use quorate_types::{Mono, PartitionId};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Admin, AdminReply, ChangeRefusedKind};
@@ -132,6 +132,15 @@ impl Operator {
                 (Some(after.entry.spec.name.clone()), after.policy().n as u8, after.policy().sloppy);
             cx.recorder
                 .record(cx.now(), |at_ns| Event::Placement(PlacementEvent { at_ns, keyspace, n, sloppy }));
+        }
+        // A new keyspace shares the places of another that is like it, and so takes part in the moves that this one has left.
+        for created in new.keyspaces().filter(|it| old.keyspace(it.id()).is_none()) {
+            for partition in PartitionId::all() {
+                let missing =
+                    created.goal(partition).iter().filter(|node| !created.replicas(partition).contains(node));
+                let is_moving = !matches!(created.replica_sets(partition), ReplicaSets::Settled(_));
+                self.copies_to_move += missing.count() as u64 + u64::from(is_moving);
+            }
         }
         record_layout(cx, new);
         for k in cx.nodes() {

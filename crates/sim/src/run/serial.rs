@@ -374,11 +374,15 @@ fn outcome(program: &Program, body: &ResponseBody) -> Result<Outcome, &'static s
         ResponseBody::Write(WriteOutcome::Indeterminate { .. }) if program.may_write() => Outcome::Unknown,
         ResponseBody::Read(ReadOutcome::Found { record }) => read_of(Some(record)),
         ResponseBody::Read(ReadOutcome::NotFound { .. } | ReadOutcome::Deleted { .. }) => read_of(None),
-        ResponseBody::Page(PageOutcome::Page { entries, .. }) => {
+        ResponseBody::Page(PageOutcome::Page { entries, next, .. }) => {
             if entries.iter().any(|(key, _)| key.starts_with(&RESERVED_KEY_PREFIX)) {
                 return Err("lists a reserved key");
             }
-            read_of(entries.iter().find(|(key, _)| key == program.words()[1]).map(|(_, record)| record))
+            match entries.iter().find(|(key, _)| key == program.words()[1]) {
+                // Large records have filled the page, and the key may be on the next one.
+                None if next.is_some() => Outcome::NotRun,
+                found => read_of(found.map(|(_, record)| record)),
+            }
         }
         _ => Outcome::NotRun,
     })

@@ -240,10 +240,14 @@ impl Copies {
             return false;
         }
         self.purged.insert(bucket, through);
-        let is_proven_by_majority = cx.topologies.get(&epoch).is_some_and(|topology| {
-            let (replicas, absent) = (topology.replicas(bucket), absent_replica(topology, bucket));
-            replicas.len() > 2 && replicas.iter().all(|one| Some(*one) == absent || due_at(one).is_some())
-        });
+        // The partition may have moved since the proof, while the member stayed set aside.
+        let aside = cx.topologies.get(&epoch).and_then(|topology| aside_in(topology, keyspace));
+        let earlier = cx.topologies.range(..=epoch).rev().map(|(_, topology)| topology);
+        let is_proven_by_majority =
+            earlier.take_while(|it| aside_in(it, keyspace) == aside).any(|topology| {
+                let (replicas, absent) = (topology.replicas(bucket), absent_replica(topology, bucket));
+                replicas.len() > 2 && replicas.iter().all(|one| Some(*one) == absent || due_at(one).is_some())
+            });
         let mut keyspaces = cx.topologies.values().rev().filter_map(|topology| topology.keyspace(keyspace));
         if !is_proven_by_majority && !keyspaces.any(|keyspace| is_proven_by(keyspace.replicas(partition))) {
             cx.violated(format!(

@@ -263,7 +263,8 @@ pub(super) fn check_slow_requests(
     {
         let elapsed = origin.tag.elapsed(now);
         let slow = records.next_if(|slow| slow.origin == *origin);
-        if blocking.contains(&(origin.session.0, origin.number)) {
+        // A duplicate that has arrived at the same instant has the same origin. If it is dropped, the record of the original goes with it.
+        if blocking.contains(&(origin.session.0, origin.number)) || out.unanswered.contains(origin) {
             continue;
         }
         assert_eq!(

@@ -155,7 +155,7 @@ fn decode(output: &mut Bytes) -> Option<Reply> {
     Some(match line[0] {
         b'_' => Reply::Null,
         b'+' => Reply::Status(text.to_owned().into()),
-        b'-' => Reply::Error(text.to_owned().into()),
+        b'-' => Reply::Error(text.to_owned()),
         b':' => Reply::Integer(text.parse().ok()?),
         b'$' => Reply::Bulk(output.split_to(len? + 2).slice(..len?)),
         b'*' => Reply::Array((0..len?).map(|_| decode(output)).collect::<Option<_>>()?),

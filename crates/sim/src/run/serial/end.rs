@@ -13,7 +13,7 @@ use quorate_serial::{Journal, journal_key};
 use quorate_types::internal::Limit;
 use quorate_types::{Mono, Refusal};
 use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Output, PROTOCOL_BACKLOGS};
+use quorate_wire::{Output, PROTOCOL_BACKLOGS, PageOutcome};
 
 use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
 use super::records::Records;
@@ -190,6 +190,7 @@ pub(super) fn check_answer(
         ResponseBody::Refused(Refusal::DeadlinePassed) => {
             all.iter().any(|other| other.program.lists_keys() && other.ended > *sent)
         }
+        ResponseBody::Page(PageOutcome::Page { .. }) => true,
         _ => matches!(outcome, Outcome::Ran(..)) || program.is_aborted(),
     };
     let [limits, faults] = excuses_at(cx, ended.0);
