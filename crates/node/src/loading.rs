@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
+use quorate_serial::program_may_block;
 use quorate_types::{Mono, Now, PARTITIONS, PartitionId, rarely};
 use quorate_wire::internal::{Request, RequestBody};
 use quorate_wire::{PeerMessage, ReplicaWrite};
@@ -18,7 +19,6 @@ use quorate_wire::{PeerMessage, ReplicaWrite};
 use crate::context::Context;
 use crate::event::Event;
 use crate::replica::LocalReplica;
-use crate::requests::may_block;
 use crate::topology::ShardTopology;
 
 /// The writes of peers that wait take at most this part of the memory for keys, or [`BATCH_BYTES_MIN`] if that is more.
@@ -210,6 +210,11 @@ fn is_ordered(event: &Event) -> bool {
         Event::TracedRequest(_) | Event::SessionClosed { .. } => true,
         _ => false,
     }
+}
+
+/// Whether it is a Redis command that waits if it finds nothing.
+pub(crate) fn may_block(request: &Request) -> bool {
+    matches!(&request.body, RequestBody::Program { program, .. } if program_may_block(program))
 }
 
 fn request_of(event: &mut Event) -> Option<&mut Request> {

@@ -31,7 +31,7 @@ use quorate_coordinator::{
     WatchRead,
 };
 use quorate_membership::Topology;
-use quorate_serial::{is_journal_key, journal_key, program_may_block};
+use quorate_serial::{is_journal_key, journal_key};
 use quorate_store::Store;
 use quorate_types::internal::Limit;
 use quorate_types::{
@@ -442,11 +442,6 @@ impl Requests {
             && self.truncations.len() == 0
             && self.held.next_timer().is_none()
     }
-}
-
-/// Whether it is a Redis command that waits if it finds nothing.
-pub(crate) fn may_block(request: &Request) -> bool {
-    matches!(&request.body, RequestBody::Program { program, .. } if program_may_block(program))
 }
 
 /// The keyspace through whose journal a request goes, if that is serial. The others look at replicas, and change nothing.

@@ -16,9 +16,10 @@ use quorate_types::{Mono, Refusal};
 use quorate_wire::internal::{Request, RequestBody};
 
 use super::sessions::Sessions;
-use super::{Requests, may_block, ordered_in};
+use super::{Requests, ordered_in};
 use crate::budget::Budget;
 use crate::context::Context;
+use crate::loading::may_block;
 use crate::replica::LocalReplica;
 use crate::replica::reads::must_hold_reads;
 use crate::timers::{earliest, time_left_ms};
