@@ -6,7 +6,7 @@
 //! Invariants:
 //! - at most one write per session and request number is in flight here;
 //! - a number more than [`session_numbers`](crate::ShardLimits) behind the newest is dropped unanswered: whether it
-//!   was executed is no longer known. A new write that the shard itself holds back is exempt;
+//!   was executed is unknown. A new write that the shard itself holds back is exempt;
 //! - writes that were refused before anything was sent, or found too few live replicas, are forgotten: the client may
 //!   retry them under the same number;
 //! - a retry that carries a version is executed again unless it was written or decided; the same version makes that harmless.
