@@ -172,7 +172,7 @@ fn write_attempts(trail: &Trail, names: &Names, note: &mut String) {
         }
     }
     for (node, refusal) in &receipt.refused {
-        let _ = if receipt.unavailable_datacenter() == Some(refusal) {
+        let _ = if refusal.is_of_needed_replica() || receipt.unavailable_datacenter() == Some(refusal) {
             writeln!(note, "  cause: {refusal}")
         } else {
             writeln!(note, "  refused: {}: {refusal}", names.name(*node))

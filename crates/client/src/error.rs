@@ -130,7 +130,7 @@ pub enum ClientError {
         trail: Box<Trail>,
     },
     /// Fewer replicas than the level needs are alive. Nothing was sent.
-    #[error("replicas needed: {required}, alive: {alive}{}", datacenter_text(trail))]
+    #[error("replicas needed: {required}, alive: {alive}{}", cause_text(trail))]
     Unavailable {
         /// Needed.
         required: u8,
@@ -148,7 +148,7 @@ pub enum ClientError {
         trail: Box<Trail>,
     },
     /// Too few replicas acknowledged a write: it may be applied.
-    #[error("{acked} of {required} replicas acknowledged the write{}", datacenter_text(trail))]
+    #[error("{acked} of {required} replicas acknowledged the write{}", cause_text(trail))]
     Indeterminate {
         /// Acknowledged.
         acked: u8,
@@ -168,7 +168,7 @@ pub enum ClientError {
         trail: Box<Trail>,
     },
     /// Too few replicas answered a read in time.
-    #[error("{answered} of {required} replicas answered in time{}", datacenter_text(trail))]
+    #[error("{answered} of {required} replicas answered in time{}", cause_text(trail))]
     ReadTimedOut {
         /// Replicas that answered.
         answered: u8,
@@ -233,8 +233,8 @@ pub enum ClientError {
     },
 }
 
-fn datacenter_text(trail: &Trail) -> String {
-    let cause = trail.receipt.as_deref().and_then(Receipt::unavailable_datacenter);
+fn cause_text(trail: &Trail) -> String {
+    let cause = trail.receipt.as_deref().and_then(Receipt::cause_of_failure);
     cause.map_or_else(String::new, |cause| format!(": {cause}"))
 }
 

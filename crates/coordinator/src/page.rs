@@ -150,7 +150,9 @@ impl Pages {
         context.load().on_answer(&mut task.charge);
         context.load().end(&mut task.charge);
         count_outcome(context, &outcome);
-        if !task.tracker.is_met() {
+        let names_cause =
+            matches!(outcome, PageOutcome::Rejected { .. }) && task.tracker.needed_refusal().is_some();
+        if !task.tracker.is_met() && !names_cause {
             task.tracker.on_failure(context);
         }
         let receipt =
@@ -397,7 +399,8 @@ impl PageTask {
         PageOutcome::TimedOut { answered: self.tracker.count(), required: self.tracker.quorum.required }
     }
 
-    /// `Unavailable` if some replicas are incomplete, as if they were down; `Rejected` if all that were asked refused.
+    /// `Unavailable` if some replicas are incomplete, as if they were down; `Rejected` if all that were asked refused, or
+    /// a needed one lacks data.
     fn failed(&self) -> PageOutcome {
         let Tracker { quorum, answered, waiting, behind, .. } = self.tracker;
         if !behind.is_empty() {
@@ -406,8 +409,9 @@ impl PageTask {
                 alive: quorum.count(answered.or(waiting)),
             };
         }
-        match self.tracker.unanimous_refusals().last() {
-            Some((_, reason)) => PageOutcome::Rejected { reason: reason.clone() },
+        let unanimous = self.tracker.unanimous_refusals().last().map(|(_, reason)| reason.clone());
+        match unanimous.or_else(|| self.tracker.needed_refusal()) {
+            Some(reason) => PageOutcome::Rejected { reason },
             None => self.timed_out(),
         }
     }

@@ -103,7 +103,7 @@ impl Tracker {
         self.receipt = Some(receipt);
     }
 
-    /// The request fails. If that is for lack of answers, its receipt names the data centre.
+    /// The request fails. If that is for lack of answers, its receipt names the data centre and the refusal.
     #[cold]
     pub(crate) fn on_failure(&mut self, context: &Context) {
         let is_working = |why: &Refusal| !matches!(why, Refusal::Unreachable | Refusal::CatchingUp);
@@ -114,6 +114,22 @@ impl Tracker {
         // If it fails before its deadline, the replicas that are still awaited are not the cause.
         let awaited = if self.can_be_met() { ReplicaMask::NONE } else { self.waiting };
         self.name_datacenter(context, self.answered.or(refused).or(awaited));
+        self.name_refusal(context, self.needed_refusal());
+    }
+
+    /// What the client of a failed request is told, if a replica has refused for lack of room or data.
+    #[cold]
+    pub(crate) fn needed_refusal(&self) -> Option<Refusal> {
+        self.refusals.iter().find_map(|(_, why)| why.of_needed_replica())
+    }
+
+    /// Puts such a refusal into a receipt, for an outcome that has only numbers.
+    #[cold]
+    pub(crate) fn name_refusal(&mut self, context: &Context, why: Option<Refusal>) {
+        let Some(why) = why else { return };
+        let mut receipt = self.take_or_make_receipt(context);
+        receipt.refused.push((context.shared.config.node, why));
+        self.receipt = Some(receipt);
     }
 
     /// If `members` are too few in some data centre, the answer gets a receipt that names it.

@@ -106,9 +106,9 @@ pub(crate) fn keep_unknown(attempt: &RequestBody, problem: Problem) -> Problem {
     Problem::unknown("write-unacknowledged", detail).with("version", Retry::of(attempt, *id, None).to_text())
 }
 
-/// `problem` with the data centre that lacks replicas, if `receipt` names one.
-pub(crate) fn with_datacenter(problem: Problem, receipt: Option<&Receipt>) -> Problem {
-    match receipt.and_then(Receipt::unavailable_datacenter) {
+/// `problem` with the cause of the lack of replicas, if `receipt` names one.
+pub(crate) fn with_cause(problem: Problem, receipt: Option<&Receipt>) -> Problem {
+    match receipt.and_then(Receipt::cause_of_failure) {
         Some(why) => problem.with_advice(&format!("Cause: {why}")),
         None => problem,
     }

@@ -78,7 +78,7 @@ impl KeyRead {
             }
             body => {
                 let read = outcome::read(body)
-                    .map_err(|problem| outcome::with_datacenter(problem, reply.receipt.as_deref()))?;
+                    .map_err(|problem| outcome::with_cause(problem, reply.receipt.as_deref()))?;
                 read_response(self, &read, headers)?
             }
         };

@@ -176,7 +176,7 @@ async fn write(
             present => return Err(condition::unmet(&parts.headers, present)),
         },
         body => outcome::written(&attempt, body.clone())
-            .map_err(|problem| outcome::with_datacenter(problem, reply.receipt.as_deref()))
+            .map_err(|problem| outcome::with_cause(problem, reply.receipt.as_deref()))
             .map_err(failed)?,
     };
     let mut response = reply::empty(StatusCode::NO_CONTENT);

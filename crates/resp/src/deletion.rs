@@ -135,10 +135,13 @@ impl Deletion {
             }
             Step::Reading(mut plan) => {
                 // A replica with full memory refuses the repair, but takes a delete.
-                let has_timed_out = matches!(body, ResponseBody::Read(ReadOutcome::TimedOut { .. }));
-                plan.is_repaired &= !has_timed_out;
+                let lacks_replicas = match body {
+                    ResponseBody::Read(ReadOutcome::Rejected { reason }) => reason.is_of_needed_replica(),
+                    _ => matches!(body, ResponseBody::Read(ReadOutcome::TimedOut { .. })),
+                };
+                plan.is_repaired &= !lacks_replicas;
                 self.step = Step::Changing(plan, None);
-                (is_found || has_timed_out || !(has_failed || plan.is_repaired))
+                (is_found || lacks_replicas || !(has_failed || plan.is_repaired))
                     .then(|| change(key, options, None))
             }
             Step::Changing(_, Some(unknown)) if has_failed => {

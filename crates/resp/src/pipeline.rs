@@ -366,8 +366,7 @@ impl Pipeline {
         let Response { number: id, body, receipt } = response;
         let Some(body) = self.continue_key_search(id, body, context, effects) else { return };
         let (position, request) = command_and_request(id);
-        let cause =
-            receipt.as_ref().and_then(|receipt| receipt.unavailable_datacenter().cloned().map(Box::new));
+        let cause = receipt.as_ref().and_then(|receipt| receipt.cause_of_failure().cloned().map(Box::new));
         let is_superseded = self.last.keep_receipt(receipt);
         let Some(entry) = self.pending.at(position) else { return };
         match &mut entry.work {

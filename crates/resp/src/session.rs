@@ -90,7 +90,7 @@ impl LastResults {
     /// Keeps the receipt of a response, if it has one. Returns whether it is that of a superseded write.
     pub(crate) fn keep_receipt(&mut self, receipt: Option<Box<Receipt>>) -> bool {
         // Such a receipt comes also while receipts are off, and must not be taken for that of a later request.
-        let is_unasked = |last: &Receipt| last.is_superseded() || last.unavailable_datacenter().is_some();
+        let is_unasked = |last: &Receipt| last.is_superseded() || last.cause_of_failure().is_some();
         if receipt.is_some() || self.receipt.as_deref().is_some_and(is_unasked) {
             self.receipt = receipt;
         }

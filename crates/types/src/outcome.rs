@@ -321,6 +321,13 @@ impl Receipt {
         refusals.find(|why| why.cause() == Cause::DatacenterUnavailable)
     }
 
+    /// The entry that says why too few replicas have served the request: one of them lacks room or data, or a
+    /// [data centre](Self::unavailable_datacenter) lacks replicas. Such an answer has a receipt even if the request asked for none.
+    pub fn cause_of_failure(&self) -> Option<&Refusal> {
+        let mut refusals = self.refused.iter().map(|(_, why)| why);
+        refusals.find(|why| why.is_of_needed_replica()).or_else(|| self.unavailable_datacenter())
+    }
+
     /// The nodes that answered in place of replicas that were down (sloppy quorum).
     pub fn stand_ins(&self) -> impl Iterator<Item = NodeId> {
         self.answered.iter().map(|timing| timing.node).filter(|node| !self.replicas.contains(node))

@@ -35,6 +35,15 @@ const INDEXING: &str = Limit::Indexing.name();
 /// The `limit` of [`Refusal::value_unreadable`].
 const UNREADABLE: &str = "unreadable_value";
 
+/// The `limit` of each result of [`Refusal::of_needed_replica`], with the end of its text.
+const NEEDED_REPLICA: [(&str, &str); 5] = [
+    ("replica_disk_space", "has a full disk; free space on it"),
+    ("replica_memory", "has no memory for new keys; raise its memory_bytes_max"),
+    ("replica_disk", "can't write to its disk; check that disk"),
+    ("replica_value", "can't read the value from its disk; wait until it is repaired"),
+    ("replica_incomplete", "has an incomplete copy; wait until it has caught up"),
+];
+
 /// The `what` of [`Refusal::Unsupported`] for a write that comes too late.
 const TOO_LATE: &str = "repeating a write after its partition was purged (purge_delay): it may have been deleted since; send it as a new write";
 
@@ -256,6 +265,30 @@ impl Refusal {
         self.cause() == Cause::TooLate
     }
 
+    /// What a client is told if its request fails after one replica has answered with this refusal. `None` unless it concerns
+    /// that replica's room or data.
+    ///
+    /// The refusal itself would blame the node that the client has asked, and some clients would not repeat their request.
+    #[doc(hidden)]
+    pub fn of_needed_replica(&self) -> Option<Refusal> {
+        let [disk_space, memory, disk, value, incomplete] = NEEDED_REPLICA;
+        let (limit, _) = match self.cause() {
+            Cause::DiskFull => disk_space,
+            Cause::MemoryFull => memory,
+            Cause::DiskStalled | Cause::LogFailed => disk,
+            Cause::ValueUnreadable => value,
+            _ if *self == Refusal::CatchingUp || self.limit_name() == Some(CATCHING_UP) => incomplete,
+            _ => return None,
+        };
+        Some(Refusal::Overloaded { limit: limit.to_owned() })
+    }
+
+    /// Whether it is a result of [`Refusal::of_needed_replica`].
+    #[doc(hidden)]
+    pub fn is_of_needed_replica(&self) -> bool {
+        NEEDED_REPLICA.iter().any(|(limit, _)| self.limit_name() == Some(limit))
+    }
+
     /// The equivalent refusal that older releases can decode.
     #[must_use]
     pub fn for_older(self) -> Refusal {
@@ -274,6 +307,11 @@ impl Refusal {
     }
 
     pub(crate) fn describe_overload(limit: &str) -> String {
+        if let Some((_, text)) = NEEDED_REPLICA.iter().find(|(name, _)| *name == limit) {
+            return format!(
+                "a replica that the request needs {text}, or start the nodes that are down (see `kvctl status`)"
+            );
+        }
         match limit {
             DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
             DISK_STALL => "the node's disk is slow or does not answer (disk_stall); use another node".to_owned(),

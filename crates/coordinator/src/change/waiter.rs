@@ -227,8 +227,12 @@ impl Waiter {
             (ChangeKind::Read, _, &NotServed::Unavailable { required, alive }) => {
                 return self.end_read(context, tracker, ReadOutcome::Unavailable { required, alive });
             }
-            (ChangeKind::Read, ..) => {
-                return self.end_read(context, tracker, ReadOutcome::TimedOut { answered: 0, required });
+            (ChangeKind::Read, _, NotServed::Rejected(why)) => {
+                let outcome = match why.of_needed_replica() {
+                    Some(reason) => ReadOutcome::Rejected { reason },
+                    None => ReadOutcome::TimedOut { answered: 0, required },
+                };
+                return self.end_read(context, tracker, outcome);
             }
             (kind, id @ Some(_), _) => {
                 // No chain lists the id of such a change, so a retry with it would be applied again.
@@ -319,6 +323,9 @@ impl Waiter {
         }
         if self.is_superseded && matches!(body, Some(ResponseBody::Write(WriteOutcome::Written { .. }))) {
             tracker.mark_superseded(context);
+        }
+        if matches!(body, Some(ResponseBody::Write(WriteOutcome::Indeterminate { .. }))) {
+            tracker.name_refusal(context, round.needed_refusal());
         }
         tracker.finish(context, head)
     }

@@ -40,7 +40,7 @@ impl ReadTask {
             self.proceed(context, slot);
         } else if is_possible(self.repairs) {
         } else if self.tracker.outdated.is_empty() {
-            self.time_out(context, self.repairs.holders);
+            self.fail_early(context, self.repairs.holders);
         } else {
             context.wake(context.now.mono + self.tracker.topology_delay(context), slot);
         }
@@ -91,6 +91,11 @@ impl ReadTask {
             self.repairs.holders.insert(member);
         } else {
             self.repairs.failed.insert(member);
+        }
+        if let WriteResult::Refused(why) = result
+            && why.of_needed_replica().is_some()
+        {
+            self.tracker.refusals.push((from, why.clone()));
         }
         if matches!(result, WriteResult::Refused(Refusal::RingMismatch { .. })) {
             self.tracker.outdated.insert(member);

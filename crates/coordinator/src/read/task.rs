@@ -428,17 +428,26 @@ impl ReadTask {
             return self.phase = Phase::Over;
         }
         match self.tracker.unanimous_refusals().first() {
-            Some((_, reason)) => {
-                let outcome = ReadOutcome::Rejected { reason: reason.clone() };
-                context.counters().reads_rejected += 1;
-                self.respond(context, outcome);
-                self.phase = Phase::Over;
-            }
-            None => self.time_out(context, self.tracker.answered),
+            Some((_, reason)) => self.reject(context, reason.clone()),
+            None => self.fail_early(context, self.tracker.answered),
         }
     }
 
-    pub(super) fn time_out(&mut self, context: &mut Context, answered: ReplicaMask) {
+    /// No replica is left that could join those that have `answered`.
+    pub(super) fn fail_early(&mut self, context: &mut Context, answered: ReplicaMask) {
+        match self.tracker.needed_refusal() {
+            Some(reason) => self.reject(context, reason),
+            None => self.time_out(context, answered),
+        }
+    }
+
+    fn reject(&mut self, context: &mut Context, reason: Refusal) {
+        context.counters().reads_rejected += 1;
+        self.respond(context, ReadOutcome::Rejected { reason });
+        self.phase = Phase::Over;
+    }
+
+    fn time_out(&mut self, context: &mut Context, answered: ReplicaMask) {
         let answered = self.tracker.quorum.count(answered);
         context.counters().reads_timed_out += 1;
         self.tracker.on_failure(context);

@@ -2,7 +2,7 @@
 
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::internal::Limit;
-use quorate_types::{Level, ReadRepair, Record};
+use quorate_types::{Level, ReadRepair, Record, Refusal};
 
 use crate::harness::{Harness, Seat, at, put};
 
@@ -99,6 +99,26 @@ fn a_stale_replica_that_can_not_be_repaired_is_replaced_by_one_that_was_not_aske
 }
 
 #[test]
+fn a_read_whose_repair_is_refused_by_the_last_replica_names_the_refusal_at_once() {
+    for (refusal, text) in [
+        (Refusal::disk_full(), "has a full disk"),
+        (Refusal::memory_full(), "has no memory for new keys"),
+        (Refusal::CatchingUp.for_older(), "has an incomplete copy"),
+    ] {
+        let mut harness = blocking().down(2);
+        harness.get(Level::Quorum);
+        harness.holds(0, &put(3, "old"));
+        harness.holds(1, &put(9, "new"));
+        let answer = harness.refuse_as(0, refusal).concat();
+        assert!(
+            answer.starts_with(&format!("rejected: a replica that the request needs {text};")),
+            "{answer}"
+        );
+        assert!(harness.is_idle());
+    }
+}
+
+#[test]
 fn a_slow_blocking_repair_is_hedged_to_a_replica_that_was_not_asked() {
     let mut harness = blocking().measured();
     for _ in 0..20 {
@@ -120,7 +140,7 @@ fn if_nobody_is_left_to_hold_the_winner_the_read_fails_at_once() {
     harness.get(Level::Quorum);
     harness.holds(0, &put(3, "old"));
     harness.holds(1, &put(9, "new"));
-    assert_eq!(harness.refuse(0), ["timed out: 1 of 2"]);
+    assert_eq!(harness.lose(0), ["timed out: 1 of 2"]);
 }
 
 #[test]

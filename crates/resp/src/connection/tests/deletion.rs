@@ -20,6 +20,9 @@ fn response(name: &str) -> ResponseBody {
         "found" => ResponseBody::Read(ReadOutcome::Found { record: Record::put(version, "v", None) }),
         "absent" => ResponseBody::Read(ReadOutcome::Deleted { version }),
         "timeout" => ResponseBody::Read(ReadOutcome::TimedOut { answered: 2, required: 3 }),
+        "unrepaired" => ResponseBody::Read(ReadOutcome::Rejected {
+            reason: quorate_types::Refusal::memory_full().of_needed_replica().unwrap(),
+        }),
         "down" => ResponseBody::Read(ReadOutcome::Unavailable { required: 3, alive: 2 }),
         "unmet" => ResponseBody::Changed(Box::default()),
         "made" => ResponseBody::Changed(
@@ -108,6 +111,7 @@ fn at_all_del_looks_at_all_replicas_before_the_change_and_reaches_all_after_it()
         ("get ALL: down", "-NOREPLICAS "),
         ("get ALL: found, change: made, get ALL: absent", ":1"),
         ("get ALL: found, change: unmet, get ALL: absent", ":0"),
+        ("get ALL: unrepaired, change: made, delete: written", ":1"),
         ("get ALL: timeout, change: made, delete: written", ":1"),
         ("get ALL: found, change: made, get ALL: timeout, delete: written", ":1"),
         ("get ALL: found, change: made, get ALL: down, delete: draining", "-WRITETIMEOUT acks=2 needed=3 "),
