@@ -203,3 +203,37 @@ fn a_drained_node_degrades_the_cluster_also_on_the_dashboard_of_its_peer_until_i
         verdict(&cluster, 1) == json!({ "word": "healthy", "reasons": [] })
     });
 }
+
+#[all_tests::only("long")]
+#[test]
+fn checkpoints_that_keep_failing_degrade_the_cluster_until_one_succeeds() {
+    let cluster = start(1, 1);
+    let [runs, moved] = ["runs", "moved"].map(|name| cluster.data_dir(1).join(name));
+    // Permissions would not stop root.
+    fs::rename(&runs, &moved).unwrap();
+    fs::write(&runs, "").unwrap();
+    cluster.run("put k v");
+    cluster.await_that("the metric shows it", || has_metric_of(&cluster, 1, "checkpoints-fail"));
+    let status = cluster.attempt("status --exit-code");
+    assert!(status.code == 9 && status.stdout.contains("the checkpoints of n1 keep failing"), "{status:?}");
+    assert_eq!(ready(&cluster, 1).0, 200, "it serves all requests");
+    fs::remove_file(&runs).unwrap();
+    fs::rename(&moved, &runs).unwrap();
+    await_healthy(&cluster);
+}
+
+#[all_tests::only("long")]
+#[test]
+fn a_cluster_that_is_not_founded_names_the_member_that_it_has_never_seen() {
+    let mut cluster = Cluster::prepare(&Spec { nodes: 3, ..Spec::default() });
+    cluster.spawn_together(&[1, 2]);
+    let text =
+        "n3 has never been seen; if this cluster had data, start n3, or start the others with `--join`";
+    cluster.await_that("the status says so", || cluster.attempt("status").stdout.contains(text));
+    cluster.spawn(3);
+    cluster.await_members(&[1, 2, 3]);
+    cluster.kill_all();
+    cluster.spawn_together(&[1, 2]);
+    let status = cluster.attempt("status").stdout;
+    assert!(status.contains("n3 down") && !status.contains("never been seen"), "{status}");
+}

@@ -151,6 +151,7 @@ fn rot_is_found_without_a_read_named_and_repaired_from_another_replica() {
     cluster.await_log(1, &format!("{} is corrupt at byte", damaged.display()));
     cluster.await_log(1, &format!("partition={}", cluster.explain(1, "key-7").partition));
     cluster.await_that("the run is replaced", || !damaged.exists());
+    cluster.await_that("the cluster is healthy", || cluster.attempt("status --exit-code").code == 0);
     await_checkpoint(&cluster, 1);
     cluster.kill_all();
     for run in catalog(&cluster, 1).runs {

@@ -64,6 +64,8 @@ pub struct Finished {
     pub grows: bool,
     /// If it has exceeded a limit or missed a page: the error that replaces its result. It has no writes then.
     pub refusal: Option<Error>,
+    /// Whether a page was missing or invalid. That is damage only if all its guesses were right.
+    pub lacks_page: bool,
     /// What it waits for, if it is a blocking command that has found nothing.
     pub blocked: Option<Box<Blocked>>,
     /// Whether a limit of small runs has ended it, so that a large run may finish its request.

@@ -122,6 +122,8 @@ counters! {
     serial_parts_committed,
     /// Parts of committed large runs whose writes are lost, because the disks of a majority of their replicas were lost.
     serial_parts_lost,
+    /// Requests that this node ran, and that failed because a page of a collection is missing or invalid.
+    serial_pages_missing,
     /// Peers that came up.
     peers_up,
     /// Peers that went down.

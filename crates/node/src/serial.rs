@@ -64,6 +64,8 @@ pub struct SerialReport {
     pub memory_refusals: u64,
     /// The same for `serial_time_max`.
     pub time_refusals: u64,
+    /// Whether a request that this node ran within the last minute has met a missing or invalid page.
+    pub lacks_pages: bool,
 }
 
 /// The serial keyspaces, as far as this shard takes part in them.

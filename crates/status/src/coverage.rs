@@ -1,10 +1,10 @@
-//! Where the copies are now, and how many partitions have enough replicas up.
+//! Where the copies are now, and how many partitions have enough replicas that can answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_membership::{Placement, ReplicaSets};
-use quorate_types::{Consistency, DatacenterId, NodeId, PARTITIONS, PartitionId};
-use quorate_wire::{Figure, KeyspaceSpec, NodeStatus, RingKeyspace};
+use quorate_types::{Consistency, DatacenterId, NodeId, PARTITIONS, PartitionId, mutant};
+use quorate_wire::{Aside, Figure, KeyspaceSpec, NodeStatus, RingKeyspace};
 
 use crate::cluster::ClusterStatus;
 
@@ -21,9 +21,10 @@ pub struct Coverage<'a> {
     pub spec: Option<&'a KeyspaceSpec>,
     /// The data centres in which requests lack replicas; empty if the cluster has only one.
     pub lacking_in: BTreeSet<&'a str>,
-    /// Partitions with fewer replicas up than the keyspace's levels need. Stand-ins count where the levels allow them.
+    /// Partitions with fewer replicas up than the keyspace's levels need. Stand-ins count where the levels allow them, and a
+    /// member that is set aside does not count.
     pub lacking: usize,
-    /// Partitions with fewer than `n` replicas up.
+    /// Partitions with fewer than `n` replicas up and complete.
     pub reduced: usize,
 }
 
@@ -130,12 +131,19 @@ impl ClusterStatus {
         }
     }
 
+    /// The member that is set aside in `keyspace`. Its status does not say which partitions have caught up, so none counts.
+    fn outdated(&self, keyspace: &RingKeyspace) -> Option<NodeId> {
+        mutant!(aside::OutdatedCounts => return None);
+        self.placement(keyspace)?.spec().options.aside.map(Aside::node)
+    }
+
     /// Whether two keyspaces have the same replicas and need as many of them, so that one count serves both.
     fn are_alike(&self, one: &RingKeyspace, other: &RingKeyspace) -> bool {
         let needs = |keyspace: &RingKeyspace| {
             (
                 keyspace.n,
                 self.levels(keyspace),
+                self.outdated(keyspace),
                 self.placement(keyspace).map(|it| (it.entry.layout, it.policy().sloppy)),
             )
         };
@@ -157,10 +165,11 @@ impl ClusterStatus {
         };
         let (with_copies, without): (Vec<_>, Vec<_>) = reaches.iter().partition(has_copies);
         let reaches = if with_copies.is_empty() { without } else { with_copies };
+        let outdated = self.outdated(keyspace);
         // With all nodes up and no moves, one partition stands for all. Health checks and scrapes take this path.
-        let is_uniform =
-            reaches.iter().all(|reach| reach.up.len() == self.view.nodes.len() && reach.behind.is_empty())
-                && self.topology.as_ref().is_some_and(|topology| topology.is_balanced());
+        let is_uniform = outdated.is_none()
+            && reaches.iter().all(|reach| reach.up.len() == self.view.nodes.len() && reach.behind.is_empty())
+            && self.topology.as_ref().is_some_and(|topology| topology.is_balanced());
         let step = if is_uniform { PARTITIONS } else { 1 };
         // Many partitions have the same replicas.
         let mut partitions: BTreeMap<_, usize> = BTreeMap::new();
@@ -177,7 +186,8 @@ impl ClusterStatus {
             let mut lacking = reaches.iter().filter(lacks).peekable();
             covered.lacking += count * usize::from(lacking.peek().is_some());
             covered.lacking_in.extend(lacking.filter_map(|reach| reach.datacenter));
-            let alive = holders.iter().filter(|node| complete.contains(node)).count();
+            let alive =
+                holders.iter().filter(|node| complete.contains(node) && Some(**node) != outdated).count();
             covered.reduced += count * usize::from(alive < usize::from(keyspace.n));
         }
         covered
@@ -192,9 +202,12 @@ impl ClusterStatus {
         reach: &Reach<'_, '_>,
     ) -> bool {
         let datacenter_of = |node: &NodeId| self.topology_with_datacenters()?.datacenter_of(*node);
+        // An outdated copy may have deleted keys, so it refuses even a read that asks all replicas.
+        let outdated = self.outdated(keyspace);
+        let answers = |node: &NodeId| reach.up.contains(node) && Some(*node) != outdated;
         // A read counts incomplete replicas only if all answer, as they do after a restore of all nodes.
-        let are_all_up = set.iter().all(|node| reach.up.contains(node));
-        let counts = |node: &NodeId| reach.up.contains(node) && (are_all_up || !reach.behind.contains(node));
+        let are_all_up = set.iter().all(answers);
+        let counts = |node: &NodeId| answers(node) && (are_all_up || !reach.behind.contains(node));
         self.levels(keyspace).into_iter().all(|level| {
             let mut replicas: Vec<_> = set.iter().map(|node| (datacenter_of(node), counts(node))).collect();
             if self
@@ -224,17 +237,20 @@ mod tests {
     use super::*;
     use crate::{ClusterHealth, Topology, sample};
 
-    /// Five nodes just after `change`: nothing has moved yet.
-    fn after(change: &Change, down: &[usize]) -> ClusterStatus {
-        let cluster = sample::cluster(5, down);
+    fn founded(cluster: &ClusterStatus, keyspaces: Vec<KeyspaceSpec>) -> Topology {
         let describe =
             |id| (cluster.view.nodes.iter().find(|one| one.node == id).unwrap().name.clone(), String::new());
-        let keyspaces = vec![KeyspaceSpec::new("default", KeyspacePolicy::default())];
         let listed = Topology::listed(cluster.ring.clone().unwrap(), keyspaces, describe);
         let mut goal = listed.goal();
         goal.members.iter_mut().for_each(|member| member.disk = Some(DiskId(member.node.0.into())));
-        let (_, next) =
-            listed.after(&Step::Found(Box::new(goal))).unwrap().plan(1, change, Timestamp(0)).unwrap();
+        listed.after(&Step::Found(Box::new(goal))).unwrap()
+    }
+
+    /// Five nodes just after `change`: nothing has moved yet.
+    fn after(change: &Change, down: &[usize]) -> ClusterStatus {
+        let cluster = sample::cluster(5, down);
+        let keyspaces = vec![KeyspaceSpec::new("default", KeyspacePolicy::default())];
+        let (_, next) = founded(&cluster, keyspaces).plan(1, change, Timestamp(0)).unwrap();
         ClusterStatus { ring: Some(next.ring().clone()), topology: Some(Arc::new(next)), ..cluster }
     }
 
@@ -246,6 +262,28 @@ mod tests {
         moving.statuses[0].as_mut().unwrap().ring_hash += 1;
         assert_eq!(moving.health(), ClusterHealth::Healthy, "also while the epoch spreads");
         assert!(moving.progress().unwrap().starts_with("remove n4, n5: 0 of 4,9"));
+    }
+
+    #[test]
+    fn a_member_that_is_set_aside_does_not_count_in_that_keyspace_even_if_all_nodes_are_up() {
+        let with_n3_aside = |down: &[usize]| {
+            let mut cluster = sample::cluster(3, down);
+            let specs = ["default", "kept"].map(|name| KeyspaceSpec::new(name, KeyspacePolicy::default()));
+            let kept = RingKeyspace { id: specs[1].id, name: "kept".into(), ..cluster.view.keyspaces[0] };
+            cluster.view.keyspaces.push(kept);
+            let topology = founded(&cluster, specs.to_vec());
+            let step = topology.step_setting_aside(NodeId::of_name("n3"), &[specs[0].id]);
+            ClusterStatus { topology: Some(Arc::new(topology.after(&step).unwrap())), ..cluster }
+        };
+        let counts = |cluster: &ClusterStatus| -> Vec<_> {
+            cluster.coverage().iter().map(|covered| (covered.lacking, covered.reduced)).collect()
+        };
+        assert_eq!(counts(&with_n3_aside(&[2])), [(PARTITIONS, PARTITIONS), (0, PARTITIONS)]);
+        let mut all_up = with_n3_aside(&[]);
+        assert_eq!(counts(&all_up), [(0, PARTITIONS), (0, 0)]);
+        all_up.statuses[1].as_mut().unwrap().counters.push(Figure::PartitionsBehind.entry(1));
+        assert_eq!(counts(&all_up), [(PARTITIONS, PARTITIONS), (0, PARTITIONS)]);
+        assert_eq!(all_up.health(), ClusterHealth::Impaired);
     }
 
     #[test]

@@ -450,6 +450,7 @@ pub mod aside {
         PulledOnce: "a returning member does not pull again after it has purged its own deletions",
         PurgedWhileListed: "a pull is complete although a listed deletion was purged before it was read",
         StandInsEndEarly: "purges stop waiting for stand-ins as soon as a keyspace is not sloppy",
+        OutdatedCounts: "the status counts a member that is set aside among the replicas that answer",
     }
 }
 

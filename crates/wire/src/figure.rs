@@ -67,6 +67,8 @@ quorate_types::labels! {
     ValuesDiskFreeBytes = "values_disk_free_bytes",
     ScrubPercent = "scrub_percent",
     DamageFound = "damage_found",
+    Damaged = "damaged",
+    CheckpointsFailing = "checkpoints_failing",
     LostValues = "lost_values",
     ErasureFailing = "erasure_failing",
     LastBackupAgeSeconds = "last_backup_age_seconds",
@@ -111,6 +113,7 @@ quorate_types::labels! {
     CacheExpiredBytes = "cache_expired_bytes:",
     OldestKeyAgeMs = "oldest_key_age_ms:",
     SerialRunner = "serial_runner:",
+    PagesMissing = "pages_missing:",
     ListenerKeyspaceMissing = "listener_keyspace_missing:",
 
     // By setting and keyspace, with a colon between them

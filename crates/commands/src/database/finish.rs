@@ -54,6 +54,7 @@ impl Database {
         let mut progress = self.run.progress();
         if let Some(error) = progress.failure() {
             (finished, self.blocked) = (Finished { refusal: Some(error), ..Finished::default() }, None);
+            finished.lacks_page = progress.damage.is_some();
         }
         if !progress.guessed.is_empty() {
             self.guessed.extend(progress.guessed.iter().map(|id| Bytes::copy_from_slice(&id.key())));

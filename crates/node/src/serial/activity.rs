@@ -1,4 +1,5 @@
-//! What has recently happened in a serial keyspace: whether its runner is busy, and which limits have refused large runs.
+//! What has recently happened in a serial keyspace: whether its runner is busy, which limits have refused large runs, and
+//! whether pages were missing.
 
 use std::time::Duration;
 
@@ -10,11 +11,14 @@ use quorate_wire::{Batch, Work};
 const BUSY_FOR: Duration = Duration::from_secs(30);
 /// A series of refusals ends after this time without one.
 const REFUSALS_SHOWN_FOR: Duration = Duration::from_mins(15);
+/// A missing page is reported for this long after a request has met it.
+const MISSING_PAGE_SHOWN_FOR: Duration = Duration::from_mins(1);
 const LIMITS: [Limit; 2] = [Limit::SerialWorkBytes, Limit::SerialTime];
 
 #[derive(Debug, Default)]
 pub(super) struct Activity {
     busy_until: Mono,
+    lacks_pages_until: Mono,
     /// For each of [`LIMITS`], the length of the latest series of refusals, and when it ends.
     refusals: [(u64, Mono); LIMITS.len()],
 }
@@ -29,6 +33,14 @@ impl Activity {
 
     pub(super) fn is_busy(&self, now: Mono) -> bool {
         now < self.busy_until
+    }
+
+    pub(super) fn on_missing_page(&mut self, now: Mono) {
+        self.lacks_pages_until = now + MISSING_PAGE_SHOWN_FOR;
+    }
+
+    pub(super) fn lacks_pages(&self, now: Mono) -> bool {
+        now < self.lacks_pages_until
     }
 
     /// A request of this node has exceeded `limit`.
@@ -66,6 +78,15 @@ mod tests {
         assert_eq!(activity.recent_refusals(at(1_799)), [0, 0]);
         activity.on_refusal(at(1_799), Limit::SerialTime);
         assert_eq!(activity.recent_refusals(at(1_799)), [0, 1]);
+    }
+
+    #[test]
+    fn a_missing_page_is_reported_until_no_request_has_met_one_for_a_minute() {
+        let mut activity = Activity::default();
+        assert!(!activity.lacks_pages(at(0)));
+        activity.on_missing_page(at(0));
+        activity.on_missing_page(at(50));
+        assert_eq!([109, 110].map(|second| activity.lacks_pages(at(second))), [true, false]);
     }
 
     #[test]

@@ -128,6 +128,7 @@ impl Hosted {
             runner: self.ranking.first(),
             memory_refusals,
             time_refusals,
+            lacks_pages: self.activity.lacks_pages(now),
         }
     }
 
@@ -196,7 +197,11 @@ impl Hosted {
             },
             &mut self.of_runner,
         );
-        count(self.runner.take_counters(), cx.counters);
+        let counted = self.runner.take_counters();
+        if counted.pages_missing > 0 {
+            self.activity.on_missing_page(now.mono);
+        }
+        count(counted, cx.counters);
     }
 
     /// Returns whether a batch could not be sent.
@@ -329,4 +334,5 @@ fn count(counted: RunnerCounters, counters: &mut NodeCounters) {
     counters.serial_large_runs += counted.large_runs;
     counters.serial_parts_committed += counted.parts_committed;
     counters.serial_parts_lost += counted.parts_lost;
+    counters.serial_pages_missing += counted.pages_missing;
 }

@@ -202,6 +202,8 @@ impl Runner {
     /// `run` is known to be right, so its results may leave.
     fn succeed(&mut self, now: Now, mut run: Run, out: &mut Vec<RunnerEffect>) {
         self.upkeep.on_run(now.mono, &run);
+        // Counted only here, because a run that another runner has overtaken misses the pages which that one has freed.
+        self.counters.pages_missing += run.pages_missing();
         if let Some(sealed) = run.rewritten_through() {
             self.puts.on_rewritten(sealed);
         }

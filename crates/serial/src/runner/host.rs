@@ -102,6 +102,8 @@ pub struct RunnerCounters {
     pub parts_committed: u64,
     /// Decided parts that were skipped, because the disks of a majority of their replicas were lost.
     pub parts_lost: u64,
+    /// Requests that failed because a page of a collection is missing or invalid.
+    pub pages_missing: u64,
 }
 
 /// Numbers what a runner waits for.

@@ -465,6 +465,11 @@ impl Run {
         (self.has_steps() && self.own_failure().is_none()).then_some(found)
     }
 
+    /// How many of its requests have failed for a page that is missing or invalid.
+    pub(super) fn pages_missing(&self) -> u64 {
+        self.request_steps().iter().map(|(_, step)| u64::from(step.finished.lacks_page)).sum()
+    }
+
     pub(super) fn has_loaded(&self) -> bool {
         self.steps().any(|step| step.finished.has_loaded)
     }

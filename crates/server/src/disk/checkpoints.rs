@@ -178,6 +178,7 @@ impl Writer {
                 }
                 CheckpointStep::Failed { failure, follows_failure } => {
                     state.counters.checkpoints_failed.increment();
+                    state.storage.on_failed_checkpoint();
                     if !follows_failure {
                         error!(%failure, "checkpoint failed: the last one and the whole log are kept, and it is tried again");
                         state.events.publish(&NodeEvent::CheckpointFailed { why: failure.to_string() });

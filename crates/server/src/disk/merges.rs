@@ -90,6 +90,7 @@ impl MergeThread {
 
     fn report_damage(&self, RunDamage { bucket, error }: RunDamage) {
         self.state.storage.on_damage();
+        self.state.storage.set_runs(&lock_checkpoints(&self.checkpoints));
         let damage = match error {
             DiskError::Corrupt { path, offset, damage } => {
                 format!("{} is corrupt at byte {offset}: {damage}", path.display())

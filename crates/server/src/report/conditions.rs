@@ -26,6 +26,8 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         Figure::ErasureFailing.entry(state.storage.erasures.is_failing().into()),
         Figure::Indexing.entry(state.storage.is_indexing_since_start().into()),
         Figure::LostValues.entry(storage.lost_values),
+        Figure::Damaged.entry(storage.has_damage.into()),
+        Figure::CheckpointsFailing.entry(state.storage.are_checkpoints_failing().into()),
         Figure::DiskDataBytes.entry(storage.run_bytes + storage.log_bytes),
     ];
     figures.extend(of_fullness(&state.storage.fullness()));

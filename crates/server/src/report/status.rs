@@ -163,13 +163,14 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     sums.into_iter().collect()
 }
 
-/// The runner of each serial keyspace, and its recent refusals. One shard reports each keyspace.
+/// The runner of each serial keyspace, and its recent failures. One shard reports each keyspace.
 fn serial(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     let (topology, mut figures) = (state.info.topology(), Vec::new());
     for report in parts.iter().flat_map(|part| &part.serial) {
         let Some(keyspace) = topology.keyspace(report.keyspace) else { continue };
         let name = &keyspace.spec().name;
         figures.extend(report.runner.map(|runner| LabelledFigure::SerialRunner.entry(name, runner.0.into())));
+        figures.extend(report.lacks_pages.then(|| LabelledFigure::PagesMissing.entry(name, 1)));
         let refusals =
             [(Limit::SerialWorkBytes, report.memory_refusals), (Limit::SerialTime, report.time_refusals)];
         for (limit, refusals) in refusals {

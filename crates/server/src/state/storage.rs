@@ -60,6 +60,8 @@ struct DiskStorage {
     has_damage: bool,
     damage_found: u64,
     last_checkpoint: Option<(Instant, Duration)>,
+    /// The checkpoints that have failed since then.
+    failed_checkpoints: u64,
 }
 
 /// The figures of `kvctl info` and of the metrics. Counts are since the start.
@@ -187,7 +189,17 @@ impl Storage {
     }
 
     pub(crate) fn on_checkpoint(&self, took: Duration) {
-        self.disk.lock().last_checkpoint = Some((Instant::now(), took));
+        let mut disk = self.disk.lock();
+        (disk.last_checkpoint, disk.failed_checkpoints) = (Some((Instant::now(), took)), 0);
+    }
+
+    pub(crate) fn on_failed_checkpoint(&self) {
+        self.disk.lock().failed_checkpoints += 1;
+    }
+
+    /// Whether the last checkpoint has failed, and so has its repetition.
+    pub(crate) fn are_checkpoints_failing(&self) -> bool {
+        self.disk.lock().failed_checkpoints > 1
     }
 
     pub(crate) fn on_damage(&self) {

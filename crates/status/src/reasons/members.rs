@@ -15,7 +15,7 @@ pub(super) const REASONS: &[Reason] = &[
         severity: Severity::Impaired,
         fails_readiness: true,
         alert: Alert::critical("QuorateTooFewReplicas", "1m"),
-        meaning: "Some partitions have fewer replicas up than the levels of their keyspace need.",
+        meaning: "Some partitions have fewer replicas that can answer than the levels of their keyspace need.",
         action: "Start the missing nodes. Until then clients can use a lower level.",
         check: Check::Cluster(too_few_replicas),
     },
@@ -27,6 +27,15 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "A member is down, or some nodes can't reach it.",
         action: "`kvctl status` shows the cause. If both nodes are up, check the network between them.",
         check: Check::Cluster(nodes_down),
+    },
+    Reason {
+        name: "not-founded",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateNotFounded", "5m"),
+        meaning: "The nodes serve as a new cluster, and one of its members has never been seen. If they were emptied, they answer without their data.",
+        action: "Start that member. If the cluster had data and the member can't start yet, start the others with --join.",
+        check: Check::Cluster(not_founded),
     },
     Reason {
         name: "datacenter-unreachable",
@@ -143,6 +152,25 @@ fn nodes_down(cluster: &ClusterStatus) -> Vec<String> {
     let lines = cluster.lines();
     let outages = lines.iter().filter(|line| !line.has_cut_link()).filter_map(outage);
     outages.chain(links_down(cluster, &lines)).collect()
+}
+
+/// Emptied nodes can't tell that their cluster had data, so only the operator can.
+fn not_founded(cluster: &ClusterStatus) -> Vec<String> {
+    if cluster.topology.as_ref().is_none_or(|topology| topology.is_founded()) {
+        return Vec::new();
+    }
+    let describe = |line: &NodeSummary<'_>| {
+        format!(
+            "the cluster is not founded: {0} has never been seen; if this cluster had data, start {0}, or start the others \
+             with `--join`",
+            line.node.name
+        )
+    };
+    // A peer that has ever answered a ping has a round trip.
+    let is_unseen = |line: &&NodeSummary<'_>| {
+        line.health == NodeHealth::Down && line.seen.iter().all(|peer| peer.rtt_us == 0)
+    };
+    cluster.lines().iter().filter(is_unseen).map(describe).collect()
 }
 
 /// Both ends of a link usually report it, and it is named once.

@@ -76,7 +76,67 @@ pub(super) const REASONS: &[Reason] = &[
         action: "Start the other replicas. If there are none, see `kvctl lost list`, and write the keys again or run `kvctl lost give-up`.",
         check: Check::Node(values_lost),
     },
+    Reason {
+        name: "runs-damaged",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateRunsDamaged", "15m"),
+        meaning: "A run on the node's disk is damaged, and is not yet written again.",
+        action: "Keep the other replicas running until the node has repaired it, and check the disk. The log line shows the file.",
+        check: Check::Node(runs_damaged),
+    },
+    Reason {
+        name: "checkpoints-fail",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateCheckpointsFail", "0m")
+            .when("increase(quorate_checkpoints_failed_total[15m]) > 0"),
+        meaning: "Checkpoints fail; the log is kept and grows.",
+        action: "Check disk space, disk errors, and the permissions of the data directory. The log line shows the file.",
+        check: Check::Node(checkpoints_fail),
+    },
+    Reason {
+        name: "pages-missing",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuoratePagesMissing", "0m")
+            .when("increase(quorate_serial_pages_missing_total[15m]) > 0"),
+        meaning: "Requests of a serial keyspace fail, because a page of a collection is missing or invalid.",
+        action: "Delete the key that the client's error names, or restore a backup.",
+        check: Check::Node(pages_missing),
+    },
 ];
+
+/// Damage that has cost values already has the reason `values-lost`.
+fn runs_damaged(node: &NodeStatus) -> Option<String> {
+    nonzero(node, Figure::Damaged).filter(|_| nonzero(node, Figure::LostValues).is_none())?;
+    Some(format!(
+        "{} has a damaged run that is not yet repaired: keep the other nodes running, and check its disk",
+        node.name
+    ))
+}
+
+/// A disk that is full already has the reason `log-stopped`.
+fn checkpoints_fail(node: &NodeStatus) -> Option<String> {
+    nonzero(node, Figure::CheckpointsFailing).filter(|_| node.wal.failed.is_none())?;
+    Some(format!(
+        "the checkpoints of {} keep failing, so its log grows: check its disk, and that it can write to runs/ in its data \
+         directory",
+        node.name
+    ))
+}
+
+fn pages_missing(node: &NodeStatus) -> Option<String> {
+    let keyspaces: Vec<&str> = LabelledFigure::PagesMissing.all(node).map(|(name, _)| name).collect();
+    (!keyspaces.is_empty()).then(|| {
+        format!(
+            "{} can't read a collection in keyspace {}, because a page is missing or invalid: delete the key that the \
+             client's error names, or restore a backup",
+            node.name,
+            keyspaces.join(" and in keyspace ")
+        )
+    })
+}
 
 fn indexing(node: &NodeStatus) -> Option<String> {
     nonzero(node, Figure::Indexing)?;
@@ -154,4 +214,20 @@ pub(crate) fn values_lost(node: &NodeStatus) -> Option<String> {
          those that have no other replica",
         node.name
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ClusterHealth, sample};
+
+    #[test]
+    fn damage_degrades_the_cluster_and_is_named_once() {
+        let mut cluster = sample::cluster(3, &[]);
+        for (figure, reason) in [(Figure::Damaged, "runs-damaged"), (Figure::LostValues, "values-lost")] {
+            cluster.statuses[0].as_mut().unwrap().counters.push(figure.entry(1));
+            let found: Vec<_> = cluster.findings().iter().map(|finding| finding.reason).collect();
+            assert_eq!((found, cluster.health()), (vec![reason], ClusterHealth::Degraded));
+        }
+    }
 }
