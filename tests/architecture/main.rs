@@ -120,6 +120,7 @@ const CRATES: &[Crate] = &[
             "commands",
             "serial",
             "resp",
+            "status",
         ],
     ),
 ];

@@ -40,6 +40,7 @@ mod retry;
 mod reuse;
 mod serial;
 mod sessions;
+mod status;
 mod timer;
 mod watches;
 
@@ -77,6 +78,7 @@ use requests::Requests;
 use reuse::Reuse;
 use serial::Serial;
 use sessions::Sessions;
+use status::Probes;
 use watches::Watchers;
 
 /// How often a condition is checked.
@@ -102,6 +104,7 @@ struct Run<'a> {
     serial: Serial,
     ranges: Ranges,
     reuse: Reuse,
+    probes: Probes,
 }
 
 /// Runs a plan.
@@ -177,6 +180,7 @@ impl<'a> Run<'a> {
             serial: Serial::default(),
             ranges: Ranges::default(),
             reuse: Reuse::default(),
+            probes: Probes::default(),
         }
     }
 
@@ -225,6 +229,7 @@ impl<'a> Run<'a> {
             self.run_for(CHECK_INTERVAL);
         }
         self.quiesce();
+        self.probes.stop();
         self.check();
     }
 
@@ -236,7 +241,7 @@ impl<'a> Run<'a> {
             let next = faults
                 .into_iter()
                 .chain(clients)
-                .chain([self.bursts.next_timer(), self.redis.next_timer()])
+                .chain([self.bursts.next_timer(), self.redis.next_timer(), self.probes.next_timer()])
                 .chain([self.serial.next_timer(), self.ranges.next_timer(), self.reuse.next_timer()])
                 .flatten()
                 .min();
@@ -257,6 +262,7 @@ impl<'a> Run<'a> {
             self.serial.advance(&mut self.cx);
             self.ranges.advance(&mut self.cx);
             self.reuse.advance(&mut self.cx);
+            self.probes.advance(&mut self.cx, &self.faults);
             self.cx.report_events();
         }
     }
@@ -304,6 +310,7 @@ impl<'a> Run<'a> {
                 Sender::Redis => self.redis.on_answer(cx, &answer),
                 Sender::Reuse => self.reuse.on_answer(cx, &answer),
                 Sender::Serial => self.serial.on_answer(cx, &answer),
+                Sender::Probes => self.probes.on_answer(cx, &answer),
                 Sender::Ranges => self.on_range(&answer),
             }
         }

@@ -29,6 +29,7 @@ macro_rules! files {
 /// Use cases and the tour.
 pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "aside-cut-off", "aside-dead-member", "aside-late-hint", "aside-lost-deletion", "aside-old-epoch", "aside-slow-repair",
+    "aside-status",
     "backlog-all-disks-full", "backlog-cold-list", "backlog-cut-link", "backlog-due-jobs", "backlog-expired-lock",
     "backlog-far-datacenter", "backlog-finished-jobs", "backlog-full-and-dead", "backlog-idle-workers",
     "backlog-one-full-disk", "backlog-oversized", "backlog-parts", "backlog-parts-crashes", "backlog-parts-rivals",

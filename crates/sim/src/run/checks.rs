@@ -15,7 +15,8 @@ use super::recorder::Key;
 use super::requests::{Intent, Op, READER, WRITER, value};
 use super::sessions::circumstances;
 use super::{
-    Run, absences, conversions, datacenters, erasures, full_disks, full_memory, pairs, ranges, watches,
+    Run, absences, conversions, datacenters, erasures, full_disks, full_memory, pairs, ranges, status,
+    watches,
 };
 use crate::cluster::{Capacity, KeyspaceSpec, ReadRepairPolicy};
 use crate::history::{Event, NodeEventKind, StateTime};
@@ -84,6 +85,7 @@ impl Run<'_> {
         self.cx.keep_last_events();
         erasures::check(self);
         self.restart_all();
+        status::check(&mut self.cx);
         check_overwrites(self);
         self.cx.report_cluster_violations();
         count_points(&mut self.cx);

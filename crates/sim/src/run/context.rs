@@ -72,6 +72,7 @@ pub(super) enum Sender {
     Reuse,
     Serial,
     Ranges,
+    Probes,
 }
 
 /// A request as it was sent.

@@ -43,6 +43,13 @@ const UNANSWERED_MAX: usize = 4;
 const BLOCKED_MAX: usize = 5;
 const BURST_REQUESTS: usize = 40;
 
+/// The requests that read all collections of these clients in full.
+pub(super) fn reads_of_collections(cx: &Context<'_>) -> impl Iterator<Item = RequestBody> {
+    let has_more = cx.plan.has_serial_clients(&[SerialKind::Sets, SerialKind::Streams]);
+    let programs = [Program::read_all()].into_iter().chain(has_more.then(Program::read_sets_and_stream));
+    programs.map(|program| program.body(&cx.cluster))
+}
+
 /// The clients of all steps so far.
 #[derive(Default)]
 pub(super) struct Serial {

@@ -21,6 +21,7 @@ const BUGS: &[(&str, &str)] = &[
     ("aside-old-epoch", "AsideIsAsked"),
     ("aside-old-epoch", "NoFence"),
     ("aside-slow-repair", "PullSurvivesEpoch"),
+    ("aside-status", "OutdatedCounts"),
     ("clock-back-over-a-restart", "ClockGoesBack"),
     ("dc-add", "EmptySetIsMet"),
     ("dc-add", "LocalOfOldSetOnly"),
