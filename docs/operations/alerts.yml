@@ -8,7 +8,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }}: Some partitions have fewer replicas up than the levels of their keyspace need."
+          summary: "{{ $labels.instance }}: Some partitions have fewer replicas that can answer than the levels of their keyspace need."
           action: "Start the missing nodes. Until then clients can use a lower level."
       - alert: QuoratePeerDown
         expr: "quorate_peer_alive == 0"
@@ -18,6 +18,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A member is down, or some nodes can't reach it."
           action: "`kvctl status` shows the cause. If both nodes are up, check the network between them."
+      - alert: QuorateNotFounded
+        expr: "quorate_health_reason{reason=\"not-founded\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The nodes serve as a new cluster, and one of its members has never been seen. If they were emptied, they answer without their data."
+          action: "Start that member. If the cluster had data and the member can't start yet, start the others with --join."
       - alert: QuorateDatacenterUnreachable
         expr: "quorate_health_reason{reason=\"datacenter-unreachable\"} == 1"
         for: 5m
@@ -154,6 +162,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Values can't be read from disk, and no other replica has supplied them."
           action: "Start the other replicas. If there are none, see `kvctl lost list`, and write the keys again or run `kvctl lost give-up`."
+      - alert: QuorateRunsDamaged
+        expr: "quorate_health_reason{reason=\"runs-damaged\"} == 1"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A run on the node's disk is damaged, and is not yet written again."
+          action: "Keep the other replicas running until the node has repaired it, and check the disk. The log line shows the file."
+      - alert: QuorateCheckpointsFail
+        expr: "increase(quorate_checkpoints_failed_total[15m]) > 0"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Checkpoints fail; the log is kept and grows."
+          action: "Check disk space, disk errors, and the permissions of the data directory. The log line shows the file."
+      - alert: QuoratePagesMissing
+        expr: "increase(quorate_serial_pages_missing_total[15m]) > 0"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Requests of a serial keyspace fail, because a page of a collection is missing or invalid."
+          action: "Delete the key that the client's error names, or restore a backup."
       - alert: QuorateMemoryFull
         expr: "quorate_health_reason{reason=\"memory-full\"} == 1"
         for: 1m
@@ -346,14 +378,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A run on disk was corrupt or could not be read; the node repairs it from other replicas."
           action: "The log line shows the file and the partition. Check the disk."
-      - alert: QuorateCheckpointsFail
-        expr: "increase(quorate_checkpoints_failed_total[15m]) > 0"
-        for: 0m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.instance }}: A checkpoint failed; the log is kept and grows."
-          action: "Check disk space and disk errors. The log line shows the file."
       - alert: QuorateErasureFails
         expr: "quorate_erasure_failing == 1"
         for: 1h
