@@ -264,13 +264,13 @@ pub fn replicas_that_do_not_sync_are_detected_by_a_power_cut(settings: &Settings
 }
 
 /// Disks of replicas, whose power can be cut.
-struct Disks {
+pub struct Disks {
     each: Vec<(usize, Ext4)>,
     folder: Folder,
 }
 
 impl Disks {
-    fn make(whose: &[usize]) -> Result<Disks, Failed> {
+    pub fn make(whose: &[usize]) -> Result<Disks, Failed> {
         let mut disks = Disks { each: Vec::new(), folder: Folder::make()? };
         for k in whose {
             let folder = disks.folder.path().join(format!("n{k}"));
@@ -281,14 +281,14 @@ impl Disks {
     }
 
     /// They are where the replicas of `cluster` will have their data.
-    fn hold_data_of(&self, cluster: &mut Cluster) {
+    pub fn hold_data_of(&self, cluster: &mut Cluster) {
         for (k, disk) in &self.each {
             let data_dir = disk.path().join("data");
             cluster.launch(*k).arguments = vec!["--data-dir".into(), data_dir.into()];
         }
     }
 
-    fn cut_and_return(&mut self, nemesis: &mut Nemesis) -> Result<(), Failed> {
+    pub fn cut_and_return(&mut self, nemesis: &mut Nemesis) -> Result<(), Failed> {
         let first = nemesis.chance.below(self.each.len() as u64) as usize;
         self.each.rotate_left(first);
         for (_, disk) in &self.each {
@@ -309,7 +309,7 @@ impl Disks {
         Ok(())
     }
 
-    fn release(self) -> Result<(), Failed> {
+    pub fn release(self) -> Result<(), Failed> {
         self.each.into_iter().try_for_each(|(_, disk)| disk.release())?;
         Ok(self.folder.done()?)
     }

@@ -14,6 +14,7 @@
 //! FAULTS_SECONDS=60 FAULTS_ROUNDS=10 cargo test --release --test faults
 //! FAULTS_PAUSE_SECONDS=30 FAULTS_ROUNDS=20 cargo test --test faults atomic::
 //! FAULTS_PAIRS=1000000 TEST_BINARIES=target/release cargo test --test faults order::
+//! FAULTS_RESTARTS=100 TEST_BINARIES=target/release cargo test --test faults sound_disks::
 //! FAULTS_SEED=7 cargo test --test faults kills::                # random choices follow the seed
 //! ```
 
@@ -35,6 +36,7 @@ mod proxied;
 mod proxy;
 mod runs;
 mod settings;
+mod sound_disks;
 mod topology;
 mod verdict;
 
@@ -81,6 +83,8 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     disks::acknowledged_writes_survive_a_power_cut_of_one_replica,
     disks::acknowledged_writes_survive_a_power_cut_of_all_replicas,
     disks::replicas_that_do_not_sync_are_detected_by_a_power_cut,
+    sound_disks::rolling_restarts_accuse_no_disk,
+    sound_disks::power_cuts_of_all_replicas_accuse_no_disk,
     backup::writes_acknowledged_before_a_backup_survive_the_loss_of_all_disks,
     backup::a_share_without_directory_syncs_and_permissions_takes_a_backup_with_warnings,
     backup::a_full_target_disk_keeps_the_previous_backup_and_the_old_data,

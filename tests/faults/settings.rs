@@ -19,6 +19,8 @@ pub struct Settings {
     pub rate: u64,
     /// Pairs of writes that the cases of `order` judge.
     pub pairs: u64,
+    /// How often the cases of `sound_disks` restart every replica.
+    pub restarts: u64,
     /// The timeout of a request.
     pub timeout: &'static str,
 }
@@ -33,6 +35,7 @@ impl Settings {
             rounds: number("FAULTS_ROUNDS", 1)?,
             rate: number("FAULTS_RATE", 300)?,
             pairs: number("FAULTS_PAIRS", 1_000)?,
+            restarts: number("FAULTS_RESTARTS", 2)?,
             timeout: "1s",
         })
     }
@@ -46,12 +49,12 @@ impl Settings {
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { seed, nemesis, rounds, rate, pairs, .. } = self;
+        let Settings { seed, nemesis, rounds, rate, pairs, restarts, .. } = self;
         let (seconds, pause) = (nemesis.as_secs(), self.pause.as_secs());
         write!(
             f,
             "FAULTS_SEED={seed} FAULTS_SECONDS={seconds} FAULTS_PAUSE_SECONDS={pause} FAULTS_ROUNDS={rounds} FAULTS_RATE={rate} \
-             FAULTS_PAIRS={pairs}"
+             FAULTS_PAIRS={pairs} FAULTS_RESTARTS={restarts}"
         )
     }
 }
