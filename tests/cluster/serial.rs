@@ -2,6 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use quorate_backup::bulk::Transactions;
+use quorate_client::{Options, ScanOptions};
+use quorate_commands::instruction;
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_test_support::connection::Connection;
 use quorate_test_support::http::request;
@@ -218,4 +221,37 @@ fn pipelines_that_exceed_the_queue_of_a_keyspace_together_wait_and_none_is_refus
         });
         redis(&cluster, &[&format!("RPUSH gate{}", " open".repeat(40))]);
     });
+}
+
+#[all_tests::only("long")]
+#[test]
+fn a_request_that_meets_a_missing_page_degrades_the_cluster_and_one_that_reads_cold_pages_does_not() {
+    let mut cluster = start(1);
+    redis(&cluster, &[&format!("RPUSH list {}", numbers(200))]);
+    let client = cluster.client_of(&[1]).expect("connected");
+    let head = cluster.block_on(async {
+        let mut scan = client.scan(ScanOptions::default(), &Options::default());
+        loop {
+            if let Some((_, record)) = scan.next().await.unwrap().unwrap().entries.pop() {
+                break record.value.unwrap();
+            }
+        }
+    });
+    assert_eq!(cluster.terminate(1), Some(0));
+    cluster.spawn(1);
+    redis(&cluster, &["LRANGE list 0 -1"]);
+    assert_eq!(cluster.counter(1, "serial_pages_missing"), Some(0));
+
+    // The head returns without its pages.
+    redis(&cluster, &["FLUSHDB"]);
+    let restore = Transactions::new(&cluster.client_of(&[1]).expect("connected"), None, Options::default());
+    cluster.block_on(restore.run(&[instruction([b"KV.LOAD", &b"list"[..], &head, b"0"])])).unwrap();
+    let reply = Connection::to(&cluster.at(7379), None).redis("LRANGE list 0 -1").unwrap();
+    assert!(reply.starts_with("-ERR a page of the key 'list' is missing"), "{reply}");
+    cluster.await_eq(|| cluster.counter(1, "serial_pages_missing"), &Some(1));
+    let status = cluster.attempt("status --exit-code");
+    assert!(
+        status.code == 9 && status.stdout.contains("n1 can't read a collection in keyspace default"),
+        "{status:?}"
+    );
 }
