@@ -182,9 +182,7 @@ impl Error {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the log is corrupt: {path}, byte {offset}, after LSN {after_lsn}: {proof}. Nothing was overwritten or cut. \
-     Restore this file from a backup, or move the directory aside and start empty: of a replica, only if all that \
-     it held is then read from the others (a node of Quorate: `kvctl repair`). A `verify` of the log shows what is \
-     readable"
+     A `verify` of the log shows what is readable"
 )]
 #[non_exhaustive]
 pub struct Corruption {

@@ -104,7 +104,13 @@ impl Layout {
 
     /// Reads every header and checks the chain.
     pub(crate) fn of(io: &dyn Io, dir: &Path) -> Result<Self, Error> {
+        Self::starting_at(io, dir, 0)
+    }
+
+    /// The same without the segments before the one with the index `first`.
+    pub(crate) fn starting_at(io: &dyn Io, dir: &Path, first: u64) -> Result<Self, Error> {
         let mut layout = Self::list(io, dir)?;
+        layout.indices.retain(|index| *index >= first);
         if let Some(gap) = layout.indices.windows(2).find(|pair| pair[1] != pair[0] + 1) {
             let segment = gap[0] + 1;
             return Err(Error::Missing { dir: dir.to_owned(), segment, reason: MissingProof::Gap });
@@ -148,8 +154,18 @@ impl Layout {
 
     /// Finds the end of the newest segment, and checks that a crash can explain it.
     pub(crate) fn tail(&self, io: &dyn Io, dir: &Path) -> Result<Option<Tail>, Error> {
+        self.tail_from(io, dir, None)
+    }
+
+    /// The same, but with a `start` it does not read the frames before that.
+    pub(crate) fn tail_from(
+        &self,
+        io: &dyn Io,
+        dir: &Path,
+        start: Option<Position>,
+    ) -> Result<Option<Tail>, Error> {
         let Some(newest) = self.segments.last() else { return Ok(None) };
-        let tail = Tail::of(io, newest)?;
+        let tail = Tail::of(io, newest, start)?;
         let next = newest.header.index + 1;
         let succeeded = self.headerless.is_some() || self.new.contains(&next);
         if tail.sealed && !succeeded {
@@ -263,12 +279,14 @@ impl Tail {
     }
 
     /// Reads the newest segment to its end.
-    pub(crate) fn of(io: &dyn Io, segment: &Segment) -> Result<Self, Error> {
+    fn of(io: &dyn Io, segment: &Segment, start: Option<Position>) -> Result<Self, Error> {
         let mut scanner = segment.scanner(io)?;
-        let last = segment.header.previous.last_lsn;
-        let crc = segment.header.crc();
-        let lasting = (scanner.offset, crc);
-        let mut tail = Self { last_lsn: last, chain_crc: crc, lasting, confirmed: last, ..Self::default() };
+        let Position { offset, last_lsn, chain_crc } =
+            start.unwrap_or_else(|| Position::first(&segment.header));
+        scanner.offset = offset;
+        let (lasting, positions) = ((offset, chain_crc), Vec::from_iter(start));
+        let mut tail =
+            Self { last_lsn, chain_crc, lasting, confirmed: last_lsn, positions, ..Self::default() };
         loop {
             tail.read_frames(&mut scanner)?;
             let Err(fault) = tail.check_remainder(&mut scanner, segment) else { return Ok(tail) };

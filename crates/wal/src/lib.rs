@@ -138,6 +138,7 @@ mod replay;
 mod scan;
 mod segment;
 mod space;
+mod spent;
 mod staging;
 mod stats;
 mod sync;

@@ -84,6 +84,7 @@ pub struct Options {
     pub(crate) maintenance: Maintenance,
     pub(crate) recovery: RecoveryMode,
     pub(crate) at_least: Lsn,
+    pub(crate) spent: Lsn,
     pub(crate) listener: Listener,
     pub(crate) space: SpaceReclaimer,
 }
@@ -115,6 +116,7 @@ impl Options {
             maintenance: Maintenance::Thread,
             recovery: RecoveryMode::Strict,
             at_least: Lsn::ZERO,
+            spent: Lsn::ZERO,
             listener: Listener::default(),
             space: SpaceReclaimer::default(),
         }
@@ -175,6 +177,14 @@ impl Options {
     #[must_use]
     pub fn at_least(self, lsn: Lsn) -> Self {
         Self { at_least: lsn, ..self }
+    }
+
+    /// Declares that the records up to `lsn` are in a durable checkpoint, and will not be replayed. Damage that provably concerns
+    /// only these is passed over, and shown by [`Recovery::skipped_damage`](crate::Recovery::skipped_damage). If the chain of
+    /// segments is broken there, the spent segments are renamed to `*.damaged`. Default: every record is needed.
+    #[must_use]
+    pub fn spent_through(self, lsn: Lsn) -> Self {
+        Self { spent: lsn, ..self }
     }
 
     /// Receives the log's events. Default: none. A bare [`Machine`](crate::Machine) calls no hooks.

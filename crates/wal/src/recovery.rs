@@ -27,6 +27,7 @@ use crate::replay::{Replay, ReplayAhead, Span};
 use crate::scan::{Position, Window};
 use crate::segment::{Begun, FileRole, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::space::{self, SpaceReclaimer};
+use crate::spent::Spent;
 use crate::task::{fill_zero, fix_size};
 use crate::{Error, LogId, Lsn, Options};
 
@@ -60,6 +61,7 @@ pub struct Recovery {
     spans: Vec<Span>,
     tail: TailState,
     copied: u64,
+    skipped_damage: Option<Error>,
 }
 
 impl Recovery {
@@ -88,6 +90,11 @@ impl Recovery {
     /// Records that no later write confirmed, and that were therefore copied into the new segment.
     pub fn copied_records(&self) -> u64 {
         self.copied
+    }
+
+    /// The first damage that opening has passed over because of [`Options::spent_through`].
+    pub fn skipped_damage(&self) -> Option<&Error> {
+        self.skipped_damage.as_ref()
     }
 
     /// The records from `from` on ([`Lsn::ZERO`]: from the first ever). Replay before you
@@ -154,15 +161,17 @@ impl Recovery {
 pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Vec<u64>, Recovery), Error> {
     let dir = &*options.dir;
     sync_segments(&**io, dir)?;
-    let mut layout = Layout::of(&**io, dir)?;
-    let tail = layout.tail(&**io, dir)?;
+    let mut spent = Spent::new(&**io, options);
+    let mut layout = spent.layout()?;
+    let tail = spent.tail(&layout)?;
     options.check_reach(tail.as_ref().map_or(Lsn::ZERO, |tail| tail.last_lsn))?;
+    spent.set_aside()?;
     mutant!(GoesOnInTheTornSegment => if let Some(tail) = tail.as_ref().filter(|t| !t.sealed && t.last_lsn > Lsn::ZERO) {
         let Segment { path, header, .. } = &layout.segments[layout.segments.len() - 1];
         let file = io.open(path, OpenMode::ReadWrite).map_err(Error::io("open", path))?;
         let active = Active { header: *header, file, offset: tail.end, chain_crc: tail.chain_crc };
         let spans = layout.spans(tail.end, tail.last_lsn, tail.chain_crc);
-        return Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail: tail.state(), copied: 0 }));
+        return Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail: tail.state(), copied: 0, skipped_damage: None }));
     });
     let plan = match (layout.segments.last(), &tail) {
         (Some(newest), Some(tail)) if tail.is_empty(newest) => Plan::instead_of(newest),
@@ -180,9 +189,14 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
     if let (Some(tail), [.., scanned, _]) = (&tail, &mut spans[..]) {
         scanned.positions.clone_from(&tail.positions);
     }
+    spent.skip_in(&layout, &mut spans)?;
     let tail = tail.map_or(TailState::Created, |tail| tail.state());
     let copied = last_lsn.get() - plan.previous.last_lsn.get();
-    Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail, copied }))
+    Ok((
+        active,
+        layout.free,
+        Recovery { io: Arc::clone(io), spans, tail, copied, skipped_damage: spent.damage },
+    ))
 }
 
 /// Takes the directory's exclusive lock.

@@ -177,11 +177,16 @@ impl Position {
     /// The last of `known` that has no record after `lsn` before it; else the start of the segment.
     pub(crate) fn at_most(lsn: Lsn, known: &[Self], header: &SegmentHeader) -> Self {
         let before = &known[..known.partition_point(|position| position.last_lsn <= lsn)];
-        before.last().copied().unwrap_or(Self {
+        before.last().copied().unwrap_or_else(|| Self::first(header))
+    }
+
+    /// The start of a segment.
+    pub(crate) fn first(header: &SegmentHeader) -> Self {
+        Self {
             offset: SEGMENT_HEADER_BYTES as u64,
             last_lsn: header.previous.last_lsn,
             chain_crc: header.crc(),
-        })
+        }
     }
 }
 

@@ -253,9 +253,7 @@ fn a_corrupt_log_names_file_and_offset_and_says_what_to_do() {
     assert_eq!(
         error.to_string(),
         "the log is corrupt: /log/0000000001.seg, byte 128, after LSN 0: unreadable, but the intact frame at byte 176 \
-         proves that LSN 1 was durable. Nothing was overwritten or cut. Restore this file from a backup, or move \
-         the directory aside and start empty: of a replica, only if all that it held is then read from the others (a \
-         node of Quorate: `kvctl repair`). A `verify` of the log shows what is readable"
+         proves that LSN 1 was durable. Nothing was overwritten or cut. A `verify` of the log shows what is readable"
     );
 }
 

@@ -31,6 +31,7 @@ mod rotation;
 mod rotten;
 mod shown;
 mod shrinking;
+mod spent;
 mod stepped;
 mod stopping;
 mod strange_bytes;
