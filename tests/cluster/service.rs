@@ -139,3 +139,19 @@ fn a_rolling_restart_behind_a_balancer_that_checks_each_second_fails_no_request(
     assert_eq!(failed.first(), None, "{} failed, {written} written", failed.len());
     assert!(written > 0);
 }
+
+#[test]
+fn the_unit_restarts_after_exit_code_12_with_growing_pauses() {
+    let unit = include_str!("../../packaging/quorate.service").replace("\\\n", " ").replace("$$", "$");
+    assert!(unit.contains("\nRestartPreventExitStatus=2 11\n"));
+    let script = unit.lines().find_map(|line| line.strip_prefix("ExecStopPost=-/bin/sh -c ")).unwrap();
+    let (script, dir) = (script.trim_matches('\'').replace("sleep", "echo"), tempfile::tempdir().unwrap());
+    let pause_after = |code: u8| {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &script]).env("EXIT_STATUS", code.to_string()).env("RUNTIME_DIRECTORY", dir.path());
+        String::from_utf8(shell.output().unwrap().stdout).unwrap().trim().to_owned()
+    };
+    assert_eq!([12, 12, 3, 12, 12, 12, 12, 0].map(pause_after), ["0", "2", "", "6", "14", "30", "30", ""]);
+    std::fs::File::open(dir.path().join("pause")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(pause_after(12), "0");
+}
