@@ -98,6 +98,12 @@ impl Failure {
                 (CONFIG, NOTHING_STARTED, "create its directory, writable for this user")
             }
             StartError::Disk(error) => return Failure::disk(error),
+            StartError::NotRefilled { .. } => (
+                DAMAGED,
+                "nothing was started, nothing was moved or overwritten",
+                "remove that obstacle and start again; otherwise restore a backup, or move the data directory aside and start with \
+                 --join, which loses what only this node has",
+            ),
             StartError::Join(ref error) => join_remedy(error),
             StartError::Topology { .. } => (
                 DAMAGED,
@@ -124,6 +130,11 @@ impl Failure {
             E::Io { source, .. } | E::Wal(quorate_wal::Error::Io { source, .. }) => {
                 (DIRECTORY, io_remedy(source))
             }
+            _ if error.is_damage() => (
+                DAMAGED,
+                "check the disk, then start with refill = true in [repair], or KV__REPAIR__REFILL=true: the node keeps these files \
+                 and copies its data from the other replicas, if they have it all. Without other replicas, restore a backup",
+            ),
             _ => (DAMAGED, "as above; `kvctl wal verify` on the directory shows what can be read"),
         };
         Failure { code, error: error.into(), state: "nothing was started, nothing was overwritten", remedy }

@@ -108,7 +108,9 @@ fn refuses_to_start_and_touches_nothing(cluster: &Cluster, file: &Path, rotten: 
 
 #[test]
 fn corrupt_acknowledged_data_in_the_log_stops_the_start_with_file_and_offset() {
-    let mut cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
+    // After a checkpoint, the start would not need these records.
+    let more = "[checkpoint]\ncheckpoint_interval = \"1h\"\n";
+    let mut cluster = Cluster::start(&Spec { nodes: 1, n: 1, more, ..Spec::default() });
     for i in 0..50 {
         cluster.put(1, &format!("key-{i}"), "value", Level::One).expect("written");
     }

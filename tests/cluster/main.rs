@@ -8,6 +8,7 @@ mod cache;
 mod clocks;
 mod concurrency;
 mod configs;
+mod damage;
 mod dashboard;
 mod deleting;
 mod emptied;

@@ -19,7 +19,7 @@ fn start(nodes: usize) -> Cluster {
 }
 
 /// A text that LZ4 does not compress.
-fn value(number: usize, bytes: usize) -> String {
+pub(crate) fn value(number: usize, bytes: usize) -> String {
     let mut random = SplitMix::new(number as u64);
     (0..bytes / 16).map(|_| format!("{:016x}", random.below(u64::MAX))).collect::<Vec<_>>().concat()
 }

@@ -67,6 +67,7 @@ mod partitions;
 mod placement;
 mod planning;
 mod progress;
+mod refill;
 mod replica_sets;
 mod rings;
 mod saved;
@@ -81,6 +82,8 @@ pub use lineage::LineageGuard;
 pub use partitions::PartitionSet;
 pub use placement::Placement;
 pub use quorate_wire::Step;
+#[doc(hidden)]
+pub use refill::{CopyState, RefillObstacle, RefillSource, decide_refill};
 pub use replica_sets::ReplicaSets;
 pub use saved::{Contacts, KnownContact, Saved};
 pub use topology::{Datacenter, EPOCH_FIRST, Founder, Topology};

@@ -25,6 +25,12 @@ pub(crate) enum Mutant {
     AdmittedUnnoticed,
     /// Requests sent by an older topology are served.
     OlderServed,
+    /// A damaged node empties itself although another replica is incomplete.
+    RefillBesideIncompletePeer,
+    /// It does so although the other replicas need not have all acknowledged writes.
+    RefillOfOnlyCopy,
+    /// It starts again with a topology that is not founded, so that the founding counts its empty disk as complete.
+    RefillFounds,
 }
 
 /// The simulator plants some of them too.

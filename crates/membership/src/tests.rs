@@ -9,6 +9,7 @@ mod lineages;
 mod moves;
 mod planning;
 mod rebalancing;
+mod refill;
 mod saving;
 mod steps;
 mod validation;

@@ -98,6 +98,15 @@ pub enum StartError {
     /// A thread or its runtime could not be started.
     #[error("can't start a thread")]
     Thread(#[source] io::Error),
+    /// The data directory is damaged, and `refill` is on, but one of its conditions does not hold.
+    #[error("{damage}. A refill is not possible: {obstacle}")]
+    #[non_exhaustive]
+    NotRefilled {
+        /// What is wrong with the directory.
+        damage: Box<DiskError>,
+        /// The condition that does not hold.
+        obstacle: String,
+    },
 }
 
 /// Why a node can't take part in a cluster.

@@ -10,14 +10,17 @@
 //!    (`store/loading.rs`, `node/loading.rs`).
 //! 6. Meanwhile it reads the hint logs, and sets damaged ones aside. It reports that it has started only when they are read.
 //!
+//! If damage stops these steps and `refill` is on, the node may move its data aside and begin again (`start/refill.rs`).
+//!
 //! Invariant: a start that fails leaves no thread behind. In the data directory only the generation may have changed,
-//! unless it fails on the hint logs: they are read while the node already serves.
+//! unless a refill has begun, or it fails on the hint logs: they are read while the node already serves.
 
 mod differences;
 mod exposure;
 mod join;
 mod linking;
 pub(crate) mod process;
+mod refill;
 mod reload;
 pub(crate) mod replica;
 mod retry;
@@ -42,7 +45,8 @@ use quorate_store::disk::{
 use quorate_store::internal::Eraser;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wal::Io;
-use tracing::{info, warn};
+use quorate_wire::ClusterReport;
+use tracing::{error, info, warn};
 
 use crate::config::Config;
 use crate::config::address::is_hidden;
@@ -70,6 +74,7 @@ use crate::start::retry::StartRetry;
 use crate::start::setup::NodeSetup;
 use crate::start::shard_thread::ShardThread;
 use crate::state::clock::wall_ms;
+use crate::state::data_dir::{DataDir, LOAD_FAILED};
 use crate::state::node_info::NodeInfo;
 use crate::state::peer_protocols::PeerProtocols;
 use crate::state::security::Security;
@@ -134,6 +139,32 @@ fn security(config: &Config, setup: &NodeSetup, exposed: Vec<Exposed>) -> Result
     Ok(Arc::new(Security::new(policy, audit, counters)))
 }
 
+/// What answers clients and health checks until the node serves.
+struct EarlyListeners {
+    /// A failure is reported later, because a problem with the data directory may explain it.
+    listeners: Result<BoundListeners, StartError>,
+    security: Arc<Security>,
+    recovering: Option<ListenerThread>,
+}
+
+impl EarlyListeners {
+    fn open(
+        config: &Config,
+        setup: &NodeSetup,
+        attempts: &mut StartRetry,
+    ) -> Result<EarlyListeners, StartError> {
+        let listeners = attempts.retry(|| BoundListeners::bind(setup));
+        let security =
+            security(config, setup, listeners.iter().flat_map(|bound| bound.exposed(&setup.name)).collect())?;
+        let recovering = listeners
+            .as_ref()
+            .ok()
+            .map(|listeners| listeners.recovering(&setup.name, &security))
+            .transpose()?;
+        Ok(EarlyListeners { listeners, security, recovering })
+    }
+}
+
 /// What all steps of a start need.
 struct Starter<'a> {
     config: &'a Config,
@@ -151,19 +182,32 @@ impl Replica {
         options: &StartOptions,
         io: &Arc<dyn Io>,
     ) -> Result<Replica, StartError> {
+        let failure = match Replica::start_once(config, node, options, io, None) {
+            Err(failure) if config.private.repair.refill => failure,
+            result => return result,
+        };
+        let setup = NodeSetup::new(config, node, options)?;
+        let damage = refill::damage_of(failure, &**io)?;
+        let report = {
+            let early = EarlyListeners::open(config, &setup, &mut StartRetry::new())?;
+            let _bound = early.listeners?;
+            refill::empty_directory(config, &setup, &**io, &early.security, damage)?
+        };
+        Replica::start_once(config, node, options, io, report)
+    }
+
+    /// `refill_report` has the addresses of the members, which a directory that was just emptied lacks.
+    fn start_once(
+        config: &Config,
+        node: &str,
+        options: &StartOptions,
+        io: &Arc<dyn Io>,
+        refill_report: Option<Box<ClusterReport>>,
+    ) -> Result<Replica, StartError> {
         let setup = NodeSetup::new(config, node, options)?;
         let mut attempts = StartRetry::new();
-        let listeners = attempts.retry(|| BoundListeners::bind(&setup));
-        let security = security(
-            config,
-            &setup,
-            listeners.iter().flat_map(|bound| bound.exposed(&setup.name)).collect(),
-        )?;
-        let recovering = listeners
-            .as_ref()
-            .ok()
-            .map(|listeners| listeners.recovering(&setup.name, &security))
-            .transpose()?;
+        let EarlyListeners { listeners, security, recovering } =
+            EarlyListeners::open(config, &setup, &mut attempts)?;
         let (Membership { cluster_name, initial, report }, listeners) =
             match join::known(config, &setup, &**io)? {
                 Some(known) => (known, listeners),
@@ -198,7 +242,7 @@ impl Replica {
         state.events.publish(&NodeEvent::Started);
         state.first_dials.more(1);
         let clients = state.first_dials.pending();
-        if let Some(report) = report {
+        if let Some(report) = report.or(refill_report) {
             seed::deliver(&state, report);
         }
         starter.listen(&mut replica, resp)?;
@@ -278,10 +322,7 @@ impl Starter<'_> {
             );
         }
         opened.checkpoints.set_options(settings::runs(config));
-        let catalog = opened.checkpoints.catalog();
-        if catalog.records() <= LOADED_AT_ONCE.0 && catalog.bytes() <= LOADED_AT_ONCE.1 {
-            opened.stores.iter_mut().try_for_each(Store::finish_fetches)?;
-        }
+        self.load_early(&mut opened)?;
         let report = &opened.report;
         info!(
             node = setup.name,
@@ -304,6 +345,20 @@ impl Starter<'_> {
                     source,
                 })?;
         Ok((opened, if config.has_keyspace_entries() { agreement } else { agreement.without_edits() }))
+    }
+
+    /// Loads all partitions before the node serves, if they are small, or if the last start could not load one of them.
+    fn load_early(&self, opened: &mut Opened) -> Result<(), StartError> {
+        let (catalog, note) = (opened.checkpoints.catalog(), self.setup.data_dir.join(LOAD_FAILED));
+        let has_failed = self.io.read(&note, 0).is_ok();
+        if has_failed || (catalog.records() <= LOADED_AT_ONCE.0 && catalog.bytes() <= LOADED_AT_ONCE.1) {
+            opened.stores.iter_mut().try_for_each(Store::finish_fetches)?;
+        }
+        if has_failed {
+            // If the note stays, the next start is only slower.
+            let _ = self.io.remove(&note);
+        }
+        Ok(())
     }
 
     /// Such a node starts, but the others never reach it.
@@ -342,17 +397,24 @@ impl Starter<'_> {
         };
         let shards: Vec<Shard> = opened.stores.drain(..).enumerate().map(shard).collect();
         let guard = agreement.lineage_guard(identity.node, &identity.name);
+        let owner = settings::identity(config, setup.node, &setup.name);
+        let saved = opened.topology.clone().expect("the options have a default");
         let mut info = NodeInfo::new(
             config,
             shards[0].active_topology().clone(),
             opened.wal.clone(),
             Arc::clone(space),
             guard,
+            DataDir::new(Arc::clone(self.io), &setup.data_dir, owner, saved),
         );
         info.started_empty = started_empty;
         info.checkpointed(opened.checkpoints.manifest());
         let state = NodeState::new(identity, count, info, security, options.give_back);
         state.descriptors.warn_if_fewer_than(config.resp.connections_max);
+        for damage in opened.checkpoints.skipped_damage() {
+            state.storage.on_damage();
+            error!(%damage, "the start has skipped damaged bytes that it does not need, and no data is lost. Check the disk");
+        }
         (Arc::new(state), shards)
     }
 
@@ -383,8 +445,8 @@ impl Starter<'_> {
         let (thread, hints, opening) = HintThread::start(state, self.io, &self.setup.data_dir)?;
         threads.others.push(("the hint thread", thread));
         let (topology, states) = mpsc::channel();
-        let (node, io, dir) = (Arc::clone(state), Arc::clone(self.io), self.setup.data_dir.clone());
-        let save = move || topology::save_all(&node, &*io, &dir, &states);
+        let node = Arc::clone(state);
+        let save = move || topology::save_all(&node, &states);
         threads.others.push(("the topology thread", state.spawn("topology", save)?));
         let (io, dir, erasures) = (Arc::clone(self.io), &self.setup.data_dir, &state.storage.erasures);
         let eraser = Eraser::open(io, dir, state.identity.node, state.clock.now(), erasures);

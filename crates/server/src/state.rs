@@ -5,6 +5,7 @@ mod client_limits;
 pub(crate) mod client_memory;
 pub(crate) mod clock;
 pub(crate) mod counters;
+pub(crate) mod data_dir;
 pub(crate) mod descriptors;
 pub(crate) mod disk_space;
 pub(crate) mod events;

@@ -10,7 +10,7 @@
 //! Invariant: after an I/O error, a value's run stays until it can be read or replaced. The exception is a write that needs the
 //! value, and holds up all later writes: it waits only for some seconds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use quorate_types::{BucketId, KeyspaceId, PageStart, RecordRef, Token, value_hash};
@@ -29,6 +29,8 @@ const PART_BYTES_MAX: usize = 1 << 20;
 const PART_SLICES: usize = 2;
 /// One part follows the other at once while the changes are smaller than this, and than half of their limit.
 const CHANGES_BYTES_MAX: usize = 8 << 20;
+/// Most buckets that are rewritten after one call of [`Store::check_damage`].
+const BUCKETS_MAX: usize = 64;
 
 /// A record whose value can't be read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +65,8 @@ pub(crate) struct DamageState {
     is_fetching: bool,
     /// The bucket whose rewrite was tried last.
     last: Option<BucketId>,
+    /// The buckets whose rewrites follow that one without a pause.
+    next: VecDeque<BucketId>,
 }
 
 impl DamageState {
@@ -169,7 +173,7 @@ impl Store {
         }
     }
 
-    /// Continues to rewrite one damaged bucket, if there is one, and retries the fetches of writes. Call it a few times a second.
+    /// Continues to rewrite the damaged buckets, and retries the fetches of writes. Call it a few times a second.
     pub fn check_damage(&mut self) {
         self.fetches.resume();
         let mut lost = std::mem::take(&mut self.damage.lost);
@@ -183,8 +187,17 @@ impl Store {
                 && self.is_loaded(bucket.partition)
                 && !matches!(self.damage.rewrites.get(bucket), Some((_, Rewrite::EndsIn(_))))
         });
-        let next = damaged.iter().find(|bucket| Some(**bucket) > self.damage.last).or(damaged.first());
-        if let Some(&bucket) = next.filter(|_| !self.damage.is_fetching && !self.needs_checkpoint()) {
+        let (later, earlier): (Vec<_>, Vec<_>) =
+            damaged.into_iter().partition(|bucket| Some(*bucket) > self.damage.last);
+        self.damage.next = later.into_iter().chain(earlier).take(BUCKETS_MAX).collect();
+        self.rewrite_next();
+    }
+
+    fn rewrite_next(&mut self) {
+        if !self.damage.is_fetching
+            && !self.needs_checkpoint()
+            && let Some(bucket) = self.damage.next.pop_front()
+        {
             let begun = (self.runs.checkpoint(), Rewrite::Continues(PageStart::First));
             self.damage.rewrites.entry(bucket).or_insert(begun);
             self.fetch_part(bucket);
@@ -244,7 +257,11 @@ impl Store {
         if bytes < CHANGES_BYTES_MAX.min(self.limits().changes_bytes_max / 2)
             && !self.exceeds_disk_room(2 * bytes)
         {
-            self.fetch_part(bucket);
+            if is_last {
+                self.rewrite_next();
+            } else {
+                self.fetch_part(bucket);
+            }
         }
     }
 }

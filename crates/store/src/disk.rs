@@ -11,6 +11,7 @@
 //! checkpoints/N-S.part   a full image of release 0.1.0, until it is turned into runs
 //! hints/NODE/            hints kept for another node, each a log
 //! hints/NODE.damaged/    the last such log that could not be read
+//! replaced-TIME/         the data from before a restore or a refill
 //! reserve                space freed when the disk is full
 //! ```
 //!
@@ -36,6 +37,7 @@ mod reserve;
 mod run;
 mod runs;
 mod scrub;
+pub(crate) mod small_files;
 pub mod snapshot;
 mod space;
 mod starts;

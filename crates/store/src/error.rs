@@ -13,10 +13,6 @@ use thiserror::Error;
 use crate::disk::Identity;
 use crate::log::EntryInvalid;
 
-/// The last resort for a damaged data directory.
-const START_EMPTY: &str =
-    "start this node empty: it copies its keys from other replicas, and they answer reads until then";
-
 /// An error of the data directory.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
@@ -56,10 +52,7 @@ pub enum DiskError {
         expected: Box<Identity>,
     },
     /// The directory has data, but a required file is missing. Nothing was changed.
-    #[error(
-        "{path} is missing, but {proof} exists, so this is not a new directory. Nothing was changed. Put the file back \
-         from a backup, or move the directory aside and {START_EMPTY}"
-    )]
+    #[error("{path} is missing, but {proof} exists, so this is not a new directory. Nothing was changed")]
     Lost {
         /// The file that must exist.
         path: PathBuf,
@@ -67,10 +60,7 @@ pub enum DiskError {
         proof: PathBuf,
     },
     /// Bytes that were durable do not read back as they were written. Nothing was overwritten.
-    #[error(
-        "{path} is corrupt at byte {offset}: {damage}. Nothing was overwritten. Put the file back from a backup, or \
-         move the directory aside and {START_EMPTY}"
-    )]
+    #[error("{path} is corrupt at byte {offset}: {damage}. Nothing was overwritten")]
     Corrupt {
         /// The damaged file.
         path: PathBuf,
@@ -94,8 +84,7 @@ pub enum DiskError {
     },
     /// The log is not the one that the manifest was written for. Nothing was overwritten.
     #[error(
-        "the log in {dir} has id {found}, the manifest belongs to log {expected}: put back the log that belongs to \
-         it, or move the data directory aside and {START_EMPTY}; nothing was overwritten"
+        "the log in {dir} has id {found}, the manifest belongs to log {expected}; nothing was overwritten"
     )]
     OtherLog {
         /// The log's directory.
@@ -108,8 +97,7 @@ pub enum DiskError {
     /// The log ends before the point that the checkpoint was taken at. Nothing was overwritten.
     #[error(
         "the log in {dir} ends at LSN {last}, below the checkpoint's replay point {replay_point}: it lost its end or \
-         is an older copy. Nothing was changed. If that was a read error of the disk, the next start succeeds; else put \
-         back the log that belongs to the checkpoint, or move the data directory aside and {START_EMPTY}"
+         is an older copy. Nothing was changed. If that was a read error of the disk, the next start succeeds"
     )]
     LogBehind {
         /// The log's directory.
@@ -174,6 +162,14 @@ pub enum DiskError {
         /// The hint's size.
         hint_bytes: u64,
     },
+    /// The node ended while it moved its damaged data aside. Nothing was deleted.
+    #[error(
+        "a refill was interrupted, and has left a part of the damaged data in {path}. Nothing was deleted"
+    )]
+    RefillInterrupted {
+        /// The directory with the files that were moved.
+        path: PathBuf,
+    },
 }
 
 impl DiskError {
@@ -188,6 +184,25 @@ impl DiskError {
 
     pub(crate) fn entry(dir: &Path, lsn: Lsn) -> impl FnOnce(EntryInvalid) -> DiskError {
         move |source| DiskError::Entry { dir: dir.into(), lsn, source }
+    }
+
+    /// Whether a file is corrupt or missing. A file of a newer release is no damage, and neither is a failed system call.
+    pub fn is_damage(&self) -> bool {
+        use quorate_wal::{Error as Log, Foreign};
+        matches!(
+            self,
+            DiskError::Lost { .. }
+                | DiskError::Corrupt { .. }
+                | DiskError::OtherLog { .. }
+                | DiskError::LogBehind { .. }
+                | DiskError::RefillInterrupted { .. }
+                | DiskError::Wal(
+                    Log::Corrupt(_)
+                        | Log::Missing { .. }
+                        | Log::Recycled { .. }
+                        | Log::Foreign { reason: Foreign::Log, .. }
+                )
+        )
     }
 
     /// Whether it failed only because the disk is full.

@@ -143,6 +143,8 @@ pub use scan::ScanBudget;
 pub mod internal {
     pub use crate::disk::erasure::{ErasureStep, RunErasure};
     pub use crate::disk::protocols::{KnownPeer, publish_protocols, read_protocols};
+    pub use crate::disk::small_files::SmallFile;
+    pub use crate::disk::snapshot::refill::{Refill, replaced_dirs};
     pub use crate::eviction::{CacheUsage, SampledRecord};
     pub use crate::keys::ListedValues;
     pub use crate::maintenance::{

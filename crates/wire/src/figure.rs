@@ -96,7 +96,10 @@ quorate_types::labels! {
     CaWarningSecondsLeft = "ca_warning_seconds_left",
     AllowUnnamedPeers = "allow_unnamed_peers",
     ReloadFailing = "reload_failing",
-    AuditLinesLost = "audit_lines_lost"
+    AuditLinesLost = "audit_lines_lost",
+
+    // For a peer that wants to refill
+    CopiesComplete = "copies_complete"
 }
 
 quorate_types::labels! {
@@ -137,7 +140,10 @@ quorate_types::labels! {
     ReplicationLagMs = "replication_lag_ms:",
     ShardStalledSeconds = "shard_stalled_seconds:",
     KeyRequestsLatencyBucket = "key_requests_latency_bucket_",
-    Version = "version:"
+    Version = "version:",
+
+    // By directory
+    ReplacedData = "replaced_data:"
 }
 
 impl Figure {

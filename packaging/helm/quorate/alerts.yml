@@ -114,6 +114,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The node refuses writes and answers reads: its disk is full, or the log could not be written or synced."
           action: "Free disk space, or delete keys, keyspaces or snapshots: writes are then accepted again. After a disk error, repair the disk and restart the node."
+      - alert: QuorateReplacedData
+        expr: "quorate_health_reason{reason=\"replaced-data\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node keeps its data from before a refill or a restore. That takes disk space, and prevents another refill."
+          action: "After a refill, check the disk. When the cluster is healthy, remove `replaced-TIME` from the data directory."
       - alert: QuorateIndexing
         expr: "quorate_health_reason{reason=\"indexing\"} == 1"
         for: 30m

@@ -134,6 +134,7 @@ repair:
   "background_bytes_per_second": {default: "32MiB", range: ["64KiB", "1TiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "purge_delay": {default: "30s", range: ["1s", "1d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "set_aside_after": {default: "10m", range: ["0s", "30d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
+  "refill": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
 log:
   "filter": {default: "info", expected: "a string", pattern: '[ -~]*'}
   "format": {default: "text", expected: "\"text\" or \"json\"", pattern: '(?i)text|json'}

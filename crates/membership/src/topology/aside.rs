@@ -52,7 +52,12 @@ impl Topology {
     }
 
     /// Whether the replicas other than `node` have every write that the keyspace promises to keep.
-    fn do_others_suffice(&self, keyspace: Placement<'_>, partition: PartitionId, node: NodeId) -> bool {
+    pub(crate) fn do_others_suffice(
+        &self,
+        keyspace: Placement<'_>,
+        partition: PartitionId,
+        node: NodeId,
+    ) -> bool {
         if keyspace.entry.was_sloppy || keyspace.policy().has_siblings() {
             return false;
         }

@@ -550,6 +550,9 @@ section! {
         /// When a member is silent for this long, and deleted keys take a quarter of the memory that other keys leave, the others
         /// purge without it in keyspaces that allow that. At a third, purge_delay is enough. "0s" on all nodes forbids it.
         set_aside_after: Duration = secs(600), secs(0) => secs(30 * 86_400); [private, reloadable]
+        /// Whether a node that can't start because of damaged files moves them to replaced-TIME in its data directory, and copies
+        /// its data from the other replicas. It does so only if it finds all of them complete within join_timeout.
+        refill: bool = false; [private]
     }
 }
 

@@ -4,10 +4,12 @@
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use quorate_store::DiskError;
 use quorate_store::disk::{Checkpoints, Merger, RunDamage, lock_checkpoints};
-use quorate_store::internal::{Compactor, CompactorEvent, Eraser};
+use quorate_store::internal::{Compactor, CompactorEvent, Eraser, SmallFile};
+use quorate_types::Mono;
 use tracing::{error, info, warn};
 
 use super::checkpoints::announce_runs;
@@ -17,6 +19,10 @@ use crate::state::clock::wall_ms;
 
 #[cfg(target_os = "linux")]
 const NICENESS: i32 = 5;
+/// How often the small files are checked, unless `scrub_interval` asks for more. Only a running node can repair them.
+const SMALL_FILES_EVERY: Duration = Duration::from_mins(1);
+/// Most damaged places that are logged between two such checks. One bad block of a disk can span hundreds of partitions.
+const DAMAGE_LINES_MAX: usize = 20;
 
 pub(super) struct MergeThread {
     state: Arc<NodeState>,
@@ -24,6 +30,9 @@ pub(super) struct MergeThread {
     compactor: Compactor,
     /// Whether the last failure that was logged was a full disk.
     last_failure: Option<bool>,
+    small_files_checked: Mono,
+    /// The damaged places that were found since then.
+    damaged_places: usize,
 }
 
 impl MergeThread {
@@ -34,7 +43,15 @@ impl MergeThread {
     ) -> MergeThread {
         let merger = Merger::default().with_space(Arc::clone(&state.info.disk_space));
         let compactor = Compactor::new(merger, eraser, state.clock.mono());
-        MergeThread { state, checkpoints, compactor, last_failure: None }
+        let small_files_checked = state.clock.mono();
+        MergeThread {
+            state,
+            checkpoints,
+            compactor,
+            last_failure: None,
+            small_files_checked,
+            damaged_places: 0,
+        }
     }
 
     /// `published` gets a message for each checkpoint; the thread ends with its sender.
@@ -46,11 +63,23 @@ impl MergeThread {
             for event in events {
                 self.report(event);
             }
+            self.check_directory();
             match published.recv_timeout(due.since(self.state.clock.mono())) {
                 Ok(()) => self.compactor.on_checkpoint(self.state.clock.mono()),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
+        }
+    }
+
+    fn check_directory(&mut self) {
+        let (state, now) = (&self.state, self.state.clock.mono());
+        state.info.data_dir.update_replaced();
+        let every = SMALL_FILES_EVERY.min(state.security.policy().config.scrub_interval() / 2);
+        if now.since(self.small_files_checked) >= every {
+            (self.small_files_checked, self.damaged_places) = (now, 0);
+            state.repair_identity_and_topology();
+            state.repair_file(SmallFile::Manifest(&lock_checkpoints(&self.checkpoints)));
         }
     }
 
@@ -88,9 +117,13 @@ impl MergeThread {
         }
     }
 
-    fn report_damage(&self, RunDamage { bucket, error }: RunDamage) {
+    fn report_damage(&mut self, RunDamage { bucket, error }: RunDamage) {
         self.state.storage.on_damage();
         self.state.storage.set_runs(&lock_checkpoints(&self.checkpoints));
+        self.damaged_places += 1;
+        if self.damaged_places > DAMAGE_LINES_MAX {
+            return;
+        }
         let damage = match error {
             DiskError::Corrupt { path, offset, damage } => {
                 format!("{} is corrupt at byte {offset}: {damage}", path.display())

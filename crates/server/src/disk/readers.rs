@@ -91,6 +91,7 @@ impl Shared {
             let is_slow = begun.elapsed() >= SLOW;
             if let Some(failure) = fetched.failure() {
                 error!(%failure, "can't load a partition: neither its blocks nor its index can be read");
+                state.info.data_dir.note_failed_load();
                 state.fail(&failure.to_string());
             }
             state.inboxes[shard].push(ShardMessage::Event(Box::new(Event::Fetched(Box::new(fetched)))));

@@ -192,6 +192,7 @@ impl Snapshots {
             Some(name) => self.check_new(name)?,
             None => format!("{TEMPORARY}{}", self.temporaries.fetch_add(1, Ordering::Relaxed)),
         };
+        self.state.repair_identity_and_topology();
         let mut attempts = (0..ATTEMPTS).map(|_| self.attempt(&name));
         let created = attempts.find_map(Result::transpose).unwrap_or_else(|| {
             Err(TopologyChanging.because("members or keyspaces changed during each attempt"))

@@ -3,14 +3,11 @@
 //! Invariant: a state is reported to shard 0 only when it is durable. While the disk fails, the agreement waits, and the node
 //! serves.
 
-use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use quorate_node::TopologyState;
 use quorate_node::internal::Event;
-use quorate_store::disk::publish_topology;
-use quorate_wal::Io;
 use tracing::error;
 
 use crate::inbox::message::ShardMessage;
@@ -23,14 +20,15 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 pub(crate) type TopologyQueue = mpsc::Sender<TopologyState>;
 
 /// Saves `states` until every shard has dropped its queue. While that fails, tries again with the newest one.
-pub(crate) fn save_all(node: &NodeState, io: &dyn Io, dir: &Path, states: &mpsc::Receiver<TopologyState>) {
+pub(crate) fn save_all(node: &NodeState, states: &mpsc::Receiver<TopologyState>) {
     for first in states {
         let mut state = states.try_iter().last().unwrap_or(first);
         if node.is_killed() {
             return;
         }
         let mut is_logged = false;
-        while let Err(failure) = node.info.retry_if_full(|| publish_topology(io, dir, &state.payload)) {
+        while let Err(failure) = node.info.retry_if_full(|| node.info.data_dir.save_topology(&state.payload))
+        {
             if !std::mem::replace(&mut is_logged, true) {
                 error!(%failure, "can't save the topology: until that works, this node does not vote on the next one");
             }

@@ -46,6 +46,7 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         }
     }
     figures.extend(missing_keyspaces(state));
+    figures.extend(state.refill_figures());
     let others = state.info.lineages.others();
     figures.extend(others.iter().map(|name| LabelledFigure::OtherLineage.entry(name, 1)));
     figures

@@ -85,7 +85,7 @@ impl NodeClient {
         }
     }
 
-    pub(super) async fn status(&mut self) -> Result<NodeStatus, CallError> {
+    pub(crate) async fn status(&mut self) -> Result<NodeStatus, CallError> {
         match self.call(RequestBody::Status).await? {
             ResponseBody::Status(status) => Ok(*status),
             _ => Err(CallError::Unexpected),

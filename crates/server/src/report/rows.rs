@@ -292,7 +292,7 @@ metrics! {
     Store Gauge "quorate_store_scrubbed_percent" = Found(|s| bare(s.storage.scrub_percent)),
         "Share of the runs' bytes that were written or checked within `scrub_interval`.";
     Store Counter "quorate_store_damage_found" = Found(|s| bare(s.storage.damage_found)),
-        "Places in runs that were corrupt or could not be read.";
+        "Places in files that were corrupt or could not be read.";
     Store Gauge "quorate_store_damaged" = Found(|s| bare(u64::from(s.storage.has_damage))),
         "1 until all damaged runs are written again.";
     Store Gauge "quorate_store_lost_values" = Found(|s| bare(s.storage.lost_values)),

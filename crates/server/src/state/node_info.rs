@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use crate::config::{Config, SyncPolicy};
 use crate::mutex::Mutex;
+use crate::state::data_dir::DataDir;
 use crate::state::disk_space::why_full;
 use crate::state::lineages::Lineages;
 use crate::state::ring_view;
@@ -27,6 +28,7 @@ pub(crate) struct NodeInfo {
     pub(crate) active: watch::Sender<ActiveTopology>,
     pub(crate) wal: Wal,
     pub(crate) disk_space: Arc<DiskSpace>,
+    pub(crate) data_dir: DataDir,
     pub(crate) lineages: Lineages,
     /// Whether the data directory held no keys when the node started.
     pub(crate) started_empty: bool,
@@ -46,12 +48,14 @@ impl NodeInfo {
         wal: Wal,
         disk_space: Arc<DiskSpace>,
         guard: LineageGuard,
+        data_dir: DataDir,
     ) -> NodeInfo {
         NodeInfo {
             config: config.clone(),
             active: watch::Sender::new(active),
             wal,
             disk_space,
+            data_dir,
             lineages: Lineages::new(guard),
             started_empty: false,
             checkpoint: AtomicU64::new(0),

@@ -22,6 +22,15 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Node(log_stopped),
     },
     Reason {
+        name: "replaced-data",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateReplacedData", "5m"),
+        meaning: "The node keeps its data from before a refill or a restore. That takes disk space, and prevents another refill.",
+        action: "After a refill, check the disk. When the cluster is healthy, remove `replaced-TIME` from the data directory.",
+        check: Check::Node(replaced_data),
+    },
+    Reason {
         name: "indexing",
         severity: Severity::Degraded,
         // Otherwise a rolling restart would stop the next node, and too few would be left for ranges.
@@ -141,6 +150,17 @@ fn pages_missing(node: &NodeStatus) -> Option<String> {
 fn indexing(node: &NodeStatus) -> Option<String> {
     nonzero(node, Figure::Indexing)?;
     Some(format!("{} has started, and is still indexing its ordered keyspaces", node.name))
+}
+
+fn replaced_data(node: &NodeStatus) -> Option<String> {
+    let names: Vec<_> = LabelledFigure::ReplacedData.all(node).map(|(name, _)| name).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "{} keeps its data from before a refill or a restore in {}: remove that from its data directory when you don't need it",
+            node.name,
+            names.join(", ")
+        )
+    })
 }
 
 fn log_stopped(node: &NodeStatus) -> Option<String> {

@@ -46,6 +46,7 @@ pub struct Checkpoints {
     pub(super) unlinked: Vec<Arc<dyn IoFile>>,
     bytes_written: u64,
     pub(super) images: Images,
+    pub(super) skipped_damage: Vec<DiskError>,
     _lock: Arc<dyn LockGuard>,
 }
 
@@ -124,8 +125,15 @@ impl Checkpoints {
             unlinked: Vec::new(),
             bytes_written: 0,
             images: Images::default(),
+            skipped_damage: Vec::new(),
             _lock: lock,
         }
+    }
+
+    /// The damage that the start has passed over, because it needed none of those bytes.
+    #[doc(hidden)]
+    pub fn skipped_damage(&self) -> &[DiskError] {
+        &self.skipped_damage
     }
 
     /// The current manifest.

@@ -62,12 +62,13 @@ pub(crate) fn read_versions<T>(
     kind: Kind,
     decode: impl FnOnce(u32, &[u8]) -> Option<T>,
 ) -> Result<Option<T>, DiskError> {
+    let corrupt = |offset, damage| DiskError::Corrupt { path: path.into(), offset, damage };
     let bytes = match io.read(path, kind.bytes_max) {
         Ok(bytes) => bytes,
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(e) if e.kind() == ErrorKind::FileTooLarge => return Err(corrupt(kind.bytes_max, Damage::Fields)),
         Err(e) => return Err(DiskError::io("read", path)(e)),
     };
-    let corrupt = |offset, damage| DiskError::Corrupt { path: path.into(), offset, damage };
     let (end, least) = (bytes.len() as u64, (HEAD_BYTES + CRC_BYTES) as u64);
     if end < least {
         return Err(corrupt(end, Damage::Short { missing: least - end }));

@@ -18,6 +18,7 @@ use super::legacy::image::{self, parts_dir};
 use super::legacy::migration::{self, migrate};
 use super::manifest::{self, Manifest};
 use super::runs::Runs;
+use super::snapshot::refill::check_not_interrupted;
 use super::starts::Starts;
 use super::topology::{FirstTopology, ensure_topology};
 use super::{ensure_dir, lock, names};
@@ -149,7 +150,9 @@ fn recover(
     crash_point!("start.checkpoint_loaded");
     let replay_point = old.as_ref().map_or(Lsn::ZERO, |manifest| manifest.replay_point);
     // Checked before the log is opened, because opening starts a new segment and seals the old end.
-    let (wal, recovery) = Wal::open(&wal.at_least(replay_point), Arc::clone(&io)).map_err(behind)?;
+    let wal = wal.at_least(replay_point).spent_through(replay_point);
+    let (wal, recovery) = Wal::open(&wal, Arc::clone(&io)).map_err(behind)?;
+    let mut skipped = Vec::from_iter(recovery.skipped_damage().cloned().map(DiskError::Wal));
     crash_point!("start.log_opened");
     check_log(dir, old.as_ref(), &recovery)?;
     // The log may have lost entries that the runs have. New ones will get their LSNs.
@@ -162,7 +165,8 @@ fn recover(
         format.topology().map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
     let manifest = replay.manifest(old.clone(), &recovery, wall_ms);
     let previous = old.filter(|_| matches!(format, Format::Runs(_)));
-    let starts = previous.map(|old| Starts::begin(&*io, dir, &old, manifest.generation)).transpose()?;
+    let starts =
+        previous.map(|old| Starts::begin(&*io, dir, &old, manifest.generation, &mut skipped)).transpose()?;
     let starts = Arc::new(starts.unwrap_or_default());
     manifest.publish(&*io, dir, catalog.as_ref())?;
     crash_point!("start.published");
@@ -175,6 +179,7 @@ fn recover(
         store.starts = Arc::clone(&starts);
     }
     let mut checkpoints = Checkpoints::new(io, dir, (manifest, catalog.unwrap_or_default(), runs), lock);
+    checkpoints.skipped_damage = skipped;
     checkpoints.sweep()?;
     checkpoints.unlinked = remove_unnamed_runs(&*checkpoints.io, dir, &checkpoints.catalog.runs)?;
     Ok(Opened { stores, wal, checkpoints, generation, clock_start, topology, report })
@@ -191,6 +196,7 @@ fn check_directory(
     if let Some(found) = &found {
         identity.check(dir, found)?;
     }
+    check_not_interrupted(io, dir)?;
     let manifest = manifest::read(io, dir)?;
     let segment = first_with(io, &wal_dir(dir), ".seg")?;
     let part = first_with(io, &parts_dir(dir), ".part")?.or(first_with(io, &runs_dir(dir), ".run")?);

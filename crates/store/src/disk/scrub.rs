@@ -1,7 +1,7 @@
 //! The scrub: reads every run again before its last check is older than an interval.
 //!
 //! The time of each run's last check is in the manifest, so restarts don't put the scrub off. Damage is noted in its run, as by
-//! any other read.
+//! any other read. A run with new damage goes first, because damage seldom ends at the block that a read has met.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -11,6 +11,7 @@ use super::catalog::RunFile;
 use super::checkpoints::Checkpoints;
 use super::merge::lock_checkpoints;
 use super::run::{BlockReader, Run};
+use super::runs::Runs;
 use crate::error::DiskError;
 
 /// The position of the scrub of a directory.
@@ -20,11 +21,17 @@ pub struct Scrub {
     position: Option<(Arc<Run>, usize)>,
     /// The position in that section; done if the section is not begun.
     blocks: BlockReader,
-    /// When runs with damage were checked, by id. Not in the manifest, because a restart forgets the damage.
-    damaged_ms: BTreeMap<u64, u64>,
+    /// When runs with damage were checked and how many places had it, by id. Not in the manifest, because a restart forgets the damage.
+    damaged: BTreeMap<u64, (u64, usize)>,
 }
 
 impl Scrub {
+    /// The oldest of `runs` with damage that was found after its last complete check.
+    pub(crate) fn suspect<'a>(&self, runs: &'a Runs) -> Option<&'a Arc<Run>> {
+        let known = |run: &Run| self.damaged.get(&run.file.id).map_or(0, |(_, places)| *places);
+        runs.all.iter().find(|run| run.damaged().len() > known(run))
+    }
+
     /// Reads about `bytes_max` of the run that was checked longest ago, if that is more than half of `interval` before `wall_ms`.
     /// Returns the bytes read.
     ///
@@ -41,14 +48,17 @@ impl Scrub {
             let all = checkpoints.catalog.runs.iter().zip(&*checkpoints.runs.all);
             let begun =
                 self.position.take().filter(|(run, _)| all.clone().any(|(file, _)| file.id == run.file.id));
+            let suspect = self.suspect(&checkpoints.runs);
+            let begun = begun.filter(|(run, _)| suspect.is_none_or(|suspect| suspect.file.id == run.file.id));
             if begun.is_none() {
                 self.blocks = BlockReader::default();
             }
             let checked_ms =
-                |file: &RunFile| self.damaged_ms.get(&file.id).copied().unwrap_or(file.verified_ms);
+                |file: &RunFile| self.damaged.get(&file.id).map_or(file.verified_ms, |(ms, _)| *ms);
             let due = all.filter(|(file, _)| !is_within(checked_ms(file), wall_ms, interval / 2));
-            let oldest = || due.min_by_key(|(file, _)| checked_ms(file)).map(|(_, run)| (Arc::clone(run), 0));
-            let Some(position) = begun.or_else(oldest) else { return Ok(0) };
+            let oldest = || due.min_by_key(|(file, _)| checked_ms(file)).map(|(_, run)| run);
+            let next = || suspect.or_else(oldest).map(|run| (Arc::clone(run), 0));
+            let Some(position) = begun.or_else(next) else { return Ok(0) };
             position
         };
         let mut bytes = 1;
@@ -69,7 +79,7 @@ impl Scrub {
         }
         let _ = run.verify_frame();
         if !run.damaged().is_empty() {
-            self.damaged_ms.insert(run.file.id, wall_ms);
+            self.damaged.insert(run.file.id, (wall_ms, run.damaged().len()));
             return Ok(bytes);
         }
         let mut checkpoints = lock_checkpoints(checkpoints);

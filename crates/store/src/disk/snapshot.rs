@@ -12,6 +12,7 @@
 //! - it needs no log: a checkpoint has every write that was applied before it began;
 //! - a copy of a run gets its name only after it was synced and verified.
 
+pub(crate) mod refill;
 mod restore;
 
 use std::io::ErrorKind;
@@ -210,7 +211,7 @@ pub fn is_damage(failure: &DiskError) -> bool {
     }
 }
 
-/// What is wrong, without the advice of [`DiskError`], which is about data directories.
+/// What is wrong, without what [`DiskError`] says about the state of a data directory.
 pub fn problem(failure: &DiskError) -> String {
     match failure {
         DiskError::Corrupt { path, offset, damage } => {

@@ -37,17 +37,32 @@ pub(crate) struct Starts {
 
 impl Starts {
     /// Records a start with `generation`. `old` is the manifest that the previous start has left.
+    ///
+    /// A damaged file is set aside and added to `skipped`. No earlier start is known then, so watchers read their keys again.
     pub fn begin(
         io: &dyn Io,
         dir: &Path,
         old: &Manifest,
         generation: Generation,
+        skipped: &mut Vec<DiskError>,
     ) -> Result<Starts, DiskError> {
         let path = dir.join("starts");
-        let mut starts = envelope::read(io, &path, KIND, Starts::decode)?.unwrap_or_default();
         let mut id = [0; 4];
         io.fill_random(&mut id).map_err(DiskError::io("draw random numbers for", &path))?;
-        starts.advance(old, u32::from_le_bytes(id).max(1), generation);
+        let id = u32::from_le_bytes(id).max(1);
+        let starts = match envelope::read(io, &path, KIND, Starts::decode) {
+            Err(damage) if damage.is_damage() => {
+                io.rename(&path, &path.with_extension("damaged"))
+                    .map_err(DiskError::io("set aside", &path))?;
+                skipped.push(damage);
+                Starts { current: id, generation: generation.0, ended: Vec::new() }
+            }
+            read => {
+                let mut starts = read?.unwrap_or_default();
+                starts.advance(old, id, generation);
+                starts
+            }
+        };
         envelope::publish(io, &path, KIND, &starts.encode())?;
         Ok(starts)
     }

@@ -98,6 +98,10 @@ impl Compactor {
         }
         let runs = lock_checkpoints(checkpoints).runs().clone();
         events.extend(runs.take_damage().into_iter().map(CompactorEvent::Damaged));
+        // Damaged values have one copy less until they are found, so this check is not paced.
+        if cx.settings.scrub_interval.is_some() && self.scrub.suspect(&runs).is_some() {
+            self.scrub_due = cx.now.mono;
+        }
         let wait = if is_merging { Duration::ZERO } else { until_erasure.unwrap_or(CHECK_EVERY) };
         self.scrub_due.min(cx.now.mono + wait)
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use quorate_store::disk::{self, Identity, Manifest};
+use quorate_store::internal::Refill;
 use quorate_store::{Damage, DiskError};
 use quorate_types::{ClusterId, NodeId, Timestamp};
 use quorate_wal::Lsn;
@@ -173,7 +174,9 @@ fn a_corrupt_log() {
         let disk = filled(format);
         let wal = disk::wal_dir(&disk.dir);
         let first = wal.join(disk.io.list(&wal).unwrap().into_iter().find(|n| n.ends_with(".seg")).unwrap());
-        disk.damage(&first, 300);
+        // One of the last records, which the checkpoint does not have.
+        let end = std::fs::read(&first).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
+        disk.damage(&first, end - 200);
         let error = refused_unchanged(&disk);
         assert!(matches!(error, DiskError::Wal(quorate_wal::Error::Corrupt(_))), "{error}");
     }
@@ -221,4 +224,30 @@ fn a_log_that_ends_below_the_replay_point() {
     assert_eq!((last, replay_point), (Lsn::new(1), Lsn::new(31)));
     swap_log(&disk, &whole);
     assert_eq!(disk.open(1).wal.last_lsn(), Lsn::new(31), "the right log goes on where it was");
+}
+
+#[test]
+fn an_interrupted_refill_until_it_is_finished_with_all_old_files_kept() {
+    let order = ["wal", "topology", "runs", "MANIFEST"];
+    for moved in 1..=order.len() {
+        let disk = filled(Format::Runs);
+        let (io, dir) = (&*disk.io, &disk.dir);
+        disk::publish_topology(io, dir, b"old").unwrap();
+        let before = files(&disk);
+        io.create_dir(&dir.join("replacing")).unwrap();
+        for name in &order[..moved] {
+            io.rename(&dir.join(name), &dir.join("replacing").join(name)).unwrap();
+        }
+        if moved == order.len() {
+            disk::publish_topology(io, dir, b"of the first attempt").unwrap();
+        }
+        let error = refused_unchanged(&disk);
+        assert!(matches!(error, DiskError::RefillInterrupted { .. }) && error.is_damage(), "{error}");
+        let replaced = Refill::begin(io, dir).unwrap().finish(b"new").unwrap();
+        for (path, bytes) in before.iter().filter(|(path, _)| !path.ends_with("lock")) {
+            assert_eq!(&std::fs::read(replaced.join(path.strip_prefix(dir).unwrap())).unwrap(), bytes);
+        }
+        assert_eq!(disk::read_topology(io, dir).unwrap().unwrap(), b"new");
+        assert_eq!(disk.open(1).wal.durable_lsn().get(), 0);
+    }
 }

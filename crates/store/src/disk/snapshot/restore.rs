@@ -13,6 +13,7 @@ use quorate_types::{Generation, Timestamp};
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, Lsn, Options, Wal};
 
+use super::refill::{REPLACED, REPLACING};
 use super::{Snapshot, copy_file, copy_run, remove_tree, rename, runs_dir, sync_dir};
 use crate::disk::{Identity, Manifest, ensure_dir, lock, names, publish_topology, wal_dir};
 use crate::error::DiskError;
@@ -137,12 +138,13 @@ impl Restore {
         let (io, dir) = (&*self.io, &self.dir);
         let found = names(io, dir)?;
         let has = |name: &&str| found.iter().any(|found| found == name);
-        let old: Vec<&str> = ["identity", "starts"].into_iter().chain(NODE_FILES).filter(has).collect();
+        let old: Vec<&str> =
+            ["identity", "starts", REPLACING].into_iter().chain(NODE_FILES).filter(has).collect();
         if old.is_empty() {
             return Ok(None);
         }
         let mut free = (io.unix_ms() / 1_000..)
-            .map(|time| format!("replaced-{time}"))
+            .map(|time| format!("{REPLACED}{time}"))
             .filter(|name| !found.contains(name));
         let replaced = dir.join(free.next().expect("a directory has finitely many names"));
         ensure_dir(io, &replaced)?;

@@ -1,0 +1,94 @@
+//! What a running node knows about its data directory, apart from the log and the runs. The methods of [`DataDir`] block on the disk.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_store::DiskError;
+use quorate_store::disk::{Identity, publish_topology, snapshot};
+use quorate_store::internal::{SmallFile, replaced_dirs};
+use quorate_wal::Io;
+use quorate_wire::{Figure, LabelledFigure};
+use tracing::{error, warn};
+
+use crate::mutex::Mutex;
+use crate::state::NodeState;
+
+/// An empty file that makes the next start load all partitions before it serves.
+pub(crate) const LOAD_FAILED: &str = "load-failed";
+
+/// The data directory, and the contents of its small files.
+pub(crate) struct DataDir {
+    io: Arc<dyn Io>,
+    path: PathBuf,
+    identity: Identity,
+    /// The payload that was saved last. It is locked during each write, so that a repair can't undo a newer vote.
+    topology: Mutex<Vec<u8>>,
+    /// The directories `replaced-TIME` as they were last listed, so that a status does not wait for the disk.
+    replaced: Mutex<Vec<String>>,
+}
+
+impl DataDir {
+    pub(crate) fn new(io: Arc<dyn Io>, path: &Path, identity: Identity, topology: Vec<u8>) -> DataDir {
+        let replaced = Mutex::new(replaced_dirs(&*io, path).unwrap_or_default());
+        DataDir { io, path: path.into(), identity, topology: Mutex::new(topology), replaced }
+    }
+
+    pub(crate) fn save_topology(&self, payload: &[u8]) -> Result<(), DiskError> {
+        let mut saved = self.topology.lock();
+        publish_topology(&*self.io, &self.path, payload).map(|()| payload.clone_into(&mut saved))
+    }
+
+    /// Notices that the operator has removed old data. None can appear while the node has the directory locked.
+    pub(crate) fn update_replaced(&self) {
+        let has_replaced = !self.replaced.lock().is_empty();
+        if has_replaced && let Ok(names) = replaced_dirs(&*self.io, &self.path) {
+            *self.replaced.lock() = names;
+        }
+    }
+
+    /// Without this note, each start would serve until it meets the damaged partition, and would never come to a refill.
+    pub(crate) fn note_failed_load(&self) {
+        if let Err(failure) = self.io.replace(&self.path.join(LOAD_FAILED), &[]) {
+            warn!(%failure, "can't note the damage for the next start");
+        }
+    }
+}
+
+impl NodeState {
+    /// Writes each of these two files again if it is damaged. Blocks on the disk.
+    pub(crate) fn repair_identity_and_topology(&self) {
+        let topology = self.info.data_dir.topology.lock();
+        self.repair_file(SmallFile::Identity(&self.info.data_dir.identity));
+        self.repair_file(SmallFile::Topology(&topology));
+    }
+
+    /// Writes `file` again if it is damaged. Blocks on the disk.
+    pub(crate) fn repair_file(&self, file: SmallFile<'_>) {
+        let DataDir { io, path, .. } = &self.info.data_dir;
+        match self.info.retry_if_full(|| file.repair(&**io, path)) {
+            Ok(None) => {}
+            Ok(Some(damage)) => {
+                self.storage.on_damage();
+                let damage = snapshot::problem(&damage);
+                error!(
+                    damage,
+                    "a damaged file was written again from memory, and nothing is lost. Check the disk"
+                );
+            }
+            Err(failure) => {
+                warn!(%failure, "can't check or repair a file that the next start needs. Check the disk")
+            }
+        }
+    }
+
+    /// Whether a damaged peer can rely on the copies of this node, and which old data this node keeps.
+    pub(crate) fn refill_figures(&self) -> Vec<(String, u64)> {
+        let (active, storage) = (self.active_topology(), self.storage.report());
+        let is_current = active.is_disk_verified && active.is_disk_registered && active.behind.is_empty();
+        // A partition that is not loaded yet may turn out to be damaged.
+        let is_intact = storage.partitions_loading == 0 && storage.lost_values == 0 && !storage.has_damage;
+        let replaced = self.info.data_dir.replaced.lock();
+        let replaced = replaced.iter().map(|name| LabelledFigure::ReplacedData.entry(name, 1));
+        replaced.chain([Figure::CopiesComplete.entry((is_current && is_intact).into())]).collect()
+    }
+}
