@@ -32,7 +32,7 @@ impl Way {
         match self {
             Way::FlippedBit => bytes.iter_mut().skip(middle).take(1).for_each(|byte| *byte ^= 1),
             Way::ZeroedBlock => {
-                bytes.iter_mut().skip(middle / 4096 * 4096).take(4096).for_each(|byte| *byte = 0)
+                bytes.iter_mut().skip(middle / 4096 * 4096).take(4096).for_each(|byte| *byte = 0);
             }
             Way::CutEnd => bytes.truncate(middle),
             Way::Missing => return fs::remove_file(path).expect("removed"),

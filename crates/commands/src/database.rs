@@ -48,6 +48,7 @@ pub(crate) const STOPPED: Error = Error::fixed(Code::Unsupported, "the run has f
 
 /// What a run has done.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each says whether something else has happened")]
 pub struct Finished {
     /// The new state of each record that it has written.
     pub writes: Vec<(Bytes, Stored)>,

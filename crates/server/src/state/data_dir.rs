@@ -76,7 +76,7 @@ impl NodeState {
                 );
             }
             Err(failure) => {
-                warn!(%failure, "can't check or repair a file that the next start needs. Check the disk")
+                warn!(%failure, "can't check or repair a file that the next start needs. Check the disk");
             }
         }
     }

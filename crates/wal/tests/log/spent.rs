@@ -25,7 +25,7 @@ fn replay_after(disk: &SimIo, spent: u8) -> Result<bool, Error> {
         found.push(record.payload[0]);
         Ok::<(), Error>(())
     })?;
-    assert_eq!(found, Vec::from_iter(spent + 1..=RECORDS));
+    assert_eq!(found, (spent + 1..=RECORDS).collect::<Vec<_>>());
     Ok(recovery.skipped_damage().is_some())
 }
 
