@@ -245,7 +245,7 @@ impl Pull {
         mutant!(aside::PurgedWhileListed => return false);
         self.scope == PullScope::Everything(Source::Complete)
             && self.reading == Listing::Records
-            && replica.newest(self.bucket, key).is_some()
+            && replica.value_version(self.bucket, key).is_some()
     }
 
     /// The records of a page that were `changed` are read again, with their chains.
@@ -270,7 +270,7 @@ impl Pull {
         let is_late = |key: &Bytes, record: &Record| {
             self.scope == PullScope::Everything(Source::Any)
                 && record.newest().timestamp <= replica.sealed(bucket)
-                && replica.newest(bucket, key).is_none()
+                && replica.value_version(bucket, key).is_none()
         };
         found.retain(|(key, record)| {
             record.view().dead_from().is_none_or(|from| from > purged) && !is_late(key, record)
@@ -385,9 +385,11 @@ impl Pull {
         mutant!(aside::KeepsPurgedKeys => deleted.clear());
         let deletion = |key: &Bytes| match replica.siblings(bucket, key) {
             Some(_) => self.without_purged_siblings(replica, key, None),
-            None => {
-                replica.newest(bucket, key).filter(|newest| newest.timestamp <= purged).map(Record::tombstone)
-            }
+            // A later expiry does not bring a value back. The deletion gets the version of that value, so it beats no later write.
+            None => replica
+                .value_version(bucket, key)
+                .filter(|version| version.timestamp <= purged)
+                .map(Record::tombstone),
         };
         deleted.into_iter().filter_map(|key| deletion(&key).map(|record| (key, record))).collect()
     }
@@ -482,7 +484,7 @@ mod tests {
             vec!["k".into()]
         }
 
-        fn newest(&self, _: BucketId, _: &[u8]) -> Option<Version> {
+        fn value_version(&self, _: BucketId, _: &[u8]) -> Option<Version> {
             Some(WRITTEN)
         }
 

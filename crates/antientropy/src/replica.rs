@@ -99,11 +99,11 @@ pub trait Replica {
         RangeCount::FINEST
     }
 
-    /// The keys of a range.
+    /// The keys of a range that can be deleted.
     fn keys(&self, bucket: BucketId, as_of: AsOf, range: (RangeCount, u8)) -> Vec<Bytes>;
 
-    /// The newest version of `key`.
-    fn newest(&self, bucket: BucketId, key: &[u8]) -> Option<Version>;
+    /// The version of the value or deletion of `key`, without regard to its expiry.
+    fn value_version(&self, bucket: BucketId, key: &[u8]) -> Option<Version>;
 
     /// The stored record of `key`.
     fn held(&self, bucket: BucketId, key: &[u8]) -> Option<HeldRecord>;

@@ -75,7 +75,7 @@ impl Replica for Buckets {
         false
     }
 
-    fn newest(&self, _: BucketId, _: &[u8]) -> Option<Version> {
+    fn value_version(&self, _: BucketId, _: &[u8]) -> Option<Version> {
         None
     }
 

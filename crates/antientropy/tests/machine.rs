@@ -56,7 +56,7 @@ impl Replica for Bucket {
         Vec::new()
     }
 
-    fn newest(&self, _: BucketId, _: &[u8]) -> Option<Version> {
+    fn value_version(&self, _: BucketId, _: &[u8]) -> Option<Version> {
         None
     }
 

@@ -26,13 +26,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_types::{DiskId, NodeId, crash_point};
-use quorate_wire::{Ballot, DiskReport, PeerMessage, Phase, Step, TopologyMessage, Vote};
+use quorate_wire::{Ballot, DiskReport, PeerMessage, Phase, Step, TopologyMessage, TopologyView, Vote};
 
 pub(crate) use self::acceptor::Acceptor;
 use self::outbox::Outbox;
 use self::proposer::Proposer;
 use crate::mutants::mutant;
-use crate::{PartitionSet, Saved, Topology, TopologyInvalid};
+use crate::{Saved, Topology, TopologyInvalid};
 
 /// An action for the driver, to be carried out in order.
 #[derive(Clone, Debug, PartialEq)]
@@ -83,6 +83,9 @@ pub struct Agreement {
     /// The state in memory; the outbox tracks how much of it is durable.
     state: Saved,
     is_disk_proven: bool,
+    /// The disk that was registered for this node at its start, if that is another one than it has.
+    replaced_disk: Option<DiskId>,
+    has_unsaved_marks: bool,
     /// Whether all voters run a release that can begin a new lineage, as far as is known.
     may_begin_lineage: bool,
     proposer: Option<Proposer>,
@@ -104,6 +107,8 @@ impl Agreement {
         let outbox = Outbox::default();
         Agreement {
             node,
+            replaced_disk: state.topology.disk_of(node).filter(|registered| *registered != state.disk),
+            has_unsaved_marks: false,
             state,
             is_disk_proven: false,
             may_begin_lineage: true,
@@ -167,6 +172,12 @@ impl Agreement {
         self.flush(out);
     }
 
+    /// Moves this node to a lineage of its own, because its peers have continued an older state of the data.
+    pub fn leave_lineage(&mut self, out: &mut Vec<Effect>) {
+        self.adopt(self.topology().separated());
+        self.flush(out);
+    }
+
     /// Starts a ballot for what is due. Call it again after a random delay while something is due: concurrent
     /// proposals may block each other, and messages may be lost.
     pub fn propose(&mut self, out: &mut Vec<Effect>) {
@@ -198,9 +209,7 @@ impl Agreement {
     /// This node's disk turned out to be an older copy. It gets the id `fresh`, has no vote until it is registered,
     /// and lacks all partitions.
     pub fn on_disk_lost(&mut self, fresh: DiskId, out: &mut Vec<Effect>) {
-        self.state.disk = fresh;
-        self.state.acceptor = Acceptor::default();
-        self.state.behind = Arc::new(PartitionSet::held_by(self.node, self.topology()));
+        self.state.replace_disk(self.node, fresh);
         (self.proposer, self.wanted) = (None, None);
         self.is_disk_proven = true;
         self.outbox.on_change();
@@ -219,11 +228,19 @@ impl Agreement {
         self.flush(out);
     }
 
+    /// Takes the topology of a `seed`, which has `disk` and needs no link.
+    pub fn on_seed(&mut self, seed: NodeId, disk: Option<DiskId>, view: TopologyView, out: &mut Vec<Effect>) {
+        if let Err(why) = self.on_whole(seed, disk, view) {
+            self.outbox.push(Effect::Refused { peer: seed, why });
+        }
+        self.flush(out);
+    }
+
     /// Returns the effects that need not wait. Messages to this node itself are handled here, once durable like all others.
     fn flush(&mut self, out: &mut Vec<Effect>) {
         loop {
             if let Some(number) = self.outbox.order() {
-                out.push(Effect::Persist { number, state: self.state.clone() });
+                self.persist(number, out);
             }
             match self.outbox.ready() {
                 Some(Effect::Send { to, message }) if to == self.node => self.on_reply(to, message),
@@ -231,6 +248,11 @@ impl Agreement {
                 None => return,
             }
         }
+    }
+
+    fn persist(&mut self, number: u64, out: &mut Vec<Effect>) {
+        self.has_unsaved_marks = false;
+        out.push(Effect::Persist { number, state: self.state.clone() });
     }
 
     fn on_reply(&mut self, peer: NodeId, message: PeerMessage) {
@@ -246,8 +268,10 @@ impl Agreement {
 
     fn on_update(&mut self, peer: NodeId, update: TopologyMessage) -> Result<(), TopologyInvalid> {
         let (ours, hash) = (self.topology().epoch(), self.topology().hash());
+        let disk = self.last_mark_of(peer).map(|mark| mark.disk);
         match update {
             TopologyMessage::Disks(DiskReport { epoch, hash: theirs, .. })
+            | TopologyMessage::DisksAndStart(DiskReport { epoch, hash: theirs, .. }, _)
             | TopologyMessage::Current { epoch, hash: theirs } => match epoch.cmp(&ours) {
                 Ordering::Less => self.tell_newer(peer, theirs),
                 Ordering::Equal if theirs != hash => {
@@ -258,18 +282,36 @@ impl Agreement {
             },
             TopologyMessage::Decided { epoch, parent, step } if epoch == ours + 1 => {
                 self.check_parent(parent)?;
+                if self.awaits_registration() {
+                    self.check_voters(peer, disk, &self.topology().after(&step)?)?;
+                }
                 self.apply(step)?;
             }
             TopologyMessage::Decided { epoch, .. } if epoch > ours => self.tell_current(peer),
-            TopologyMessage::Whole(view) if view.epoch > ours => {
-                let newer = self.topology().with_view(*view)?;
-                if !self.may_adopt(&newer) {
-                    return Err(TopologyInvalid::OtherLineage);
-                }
-                self.adopt(newer);
-            }
-            TopologyMessage::Decided { .. } | TopologyMessage::Whole(_) => {}
+            TopologyMessage::Decided { .. } => {}
+            TopologyMessage::Whole(view) => self.on_whole(peer, disk, *view)?,
         }
+        Ok(())
+    }
+
+    /// `peer`, which has `disk`, has sent its topology.
+    fn on_whole(
+        &mut self,
+        peer: NodeId,
+        disk: Option<DiskId>,
+        view: TopologyView,
+    ) -> Result<(), TopologyInvalid> {
+        if view.epoch <= self.topology().epoch() {
+            return Ok(());
+        }
+        let newer = self.topology().with_view(view)?;
+        if !self.may_adopt(&newer) {
+            return Err(TopologyInvalid::OtherLineage);
+        }
+        if self.awaits_registration() {
+            self.check_voters(peer, disk, &newer)?;
+        }
+        self.adopt(newer);
         Ok(())
     }
 
@@ -305,7 +347,7 @@ impl Agreement {
     fn adopt(&mut self, topology: Topology) {
         crash_point!("topology.adopted");
         self.state.behind = self.behind_after(&topology);
-        self.state.peer_marks.retain(|node, _| topology.member(*node).is_some());
+        self.state.marks.retain(|node, _| topology.member(*node).is_some());
         Arc::make_mut(&mut self.state.contacts).retain(|node, _| topology.member(*node).is_some());
         self.state.topology = Arc::new(topology);
         self.state.acceptor = Acceptor::default();

@@ -29,6 +29,17 @@ pub enum TopologyInvalid {
          them, and start them with --join"
     )]
     OtherLineage,
+    /// A topology with a voter that this restored node does not know, from a peer that has not kept its disk.
+    #[error(
+        "the topology of {peer}, which has a new disk, has the further member {voter}; this node keeps its own topology \
+         and waits; if the cluster was restored from a backup, stop {voter}, and then empty {peer} again"
+    )]
+    UnconfirmedVoter {
+        /// The name of that voter.
+        voter: String,
+        /// The name of the peer.
+        peer: String,
+    },
     /// A topology in which nothing could be decided any more.
     #[error("no member of the topology has a vote; the active one was kept")]
     NoVoters,

@@ -1,7 +1,8 @@
 //! Keeps nodes of different lineages apart.
 //!
-//! A lineage begins with the founding, and again when every voter has a new disk, as after a restore of all nodes. A node of
-//! another lineage would spread its topology, truncations and records, so it gets no link.
+//! A lineage begins with the founding, and again when every voter has a new disk, as after a restore of all nodes. A node also begins
+//! one if its peers have continued an older state of a serial keyspace. A node of another lineage
+//! would spread its topology, truncations and records, so it gets no link.
 //!
 //! Invariants:
 //! - a node whose disk is not registered yet links only to the voters of its topology. It can't know whether it was restored
@@ -32,6 +33,12 @@ impl Topology {
     /// The id of the cluster's first lineage, which restores keep; `None` before the founding.
     pub fn founding(&self) -> Option<u64> {
         self.lineages().last()
+    }
+
+    /// Whether a node that goes from `older` to this topology has left its peers behind, and must close its links.
+    #[doc(hidden)]
+    pub fn is_separated_from(&self, older: &Topology) -> bool {
+        older.is_founded() && self.is_founded() && self.founding() != older.founding()
     }
 
     /// Its lineage and those before it, newest first.

@@ -30,8 +30,8 @@ pub struct Saved {
     pub(crate) acceptor: Acceptor,
     /// The partitions that are incomplete on this disk.
     pub(crate) behind: Arc<PartitionSet>,
-    /// Up to where the logs of peers were durable when this was saved.
-    pub(crate) peer_marks: BTreeMap<NodeId, DiskMark>,
+    /// Up to where the logs of the peers and of this node were durable when this was saved.
+    pub(crate) marks: BTreeMap<NodeId, DiskMark>,
     pub(crate) contacts: Arc<Contacts>,
 }
 
@@ -56,7 +56,7 @@ impl Saved {
             configured: BTreeMap::new(),
             acceptor: Acceptor::default(),
             behind: Arc::new(PartitionSet::EMPTY),
-            peer_marks: BTreeMap::new(),
+            marks: BTreeMap::new(),
             contacts: Arc::default(),
         }
     }
@@ -82,6 +82,19 @@ impl Saved {
         }
     }
 
+    /// The node of this disk, and up to where its log was durable. A state of an older release has no such mark.
+    pub fn own_mark(&self) -> Option<(NodeId, u64)> {
+        self.marks.iter().find(|(_, mark)| mark.disk == self.disk).map(|(node, mark)| (*node, mark.durable))
+    }
+
+    /// The disk of `node` has lost what was durable. It gets the id `fresh`, has no vote until that is registered, and lacks all
+    /// partitions.
+    pub fn replace_disk(&mut self, node: NodeId, fresh: DiskId) {
+        self.disk = fresh;
+        self.acceptor = Acceptor::default();
+        self.behind = Arc::new(PartitionSet::held_by(node, &self.topology));
+    }
+
     /// Whether `partition` is incomplete on this disk.
     pub fn is_behind(&self, partition: PartitionId) -> bool {
         self.behind.contains(partition)
@@ -98,7 +111,7 @@ impl Saved {
         let mut payload = postcard::to_stdvec(&(self.disk, FORMAT))?;
         payload.extend_from_slice(self.topology.encoded());
         let policies: Vec<_> = self.configured.iter().map(|(id, (policy, _))| (id, policy)).collect();
-        let rest = (promised, accepted, self.behind.to_bytes(), &self.peer_marks, contacts, policies);
+        let rest = (promised, accepted, self.behind.to_bytes(), &self.marks, contacts, policies);
         payload = postcard::to_extend(&rest, payload)?;
         let options: Vec<_> = self.configured.values().map(|(_, options)| options).collect();
         if options.iter().any(|options| **options != KeyspaceOptions::default()) {
@@ -121,7 +134,7 @@ impl Saved {
             return Ok(Saved::first(disk, Arc::clone(initial.ok_or(TopologyInvalid::NotListed)?)));
         }
         let (view, rest): (TopologyView, _) = postcard::take_from_bytes(rest)?;
-        let ((promised, accepted, behind, peer_marks, contacts, policies), rest) =
+        let ((promised, accepted, behind, marks, contacts, policies), rest) =
             postcard::take_from_bytes::<(_, _, &[u8], _, Vec<(Contact, bool)>, Vec<_>)>(rest)?;
         let (mut options, rest): (Vec<KeyspaceOptions>, _) = match rest {
             [OPTIONS_FOLLOW, rest @ ..] => postcard::take_from_bytes(rest)?,
@@ -147,7 +160,7 @@ impl Saved {
             behind: Arc::new(
                 PartitionSet::of_bytes(behind).ok_or(TopologyInvalid::Partitions { bytes: behind.len() })?,
             ),
-            peer_marks,
+            marks,
             contacts: Arc::new(contacts.collect()),
         };
         if let Some(listed) = initial.filter(|initial| !initial.is_founded() && !saved.topology.is_founded())

@@ -15,18 +15,15 @@
 //!    copies left proposes its own removal.
 //!
 //! Invariants:
-//! - the first message on each link between two shards 0 is a [`DiskReport`];
+//! - the first message on each link between two shards 0 is a [`DiskReport`], by which both sides [check their disks](disk_check);
 //! - peers without [`Feature::Topology`] get no message; while one is a member, the cluster is not founded.
-//!
-//! **A restored older copy of a disk** is detected by its log, which ends before a record that a peer knew to be durable. Each
-//! node reports to its peers up to where its log is durable, for the writes of all its shards, as they share one log. That
-//! costs no record and no sync, and an idle node reports nothing. A clock ceiling would need both, and grows with the fastest
-//! clock rather than with each write. Writes acknowledged less than [`REPORT_EVERY`] before the node stopped are not covered.
 
 mod admin;
 mod aside;
 mod automatic;
 mod conversion;
+mod disk_check;
+mod former_copies;
 mod gossip;
 mod moves;
 mod progress;
@@ -39,21 +36,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_membership::{Agreement, Due, Effect, PartitionSet, Topology, TopologyInvalid};
-use quorate_types::{DiskId, Generation, Mono, NodeId, PartitionId};
-use quorate_wire::{DiskMark, DiskReport, PeerMessage, TopologyMessage};
+use quorate_types::{DiskId, Mono, NodeId, PartitionId, mutant};
+use quorate_wire::{DiskMark, DiskReport, PeerMessage, StartReport, TopologyMessage};
 
 use self::admin::AdminRequests;
 use self::automatic::Automatic;
 use self::conversion::survey::Survey;
+use self::disk_check::{DiskCheck, PeerDisk};
+use self::former_copies::{Drops, HeldSave};
 use self::gossip::GossipState;
 use self::moves::{OwnMoves, is_reachable};
 use self::start::AgreementStart;
 use self::whole_topology::SentTopology;
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::cross_shard::{ActiveTopology, Progress};
-use crate::effects::{Effects, TopologyState};
+use crate::cross_shard::{ActiveTopology, CrossShardMessage, FormerCopies, Progress, Recipient};
+use crate::effects::Effects;
 use crate::event::{LinkId, LinkPeer};
+use crate::outcome::Outcome;
 use crate::peers::Peers;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
@@ -63,8 +63,8 @@ use crate::timers::earliest;
 const REPORT_EVERY: Duration = Duration::from_millis(250);
 /// Reports are repeated after this time without a change: the peer may have missed a decision.
 const REPEAT_EVERY: Duration = Duration::from_secs(5);
-/// How long a starting node waits for links to the other members after the first link: running members are linked by then.
-const LINKED_WITHIN: Duration = Duration::from_millis(200);
+/// The time between two saves of the marks while a voter is missing. Writes then have fewer copies, and fewer nodes have the marks.
+const SAVE_MARKS_EVERY: Duration = Duration::from_millis(750);
 /// The shortest delay before a proposal, and how often it doubles.
 const PROPOSE_AFTER: Duration = Duration::from_millis(20);
 const DOUBLINGS_MAX: u32 = 6;
@@ -78,22 +78,13 @@ const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 struct LinkedPeer {
     /// Messages go to the last one: the newest, or that of its last message. Others may be closed at its end.
     links: Vec<LinkId>,
-    /// Whether it has reported its disk since the first of these links came up.
-    has_reported: bool,
-    /// The hash of the topology in its last report.
+    has_start_reports: bool,
+    /// What it has reported of its disk since the first of these links came up.
+    disk: PeerDisk,
+    /// The epoch and the hash of the topology in its last report.
+    epoch: u64,
     topology_hash: u64,
     sent: SentTopology,
-}
-
-/// Whether a starting node still waits for links to the members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LinkWait {
-    /// Until the first link.
-    First,
-    /// For the other members, until this time.
-    Until(Mono),
-    /// No longer: members without a link are down.
-    Over,
 }
 
 /// When this node proposes the step after `epoch`.
@@ -114,15 +105,13 @@ struct AgreementDriver {
     effects: Vec<Effect>,
     active: Arc<Topology>,
     linked: BTreeMap<NodeId, LinkedPeer>,
-    generation: Generation,
-    log_end: u64,
-    spare: Option<DiskId>,
-    is_disk_verified: bool,
+    disk: DiskCheck,
+    save: HeldSave,
+    marks_saved_at: Mono,
     /// Whether anything changed that the end of the tick must handle.
     has_changed: bool,
     /// The last refused topology of each peer, so that it is reported once.
     refused: BTreeMap<NodeId, TopologyInvalid>,
-    wait: LinkWait,
     /// Whether a peer reported that the cluster may be founded, with another disk for this node.
     is_replaced: bool,
     backoff: Backoff,
@@ -130,9 +119,8 @@ struct AgreementDriver {
     automatic: Automatic,
     gossip: GossipState,
     moves: OwnMoves,
-    /// Up to where our log is durable, and how much of that was reported.
-    durable: u64,
-    reported: u64,
+    /// What this node has last reported of itself.
+    reported: (DiskMark, StartReport),
     report_at: Mono,
     repeat_at: Mono,
 }
@@ -145,11 +133,10 @@ impl AgreementDriver {
     }
 
     fn next_timer(&self) -> Option<Mono> {
-        let wait = if let LinkWait::Until(end) = self.wait { Some(end) } else { None };
         earliest(&[
             self.has_changed.then_some(Mono(0)),
             self.backoff.propose_at,
-            wait,
+            self.disk.next_timer(),
             self.requests.next_deadline(),
         ])
     }
@@ -190,50 +177,65 @@ impl AgreementDriver {
     }
 
     fn report(&self, peer: NodeId) -> PeerMessage {
-        let topology = self.machine.topology();
-        PeerMessage::Topology(Box::new(TopologyMessage::Disks(DiskReport {
+        let (topology, linked) = (self.machine.topology(), &self.linked[&peer]);
+        let report = DiskReport {
             epoch: topology.epoch(),
             hash: topology.hash(),
-            own: DiskMark { disk: self.machine.disk(), generation: self.generation, durable: self.durable },
+            own: self.disk.own_mark(&self.machine),
             reported: self.machine.last_mark_of(peer),
             recorded: self.machine.recorded(peer),
-            asks: self.linked.get(&peer).is_none_or(|linked| !linked.has_reported),
-        })))
+            asks: linked.disk != PeerDisk::Accepted,
+        };
+        PeerMessage::Topology(Box::new(if linked.has_start_reports {
+            TopologyMessage::DisksAndStart(report, self.disk.start_report(&self.machine))
+        } else {
+            TopologyMessage::Disks(report)
+        }))
     }
 
-    fn on_report(&mut self, peer: NodeId, report: &DiskReport) {
-        if let Some(linked) = self.linked.get_mut(&peer) {
-            (linked.has_reported, linked.topology_hash) = (true, report.hash);
+    fn on_topology_message(&mut self, peer: NodeId, message: &TopologyMessage, out: &mut Effects) {
+        let Some(linked) = self.linked.get_mut(&peer) else { return };
+        linked.sent.on_message(message);
+        let Some(disks @ (report, _)) = message.disks() else { return };
+        self.is_replaced |= report.recorded.is_some_and(|recorded| recorded != self.machine.disk());
+        linked.disk = self.disk.on_report(&mut self.machine, peer, disks, &mut self.effects);
+        (linked.epoch, linked.topology_hash) = (report.epoch, report.hash);
+        let link = self.link_to(peer).filter(|_| report.asks && !self.is_leaving_lineage());
+        out.sends.extend(link.map(|link| (link, self.report(peer))));
+    }
+
+    /// Whether this node will close all its links, once it has saved its topology.
+    fn is_leaving_lineage(&self) -> bool {
+        self.machine.topology().is_separated_from(&self.active)
+    }
+
+    fn check_disk(&mut self, cx: &mut Context, replica: &LocalReplica) {
+        if !self.is_leaving_lineage() {
+            self.disk.verify(
+                cx,
+                &mut self.machine,
+                &self.linked.iter().map(|(peer, linked)| (*peer, linked.disk)),
+            );
         }
-        self.machine.on_mark(peer, report.own);
-        let own = self.machine.disk();
-        self.is_replaced |= report.recorded.is_some_and(|recorded| recorded != own);
-        // Since this start we reported no more than is durable; before it, no more than the log had when it was opened.
-        let held =
-            |mark: &DiskMark| if mark.generation == self.generation { self.durable } else { self.log_end };
-        let had_more = |mark: DiskMark| mark.disk == own && mark.durable > held(&mark);
-        if report.reported.is_some_and(had_more)
-            && let Some(spare) = self.spare.take()
-        {
-            self.machine.on_disk_lost(spare, &mut self.effects);
+        if self.disk.ask_shards(cx) {
+            self.disk.on_serial_writes(&mut self.machine, replica.storage.serial_writes(), &mut self.effects);
         }
     }
 
-    /// Verifies our disk once all reachable members have reported up to where they saw its log durable.
-    fn verify_disk(&mut self, now: Mono, is_alive: impl Fn(&NodeId) -> bool) {
-        if matches!(self.wait, LinkWait::Until(end) if end <= now) {
-            self.wait = LinkWait::Over;
+    /// A purge follows its proof by `purge_delay`. So a replica that has purged has saved a mark which exposes any copy of a disk
+    /// that lacks the deletion.
+    fn save_marks_if_due(&mut self, cx: &Context, replica: &LocalReplica) {
+        self.machine.on_mark(cx.config.node, self.disk.own_mark(&self.machine));
+        mutant!(returns::MarksSavedOnlyAtLinkDown => return);
+        let mut every = cx.config.repair.purge_delay / 3;
+        if !self.active.voters().iter().all(|voter| cx.peers.is_alive(*voter)) {
+            every = every.min(SAVE_MARKS_EVERY);
         }
-        if self.is_disk_verified {
-            return;
-        }
-        let are_all_linked = self.linked_voters().count() == self.machine.topology().voters().len();
-        let has_reported = |(node, linked): (&NodeId, &LinkedPeer)| linked.has_reported || !is_alive(node);
-        if self.linked.iter().all(has_reported)
-            && (are_all_linked || (self.wait == LinkWait::Over && !self.linked.is_empty()))
-        {
-            self.is_disk_verified = true;
-            self.machine.on_disk_verified();
+        let is_due = replica.is_ending() || self.marks_saved_at + every <= cx.now.mono;
+        // A disk without any room logs no purge either, and its reserve is for the way out.
+        if is_due && self.machine.has_unsaved_marks() && replica.storage.check_log().is_ok() {
+            self.marks_saved_at = cx.now.mono;
+            self.machine.save_marks(&mut self.effects);
         }
     }
 
@@ -258,20 +260,24 @@ impl AgreementDriver {
         self.machine.propose(&mut self.effects);
     }
 
-    /// Reports to peers that have not reported to us, and to all if more of our log is durable.
+    /// Reports to peers that have not reported to us, and to all if anything has changed.
     fn report_to_all(&mut self, now: Mono, out: &mut Effects) {
-        if now < self.report_at {
+        let own @ (mark, start) = (self.disk.own_mark(&self.machine), self.disk.start_report(&self.machine));
+        // An accuser waits for one of these.
+        let is_answer =
+            mark.disk != self.reported.0.disk || start.has_diverged != self.reported.1.has_diverged;
+        if (now < self.report_at && !is_answer) || self.is_leaving_lineage() {
             return;
         }
         self.report_at = now + REPORT_EVERY;
-        let is_news = self.reported != self.durable || self.repeat_at <= now;
+        let is_news = self.reported != own || self.repeat_at <= now;
         if is_news {
             self.repeat_at = now + REPEAT_EVERY;
         }
-        let wait = self.linked.iter().filter(|(_, linked)| is_news || !linked.has_reported);
+        let wait = self.linked.iter().filter(|(_, linked)| is_news || linked.disk != PeerDisk::Accepted);
         let reports = wait.filter_map(|(peer, linked)| Some((*linked.links.last()?, self.report(*peer))));
         out.sends.extend(reports);
-        self.reported = self.durable;
+        self.reported = own;
     }
 
     fn send(&mut self, now: Mono, to: NodeId, message: PeerMessage, out: &mut Effects) {
@@ -286,14 +292,15 @@ impl AgreementDriver {
         out.sends.extend(self.link_to(to).map(|link| (link, message)));
     }
 
-    fn apply_effects(&mut self, now: Mono, out: &mut Effects) {
+    fn apply_effects(&mut self, cx: &mut Context) {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 Effect::Persist { number, state } => {
-                    let payload = state.encode().expect("memory suffices for a topology");
-                    out.topology = Some(TopologyState { number, payload });
+                    if let Some(copies) = self.save.insert(cx, number, &state) {
+                        self.order_drops(cx, Arc::new(copies));
+                    }
                 }
-                Effect::Send { to, message } => self.send(now, to, message, out),
+                Effect::Send { to, message } => self.send(cx.now.mono, to, message, cx.out),
                 Effect::Decided(topology) => {
                     self.gossip.has_news |= topology.last_change() != self.active.last_change();
                     // The next report shows peers that missed the decision that they did.
@@ -301,11 +308,24 @@ impl AgreementDriver {
                 }
                 Effect::Refused { peer, why } => {
                     if self.refused.insert(peer, why.clone()).as_ref() != Some(&why) {
-                        out.topologies_refused.push((peer, why));
+                        cx.out.topologies_refused.push((peer, why));
                     }
                 }
             }
         }
+        if let Some(state) = self.save.take_ready() {
+            cx.out.topology = Some(state);
+        }
+    }
+
+    fn order_drops(&mut self, cx: &mut Context, copies: Arc<FormerCopies>) {
+        if copies.expose_disk_of(cx.config.node) && self.machine.is_registered_in(&copies.topology) {
+            self.disk.give_up_disk(&mut self.machine, &mut self.effects);
+        }
+        cx.out
+            .cross_shard
+            .push((Recipient::Others, CrossShardMessage::DropFormerCopies(Arc::clone(&copies))));
+        cx.emit(Outcome::DropFormerCopies(copies));
     }
 
     /// The active topology. Before the cluster is founded an empty disk counts as complete, as no other one is known,
@@ -323,11 +343,14 @@ impl AgreementDriver {
         } else {
             held()
         };
+        // A restored node may refuse the later topology of a peer, and read repair must not bring it that peer's records either.
+        let has_later_peer =
+            machine.awaits_registration() && self.linked.values().any(|peer| peer.epoch > active.epoch());
         ActiveTopology {
             topology: Arc::clone(active),
             contacts: Arc::clone(machine.contacts()),
             behind,
-            is_disk_verified: self.is_disk_verified,
+            is_disk_verified: self.disk.is_verified() && !has_later_peer,
             is_disk_registered: machine.is_registered_in(active) && machine.is_registered_in(newest),
             has_pending_edits: self.automatic.has_edits(),
         }
@@ -343,37 +366,35 @@ pub(crate) struct Cluster {
     reported: Option<Progress>,
     is_report_current: bool,
     survey: Survey,
+    drops: Drops,
 }
 
 impl Cluster {
     /// Joins the agreement. Also returns the topology with which the shard starts.
     pub(crate) fn new(config: &ShardConfig, start: &AgreementStart) -> (Cluster, ActiveTopology) {
-        let AgreementStart { saved, log_end, spare, edits } = start.clone();
-        let mut agreement = Agreement::new(config.node, saved);
-        let is_alone = agreement.topology().voters() == [config.node];
-        if is_alone {
-            agreement.on_disk_verified();
+        let (mut machine, mut effects) = (Agreement::new(config.node, start.saved.clone()), Vec::new());
+        let disk = DiskCheck::new(config.generation, start, &mut machine);
+        if start.spare.is_none() {
+            // The log will soon have grown beyond the mark that has exposed it.
+            machine.save(&mut effects);
         }
         let agreement = AgreementDriver {
-            active: Arc::clone(agreement.topology()),
+            active: Arc::clone(machine.topology()),
+            save: HeldSave::new(Arc::clone(machine.topology())),
+            marks_saved_at: Mono(0),
+            reported: (disk.own_mark(&machine), disk.start_report(&machine)),
             requests: AdminRequests::default(),
-            automatic: Automatic::new(edits),
+            automatic: Automatic::new(start.edits.clone()),
             gossip: GossipState::new(config),
             moves: OwnMoves::default(),
-            machine: agreement,
-            effects: Vec::new(),
+            machine,
+            effects,
+            disk,
             linked: BTreeMap::new(),
-            log_end,
-            spare: Some(spare),
-            is_disk_verified: is_alone,
             has_changed: true,
             refused: BTreeMap::new(),
-            generation: config.generation,
-            wait: LinkWait::First,
             is_replaced: false,
             backoff: Backoff::default(),
-            durable: log_end,
-            reported: 0,
             report_at: Mono(0),
             repeat_at: Mono(0),
         };
@@ -387,7 +408,7 @@ impl Cluster {
     /// The node's log is durable up to this LSN. Only shard 0 needs it.
     pub(crate) fn on_log_durable(&mut self, lsn: u64) {
         if let Some(agreement) = &mut self.agreement {
-            agreement.durable = lsn;
+            agreement.disk.on_log_durable(lsn);
         }
     }
 
@@ -400,10 +421,13 @@ impl Cluster {
         if !cx.peers.links().has(link, Feature::Order) {
             agreement.machine.on_older_release(peer.node);
         }
-        if agreement.wait == LinkWait::First {
-            agreement.wait = LinkWait::Until(cx.now.mono + LINKED_WITHIN);
+        if agreement.is_leaving_lineage() {
+            return;
         }
-        agreement.linked.entry(peer.node).or_default().links.push(link);
+        agreement.disk.on_link(cx.now.mono);
+        let linked = agreement.linked.entry(peer.node).or_default();
+        linked.links.push(link);
+        linked.has_start_reports = cx.peers.links().has(link, Feature::StartReports);
         agreement.machine.set_peers(agreement.linked.keys().copied());
         cx.out.sends.push((link, agreement.report(peer.node)));
         cx.out.sends.push((link, agreement.gossip_with_contacts()));
@@ -441,25 +465,46 @@ impl Cluster {
         };
         agreement.has_changed = true;
         match message {
+            _ if agreement.is_leaving_lineage() => return,
             PeerMessage::Gossip(gossip) => return agreement.on_gossip(cx.now.mono, peer, *gossip),
             PeerMessage::Conversion(report) => return agreement.automatic.conversion.insert(peer, *report),
             PeerMessage::Vote(ref vote) if vote.epoch == agreement.machine.topology().epoch() + 1 => {
                 let (node, backoff) = (agreement.machine.node(), agreement.backoff());
                 backoff.quiet_until = cx.now.mono + ballot_time(cx.peers) + delay(node, backoff.attempts + 1);
             }
-            PeerMessage::Topology(ref update) => {
-                if let Some(linked) = agreement.linked.get_mut(&peer) {
-                    linked.sent.on_message(update);
-                }
-                if let TopologyMessage::Disks(report) = &**update {
-                    agreement.on_report(peer, report);
-                    let link = agreement.link_to(peer).filter(|_| report.asks);
-                    cx.out.sends.extend(link.map(|link| (link, agreement.report(peer))));
-                }
-            }
+            PeerMessage::Topology(ref update) => agreement.on_topology_message(peer, update, cx.out),
             _ => {}
         }
-        agreement.machine.on_message(peer, message, &mut agreement.effects);
+        // The topology of another history could drop keyspaces and copies.
+        if agreement.linked[&peer].disk != PeerDisk::Older {
+            agreement.machine.on_message(peer, message, &mut agreement.effects);
+        }
+    }
+
+    pub(crate) fn on_serial_writes(&mut self, writes: u64) {
+        if let Some(agreement) = &mut self.agreement {
+            agreement.disk.on_serial_writes(&mut agreement.machine, writes, &mut agreement.effects);
+            agreement.has_changed = true;
+        }
+    }
+
+    pub(crate) fn drop_former_copies(&mut self, replica: &LocalReplica, copies: Arc<FormerCopies>) {
+        self.drops.insert(replica, copies);
+    }
+
+    pub(crate) fn poll_drops(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        while self.drops.poll(cx, replica) {
+            self.on_former_copies_dropped(cx.out);
+        }
+    }
+
+    pub(crate) fn on_former_copies_dropped(&mut self, out: &mut Effects) {
+        if let Some(agreement) = &mut self.agreement {
+            agreement.save.on_dropped();
+            agreement.has_changed = true;
+        } else {
+            out.cross_shard.push((Recipient::FIRST, CrossShardMessage::FormerCopiesDropped));
+        }
     }
 
     pub(crate) fn on_pulled(&mut self, partition: PartitionId) {
@@ -471,10 +516,13 @@ impl Cluster {
 
     /// Runs the agreement at the end of a tick. Returns the active topology if it has changed.
     pub(crate) fn poll(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<ActiveTopology> {
-        let agreement = self.agreement.as_deref_mut().filter(|agreement| agreement.is_due(cx.now.mono))?;
-        let is_alive = |node: &NodeId| cx.peers.is_alive(*node);
-        agreement.verify_disk(cx.now.mono, is_alive);
-        agreement.apply_effects(cx.now.mono, cx.out);
+        let agreement = self
+            .agreement
+            .as_deref_mut()
+            .filter(|agreement| agreement.is_due(cx.now.mono) || replica.is_ending())?;
+        agreement.check_disk(cx, replica);
+        agreement.save_marks_if_due(cx, replica);
+        agreement.apply_effects(cx);
         agreement.gossip(cx);
         let step = agreement.requested_step(cx, replica).or_else(|| agreement.automatic_step(cx, replica));
         let step = step.or_else(|| agreement.moving_step(cx, replica, cx.now.mono));
@@ -485,7 +533,7 @@ impl Cluster {
         let due = agreement.machine.due().filter(|_| !is_joining || is_reachable(cx, topology));
         agreement.propose_if_due(cx.now.mono, cx.peers, due);
         agreement.report_to_all(cx.now.mono, cx.out);
-        agreement.apply_effects(cx.now.mono, cx.out);
+        agreement.apply_effects(cx);
         agreement.has_changed = false;
         let update = agreement.update(&cx.topology.active().behind);
         (*cx.topology.active() != update).then_some(update)

@@ -75,6 +75,14 @@ pub enum CrossShardMessage {
     Pulled(PartitionId),
     /// To shard 0: the state of the sender's copies.
     Progress(Box<Progress>),
+    /// From shard 0: how many writes of serial keyspaces has the receiver taken since the start?
+    AskSerialWrites,
+    /// The answer to that.
+    SerialWrites(u64),
+    /// From shard 0: these copies must be dropped before the next topology is saved.
+    DropFormerCopies(Arc<FormerCopies>),
+    /// The answer to that, once it is durable.
+    FormerCopiesDropped,
     /// To the shard of its key: a hint whose partition has moved to this node.
     Hint(HintSlot, KeyedRecord),
     /// To the shard that has sent that hint: its result.
@@ -93,6 +101,17 @@ pub enum CrossShardMessage {
     ReadRange(PageHandle, Box<RangeAsk>),
     /// The answer to that.
     RangePage(PageHandle, Box<PageResult>),
+}
+
+/// The serial keyspaces of which a node may have records that no runner has written.
+#[derive(Debug, PartialEq)]
+pub struct FormerCopies {
+    /// The topology in which they are serial.
+    pub(crate) topology: Arc<Topology>,
+    /// Those that have the name of a dropped keyspace.
+    pub(crate) recreated: Vec<KeyspaceId>,
+    /// Those that the node knew as ordinary ones.
+    pub(crate) converted: Vec<KeyspaceId>,
 }
 
 /// What a shard has of a cache.

@@ -1,5 +1,7 @@
 //! The results that a part reports to the parts above it, which it can't call.
 
+use std::sync::Arc;
+
 use quorate_coordinator::{
     KeyId, Origin, PageReply, ReadHandle, ReadReply, RunnerTicket, WatchReadResult, WriteResult,
 };
@@ -11,7 +13,7 @@ use quorate_types::{
 use quorate_wire::internal::{Request, ResponseBody};
 use quorate_wire::{Admin, ChangesReply, Promise, WatchRequest};
 
-use crate::cross_shard::ActiveTopology;
+use crate::cross_shard::{ActiveTopology, FormerCopies};
 use crate::waiter::{PeerWrite, ReadKind, Waiter};
 
 /// Something that happened in one part and concerns another. The shard passes it on before its next step.
@@ -51,6 +53,10 @@ pub(crate) enum Outcome {
     Pulled(PartitionId),
     /// This node was set aside, and has now pulled a partition in all keyspaces concerned.
     CaughtUp(PartitionId),
+    /// An outdated bucket of a serial keyspace equals a complete replica up to the seal, so it may answer.
+    EqualUpToSeal(BucketId),
+    /// Shard 0 must drop these copies, as the other shards do.
+    DropFormerCopies(Arc<FormerCopies>),
     /// The last transfer ended, or the last surplus bucket was dropped.
     Progressed,
     /// No member holds an older write as a stand-in.

@@ -125,6 +125,7 @@ impl LocalReplica {
                 log: LogQueue::new(),
                 waits: LogWaits::default(),
                 deferred: DeferredSync::default(),
+                serial_writes: 0,
             },
         }
     }

@@ -381,9 +381,11 @@ impl Serial {
             return;
         }
         let is_dropped = |id: &KeyspaceId, hosted: &mut Hosted| {
-            !topology
-                .keyspace(*id)
-                .is_some_and(|it| it.spec().is_serial() && it.entry.cleared == hosted.cleared)
+            let founding = std::mem::replace(&mut hosted.founding, topology.founding());
+            (founding.is_some() && founding != hosted.founding)
+                || !topology
+                    .keyspace(*id)
+                    .is_some_and(|it| it.spec().is_serial() && it.entry.cleared == hosted.cleared)
         };
         for (_, Hosted { id, sender, mut of_sender, .. }) in self.hosted.extract_if(.., is_dropped) {
             // It may have the allowance, or wait for it. Otherwise the lender ignores this.

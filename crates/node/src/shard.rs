@@ -292,6 +292,7 @@ impl Shard {
             out.cross_shard.push((Recipient::Others, CrossShardMessage::Topology(active.clone())));
             self.apply_topology(now, &active, out);
         }
+        self.cluster.poll_drops(&mut self.shared.context(now, out), &mut self.replica);
     }
 
     /// Answers the reads of the tick. They come after its writes were applied, so that they return the newest records.
@@ -444,6 +445,15 @@ impl Shard {
             CrossShardMessage::HandedOver(through) => drop(self.shared.topology.set_handed_over(through)),
             CrossShardMessage::Pulled(partition) => self.cluster.on_pulled(partition),
             CrossShardMessage::Progress(progress) => self.cluster.on_progress(*progress),
+            CrossShardMessage::AskSerialWrites => {
+                out.cross_shard.push((
+                    Recipient::FIRST,
+                    CrossShardMessage::SerialWrites(replica.storage.serial_writes()),
+                ));
+            }
+            CrossShardMessage::SerialWrites(writes) => self.cluster.on_serial_writes(writes),
+            CrossShardMessage::DropFormerCopies(copies) => cx.emit(Outcome::DropFormerCopies(copies)),
+            CrossShardMessage::FormerCopiesDropped => self.cluster.on_former_copies_dropped(out),
             CrossShardMessage::Hint(slot, write) => {
                 assert!(cx.topology.owns(write.token.partition()), "a hint is sent to the wrong shard");
                 self.jobs.hints.deliver(cx, replica, slot, cx.config.node, write);
@@ -474,6 +484,12 @@ impl Shard {
     }
 
     fn apply_topology(&mut self, now: Now, active: &ActiveTopology, out: &mut Effects) {
+        if active.topology.is_separated_from(self.shared.topology.current()) {
+            self.replica.marks.take_postponed();
+            for link in self.shared.peers.links().all() {
+                self.close_link(now, link, out);
+            }
+        }
         // What was planned or admitted by the old topology is carried out under it.
         self.answer_reads(now, out);
         let old = self.shared.topology.replace(active.clone());
@@ -490,6 +506,9 @@ impl Shard {
         }
         if is_new_epoch || active.is_disk_registered != old.is_disk_registered {
             self.cluster.request_report();
+        }
+        if active.is_disk_verified && !old.is_disk_verified {
+            self.requests.truncator().on_disk_verified(&mut self.shared.context(now, out), &mut self.replica);
         }
         self.notify(now, JobResult::TopologyReplaced(old), out);
         self.replica.reader().read_held_back(&mut self.shared.context(now, out));

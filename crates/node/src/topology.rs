@@ -4,13 +4,15 @@
 //! - a partition that is *behind* (its disk replaced a lost one) accepts writes, but is read only together with all
 //!   other replicas: acknowledged writes may exist on the others alone. Local levels need only the pulls from its data centre;
 //! - a bucket is *outdated* from the moment in which this node learns that it is set aside until it has caught up. It accepts
-//!   writes too, but no client reads it, because it may have keys whose deletions the others have purged;
+//!   writes too, but no client reads it, because it may have keys whose deletions the others have purged. In a serial
+//!   keyspace, it answers as soon as it equals one complete replica up to the seal;
 //! - after a start, once a peer is linked, reads wait until shard 0 has verified that this disk is the one that the
 //!   cluster has recorded ([`crate::cluster`]);
 //! - each request carries the tag of the topology that it was planned by, which [`Topology::admits`] checks.
 
 pub(crate) mod inventories;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_coordinator::IfBehind;
@@ -46,6 +48,10 @@ pub(crate) struct ShardTopology {
     handed_over: Timestamp,
     /// The partitions that this shard has pulled since the node's return. A restart forgets them, and they are compared again.
     caught_up: PartitionSet,
+    /// The outdated buckets that answer already.
+    equal_up_to_seal: BTreeSet<BucketId>,
+    /// The keyspaces whose former copies are being dropped, each with the epoch from which it takes writes again.
+    closed: BTreeMap<KeyspaceId, u64>,
     node: NodeId,
     shard: usize,
     shards: usize,
@@ -63,6 +69,8 @@ impl ShardTopology {
             conversion: None,
             handed_over: Timestamp(0),
             caught_up: PartitionSet::EMPTY,
+            equal_up_to_seal: BTreeSet::new(),
+            closed: BTreeMap::new(),
             node,
             shard,
             shards,
@@ -78,6 +86,10 @@ impl ShardTopology {
         if !active.topology.has_same_aside_as(self.current()) {
             self.caught_up = PartitionSet::EMPTY;
         }
+        if !active.topology.has_same_aside_as(self.current()) || !active.behind.is_empty() {
+            self.equal_up_to_seal.clear();
+        }
+        self.closed.retain(|_, until| *until > active.topology.epoch());
         self.has_siblings = active.topology.keyspaces().any(|keyspace| keyspace.policy().has_siblings());
         self.has_serial = active.topology.keyspaces().any(|keyspace| keyspace.spec().is_serial());
         self.conversion = active.topology.conversion().map(|(keyspace, state)| (keyspace.id(), state));
@@ -100,6 +112,33 @@ impl ShardTopology {
             "{partition} has caught up in the state {aside:?}"
         );
         self.caught_up.insert(partition);
+    }
+
+    pub(crate) fn set_equal_up_to_seal(&mut self, bucket: BucketId) {
+        self.equal_up_to_seal.insert(bucket);
+    }
+
+    /// Whether `bucket` answers and votes although it is outdated. It has the seal of its source then.
+    pub(crate) fn is_equal_up_to_seal(&self, bucket: BucketId) -> bool {
+        self.equal_up_to_seal.contains(&bucket)
+    }
+
+    /// Refuses the writes of `keyspaces` until `epoch` is active.
+    pub(crate) fn close_until(&mut self, epoch: u64, keyspaces: impl Iterator<Item = KeyspaceId>) {
+        self.closed.extend(keyspaces.map(|keyspace| (keyspace, epoch)));
+    }
+
+    /// Whether no data of `keyspace` may come from peers or go to them, because theirs may be of another history.
+    #[inline]
+    pub(crate) fn is_withheld(&self, keyspace: KeyspaceId) -> bool {
+        !self.active.is_disk_verified && self.is_serial(keyspace)
+    }
+
+    /// Whether this node's disk is not registered, and the node may refuse the topology of `epoch`.
+    pub(crate) fn may_refuse_epoch(&self, epoch: u64) -> bool {
+        !self.active.is_disk_registered
+            && self.current().disk_of(self.node).is_some()
+            && epoch > self.current().epoch()
     }
 
     /// Whether this node's copy of `bucket` may have keys whose deletions the other replicas have purged.
@@ -218,7 +257,7 @@ impl ShardTopology {
         if self.are_all_readable {
             return Ok(());
         }
-        let mut is_outdated = self.is_outdated(bucket);
+        let mut is_outdated = self.is_outdated(bucket) && !self.is_equal_up_to_seal(bucket);
         mutant!(aside::ReturnsComplete => is_outdated = false);
         mutant!(aside::AnswersWithAll if if_behind == IfBehind::Answer => return Ok(()));
         match if_behind {
@@ -295,6 +334,15 @@ impl ShardTopology {
         if self.sealed() == Some(keyspace) {
             return Err(Refusal::RingMismatch { theirs: 0, ours: self.current().tag() });
         }
+        self.check_not_closed(keyspace)
+    }
+
+    /// The same while the former copies of the keyspace are being dropped. That also refuses pulled records.
+    #[inline]
+    pub(crate) fn check_not_closed(&self, keyspace: KeyspaceId) -> Result<(), Refusal> {
+        if self.closed.contains_key(&keyspace) {
+            return Err(Refusal::RingMismatch { theirs: 0, ours: self.current().tag() });
+        }
         Ok(())
     }
 
@@ -309,12 +357,13 @@ impl ShardTopology {
 
     /// Whether a hint for `key` must be discarded, because it could change the record behind the cache of a runner.
     ///
-    /// A runner's puts leave hints only for other data centres, whose lag counts them as delivered. So a keyspace that was created as
-    /// a serial one takes hints if the cluster has several.
+    /// A runner's puts leave hints only for other data centres, whose lag counts them as delivered. So a keyspace takes hints if the
+    /// cluster has several, unless it was converted or has the name of a dropped one.
     #[inline]
     pub(crate) fn discards_hints(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
+        let is_recreated = || self.current().keyspace(keyspace).is_some_and(|it| it.entry.cleared.is_some());
         self.is_left_to_runner(keyspace, key)
-            && (!self.current().has_datacenters() || self.is_converted(keyspace))
+            && (!self.current().has_datacenters() || self.is_converted(keyspace) || is_recreated())
     }
 
     fn is_converted(&self, keyspace: KeyspaceId) -> bool {

@@ -64,6 +64,8 @@ pub(crate) enum ReadKind {
     Dot(u64),
     /// A request of anti-entropy.
     Repair(u64),
+    /// The digest of an outdated bucket up to its source's seal.
+    SealedDigest(BucketId),
     /// A read of a value that this replica has lost.
     LostValue(u32),
 }

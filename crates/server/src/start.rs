@@ -344,6 +344,7 @@ impl Starter<'_> {
                     path: disk::topology_path(&setup.data_dir),
                     source,
                 })?;
+        crate::state::topology_log::warn_if_log_is_short(&agreement);
         Ok((opened, if config.has_keyspace_entries() { agreement } else { agreement.without_edits() }))
     }
 

@@ -454,6 +454,31 @@ pub mod aside {
     }
 }
 
+/// Bugs in the return of a node with an old disk, a shorter log or an old topology.
+pub mod returns {
+    mutants! {
+        #[non_exhaustive]
+        MarksSavedOnlyAtLinkDown: "a node saves how far the logs have got only when it sees a peer go",
+        OwnMarkIgnored: "a node trusts a log that ends before its own mark",
+        OrdinaryCopyKept: "a node keeps the records that it wrote before it learned that their keyspace is serial",
+        TopologySavedBeforeDrop: "the topology is saved before the drop of those records is durable",
+        ForkMerged: "an old disk catches up although it has taken writes of a serial keyspace",
+        VerifiedBeforeAnswer: "a starting node serves before a peer with an old disk has answered it",
+        FlushCrossesFork: "a starting node exchanges the flushes of a serial keyspace before its peers have answered it",
+        VoterFromHearsay: "a restored node takes a topology with a further voter from an empty node",
+        ExpiryRescuesValue: "a new expiry keeps a value that the other replicas have deleted and purged",
+    }
+}
+
+/// Bugs in the answers of a returning member that has pulled from only one replica.
+pub mod one_source {
+    mutants! {
+        #[non_exhaustive]
+        EqualOnlyToPurgeMark: "the member is compared with its source only up to the purge mark",
+        OneSourceInAnyKeyspace: "one equal source is enough in a keyspace that is not serial",
+    }
+}
+
 /// Bugs in the erasure of deleted values.
 pub mod erasure {
     mutants! {

@@ -127,6 +127,9 @@ quorate_types::labels! {
     OtherLineage = "other_lineage:",
     ValueLimitOfPeer = "value_limit_of_peer:",
 
+    // By voter and the peer that has named it, with a colon between them
+    UnconfirmedVoter = "unconfirmed_voter:",
+
     // By setting
     NeedsRestart = "needs_restart:",
     ValueLimitOfSetting = "value_limit_of_setting:",

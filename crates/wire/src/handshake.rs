@@ -20,7 +20,7 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 /// The oldest protocol that this build speaks.
 pub const PROTOCOL_MIN: u16 = 1;
 /// The newest protocol that this build speaks.
-pub const PROTOCOL_MAX: u16 = 8;
+pub const PROTOCOL_MAX: u16 = 9;
 /// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
 pub const PROTOCOL_TRACED: u16 = 2;
 /// The first protocol in which nodes truncate keyspaces and compare their copies.
@@ -69,6 +69,8 @@ pub const PROTOCOL_KEY_SCANS: u16 = 8;
 pub const PROTOCOL_RANGES: u16 = 8;
 /// The first protocol in which an accept can name the next ballot, and a vote can be embedded in its record.
 pub const PROTOCOL_FEWER_SYNCS: u16 = 8;
+/// The first protocol in which a node reports [how it has started](crate::StartReport).
+pub const PROTOCOL_START_REPORTS: u16 = 9;
 /// The bit of its topology tag that a [local read](PROTOCOL_LOCAL_READS) inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

@@ -135,8 +135,8 @@ pub use handshake::{
     PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM,
     PROTOCOL_DATACENTERS, PROTOCOL_DELEGATE, PROTOCOL_FEWER_SYNCS, PROTOCOL_HOT_KEYS, PROTOCOL_KEY_SCANS,
     PROTOCOL_LOCAL_READS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS,
-    PROTOCOL_RANGES, PROTOCOL_REPAIR, PROTOCOL_RUNNER_PAUSES, PROTOCOL_SET_ASIDE, PROTOCOL_STARTS,
-    PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
+    PROTOCOL_RANGES, PROTOCOL_REPAIR, PROTOCOL_RUNNER_PAUSES, PROTOCOL_SET_ASIDE, PROTOCOL_START_REPORTS,
+    PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
 pub use keyspace::{
@@ -173,7 +173,9 @@ pub use storage::{
     LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,
     StorageRequest,
 };
-pub use topology::{Ballot, DiskMark, DiskReport, GoalChange, Phase, Step, TopologyMessage, Vote};
+pub use topology::{
+    Ballot, DiskMark, DiskReport, GoalChange, Phase, StartReport, Step, TopologyMessage, Vote,
+};
 pub use topology_view::{
     Exchange, Goal, KeyspaceEntry, Layout, MemberState, PastChange, Place, PlaceId, Tags, TopologyMember,
     TopologyView,

@@ -116,6 +116,9 @@ impl PeerMessage {
                 handshake::PROTOCOL_REPAIR
             }
             M::Truncate { .. } | M::Truncated { .. } => handshake::PROTOCOL_REPAIR,
+            M::Topology(message) if matches!(**message, crate::TopologyMessage::DisksAndStart(..)) => {
+                handshake::PROTOCOL_START_REPORTS
+            }
             M::Gossip(_) | M::Topology(_) | M::Vote(_) => handshake::PROTOCOL_TOPOLOGY,
             M::Propose { proposal, .. } if proposal.next.is_some() => handshake::PROTOCOL_FEWER_SYNCS,
             M::Propose { .. } | M::ProposeReply { .. } => handshake::PROTOCOL_CHANGES,

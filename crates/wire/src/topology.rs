@@ -129,6 +129,31 @@ pub enum TopologyMessage {
     Whole(Box<TopologyView>),
     /// The state of both disks. The first message on each link between the shards 0 of two nodes, both ways.
     Disks(DiskReport),
+    /// Takes the place of `Disks` from protocol 9 on.
+    DisksAndStart(DiskReport, StartReport),
+}
+
+impl TopologyMessage {
+    /// The report on the disks, if it has one.
+    pub fn disks(&self) -> Option<(&DiskReport, Option<StartReport>)> {
+        match self {
+            TopologyMessage::Disks(report) => Some((report, None)),
+            TopologyMessage::DisksAndStart(report, start) => Some((report, Some(*start))),
+            _ => None,
+        }
+    }
+}
+
+/// What a node has found at its start, and what it has done since.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StartReport {
+    /// The last record (LSN) that its log had.
+    pub log_end: u64,
+    /// Whether it has not served yet, so that it can still leave the receiver's lineage.
+    pub is_starting: bool,
+    /// Whether its disk is an older copy, on which it has taken writes of a serial keyspace.
+    pub has_diverged: bool,
 }
 
 /// How far the log on one disk was known to be durable.

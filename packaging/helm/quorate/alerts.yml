@@ -56,8 +56,16 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }}: Nodes refuse each other, because some were founded separately or were left out of a restore."
+          summary: "{{ $labels.instance }}: Nodes refuse each other, because some were founded separately, were left out of a restore, or have written on older disks."
           action: "Stop the nodes whose data is not wanted, empty their data directories, and start them with --join."
+      - alert: QuorateRestoreBlocked
+        expr: "quorate_health_reason{reason=\"restore-blocked\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A restored node waits, because an emptied node has linked to a member that joined after the backup."
+          action: "Stop that member, and then empty the other node again. `kvctl status` names both."
       - alert: QuorateSeparateCluster
         expr: "quorate_health_reason{reason=\"separate-cluster\"} == 1"
         for: 0m

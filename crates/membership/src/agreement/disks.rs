@@ -1,15 +1,15 @@
-//! The state of disks in the agreement: which partitions the local one lacks, and up to where the logs of peers were durable.
+//! The state of disks in the agreement: which partitions the local one lacks, and up to where all logs were durable.
 //!
 //! Both are saved with the rest of the state, so that a disk and what it lacks are recorded together.
 
 use std::sync::Arc;
 
-use quorate_types::{DiskId, NodeId, PartitionId};
+use quorate_types::{DiskId, NodeId, PartitionId, mutant};
 use quorate_wire::{DiskMark, Step};
 
 use super::{Agreement, Effect};
 use crate::topology::EPOCH_FIRST;
-use crate::{PartitionSet, Topology};
+use crate::{PartitionSet, Topology, TopologyInvalid};
 
 impl Agreement {
     /// The partitions that are incomplete here because this disk replaced another one. If the cluster is not founded:
@@ -20,7 +20,7 @@ impl Agreement {
 
     /// The last report of `peer` about its disk.
     pub fn last_mark_of(&self, peer: NodeId) -> Option<DiskMark> {
-        self.state.peer_marks.get(&peer).copied()
+        self.state.marks.get(&peer).copied()
     }
 
     /// The disk of `node`: by the topology or, before the founding, by a proposal that this node accepted and that
@@ -36,16 +36,53 @@ impl Agreement {
         self.topology().member(node)?.disk.or_else(accepted)
     }
 
-    /// `peer` reported up to where its log is durable. Only in memory until [`Agreement::save`].
-    pub fn on_mark(&mut self, peer: NodeId, mark: DiskMark) {
-        let known = self.state.peer_marks.entry(peer).or_insert(mark);
-        let is_newer = known.disk != mark.disk || known.durable <= mark.durable;
-        if is_newer {
-            *known = mark;
+    /// `node`, which may be this one, reported up to where its log is durable. That stays in memory until the next save.
+    pub fn on_mark(&mut self, node: NodeId, mark: DiskMark) {
+        let known = self.last_mark_of(node);
+        let is_late = known.is_some_and(|known| known.disk == mark.disk && known.durable > mark.durable);
+        if known != Some(mark) && (!is_late || node == self.node) {
+            self.state.marks.insert(node, mark);
+            self.has_unsaved_marks = true;
         }
     }
 
-    /// Saves the reports of peers.
+    /// Whether a mark has changed since the last save.
+    pub fn has_unsaved_marks(&self) -> bool {
+        self.has_unsaved_marks
+    }
+
+    /// Saves the marks. The state keeps its number, so no message waits for the disk.
+    pub fn save_marks(&mut self, out: &mut Vec<Effect>) {
+        self.persist(self.outbox.newest(), out);
+    }
+
+    /// Whether this node has started with a founded topology and another disk, as after a restore, and is not registered yet.
+    pub fn awaits_registration(&self) -> bool {
+        self.replaced_disk.is_some() && self.topology().disk_of(self.node) == self.replaced_disk
+    }
+
+    /// Refuses a further voter in `newer`, unless that registers the `disk` of `peer`. Otherwise all voters that this node knows may have
+    /// been restored or emptied, and the further one would bring back the data that the restore was meant to undo.
+    pub(super) fn check_voters(
+        &self,
+        peer: NodeId,
+        disk: Option<DiskId>,
+        newer: &Topology,
+    ) -> Result<(), TopologyInvalid> {
+        mutant!(returns::VoterFromHearsay => return Ok(()));
+        let is_registered = disk.is_some() && disk == newer.disk_of(peer);
+        match newer.voters().iter().find(|voter| !self.topology().voters().contains(voter)) {
+            Some(voter) if !is_registered && !self.is_registered_in(newer) => {
+                Err(TopologyInvalid::UnconfirmedVoter {
+                    voter: newer.name_of(*voter).to_owned(),
+                    peer: self.topology().name_of(peer).to_owned(),
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Saves the state. Later messages wait for that.
     pub fn save(&mut self, out: &mut Vec<Effect>) {
         self.outbox.on_change();
         self.flush(out);

@@ -22,6 +22,10 @@ impl Outbox {
         self.newest += 1;
     }
 
+    pub(super) fn newest(&self) -> u64 {
+        self.newest
+    }
+
     pub(super) fn push(&mut self, effect: Effect) {
         self.held.push_back((self.newest, effect));
     }

@@ -36,14 +36,14 @@ fn saved() -> Saved {
     let acceptor = Acceptor { promised: Some(Ballot { round: 4, ..ballot }), accepted };
     let mut behind = PartitionSet::EMPTY;
     assert_eq!([3, 4_095].map(|number| behind.insert(PartitionId(number))), [true; 2]);
-    let peer_marks =
+    let marks =
         BTreeMap::from([(NodeId(2), DiskMark { disk: DiskId(12), generation: Generation(3), durable: 900 })]);
     Saved {
         disk: DiskId(11),
         topology: Arc::new(topology),
         acceptor,
         behind: Arc::new(behind),
-        peer_marks,
+        marks,
         contacts,
         configured: keyspaces()
             .into_iter()

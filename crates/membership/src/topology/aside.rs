@@ -131,7 +131,7 @@ impl Topology {
         )
     }
 
-    pub(super) fn name_of(&self, node: NodeId) -> &str {
+    pub(crate) fn name_of(&self, node: NodeId) -> &str {
         self.member(node).map_or("", |member| &member.name)
     }
 

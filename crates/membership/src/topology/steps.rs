@@ -48,6 +48,18 @@ impl Topology {
         self.with_goal(next, &GoalChange { id, is_undo: true, ..change.clone() })
     }
 
+    /// The same members and keyspaces in a new lineage. Nodes that have the same topology get the same result.
+    ///
+    /// It names no predecessor, because clients would then follow it as they follow a restore.
+    pub(crate) fn separated(&self) -> Topology {
+        let id = xxh3_64(&self.hash.to_le_bytes());
+        let (epoch, lineage, tags) = (self.epoch() + 1, vec![id], Tags { first: None, base: id });
+        Topology::assembled(
+            TopologyView { epoch, lineage, tags, ..self.view.clone() },
+            Arc::clone(&self.rings),
+        )
+    }
+
     /// Whether `node` is leaving and is the replica of no partition any more.
     pub fn may_leave(&self, node: NodeId) -> bool {
         self.member(node).is_some_and(|one| one.state == MemberState::Leaving) && !self.voters.contains(&node)

@@ -7,6 +7,8 @@
 //!
 //! Pulled records are never refused by a seal or for their timestamp: they are merged as they are.
 
+mod one_source;
+mod requests;
 mod shard_replica;
 mod transfers;
 mod view;
@@ -17,11 +19,12 @@ use std::time::Duration;
 use quorate_antientropy::{Answer, AntiEntropy, Applied, Effect, Replica, Request, Source};
 use quorate_coordinator::{IfBehind, WriteResult};
 use quorate_store::log::PartitionMark;
-use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Mono, Now, PageStart, Refusal, Timestamp};
+use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp};
 use quorate_wire::{
     Compare, CompareSum, Difference, DifferenceKind, Inventory, OutlineRequest, Outlined, PeerMessage, Stage,
 };
 
+use self::requests::{ANSWER_WAIT, ENTRIES_MAX, message};
 use self::shard_replica::ShardReplica;
 use self::transfers::Transfers;
 use super::Job;
@@ -33,22 +36,18 @@ use crate::outcome::JobResult;
 use crate::peers::protocol::Feature;
 use crate::peers::{Peers, RemoteRead};
 use crate::replica::LocalReplica;
-use crate::replica::outline::{PAGE_BYTES_MAX, outlined};
+use crate::replica::outline::outlined;
 use crate::replica::truncation::{send_held_marks, send_mark};
 use crate::topology::ShardTopology;
 use crate::topology::inventories::{self, placed};
 use crate::waiter::{PendingRead, ReadKind, Waiter};
 
-/// How long to wait for an answer from a near replica.
-const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// The wait grows by this many round trips, in which a new TCP connection reaches its full speed.
+/// The wait for an answer grows by this many round trips, in which a new TCP connection reaches its full speed.
 const ANSWER_WAIT_ROUND_TRIPS: u32 = 12;
 /// It grows by no more than this. A congested link looks like a long one, and a lost request stops the rounds for the whole wait.
 const ANSWER_WAIT_GROWTH_MAX: Duration = Duration::from_secs(3);
 /// Most pulls of peers that wait for this replica; each peer has up to 512 per shard.
 const WAITING_MAX: usize = 16_384;
-/// Most entries of one answer: keys with digests, or records.
-const ENTRIES_MAX: u32 = 4_096;
 
 /// The time between two rounds while a keyspace is sealed. Usually its replicas are equal, and the seal ends before the first.
 const SEALED_INTERVAL: Duration = Duration::from_millis(200);
@@ -182,6 +181,20 @@ impl Repair {
         self.with_machine(cx, replica, |machine, now, view, effects| {
             machine.on_answer(now, ticket, answer, view, effects);
         });
+    }
+
+    /// A source has sent its digest of an outdated bucket, up to its seal.
+    pub(crate) fn on_sealed_digest(
+        &self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        bucket: BucketId,
+        from: NodeId,
+        answer: &Outlined,
+    ) {
+        if let Some(source) = self.transfers.one_source(bucket) {
+            source.on_digest(cx, replica, from, answer);
+        }
     }
 
     /// Takes note of the buckets that a peer has listed. Returns its answer for the inventory buckets themselves.
@@ -420,41 +433,5 @@ impl Repair {
             };
             cx.out.sends.push((link, reply));
         }
-    }
-}
-
-fn message(id: u64, ring_hash: u64, request: Request) -> PeerMessage {
-    let time_left_ms = ANSWER_WAIT.as_millis() as u32;
-    match request {
-        Request::Compare { stage, buckets } => {
-            PeerMessage::Compare(Box::new(Compare { id, ring_hash, stage, buckets, time_left_ms }))
-        }
-        Request::CompareSum { buckets, sum } => {
-            let mut partitions: Vec<_> = buckets.iter().map(|bucket| bucket.partition).collect();
-            partitions.dedup();
-            PeerMessage::CompareSum(Box::new(CompareSum { id, tag: ring_hash, partitions, sum }))
-        }
-        Request::Outline { bucket, as_of, outline } => {
-            let request = OutlineRequest { id, ring_hash, bucket, as_of, outline, time_left_ms };
-            PeerMessage::Outline(Box::new(request))
-        }
-        Request::Read { bucket, key, full } => {
-            PeerMessage::Read { id, ring_hash, keyspace: bucket.keyspace, key, full, time_left_ms }
-        }
-        Request::Page { bucket, start } => page(id, ring_hash, bucket, start),
-    }
-}
-
-fn page(id: u64, ring_hash: u64, bucket: BucketId, start: PageStart) -> PeerMessage {
-    PeerMessage::ReadPage {
-        id,
-        ring_hash,
-        keyspace: bucket.keyspace,
-        partition: bucket.partition,
-        start,
-        limit: ENTRIES_MAX,
-        bytes_max: PAGE_BYTES_MAX,
-        scope: None,
-        time_left_ms: ANSWER_WAIT.as_millis() as u32,
     }
 }

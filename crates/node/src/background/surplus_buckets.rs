@@ -373,7 +373,7 @@ fn forget_if_dropped(cx: &Context, replica: &mut LocalReplica, stored: KeyspaceI
 }
 
 /// Whether a bucket may have anything.
-fn is_in_use(replica: &LocalReplica, bucket: BucketId) -> bool {
+pub(crate) fn is_in_use(replica: &LocalReplica, bucket: BucketId) -> bool {
     let store = replica.store();
     !store.is_loaded(bucket.partition)
         || replica.votes.has_votes(replica.store(), bucket)

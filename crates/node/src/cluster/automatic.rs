@@ -100,7 +100,7 @@ impl AgreementDriver {
     }
 
     pub(super) fn automatic_step(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<Step> {
-        if !self.is_disk_verified || !self.active.is_founded() || self.active != *self.machine.topology() {
+        if !self.disk.is_verified() || !self.active.is_founded() || self.active != *self.machine.topology() {
             return None;
         }
         if let Some(step) = self.conversion_step(cx) {

@@ -4,9 +4,7 @@
 
 use quorate_membership::Heartbeats;
 use quorate_types::{Mono, NodeId, Timestamp};
-use quorate_wire::{
-    ClusterReport, Contact, Endpoints, Gossip, GossipRow, PeerMessage, TopologyMember, TopologyMessage,
-};
+use quorate_wire::{ClusterReport, Contact, Endpoints, Gossip, GossipRow, PeerMessage, TopologyMember};
 
 use super::{AgreementDriver, Cluster};
 use crate::config::ShardConfig;
@@ -46,8 +44,8 @@ impl Cluster {
     pub(crate) fn on_seed(&mut self, report: ClusterReport) {
         let Some(agreement) = &mut self.agreement else { return };
         let lineage = report.topology.lineage.clone();
-        let whole = PeerMessage::Topology(Box::new(TopologyMessage::Whole(Box::new(report.topology))));
-        agreement.machine.on_message(report.node, whole, &mut agreement.effects);
+        let disk = report.gossip.iter().find(|row| row.node == report.node).and_then(|row| row.disk);
+        agreement.machine.on_seed(report.node, disk, report.topology, &mut agreement.effects);
         if agreement.machine.topology().view().lineage == lineage {
             report
                 .gossip

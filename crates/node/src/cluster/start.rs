@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_membership::{LineageGuard, Saved, Topology, TopologyInvalid};
 use quorate_store::disk::FirstTopology;
-use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId};
+use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, mutant};
 use quorate_wire::{KeyspaceOptions, KeyspaceSpec};
 
 /// The state with which a node joins the agreement.
@@ -14,8 +14,9 @@ pub struct AgreementStart {
     pub(super) saved: Saved,
     /// The last LSN in the log when it was opened.
     pub(super) log_end: u64,
-    /// The new id of this disk if it turns out to be an older copy.
-    pub(super) spare: DiskId,
+    lost_records: u64,
+    /// The new id of this disk if it turns out to be an older copy; `None` if its log has shown that already.
+    pub(super) spare: Option<DiskId>,
     /// The `[[keyspace]]` entries that are new or edited since they were last applied.
     pub(super) edits: Vec<KeyspaceSpec>,
 }
@@ -59,9 +60,20 @@ impl AgreementStart {
         if !saved.topology.is_founded() {
             saved.configured = settings(configured);
         }
+        let mut beyond_log = saved.own_mark().filter(|(_, durable)| *durable > log_end);
+        mutant!(returns::OwnMarkIgnored => beyond_log = None);
+        let lost_records = beyond_log.map_or(0, |(_, durable)| durable - log_end);
+        // A mark names only what was synced, so no crash leads here. The only voter has nobody to catch up from.
+        let spare = match beyond_log {
+            Some((node, _)) if saved.topology.voters() != [node] => {
+                saved.replace_disk(node, spare);
+                None
+            }
+            _ => Some(spare),
+        };
         let current = settings(configured);
         let edits = configured.iter().filter(|spec| saved.configured.get(&spec.id) != current.get(&spec.id));
-        Ok(AgreementStart { edits: edits.cloned().collect(), saved, log_end, spare })
+        Ok(AgreementStart { edits: edits.cloned().collect(), saved, log_end, lost_records, spare })
     }
 
     /// For a configuration without entries: removing the last one must not restore the defaults.
@@ -73,6 +85,11 @@ impl AgreementStart {
     /// The guard for the handshakes of `node`, which is called `name`.
     pub fn lineage_guard(&self, node: NodeId, name: &str) -> LineageGuard {
         LineageGuard::new(node, name, self.saved.disk, &self.saved.topology)
+    }
+
+    /// The log lacks at least so many records that were durable.
+    pub fn lost_records(&self) -> u64 {
+        self.lost_records
     }
 
     /// The topology with which the node starts.

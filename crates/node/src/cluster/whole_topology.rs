@@ -31,8 +31,9 @@ impl SentTopology {
 
     /// A message of the peer may show that the topology has arrived.
     pub(super) fn on_message(&mut self, message: &TopologyMessage) {
-        if let TopologyMessage::Current { epoch, .. } | TopologyMessage::Disks(DiskReport { epoch, .. }) =
-            message
+        if let TopologyMessage::Current { epoch, .. }
+        | TopologyMessage::Disks(DiskReport { epoch, .. })
+        | TopologyMessage::DisksAndStart(DiskReport { epoch, .. }, _) = message
             && *epoch >= self.epoch
         {
             *self = SentTopology::default();

@@ -123,6 +123,10 @@ impl Links {
         self.protocols.iter().filter(move |(_, protocol)| !protocol.has(feature)).map(|(peer, _)| *peer)
     }
 
+    pub(crate) fn all(&self) -> Vec<LinkId> {
+        self.outbound_protocols().chain(self.inbound_protocols()).map(|(link, _)| link).collect()
+    }
+
     fn outbound_protocols(&self) -> impl Iterator<Item = (LinkId, Protocol)> {
         self.outbound.iter().flatten().map(|(link, outbound)| (*link, outbound.protocol))
     }

@@ -48,6 +48,8 @@ pub(crate) enum Feature {
     NextBallots,
     /// They read embedded votes from their disks, and decode compact chains.
     CompactVotes,
+    /// They report how they have started.
+    StartReports,
 }
 
 /// The protocol that both ends of a link speak.
@@ -80,6 +82,7 @@ impl Protocol {
             Feature::Backlogs | Feature::NewerCommands => wire::PROTOCOL_BACKLOGS,
             Feature::NextBallots | Feature::CompactVotes => wire::PROTOCOL_FEWER_SYNCS,
             Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
+            Feature::StartReports => wire::PROTOCOL_START_REPORTS,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first

@@ -26,6 +26,8 @@ use crate::outcome::JobResult;
 
 /// How long a keyspace with one replica keeps dead records if it has many. There the seal alone keeps them from coming back.
 pub(crate) const BACKLOG_DELAY: Duration = Duration::from_secs(2);
+/// The ticket of a seal that nobody waits for.
+pub(crate) const NOBODY: u64 = 0;
 /// The latest seal rises in steps of this many milliseconds, which limits the number of messages.
 const STEP_MS: u64 = 1_000;
 
@@ -100,7 +102,7 @@ impl Seals {
         let bucket = write.bucket();
         let version = if purpose == Purpose::Hint { write.record.version } else { write.record.newest() };
         let is_incomplete = incoming.is_pending(bucket) || cx.topology.is_catching_up(bucket);
-        if purpose == Purpose::Repair || !is_incomplete {
+        if purpose == Purpose::Repair || !is_incomplete || cx.topology.is_equal_up_to_seal(bucket) {
             return Ok(());
         }
         let replicas = cx.topology.current().replicas(bucket).len();

@@ -29,6 +29,7 @@ pub(crate) struct Storage {
     pub(super) log: LogQueue,
     pub(super) waits: LogWaits,
     pub(super) deferred: DeferredSync,
+    pub(super) serial_writes: u64,
 }
 
 impl Storage {
@@ -87,6 +88,11 @@ impl Storage {
         } else {
             self.waits.measure(now, self.log.durable_through(), self.log.next_sequence() - 1);
         }
+    }
+
+    /// The puts and commits of serial keyspaces that were logged since the start, without pulled ones.
+    pub(crate) fn serial_writes(&self) -> u64 {
+        self.serial_writes
     }
 
     pub(crate) fn log_wait(&self) -> LogWait {

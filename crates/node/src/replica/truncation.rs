@@ -43,13 +43,19 @@ pub(crate) enum Missed {
 pub(crate) struct Marks {
     /// The largest mark of each keyspace that waits for the log.
     pending: BTreeMap<KeyspaceId, (TruncationMark, Missed)>,
+    /// The largest mark of each serial keyspace that has arrived before this node's disk was verified.
+    postponed: BTreeMap<KeyspaceId, TruncationMark>,
     /// When to free more deleted records, if any are left.
     sweep_due: Option<Mono>,
 }
 
 impl Marks {
     pub(super) fn new(store: &Store) -> Marks {
-        Marks { pending: BTreeMap::new(), sweep_due: store.is_sweeping().then_some(Mono(0)) }
+        Marks {
+            pending: BTreeMap::new(),
+            postponed: BTreeMap::new(),
+            sweep_due: store.is_sweeping().then_some(Mono(0)),
+        }
     }
 
     /// Appends a mark to the log, unless it is applied or pending.
@@ -72,6 +78,19 @@ impl Marks {
         }
     }
 
+    /// Keeps a mark for later if it may be of another history than this replica's records. Returns whether it did.
+    pub(crate) fn postpone(&mut self, cx: &Context, keyspace: KeyspaceId, mark: TruncationMark) -> bool {
+        let is_withheld = is_withheld(cx, keyspace);
+        if is_withheld {
+            self.postponed.entry(keyspace).and_modify(|known| *known = mark.max(*known)).or_insert(mark);
+        }
+        is_withheld
+    }
+
+    pub(crate) fn take_postponed(&mut self) -> BTreeMap<KeyspaceId, TruncationMark> {
+        std::mem::take(&mut self.postponed)
+    }
+
     /// Evicts from a cache. All shards get the mark at once, because one that learns it from a confirmation holds back its reads.
     pub(crate) fn evict(
         &mut self,
@@ -92,7 +111,10 @@ impl Marks {
         keyspace: KeyspaceId,
         mark: TruncationMark,
     ) -> bool {
-        if Some(mark) <= self.logged(&storage.store, keyspace) || storage.log.has_failed() {
+        if Some(mark) <= self.logged(&storage.store, keyspace)
+            || storage.log.has_failed()
+            || self.postpone(cx, keyspace, mark)
+        {
             return false;
         }
         let message = PeerMessage::Truncate { keyspace, mark, time_left_ms: EVICTION_TIME_LEFT_MS };
@@ -151,13 +173,17 @@ impl Marks {
         mark: TruncationMark,
         checked: Result<(), Refusal>,
     ) -> Option<PeerMessage> {
-        if let Some(held) = storage.store.truncation(keyspace).filter(|held| *held >= mark) {
+        if let Some(held) =
+            storage.store.truncation(keyspace).filter(|held| *held >= mark && !is_withheld(cx, keyspace))
+        {
             return Some(confirmation(cx.topology, keyspace, held));
         }
         if let Err(why) = checked.and(storage.log.check_running()) {
             return Some(PeerMessage::Truncated { keyspace, mark, refused: Some(why), epoch: None });
         }
-        self.append(storage, keyspace, mark, Missed::No, cx.out);
+        if !self.postpone(cx, keyspace, mark) {
+            self.append(storage, keyspace, mark, Missed::No, cx.out);
+        }
         None
     }
 
@@ -190,6 +216,11 @@ impl Marks {
     }
 }
 
+fn is_withheld(cx: &Context, keyspace: KeyspaceId) -> bool {
+    mutant!(returns::FlushCrossesFork => return false);
+    cx.topology.is_withheld(keyspace)
+}
+
 /// The planted bug of an eviction without a mark.
 fn drop_buckets(cx: &Context, store: &mut Store, keyspace: KeyspaceId) {
     for partition in cx.topology.partitions() {
@@ -210,16 +241,15 @@ pub(super) fn newest_of(store: &Store, clock: &Clock, keyspace: KeyspaceId) -> T
 }
 
 pub(crate) fn send_held_marks(cx: &mut Context, store: &Store, link: LinkId) {
-    mutant!(TruncationNotSent => return);
-    for (keyspace, mark) in store.truncations() {
-        cx.peers.links().send(link, confirmation(cx.topology, keyspace, mark), cx.out);
+    for (keyspace, _) in store.truncations() {
+        send_mark(cx, store, link, keyspace);
     }
 }
 
 /// Sends the mark of a keyspace, if it has one, before a page: that omits the records which the mark hides.
 pub(crate) fn send_mark(cx: &mut Context, store: &Store, link: LinkId, keyspace: KeyspaceId) {
     mutant!(TruncationNotSent => return);
-    if let Some(mark) = store.truncation(keyspace) {
+    if let Some(mark) = store.truncation(keyspace).filter(|_| !is_withheld(cx, keyspace)) {
         cx.peers.links().send(link, confirmation(cx.topology, keyspace, mark), cx.out);
     }
 }

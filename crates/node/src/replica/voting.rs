@@ -30,6 +30,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{ReadHandle, WriteResult};
 use quorate_membership::Placement;
+use quorate_serial::is_journal_key;
 use quorate_store::{Access, Held, Store};
 use quorate_types::internal::Limit;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -214,6 +215,9 @@ impl Acceptor<'_> {
             record.is_none() || !KeyVote(vote.record.view()).is_open(),
             "a promise is logged with a record"
         );
+        let is_commit =
+            record.is_some() && is_journal_key(&vote.key) && !matches!(waiter, VoteWaiter::Pull(_));
+        self.storage.serial_writes += u64::from(is_commit);
         let pending = Box::new(PendingVote { vote, record, waiter });
         if waiter.is_peer() {
             self.backlog.add_peer_write(pending.bytes());

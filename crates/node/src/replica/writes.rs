@@ -52,6 +52,7 @@ impl LocalReplica {
         self.storage.log.append(mutation, &mut cx.out.log);
         // The write leaves the journal when it is acknowledged, and losing it then would tear its transaction.
         if is_serial {
+            self.storage.serial_writes += 1;
             cx.out.log.require_sync();
         }
     }
@@ -67,6 +68,10 @@ impl LocalReplica {
         let waiter = Waiter::Pull(pull);
         if !cx.topology.current().is_held_by(write.bucket(), cx.config.node) {
             return Err(Refusal::NotReplica);
+        }
+        cx.topology.check_not_closed(write.keyspace)?;
+        if cx.topology.is_withheld(write.keyspace) {
+            return Err(Refusal::CatchingUp);
         }
         let ballot = || self.store().vote(write.keyspace, write.token, &write.key).and_then(KeyVote::ballot);
         let chain = chain.filter(|chain| Some(chain.ballot) > ballot());
@@ -84,8 +89,9 @@ impl LocalReplica {
         }
         self.memory.check_room_for_pulled(cx, &self.storage.store, &write)?;
         // An incomplete replica does not vote, so no round may be able to end the promises of its old disk.
-        let is_incomplete =
-            self.incoming.is_pending(write.bucket()) && cx.topology.is_catching_up(write.bucket());
+        let is_incomplete = self.incoming.is_pending(write.bucket())
+            && cx.topology.is_catching_up(write.bucket())
+            && !cx.topology.is_equal_up_to_seal(write.bucket());
         if !is_incomplete {
             self.check_promise(cx, &write, Purpose::Hint)?;
         }
@@ -105,7 +111,9 @@ impl LocalReplica {
         owner: NodeId,
         mutation: Mutation,
     ) -> Option<WriteResult> {
-        if owner != cx.config.node {
+        if cx.topology.is_withheld(mutation.write.keyspace) {
+            Some(WriteResult::Refused(Refusal::Unreachable))
+        } else if owner != cx.config.node {
             let wait_ms = u32::try_from(cx.config.handoff.wait.as_millis()).unwrap_or(u32::MAX);
             cx.write_remote(owner, mutation, wait_ms, None).err().map(WriteResult::Refused)
         } else if cx.topology.current().is_held_by(mutation.write.bucket(), owner) {
@@ -154,6 +162,8 @@ impl LocalReplica {
         self.memory.check_fits_log(cx, write)?;
         if !is_committed {
             self.memory.check_room(&self.storage.store, cx.counters, write)?;
+        } else if cx.topology.is_withheld(write.keyspace) {
+            return Err(Refusal::CatchingUp.for_older());
         } else if self.memory.is_index_full()
             && cx.peers.suffice_without(cx.config.node, cx.topology.current(), write.bucket())
         {

@@ -3,7 +3,8 @@
 //! Reads wait too: another node may already have committed a write that is only in the journal.
 //!
 //! A node with an empty disk holds all requests while it learns the topology from its peers. Its configuration may list a keyspace as
-//! ordinary that has become serial, and repair would spread a write that only its own replica has taken.
+//! ordinary that has become serial, and repair would spread a write that only its own replica has taken. Any other starting node
+//! holds the requests of serial keyspaces until its disk is verified, because it takes no flush from its peers before that.
 //!
 //! Invariant: the requests start in the order of their arrival, and before any later one.
 
@@ -44,7 +45,11 @@ impl HeldRequests {
     #[inline]
     pub(super) fn must_hold(&self, cx: &Context, body: &RequestBody) -> bool {
         if cx.topology.current().is_founded() {
-            return cx.topology.converting().is_some_and(|keyspace| ordered_in(body) == Some(keyspace));
+            let is_unverified =
+                !cx.topology.active().is_disk_verified && (must_hold_reads(cx) || !self.requests.is_empty());
+            return cx.topology.converting().is_some_and(|keyspace| ordered_in(body) == Some(keyspace))
+                || (is_unverified
+                    && ordered_in(body).is_some_and(|keyspace| cx.topology.is_serial(keyspace)));
         }
         // Its copies count as incomplete once a peer has reported that the cluster was founded with another disk.
         let is_learning = must_hold_reads(cx) || !cx.topology.active().behind.is_empty();

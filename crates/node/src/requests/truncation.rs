@@ -247,8 +247,10 @@ impl Truncator<'_> {
     ) {
         let PeerMessage::Truncated { keyspace, mark, refused, epoch } = message else { return };
         let Some(why) = refused else {
-            self.coordinator.on_truncated(keyspace, mark);
-            replica.marks.append(&mut replica.storage, keyspace, mark, Missed::Yes, cx.out);
+            // A restore may be meant to undo this mark. If not, it comes again with each page and pull.
+            if !epoch.is_some_and(|epoch| cx.topology.may_refuse_epoch(epoch)) {
+                self.take_missed_mark(cx, replica, keyspace, mark);
+            }
             if let Some(from) = from {
                 self.truncations.on_held(from, epoch.unwrap_or(EPOCH_FIRST), keyspace, mark);
                 if cx.peers.links().had(from.node, Feature::Pauses) == Some(false) {
@@ -267,6 +269,29 @@ impl Truncator<'_> {
             }
         }
         self.truncations.on_refused(from.node, keyspace, mark, &why);
+    }
+
+    fn take_missed_mark(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
+    ) {
+        if !replica.marks.postpone(cx, keyspace, mark) {
+            self.coordinator.on_truncated(keyspace, mark);
+            replica.marks.append(&mut replica.storage, keyspace, mark, Missed::Yes, cx.out);
+        }
+    }
+
+    /// Exchanges the marks of serial keyspaces, which have waited for this.
+    pub(crate) fn on_disk_verified(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        for (keyspace, mark) in replica.marks.take_postponed() {
+            self.take_missed_mark(cx, replica, keyspace, mark);
+        }
+        if cx.topology.has_serial() {
+            cx.peers.repeat_marks();
+        }
     }
 
     fn confirm_own(&mut self, cx: &Context, keyspace: KeyspaceId, mark: TruncationMark) {

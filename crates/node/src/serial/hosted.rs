@@ -35,6 +35,8 @@ pub(super) struct Hosted {
     partition: PartitionId,
     /// What tells the keyspace from an earlier one of its name.
     pub(super) cleared: Option<TruncationMark>,
+    /// The first lineage of the cluster. If the node leaves that, the runner may have read another history than its replica has.
+    pub(super) founding: Option<u64>,
     pub(super) sender: Sender<Box<Ticket>>,
     pub(super) runner: Runner,
     pub(super) of_sender: Vec<SenderEffect<Box<Ticket>>>,
@@ -60,6 +62,7 @@ impl Hosted {
             id,
             partition,
             cleared,
+            founding: cx.topology.current().founding(),
             sender: Sender::new(id.keyspace, cx.config.node, cx.config.generation),
             runner: Runner::new(cx.now.mono).converted_at(keyspace.and_then(|it| it.spec().converted_at())),
             of_sender: Vec::new(),

@@ -99,6 +99,11 @@ impl Shard {
             Outcome::BackingOff(ticket, until) => self.serial.on_back_off(ticket, until),
             Outcome::Pulled(partition) => self.on_pulled(partition, out),
             Outcome::CaughtUp(partition) => self.shared.topology.set_caught_up(partition),
+            Outcome::EqualUpToSeal(bucket) => self.shared.topology.set_equal_up_to_seal(bucket),
+            Outcome::DropFormerCopies(copies) => {
+                self.shared.topology.close_until(copies.topology.epoch(), copies.keyspaces());
+                self.cluster.drop_former_copies(&self.replica, copies);
+            }
             Outcome::Progressed => self.cluster.request_report(),
             Outcome::HandedOver(through) => {
                 if self.shared.topology.set_handed_over(through) {
@@ -407,6 +412,9 @@ impl Shard {
             }
             (ReadKind::LostValue(number), Answer::Read(result)) => {
                 self.jobs.lost_values.on_answer(cx, replica, number, result);
+            }
+            (ReadKind::SealedDigest(bucket), Answer::Outlined(outlined)) => {
+                self.jobs.repair.on_sealed_digest(cx, replica, bucket, from, &outlined);
             }
             (ReadKind::Repair(ticket), answer) => self.jobs.repair.on_answer(cx, replica, ticket, answer),
             _ => {}

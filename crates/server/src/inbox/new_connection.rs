@@ -17,8 +17,8 @@ use crate::inbox::caller::Caller;
 pub(crate) enum Remote {
     /// A client, with its permit within `connections_max`.
     Client(NativeClient, Permit),
-    /// A node; with its caller if it has dialled.
-    Peer { peer: LinkPeer, direction: Direction, caller: Option<Caller> },
+    /// A node; with its caller if it has dialled. `lineage` is the one that this node had before the handshake.
+    Peer { peer: LinkPeer, direction: Direction, caller: Option<Caller>, lineage: Option<u64> },
 }
 
 /// A client of the native protocol that has logged in.

@@ -205,7 +205,7 @@ impl NativeListener {
                 Accepted::Shard(ForShard {
                     id,
                     shard,
-                    remote: Remote::Peer { peer, direction, caller: Some(caller) },
+                    remote: Remote::Peer { peer, direction, caller: Some(caller), lineage: own_lineage.id },
                 })
             }
         };

@@ -49,6 +49,8 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
     figures.extend(state.refill_figures());
     let others = state.info.lineages.others();
     figures.extend(others.iter().map(|name| LabelledFigure::OtherLineage.entry(name, 1)));
+    let unconfirmed = state.info.lineages.unconfirmed_voter(&state.info.topology());
+    figures.extend(unconfirmed.map(|names| LabelledFigure::UnconfirmedVoter.entry(&names, 1)));
     figures
 }
 

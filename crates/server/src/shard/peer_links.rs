@@ -221,6 +221,7 @@ impl LocalShard {
             return Err(TransportError::Tls { why: format!("its certificate is that of node {other}") });
         }
         let hello = self.hello(peer, to_shard, id);
+        let lineage = self.state.info.topology().lineage();
         let welcome = self.handshake(&mut connection, &hello, peer.node).await?;
         self.state.counters.links_dialled.increment();
         self.state.info.dialled(peer.node, welcome.generation, &addr);
@@ -232,7 +233,7 @@ impl LocalShard {
         let Welcome { generation, shards, .. } = welcome;
         let link_peer = LinkPeer { node: peer.node, generation, shard: to_shard, shards };
         let direction = Direction::Outbound { epoch, protocol: welcome.protocol };
-        let remote = Remote::Peer { peer: link_peer, direction, caller: None };
+        let remote = Remote::Peer { peer: link_peer, direction, caller: None, lineage };
         let (ended, closed) = oneshot::channel();
         let connection =
             NewConnection { id, socket: Socket::Attached(connection), remote, ended: Some(ended) };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
-use quorate_membership::{LineageGuard, Topology};
+use quorate_membership::{LineageGuard, Topology, TopologyInvalid};
 use quorate_types::{NodeId, is_name};
 use quorate_wire::{
     HandshakeRefusal, Lineage, PROTOCOL_CACHES, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_SET_ASIDE,
@@ -23,11 +23,13 @@ pub(crate) struct Lineages {
     guard: Mutex<LineageGuard>,
     /// The name of each, and the time of the last handshake with it.
     others: Mutex<BTreeMap<NodeId, (String, Instant)>>,
+    /// The last topology that was refused for a further voter, with the epoch that this node kept.
+    unconfirmed: Mutex<Option<(u64, String)>>,
 }
 
 impl Lineages {
     pub(crate) fn new(guard: LineageGuard) -> Lineages {
-        Lineages { guard: Mutex::new(guard), others: Mutex::default() }
+        Lineages { guard: Mutex::new(guard), others: Mutex::default(), unconfirmed: Mutex::default() }
     }
 
     pub(crate) fn guard(&self) -> MutexGuard<'_, LineageGuard> {
@@ -74,7 +76,7 @@ impl Lineages {
             error!(
                 peer = name,
                 "a node of another lineage gets no link, and no data was exchanged: one side was founded separately, or \
-                 restored from a backup without the other; stop the nodes whose data is not wanted, empty their data \
+                 went back to a backup or to older disks without the other; stop the nodes whose data is not wanted, empty their data \
                  directories, and start them with --join"
             );
         }
@@ -83,6 +85,22 @@ impl Lineages {
     /// The names of the nodes of another lineage that were seen in the last seconds.
     pub(crate) fn others(&self) -> Vec<String> {
         self.recent().values().map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Records why this node keeps `topology`.
+    pub(crate) fn note_refusal(&self, topology: &Topology, why: &TopologyInvalid) {
+        if let TopologyInvalid::UnconfirmedVoter { voter, peer } = why {
+            *self.unconfirmed.lock() = Some((topology.epoch(), format!("{voter}:{peer}")));
+        }
+    }
+
+    /// The voter because of which this node still has `topology`, and the peer that has named it, with a colon between them.
+    pub(crate) fn unconfirmed_voter(&self, topology: &Topology) -> Option<String> {
+        self.unconfirmed
+            .lock()
+            .clone()
+            .filter(|(epoch, _)| *epoch == topology.epoch())
+            .map(|(_, names)| names)
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<NodeId, (String, Instant)>> {

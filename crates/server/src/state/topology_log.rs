@@ -1,7 +1,7 @@
 //! Log lines about a new topology.
 
-use quorate_node::{ActiveTopology, Topology};
-use tracing::{info, warn};
+use quorate_node::{ActiveTopology, AgreementStart, Topology};
+use tracing::{error, info, warn};
 
 use crate::state::NodeIdentity;
 
@@ -15,6 +15,12 @@ pub(super) fn log_changes(identity: &NodeIdentity, old: &ActiveTopology, new: &A
         let copies_moved = topology.view().copies_moved - topology.view().copies_moved_before;
         info!(epoch = topology.epoch(), copies_moved, "all moves have ended");
     }
+    if topology.is_separated_from(before) {
+        error!(
+            "other nodes went back to older disks, and have written a serial keyspace since; this node keeps its newer data in \
+             a lineage of its own, because the two can't be merged; `kvctl status` says how to choose one side"
+        );
+    }
     if before.member(identity.node).is_some() {
         warn_if_no_member(identity, topology);
     }
@@ -24,6 +30,16 @@ pub(super) fn log_changes(identity: &NodeIdentity, old: &ActiveTopology, new: &A
         if from.is_some() && to.is_some() && from != to {
             info!(peer = member.name, from, to, "peer has a new address");
         }
+    }
+}
+
+pub(crate) fn warn_if_log_is_short(start: &AgreementStart) {
+    if let records @ 1.. = start.lost_records() {
+        warn!(
+            records,
+            "the log has lost records that were synced; they are pulled from the other replicas, and are gone where this \
+             node has the only copy; check the disk and its write cache"
+        );
     }
 }
 

@@ -69,9 +69,18 @@ pub(super) const REASONS: &[Reason] = &[
         severity: Severity::Degraded,
         fails_readiness: false,
         alert: Alert::critical("QuorateOtherLineage", "1m"),
-        meaning: "Nodes refuse each other, because some were founded separately or were left out of a restore.",
+        meaning: "Nodes refuse each other, because some were founded separately, were left out of a restore, or have written on older disks.",
         action: "Stop the nodes whose data is not wanted, empty their data directories, and start them with --join.",
         check: Check::Node(other_lineage),
+    },
+    Reason {
+        name: "restore-blocked",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateRestoreBlocked", "1m"),
+        meaning: "A restored node waits, because an emptied node has linked to a member that joined after the backup.",
+        action: "Stop that member, and then empty the other node again. `kvctl status` names both.",
+        check: Check::Node(restore_blocked),
     },
     Reason {
         name: "separate-cluster",
@@ -242,6 +251,16 @@ fn other_lineage(node: &NodeStatus) -> Option<String> {
             others.join(", ")
         )
     })
+}
+
+fn restore_blocked(node: &NodeStatus) -> Option<String> {
+    let (voter, peer) = LabelledFigure::UnconfirmedVoter.all(node).next()?.0.split_once(':')?;
+    Some(format!(
+        "{0} was restored and waits, because {peer} has linked to {voter}, which joined after the backup; to go back to the \
+         backup, stop {voter}, and start {peer} again with an empty data directory; to keep the data of {voter}, start {0} with an \
+         empty one",
+        node.name
+    ))
 }
 
 fn separate_cluster(node: &NodeStatus) -> Option<String> {

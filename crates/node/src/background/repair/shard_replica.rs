@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_antientropy::{HeldRecord, Replica};
+use quorate_serial::is_journal_key;
 use quorate_store::Store;
 use quorate_types::{
-    AsOf, BucketId, NodeId, PartitionId, RangeCount, Record, RecordKind, Timestamp, Version,
+    AsOf, BucketId, NodeId, PartitionId, RangeCount, Record, RecordKind, Timestamp, Version, mutant,
 };
 
 use super::transfers::Transfers;
@@ -131,11 +132,15 @@ impl Replica for ShardReplica<'_> {
 
     fn keys(&self, bucket: BucketId, as_of: AsOf, range: (RangeCount, u8)) -> Vec<Bytes> {
         let listing = self.store.listing(bucket, as_of, range, None, usize::MAX);
-        listing.entries.into_iter().map(|listed| listed.key).collect()
+        // A journal is never deleted. A source lacks it only because it has missed all commits.
+        let is_journal = |key: &Bytes| is_journal_key(key) && self.topology.is_serial(bucket.keyspace);
+        listing.entries.into_iter().map(|listed| listed.key).filter(|key| !is_journal(key)).collect()
     }
 
-    fn newest(&self, bucket: BucketId, key: &[u8]) -> Option<Version> {
-        Some(self.store.held(bucket.keyspace, self.topology.ring().token(key), key)?.newest())
+    fn value_version(&self, bucket: BucketId, key: &[u8]) -> Option<Version> {
+        let held = self.store.held(bucket.keyspace, self.topology.ring().token(key), key)?;
+        mutant!(returns::ExpiryRescuesValue => return Some(held.newest()));
+        Some(held.version())
     }
 
     fn held(&self, bucket: BucketId, key: &[u8]) -> Option<HeldRecord> {

@@ -29,15 +29,15 @@ use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, Mono, NodeId, PartitionId, Timestamp, crash_point, mutant};
 use quorate_wire::Aside;
 
+use super::one_source::OneSource;
 use crate::context::Context;
 use crate::outcome::Outcome;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
+use crate::replica::seals::NOBODY;
 use crate::topology::ShardTopology;
 use crate::topology::inventories::{self, is_inventory, placed};
 
-/// The ticket of a seal that nobody waits for.
-const NOBODY: u64 = 0;
 /// The delay before a failed pull is retried.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -79,6 +79,7 @@ struct Transfer {
     sealed: Timestamp,
     purged: Timestamp,
     votes_purged: Timestamp,
+    one_source: Option<Box<OneSource>>,
 }
 
 impl Transfer {
@@ -101,6 +102,7 @@ impl Transfer {
             sealed: Timestamp(0),
             purged: Timestamp(0),
             votes_purged: Timestamp(0),
+            one_source: None,
         }
     }
 
@@ -134,6 +136,10 @@ impl Transfers {
 
     pub(super) fn is_new(&self, bucket: BucketId) -> bool {
         self.phase(bucket) == Some(Phase::New)
+    }
+
+    pub(super) fn one_source(&self, bucket: BucketId) -> Option<&OneSource> {
+        self.buckets.get(&bucket)?.one_source.as_deref()
     }
 
     fn phase(&self, bucket: BucketId) -> Option<Phase> {
@@ -219,6 +225,10 @@ impl Transfers {
             let headroom = replica.memory.headroom();
             let is_paused =
                 (headroom.are_moves_paused() && is_move()) || (headroom.is_refill_paused() && !is_move());
+            let has_failed_source = transfer.sources.values().any(|other| !other.is_pulling);
+            if let Some(source) = transfer.one_source.as_mut().filter(|_| has_failed_source) {
+                source.compare(cx, replica);
+            }
             if !is_paused {
                 transfer.pull(bucket, machine);
             }
@@ -252,6 +262,7 @@ impl Transfers {
             transfer.purged = transfer.purged.max(pulled.purged);
             transfer.votes_purged = transfer.votes_purged.max(pulled.votes_purged);
             transfer.sources.remove(&from);
+            transfer.one_source = is_outdated.then(|| Box::new(OneSource::new(pulled)));
             // A replica that is lost or incomplete is never counted off: two local disks may have been the whole majority of a write.
             if !cx.topology.is_remote(from) && pulled.scope == PullScope::Everything(Source::Complete) {
                 transfer.local_left = transfer.local_left.map(|left| left - 1);

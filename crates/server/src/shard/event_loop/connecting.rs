@@ -24,7 +24,7 @@ impl ShardLoop {
             Err(error) => return debug!(%error, "connection closed before its shard had it"),
         };
         let (inbox, security) = (Arc::clone(&self.state.inboxes[self.index]), &self.state.security);
-        // A handshake may have begun before a reload or an isolation.
+        // A handshake may have begun before a reload, an isolation or a new lineage.
         match remote {
             Remote::Client(client, permit) => {
                 let Some(client) = security.policy().renew(&client) else { return };
@@ -34,9 +34,11 @@ impl ShardLoop {
                 let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
                 self.connections.add(id, connection.sink, ConnectionKind::Client(in_flight, client), reader);
             }
-            Remote::Peer { peer, direction, caller } => {
+            Remote::Peer { peer, direction, caller, lineage } => {
+                let has_left =
+                    lineage.zip(self.state.info.topology().lineage()).is_some_and(|(then, now)| then != now);
                 let mut kind = ConnectionKind::Link(peer.node, caller);
-                if self.state.is_blocked(peer.node) || !kind.renew(&security.policy()) {
+                if has_left || self.state.is_blocked(peer.node) || !kind.renew(&security.policy()) {
                     return connection.sink.reset();
                 }
                 let reader =

@@ -99,6 +99,7 @@ impl ShardLoop {
             warn!(%why, "can't apply replace_after or an edited [[keyspace]] entry");
         }
         for (peer, why) in self.effects.topologies_refused.drain(..) {
+            self.state.info.lineages.note_refusal(&self.state.info.topology(), &why);
             self.state.has_refused_topology.store(true, Ordering::Relaxed);
             error!(peer = self.state.info.name_of(peer), %why, "refused the topology of a peer");
         }

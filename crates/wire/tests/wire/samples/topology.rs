@@ -6,8 +6,8 @@ use quorate_types::{
 };
 use quorate_wire::{
     Ballot, Capacity, Contact, DiskMark, DiskReport, Endpoints, Exchange, Goal, GoalChange, Gossip,
-    Heartbeat, KeyspaceEntry, KeyspaceSpec, Layout, MemberState, PastChange, Phase, Place, PlaceId, Step,
-    Tags, TopologyMember, TopologyMessage, TopologyView, Vote,
+    Heartbeat, KeyspaceEntry, KeyspaceSpec, Layout, MemberState, PastChange, Phase, Place, PlaceId,
+    StartReport, Step, Tags, TopologyMember, TopologyMessage, TopologyView, Vote,
 };
 
 use super::{KS, N1, N2};
@@ -93,6 +93,8 @@ pub fn gossip() -> Gossip {
 }
 
 pub fn topologies() -> Vec<TopologyMessage> {
+    let mut start = StartReport::default();
+    (start.log_end, start.has_diverged) = (300, true);
     let decided = |step| TopologyMessage::Decided { epoch: 9, parent: 0x77, step };
     let places = |partition| vec![PlaceId { layout: 1, partition: PartitionId(partition) }];
     let description = "add n2".to_owned();
@@ -103,18 +105,12 @@ pub fn topologies() -> Vec<TopologyMessage> {
         decided(Step::Found(Box::new(goal()))),
         decided(admit()),
         TopologyMessage::Whole(Box::new(view())),
-        TopologyMessage::Disks(DiskReport {
-            epoch: 8,
-            hash: 0x77,
-            own: DiskMark { disk: DISK, generation: Generation(5), durable: 900 },
-            reported: Some(DiskMark { disk: DiskId(7), generation: Generation(4), durable: 300 }),
-            recorded: Some(DiskId(7)),
-            asks: true,
-        }),
+        TopologyMessage::Disks(disks()),
         decided(Step::Change(Box::new(change))),
         decided(Step::Move { node: N2, pulled: places(9), begun: places(4095) }),
         decided(Step::Cancel(N2)),
         decided(Step::Leave(N2)),
+        TopologyMessage::DisksAndStart(disks(), start),
     ]
 }
 
@@ -129,4 +125,15 @@ pub fn votes() -> Vec<Vote> {
         Phase::Nack { promised: Ballot { round: 4, node: N2, disk: DiskId(7) } },
     ];
     phases.map(|phase| Vote { epoch: 9, parent: 0x77, ballot, disk: DISK, phase }).into()
+}
+
+fn disks() -> DiskReport {
+    DiskReport {
+        epoch: 8,
+        hash: 0x77,
+        own: DiskMark { disk: DISK, generation: Generation(5), durable: 900 },
+        reported: Some(DiskMark { disk: DiskId(7), generation: Generation(4), durable: 300 }),
+        recorded: Some(DiskId(7)),
+        asks: true,
+    }
 }

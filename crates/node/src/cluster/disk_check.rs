@@ -1,0 +1,226 @@
+//! Finds out whether this node's disk, or that of a peer, has gone back to an older state.
+//!
+//! Each node reports up to where its log is durable, and all save these *marks*. A disk has gone back if its log ended before a
+//! mark when it was opened. The peer that has such a mark is its *accuser*. Usually the disk then gets a new id, and catches up.
+//!
+//! That would break a serial keyspace which was written on the older state, because records of two histories make no whole
+//! collection. So an accuser that is still starting waits for an answer:
+//!
+//! ```text
+//!  starting ── all have reported ──► serving ── a starting accuser ──► suspended ── no serial write ──► catches up
+//!      │                                                                   └── a serial write ──► diverged
+//!      └── a peer has diverged ──► leaves the lineage
+//! ```
+//!
+//! Invariants:
+//! - a mark names only what was synced, so no crash accuses a sound disk;
+//! - a node that is starting or suspended takes no data of serial keyspaces, and passes none on;
+//! - a node that has served never leaves its lineage.
+
+use std::time::Duration;
+
+use quorate_membership::{Agreement, Effect};
+use quorate_types::{DiskId, Generation, Mono, NodeId, mutant};
+use quorate_wire::{DiskMark, DiskReport, StartReport};
+
+use super::start::AgreementStart;
+use crate::context::Context;
+use crate::cross_shard::{CrossShardMessage, Recipient};
+
+/// How long a starting node waits for links to the other members after the first link: running members are linked by then.
+const LINKED_WITHIN: Duration = Duration::from_millis(200);
+
+/// What the last report of a linked peer has shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum PeerDisk {
+    #[default]
+    Unreported,
+    /// It has gone back, and this node, which is starting, waits for its answer.
+    Older,
+    Accepted,
+}
+
+/// Whether a starting node still waits for links to the members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LinkWait {
+    /// Until the first link.
+    First,
+    /// For the other members, until this time.
+    Until(Mono),
+    /// Members without a link are down.
+    Over,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Starting(LinkWait),
+    Serving,
+    /// The shards must stop taking writes of serial keyspaces, before they are asked whether they have taken any.
+    Suspending,
+    /// So many shards have yet to answer.
+    Suspended(usize),
+    /// It serves, and keeps its disk unless an accuser that serves too reports.
+    Diverged,
+}
+
+/// What shard 0 knows of the node's own disk.
+#[derive(Debug)]
+pub(super) struct DiskCheck {
+    phase: Phase,
+    generation: Generation,
+    /// The last record that the log had when it was opened, and the last one that is durable now.
+    log_end: u64,
+    durable: u64,
+    spare: Option<DiskId>,
+}
+
+impl DiskCheck {
+    pub(super) fn new(generation: Generation, start: &AgreementStart, machine: &mut Agreement) -> DiskCheck {
+        let (phase, log_end) = (Phase::Starting(LinkWait::First), start.log_end);
+        let mut check = DiskCheck { phase, generation, log_end, durable: log_end, spare: start.spare };
+        if machine.topology().voters() == [machine.node()] {
+            check.begin_serving(machine);
+        }
+        check
+    }
+
+    pub(super) fn is_verified(&self) -> bool {
+        matches!(self.phase, Phase::Serving | Phase::Diverged)
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        match self.phase {
+            Phase::Starting(LinkWait::Until(end)) => Some(end),
+            Phase::Suspending => Some(Mono(0)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn own_mark(&self, machine: &Agreement) -> DiskMark {
+        DiskMark { disk: machine.disk(), generation: self.generation, durable: self.durable }
+    }
+
+    pub(super) fn start_report(&self, machine: &Agreement) -> StartReport {
+        let mut report = StartReport::default();
+        report.log_end = self.log_end;
+        report.is_starting = matches!(self.phase, Phase::Starting(_)) && machine.topology().is_founded();
+        report.has_diverged = self.phase == Phase::Diverged;
+        report
+    }
+
+    pub(super) fn on_log_durable(&mut self, lsn: u64) {
+        self.durable = lsn;
+    }
+
+    pub(super) fn on_link(&mut self, now: Mono) {
+        if self.phase == Phase::Starting(LinkWait::First) {
+            self.phase = Phase::Starting(LinkWait::Until(now + LINKED_WITHIN));
+        }
+    }
+
+    /// Compares both disks with the marks that the other side has.
+    pub(super) fn on_report(
+        &mut self,
+        machine: &mut Agreement,
+        peer: NodeId,
+        (report, start): (&DiskReport, Option<StartReport>),
+        effects: &mut Vec<Effect>,
+    ) -> PeerDisk {
+        // Since this start we reported no more than is durable; before it, no more than the log had when it was opened.
+        let held =
+            |mark: DiskMark| if mark.generation == self.generation { self.durable } else { self.log_end };
+        if report.reported.is_some_and(|mark| mark.disk == machine.disk() && mark.durable > held(mark)) {
+            let may_leave = start.is_some_and(|start| start.is_starting);
+            match self.phase {
+                Phase::Serving if may_leave => self.phase = Phase::Suspending,
+                Phase::Suspending | Phase::Suspended(_) | Phase::Diverged if may_leave => {}
+                _ => self.give_up_disk(machine, effects),
+            }
+        }
+        let earlier = machine
+            .last_mark_of(peer)
+            .filter(|mark| mark.disk == report.own.disk && mark.generation != report.own.generation);
+        let Some(start) = start.filter(|start| earlier.is_some_and(|mark| mark.durable > start.log_end))
+        else {
+            machine.on_mark(peer, report.own);
+            return PeerDisk::Accepted;
+        };
+        // The mark stays until the peer has a new disk id, even if its log has grown beyond it by now.
+        mutant!(returns::VerifiedBeforeAnswer => return PeerDisk::Accepted);
+        if !self.start_report(machine).is_starting {
+            return PeerDisk::Accepted;
+        }
+        if start.has_diverged {
+            machine.leave_lineage(effects);
+            self.phase = Phase::Starting(LinkWait::First);
+        }
+        PeerDisk::Older
+    }
+
+    /// Treats the disk as a new one that lacks all partitions. No peer has a mark for its new id, so that happens once.
+    pub(super) fn give_up_disk(&mut self, machine: &mut Agreement, effects: &mut Vec<Effect>) {
+        if let Some(spare) = self.spare.take() {
+            machine.on_disk_lost(spare, effects);
+        }
+        if !matches!(self.phase, Phase::Starting(_)) {
+            self.phase = Phase::Serving;
+        }
+    }
+
+    /// Ends the start once all reachable members have reported, and no answer of a peer with an older disk is open.
+    pub(super) fn verify(
+        &mut self,
+        cx: &Context,
+        machine: &mut Agreement,
+        linked: &(impl Iterator<Item = (NodeId, PeerDisk)> + Clone),
+    ) {
+        let Phase::Starting(wait) = &mut self.phase else { return };
+        if matches!(*wait, LinkWait::Until(end) if end <= cx.now.mono) {
+            *wait = LinkWait::Over;
+        }
+        let is_awaited = |(peer, disk)| {
+            disk == PeerDisk::Older || (disk == PeerDisk::Unreported && cx.peers.is_alive(peer))
+        };
+        let accepted =
+            || linked.clone().filter(|(_, disk)| *disk == PeerDisk::Accepted).map(|(peer, _)| peer);
+        let mut voters = machine.topology().voters().iter();
+        let have_all_reported =
+            voters.all(|voter| *voter == machine.node() || accepted().any(|peer| peer == *voter));
+        if !linked.clone().any(is_awaited)
+            && (have_all_reported || (*wait == LinkWait::Over && accepted().count() > 0))
+        {
+            self.begin_serving(machine);
+        }
+    }
+
+    fn begin_serving(&mut self, machine: &mut Agreement) {
+        self.phase = Phase::Serving;
+        machine.on_disk_verified();
+    }
+
+    /// Asks the other shards for their serial writes, after the topology that stops these. Returns whether it did.
+    pub(super) fn ask_shards(&mut self, cx: &mut Context) -> bool {
+        let is_due = self.phase == Phase::Suspending && !cx.topology.active().is_disk_verified;
+        if is_due {
+            self.phase = Phase::Suspended(cx.config.shards);
+            cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::AskSerialWrites));
+        }
+        is_due
+    }
+
+    /// A shard has taken so many writes of serial keyspaces since the start.
+    pub(super) fn on_serial_writes(
+        &mut self,
+        machine: &mut Agreement,
+        mut writes: u64,
+        effects: &mut Vec<Effect>,
+    ) {
+        mutant!(returns::ForkMerged => writes = 0);
+        match self.phase {
+            Phase::Suspended(_) if writes > 0 => self.phase = Phase::Diverged,
+            Phase::Suspended(1) => self.give_up_disk(machine, effects),
+            Phase::Suspended(shards) => self.phase = Phase::Suspended(shards - 1),
+            _ => {}
+        }
+    }
+}
