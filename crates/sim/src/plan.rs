@@ -34,6 +34,7 @@ mod references;
 mod relays;
 mod released;
 mod restores;
+mod returns;
 mod reuse;
 mod serial;
 mod sessions;
@@ -68,6 +69,7 @@ pub use load::{Grid, Load};
 pub use ordered::RangeClients;
 pub use programs::ListProgram;
 pub use redis::RedisClients;
+pub use returns::ReturnKind;
 pub use reuse::{ReuseClients, ReusedKind};
 pub(crate) use serial::COMMAND_ROUND_TRIPS;
 pub use serial::{SerialClients, SerialExpect, SerialKind};
@@ -101,6 +103,9 @@ pub struct Plan {
     /// Whether all nodes are backed up and restored at the end.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restore: bool,
+    /// How nodes come back at the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returns: Option<ReturnKind>,
     /// The keys of all requests in its steps fall into the first so many partitions; `None`: into any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<u16>,

@@ -336,9 +336,14 @@ impl Cluster {
 
     /// Takes replica `k`, which is down, back to its snapshot. From then on only replies tell what the cluster holds.
     pub(crate) fn restore_backup(&mut self, k: usize) -> Result<(), DiskError> {
+        self.end_invariants();
+        backups::restore(&mut self.replicas[k])
+    }
+
+    /// Ends the checks that assume one history.
+    pub(crate) fn end_invariants(&mut self) {
         self.invariants.end();
         self.changes = None;
-        backups::restore(&mut self.replicas[k])
     }
 
     /// Replica `k` crashes when it reaches `point` for the `nth` time from now on, also after a restart. Replaces its

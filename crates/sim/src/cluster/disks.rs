@@ -11,6 +11,13 @@ pub(super) const SECTOR_BYTES: u64 = 512;
 pub struct DiskImage(pub(super) Vec<(PathBuf, Vec<u8>)>);
 
 impl DiskImage {
+    /// With the file `topology` of a `later` image: a disk whose log has lost all that it got in between.
+    pub(crate) fn with_topology_of(mut self, later: DiskImage) -> DiskImage {
+        self.0.retain(|(path, _)| !path.ends_with("topology"));
+        self.0.extend(later.0.into_iter().filter(|(path, _)| path.ends_with("topology")));
+        self
+    }
+
     pub(super) fn write_to(&self, disk: &SimIo) {
         // Deleted names that are not synced would come back with the next power cut.
         disk.cut_power();

@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_node::internal::Effects;
-use quorate_node::{ActiveTopology, CrossShardMessage, LinkId, Topology};
+use quorate_node::{ActiveTopology, CrossShardMessage, LinkId, Topology, TopologyInvalid};
 use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::log::{self, LogEntry};
@@ -271,7 +271,12 @@ impl Invariants {
         let may_refuse = !out.topologies_refused.is_empty()
             && self.observed.topologies.is_left_out(shard.0, replicas.topology_of(shard));
         let (k, mut cx) = (shard.0, self.observed.context(now, replicas));
-        for (peer, why) in out.topologies_refused.iter().filter(|_| !may_refuse) {
+        // A node with a new disk takes a further voter only from some of its peers.
+        let conflicts = out
+            .topologies_refused
+            .iter()
+            .filter(|(_, why)| !matches!(why, TopologyInvalid::UnconfirmedVoter { .. }));
+        for (peer, why) in conflicts.filter(|_| !may_refuse) {
             cx.violated(format!("n{k} refuses the topology of {peer}: {why}"));
         }
         if self.have_ended {

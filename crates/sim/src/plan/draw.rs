@@ -7,15 +7,15 @@ use super::absences::Meanwhile;
 use super::features::Feature::{
     Absence, Atomic, Backlog, Burst, Busy, Cache, Calm, Changes, ColdValues, Conversion, Crashes,
     Datacenters, Erasure, Faults, FewPartitions, FullDisks, FullMemory, Lasting, LazySync, Linearizable,
-    Notifications, Older, Ordered, Ordinary, Redis, Repair, Restore, Reuse, RollingRestart, Serial, Sessions,
-    Truncations, Watchers,
+    Notifications, Older, Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse, RollingRestart, Serial,
+    Sessions, Truncations, Watchers,
 };
 use super::features::{Feature, Features, Forced};
 use super::{
     Action, Change, Fault, LinkConditions, Plan, SerialClients, SerialKind, Step, absences, atomic, backlogs,
     bursts, cache, changes, combinations, conversions, crash_points, datacenters, disks, inspections,
-    lasting, ordered, ordinary, programs, random_faults, redis, relays, released, reuse, serial, sessions,
-    storage, upgrades, watches,
+    lasting, ordered, ordinary, programs, random_faults, redis, relays, released, returns, reuse, serial,
+    sessions, storage, upgrades, watches,
 };
 use crate::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, ReadRepairPolicy, Tuning};
 use crate::kernel::Order;
@@ -135,6 +135,7 @@ stages! {
     "older nodes" [Older] upgrades::older_nodes,
     "no changes" [Calm] |_, plan, _| plan.steps.retain(|step| !matches!(step.act, Action::Change { .. })),
     "restore" [Restore] |_, plan, _| plan.restore = true,
+    "returns" [Returns] returns::one,
     "one lost disk" [] keep_a_majority_of_disks,
     "distance of a serial keyspace" [Serial Datacenters] call!(serial::distance),
     "deadlines and levels" [] call!(ordinary::reconcile),

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use Feature::{
     Absence, Atomic, Backlog, Burst, Cache, Calm, Changes, Conversion, Corruption, Crashes, Datacenters,
     Erasure, Faults, FullDisks, FullMemory, Lasting, LazySync, Linearizable, LostDisks, Notifications, Older,
-    Ordered, Ordinary, Redis, Repair, Restore, Reuse, RollingRestart, Serial, Sessions, Truncations,
+    Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse, RollingRestart, Serial, Sessions, Truncations,
 };
 
 use super::Shape;
@@ -88,6 +88,8 @@ features! {
     FullDisks "full-disks" 15 false,
     /// The run ends with full memory.
     FullMemory "full-memory" 12 false,
+    /// The run ends with nodes that come back in an older state.
+    Returns "returns" 50 false,
 }
 
 /// Features that are of no use without others.
@@ -131,6 +133,7 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
         "a restore leaves nodes of two lineages, which can't be filled",
     ),
     (Datacenters, &[FullDisks, FullMemory], "the keyspace that fills the nodes names no data centres"),
+    (Returns, &[Restore, FullDisks, FullMemory], "each of them ends the run"),
     (FullDisks, &[FullMemory], "both fill the nodes with the same keyspace"),
 ];
 

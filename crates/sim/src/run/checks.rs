@@ -2,6 +2,7 @@
 //! all faults.
 
 mod restore;
+mod returns;
 
 use std::time::Duration;
 
@@ -96,12 +97,13 @@ impl Run<'_> {
         }
     }
 
-    /// Restores a backup, or fills disks or memory and frees them again, if the plan says so and nothing has failed yet.
+    /// Restores a backup, lets nodes come back, or fills disks or memory and frees them again, if the plan says so and nothing has failed yet.
     fn check_recovery(&mut self) {
         // These checks need the replica that `check_overwrites` has left down.
         let storage = self.cx.plan.storage;
-        let has_more =
-            self.cx.plan.ends_with_restore() || storage.full_disks.or(storage.full_memory).is_some();
+        let has_more = self.cx.plan.ends_with_restore()
+            || self.cx.plan.returns.is_some()
+            || storage.full_disks.or(storage.full_memory).is_some();
         for k in self.cx.nodes() {
             if has_more && self.cx.has_passed() && !self.cx.cluster.is_up(k) {
                 self.cx.cluster.restart(k);
@@ -111,6 +113,9 @@ impl Run<'_> {
             self.check_serial_restore();
         } else if self.cx.plan.ends_with_restore() && self.cx.has_passed() {
             restore::check(&mut self.cx, &mut self.watchers);
+        }
+        if let Some(how) = self.cx.plan.returns.filter(|_| self.cx.has_passed()) {
+            returns::check(&mut self.cx, how);
         }
         if let Some(remedy) = storage.full_disks.filter(|_| self.cx.has_passed()) {
             match full_disks::fill_and_recover(&mut self.cx.cluster, remedy) {

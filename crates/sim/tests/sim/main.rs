@@ -18,6 +18,7 @@ mod large;
 mod linearizable;
 mod memory;
 mod nodes;
+mod one_source;
 mod partitions;
 mod pauses;
 mod points;

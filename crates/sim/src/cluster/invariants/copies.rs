@@ -202,7 +202,14 @@ impl Copies {
 
     pub fn check_drop(&mut self, cx: &mut Context<'_>, by: ShardId, bucket: BucketId) {
         self.check_handover(cx, by, bucket);
-        if cx.replicas.topology_of(by).is_held_by(bucket, node_id(by.0)) {
+        let own = cx.replicas.topology_of(by);
+        let kind = |topology: &Topology| {
+            topology.keyspace(bucket.keyspace).map(|it| (it.spec().is_serial(), it.entry.cleared))
+        };
+        // The node is about to learn that its copy is from before the keyspace was serial.
+        let mut later = cx.topologies.range(own.epoch() + 1..).map(|(_, topology)| kind(topology));
+        let is_former = later.any(|later| later != kind(own));
+        if own.is_held_by(bucket, node_id(by.0)) && !is_former {
             cx.violated(format!("n{} drops partition {}, of which it is a replica", by.0, bucket.partition));
         }
     }

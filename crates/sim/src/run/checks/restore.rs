@@ -70,6 +70,9 @@ fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<
         .map_err(|why| format!("the restore fails: {why}"))?;
     if let Some(k) = skipped {
         cluster.wipe_disk(k);
+        if draw.one_in(2) {
+            overlook_later_member(cluster, &members, k, others[others.len() - 1]);
+        }
     }
 
     let (early, late): (Vec<usize>, Vec<usize>) = others.iter().partition(|_| draw.one_in(2));
@@ -160,6 +163,19 @@ fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Resu
     }
     cluster.run_for(PAUSE);
     Ok(new)
+}
+
+/// The `emptied` member links to one that has joined `later`, before the restored ones start. The operator then does what the status says.
+fn overlook_later_member(cluster: &mut Cluster, members: &[usize], emptied: usize, later: usize) {
+    let restored: Vec<usize> = members.iter().copied().filter(|k| *k != emptied).collect();
+    for nodes in [&[later, emptied], &restored[..]] {
+        for &k in nodes {
+            cluster.restart(k);
+        }
+        cluster.run_for(Duration::from_secs(3));
+    }
+    members.iter().chain([&later]).for_each(|k| cluster.kill(*k));
+    cluster.wipe_disk(emptied);
 }
 
 /// Starts `nodes`, and cuts the power of some while they may be agreeing on the new lineage.

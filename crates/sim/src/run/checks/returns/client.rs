@@ -1,0 +1,150 @@
+//! A client that writes some keys of each keyspace, and a long list in each serial one, and knows what it must read.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_commands::instruction;
+use quorate_serial::journal_key;
+use quorate_types::Consistency::{self, One, Quorum};
+use quorate_types::{KeyspaceId, ReadOutcome};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, KeyspaceSpec, Program, Reply};
+
+use crate::cluster::{Cluster, put_body};
+use crate::run::retry::{is_read, is_written, repeat};
+
+/// The time between two attempts of a request.
+pub(super) const PAUSE: Duration = Duration::from_millis(500);
+/// Enough keys that each node is a replica of some.
+const KEYS: usize = 8;
+/// Enough elements for several of the small pages that most plans have.
+const ELEMENTS: usize = 40;
+const READ_LIST: &str = "LRANGE returned 0 -1";
+
+/// What the client has written to one keyspace.
+#[derive(Clone)]
+pub(super) struct Written {
+    pub spec: KeyspaceSpec,
+    values: [Option<&'static str>; KEYS],
+    list: Option<Vec<Reply>>,
+}
+
+impl Written {
+    pub fn new(spec: KeyspaceSpec) -> Written {
+        Written { spec, values: [None; KEYS], list: None }
+    }
+
+    /// Deletes every other key that has a value, gives `value` to the rest, and replaces the list.
+    pub fn write(
+        &mut self,
+        cluster: &mut Cluster,
+        by: usize,
+        value: &'static str,
+        level: Consistency,
+    ) -> Result<(), String> {
+        let keyspace = self.spec.id;
+        for (number, known) in self.values.iter_mut().enumerate() {
+            *known = (known.is_none() || number % 2 == 0).then_some(value);
+            let body = match known {
+                Some(_) => put_body(keyspace, key(number), value.into(), level),
+                None => RequestBody::Delete { keyspace, key: key(number), level: Some(level), version: None },
+            };
+            repeat(cluster, by, &body, PAUSE, is_written).map_err(|why| format!("a write {why}"))?;
+        }
+        if self.spec.is_serial() {
+            run(cluster, by, keyspace, "DEL returned")?;
+            self.push(cluster, by, &[value; ELEMENTS].join(" "))?;
+        }
+        Ok(())
+    }
+
+    pub fn push(&mut self, cluster: &mut Cluster, by: usize, elements: &str) -> Result<(), String> {
+        run(cluster, by, self.spec.id, &format!("RPUSH returned {elements}"))?;
+        // A push that was repeated may have run twice.
+        self.list = Some(run(cluster, by, self.spec.id, READ_LIST)?);
+        Ok(())
+    }
+
+    pub fn flush(&mut self, cluster: &mut Cluster, by: usize) -> Result<(), String> {
+        (self.values, self.list) = ([None; KEYS], None);
+        let body = RequestBody::Truncate { keyspace: self.spec.id, level: None, version: None, force: true };
+        repeat(cluster, by, &body, PAUSE, is_written).map(drop).map_err(|why| format!("a flush {why}"))
+    }
+
+    /// Overwrites all keys at a node that is cut off. These writes must be lost.
+    pub fn overwrite_alone(&self, cluster: &mut Cluster, by: usize) {
+        for number in 0..KEYS {
+            cluster.execute(by, put_body(self.spec.id, key(number), "alone".into(), One));
+        }
+    }
+
+    /// Gives the deleted keys a new expiry, at a node that is cut off and still has their values.
+    pub fn renew_alone(&self, cluster: &mut Cluster, by: usize) {
+        let (keyspace, expiry, level) = (self.spec.id, ExpiryRequest::TtlMs(1 << 40), Some(One));
+        for key in (0..KEYS).filter(|number| self.values[*number].is_none()).map(key) {
+            cluster.execute(
+                by,
+                RequestBody::Expire { keyspace, key, expiry, read: level, write: level, version: None },
+            );
+        }
+    }
+
+    /// Reads each key once. A read may fail, but its answer must be right.
+    pub fn check_if_answered(&self, cluster: &mut Cluster, by: usize) -> Result<(), String> {
+        (0..KEYS).try_for_each(|number| self.judge(by, number, &cluster.execute(by, self.get(number))))
+    }
+
+    pub fn check(&self, cluster: &mut Cluster, by: usize) -> Result<(), String> {
+        for number in 0..KEYS {
+            let answer = repeat(cluster, by, &self.get(number), PAUSE, is_read)
+                .map_err(|why| format!("a read {why}"))?;
+            self.judge(by, number, &answer)?;
+        }
+        let Some(list) = &self.list else { return Ok(()) };
+        let found = run(cluster, by, self.spec.id, READ_LIST)?;
+        if found == *list {
+            Ok(())
+        } else {
+            Err(format!("n{by} reads the list as {found:?}, and not as {list:?}"))
+        }
+    }
+
+    fn get(&self, number: usize) -> RequestBody {
+        RequestBody::Get { keyspace: self.spec.id, key: key(number), level: Some(Quorum) }
+    }
+
+    fn judge(&self, by: usize, number: usize, answer: &ResponseBody) -> Result<(), String> {
+        let found = match answer {
+            ResponseBody::Read(ReadOutcome::Found { record }) => record.value.clone(),
+            _ if is_read(answer) && !self.spec.is_cache() => None,
+            _ => return Ok(()),
+        };
+        let (name, expected) = (&self.spec.name, self.values[number].map(Bytes::from));
+        if found == expected {
+            Ok(())
+        } else {
+            Err(format!("n{by} reads key {number} of {name} as {found:?}, and not as {expected:?}"))
+        }
+    }
+}
+
+fn key(number: usize) -> Bytes {
+    format!("returned-{number}").into()
+}
+
+/// Repeats a command until it has a reply that is no error.
+fn run(cluster: &mut Cluster, by: usize, keyspace: KeyspaceId, command: &str) -> Result<Vec<Reply>, String> {
+    let program = Program {
+        instructions: vec![instruction(command.split(' '))],
+        may_write: command != READ_LIST,
+        ..Program::default()
+    };
+    let body =
+        RequestBody::Program { keyspace, key: Some(journal_key(keyspace)), program: Box::new(program) };
+    match repeat(cluster, by, &body, PAUSE, |body| matches!(body, ResponseBody::Executed(_))) {
+        Ok(ResponseBody::Executed(executed)) if !matches!(executed.replies(), [] | [Reply::Error(_)]) => {
+            Ok(executed.replies().to_vec())
+        }
+        other => Err(format!("`{command:.30}` gets {other:?}")),
+    }
+}
