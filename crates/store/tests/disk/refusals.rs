@@ -175,7 +175,7 @@ fn a_corrupt_log() {
         let wal = disk::wal_dir(&disk.dir);
         let first = wal.join(disk.io.list(&wal).unwrap().into_iter().find(|n| n.ends_with(".seg")).unwrap());
         // One of the last records, which the checkpoint does not have.
-        let end = std::fs::read(&first).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
+        let end = files(&disk)[&first].iter().rposition(|byte| *byte != 0).unwrap();
         disk.damage(&first, end - 200);
         let error = refused_unchanged(&disk);
         assert!(matches!(error, DiskError::Wal(quorate_wal::Error::Corrupt(_))), "{error}");
@@ -245,7 +245,7 @@ fn an_interrupted_refill_until_it_is_finished_with_all_old_files_kept() {
         assert!(matches!(error, DiskError::RefillInterrupted { .. }) && error.is_damage(), "{error}");
         let replaced = Refill::begin(io, dir).unwrap().finish(b"new").unwrap();
         for (path, bytes) in before.iter().filter(|(path, _)| !path.ends_with("lock")) {
-            assert_eq!(&std::fs::read(replaced.join(path.strip_prefix(dir).unwrap())).unwrap(), bytes);
+            assert_eq!(&io.read(&replaced.join(path.strip_prefix(dir).unwrap()), 1 << 30).unwrap(), bytes);
         }
         assert_eq!(disk::read_topology(io, dir).unwrap().unwrap(), b"new");
         assert_eq!(disk.open(1).wal.durable_lsn().get(), 0);
