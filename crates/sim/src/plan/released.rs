@@ -181,6 +181,9 @@ const ORDERED_STAGES: &[(&str, Stage)] = &[
     ("plan: mixed steps", mixed::reconcile),
 ];
 
+/// The newest protocol of the release whose plans these are.
+const PROTOCOL: u16 = 8;
+
 pub(super) fn draw(seed: u64, shape: Shape) -> Plan {
     assert!(seed < FIRST_CURRENT_SEED, "seed {seed} was not released");
     let has_datacenters = seed.is_multiple_of(5) && seed >= 100 && shape.nodes.is_none();
@@ -214,6 +217,7 @@ pub(super) fn draw(seed: u64, shape: Shape) -> Plan {
         stage(&mut streams.stream(name, &[]), &mut plan);
     }
     plan.steps.sort_by_key(|step| step.at_ms);
+    plan.cluster.tuning.protocol = PROTOCOL;
     plan
 }
 
