@@ -117,7 +117,7 @@ impl Tracker {
         self.name_refusal(context, self.needed_refusal());
     }
 
-    /// What the client of a failed request is told, if a replica has refused for lack of room or data.
+    /// The error for the client of a failed request, if a replica has refused for lack of room or data.
     #[cold]
     pub(crate) fn needed_refusal(&self) -> Option<Refusal> {
         self.refusals.iter().find_map(|(_, why)| why.of_needed_replica())

@@ -265,7 +265,7 @@ impl Refusal {
         self.cause() == Cause::TooLate
     }
 
-    /// What a client is told if its request fails after one replica has answered with this refusal. `None` unless it concerns
+    /// The error for a client whose request fails after one replica has answered with this refusal. `None` unless it concerns
     /// that replica's room or data.
     ///
     /// The refusal itself would blame the node that the client has asked, and some clients would not repeat their request.

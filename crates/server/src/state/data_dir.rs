@@ -57,8 +57,8 @@ impl DataDir {
 impl NodeState {
     /// Writes each of these two files again if it is damaged. Blocks on the disk.
     pub(crate) fn repair_identity_and_topology(&self) {
-        let topology = self.info.data_dir.topology.lock();
         self.repair_file(SmallFile::Identity(&self.info.data_dir.identity));
+        let topology = self.info.data_dir.topology.lock();
         self.repair_file(SmallFile::Topology(&topology));
     }
 
