@@ -122,7 +122,9 @@ impl Waiter {
     pub(super) fn is_overdue(&mut self, context: &mut Context, slot: Slot) -> bool {
         let (deadline, now) = (&mut self.change.head.deadline, context.now.mono);
         if *deadline <= now && self.id.is_some() && std::mem::take(&mut self.may_extend) {
-            *deadline = now + deadline.since(self.started);
+            // The late timer of a busy shard adds nothing. Only a node that has missed most of that time, as in a pause, gets all of it.
+            let time = deadline.since(self.started);
+            *deadline = if now.since(*deadline) < time / 2 { *deadline } else { now } + time;
             context.wake(*deadline, slot);
         }
         *deadline <= now
