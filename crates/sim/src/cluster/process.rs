@@ -51,8 +51,8 @@ pub(crate) struct Process {
     pub files: RunFiles,
     /// The steps of threads that wait for the sync of the log.
     blocked: Vec<Work>,
-    /// While it loads: all its data, read from a copy of the disk. Only for inspection.
-    preview: Option<Store>,
+    /// While it loads: all data of each shard, read from a copy of the disk. Only for inspection.
+    preview: Option<Vec<Store>>,
     pub hints: HintWriter,
     executions: Executions,
     /// The state of the agreement on the topology that is being saved.
@@ -382,8 +382,9 @@ impl Process {
 
     /// The store to inspect for a partition, whether it is loaded or not.
     pub fn store_of(&self, partition: PartitionId) -> &Store {
-        let own = self.shards[partition.shard(self.shards.len())].store();
-        self.preview.as_ref().filter(|_| !own.is_loaded(partition)).unwrap_or(own)
+        let shard = partition.shard(self.shards.len());
+        let own = self.shards[shard].store();
+        self.preview.as_ref().filter(|_| !own.is_loaded(partition)).map_or(own, |stores| &stores[shard])
     }
 
     pub fn is_loading(&self) -> bool {
@@ -394,7 +395,7 @@ impl Process {
     fn update_preview(&mut self, shard: usize) {
         let Some(preview) = &mut self.preview else { return };
         for (keyspace, mark) in self.shards[shard].store().truncations() {
-            let _ = preview.truncate(keyspace, mark);
+            let _ = preview[shard].truncate(keyspace, mark);
         }
         self.preview.take_if(|_| !self.shards.iter().any(|shard| shard.store().is_loading()));
     }
@@ -424,11 +425,10 @@ impl Process {
 }
 
 /// All data on `disk`, read from a copy so that no planned fault is used up.
-fn read_copy(disk: &SimIo, options: OpenOptions) -> Result<Store, DiskError> {
+fn read_copy(disk: &SimIo, options: OpenOptions) -> Result<Vec<Store>, DiskError> {
     let copy = disk.fork(0);
     copy.kill();
     copy.end_faults();
-    let options = OpenOptions { shards: 1, ..options };
-    let mut store = disk::open_lazily(Arc::new(copy), Path::new(DIR), options, None, 0)?.stores.remove(0);
-    store.finish_fetches().map(|()| store)
+    let mut stores = disk::open_lazily(Arc::new(copy), Path::new(DIR), options, None, 0)?.stores;
+    stores.iter_mut().try_for_each(Store::finish_fetches).map(|()| stores)
 }
