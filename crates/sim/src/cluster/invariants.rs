@@ -319,7 +319,7 @@ impl Invariants {
             let cx = &mut self.observed.context(now, replicas);
             match entry {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
-                    self.promises.check_write(cx, k, keyspace, key, record.newest());
+                    self.promises.check_write(cx, k, keyspace, key, record);
                     self.purged.note_record(
                         k,
                         BucketId { keyspace, partition: cx.partition_of(key) },

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_node::LinkId;
-use quorate_types::{BucketId, KeyVote, KeyspaceId, Timestamp, Version};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, RecordRef, Timestamp, Version};
 use quorate_wire::PeerMessage;
 
 use super::{Context, ReadId};
@@ -109,7 +109,7 @@ impl Promises {
         k: usize,
         keyspace: KeyspaceId,
         key: &[u8],
-        version: Version,
+        record: RecordRef<'_>,
     ) {
         let id = (k, cx.replicas[k].machine.incarnation(), (keyspace, Bytes::copy_from_slice(key)));
         let Some(&promise) = self.open.get(&id) else { return };
@@ -117,12 +117,21 @@ impl Promises {
         // A disk that turns out to be old must catch up, whatever it has promised before: no round would end these promises.
         // The same holds for a member that was set aside.
         let (partition, shards) = (cx.partition_of(key), cx.replicas[k].shards());
-        let is_incomplete = cx.replicas.is_behind(k, partition)
-            || shards[partition.shard(shards.len())].is_outdated(BucketId { keyspace, partition });
+        let (shard, version) = (&shards[partition.shard(shards.len())], record.newest());
+        let is_incomplete =
+            cx.replicas.is_behind(k, partition) || shard.is_outdated(BucketId { keyspace, partition });
+        // A conversion ends all rounds, and does not compare tombstones. So repair may still bring one below a late promise.
+        let is_void = record.value.is_none()
+            && shard
+                .active_topology()
+                .topology
+                .keyspace(keyspace)
+                .is_some_and(|it| it.spec().converted_at().is_some());
         if cx.logged.newest_appended(node_id(k), &id.2) < Some(version)
             && version < promise
             && !is_incomplete
             && !is_truncated
+            && !is_void
             && !cx.has_moved_from(k, &id.2)
         {
             cx.violated(format!("n{k} takes the write {version} below its promise {promise}"));
