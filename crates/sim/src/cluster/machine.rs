@@ -57,7 +57,7 @@ pub(crate) struct Machine {
     disk: SimIo,
     /// No sync or read ends before this.
     stalled_until: Mono,
-    /// The latest end of all stalls. A sync that began in a long one does not end with a shorter one that follows.
+    /// The latest end of all stalls. A sync that began in a long one ends neither with a shorter one that follows, nor with the faults.
     stalls_end: Mono,
     /// When the disk has written all that it was given, if it has a limited rate.
     written_at: Mono,
@@ -302,7 +302,7 @@ impl Machine {
     /// Ends the faults of the disk, removes the crash point, and takes no more rare branches.
     pub fn clear_faults(&mut self) {
         self.points.failpoints.disable();
-        (self.stalled_until, self.stalls_end, self.disk_delay) = (Mono(0), Mono(0), Duration::ZERO);
+        (self.stalled_until, self.disk_delay) = (Mono(0), Duration::ZERO);
         self.disk.end_faults();
         // The log tries a full disk again after a second by the clock of the disk, which does not run by itself.
         self.disk.advance(Duration::from_secs(1));

@@ -30,12 +30,11 @@ impl Run<'_> {
         self.cx.is_quiescent = true;
         self.relays = Relays::default();
         self.cx.report(RunEvent::Quiescence);
-        let stalled_until = self.cx.cluster.stalled_until();
         self.faults.end_all(&mut self.cx);
         self.processes.restart_corrupt(&mut self.cx);
         // A stalled sync does not end earlier because the fault is over.
         let settled = self.cx.now() + Duration::from_secs(8);
-        self.run_to(settled.max(stalled_until + Duration::from_secs(3)));
+        self.run_to(settled.max(self.cx.cluster.stalled_until() + Duration::from_secs(3)));
         self.empty_nodes_left_out();
         self.wait_for_sound_runs();
         self.wait_for_hints();
