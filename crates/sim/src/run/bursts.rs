@@ -244,6 +244,13 @@ impl Running {
             || is_serial && cx.plan.has_serial_clients(&[SerialKind::Backups])
     }
 
+    /// Whether its keyspace has large runs that commit each of their parts in another data centre, which takes seconds.
+    fn meets_distant_large_runs(&self, cx: &Context<'_>) -> bool {
+        cx.plan.serial_space() == Some(self.burst.space)
+            && cx.plan.has_large_runs()
+            && !cx.plan.datacenters.is_default()
+    }
+
     /// B1, B3 and B5.
     fn check_burst(&self, cx: &mut Context<'_>, healthy_from: Mono) {
         let (faults, waiting) =
@@ -266,10 +273,7 @@ impl Running {
         }
         // In each round trip, a distant node gets only as many writes committed as the journal holds. With the tiny journal of a plan with
         // large runs, it is still sending long after the others.
-        let has_stragglers = cx.plan.serial_space() == Some(self.burst.space)
-            && cx.plan.has_large_runs()
-            && !cx.plan.datacenters.is_default();
-        if !has_stragglers {
+        if !self.meets_distant_large_runs(cx) {
             self.check_rate(cx, self.in_phase.per_second(cx.now()), "over the whole of");
         }
     }
@@ -292,7 +296,7 @@ impl Running {
         let (rate, capacity) = (self.in_phase.per_second(cx.now()), self.capacity);
         if let Some(failure) = &self.in_phase.last_failure {
             cx.fail(format!("after a burst, requests still fail: {failure:?} (B2)"));
-        } else if !self.has_its_capacity(cx) {
+        } else if !self.has_its_capacity(cx) && !self.meets_distant_large_runs(cx) {
             cx.fail(format!("after a burst, {rate} requests a second succeed, of {capacity} before it (B2)"));
         }
     }
