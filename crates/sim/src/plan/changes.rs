@@ -230,14 +230,18 @@ pub(super) fn of_added_keyspace(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-/// Stops a node that will be declared lost. It may come back with its data and its old topology, and then answers at ONE by
-/// itself: so clients ask for majorities, of at least two replicas.
+/// Stops a node that will be declared lost. It may come back with its data and its old topology.
 fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, node: usize) {
     let back = Restart { after_ms: 500 + draw.below(6_000), ..Restart::default() };
     plan.add_fault(
         at_ms,
         if draw.one_in(2) { Fault::Kill { node, back } } else { Fault::Wipe { node, back } },
     );
+    ask_for_majorities(plan);
+}
+
+/// A node that does not know that it was declared lost answers at ONE by itself. So clients ask for majorities, of at least two replicas.
+pub(super) fn ask_for_majorities(plan: &mut Plan) {
     for step in &mut plan.steps {
         if let Action::Ask(ask) = &mut step.act
             && matches!(ask.level, Consistency::One | Consistency::Exactly(_))

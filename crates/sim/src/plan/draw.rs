@@ -300,6 +300,9 @@ fn absence(draw: &mut Stream, plan: &mut Plan, features: Features) {
     }
     let is_disturbed = features.has_one_of(&[Faults, Changes, Datacenters, Conversion]);
     absences::absence(draw, plan, if is_disturbed { Meanwhile::FaultsOrChanges } else { Meanwhile::Nothing });
+    if plan.membership.replace_after_ms.is_some() {
+        super::changes::ask_for_majorities(plan);
+    }
 }
 
 /// A job queue alone also meets conditions in which no majority has room.

@@ -142,7 +142,8 @@ impl Plan {
         let (client, space, every_ms) = (clients.client, clients.space, clients.every_ms.max(1));
         let requests = clients.for_ms.min(self.run_ms.saturating_sub(from_ms)).div_ceil(every_ms);
         // A member that is declared lost may run again, and answer by itself.
-        let needs_majority = self.steps.iter().any(|step| step.act.gives_up_members());
+        let needs_majority = self.membership.replace_after_ms.is_some()
+            || self.steps.iter().any(|step| step.act.gives_up_members());
         for i in 0..requests {
             let (key, level, what) = if clients.truncate && draw.one_in((requests / TRUNCATIONS_MAX).max(120))
             {

@@ -14,8 +14,8 @@ use super::losses::Losses;
 use super::pairs::OF_PLAIN_KEYS;
 use super::ranges::Page;
 use super::recorder::Key;
-use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
+use crate::cluster::{aside_in, node_id};
 use crate::observe::RunEvent;
 use crate::pairs::Feature;
 use crate::plan::{ClientRequest, Expect, RequestKind, SessionRequest};
@@ -182,6 +182,7 @@ pub(super) fn circumstances(cx: &Context<'_>, key: &Key) -> Circumstances {
             .min()
             .unwrap_or(1),
         was_sloppy: topologies().filter_map(|it| it.keyspace(bucket.keyspace)).any(|it| it.entry.was_sloppy),
+        set_aside: topologies().filter_map(|it| Some(aside_in(it, bucket.keyspace)?.node())).collect(),
         // A key that was never written reads as the tombstone of the last truncation.
         truncated: running.filter_map(|k| Some(cx.cluster.copy_in(key.space, k, b"\0")?.version)).max(),
     }

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{Consistency, Version};
+use quorate_types::{Consistency, NodeId, Version};
 
 use crate::plan::{RequestKind, SessionRequest};
 
@@ -40,6 +40,8 @@ pub(in crate::run) struct Circumstances {
     /// The fewest that the key ever had in a data centre with copies.
     pub replicas: usize,
     pub was_sloppy: bool,
+    /// The members that were set aside, whose writes may be lost if no other replica has them.
+    pub set_aside: BTreeSet<NodeId>,
     pub truncated: Option<Version>,
 }
 
@@ -121,12 +123,19 @@ fn goes_back(operation: &Operation, all: &[Operation], circumstances: &Circumsta
             && (one.expires() || *one.what() == RequestKind::Delete)
             && one.version.is_none_or(|it| it >= seen)
     };
+    let is_replicated = |one: &Operation| {
+        one.version == Some(seen)
+            && one.may_write()
+            && matches!(one.ending, Ending::Answered(_))
+            && one.request.ask.level.required(circumstances.replicas).is_ok_and(|copies| copies > 1)
+    };
     let is_right = if operation.may_write() {
         operation.version > Some(seen)
     } else {
         // Once its partition is purged, a session no longer waits for a write that was lost with its disks.
         operation.version >= Some(seen)
             || circumstances.lost_disks > 0
+            || (circumstances.set_aside.contains(&seen.node) && !all.iter().any(is_replicated))
             || (operation.values.is_empty() && all.iter().any(may_be_purged))
     };
     (!is_right).then(|| format!("has {:?}, though its session had seen {seen} (S3)", operation.version))
