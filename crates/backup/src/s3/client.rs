@@ -104,7 +104,7 @@ impl Client {
                 }
                 Err(failure) => failure,
             };
-            if failure.is_transient && attempts < self.attempts_max() {
+            if failure.is_transient && attempts < self.attempts_max(&failure) {
                 std::thread::sleep(pause(attempts));
                 continue;
             }
@@ -126,8 +126,10 @@ impl Client {
         self.problem(&format!("invalid response: {what}"), SERVER_ADVICE)
     }
 
-    fn attempts_max(&self) -> u32 {
-        match (self.has_given_up.load(Ordering::Relaxed), self.has_answered.load(Ordering::Relaxed)) {
+    fn attempts_max(&self, last: &Failure) -> u32 {
+        // STS answers before the bucket is asked for the first time.
+        let has_answered = last.is_response || self.has_answered.load(Ordering::Relaxed);
+        match (self.has_given_up.load(Ordering::Relaxed), has_answered) {
             (true, _) => 1,
             (false, false) => self.settings.attempts.min(FIRST_ATTEMPTS),
             (false, true) => self.settings.attempts,

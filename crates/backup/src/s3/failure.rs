@@ -7,7 +7,7 @@ use ureq::Proxy;
 use super::server::Response;
 
 /// Errors with a status below 500 that go away by themselves.
-const TRANSIENT_CODES: [&str; 9] = [
+const TRANSIENT_CODES: [&str; 10] = [
     "RequestTimeout",
     "IncompleteBody",
     "OperationAborted",
@@ -19,6 +19,8 @@ const TRANSIENT_CODES: [&str; 9] = [
     "IDPCommunicationError",
     "Throttling",
     "ThrottlingException",
+    // STS also sends this for a valid token, if it could not fetch the keys of the identity provider.
+    "InvalidIdentityToken",
 ];
 pub(super) const SERVER_ADVICE: &str = "check the server, AWS_ENDPOINT_URL and the network, then again";
 
@@ -27,11 +29,13 @@ pub(super) struct Failure {
     pub(super) why: String,
     pub(super) advice: String,
     pub(super) is_transient: bool,
+    /// Whether it is an error that a server has sent, so that the address is right.
+    pub(super) is_response: bool,
 }
 
 impl Failure {
     pub(super) fn permanent(why: impl Into<String>, advice: &str) -> Failure {
-        Failure { why: why.into(), advice: advice.to_owned(), is_transient: false }
+        Failure { why: why.into(), advice: advice.to_owned(), is_transient: false, is_response: false }
     }
 
     pub(super) fn of_transport(error: &ureq::Error, proxy: Option<&Proxy>) -> Failure {
@@ -48,7 +52,7 @@ impl Failure {
         };
         let route = proxy.map(|proxy| format!(" (through the proxy {}:{})", proxy.host(), proxy.port()));
         let why = format!("{error}{}", route.unwrap_or_default());
-        Failure { why, advice: advice.to_owned(), is_transient: true }
+        Failure { why, advice: advice.to_owned(), is_transient: true, is_response: false }
     }
 
     pub(super) fn of_response(response: &Response) -> Failure {
@@ -75,6 +79,7 @@ impl Failure {
             advice: printable(advice),
             is_transient: matches!(status, 200 | 408 | 429 | 500 | 502..=504)
                 || TRANSIENT_CODES.contains(&code),
+            is_response: true,
         }
     }
 }

@@ -95,6 +95,8 @@ fn a_web_identity_keeps_its_session_until_that_expires_and_then_uses_its_new_tok
 
     setup.s3.inject(|_, _| Some(Fault::Reply(error(403, "AccessDenied"))));
     setup.run(&backup, 11, "gave no credentials: 403 AccessDenied");
+    setup.s3.inject(|_, _| Some(Fault::Reply(error(400, "InvalidIdentityToken"))));
+    setup.run(&format!("AWS_MAX_ATTEMPTS=4 {backup}"), 11, "failed after 4 attempts");
 }
 
 /// The URL of a server that takes one connection, and has no bucket.
