@@ -18,6 +18,7 @@ use crate::collections::{
 };
 use crate::err;
 use crate::error::Error;
+use crate::members::Members;
 use crate::spec::Movable;
 use crate::state::KeyState;
 use crate::statement::{Parsed, Part, Statement};
@@ -26,6 +27,7 @@ use crate::tree::Purpose;
 /// A search for the nearest members looks this many metres far at first, and then further by this factor until it has enough.
 const FIRST_REACH: f64 = 100.0;
 const REACH_GROWTH: f64 = 4.0;
+const NO_MEMBER: &str = "could not decode requested zset member";
 
 /// Where a command has the centre of its area.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +123,7 @@ impl Query {
             }
             Centre::Member | Centre::InOptions => {}
         }
-        let [centre_option, shape_option] = query.parse_options(args, form, set)?;
+        let [centre_option, shape_option] = query.parse_options(args, form, key)?;
         let is_search = form.centre == Centre::InOptions;
         if (query.with_distance || query.with_hash || query.with_coordinates)
             && form.destination(args).is_some()
@@ -149,7 +151,7 @@ impl Query {
         &mut self,
         args: &Args<'_>,
         form: Form,
-        set: &Chunks,
+        key: &KeyState,
     ) -> Result<[Option<&'static str>; 2], Error> {
         let common = [
             ("ASC", 0),
@@ -169,6 +171,7 @@ impl Query {
             (_, false) => &[],
         };
         let (mut at, mut centre, mut shape) = (form.source_and_options().1, None, None);
+        let (set, mut further_members) = (key.collection(SortedSet)?, Vec::new());
         while at < args.len() {
             let is_next = |(word, operands): &&(&str, usize)| args.is(at, word) && at + operands < args.len();
             let &(word, operands) = common.iter().chain(own).find(is_next).ok_or(SYNTAX_ERROR)?;
@@ -184,6 +187,7 @@ impl Query {
                 "WITHHASH" => self.with_hash = true,
                 "WITHCOORD" => self.with_coordinates = true,
                 "STORE" | "STOREDIST" => self.stores_distance = word == "STOREDIST",
+                "FROMMEMBER" if centre == Some(word) => further_members.push(args.at(at + 1)),
                 "FROMMEMBER" if *centre.get_or_insert(word) == word => {
                     self.centre = member_at(args, at + 1, set)?;
                 }
@@ -197,6 +201,9 @@ impl Query {
                 _ => return Err(SYNTAX_ERROR.into()),
             }
             at += 1 + operands;
+        }
+        if !further_members.is_empty() && !set.is_empty() {
+            self.centre = last_position(key, set, &further_members)?;
         }
         Ok([centre, shape])
     }
@@ -300,7 +307,14 @@ fn members_in(set: &Chunks, area: Area, reach: f64) -> impl Iterator<Item = Foun
 /// The position of the member at argument `at`, or `None` if the key does not exist.
 fn member_at(args: &Args<'_>, at: usize, set: &Chunks) -> Result<Option<Position>, &'static str> {
     let found = set.find(args.at(at)).map(|found| Position::of_score(found.score));
-    if found.is_some() || set.is_empty() { Ok(found) } else { Err("could not decode requested zset member") }
+    if found.is_some() || set.is_empty() { Ok(found) } else { Err(NO_MEMBER) }
+}
+
+/// The position of the last of `names`, which must all be members. Looking each up by itself could take a pass over `set` for each.
+fn last_position(key: &KeyState, set: &Chunks, names: &[&[u8]]) -> Result<Option<Position>, &'static str> {
+    let found = Members::found(key, set, names.iter().copied());
+    let last = names.iter().try_fold(None, |_, name| found.get(name).map(Some).ok_or(NO_MEMBER))?;
+    Ok(last.map(|last| Position::of_score(last.score)))
 }
 
 /// The radius at argument `at`, and the unit after it.

@@ -32,6 +32,11 @@ fn scores_positions_and_distances_are_those_of_redis() {
         ("GEORADIUS k 15 37 200 km WITHHASH WITHDIST COUNT 1", "[[C 56.4413 3479447370796909]]"),
         ("GEOSEARCH k FROMMEMBER P BYBOX 400 100 km", "[P]"),
         ("GEOSEARCH k FROMMEMBER P BYBOX 400 200 km DESC", "[C P]"),
+        ("GEOSEARCH k FROMMEMBER P FROMMEMBER end FROMMEMBER C BYRADIUS 1 m", "[C]"),
+        (
+            "GEOSEARCH k FROMMEMBER P FROMMEMBER x FROMMEMBER C BYRADIUS 1 m",
+            "Error(\"ERR could not decode requested zset member\")",
+        ),
         ("GEORADIUS k 15 37 200 km STOREDIST k", "2"),
         ("ZRANGE k 0 -1", "[C P]"),
     ] {
