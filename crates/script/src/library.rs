@@ -182,6 +182,8 @@ pub(crate) fn seal(lua: &Lua) -> Result<()> {
     globals.set_metatable(Some(metatable.clone()))?;
     // The libraries include `_G`.
     let libraries = entries(&globals)?.into_iter().filter_map(|(_, value)| value.as_table().cloned());
+    // One that has two names is sealed once.
+    let libraries = libraries.filter(|table| !table.is_readonly());
     for table in libraries.chain([metatable]).chain(lua.type_metatable::<LuaString>()) {
         for (name, value) in entries(&table)? {
             if let Value::Function(function) = value

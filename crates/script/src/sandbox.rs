@@ -34,7 +34,10 @@ impl Sandbox {
         let globals = lua.globals();
         let pcall = globals.get("pcall")?;
         library::restrict(&lua)?;
-        globals.set("redis", redis::library(&lua)?)?;
+        let redis = redis::library(&lua)?;
+        globals.set("redis", &redis)?;
+        // Scripts for Valkey use this name.
+        globals.set("server", redis)?;
         let json_settings = Rc::default();
         globals.set("cjson", json::library(&lua, &json_settings)?)?;
         globals.set("cmsgpack", msgpack::library(&lua)?)?;
