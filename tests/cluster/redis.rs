@@ -7,6 +7,7 @@ mod notifications;
 mod programs;
 mod script_keys;
 mod sentinel;
+mod tracking;
 mod transactions;
 
 use quorate_test_support::cluster::{Cluster, Spec};
@@ -29,6 +30,13 @@ fn prepare(nodes: usize, more: &'static str) -> Cluster {
 fn start(nodes: usize, more: &'static str) -> Cluster {
     let mut cluster = prepare(nodes, more);
     cluster.start_all();
+    cluster
+}
+
+/// One node whose database 0 is ordinary, and whose database 1 is serial.
+fn start_with_both_kinds() -> Cluster {
+    let cluster = start(1, "");
+    cluster.run("keyspace create db1 --serial --yes");
     cluster
 }
 
@@ -118,4 +126,14 @@ fn a_refusal_keeps_the_connection_and_a_protocol_error_ends_it() {
     client.0.send(b"*1\r\n:1\r\n").unwrap();
     client.expect("-ERR Protocol error…");
     cluster.await_that("a client that goes on sending is closed", || client.0.send(b"more").is_err());
+}
+
+/// <https://github.com/valkey-io/valkey/issues/213>
+#[test]
+fn scripts_have_their_library_under_the_name_that_valkey_gives_it() {
+    let cluster = start(1, "");
+    Client::at(&cluster, 1).check(
+        "EVAL return{server.call('INCR',KEYS[1]),server==redis} 1 k; EVAL server.call=nil 0",
+        "*[:1 :1]; -ERR…readonly…",
+    );
 }

@@ -31,6 +31,9 @@ pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<
         *steps = steps.checked_sub(1)?;
         if pattern.get(p) == Some(&b'*') {
             p += 1;
+            if p == pattern.len() {
+                return Some(true);
+            }
             star = Some((p, t));
             continue;
         }

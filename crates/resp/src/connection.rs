@@ -36,12 +36,12 @@ use crate::call::{Call, Value};
 use crate::command_stats::CommandTotals;
 use crate::context::Context;
 use crate::effects::{DriverReply, Effects};
-use crate::encode::Writer;
+use crate::encode::{Proto, Writer};
 use crate::handlers::{self, oversized, table};
 use crate::input::{Input, Parsed};
 use crate::limits::{AuthState, Limits};
 use crate::login::Login;
-use crate::notifications::may_receive;
+use crate::notifications::{drop_forbidden_messages, may_receive, readable_part};
 use crate::outcome::argument_too_large;
 use crate::parse::Skipped;
 use crate::pipeline::Pipeline;
@@ -267,14 +267,7 @@ impl Connection {
     /// A reply of the driver.
     pub fn on_driver_reply(&mut self, now: Now, id: u64, reply: &DriverReply, effects: &mut Effects) {
         self.context.now = now;
-        let mut reply = std::borrow::Cow::Borrowed(reply);
-        if let DriverReply::Subscriptions(_) = *reply
-            && let DriverReply::Subscriptions(Some(confirmation)) = reply.to_mut()
-        {
-            // It has the messages that were waiting.
-            confirmation.pushes.retain(|it| may_receive(it, &self.login, &self.context.settings.about));
-        }
-        let reply = &*reply;
+        let reply = &*readable_part(reply, &self.login, &self.context.settings.about);
         self.pipeline.on_driver_reply(id, reply, &self.context, effects);
         match reply {
             DriverReply::Selected => (self.context.has_database, effects.client_info_changed) = (true, true),
@@ -417,7 +410,9 @@ impl Connection {
 
     /// Buffered bytes of commands that were not started.
     pub fn kept_bytes(&self) -> usize {
-        self.input.kept_bytes() + self.context.session.transaction.as_ref().map_or(0, |open| open.bytes())
+        let Session { transaction, tracking, .. } = &self.context.session;
+        let tracked_bytes = || tracking.as_ref().map_or(0, |tracking| tracking.bytes());
+        self.input.kept_bytes() + transaction.as_ref().map_or(0, |open| open.bytes() + tracked_bytes())
     }
 
     /// The bytes of its buffered commands and unsent replies.
@@ -467,6 +462,9 @@ impl Connection {
             self.pipeline.release_arguments();
         }
         self.pipeline.add_causal_contexts(&self.context, effects);
+        if !effects.broadcasts.is_empty() {
+            drop_forbidden_messages(&self.login, &self.context.settings.about, effects);
+        }
     }
 
     #[inline(never)]
@@ -474,6 +472,7 @@ impl Connection {
         while self.closing == Closing::No && self.pipeline.can_start_command(self.limits()) {
             if self.context.follow_up.is_some() {
                 if self.continue_follow_up(effects) {
+                    self.invalidate_tracked_keys();
                     continue;
                 }
                 return;
@@ -523,6 +522,22 @@ impl Connection {
         effects.counts.commands += 1;
         self.context.begin_command();
         self.dispatch(args, value, effects);
+        self.invalidate_tracked_keys();
+    }
+
+    /// Follows the reply to the last command with its invalidations, unless a part of its result is still to be started.
+    #[inline]
+    fn invalidate_tracked_keys(&mut self) {
+        let Context { session, follow_up, .. } = &mut self.context;
+        if let Some(tracking) = &mut session.tracking
+            && session.transaction.is_none()
+            && follow_up.is_none()
+        {
+            let pushes = tracking.finish();
+            if !pushes.is_empty() && session.proto == Proto::Resp3 {
+                self.pipeline.invalidate(pushes);
+            }
+        }
     }
 
     #[inline]
@@ -561,6 +576,7 @@ impl Connection {
         effects.counts.limits.push(Limit::ArgumentBytes);
         self.context.begin_command();
         self.error(&argument_too_large(self.limits().value_bytes_max).to_string(), effects);
+        self.invalidate_tracked_keys();
     }
 
     /// Replies with an error, which aborts an open transaction.

@@ -21,13 +21,13 @@ mod selected;
 pub(crate) mod serial;
 mod slowlog;
 pub(crate) mod table;
+mod tracking;
 mod transaction;
 
 use quorate_auth::Rights;
 use quorate_commands::{Args, Flag, Group, Keys, err, wrong_arity};
 
 use crate::call::{Call, Command, Handled, Verb};
-use crate::effects::Names;
 use crate::encode::Proto;
 use crate::login::NO_AUTH;
 use crate::unsupported::refusal;
@@ -54,11 +54,14 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if !command.takes(args.len()) && !command.has(Flag::ChecksArity) {
         return Err(wrong_arity(&command.full_name(of)));
     }
+    // An aborted transaction reads nothing, and takes any number of further commands.
+    if let Some(tracking) = &mut call.context.session.tracking
+        && call.context.session.transaction.as_ref().is_none_or(|open| !open.is_aborted())
+    {
+        tracking.note(command, args);
+    }
     if command.group == Group::PubSub {
-        let keyspace = call.context.settings.about.listener_keyspace();
-        let channels =
-            Names::Channels(pubsub::channel_positions(command, args).map(|at| args.bytes(at)).collect());
-        call.login.authorize_in(keyspace, &command.full_name(of), command.needs, channels, call.effects)?;
+        pubsub::authorize(call, command, &command.full_name(of), args)?;
     } else if !call.context.has_database && command.needs.without(Rights::READ_WRITE) != command.needs {
         return Err(database::NO_DATABASE);
     } else if needs_check {

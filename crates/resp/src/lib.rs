@@ -103,6 +103,7 @@ mod slow_commands;
 mod split;
 mod subscriptions;
 mod timing;
+mod tracking;
 mod transaction;
 mod unreplicated_writes;
 mod unsupported;
@@ -134,6 +135,7 @@ pub type About = ServerInfo;
 pub mod internal {
     pub use crate::connection::Connection;
     pub use crate::effects::Effects;
+    pub use crate::notifications::is_notification;
     pub use crate::sentinel::{
         Observation, OtherSentinel, Ranking, SentinelAccess, SentinelConnection, SentinelStep, SentinelView,
     };

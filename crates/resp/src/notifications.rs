@@ -1,14 +1,18 @@
-//! The channels of keyspace notifications, and who may receive their messages.
+//! The channels of keyspace notifications, and who may use them.
 //!
 //! They travel as published messages. All channels belong to the listener's keyspace, but these reveal the keys of another one. So
-//! their names say which, and each connection checks its user's permission when a message arrives.
+//! their names say which, and each connection checks its user's permission there when it receives, lists or publishes.
+
+use std::borrow::Cow;
 
 use bytes::Bytes;
 use quorate_auth::Rights;
+use quorate_commands::{Error, channel_of};
 use quorate_types::KeyspaceId;
-use quorate_wire::Publication;
 use quorate_wire::internal::KeyEvents;
+use quorate_wire::{Broadcast, ChannelRequest, Publication};
 
+use crate::effects::{DriverReply, Effects, Names};
 use crate::login::Login;
 use crate::push::Push;
 use crate::settings::ServerInfo;
@@ -45,8 +49,68 @@ pub fn publications_of<'a>(
 /// Whether the user may receive `push`.
 pub(crate) fn may_receive(push: &Push, login: &Login, about: &ServerInfo) -> bool {
     let Push::Message { channel, .. } = push else { return true };
-    keyspace_of(channel, about)
-        .is_none_or(|name| login.rights_in(KeyspaceId::of_name(name)).contains(Rights::READ))
+    forbidden_keyspace(channel, Rights::READ, login, about).is_none()
+}
+
+/// `reply` without the waiting messages and the names of channels that the user may not read.
+pub(crate) fn readable_part<'a>(
+    reply: &'a DriverReply,
+    login: &Login,
+    about: &ServerInfo,
+) -> Cow<'a, DriverReply> {
+    match reply {
+        DriverReply::Subscriptions(Some(confirmation)) => {
+            let mut confirmation = confirmation.clone();
+            confirmation.pushes.retain(|push| may_receive(push, login, about));
+            Cow::Owned(DriverReply::Subscriptions(Some(confirmation)))
+        }
+        DriverReply::Broadcast(listed) if !listed.names.is_empty() => {
+            let mut listed = listed.clone();
+            listed.names.retain(|name| forbidden_keyspace(name, Rights::READ, login, about).is_none());
+            Cow::Owned(DriverReply::Broadcast(listed))
+        }
+        _ => Cow::Borrowed(reply),
+    }
+}
+
+/// Refuses the command `name` if `channel` carries the notifications of a keyspace in which the user lacks what it `needs`.
+pub(crate) fn authorize_channel(
+    (name, needs): (&str, Rights),
+    channel: &[u8],
+    login: &Login,
+    about: &ServerInfo,
+    effects: &mut Effects,
+) -> Result<(), Error> {
+    let Some(keyspace) = forbidden_keyspace(channel, needs, login, about) else { return Ok(()) };
+    login.authorize_in(keyspace, name, needs, Names::Channels(vec![Bytes::copy_from_slice(channel)]), effects)
+}
+
+/// Drops the messages of committed programs that the user may not publish. A script names its channels only while it runs, on a
+/// node that knows neither its user nor the numbers of its databases.
+#[inline(never)]
+pub(crate) fn drop_forbidden_messages(login: &Login, about: &ServerInfo, effects: &mut Effects) {
+    let mut broadcasts = std::mem::take(&mut effects.broadcasts);
+    broadcasts.retain(|broadcast| {
+        let Broadcast::Channels(_, ChannelRequest::Publish { channel, .. }) = broadcast else { return true };
+        authorize_channel(("publish", Rights::WRITE), channel, login, about, effects).is_ok()
+    });
+    effects.broadcasts = broadcasts;
+}
+
+/// Whether `publication` looks like a notification, so that it must not be sent without a check of its user.
+pub fn is_notification(publication: &Publication) -> bool {
+    let (_, channel) = channel_of(publication);
+    PREFIXES.iter().any(|prefix| channel.starts_with(prefix.as_bytes()))
+}
+
+/// The keyspace whose notifications `channel` carries, if the user lacks `rights` there.
+fn forbidden_keyspace<'a>(
+    channel: &'a [u8],
+    rights: Rights,
+    login: &Login,
+    about: &'a ServerInfo,
+) -> Option<&'a str> {
+    keyspace_of(channel, about).filter(|name| !login.rights_in(KeyspaceId::of_name(name)).contains(rights))
 }
 
 /// The keyspace whose notifications `channel` carries, if it is such a channel.

@@ -304,6 +304,7 @@ impl Pipeline {
         if response.number != number(position, 0)
             || response.receipt.is_some()
             || self.last.receipt.is_some()
+            || !self.last.invalidations.is_empty()
             || one.is_in_session()
             || self.flow.has_barrier()
             || self.output.len() >= limits.output_pause_bytes

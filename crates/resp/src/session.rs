@@ -11,6 +11,7 @@ use crate::Proto;
 use crate::key_request::KeyRequest;
 use crate::operation::Operation;
 use crate::seen::SeenKeys;
+use crate::tracking::Tracking;
 use crate::transaction::{Transaction, Watched};
 use crate::unreplicated_writes::UnreplicatedWrites;
 
@@ -41,6 +42,8 @@ pub(crate) struct Session {
     pub(crate) reply: ReplyMode,
     /// Whether the client has any subscription.
     pub(crate) is_subscribed: bool,
+    /// Set by `CLIENT TRACKING`.
+    pub(crate) tracking: Option<Box<Tracking>>,
     /// Between `MULTI` and `EXEC`.
     pub(crate) transaction: Option<Box<Transaction>>,
     /// Between `WATCH` and `EXEC`, `DISCARD` or `UNWATCH`.
@@ -62,6 +65,8 @@ pub(crate) struct LastResults {
     pub(crate) tokens: BTreeMap<Bytes, Bytes>,
     /// The position and the user of each pending script whose messages go to the audit log, in order.
     pub(crate) audited_scripts: VecDeque<(u64, Principal)>,
+    /// The position and the encoded invalidations of each pending command that has any, in order.
+    pub(crate) invalidations: VecDeque<(u64, Bytes)>,
     /// The number of replies to operations on one key, which varies the seed of random choices.
     pub(crate) replies: u64,
     pub(crate) receipt: Option<Box<Receipt>>,

@@ -5,12 +5,14 @@
 //!
 //! Invariants:
 //! - a confirmation follows all messages that were published before it, so none arrives after an `UNSUBSCRIBE` is confirmed;
-//! - a subscriber misses no message in silence: if its queue overflows, it gets no further one and must be closed.
+//! - a subscriber misses no message in silence: if its queue overflows or its pattern is too slow, it gets no further one and
+//!   must be closed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use quorate_commands::glob;
+use quorate_types::internal::Limit;
 use quorate_wire::{BroadcastReply, ChannelKind, ChannelRequest};
 
 use crate::push::Push;
@@ -68,7 +70,8 @@ struct Subscriber {
     name_bytes: usize,
     queue: VecDeque<Push>,
     queued_bytes: usize,
-    has_overflowed: bool,
+    /// The limit because of which it has missed a message.
+    exceeded: Option<Limit>,
 }
 
 impl Subscriptions {
@@ -141,18 +144,20 @@ impl Subscriptions {
         }
     }
 
-    /// Takes about `bytes` of the messages for `client`, and says whether more are left. Returns `None` if its queue has
-    /// overflowed.
-    pub fn take(&mut self, client: u64, bytes: usize) -> Option<(Vec<Push>, bool)> {
-        let Some(subscriber) = self.subscribers.get_mut(&client) else { return Some((Vec::new(), false)) };
+    /// Takes about `bytes` of the messages for `client`, and says whether more are left. Fails if a limit has made it
+    /// miss one.
+    pub fn take(&mut self, client: u64, bytes: usize) -> Result<(Vec<Push>, bool), Limit> {
+        let Some(subscriber) = self.subscribers.get_mut(&client) else { return Ok((Vec::new(), false)) };
+        if let Some(limit) = subscriber.exceeded {
+            return Err(limit);
+        }
         self.bytes -= subscriber.bytes();
-        let taken =
-            (!subscriber.has_overflowed).then(|| (subscriber.take(bytes), !subscriber.queue.is_empty()));
+        let taken = (subscriber.take(bytes), !subscriber.queue.is_empty());
         self.bytes += subscriber.bytes();
-        taken
+        Ok(taken)
     }
 
-    /// Answers `request` for this node. Calls `wake` with each client whose queue gets its first message or overflows.
+    /// Answers `request` for this node. Calls `wake` with each client that gets its first message or misses one.
     pub fn answer(
         &mut self,
         request: &ChannelRequest,
@@ -168,7 +173,11 @@ impl Subscriptions {
                     for client in clients {
                         let Some(subscriber) = self.subscribers.get_mut(client) else { continue };
                         self.bytes -= subscriber.bytes();
-                        if subscriber.enqueue(&push, queue_bytes_max) {
+                        let must_wake = match &push {
+                            Some(push) => subscriber.enqueue(push, queue_bytes_max),
+                            None => subscriber.give_up(Limit::MatchSteps),
+                        };
+                        if must_wake {
                             wake(*client);
                         }
                         self.bytes += subscriber.bytes();
@@ -191,26 +200,41 @@ impl Subscriptions {
     }
 }
 
-/// The subscribers of `channel` and of each pattern that matches it, with the message as they get it.
+/// The subscribers of `channel` and of each pattern that matches it, with the message as they get it. Those of a pattern that is too
+/// slow come without a message.
 fn matching<'a>(
     by_kind: &'a [Index; 3],
     kind: ChannelKind,
     channel: &[u8],
     message: &[u8],
-) -> impl Iterator<Item = (Push, &'a BTreeSet<u64>)> {
-    let exact = by_kind[kind as usize].by_name.get(channel).map(|clients| (kind, None, clients));
-    let patterns = by_kind[ChannelKind::Pattern as usize]
-        .by_name
-        .iter()
-        .filter(move |(pattern, _)| kind == ChannelKind::Plain && glob::matches(pattern, channel))
-        .map(|(pattern, clients)| (ChannelKind::Pattern, Some(pattern.clone()), clients));
+) -> impl Iterator<Item = (Option<Push>, &'a BTreeSet<u64>)> {
+    let exact = by_kind[kind as usize].by_name.get(channel).map(|clients| (Some((kind, None)), clients));
+    let all = &by_kind[ChannelKind::Pattern as usize].by_name;
+    let patterns =
+        all.iter().filter(move |_| kind == ChannelKind::Plain).filter_map(move |(pattern, clients)| {
+            match matches_within_share(pattern, channel, all.len()) {
+                Some(true) => Some((Some((ChannelKind::Pattern, Some(pattern.clone()))), clients)),
+                Some(false) => None,
+                None => Some((None, clients)),
+            }
+        });
     // All queues share one copy. A slice would keep the publisher's whole buffer alive.
     let mut copies = None;
-    exact.into_iter().chain(patterns).map(move |(kind, pattern, clients)| {
+    exact.into_iter().chain(patterns).map(move |(subscription, clients)| {
         let [channel, message] =
             copies.get_or_insert_with(|| [channel, message].map(Bytes::copy_from_slice)).clone();
-        (Push::Message { kind, pattern, channel, message }, clients)
+        (subscription.map(|(kind, pattern)| Push::Message { kind, pattern, channel, message }), clients)
     })
+}
+
+/// Whether `channel` matches `pattern`, which is one of so many `patterns`, or `None` if that takes too long to find out.
+///
+/// `subscriptions_max` bounds the steps for a published channel, but that of a notification includes a key, and can be 32 times as
+/// long. Each pattern then gets an equal share of `match_steps_max`, so that a slow one takes nothing from the others.
+fn matches_within_share(pattern: &[u8], channel: &[u8], patterns: usize) -> Option<bool> {
+    let mut steps =
+        if channel.len() > ChannelRequest::NAME_BYTES_MAX { glob::STEPS_MAX / patterns } else { usize::MAX };
+    glob::matches_within(pattern, channel, &mut steps)
 }
 
 /// How many subscriptions one to `name` counts as, for its memory.
@@ -278,7 +302,7 @@ impl Index {
 
 impl Subscriber {
     fn bytes(&self) -> usize {
-        self.name_bytes + if self.has_overflowed { 0 } else { self.queued_bytes }
+        self.name_bytes + self.queued_bytes
     }
 
     /// The number in a confirmation. Redis counts sharded channels apart from the others.
@@ -289,13 +313,19 @@ impl Subscriber {
 
     /// Returns whether its connection must be woken.
     fn enqueue(&mut self, push: &Push, queue_bytes_max: usize) -> bool {
-        if self.queued_bytes > queue_bytes_max {
-            self.queue = VecDeque::new();
-            return !std::mem::replace(&mut self.has_overflowed, true);
+        if self.queued_bytes > queue_bytes_max || self.exceeded.is_some() {
+            return self.give_up(Limit::RespSubscriberBytes);
         }
         self.queued_bytes += push.bytes();
         self.queue.push_back(push.clone());
         self.queue.len() == 1
+    }
+
+    /// Drops its messages because of `limit`. Returns whether its connection must be woken.
+    fn give_up(&mut self, limit: Limit) -> bool {
+        let is_first = self.exceeded.is_none();
+        (self.queue, self.queued_bytes, self.exceeded) = (VecDeque::new(), 0, self.exceeded.or(Some(limit)));
+        is_first
     }
 
     fn take(&mut self, bytes: usize) -> Vec<Push> {
@@ -308,5 +338,29 @@ impl Subscriber {
         }
         self.queue.shrink_to(2 * self.queue.len() + 4);
         taken
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_channel_ends_only_the_subscribers_of_slow_patterns() {
+        let (mut all, mut woken) = (Subscriptions::default(), Vec::new());
+        let others = (0..1_000).map(|number| format!("other:{number}").into()).collect();
+        let slow = format!("*{}b", "a".repeat(1_000));
+        for (client, names) in (0..).zip([others, vec![slow.into()], vec!["a*".into(), "*a".into()]]) {
+            all.change(client, SubscriptionChange::Add(ChannelKind::Pattern, names)).unwrap();
+        }
+        for (bytes, of_slow) in [(1_024, Ok(0)), (8_000, Err(Limit::MatchSteps))] {
+            let (kind, channel) = (ChannelKind::Plain, "a".repeat(bytes).into());
+            all.answer(&ChannelRequest::Publish { kind, channel, message: "set".into() }, 1 << 20, |id| {
+                woken.push(id)
+            });
+            let taken = [0, 1, 2].map(|client| all.take(client, 1 << 20).map(|(pushes, _)| pushes.len()));
+            assert_eq!(taken, [Ok(0), of_slow, Ok(2)]);
+        }
+        assert_eq!(woken, [2, 2, 1]);
     }
 }

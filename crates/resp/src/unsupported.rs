@@ -103,11 +103,6 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     },
     Refused {
         parent: "client",
-        names: "caching getredir tracking trackinginfo",
-        why: "nodes do not track the keys that a client has read. Turn off the client's own cache (DisableCache in rueidis, no clientSideCache in node-redis, no cache_config in redis-py), or use a watch",
-    },
-    Refused {
-        parent: "client",
         names: "pause unblock unpause",
         why: "one client can't suspend or wake another. Use CLIENT KILL to end a connection",
     },

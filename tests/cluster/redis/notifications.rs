@@ -69,3 +69,24 @@ fn an_operator_sets_the_flags_and_events_need_read_in_their_own_keyspace() {
     reader.expect("*[pmessage * end 1]");
     other.expect("*[pmessage * end 1]");
 }
+
+#[test]
+fn listing_and_publishing_notifications_need_permissions_in_their_keyspace() {
+    const CHANNEL: &str = "__keyspace@1__:token";
+    let cluster = start_with_users(&["shop --read default --write default"]);
+    let [mut admin, mut subscriber, mut shop] =
+        ["admin", "admin", "shop"].map(|user| Client::logged_in(&cluster, user));
+    subscriber.check(&format!("SUBSCRIBE {CHANNEL} __keyspace@0__:k"), "*[subscribe …]; *[subscribe …]");
+    admin.check("PUBSUB CHANNELS", &format!("*[__keyspace@0__:k {CHANNEL}]"));
+    shop.check(
+        &format!("PUBSUB CHANNELS; PUBSUB NUMSUB {CHANNEL}"),
+        "*[__keyspace@0__:k]; -NOPERM…read in keyspace db1",
+    );
+    shop.check(&format!("PUBLISH {CHANNEL} del"), "-NOPERM…write in keyspace db1");
+    shop.check(&format!("MULTI; SPUBLISH {CHANNEL} del; EXEC"), "+OK; -NOPERM…; -EXECABORT…");
+    let script = format!("EVAL redis.call('PUBLISH','{CHANNEL}','del') 0");
+    shop.check(&format!("{script}; PUBLISH __keyspace@0__:k set"), "$-1; :1");
+    subscriber.expect("*[message __keyspace@0__:k set]");
+    admin.check(&script, "$-1");
+    subscriber.expect(&format!("*[message {CHANNEL} del]"));
+}

@@ -1,6 +1,7 @@
 //! The commands for publishing and subscribing.
 
 use bytes::Bytes;
+use quorate_auth::Rights;
 use quorate_commands::{Args, Error, Flag, commands, err, unsupported};
 use quorate_types::internal::Limit;
 use quorate_wire::ChannelKind::{self, Pattern, Plain, Sharded};
@@ -9,7 +10,8 @@ use quorate_wire::{Broadcast, ChannelRequest};
 use super::help::help;
 use crate::call::Verb::{Handler, Statement, Subcommands};
 use crate::call::{Call, Command, Handled};
-use crate::effects::DriverRequest;
+use crate::effects::{DriverRequest, Names};
+use crate::notifications::authorize_channel;
 use crate::pending::ReplyFormat;
 use crate::subscriptions::{CHANNELS_LISTED_MAX, SubscriptionChange};
 
@@ -64,8 +66,18 @@ const PUBSUB: &[Command] = commands! {
         "Returns the number of subscribers of each sharded channel.";
 };
 
+/// Checks the permissions for `command`, whose full name is `name`, and passes it to the audit log.
+pub(super) fn authorize(call: &mut Call<'_>, command: &Command, name: &str, args: &Args<'_>) -> Handled {
+    let about = &call.context.settings.about;
+    if command.has(Flag::Publishes) {
+        authorize_channel((name, command.needs), args.at(1), call.login, about, call.effects)?;
+    }
+    let channels = Names::Channels(channel_positions(command, args).map(|at| args.bytes(at)).collect());
+    call.login.authorize_in(about.listener_keyspace(), name, command.needs, channels, call.effects)
+}
+
 /// The positions of the channels or patterns on which `command` sends or receives messages.
-pub(super) fn channel_positions(command: &Command, args: &Args<'_>) -> std::ops::Range<usize> {
+fn channel_positions(command: &Command, args: &Args<'_>) -> std::ops::Range<usize> {
     if command.has(Flag::Publishes) {
         1..2
     } else if command.has(Flag::Subscribes) {
@@ -143,6 +155,11 @@ fn count(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
         return Err(unsupported(&what, "send several commands"));
     }
     let names = names(call, args, 2)?;
+    // A number of subscribers would confirm the name of a key.
+    let command = (if kind == Sharded { "pubsub|shardnumsub" } else { "pubsub|numsub" }, Rights::READ);
+    for channel in &names {
+        authorize_channel(command, channel, call.login, &call.context.settings.about, call.effects)?;
+    }
     ask(call, ChannelRequest::Count(kind, names.clone()), ReplyFormat::CountOfEach(names))
 }
 

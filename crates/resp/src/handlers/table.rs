@@ -8,7 +8,8 @@ use quorate_commands::{Group, Spec, commands};
 
 use super::help::help;
 use super::{
-    acl, client, cluster, database, introspection, keys, keyspace, kv, pubsub, script, slowlog, transaction,
+    acl, client, cluster, database, introspection, keys, keyspace, kv, pubsub, script, slowlog, tracking,
+    transaction,
 };
 use crate::call::Command;
 use crate::call::Verb::{Handler, Statement, Subcommands, Unqueued};
@@ -222,9 +223,15 @@ const ACL: &[Command] = commands! {
 };
 
 const CLIENT: &[Command] = commands! {
+    "caching" 3 None LOGIN NONE Connection [ChangesReplies] "6.0.0" Handler(tracking::caching);
+        "CLIENT CACHING YES|NO"
+        "Says whether the next command or transaction is tracked.";
     "getname" 2 None LOGIN NONE Connection "2.6.9" Handler(client::get_name);
         "CLIENT GETNAME"
         "Returns the name of this connection.";
+    "getredir" 2 None LOGIN NONE Connection "6.0.0" Handler(tracking::redirection);
+        "CLIENT GETREDIR"
+        "Returns 0 if tracking is on, and otherwise -1.";
     "help" 2 None LOGIN NONE Connection "5.0.0" Handler(help);
         "CLIENT HELP"
         "Lists the subcommands.";
@@ -255,6 +262,12 @@ const CLIENT: &[Command] = commands! {
     "setname" 3 None LOGIN NONE Connection "2.6.9" Handler(client::set_name);
         "CLIENT SETNAME name"
         "Names this connection.";
+    "tracking" -3 None LOGIN NONE Connection [ChangesReplies] "6.0.0" Handler(tracking::switch);
+        "CLIENT TRACKING ON|OFF [OPTIN | OPTOUT] [NOLOOP]"
+        "Has each key invalidated directly after its read, so that the client caches nothing.";
+    "trackinginfo" 2 None LOGIN NONE Connection "6.2.0" Handler(tracking::info);
+        "CLIENT TRACKINGINFO"
+        "Returns the options of tracking for this connection.";
 };
 
 const CLUSTER: &[Command] = commands! {

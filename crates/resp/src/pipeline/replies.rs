@@ -1,6 +1,6 @@
 //! Writes the replies of finished commands, in order.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use quorate_auth::{Principal, Rights};
 use quorate_commands::{Error, channel_of};
 use quorate_types::KeyspaceId;
@@ -45,6 +45,16 @@ impl Pipeline {
         scripts.push_back((position, user));
     }
 
+    /// Sends the encoded `pushes` directly after the reply to the newest command.
+    pub(crate) fn invalidate(&mut self, pushes: Bytes) {
+        if let Some(newest) = self.pending.positions().next_back() {
+            self.flow.buffer(pushes.len());
+            self.last.invalidations.push_back((newest, pushes));
+        } else {
+            self.output.extend_from_slice(&pushes);
+        }
+    }
+
     fn write_replies(&mut self, context: &Context, effects: &mut Effects) {
         let (Pipeline { last, pending, flow, output, timing, hold, .. }, settings) =
             (self, &context.settings);
@@ -80,6 +90,10 @@ impl Pipeline {
                 hold.keep(&entry.work, output.split_off(start));
             } else if entry.muted {
                 output.truncate(start);
+            }
+            while let Some((_, pushes)) = replies.last.invalidations.pop_front_if(|(at, _)| *at <= position) {
+                flow.release_bytes(pushes.len());
+                output.extend_from_slice(&pushes);
             }
             if entry.work.waits_on_purpose() {
                 timing.restart(context.now.mono);

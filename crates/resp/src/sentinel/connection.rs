@@ -184,6 +184,8 @@ impl SentinelConnection {
             ("client", 2) if args.is(1, "ID") => w.count(self.id),
             ("client", 3) if args.is(1, "SETNAME") => w.status("OK"),
             ("client", 4) if args.is(1, "SETINFO") => w.status("OK"),
+            // Clients send this on all their connections. No key can be read here, so none has to be invalidated.
+            ("client", 3..) if args.is(1, "TRACKING") => w.status("OK"),
             ("client", 2..) => return Err(err!("unknown subcommand '{:.128}'", args.text(1))),
             ("auth" | "client" | "ping" | "psubscribe" | "role" | "subscribe", _) => {
                 return Err(wrong_arity(&name));

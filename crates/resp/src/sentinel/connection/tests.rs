@@ -71,6 +71,7 @@ fn each_command_gets_its_reply_or_an_error_and_none_reaches_a_key() {
         ("ROLE", "*2 sentinel *1 mymaster"),
         ("PING", "+PONG"),
         ("CLIENT SETINFO LIB-NAME x", "+OK"),
+        ("CLIENT TRACKING ON OPTIN", "+OK"),
         ("AUTH any thing", "+OK"),
         ("HELLO 4", "-NOPROTO unsupported protocol version"),
         ("HELLO 3 AUTH u", "-ERR syntax error"),

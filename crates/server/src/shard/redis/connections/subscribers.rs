@@ -1,6 +1,7 @@
 //! Takes messages from their publishers, and moves them from the node's queues to the connections of their subscribers, as fast
 //! as these read them.
 
+use quorate_resp::internal::is_notification;
 use quorate_resp::{broadcast_of, publications_of};
 use quorate_types::KeyspaceId;
 use quorate_types::internal::Limit;
@@ -28,7 +29,8 @@ impl RedisConnections {
     pub(super) fn publish_for_closed(&mut self, id: ConnectionId, response: &Response) {
         let ResponseBody::Executed(executed) = &response.body else { return };
         let keyspace = KeyspaceId::of_name(&self.state.info.config.resp.keyspace);
-        for publication in executed.publications() {
+        // The permissions of its user are no longer known.
+        for publication in executed.publications().iter().filter(|it| !is_notification(it)) {
             self.broadcast(id, None, broadcast_of(publication, keyspace));
         }
     }
@@ -44,18 +46,23 @@ impl RedisConnections {
         }
     }
 
-    /// Gives a subscriber as many messages as it has room for, or closes it if it has fallen too far behind.
+    /// Gives a subscriber as many messages as it has room for, or closes it if it has missed one.
     pub(crate) fn deliver(&mut self, id: ConnectionId) {
         let Some(client) = self.open.get_mut(&id.0) else { return };
         let taken =
             self.state.redis_clients.subscriptions.lock().take(id.0, client.machine.room_for_messages());
-        let Some((messages, has_more)) = taken else {
-            self.state.counters.hits.add(Limit::RespSubscriberBytes);
-            warn!(
-                connection = id.0,
-                "closed: a subscriber reads its messages too slowly (resp.subscriber_bytes_max)"
-            );
-            return self.reset(id);
+        let (messages, has_more) = match taken {
+            Ok(taken) => taken,
+            Err(limit) => {
+                self.state.counters.hits.add(limit);
+                let why = if limit == Limit::MatchSteps {
+                    "has a pattern that is too slow for the notification of a long key"
+                } else {
+                    "reads its messages too slowly"
+                };
+                warn!(connection = id.0, "closed: a subscriber {why} ({limit})");
+                return self.reset(id);
+            }
         };
         client.has_messages = has_more;
         if !messages.is_empty() {
