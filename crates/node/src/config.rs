@@ -144,7 +144,7 @@ pub struct ShardLimits {
     pub session_grace: Duration,
     /// `serial_page_bytes`: the size of the pages of large collections and streams in serial keyspaces.
     pub serial_page_bytes: usize,
-    /// `serial_work_bytes_max`: the memory that the node lends to one large run at a time. Only that of shard 0 counts.
+    /// `serial_work_bytes_max`: the memory that the node lends to one large run at a time. It also bounds a request.
     pub serial_work_bytes_max: usize,
     /// `serial_time_max`: the processor time of a large run, over all its attempts.
     pub serial_time_max: Duration,

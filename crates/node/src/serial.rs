@@ -22,7 +22,7 @@
 //! key, commits, returns the result to shard 1 for the client, and asks it to put the record.
 //!
 //! A runner that needs a large run borrows the node's allowance from the [`lender`] of shard 0. The driver executes the run on
-//! another thread, and a large reply reaches its sender through [`transfers`]. `serial/runner/step.rs` says which runs are large.
+//! another thread, and large batches and replies travel through [`transfers`]. `serial/runner/step.rs` says which runs are large.
 
 mod activity;
 mod clients;
@@ -39,7 +39,7 @@ use quorate_coordinator::{Origin, RunnerTicket};
 use quorate_serial::{Accessed, Caller, Route, SenderEffect, journal_key};
 use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, Refusal, Timestamp, TruncationMark};
 use quorate_wire::internal::{Request, RequestBody, ResponseBody};
-use quorate_wire::{SerialMessage, Work, WorkResult};
+use quorate_wire::{Batch, BatchReply, SerialMessage, Work, WorkResult};
 
 use self::hosted::Hosted;
 use self::lender::Lender;
@@ -47,6 +47,7 @@ use self::steps::{LENDER_SHARD, Steps};
 use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Form, Recipient, RunnerId, SerialStep, Ticket};
 use crate::event::{ExecutedRun, LinkId};
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::requests::Requests;
 use crate::slow::WaitedFor;
@@ -179,7 +180,13 @@ impl Serial {
 
     fn submit(&mut self, cx: &Context, ticket: Box<Ticket>, work: Work, route: Route) {
         match self.touch(ticket.keyspace) {
-            Some(hosted) => hosted.sender.submit(cx.now.mono, ticket, work, route, &mut hosted.of_sender),
+            Some(hosted) => {
+                let older = cx.peers.links().member_without(Feature::LargeBatches, cx.topology.current());
+                hosted
+                    .sender
+                    .set_work_bytes_max(older.is_none().then_some(cx.config.limits.serial_work_bytes_max));
+                hosted.sender.submit(cx.now.mono, ticket, work, route, &mut hosted.of_sender);
+            }
             // The shards don't get a new topology at the same moment.
             None => self
                 .steps
@@ -271,6 +278,16 @@ impl Serial {
                 {
                     self.steps.send(cx, link, confirmation);
                     self.on_message(cx, replica, link, peer, SerialMessage::Reply(keyspace, id, reply));
+                }
+            }
+            SerialMessage::BatchPiece(keyspace, id, piece) => {
+                let added = self.steps.transfers.add(cx.now.mono, (link, keyspace), &piece);
+                let Some((confirmation, whole)) = added else { return };
+                self.steps.send(cx, link, confirmation);
+                // Without this notice, the sender would turn to another runner during a long transfer.
+                self.steps.send(cx, link, SerialMessage::Reply(keyspace, id, BatchReply::Working));
+                if let Some(batch) = whole.and_then(|whole| Batch::decode(&whole)) {
+                    self.on_message(cx, replica, link, peer, SerialMessage::Batch(batch));
                 }
             }
             SerialMessage::Received { keyspace, transfer, end } => {

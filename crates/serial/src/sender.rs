@@ -35,8 +35,6 @@ use self::waiters::Waiters;
 /// A batch takes no further request beyond these sizes.
 const BATCH_BYTES: usize = 256 << 10;
 const BATCH_REQUESTS: usize = 512;
-/// `serial_request_bytes_max`: a batch must fit into a frame.
-const REQUEST_BYTES_MAX: usize = 12 << 20;
 /// `serial_queue_bytes_max`.
 const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Larger results are confirmed, so that later commits need not carry them.
@@ -113,6 +111,11 @@ impl<Ticket> Sender<Ticket> {
         self.runners.distance = distance;
     }
 
+    /// Admits requests up to `serial_work_bytes_max`. `None`: a runner may not know pieces, so each batch must fit into a frame.
+    pub fn set_work_bytes_max(&mut self, bytes_max: Option<usize>) {
+        self.runners.work_bytes_max = bytes_max;
+    }
+
     /// Queues a request. [`Sender::poll`] sends it.
     pub fn submit(
         &mut self,
@@ -126,12 +129,8 @@ impl<Ticket> Sender<Ticket> {
         if matches!(request.work, Work::Pause(_)) {
             self.last_id.number += 1;
             self.pauses.submit(now, self.last_id, request, out);
-        } else if request.bytes_with_sources(&mut BTreeSet::new()) > REQUEST_BYTES_MAX {
-            let what = format!(
-                "a request of more than {REQUEST_BYTES_MAX} bytes ({}); split it",
-                Limit::SerialRequestBytes
-            );
-            request.answer(WorkResult::Refused(Refusal::Unsupported { what }), out);
+        } else if let Err(why) = self.check_size(request.bytes_with_sources(&mut BTreeSet::new())) {
+            request.answer(WorkResult::Refused(why), out);
         } else if self.queue_bytes >= QUEUE_BYTES_MAX {
             request.answer(WorkResult::Refused(Refusal::overloaded(Limit::SerialQueueBytes)), out);
         } else if self.waiters.can_join(&request) {
@@ -139,6 +138,18 @@ impl<Ticket> Sender<Ticket> {
         } else {
             self.push(request);
         }
+    }
+
+    fn check_size(&self, bytes: usize) -> Result<(), Refusal> {
+        let (bytes_max, limit, remedy) = match self.runners.work_bytes_max {
+            Some(bytes_max) => (bytes_max, Limit::SerialWorkBytes, "raise that setting in [limits]"),
+            None => (Batch::FRAMED_REQUEST_BYTES_MAX, Limit::SerialRequestBytes, "upgrade all nodes"),
+        };
+        if bytes <= bytes_max.max(Batch::FRAMED_REQUEST_BYTES_MAX) {
+            return Ok(());
+        }
+        let what = format!("a request of more than {bytes_max} bytes ({limit}); split it, or {remedy}");
+        Err(Refusal::Unsupported { what })
     }
 
     fn push_all(&mut self, requests: Vec<Request<Ticket>>) {

@@ -7,7 +7,7 @@ use quorate_types::{Generation, KeyspaceId, ReadOutcome, Refusal, Timestamp, Ver
 use serde::{Deserialize, Serialize};
 
 use crate::decode::is_valid;
-use crate::handshake::{PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_RUNNER_PAUSES};
+use crate::handshake::{PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_LARGE_BATCHES, PROTOCOL_RUNNER_PAUSES};
 use crate::{Changed, Command, Executed, Instruction, Program, Reply};
 
 /// What one request does in a serial keyspace.
@@ -194,9 +194,36 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// `serial_request_bytes_max`: the largest request with which a batch fits into a frame.
+    pub const FRAMED_REQUEST_BYTES_MAX: usize = 12 << 20;
+
     /// The batch with these parts.
     pub fn new(keyspace: KeyspaceId, id: BatchId, time_left_ms: u32, works: Vec<Work>) -> Batch {
         Batch { keyspace, id, time_left_ms, works, is_fence: false }
+    }
+
+    /// Whether it may exceed a frame. Only its last request can be that large, because a sender adds none to a large batch.
+    pub fn needs_pieces(&self) -> bool {
+        matches!(self.works.last(), Some(Work::Program(last)) if last.bytes() > Batch::FRAMED_REQUEST_BYTES_MAX)
+    }
+
+    /// Its bytes, which are the same as in a message.
+    pub fn encode(&self) -> Bytes {
+        let buffer = Vec::<u8>::with_capacity(self.works.iter().map(Work::bytes).sum());
+        postcard::to_io(self, buffer).expect("a vector takes any number of bytes").into()
+    }
+
+    /// The batch that [`Batch::encode`] has written, or `None` if `encoded` is invalid.
+    pub fn decode(encoded: &[u8]) -> Option<Batch> {
+        let (batch, rest) = postcard::take_from_bytes::<Batch>(encoded).ok()?;
+        let is_whole = rest.is_empty() && batch.instructions().all(is_valid);
+        is_whole.then_some(batch)
+    }
+
+    fn instructions(&self) -> impl Iterator<Item = &Instruction> {
+        let programs =
+            self.works.iter().filter_map(|it| if let Work::Program(it) = it { Some(it) } else { None });
+        programs.flat_map(|program| &program.instructions)
     }
 }
 
@@ -212,7 +239,7 @@ pub enum SerialMessage {
     Filled(KeyspaceId, Vec<Bytes>),
     /// To a sender: a piece of a large reply. Needs protocol 8.
     Piece(KeyspaceId, BatchId, Piece),
-    /// To a runner: pieces have arrived, so it may send more. Needs protocol 8.
+    /// Pieces have arrived, so more may be sent. Needs protocol 8.
     Received {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -221,13 +248,15 @@ pub enum SerialMessage {
         /// The bytes that have arrived.
         end: usize,
     },
+    /// To a runner: a piece of a large batch. Needs protocol 9.
+    BatchPiece(KeyspaceId, BatchId, Piece),
 }
 
-/// Some bytes of an [encoded](BatchReply::encode) reply.
+/// Some bytes of an encoded [reply](BatchReply::encode) or [batch](Batch::encode).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Piece {
-    /// Identifies the reply among those on its link.
+    /// Identifies the whole among those on its link.
     pub transfer: u64,
     /// The size of the whole.
     pub total_bytes: usize,
@@ -264,6 +293,7 @@ impl SerialMessage {
             SerialMessage::Reply(_, _, BatchReply::HandedBack)
             | SerialMessage::Piece(..)
             | SerialMessage::Received { .. } => PROTOCOL_BACKLOGS,
+            SerialMessage::BatchPiece(..) => PROTOCOL_LARGE_BATCHES,
             SerialMessage::Reply(..) | SerialMessage::Filled(..) => PROTOCOL_CACHES,
         }
     }
@@ -271,13 +301,7 @@ impl SerialMessage {
     /// All instructions in it.
     pub(crate) fn instructions(&self) -> Vec<&Instruction> {
         match self {
-            SerialMessage::Batch(batch) => {
-                let programs = batch
-                    .works
-                    .iter()
-                    .filter_map(|it| if let Work::Program(it) = it { Some(it) } else { None });
-                programs.flat_map(|program| &program.instructions).collect()
-            }
+            SerialMessage::Batch(batch) => batch.instructions().collect(),
             SerialMessage::Reply(_, _, reply) => reply.instructions().collect(),
             _ => Vec::new(),
         }
@@ -354,6 +378,24 @@ mod tests {
             SerialMessage::Received { keyspace, transfer: 1, end: 1 },
         ];
         assert_eq!(new.map(|message| message.protocol_min()), [8; 6]);
+    }
+
+    #[test]
+    fn a_piece_of_a_batch_has_frozen_bytes_and_the_whole_must_be_valid() {
+        let (keyspace, id) = (KeyspaceId(1), BatchId::new(Generation(2), 3));
+        let piece = SerialMessage::BatchPiece(keyspace, id, Piece::of(4, &"ab".into(), 1..2));
+        assert_eq!(postcard::to_slice(&piece, &mut [0; 32]).unwrap(), [5, 1, 2, 3, 4, 2, 1, 1, b'b']);
+        assert_eq!(piece.protocol_min(), 9);
+        let batch = |end| {
+            let instructions = vec![Instruction::Command("PING".into(), [(0, end)].into())];
+            Batch::new(
+                keyspace,
+                id,
+                1,
+                vec![Work::Program(Box::new(Program { instructions, ..Program::default() }))],
+            )
+        };
+        assert_eq!([4, 5].map(|end| Batch::decode(&batch(end).encode())), [Some(batch(4)), None]);
     }
 
     #[test]

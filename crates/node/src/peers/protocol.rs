@@ -50,6 +50,10 @@ pub(crate) enum Feature {
     CompactVotes,
     /// They report how they have started.
     StartReports,
+    /// Their runners take batches in pieces.
+    LargeBatches,
+    /// Their programs can have the Redis commands of release 0.6.0.
+    CommandsOf06,
 }
 
 /// The protocol that both ends of a link speak.
@@ -83,6 +87,7 @@ impl Protocol {
             Feature::NextBallots | Feature::CompactVotes => wire::PROTOCOL_FEWER_SYNCS,
             Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
             Feature::StartReports => wire::PROTOCOL_START_REPORTS,
+            Feature::LargeBatches | Feature::CommandsOf06 => wire::PROTOCOL_LARGE_BATCHES,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first

@@ -243,7 +243,7 @@ impl Hosted {
                 }
                 SenderEffect::Send(node, batch) => {
                     if let Some(link) = cx.peers.links().link_with(feature_of(&batch), node, self.partition) {
-                        steps.send(cx, link, SerialMessage::Batch(batch));
+                        steps.send_batch(cx, link, batch);
                     } else {
                         let reply = BatchReply::NotRun(WorkResult::Refused(Refusal::Unreachable));
                         self.sender.on_reply(cx.now.mono, node, batch.id, reply, &mut self.of_sender);
@@ -324,6 +324,7 @@ impl Hosted {
 /// What a runner must know to decode `batch`.
 fn feature_of(batch: &Batch) -> Feature {
     match &batch.works[..] {
+        _ if batch.needs_pieces() => Feature::LargeBatches,
         [Work::Pause(_)] => Feature::RunnerPauses,
         works if works.iter().any(|work| matches!(work, Work::Peek(_))) => Feature::Backlogs,
         _ => Feature::Caches,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_types::Mono;
-use quorate_wire::{BatchId, BatchReply, PeerMessage, SerialMessage};
+use quorate_wire::{Batch, BatchId, BatchReply, PeerMessage, SerialMessage};
 
 use super::transfers::{Channel, Transfers, needs_pieces};
 use crate::context::Context;
@@ -48,6 +48,14 @@ impl Steps {
         self.number += 1;
         let message = PeerMessage::Serial { number: self.number, message: Box::new(message) };
         cx.peers.links().send(link, message, cx.out);
+    }
+
+    pub(super) fn send_batch(&mut self, cx: &mut Context, link: LinkId, batch: Batch) {
+        if batch.needs_pieces() {
+            self.transfers.start_batch(cx.now.mono, link, &batch);
+        } else {
+            self.send(cx, link, SerialMessage::Batch(batch));
+        }
     }
 
     /// Sends the reply to the batch `id`, in pieces if it is large and the peer knows them.

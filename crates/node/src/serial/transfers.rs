@@ -1,11 +1,11 @@
-//! Carries a large reply from a runner to a sender in pieces, because it may fit neither a frame nor the queue of a link.
+//! Carries a large batch or reply between a sender and a runner in pieces, because it may fit neither a frame nor the queue of a link.
 //!
-//! The sender confirms each piece. Nothing is sent twice: a transfer that has lost a piece or its link ends on both sides, and the
-//! sender then acts as after the loss of any other reply.
+//! The receiver confirms each piece. Nothing is sent twice: a transfer that has lost a piece or its link ends on both sides, and the
+//! sender then acts as after the loss of any other message.
 //!
 //! Invariants:
 //! - at most [`WINDOW_PIECES`] of a transfer are unconfirmed;
-//! - a link has at most one transfer for each keyspace, because a sender waits only for its last batch;
+//! - a link has at most one transfer for each keyspace and direction, because a sender waits only for its last batch;
 //! - the allowance of a large run is released only when the transfer of its reply has ended.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, Mono};
-use quorate_wire::{BatchId, BatchReply, Piece, SerialMessage};
+use quorate_wire::{Batch, BatchId, BatchReply, Piece, SerialMessage};
 
 use crate::cross_shard::RunnerId;
 use crate::event::LinkId;
@@ -22,11 +22,18 @@ const WINDOW_PIECES: usize = 8;
 /// A transfer ends after this time without progress.
 const STALL_MAX: Duration = Duration::from_secs(5);
 
-/// A link, and the keyspace whose replies it carries.
+/// A link, and the keyspace whose batches and replies it carries.
 pub(super) type Channel = (LinkId, KeyspaceId);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Content {
+    Batch,
+    Reply,
+}
 
 #[derive(Debug)]
 struct Outgoing {
+    content: Content,
     number: u64,
     id: BatchId,
     encoded: Bytes,
@@ -61,24 +68,38 @@ pub(super) fn needs_pieces(reply: &BatchReply, piece_bytes: usize) -> bool {
 impl Transfers {
     /// Begins to send the reply to the batch `id`. [`Transfers::poll`] sends its pieces.
     pub(super) fn start(&mut self, now: Mono, channel: Channel, id: BatchId, reply: &BatchReply) {
+        self.insert(now, channel, id, Content::Reply, reply.encode());
+    }
+
+    /// The same for a batch. It replaces no reply, because a node sends batches only on the links that it has dialled.
+    pub(super) fn start_batch(&mut self, now: Mono, link: LinkId, batch: &Batch) {
+        self.insert(now, (link, batch.keyspace), batch.id, Content::Batch, batch.encode());
+    }
+
+    fn insert(&mut self, now: Mono, channel: Channel, id: BatchId, content: Content, encoded: Bytes) {
         self.last_number += 1;
         let borrower = self.outgoing.remove(&channel).and_then(|replaced| replaced.borrower);
-        let (number, encoded, deadline) = (self.last_number, reply.encode(), now + STALL_MAX);
-        self.outgoing
-            .insert(channel, Outgoing { number, id, encoded, sent: 0, confirmed: 0, deadline, borrower });
+        let (number, deadline) = (self.last_number, now + STALL_MAX);
+        self.outgoing.insert(
+            channel,
+            Outgoing { content, number, id, encoded, sent: 0, confirmed: 0, deadline, borrower },
+        );
         self.due = Some(now);
     }
 
     /// Keeps the allowance of `runner` until its latest reply is sent. Returns `false` if none is being sent.
     pub(super) fn keep_allowance(&mut self, runner: RunnerId) -> bool {
         let own = self.outgoing.iter_mut().filter(|((_, keyspace), _)| *keyspace == runner.keyspace);
-        let latest = own.map(|(_, it)| it).filter(|it| it.borrower.is_none()).max_by_key(|it| it.number);
+        let latest = own
+            .map(|(_, it)| it)
+            .filter(|it| it.content == Content::Reply && it.borrower.is_none())
+            .max_by_key(|it| it.number);
         let Some(latest) = latest else { return false };
         latest.borrower = Some(runner);
         true
     }
 
-    /// The sender has the bytes of the transfer `number` up to `end`.
+    /// The receiver has the bytes of the transfer `number` up to `end`.
     pub(super) fn on_confirmed(&mut self, now: Mono, channel: Channel, number: u64, end: usize) {
         let Some(transfer) = self.outgoing.get_mut(&channel) else { return };
         if transfer.number == number && transfer.confirmed < end && end <= transfer.sent {
@@ -87,7 +108,7 @@ impl Transfers {
         }
     }
 
-    /// Adds a piece. Returns its confirmation, and the reply for the sender, which is `Working` until the last piece.
+    /// Adds a piece of a reply. Returns its confirmation, and the reply for the sender, which is `Working` until the last piece.
     /// `None`: the reply is lost, because an earlier piece is missing, it is invalid, or there is no memory for it.
     pub(super) fn on_piece(
         &mut self,
@@ -95,6 +116,17 @@ impl Transfers {
         channel: Channel,
         piece: &Piece,
     ) -> Option<(SerialMessage, BatchReply)> {
+        let (confirmation, whole) = self.add(now, channel, piece)?;
+        Some((confirmation, whole.map_or(Some(BatchReply::Working), |whole| BatchReply::decode(&whole))?))
+    }
+
+    /// Adds a piece of a batch or a reply. Returns its confirmation, and after the last piece the whole.
+    pub(super) fn add(
+        &mut self,
+        now: Mono,
+        channel: Channel,
+        piece: &Piece,
+    ) -> Option<(SerialMessage, Option<Vec<u8>>)> {
         // Two transfers for one batch may have different results, so their pieces must not be mixed.
         let begun = self.incoming.remove(&channel).filter(|it| it.number == piece.transfer);
         let mut encoded = begun.map(|it| it.encoded).unwrap_or_default();
@@ -106,12 +138,12 @@ impl Transfers {
         let confirmation =
             SerialMessage::Received { keyspace: channel.1, transfer: piece.transfer, end: encoded.len() };
         if encoded.len() >= piece.total_bytes {
-            return Some((confirmation, BatchReply::decode(&encoded)?));
+            return Some((confirmation, Some(encoded)));
         }
         let deadline = now + STALL_MAX;
         self.incoming.insert(channel, Incoming { number: piece.transfer, encoded, deadline });
         self.due.get_or_insert(deadline);
-        Some((confirmation, BatchReply::Working))
+        Some((confirmation, None))
     }
 
     pub(super) fn on_link_down(&mut self, link: LinkId) {
@@ -133,11 +165,15 @@ impl Transfers {
             self.outgoing.extract_if(.., |_, it| it.confirmed == it.encoded.len() || it.deadline <= now);
         let released = ended.filter_map(|(_, it)| it.borrower).collect();
         for (&(link, keyspace), transfer) in &mut self.outgoing {
-            let Outgoing { number, id, encoded, sent, confirmed, .. } = transfer;
+            let Outgoing { content, number, id, encoded, sent, confirmed, .. } = transfer;
+            let message = match content {
+                Content::Batch => SerialMessage::BatchPiece,
+                Content::Reply => SerialMessage::Piece,
+            };
             while *sent < encoded.len().min(*confirmed + WINDOW_PIECES * piece_bytes) {
                 let range = *sent..encoded.len().min(*sent + piece_bytes);
                 *sent = range.end;
-                out.push((link, SerialMessage::Piece(keyspace, *id, Piece::of(*number, encoded, range))));
+                out.push((link, message(keyspace, *id, Piece::of(*number, encoded, range))));
             }
         }
         let outgoing = self.outgoing.values().map(|it| it.deadline);
@@ -150,7 +186,7 @@ impl Transfers {
         self.due
     }
 
-    /// Whether no sender waits for further pieces of this shard.
+    /// Whether no node waits for further pieces of this shard.
     pub(super) fn is_idle(&self) -> bool {
         self.outgoing.is_empty()
     }

@@ -34,6 +34,8 @@ pub(super) struct Runners {
     latency: Duration,
     /// The round trip of the long links that a commit needs, or zero. Unlike `latency`, it is known before the first batch.
     pub(super) distance: Duration,
+    /// The largest request that they take, if they all take batches in pieces.
+    pub(super) work_bytes_max: Option<usize>,
     /// The runner that answered last, and the scripts that it has got.
     scripts: (NodeId, BTreeSet<[u8; 20]>),
 }
@@ -45,6 +47,7 @@ impl Runners {
             preferred: None,
             latency: Duration::ZERO,
             distance: Duration::ZERO,
+            work_bytes_max: None,
             scripts: (own, BTreeSet::new()),
         }
     }
