@@ -47,7 +47,7 @@ pub fn is_gzip(path: &Path) -> bool {
 pub struct Export {
     /// The file, which is compressed if it ends with .gz; - is standard output
     pub file: PathBuf,
-    /// jsonl, csv or tsv [default: by the file's ending, else jsonl]
+    /// jsonl, csv, tsv or rdb [default: by the file's ending, else jsonl]
     #[arg(long, ignore_case = true, hide_possible_values = true)]
     pub format: Option<FileFormat>,
     /// Only keys with this prefix

@@ -10,7 +10,7 @@ use flate2::write::GzEncoder;
 use futures_util::future::try_join_all;
 use quorate_backup::bulk::{Failure, Parts, Patience, Stopped, Transactions, entry_of};
 use quorate_client::{CausalContext, Client, ClientError, Options, Read, ScanOptions};
-use quorate_interchange::{Entry, csv, json};
+use quorate_interchange::{Entry, csv, json, rdb};
 use quorate_types::PARTITIONS;
 use quorate_types::internal::Head;
 use quorate_wire::internal::ALL_PARTITIONS;
@@ -26,7 +26,7 @@ use crate::output::failure::RequestInfo;
 use crate::output::files;
 use crate::output::problem::Problem;
 use crate::output::progress::KeyProgress;
-use crate::output::text::counted;
+use crate::output::text::{counted, wall_ms};
 
 /// The keys of a page whose siblings are read at the same time.
 const CONCURRENT_READS: usize = 32;
@@ -59,15 +59,11 @@ impl Exported {
 
 /// Writes the file that `args` ask for.
 pub async fn export(session: &Session, args: &Export, screen: &mut Screen<'_>) -> Ended {
-    let delimiter = match args.format.or(FileFormat::of_path(&args.file)) {
-        None | Some(FileFormat::Jsonl) => None,
-        Some(FileFormat::Csv) => Some(','),
-        Some(FileFormat::Tsv) => Some('\t'),
-        Some(_) => {
-            return Err(rejected("an export is JSON Lines, CSV or TSV; other formats are only read").into());
-        }
-    };
-    let (exporter, is_piped) = (Exporter { session, args, delimiter }, args.file == Path::new("-"));
+    let format = args.format.or(FileFormat::of_path(&args.file)).unwrap_or(FileFormat::Jsonl);
+    if !matches!(format, FileFormat::Jsonl | FileFormat::Csv | FileFormat::Tsv | FileFormat::Rdb) {
+        return Err(rejected("an export is JSON Lines, CSV, TSV or RDB; other formats are only read").into());
+    }
+    let (exporter, is_piped) = (Exporter { session, args, format }, args.file == Path::new("-"));
     let written = if is_piped { exporter.write(screen.out).await } else { exporter.replace_file().await };
     let answer = match written {
         Ok(exported) => exported.answer(),
@@ -88,11 +84,17 @@ pub async fn export(session: &Session, args: &Export, screen: &mut Screen<'_>) -
     Ok(answer.exit)
 }
 
+enum Writer {
+    Json,
+    /// With its delimiter.
+    Table(char),
+    Snapshot(rdb::Snapshot),
+}
+
 struct Exporter<'a> {
     session: &'a Session,
     args: &'a Export,
-    /// `None` for JSON Lines.
-    delimiter: Option<char>,
+    format: FileFormat,
 }
 
 impl Exporter<'_> {
@@ -124,13 +126,30 @@ impl Exporter<'_> {
         Ok(exported)
     }
 
+    /// Writes what comes before the first key.
+    fn begin(&self, mut out: &mut dyn Write) -> io::Result<Writer> {
+        match self.format {
+            FileFormat::Csv | FileFormat::Tsv => {
+                let delimiter = if self.format == FileFormat::Csv { ',' } else { '\t' };
+                csv::write_header(&mut out, delimiter).map(|()| Writer::Table(delimiter))
+            }
+            FileFormat::Rdb => {
+                // The keys stay where `SELECT` has found them.
+                let keyspace = self.args.request.keyspace.as_deref();
+                let database = keyspace.and_then(|name| name.strip_prefix("db")?.parse().ok());
+                rdb::Snapshot::begin(out, database.unwrap_or(0), wall_ms()).map(Writer::Snapshot)
+            }
+            _ => Ok(Writer::Json),
+        }
+    }
+
     async fn write(&self, out: &mut dyn Write) -> Result<Exported, Abort> {
-        let Exporter { session, args, delimiter } = *self;
+        let Exporter { session, args, .. } = *self;
         let request = RequestInfo { verb: "export", key: None, level: args.request.read_level() };
         let options = session.options(&args.request, request.level)?;
         let has_siblings = session.call(request, session.has_siblings(&args.request)).await?;
         let mut out = BufWriter::with_capacity(64 << 10, out);
-        delimiter.map_or(Ok(()), |delimiter| csv::write_header(&mut out, delimiter))?;
+        let mut writer = self.begin(&mut out)?;
         let mut scan = session.client.scan_prefix(args.prefix.0.clone(), ScanOptions::default(), &options);
         let (mut exported, mut progress, mut patience) =
             (Exported::default(), KeyProgress::new(), Patience::default());
@@ -153,9 +172,10 @@ impl Exporter<'_> {
                 for entry in entries.iter().filter(|entry| !entry.values.is_empty()) {
                     let mut write = |entry: &Entry| {
                         exported.keys += u64::from(!entry.values[0].is_continued());
-                        Ok(match delimiter {
-                            Some(delimiter) => csv::write(&mut out, delimiter, entry),
-                            None => json::write(&mut out, entry),
+                        Ok(match &mut writer {
+                            Writer::Table(delimiter) => csv::write(&mut out, *delimiter, entry),
+                            Writer::Snapshot(snapshot) => snapshot.write(&mut out, entry),
+                            Writer::Json => json::write(&mut out, entry),
                         }?)
                     };
                     match Head::parse(&entry.values[0].bytes) {
@@ -170,6 +190,9 @@ impl Exporter<'_> {
             }
             let on_ring = page.next.filter(|next| next.partition != ALL_PARTITIONS);
             progress.show(exported.keys, on_ring.map(|next| f64::from(next.partition.0) / PARTITIONS as f64));
+        }
+        if let Writer::Snapshot(snapshot) = writer {
+            snapshot.finish(&mut out)?;
         }
         out.flush()?;
         Ok(exported)

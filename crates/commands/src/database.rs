@@ -38,7 +38,7 @@ pub use self::watches::{is_absent_token, transaction_start};
 use crate::args::OwnedArgs;
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};
-use crate::records::{Conditions, NoRecords, Records, Stored};
+use crate::records::{Conditions, Records, Stored};
 use crate::state::KeyState;
 use crate::tree::{Blank, Large, Run, Tree};
 use crate::usage::{ACCESS_STEPS, RECORD_BYTES};
@@ -127,20 +127,19 @@ impl Database {
         }
     }
 
-    /// Lends `keys` to `run`, in a keyspace that has no records. Their collections never become trees.
+    /// Lends `keys` to `run`, in a keyspace that has no records.
     pub(crate) fn with_keys(
+        mut self,
         keys: &mut BTreeMap<Bytes, Box<KeyState>>,
-        conditions: Conditions,
         run: impl FnOnce(&mut Database) -> Result<Reply, Error>,
     ) -> Result<Reply, Error> {
-        let mut database = Database::new(Arc::new(NoRecords), conditions);
-        database.keys.others = std::mem::take(keys);
-        let result = run(&mut database);
-        for name in &database.guessed {
-            database.keys.remove(name);
+        self.keys.others = std::mem::take(keys);
+        let result = run(&mut self);
+        for name in &self.guessed {
+            self.keys.remove(name);
         }
-        *keys = database.keys.others;
-        if database.guessed.is_empty() { result } else { Err("it uses keys that it does not name".into()) }
+        *keys = self.keys.others;
+        result
     }
 
     /// Runs commands of the native protocol on the key `name`.

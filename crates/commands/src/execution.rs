@@ -1,45 +1,81 @@
 //! Runs one command on the keys of a [`Database`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_interchange::Value;
 use quorate_types::{NodeId, Timestamp, Version};
-use quorate_wire::Reply;
+use quorate_wire::{ExpiryRequest, Reply};
 
+use crate::allowance::Allowance;
 use crate::args::Args;
 use crate::database::{Called, Database, STOPPED};
 use crate::error::Error;
-use crate::records::Conditions;
+use crate::records::{Conditions, NoRecords};
 use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Statement};
 use crate::table::{command_of, run_statement};
+use crate::tree::Blank;
+
+/// The memory for one command of [`Database::call_on`], or for one of its streams together with a copy.
+const LENT_BYTES_MAX: usize = u32::MAX as usize;
 
 impl Database {
     /// Runs a command on `keys`, which has an entry for each key that it names, as a part of a sequence like that of
-    /// [`call_in_sequence`](crate::call_in_sequence). It can't use streams. After an error, its earlier writes stay.
+    /// [`call_in_sequence`](crate::call_in_sequence). Other keys are absent. After an error, its earlier writes stay.
+    ///
+    /// A collection stays one value, whatever its size. A stream keeps its pages in its state, which must not be cloned.
     pub fn call_on(
         keys: &mut BTreeMap<Bytes, Box<KeyState>>,
         args: &Args<'_>,
         context: Context,
     ) -> Result<Reply, Error> {
-        let (command, Context { wall_ms, value_bytes_max }) = (command_of(args)?, context);
-        let value_bytes_max = value_bytes_max as u32;
+        let (command, database) = (command_of(args)?, Database::without_records(context));
         for key in keys.values_mut() {
-            (key.wall_ms, key.value_bytes_max) = (wall_ms, value_bytes_max);
+            (key.wall_ms, key.value_bytes_max) = (context.wall_ms, context.value_bytes_max as u32);
+            key.blank = Some(Blank::new(database.run.clone()));
             // A list that only gets elements by `LMOVE` would otherwise be copied whole for each of them.
             key.prepare_for(command.access);
         }
-        let (version, flushed) = (Version::new(Timestamp(0), NodeId(0)), Timestamp(0));
+        let result = database.with_keys(keys, |database| {
+            let result = database.call(command, args);
+            database.check_failure().and(result)
+        });
+        for key in keys.values_mut() {
+            key.blank = None;
+        }
+        result
+    }
+
+    /// A key for [`Database::call_on`] with one value, or with all parts of one. It has the value even if that has expired.
+    pub fn key_of(parts: &[Value], context: Context) -> Result<KeyState, Error> {
+        let mut key = KeyState::default();
+        if let [Value { bytes, part: None, .. }] = parts {
+            key.value = Some(bytes.clone());
+        } else {
+            key.blank = Some(Blank::new(Database::without_records(context).run));
+            key.write_parts(parts, ExpiryRequest::Never)?;
+        }
+        Ok(KeyState { blank: None, expires_at_ms: parts.last().and_then(|last| last.expires_at_ms), ..key })
+    }
+
+    fn without_records(Context { wall_ms, value_bytes_max }: Context) -> Database {
         let conditions = Conditions {
             wall_ms,
-            value_bytes_max,
-            page_bytes: usize::MAX,
-            version,
-            flushed,
-            allowance: None,
+            value_bytes_max: value_bytes_max as u32,
+            page_bytes: 1 << 10,
+            version: Version::new(Timestamp(0), NodeId(0)),
+            flushed: Timestamp(0),
+            allowance: Some(Allowance {
+                bytes: LENT_BYTES_MAX,
+                time_max: Duration::MAX,
+                time_used: Duration::ZERO,
+            }),
         };
-        Database::with_keys(keys, conditions, |database| database.call(command, args))
+        Database::new(Arc::new(NoRecords), conditions)
     }
 
     /// Runs a command of a program, and counts what it has written.

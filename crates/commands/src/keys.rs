@@ -1,5 +1,7 @@
 //! Commands on a key as a whole, whatever its value is.
 
+mod parts;
+
 use quorate_interchange::rdb::{self, PayloadError};
 use quorate_types::collection::{Kind, has_mark, type_name};
 use quorate_types::internal::Head;
@@ -26,7 +28,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Deletes keys, and returns how many of them existed. From QUORUM up, only one of several clients counts a key.";
     "dump" 2 Read READ ONE Generic "2.6.0" dump;
         "DUMP key"
-        "Returns the value of a key in the format that RESTORE takes, here or in any Redis.";
+        "Returns the value of a key in the format that RESTORE takes, here or in Redis.";
     "exists" -2 Read READ ALL Generic "1.0.0" exists;
         "EXISTS key [key ...]"
         "Returns how many of the keys exist.";
@@ -152,6 +154,9 @@ fn encoding(value: &[u8]) -> &'static str {
 
 fn dump(_: &Args<'_>, _: Context) -> Parsed {
     Ok(Statement::read(Part::Value, |key| {
+        if let Some(payload) = key.stream_payload() {
+            return Ok(Reply::Bulk(payload.into()));
+        }
         let Some(value) = key.whole_value()? else { return Ok(Reply::Null) };
         Ok(Reply::Bulk(rdb::to_payload(&value).map_err(|why| err!("{why}"))?.into()))
     }))
@@ -177,10 +182,20 @@ fn restore(args: &Args<'_>, context: Context) -> Parsed {
         at_ms if is_absolute => ExpiryRequest::AtMs(at_ms.unsigned_abs()),
         _ => ttl(args, 2, MILLISECONDS, context.wall_ms)?,
     };
-    let value = rdb::from_payload(args.at(3), context.value_bytes_max).map_err(|why| match why {
-        PayloadError::Rejected(_) => Error::new(Code::Unsupported, why.to_string()),
-        _ => err!("{why}"),
-    })?;
+    let value = match rdb::from_payload(args.at(3), context.value_bytes_max) {
+        Err(PayloadError::NeedsParts) => {
+            let (name, payload) = (args.bytes(1), args.bytes(3));
+            return Ok(Statement::across(parts::IN_PARTS, Writes::Usually, move |database| {
+                let key = database.key(&name)?;
+                if key.meets(&condition) {
+                    key.restore(&payload, expiry).map(|()| Reply::OK)
+                } else {
+                    Err(KEY_EXISTS)
+                }
+            }));
+        }
+        value => value?,
+    };
     if has_mark(&value) {
         return Ok(Statement::write(move |key| {
             if !key.meets(&condition) {

@@ -84,6 +84,7 @@ pub use host::{Host, Interpreter, SCRIPT_BYTES_MAX};
 pub use program::{Environment, may_block, newer_command, run_program};
 pub use publications::channel_of;
 pub use questions::{Question, may_ask};
+pub use quorate_interchange::aof::has_payload;
 pub use quorate_wire::{Publication, Reply, Script};
 pub use records::{Conditions, Records, Stored};
 pub use scan_arguments::{Cursor, SCAN_COUNT_MAX, ScanArguments};

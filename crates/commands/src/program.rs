@@ -96,16 +96,14 @@ pub fn may_block(program: &Program) -> bool {
     )
 }
 
-/// The name of a command in `program` that a node of release 0.4.0 does not know. Such a node would still run the others.
-pub fn newer_command(program: &Program) -> Option<&'static str> {
+/// The name of a command in `program` that has the flag `since`. A node of an earlier release would still run the others.
+pub fn newer_command(program: &Program, since: Flag) -> Option<&'static str> {
     program.instructions.iter().find_map(|instruction| {
         let Instruction::Command(buffer, spans) = instruction else { return None };
         let name = Args::new(buffer, 0, spans).at(0);
         match find(name) {
-            Some(command) => command.has(Flag::Since05).then_some(command.name),
-            None => {
-                Builtin::find(name).filter(|builtin| builtin.has(Flag::Since05)).map(|builtin| builtin.name)
-            }
+            Some(command) => command.has(since).then_some(command.name),
+            None => Builtin::find(name).filter(|builtin| builtin.has(since)).map(|builtin| builtin.name),
         }
     })
 }

@@ -99,6 +99,8 @@ pub enum Flag {
     ChecksArity,
     /// Programs can have it since release 0.5.0, so they are refused while an older member might have to run them.
     Since05,
+    /// The same for release 0.6.0.
+    Since06,
     /// It is refused without `resp.cluster`.
     NeedsCluster,
 }

@@ -31,6 +31,7 @@ mod layout;
 mod pending;
 mod read;
 mod removal;
+pub(crate) mod rows;
 
 /// The limit `stream_name_bytes_max`, for groups and consumers. Their names are repeated in each pending entry.
 const NAME_BYTES_MAX: usize = 1_024;
@@ -151,7 +152,11 @@ fn now_ms(database: &Database) -> u64 {
 
 /// Argument `at` as the name of a group or a consumer.
 fn name<'a>(args: &Args<'a>, at: usize) -> Result<&'a [u8], Error> {
-    Some(args.at(at)).filter(|name| name.len() <= NAME_BYTES_MAX).ok_or_else(|| {
+    checked_name(args.at(at))
+}
+
+fn checked_name(name: &[u8]) -> Result<&[u8], Error> {
+    Some(name).filter(|name| name.len() <= NAME_BYTES_MAX).ok_or_else(|| {
         Error::exceeds(Limit::StreamNameBytes, format!(
             "the name of a consumer or its group has at most {NAME_BYTES_MAX} bytes (stream_name_bytes_max); \
              nothing was written"

@@ -16,26 +16,37 @@ const COMMAND_BYTES_MAX: usize = 256 << 20;
 pub struct Commands<R> {
     input: R,
     lines: u64,
+    has_arrays: bool,
+    plain_line: Option<(u64, Vec<u8>)>,
 }
 
 impl<R: BufRead> Commands<R> {
     /// The commands of `input`.
     pub fn new(input: R) -> Commands<R> {
-        Commands { input, lines: 0 }
+        Commands { input, lines: 0, has_arrays: false, plain_line: None }
+    }
+
+    /// The number and the text of the last line, if the file has had only lines of words. Reading can go on after an error in such a
+    /// line. In a log of Redis, which has arrays, an invalid line is damage that may hide any command.
+    pub fn plain_line(&self) -> Option<(u64, &[u8])> {
+        self.plain_line.as_ref().map(|(line, text)| (*line, &text[..]))
     }
 
     /// The first line and the words of the next command, of which there is at least one.
     ///
-    /// A word that is longer than any value is cut to one byte more than the largest value.
+    /// A word that is longer than any value is cut to one byte more than the largest value, except in `RESTORE`.
     pub fn next_command(&mut self) -> io::Result<Option<(u64, Vec<Vec<u8>>)>> {
         while let Some(text) = self.line()? {
             let line = self.lines;
             let words = match text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text) {
                 [b'#', ..] => continue,
                 [b'*', count @ ..] => self.array(number(count).ok_or_else(|| damaged(line))?, line)?,
-                text => words(text).ok_or_else(|| {
-                    invalid(format!("a quote in line {line} is not closed at the end of its word"))
-                })?,
+                text => {
+                    self.plain_line = (!self.has_arrays).then(|| (line, text.to_vec()));
+                    words(text).ok_or_else(|| {
+                        invalid(format!("a quote is not closed at the end of its word: see line {line}"))
+                    })?
+                }
             };
             if !words.is_empty() {
                 return Ok(Some((line, words)));
@@ -45,9 +56,12 @@ impl<R: BufRead> Commands<R> {
     }
 
     fn array(&mut self, count: u64, line: u64) -> io::Result<Vec<Vec<u8>>> {
-        let (mut words, mut bytes) = (Vec::new(), 0);
+        let (mut words, mut bytes) = (Vec::<Vec<u8>>::new(), 0);
+        self.has_arrays = true;
         for _ in 0..count {
-            let word = self.bulk_string()?.ok_or_else(|| damaged(line))?;
+            let is_payload = matches!(&words[..], [name, _, _] if has_payload(name));
+            let bytes_max = if is_payload { COMMAND_BYTES_MAX } else { VALUE_BYTES_MAX };
+            let word = self.bulk_string(bytes_max)?.ok_or_else(|| damaged(line))?;
             bytes += word.len() + size_of_val(&word);
             if bytes > COMMAND_BYTES_MAX {
                 let mib = COMMAND_BYTES_MAX >> 20;
@@ -60,11 +74,11 @@ impl<R: BufRead> Commands<R> {
         Ok(words)
     }
 
-    fn bulk_string(&mut self) -> io::Result<Option<Vec<u8>>> {
+    fn bulk_string(&mut self, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
         let Some(length) = self.line()?.and_then(|text| number(text.strip_prefix(b"$")?)) else {
             return Ok(None);
         };
-        let (mut word, kept) = (Vec::new(), length.min(VALUE_BYTES_MAX as u64 + 1));
+        let (mut word, kept) = (Vec::new(), length.min(bytes_max as u64 + 1));
         self.input.by_ref().take(kept).read_to_end(&mut word)?;
         io::copy(&mut self.input.by_ref().take(length - kept), &mut io::sink())?;
         self.lines += memchr::memchr_iter(b'\n', &word).count() as u64;
@@ -74,6 +88,7 @@ impl<R: BufRead> Commands<R> {
     /// The next line without its ending.
     fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut text = Vec::new();
+        self.plain_line = None;
         self.lines += 1;
         match self.input.by_ref().take(RECORD_BYTES_MAX as u64).read_until(b'\n', &mut text)? {
             0 => return Ok(None),
@@ -84,6 +99,11 @@ impl<R: BufRead> Commands<R> {
         text.pop_if(|byte| *byte == b'\r');
         Ok(Some(text))
     }
+}
+
+/// Whether the third argument of the command `name` is a payload of `DUMP`, which may be larger than any value.
+pub fn has_payload(name: &[u8]) -> bool {
+    name.eq_ignore_ascii_case(b"restore") || name.eq_ignore_ascii_case(b"restore-asking")
 }
 
 fn number(digits: &[u8]) -> Option<u64> {

@@ -31,6 +31,10 @@ impl Elements {
         if self.unsorted.is_ok() { self.bytes_max - self.bytes } else { 0 }
     }
 
+    pub(crate) fn is_rejected(&self) -> bool {
+        self.unsorted.is_err()
+    }
+
     pub(crate) fn push(&mut self, element: Element<'_>) {
         let score_bytes = if self.kind == Kind::SortedSet { size_of::<f64>() } else { 0 };
         let bytes = 1 + element.member.len() + element.value.len() + score_bytes;

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use quorate_types::collection::{Collection, Kind, MARK_REFUSAL, has_mark};
+use quorate_types::collection::{Collection, Element, Kind, MARK_REFUSAL, has_mark};
 use quorate_types::key_to_text;
 use quorate_types::limits::VALUE_BYTES_MAX;
 
@@ -100,6 +100,11 @@ impl Value {
         let whole = Collection::parse_header(&self.bytes).ok().flatten();
         let only = whole.map(|whole| Part { is_last: true, ..Part::first(Some(whole.kind())) });
         Value { part: self.part.or(only), ..self }
+    }
+
+    /// The elements of a collection or a part. Those of a stream are its encoded rows.
+    pub fn elements(&self) -> impl ExactSizeIterator<Item = Element<'_>> {
+        Collection::parse_header(&self.bytes).ok().flatten().unwrap_or(Collection::empty(Kind::List)).iter()
     }
 
     /// Whether further parts of the same key follow.

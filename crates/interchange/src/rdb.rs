@@ -1,13 +1,15 @@
 //! The snapshots of Redis (`dump.rdb`), and the payloads of `DUMP` and `RESTORE`, which hold one value in the same format.
 //!
-//! Strings, collections and streams are read, and every key of another type is reported as rejected. The checksum is at the end of
+//! Strings, collections and streams are read and written, and every key of another type is reported as rejected. The checksum is at the end of
 //! a file, so a caller that must not act on damaged data reads the file twice.
 
 mod collections;
 mod input;
 mod layouts;
+mod output;
 mod packed;
 mod payload;
+mod stream_output;
 mod streams;
 
 use std::io::{self, BufRead, Read as _};
@@ -17,8 +19,9 @@ use quorate_types::limits::VALUE_BYTES_MAX;
 use self::input::Input;
 use self::layouts::Part::{Bytes, FieldsOfModule, List, Numbers, Text};
 use self::layouts::{CLASSES_OF_METADATA, skip, skip_value};
+pub use self::output::Snapshot;
 pub(crate) use self::payload::read_payload;
-pub use self::payload::{PayloadError, from_payload, to_payload};
+pub use self::payload::{PayloadError, from_payload, parts_of_payload, stream_to_payload, to_payload};
 use crate::entry::{Collections, Event, Sink, Value, checked_string, invalid, too_large, unsupported_type};
 
 /// Receives all parts of a value but the last.

@@ -26,6 +26,42 @@ pub fn decode(encoded: &[u8]) -> Vec<&[u8]> {
     list.iter().flat_map(Collection::iter).map(|word| word.member).collect()
 }
 
+/// A row whose numbers are parsed. An id has its time in the upper half, and its sequence number in the lower.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the table of the module describes each row")]
+pub enum Row<'a> {
+    Entry { id: u128, words: Vec<&'a [u8]> },
+    State { last: u128, added: u64, deleted: u128 },
+    Group { name: &'a [u8], last: u128, read: Option<u64> },
+    Consumer { group: &'a [u8], name: &'a [u8] },
+    Pending { group: &'a [u8], consumer: &'a [u8], id: u128, at_ms: u64, count: u64 },
+}
+
+impl Row<'_> {
+    /// The `encoded` row, if it is valid.
+    pub fn parse(encoded: &[u8]) -> Option<Row<'_>> {
+        let number = |word: &[u8]| str::from_utf8(word).ok()?.parse::<u64>().ok();
+        let id = |word: &[u8]| {
+            let dash = memchr::memchr(b'-', word)?;
+            Some(u128::from(number(&word[..dash])?) << 64 | u128::from(number(&word[dash + 1..])?))
+        };
+        Some(match decode(encoded)[..] {
+            [b"state", last, added, deleted] => {
+                Row::State { last: id(last)?, added: number(added)?, deleted: id(deleted)? }
+            }
+            [b"group", name, last, read] => Row::Group { name, last: id(last)?, read: number(read) },
+            [b"consumer", group, name] => Row::Consumer { group, name },
+            [b"pending", group, consumer, entry, at_ms, count] => {
+                Row::Pending { group, consumer, id: id(entry)?, at_ms: number(at_ms)?, count: number(count)? }
+            }
+            [entry, ref words @ ..] if !words.is_empty() && words.len() % 2 == 0 => {
+                Row::Entry { id: id(entry)?, words: words.to_vec() }
+            }
+            _ => return None,
+        })
+    }
+}
+
 /// The words of the Redis commands that add `row` to the stream `key`.
 pub fn commands<'a>(key: &'a [u8], row: &'a [u8]) -> Result<Vec<Vec<&'a [u8]>>, String> {
     let is_id =

@@ -9,7 +9,8 @@
 //! - only arrays of bulk strings are accepted, so there is no nesting and no recursion;
 //! - arguments are not allocated one by one, and lengths are checked before memory is allocated for received bytes;
 //! - parsing of an incomplete command continues where it stopped, so the work is linear in the input;
-//! - a command with too large an argument is skipped as it arrives, without being buffered;
+//! - a command with too large an argument is skipped as it arrives, without being buffered. The payload of `RESTORE` is
+//!   limited only by the size of a command;
 //! - a protocol error closes the connection, as the start of the next command is unknown.
 //!
 //! Source: the RESP specification (redis.io/docs/reference/protocol-spec); limits before authentication are those
@@ -18,7 +19,7 @@
 mod inline;
 mod skipped;
 
-use quorate_commands::{Span, integer};
+use quorate_commands::{Span, has_payload, integer};
 use thiserror::Error;
 
 use crate::limits::{AuthState, Limits};
@@ -267,6 +268,9 @@ impl Parser {
             Some(length) if length <= i64::from(max) => length as u32,
             _ if auth == AuthState::Unauthenticated => {
                 return Err(ProtocolError::UnauthenticatedArgumentBytes { max });
+            }
+            Some(length) if matches!(self.spans[..], [(from, to), _, _] if has_payload(&input[from as usize..to as usize])) => {
+                u32::try_from(length).unwrap_or(u32::MAX)
             }
             Some(length) => {
                 for (from, to) in self.spans.drain(..) {

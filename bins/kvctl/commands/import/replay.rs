@@ -1,8 +1,11 @@
 //! Runs a log of Redis commands in memory, to find the keys that it leaves.
 //!
 //! A command runs with the code of a serial keyspace, on the keys that it names. Only those that move whole keys, which may
-//! be between databases, are done here. A key that an unknown command writes has an unknown value from then on, and is
-//! rejected unless the log replaces or deletes it. So is a key whose value is computed from such a key.
+//! be between databases, are done here. An unknown command may write any key that its arguments name. Each has an unknown value
+//! from then on, and is rejected unless the log replaces or deletes it. So is a key whose value is computed from such a key.
+//!
+//! Redis logs only commands that have succeeded, so one that fails here leaves its key unknown too. In a file of plain lines it
+//! would have failed in Redis as well, and only its line is rejected.
 //!
 //! As when Redis loads its log, no key expires meanwhile, because a later command may extend its life.
 
@@ -11,11 +14,13 @@ use std::io::{self, BufRead};
 
 use bytes::Bytes;
 use quorate_commands::{
-    Access, Context, Database, Flag, Group, KeyState, Movable, OwnedArgs, Parse, Reply, Spec, find,
+    Access, Code, Context, Database, Error, Flag, Group, KeyState, Movable, OwnedArgs, Parse, Reply, Spec,
+    find, wrong_arity,
 };
 use quorate_interchange::aof::Commands;
 use quorate_interchange::rdb::{self, Item};
-use quorate_interchange::{Collections, Event, Sink, Value, is_about_size_or_stream};
+use quorate_interchange::{Collections, Event, Sink, Value};
+use quorate_types::limits::KEY_BYTES_MAX;
 
 /// The most memory that the keys and values of a log may take.
 const REPLAY_BYTES_MAX: usize = 2 << 30;
@@ -26,10 +31,12 @@ const SMALL_VALUE_BYTES: usize = 4 << 10;
 const ADVICE: &str = "load it into Redis, and import that server or its snapshot";
 
 /// Commands that change no key.
-const IGNORED: &str =
-    "auth client config echo function hello info keys ping publish quit script unwatch wait watch";
-/// Commands that may change other keys than their first argument.
-const REFUSED: &str = "discard eval evalsha fcall json.mset migrate mset";
+const IGNORED: &str = "auth client config echo function hello info keys ping publish quit replconf script spublish unwatch wait watch";
+/// Commands that may change keys that they do not name, or undo other commands.
+const REFUSED: &str = "discard eval evalsha fcall migrate";
+/// Commands of Redis that are not offered, but are known to write only their first argument.
+const ON_ONE_KEY: &str =
+    "hexpire hexpireat hgetex hpersist hpexpire hpexpireat json.set vadd xcfgset xidmprecord xnack";
 /// Commands whose last key gets an element of the first.
 const MOVES: [&str; 3] = ["lmove", "rpoplpush", "smove"];
 
@@ -38,12 +45,23 @@ type Place = (u64, Bytes);
 /// A key with a value, or why it can't be imported. The commands of the whole log are one sequence.
 type Stored = Result<KeyState, String>;
 
+/// Why a command was not applied.
+enum Fault {
+    /// It is not known which keys it changes.
+    UnknownEffect,
+    /// Redis would answer it with this error, and change nothing.
+    Invalid(Error),
+}
+
 pub(super) struct Replay {
     keys: BTreeMap<Place, Stored>,
     bytes: usize,
     selected: u64,
     is_in_transaction: bool,
+    /// Whether the current command is a line of words, and not from a log that Redis has written.
+    is_plain: bool,
     notes: Vec<Item>,
+    rejected_lines: Vec<(u64, Event)>,
     /// The time from which a time to live counts.
     now_ms: u64,
     value_bytes_max: usize,
@@ -70,35 +88,43 @@ pub(super) fn is_log(start: &[u8]) -> bool {
 
 impl Replay {
     pub(super) fn new(now_ms: u64, value_bytes_max: usize) -> Replay {
-        let (keys, notes) = (BTreeMap::new(), Vec::new());
-        Replay { keys, bytes: 0, selected: 0, is_in_transaction: false, notes, now_ms, value_bytes_max }
+        let (keys, notes, rejected_lines) = Default::default();
+        Replay {
+            keys,
+            bytes: 0,
+            selected: 0,
+            is_in_transaction: false,
+            is_plain: false,
+            notes,
+            rejected_lines,
+            now_ms,
+            value_bytes_max,
+        }
     }
 
     /// Applies a file that begins with `start`. It has a snapshot, commands, or one after the other.
     pub(super) fn apply(&mut self, start: &[u8], input: &mut dyn BufRead) -> io::Result<()> {
         if rdb::is_snapshot(start) {
-            rdb::read_items(input, Collections::Whole, &mut |item| {
-                match item {
-                    Item::Key(database, key, stored) => {
-                        let advised = |why: String| {
-                            if is_about_size_or_stream(&why) { format!("{why}; {ADVICE}") } else { why }
-                        };
-                        self.put((database, key.into()), Some(stored.map(state_of).map_err(advised)));
-                    }
-                    note => self.add_note(note),
-                }
-                self.check_memory()
-            })?;
+            self.load_snapshot(input)?;
         }
         self.selected = 0;
         let mut commands = Commands::new(input);
-        while let Some((line, words)) = commands.next_command()? {
-            let name = String::from_utf8_lossy(&words[0]).to_lowercase();
-            let words: Vec<Bytes> = words.into_iter().map(Bytes::from).collect();
-            self.on_command(&name, &words).ok_or_else(|| {
-                invalid(format!("the command \"{name:.40}\" in line {line} can't be replayed; {ADVICE}"))
-            })?;
-            self.check_memory()?;
+        loop {
+            let fault = match commands.next_command() {
+                Ok(None) => break,
+                Ok(Some((line, words))) => {
+                    self.is_plain = commands.plain_line().is_some();
+                    self.on_line(line, words)?.map(|error| invalid(format!("its command fails: {error}")))
+                }
+                Err(error) => Some(error),
+            };
+            if let Some(error) = fault {
+                let Some((line, text)) = commands.plain_line() else { return Err(error) };
+                let (reason, text) = (error.to_string(), String::from_utf8_lossy(text).into_owned());
+                self.bytes += KEY_OVERHEAD_BYTES + text.len();
+                self.rejected_lines.push((line, Event::Rejected { key: None, reason, text }));
+            }
+            self.check_memory(0)?;
         }
         if self.is_in_transaction {
             return Err(invalid(
@@ -111,12 +137,51 @@ impl Replay {
     /// Reports the keys that are left. [`Item::event`] says what `database` means.
     pub(super) fn finish(self, database: Option<u64>, sink: Sink<'_>) -> io::Result<()> {
         self.notes.into_iter().filter_map(|note| note.event(database)).try_for_each(|note| sink(0, note))?;
-        let items = self
-            .keys
-            .into_iter()
-            .map(|((found, key), stored)| Item::Key(found, key.into(), stored.map(value_of)));
-        let mut events = items.filter_map(|item| item.event(database)).zip(1..);
-        events.try_for_each(|(event, number): (Event, u64)| sink(number, event))
+        self.rejected_lines.into_iter().try_for_each(|(line, event)| sink(line, event))?;
+        let wanted = self.keys.into_iter().filter(|((found, _), _)| database.is_none_or(|it| it == *found));
+        for (((found, key), mut stored), number) in wanted.zip(1..) {
+            let values = parts_of(&mut stored)
+                .map_or_else(|why| vec![Err(why)], |parts| parts.into_iter().map(Ok).collect());
+            let items = values.into_iter().map(|value| Item::Key(found, key.to_vec(), value));
+            items.filter_map(|item| item.event(database)).try_for_each(|event| sink(number, event))?;
+        }
+        Ok(())
+    }
+
+    fn load_snapshot(&mut self, input: &mut dyn BufRead) -> io::Result<()> {
+        let (mut parts, mut bytes) = (Vec::new(), 0);
+        rdb::read_items(input, Collections::InParts, &mut |item| {
+            match item {
+                Item::Key(.., Ok(part)) if part.is_continued() => {
+                    bytes += part.bytes.len();
+                    parts.push(part);
+                }
+                Item::Key(database, key, last) => {
+                    let stored = last.map(|last| parts.push(last)).and_then(|()| self.state_of(&parts));
+                    self.put((database, key.into()), Some(stored));
+                    (parts, bytes) = (Vec::new(), 0);
+                }
+                note => self.add_note(note),
+            }
+            self.check_memory(bytes)
+        })
+    }
+
+    fn state_of(&self, parts: &[Value]) -> Stored {
+        let context = Context { wall_ms: self.now_ms, value_bytes_max: self.value_bytes_max };
+        Database::key_of(parts, context).map_err(|error| error.reason.to_string())
+    }
+
+    /// Returns the error for which only this line is rejected, if there is one.
+    fn on_line(&mut self, line: u64, words: Vec<Vec<u8>>) -> io::Result<Option<Error>> {
+        let name = String::from_utf8_lossy(&words[0]).to_lowercase();
+        match self.on_command(&name, &words.into_iter().map(Bytes::from).collect::<Vec<_>>()) {
+            Ok(()) => Ok(None),
+            Err(Fault::Invalid(error)) if self.is_plain => Ok(Some(error)),
+            Err(_) => {
+                Err(invalid(format!("the command \"{name:.40}\" in line {line} can't be replayed; {ADVICE}")))
+            }
+        }
     }
 
     fn add_note(&mut self, note: Item) {
@@ -125,8 +190,8 @@ impl Replay {
         }
     }
 
-    fn check_memory(&self) -> io::Result<()> {
-        if self.bytes <= REPLAY_BYTES_MAX {
+    fn check_memory(&self, further_bytes: usize) -> io::Result<()> {
+        if self.bytes + further_bytes <= REPLAY_BYTES_MAX {
             return Ok(());
         }
         Err(invalid(format!(
@@ -135,77 +200,127 @@ impl Replay {
         )))
     }
 
-    /// `None` if it is not known which keys the command changes.
-    fn on_command(&mut self, name: &str, words: &[Bytes]) -> Option<()> {
+    fn on_command(&mut self, name: &str, words: &[Bytes]) -> Result<(), Fault> {
         let is_among = |names: &str| names.split(' ').any(|known| known == name);
         match (name, &words[1..]) {
             ("select", [database]) => self.selected = number(database)?,
             ("multi" | "exec", []) => self.is_in_transaction = name == "multi",
-            ("flushall", _) => (self.keys, self.bytes) = (BTreeMap::new(), 0),
+            ("flushall", _) => {
+                let keys = std::mem::take(&mut self.keys);
+                self.bytes -= keys.iter().map(|(place, stored)| memory(place, stored)).sum::<usize>();
+            }
             ("flushdb", _) => drop(self.take_database(self.selected)),
             ("swapdb", [first, second]) => self.swap(number(first)?, number(second)?),
             ("del" | "unlink", keys) => keys.iter().for_each(|key| self.put(self.place(key), None)),
-            ("msetnx", pairs)
-                if pairs.iter().step_by(2).any(|key| self.keys.contains_key(&self.place(key))) => {}
-            ("mset" | "msetnx", pairs) if pairs.len() % 2 == 0 => {
-                // A value that is too large must not keep the others from being set.
-                for pair in pairs.chunks(2) {
-                    self.on_command("set", &[&[Bytes::from("set")], pair].concat())?;
-                }
+            ("mset", pairs) => self.set_all(name, pairs, &[])?,
+            ("msetnx", pairs) => self.set_all(name, pairs, &["nx".into()])?,
+            ("msetex", [count, rest @ ..]) => {
+                let split = rest.split_at_checked((number(count)? as usize).saturating_mul(2));
+                let (pairs, options) = split.unwrap_or_default();
+                self.set_all(name, pairs, options)?;
             }
+            ("renamenx", [from, to]) if self.is_unknown(to) => self.lose([from], name),
             ("renamenx", [_, to]) if self.keys.contains_key(&self.place(to)) => {}
             ("rename" | "renamenx", [from, to]) => self.rename(&self.place(from), self.place(to)),
             ("move", [key, database]) => {
                 let to = (number(database)?, key.clone());
-                if !self.keys.contains_key(&to) {
-                    self.rename(&self.place(key), to);
+                match self.keys.get(&to) {
+                    None => self.rename(&self.place(key), to),
+                    Some(Err(_)) => self.lose([key], name),
+                    Some(Ok(_)) => {}
                 }
             }
             ("copy", [from, to, options @ ..]) => self.copy(from, to, options)?,
             ("function", _) => self.add_note(Item::Note("a library of functions is not imported")),
             _ if is_among(IGNORED) => {}
-            _ if is_among(REFUSED) => return None,
+            _ if is_among(REFUSED) => return Err(Fault::UnknownEffect),
+            (_, [key, ..]) if is_among(ON_ONE_KEY) => self.lose([key], name),
+            (_, []) if find(name.as_bytes()).is_none() => {
+                return Err(Fault::Invalid("unknown command".into()));
+            }
             (_, arguments) => match find(name.as_bytes()) {
                 Some(command) if command.access != Access::Write => {}
-                Some(command) if command.has(Flag::Blocks) || command.keys.first == 0 => return None,
+                Some(command) if !command.takes(words.len()) && self.is_plain => {
+                    return Err(Fault::Invalid(wrong_arity(name)));
+                }
+                Some(command) if command.has(Flag::Blocks) || command.keys.first == 0 => {
+                    return Err(Fault::UnknownEffect);
+                }
                 Some(command) => self.run(command, words)?,
-                None => self.lose(arguments.first()?, name),
+                None => self.lose(arguments, name),
             },
         }
-        Some(())
+        Ok(())
     }
 
-    /// Runs a command that writes. If its effect is not known, the key that gets its result is lost. `None`: it has no key.
-    fn run(&mut self, command: &Spec<Parse>, words: &[Bytes]) -> Option<()> {
+    /// `MSET` and its variants. Each key is set by itself, because a value that is too large must not keep the others from being set.
+    fn set_all(&mut self, name: &str, pairs: &[Bytes], options: &[Bytes]) -> Result<(), Fault> {
+        if pairs.is_empty() || !pairs.len().is_multiple_of(2) {
+            return Err(Fault::Invalid(wrong_arity(name)));
+        }
+        let is_condition =
+            |word: &Bytes| word.eq_ignore_ascii_case(b"nx") || word.eq_ignore_ascii_case(b"xx");
+        let (conditions, expiry): (Vec<_>, Vec<_>) = options.iter().cloned().partition(is_condition);
+        let keys = || pairs.iter().step_by(2);
+        if let Some(must_exist) = conditions.first().map(|word| word.eq_ignore_ascii_case(b"xx")) {
+            if keys().any(|key| self.is_unknown(key)) {
+                self.lose(keys(), name);
+                return Ok(());
+            } else if keys().any(|key| self.keys.contains_key(&self.place(key)) != must_exist) {
+                return Ok(());
+            }
+        }
+        pairs
+            .chunks(2)
+            .try_for_each(|pair| self.on_command("set", &[&[Bytes::from("set")], pair, &expiry].concat()))
+    }
+
+    /// The keys that the patterns of a `SORT` may read.
+    fn keys_of_patterns(&self, words: &[Bytes]) -> Vec<Bytes> {
+        let prefixes = words
+            .iter()
+            .skip(2)
+            .filter_map(|word| Some(word.slice(..word.iter().position(|it| *it == b'*')?)));
+        let with_prefix = |prefix: Bytes| {
+            let places = self.keys.range(self.place(&prefix)..).map(|(place, _)| place);
+            places.take_while(move |(database, key)| *database == self.selected && key.starts_with(&prefix))
+        };
+        prefixes.flat_map(with_prefix).map(|(_, key)| key.clone()).collect()
+    }
+
+    /// Runs a command that writes. If its effect is not known, the key that gets its result is lost.
+    fn run(&mut self, command: &Spec<Parse>, words: &[Bytes]) -> Result<(), Fault> {
         let (name, args) = (command.name, words.iter().collect::<OwnedArgs>());
         let mut others: Vec<&Bytes> = command.key_positions(&args.args()).map(|at| &words[at]).collect();
-        let last = others.len().checked_sub(1)?;
+        let last = others.len().checked_sub(1).ok_or(Fault::UnknownEffect)?;
         let has_store_option = matches!(command.keys.movable, Some(Movable::Store(_)));
         let target = others.remove(if MOVES.contains(&name) || has_store_option { last } else { 0 });
-        let is_unknown = |key: &&Bytes| self.keys.get(&self.place(key)).is_some_and(Result::is_err);
-        if command.group == Group::Stream || others.iter().any(is_unknown) {
-            self.lose(target, name);
-            return Some(());
+        let unnamed = if name == "sort" && last > 0 { self.keys_of_patterns(words) } else { Vec::new() };
+        others.extend(&unnamed);
+        if others.iter().any(|key| self.is_unknown(key)) {
+            self.lose([target], name);
+            return Ok(());
         }
         let has = |option: &str| words[2..].iter().any(|word| word.eq_ignore_ascii_case(option.as_bytes()));
         let replaces = match name {
-            "set" => words.len() == 3 || !["nx", "xx", "keepttl"].into_iter().any(has),
-            "restore" => has("replace"),
+            "set" => words.len() == 3 || !["nx", "xx", "ifeq", "ifne", "keepttl"].into_iter().any(has),
+            "restore" | "restore-asking" => has("replace"),
             "setex" | "psetex" | "getset" | "getdel" => true,
             "pfmerge" => false,
             _ => !others.is_empty() && !MOVES.contains(&name),
         };
         let counts_from_now = match name {
             "set" | "getex" => has("ex") || has("px"),
-            "restore" => !has("absttl"),
-            _ => ["expire", "pexpire", "setex", "psetex"].contains(&name),
+            "restore" | "restore-asking" => !has("absttl"),
+            // Streams need the time for new ids and deliveries, and their commands never let a key expire.
+            _ => command.group == Group::Stream || ["expire", "pexpire", "setex", "psetex"].contains(&name),
         };
         // An unknown target counts as absent, so that a move still takes its element from the source.
         let (mut keys, mut lost) = (BTreeMap::new(), None);
         for key in others.into_iter().chain([target]) {
             keys.entry(key.clone()).or_insert_with(|| {
                 let stored = self.take(&self.place(key)).unwrap_or_else(|| Ok(KeyState::default()));
-                let state = stored.map_err(|why| lost = Some(why).filter(|_| !replaces)).unwrap_or_default();
+                let state = stored.map_err(|why| lost = Some(why)).unwrap_or_default();
                 Box::new(KeyState { is_validated: true, ..state })
             });
         }
@@ -221,20 +336,34 @@ impl Replay {
             }
             self.put((self.selected, key), state.value.is_some().then_some(Ok(*state)));
         }
-        let failure = match result.unwrap_or_else(Reply::from) {
-            Reply::Error(why) => Some(format!("the command \"{name}\" fails on it: {why}")),
-            _ => None,
+        let why = match (lost, result) {
+            (Some(why), result) if !replaces || result.is_err() => why,
+            (_, Err(error)) if self.is_plain && error.code != Code::Unsupported => {
+                return Err(Fault::Invalid(error));
+            }
+            (_, result) => match result.unwrap_or_else(Reply::from) {
+                Reply::Error(why) => format!("the command \"{name}\" fails on it: {why}"),
+                _ => return Ok(()),
+            },
         };
-        if let Some(why) = lost.or(failure) {
-            self.put(self.place(target), Some(Err(why)));
-        }
-        Some(())
+        self.put(self.place(target), Some(Err(why)));
+        Ok(())
     }
 
-    fn lose(&mut self, key: &Bytes, command: &str) {
-        let reason =
-            format!("it was written by \"{command:.40}\", which can't be replayed; import a snapshot");
-        self.put(self.place(key), Some(Err(reason)));
+    fn is_unknown(&self, key: &Bytes) -> bool {
+        self.keys.get(&self.place(key)).is_some_and(Result::is_err)
+    }
+
+    /// Makes the values of `keys` unknown. That includes absent ones, which `command` may have created.
+    fn lose<'k>(&mut self, keys: impl IntoIterator<Item = &'k Bytes>, command: &str) {
+        let reason = format!(
+            "it may have been written by \"{command:.40}\", which can't be replayed; import a snapshot"
+        );
+        for key in keys {
+            // A longer argument can't be imported in any case, and its beginning is enough to report it.
+            let key = Bytes::copy_from_slice(&key[..key.len().min(KEY_BYTES_MAX + 1)]);
+            self.put((self.selected, key), Some(Err(reason.clone())));
+        }
     }
 
     fn rename(&mut self, from: &Place, to: Place) {
@@ -243,14 +372,16 @@ impl Replay {
         }
     }
 
-    fn copy(&mut self, from: &Bytes, to: &Bytes, options: &[Bytes]) -> Option<()> {
-        let to = (after(options, "db").map_or(Some(self.selected), |database| number(database))?, to.clone());
+    fn copy(&mut self, from: &Bytes, to: &Bytes, options: &[Bytes]) -> Result<(), Fault> {
+        let to = (after(options, "db").map_or(Ok(self.selected), |database| number(database))?, to.clone());
         let may_write =
             options.iter().any(|word| word.eq_ignore_ascii_case(b"replace")) || !self.keys.contains_key(&to);
-        if let Some(stored) = self.keys.get(&self.place(from)).filter(|_| may_write) {
-            self.put(to, Some(stored.clone()));
+        if may_write && let Some(mut stored) = self.take(&self.place(from)) {
+            let copy = parts_of(&mut stored).and_then(|parts| self.state_of(&parts));
+            self.put(self.place(from), Some(stored));
+            self.put(to, Some(copy));
         }
-        Some(())
+        Ok(())
     }
 
     fn swap(&mut self, first: u64, second: u64) {
@@ -284,17 +415,14 @@ impl Replay {
     }
 }
 
-fn state_of(value: Value) -> KeyState {
-    KeyState { value: Some(value.bytes), expires_at_ms: value.expires_at_ms, ..KeyState::default() }
-}
-
-fn value_of(mut state: KeyState) -> Value {
-    state.end_sequence();
-    Value::new(state.value.unwrap_or_default(), state.expires_at_ms)
+fn parts_of(stored: &mut Stored) -> Result<Vec<Value>, String> {
+    stored.as_mut().map_err(|why| why.clone())?.to_parts().map_err(|error| error.reason.to_string())
 }
 
 fn memory((_, key): &Place, stored: &Stored) -> usize {
-    KEY_OVERHEAD_BYTES + key.len() + stored.as_ref().map_or_else(String::len, KeyState::memory_bytes)
+    KEY_OVERHEAD_BYTES
+        + key.len()
+        + stored.as_ref().map_or_else(String::len, KeyState::memory_bytes_with_pages)
 }
 
 /// The argument that follows `option`.
@@ -302,8 +430,8 @@ fn after<'a>(arguments: &'a [Bytes], option: &str) -> Option<&'a Bytes> {
     arguments.windows(2).find(|pair| pair[0].eq_ignore_ascii_case(option.as_bytes())).map(|pair| &pair[1])
 }
 
-fn number(digits: &[u8]) -> Option<u64> {
-    str::from_utf8(digits).ok()?.parse().ok()
+fn number(digits: &[u8]) -> Result<u64, Fault> {
+    str::from_utf8(digits).ok().and_then(|text| text.parse().ok()).ok_or(Fault::UnknownEffect)
 }
 
 fn invalid(why: String) -> io::Error {
@@ -312,6 +440,8 @@ fn invalid(why: String) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use quorate_interchange::stream;
+
     use super::*;
     use crate::output::text::plain_value;
 
@@ -321,6 +451,14 @@ mod tests {
         replay.apply(b"", &mut log.replace(';', "\n").as_bytes())?;
         replay.finish(Some(0), &mut |_, event| {
             found.push(match event {
+                Event::Entry(entry) if entry.values[0].part.is_some() => {
+                    let rows = entry.values[0].elements().map(|row| stream::decode(row.member).join(&b' '));
+                    format!(
+                        "{}=<{}>",
+                        entry.key.escape_ascii(),
+                        rows.collect::<Vec<_>>().join(&b',').escape_ascii()
+                    )
+                }
                 Event::Entry(entry) => {
                     let Value { bytes, expires_at_ms, .. } = &entry.values[0];
                     let text = plain_value(bytes);
@@ -353,17 +491,31 @@ mod tests {
             ),
             ("sadd s a;smove s t a;smove s t b", r#"t=["a"]"#),
             ("vadd h x;expire h 5;rename h i;xadd s * a b;del s;sunionstore u a b;set u 1", "i? u=1"),
-            ("set a 1;bitop or b a;sort l store c;lpush a x;setrange d 64 x", "a? b=1 d?"),
+            ("set a 1;bitop or b a;sort l store c;lpush a x;setrange d 64 x", "lpush a x? a=1 b=1 d?"),
             ("sadd s b a;vadd u x;sunionstore u s t;sort u alpha desc store l;del s u", r#"l=["b","a"]"#),
-            ("vadd h x;bitop not b h;sunionstore h h;lmove h m left left;xgroup create s g 0", "b? h? m? s?"),
-            ("rpush l 1 2;sort l by w* store c;vadd m x;lmove l m left left", r#"c? l=["2"] m?"#),
+            ("vadd h x;bitop not b h;sunionstore h h;lmove h m left left", "b? h? m?"),
+            (
+                "rpush l 1 2;vadd w1 x;sort l by w* store c;del w1;vadd m x;lmove l m left left",
+                r#"c? l=["2"] m?"#,
+            ),
             (
                 "vadd h x;pfadd i x;pfmerge h i;del i;hset j a 1 b 2;hgetdel j fields 1 a",
                 r#"h? j=[["b","2"]]"#,
             ),
             ("geoadd g 0 0 m;georadiusbymember g m 1 km storedist d;del g", r#"d=[["m","0"]]"#),
             (&format!("mset a {} b 2", "x".repeat(65)), "a? b=2"),
-            (&format!("rpush l {0} b;rpush m {0};lmove l m left left", "x".repeat(40)), r#"l=["b"] m?"#),
+            (&format!("rpush l {0} {0} b;lpop l 2", "x".repeat(40)), r#"l=["b"]"#),
+            ("rpush l 1 2;mset w1 9 w2 8;sort l by w* get w* store l;del w1 w2", r#"l=["8","9"]"#),
+            (
+                "msetex 2 a 1 b 2 nx pxat 5;msetex 2 a 3 c 4 xx;hsetex h keepttl fields 1 f 1.5",
+                r#"a=1@5 b=2@5 h=[["f","1.5"]]"#,
+            ),
+            ("rpush a 1;rpush b 2;set k 1;newmove a b c;del a;rpush c 3;msetnx c 1 d 2", "b? c? d? k=1"),
+            ("set a 1;set a \"2\"x;set;oops;mset a;set b 2", "set a \"2\"x? set? oops? mset a? a=1 b=2"),
+            (
+                "xadd s 1-1 a b;xadd s maxlen = 1 limit 9 1-2 c d;xgroup create s g 0;xclaim s g c 0 1-2 time 7 force justid;copy s t;del s",
+                "t=<1-2 c d,state 1-2 2 0-0,group g 0-0 -1,consumer g c,pending g c 1-2 7 1>",
+            ),
         ] {
             assert_eq!(replayed(log).unwrap(), keys, "{log}");
         }
@@ -373,10 +525,10 @@ mod tests {
     fn a_log_whose_effect_is_unknown_is_refused() {
         for (log, cause) in [
             ("set a 1;eval x 0", "\"eval\" in line 2"),
-            ("msetex 1 a v", "msetex"),
             ("blpop a 0", "blpop"),
             ("multi;set a 1", "transaction"),
-            ("set", "line 1"),
+            ("*1;$3;set", "line 1"),
+            ("*1;$4;ping;set a \"b", "line 4"),
         ] {
             assert!(replayed(log).unwrap_err().to_string().contains(cause), "{log}");
         }

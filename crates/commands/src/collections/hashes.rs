@@ -12,11 +12,13 @@ use super::{
     remove_members, reply_for_each, scan, value, with_value, write,
 };
 use crate::apply::decimals;
-use crate::args::{Args, SYNTAX_ERROR, integer, wrong_arity};
+use crate::args::{Args, SYNTAX_ERROR, integer, unsupported, wrong_arity};
+use crate::err;
 use crate::error::Error;
+use crate::expiry::EXPIRIES;
 use crate::spec::Spec;
 use crate::state::KeyState;
-use crate::statement::Parse;
+use crate::statement::{Parse, Parsed, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "hdel" -3 Write READ_WRITE ONE Hash [Drains] "2.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Hash));
@@ -61,6 +63,9 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "hset" -4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, set);
         "HSET key field value [field value ...]"
         "Sets fields, and returns how many of them are new.";
+    "hsetex" -6 Write READ_WRITE ONE Hash [Since06] "8.0.0" |args, _| set_with_options(args);
+        "HSETEX key [FNX | FXX] [KEEPTTL] FIELDS numfields field value [field value ...]"
+        "Sets fields, with FNX only if none exists and with FXX only if all do, and returns 1 if it did. An expiry is refused.";
     "hsetnx" 4 Write READ_WRITE ONE Hash "2.0.0" |args, _| removal(args, set_if_absent);
         "HSETNX key field value"
         "Sets a field that does not exist, and returns 1 if it did.";
@@ -146,6 +151,44 @@ fn set(args: &Args<'_>, key: &mut KeyState) -> Outcome {
         return Err(wrong_arity(&args.text(0).to_lowercase()));
     }
     set_fields(key, (2..args.len()).step_by(2).map(|at| Element::field(args.at(at), args.at(at + 1))))
+}
+
+/// `HSETEX`, as which Redis 8 logs and replicates each `HINCRBYFLOAT`.
+fn set_with_options(args: &Args<'_>) -> Parsed {
+    const NO_EXPIRY: &str = "fields do not expire. Use EXPIRE on the key, or one key per field";
+    let (mut must_exist, mut pairs, mut at) = (None, None, 2);
+    while at < args.len() {
+        if args.is(at, "FIELDS") && at + 1 < args.len() && pairs.is_none() {
+            let count = at_least(1, args, at + 1).ok_or("invalid number of fields")?;
+            if count > (args.len() - at - 2) / 2 {
+                return Err("wrong number of arguments".into());
+            }
+            pairs = Some(at + 2..at + 2 + 2 * count);
+            at += 1 + 2 * count;
+        } else if args.is(at, "FNX") || args.is(at, "FXX") {
+            if must_exist.replace(args.is(at, "FXX")).is_some() {
+                return Err("Only one of FXX or FNX arguments can be specified".into());
+            }
+        } else if EXPIRIES.iter().any(|word| args.is(at, word)) {
+            return Err(unsupported("HSETEX with an expiry", NO_EXPIRY));
+        } else if !args.is(at, "KEEPTTL") {
+            return Err(err!("unknown argument: {:.128}", args.text(at)));
+        }
+        at += 1;
+    }
+    let (pairs, args) = (pairs.ok_or(SYNTAX_ERROR)?, args.owned());
+    Ok(Statement::write(move |key| {
+        let args = args.args();
+        let fields = pairs.clone().step_by(2).map(|at| Element::field(args.at(at), args.at(at + 1)));
+        if let Some(must_exist) = must_exist {
+            let mut names = fields.clone().map(|field| field.member);
+            let found = Members::found(key, key.collection(Hash)?, names.clone());
+            if names.any(|name| found.get(name).is_some() != must_exist) {
+                return Ok(Reply::Integer(0));
+            }
+        }
+        set_fields(key, fields).and(Ok(Reply::Integer(1)))
+    }))
 }
 
 /// Replies with the number of new fields.

@@ -180,7 +180,7 @@ fn event_of(&Called { name, args, last_key, reply }: &Called<'_>, key: &[u8]) ->
         "sadd" | "sdiffstore" | "sinterstore" | "spop" | "srem" | "sunionstore" => ('s', name),
         "smove" => ('s', if is_first { "srem" } else { "sadd" }),
         "hincrby" | "hincrbyfloat" => ('h', name),
-        "hmset" | "hset" | "hsetnx" => ('h', "hset"),
+        "hmset" | "hset" | "hsetex" | "hsetnx" => ('h', "hset"),
         "hdel" | "hgetdel" => ('h', "hdel"),
         "zadd" if options().any(|at| args.is(at, "INCR")) => ('z', "zincr"),
         "zincrby" => ('z', "zincr"),

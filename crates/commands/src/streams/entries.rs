@@ -29,6 +29,8 @@ enum Threshold {
 struct Options {
     threshold: Option<Threshold>,
     is_approximate: bool,
+    /// Whether the threshold follows `~` or `=`.
+    has_sign: bool,
     limit: Option<u64>,
     must_exist: bool,
     /// The position of the first argument that is no option.
@@ -70,9 +72,9 @@ impl Options {
         if self.threshold.is_some() {
             return Err("syntax error, MAXLEN and MINID options at the same time are not compatible");
         }
-        let has_sign = at + 2 < args.len() && matches!(args.at(at + 1), b"~" | b"=");
-        self.is_approximate = has_sign && args.is(at + 1, "~");
-        let value_at = at + 1 + usize::from(has_sign);
+        self.has_sign = at + 2 < args.len() && matches!(args.at(at + 1), b"~" | b"=");
+        self.is_approximate = self.has_sign && args.is(at + 1, "~");
+        let value_at = at + 1 + usize::from(self.has_sign);
         self.threshold = Some(if args.is(at, "MINID") {
             Threshold::Id(Id::parse(args.at(value_at))?)
         } else {
@@ -90,7 +92,8 @@ impl Options {
             (_, None) if args.is(0, "XTRIM") => {
                 Err("syntax error, XTRIM must be called with a trimming strategy")
             }
-            (Some(_), _) if !self.is_approximate => {
+            // For its log and its replicas, Redis replaces `~` by `=` and leaves `LIMIT`, which has no effect then.
+            (Some(_), _) if !self.has_sign => {
                 Err("syntax error, LIMIT cannot be used without the special ~ option")
             }
             _ => Ok(()),
@@ -168,7 +171,7 @@ pub(super) fn add(args: &Args<'_>, database: &mut Database) -> Outcome {
         }
         let old = stream.metadata();
         let id = wanted.after(old.last_id, now_ms)?;
-        stream.add_entry(id, words);
+        stream.add_entry(id, words.iter());
         stream.set_metadata(Metadata {
             last_id: id,
             entries_added: old.entries_added.saturating_add(1),

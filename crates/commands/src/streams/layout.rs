@@ -15,7 +15,6 @@ use smallvec::SmallVec;
 
 use super::id::Id;
 use super::{Budget, bulk};
-use crate::args::Args;
 use crate::error::Error;
 use crate::tree::SortedMap;
 
@@ -133,11 +132,13 @@ pub(super) struct Entry<'a> {
     words: &'a [u8],
 }
 
-impl Entry<'_> {
+impl<'a> Entry<'a> {
+    pub fn words(mut self) -> impl Iterator<Item = &'a [u8]> {
+        from_fn(move || take_word(&mut self.words))
+    }
+
     pub fn reply(self) -> Reply {
-        let mut rest = self.words;
-        let words = from_fn(|| take_word(&mut rest)).map(bulk);
-        Reply::Array(vec![self.id.reply(), Reply::Array(words.collect())])
+        Reply::Array(vec![self.id.reply(), Reply::Array(self.words().map(bulk).collect())])
     }
 }
 
@@ -318,9 +319,9 @@ impl Stream<&mut SortedMap> {
         self.0.set(&[METADATA], &value);
     }
 
-    pub fn add_entry(&mut self, id: Id, words: Args<'_>) {
-        let mut value = Vec::with_capacity(words.iter().map(|word| 1 + word.len()).sum());
-        words.iter().for_each(|word| put_word(&mut value, word));
+    pub fn add_entry<'w>(&mut self, id: Id, words: impl Iterator<Item = &'w [u8]> + Clone) {
+        let mut value = Vec::with_capacity(words.clone().map(|word| 1 + word.len()).sum());
+        words.for_each(|word| put_word(&mut value, word));
         self.0.set(&Member::entry(id).0, &value);
     }
 

@@ -4,18 +4,26 @@ use std::fmt;
 use std::io::{self, BufRead};
 
 use bytes::Bytes;
-use quorate_types::collection::{Collection, Invalid, Kind};
+use quorate_types::collection::Invalid;
 use quorate_types::limits::VALUE_BYTES_MAX;
 
 use super::input::{CRC, Input};
 use super::layouts::{CLASSES_OF_METADATA, skip};
-use super::{HASH, LIST, METADATA_OR_MIGRATION, PartSink, SET, SORTED_SET, STRING, value};
-use crate::entry::{Value, invalid};
+use super::output::put_value;
+use super::stream_output::put_stream;
+use super::streams::WITH_COUNTERS;
+use super::{METADATA_OR_MIGRATION, PartSink, SORTED_SET, STRING, value};
+use crate::entry::{Value, invalid, too_large, unsupported_type};
+use crate::stream::Row;
 
 /// The oldest version of payloads. Every Redis accepts it, and converts its plain encodings to its own.
 const VERSION: u16 = 6;
 /// Binary scores came with Redis 4.0. As text they could make a payload too large for the `RESTORE` of another node.
 const SORTED_SET_VERSION: u16 = 8;
+/// The counters of streams and their groups came with Redis 7.0.
+const STREAM_VERSION: u16 = 10;
+/// The payload of one value may be this much larger than the value.
+const PAYLOAD_SLACK_BYTES: usize = 64 << 10;
 
 /// Why a payload gives no value. It is displayed as the reply to `RESTORE`, without the code.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +35,8 @@ pub enum PayloadError {
     Format,
     /// Its value can't be stored, for this reason.
     Rejected(String),
+    /// It has a stream, or a collection that exceeds one value. [`parts_of_payload`] reads those.
+    NeedsParts,
 }
 
 impl fmt::Display for PayloadError {
@@ -34,6 +44,9 @@ impl fmt::Display for PayloadError {
         match self {
             PayloadError::Checksum => formatter.write_str("DUMP payload version or checksum are wrong"),
             PayloadError::Format => formatter.write_str("Bad data format"),
+            PayloadError::NeedsParts => {
+                formatter.write_str("it is a stream, or a collection above value_bytes_max")
+            }
             PayloadError::Rejected(why) => write!(formatter, "the key was not restored: {why}"),
         }
     }
@@ -41,13 +54,41 @@ impl fmt::Display for PayloadError {
 
 /// The value to store for the argument of `RESTORE`.
 pub fn from_payload(payload: &[u8], bytes_max: usize) -> Result<Bytes, PayloadError> {
+    let is_string = payload.first() == Some(&STRING);
+    // The caller may serve other clients too, so it must not walk through a payload of any size.
+    if !is_string && payload.len() > bytes_max + PAYLOAD_SLACK_BYTES {
+        return Err(PayloadError::NeedsParts);
+    }
+    match decode(payload, bytes_max, None) {
+        Err(PayloadError::Rejected(why))
+            if !is_string && [too_large(bytes_max), unsupported_type("stream")].contains(&why) =>
+        {
+            Err(PayloadError::NeedsParts)
+        }
+        decoded => decoded.map(|value| value.bytes),
+    }
+}
+
+/// The parts of the stream or collection in `payload`. It fails as soon as `admit` refuses one.
+pub fn parts_of_payload(
+    payload: &[u8],
+    mut admit: impl FnMut(&Value) -> bool,
+) -> Result<Vec<Value>, PayloadError> {
+    let mut parts = Vec::new();
+    let mut add = |part| admit(&part).then(|| parts.push(part)).ok_or_else(|| invalid("it is too large"));
+    let last = decode(payload, VALUE_BYTES_MAX, Some(&mut add))?;
+    add(last.into_part()).map_err(|_| PayloadError::Format)?;
+    Ok(parts)
+}
+
+fn decode(payload: &[u8], bytes_max: usize, parts: Option<PartSink<'_>>) -> Result<Value, PayloadError> {
     let checked = payload
         .split_last_chunk()
         .filter(|(checked, stored)| CRC.checksum(checked).to_le_bytes() == **stored);
     let Some(([body @ .., _, _], _)) = checked else { return Err(PayloadError::Checksum) };
     let mut rest = body;
-    match typed_value(&mut Input::new(&mut rest), bytes_max, None) {
-        Ok(value) if rest.is_empty() => value.map(|value| value.bytes).map_err(PayloadError::Rejected),
+    match typed_value(&mut Input::new(&mut rest), bytes_max, parts) {
+        Ok(value) if rest.is_empty() => value.map_err(PayloadError::Rejected),
         _ => Err(PayloadError::Format),
     }
 }
@@ -84,45 +125,24 @@ fn typed_value(
 /// The reply to `DUMP` of a stored value.
 pub fn to_payload(value: &[u8]) -> Result<Vec<u8>, Invalid> {
     let mut payload = Vec::new();
-    if let Some(collection) = Collection::parse(value)? {
-        put_collection(&mut payload, collection);
-    } else {
-        payload.push(STRING);
-        put_string(&mut payload, value);
-    }
-    let version = if payload[0] == SORTED_SET { SORTED_SET_VERSION } else { VERSION };
+    put_value(&mut payload, value)?;
+    Ok(with_checksum(payload))
+}
+
+/// The reply to `DUMP` of a stream. Its consumers count as seen at `now_ms`.
+pub fn stream_to_payload<'a>(rows: impl Iterator<Item = Row<'a>>, now_ms: u64) -> Vec<u8> {
+    let mut payload = Vec::new();
+    put_stream(&mut payload, rows, now_ms);
+    with_checksum(payload)
+}
+
+fn with_checksum(mut payload: Vec<u8>) -> Vec<u8> {
+    let version = match payload[0] {
+        SORTED_SET => SORTED_SET_VERSION,
+        WITH_COUNTERS => STREAM_VERSION,
+        _ => VERSION,
+    };
     payload.extend(version.to_le_bytes());
     payload.extend(CRC.checksum(&payload).to_le_bytes());
-    Ok(payload)
-}
-
-fn put_collection(payload: &mut Vec<u8>, collection: Collection<'_>) {
-    payload.push(match collection.kind() {
-        Kind::Hash => HASH,
-        Kind::Set => SET,
-        Kind::SortedSet => SORTED_SET,
-        Kind::List => LIST,
-    });
-    put_length(payload, collection.len());
-    for element in collection.iter() {
-        put_string(payload, element.member);
-        match collection.kind() {
-            Kind::Hash => put_string(payload, element.value),
-            Kind::SortedSet => payload.extend(element.score.to_le_bytes()),
-            Kind::Set | Kind::List => {}
-        }
-    }
-}
-
-fn put_string(payload: &mut Vec<u8>, string: &[u8]) {
-    put_length(payload, string.len());
-    payload.extend_from_slice(string);
-}
-
-fn put_length(payload: &mut Vec<u8>, length: usize) {
-    match length {
-        0..0x40 => payload.push(length as u8),
-        0x40..0x4000 => payload.extend((length as u16 | 0x4000).to_be_bytes()),
-        _ => payload.extend([0x80].into_iter().chain((length as u32).to_be_bytes())),
-    }
+    payload
 }

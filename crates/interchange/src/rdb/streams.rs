@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 
-use bytes::Bytes;
 use quorate_types::collection::{Element, Kind};
 use quorate_types::limits::VALUE_BYTES_MAX;
 
@@ -19,17 +18,18 @@ use crate::stream;
 
 /// The types of streams, each of which adds fields to the one before it.
 pub(super) const TYPES: [u8; 5] = [15, WITH_COUNTERS, WITH_ACTIVE_TIMES, WITH_PRODUCERS, WITH_RELEASED];
-const WITH_COUNTERS: u8 = 19;
+pub(super) const WITH_COUNTERS: u8 = 19;
 const WITH_ACTIVE_TIMES: u8 = 21;
 const WITH_PRODUCERS: u8 = 26;
 const WITH_RELEASED: u8 = 27;
 
 /// The flags of an entry.
 const IS_DELETED: i64 = 1;
-const HAS_COMMON_FIELDS: i64 = 2;
+pub(super) const HAS_COMMON_FIELDS: i64 = 2;
 
 /// The time and the sequence number of an id, as they are stored.
 type Id = [u8; 16];
+type Words<'a> = Vec<Cow<'a, [u8]>>;
 
 /// The last part of a stream of the type `code`, or why it is rejected.
 pub(super) fn read(
@@ -57,15 +57,15 @@ struct Reader<'a, 'source, 'sink> {
 }
 
 impl Reader<'_, '_, '_> {
-    fn add(&mut self, words: &[&[u8]]) -> io::Result<()> {
-        self.add_encoded(&stream::encode(words))
-    }
-
-    fn add_encoded(&mut self, row: &[u8]) -> io::Result<()> {
+    fn add<Word: AsRef<[u8]>>(&mut self, words: &[Word]) -> io::Result<()> {
+        // Rows repeat names that the input has only once, so encoding those that nobody takes could cost far more than reading it.
+        if self.rows.is_rejected() {
+            return Ok(());
+        }
         if let Some(rows) = self.rows.take_part() {
             (self.parts)(self.part.fill(rows))?;
         }
-        self.rows.push(Element::new(row));
+        self.rows.push(Element::new(&stream::encode(words)));
         Ok(())
     }
 
@@ -85,15 +85,15 @@ impl Reader<'_, '_, '_> {
     /// Reads some entries, whose ids are relative to the one before them.
     fn node(&mut self) -> io::Result<()> {
         let (base, packed) = (self.string()?, self.string()?);
-        if self.rows.room() == 0 {
+        if self.rows.is_rejected() {
             return Ok(());
         }
         let damaged = |input: &Input<'_>| input.unexpected("an invalid stream");
         let mut node = Node::new(&base, &packed).ok_or_else(|| damaged(self.input))?;
         while !node.items.is_empty() {
-            let (flags, row) = node.entry().ok_or_else(|| damaged(self.input))?;
+            let (flags, words) = node.entry().ok_or_else(|| damaged(self.input))?;
             if flags & IS_DELETED == 0 {
-                self.add_encoded(&row)?;
+                self.add(&words)?;
             }
         }
         Ok(())
@@ -106,13 +106,13 @@ impl Reader<'_, '_, '_> {
         } else {
             (Vec::new(), b"0-0".to_vec(), length)
         };
-        self.add(&[b"state", &last, added.to_string().as_bytes(), &deleted])
+        self.add(&[&b"state"[..], &last, added.to_string().as_bytes(), &deleted])
     }
 
     fn group(&mut self) -> io::Result<()> {
         let (name, last) = (self.string()?, self.id()?);
         let read = if self.code >= WITH_COUNTERS { self.input.number()?.cast_signed() } else { -1 };
-        self.add(&[b"group", &name, &last, read.to_string().as_bytes()])?;
+        self.add(&[&b"group"[..], &name, &last, read.to_string().as_bytes()])?;
         // The deliveries come first, and the consumers then list only their ids.
         let mut pending = BTreeMap::new();
         for _ in 0..self.input.number()? {
@@ -122,7 +122,7 @@ impl Reader<'_, '_, '_> {
         for _ in 0..self.input.number()? {
             let consumer = self.string()?;
             self.input.skip(if self.code >= WITH_ACTIVE_TIMES { 16 } else { 8 })?;
-            self.add(&[b"consumer", &name, &consumer])?;
+            self.add(&[&b"consumer"[..], &name, &consumer])?;
             self.pending(&name, &consumer, &pending)?;
         }
         // Entries that were released with XNACK have no consumer. They stay pending, so that they can be claimed.
@@ -140,7 +140,7 @@ impl Reader<'_, '_, '_> {
             let delivery =
                 deliveries.get(&id).ok_or_else(|| self.input.unexpected("an unknown pending entry"))?;
             let [at_ms, count] = delivery.map(|number| number.to_string().into_bytes());
-            self.add(&[b"pending", group, consumer, &id_text(id, [0, 0]), &at_ms, &count])
+            self.add(&[&b"pending"[..], group, consumer, &id_text(id, [0, 0]), &at_ms, &count])
         })
     }
 }
@@ -156,7 +156,7 @@ fn id_text(base: Id, offsets: [i64; 2]) -> Vec<u8> {
 struct Node<'a> {
     base: Id,
     /// The names of the fields that most entries have.
-    common_fields: Vec<Cow<'a, [u8]>>,
+    common_fields: Words<'a>,
     items: Items<'a>,
 }
 
@@ -173,8 +173,8 @@ impl<'a> Node<'a> {
         str::from_utf8(&self.items.pop()?).ok()?.parse().ok()
     }
 
-    /// The flags and the row of the next entry.
-    fn entry(&mut self) -> Option<(i64, Bytes)> {
+    /// The flags and the words of the next entry.
+    fn entry(&mut self) -> Option<(i64, Words<'a>)> {
         let (flags, offsets) = (self.integer()?, [self.integer()?, self.integer()?]);
         let mut words = vec![id_text(self.base, offsets).into()];
         if flags & HAS_COMMON_FIELDS == 0 {
@@ -186,8 +186,7 @@ impl<'a> Node<'a> {
                 words.extend([field.clone(), self.items.pop()?]);
             }
         }
-        let row = stream::encode(words);
         // The number of items ends each entry, for reading backwards.
-        self.integer().map(|_| (flags, row))
+        self.integer().map(|_| (flags, words))
     }
 }

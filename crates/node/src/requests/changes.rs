@@ -3,6 +3,7 @@
 use quorate_coordinator::{
     BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeyId, KeylessProgram, OnlyCopy, Owner,
 };
+use quorate_serial::Flag;
 use quorate_store::disk::SpaceLevel;
 use quorate_types::internal::Limit;
 use quorate_types::{Refusal, Version};
@@ -236,10 +237,17 @@ pub(super) fn check_program(cx: &Context, program: &Program) -> Result<(), Refus
 /// Refuses a program with a command that an older member lacks, because it may be delegated or sent to that member.
 pub(crate) fn check_newer_commands(cx: &Context, program: &Program) -> Result<(), Refusal> {
     let topology = cx.topology.current();
-    let older = cx.peers.links().member_without(Feature::NewerCommands, topology);
-    older.and_then(|_| quorate_serial::newer_command(program)).map_or(Ok(()), |name| {
-        cx.peers.check_members_have(Feature::NewerCommands, topology, &name.to_uppercase())
-    })
+    // A member that has the commands of the latest release has all others too.
+    if cx.peers.links().member_without(Feature::CommandsOf06, topology).is_none() {
+        return Ok(());
+    }
+    for (feature, since) in [(Feature::NewerCommands, Flag::Since05), (Feature::CommandsOf06, Flag::Since06)]
+    {
+        if let Some(name) = quorate_serial::newer_command(program, since) {
+            cx.peers.check_members_have(feature, topology, &name.to_uppercase())?;
+        }
+    }
+    Ok(())
 }
 
 fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {
