@@ -1,4 +1,4 @@
-//! The data directories that nobody has named: the user's for `--single`, and the service's.
+//! The data directories that nobody has named: the user's for a single node, and the service's.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};

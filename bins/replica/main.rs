@@ -1,6 +1,6 @@
 //! `replica`: runs one node of a cluster until SIGTERM or SIGINT. SIGHUP reloads what can change at run time.
 //!
-//! Standard output has one line (two with `--single`), when the node serves. Log lines go to standard error.
+//! Standard output has one line (a few with `--single` or `--redis`), when the node serves. Log lines go to standard error.
 //! The exit codes are in `--help`.
 
 use std::ffi::OsString;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
-use clap::{CommandFactory as _, Parser, ValueEnum};
+use clap::{ArgGroup, CommandFactory as _, Parser, ValueEnum};
 use quorate_server::config::{
     Config, NodeConfig, NodeUnknown, Overlay, Setting as _, default_file, is_listenable,
 };
@@ -21,26 +21,31 @@ mod data_dir;
 mod failure;
 mod node_flags;
 mod ready;
+mod single;
 
 use failure::Failure;
 use node_flags::NodeFlags;
-
-/// The configuration of `--single`: that of the Debian package, so that `kvctl` reaches either node with it.
-const SINGLE_CONFIG: &str = include_str!("../../packaging/cluster.toml");
+use single::Single;
 
 /// One node of a Quorate cluster.
 #[derive(Debug, Parser)]
 #[command(name = "replica", version, about, after_help = SIGNALS_AND_EXIT_CODES)]
+#[command(group = ArgGroup::new("alone").args(["single", "redis"]).multiple(true))]
+#[command(group = ArgGroup::new("has_addr").args(["addr", "single", "redis"]).multiple(true))]
+#[command(group = ArgGroup::new("has_resp_addr").args(["resp_addr", "single", "redis"]).multiple(true))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct Args {
     /// Run one node on 127.0.0.1 without a configuration file, with its data in ~/.local/share/quorate.
     #[arg(long, conflicts_with_all = ["config", "node"])]
     single: bool,
+    /// Stand in for a Redis server: like --single, but at port 6379, with serial databases and resp.all_databases. Its data is in ~/.local/share/quorate-redis.
+    #[arg(long, conflicts_with_all = ["config", "node", "cache"])]
+    redis: bool,
     /// With --single: be a cache that evicts its oldest keys above this size, such as 256MiB. Its data is in ~/.local/share/quorate-cache.
     #[arg(long, requires = "single", value_name = "SIZE")]
     cache: Option<String>,
     /// With --single: make the keyspace serial, for job queues, streams and commands on any keys. Its data is in ~/.local/share/quorate-serial.
-    #[arg(long, requires = "single", conflicts_with = "cache")]
+    #[arg(long, requires = "alone", conflicts_with = "cache")]
     serial: bool,
     /// Configuration of the cluster. Else KV_CONFIG, ./cluster.toml, /etc/quorate/cluster.toml.
     #[arg(long, value_name = "FILE")]
@@ -70,11 +75,23 @@ struct Args {
     flags: NodeFlags,
 }
 
+impl Args {
+    fn single(&self) -> Option<Single> {
+        match self {
+            Args { redis: true, .. } => Some(Single::Redis),
+            Args { single: false, .. } => None,
+            Args { serial: true, .. } => Some(Single::Serial),
+            Args { cache: Some(_), .. } => Some(Single::Cache),
+            _ => Some(Single::Ordinary),
+        }
+    }
+}
+
 /// The configuration file. Environment files may add quotes or blanks to its name, or leave it empty.
 fn file(args: &Args) -> Result<Option<PathBuf>, Failure> {
     let name = args.config.clone().or_else(|| std::env::var_os("KV_CONFIG")).unwrap_or_default();
     match name.to_str().map(bare_value) {
-        _ if args.single => Ok(None),
+        _ if args.single().is_some() => Ok(None),
         Some("") => match default_file(Path::new("")) {
             None if args.flags.addr.is_some() => Ok(None),
             None if args.flags.bootstrap || !args.flags.join.is_empty() => Err(Failure::addr_missing()),
@@ -145,7 +162,11 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
     let (file, overlay) = (file(args)?, overlay(args)?);
     let read = || match &file {
         Some(file) => Config::load_with(file, &overlay),
-        None => Config::parse_with(if args.single { SINGLE_CONFIG } else { "" }, Path::new(""), &overlay),
+        None => Config::parse_with(
+            &args.single().map(Single::config).unwrap_or_default(),
+            Path::new(""),
+            &overlay,
+        ),
     };
     let config = read().map_err(Failure::config)?;
     if args.flags.bootstrap && config.has_member_list() {
@@ -170,10 +191,11 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
     let node = node.id.clone();
     let config = if args.flags.bootstrap { config.with_bootstrap() } else { config };
     let config = config.with_kept_zone(args.keep_zone.as_deref());
+    let notes = args.single().map(|_| single::notes_on_other_keys(&data_dir));
     let start = move || Replica::start(&config, &node, &options);
     let ready = |replica: &Replica| {
-        ready::report(if args.single {
-            ready::single_lines(replica, &data_dir)
+        ready::report(if let Some(notes) = &notes {
+            ready::single_lines(replica, &data_dir, notes)
         } else {
             ready::line(replica)
         });
@@ -212,8 +234,9 @@ fn overlay(args: &Args) -> Result<Overlay, Failure> {
         let size = if size.bytes().any(|byte| matches!(byte, b'1'..=b'9')) { size } else { "1B" };
         overlay = overlay.with_flag("--cache", "keyspace.default.cache_bytes_max", size);
     }
-    if args.serial {
-        overlay = overlay.with_flag("--serial", "keyspace.default.serial", "true");
+    if args.serial || args.redis {
+        let flag = if args.redis { "--redis" } else { "--serial" };
+        overlay = overlay.with_flag(flag, "keyspace.default.serial", "true");
     }
     Ok(match args.log_format {
         None => overlay,
@@ -226,7 +249,7 @@ fn overlay(args: &Args) -> Result<Overlay, Failure> {
 fn described_node(args: &Args) -> Result<Option<String>, Failure> {
     let variable =
         std::env::var("KV_NODE").ok().map(|id| bare_value(&id).to_owned()).filter(|id| !id.is_empty());
-    match args.single.then(|| "n1".to_owned()).or_else(|| args.node.clone()).or(variable) {
+    match args.single().map(|_| "n1".to_owned()).or_else(|| args.node.clone()).or(variable) {
         None if args.flags.addr.is_some() => Err(Failure::usage(
             "--addr needs the id of this node".to_owned(),
             "add --node ID, or set KV_NODE",
@@ -243,7 +266,7 @@ fn node<'a>(args: &Args, config: &'a Config) -> Result<&'a NodeConfig, Failure> 
         Some(id) => {
             config.node(id).ok_or_else(|| Failure::start(StartError::NoSuchNode { node: id.clone(), known }))
         }
-        None if args.single => Ok(&config.nodes[0]),
+        None if args.single().is_some() => Ok(&config.nodes[0]),
         None => config.local_node().map(|(node, _)| node).map_err(|why| Failure::node_unknown(&why, &known)),
     }
 }
@@ -252,9 +275,7 @@ fn data_dir(args: &Args, config: &Config, node: &NodeConfig) -> Result<PathBuf, 
     match &args.data_dir {
         Some(dir) => Ok(dir.clone()),
         None if !data_dir::is_default(config, node) => Ok(node.data_dir.clone()),
-        None if args.cache.is_some() => data_dir::of_user("quorate-cache"),
-        None if args.serial => data_dir::of_user("quorate-serial"),
-        None if args.single => data_dir::of_user("quorate"),
+        None if let Some(single) = args.single() => single.default_dir(),
         None => data_dir::check_user(&node.data_dir).map(|()| node.data_dir.clone()),
     }
 }

@@ -10,10 +10,10 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) addr: Option<String>,
     /// Addresses of members, with commas between them. A node without data joins through the first that answers.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "single")]
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["single", "redis"])]
     pub(crate) join: Vec<String>,
     /// Found a new cluster if this node has no data and no seed answers. For the first start of the first node only.
-    #[arg(long, conflicts_with = "single")]
+    #[arg(long, conflicts_with_all = ["single", "redis"])]
     pub(crate) bootstrap: bool,
     /// Name of the cluster. A node that joins needs none.
     #[arg(long, value_name = "NAME")]
@@ -28,16 +28,16 @@ pub(crate) struct NodeFlags {
     #[arg(long, requires = "addr", value_name = "NUMBER")]
     capacity: Option<String>,
     /// Address for Redis clients.
-    #[arg(long, requires = "addr", value_name = "HOST:PORT")]
+    #[arg(long, requires = "has_addr", value_name = "HOST:PORT")]
     resp_addr: Option<String>,
     /// Address for clients that are set up for Redis Sentinel.
-    #[arg(long, requires = "resp_addr", value_name = "HOST:PORT")]
+    #[arg(long, requires = "has_resp_addr", value_name = "HOST:PORT")]
     sentinel_addr: Option<String>,
     /// Address for HTTP clients.
-    #[arg(long, requires = "addr", value_name = "HOST:PORT")]
+    #[arg(long, requires = "has_addr", value_name = "HOST:PORT")]
     http_addr: Option<String>,
     /// Address for operators.
-    #[arg(long, requires = "addr", value_name = "HOST:PORT")]
+    #[arg(long, requires = "has_addr", value_name = "HOST:PORT")]
     admin_addr: Option<String>,
 }
 

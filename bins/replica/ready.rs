@@ -6,6 +6,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 
 use quorate_server::Replica;
+use quorate_wire::KeyspaceSpec;
 
 /// systemd ignores a message of more than 4,096 bytes.
 const STATUS_BYTES_MAX: usize = 4_000;
@@ -21,13 +22,27 @@ pub(crate) fn line(replica: &Replica) -> String {
     )
 }
 
-/// The lines for `--single`.
-pub(crate) fn single_lines(replica: &Replica, data_dir: &Path) -> String {
-    let advice = replica
-        .resp_addrs()
-        .first()
-        .map_or_else(String::new, |addr| format!("\ntry:   redis-cli -p {} set hello world", addr.port()));
-    format!("{}; data in {}{advice}", addresses(replica), data_dir.display())
+/// The lines for a single node.
+pub(crate) fn single_lines(replica: &Replica, data_dir: &Path, notes: &[String]) -> String {
+    let mut lines = vec![format!("{}; data in {}", addresses(replica), data_dir.display())];
+    lines.extend(
+        replica
+            .resp_addrs()
+            .first()
+            .map(|addr| format!("try:   redis-cli -p {} set hello world", addr.port())),
+    );
+    lines.extend(replica.resp_keyspace().map(|keyspace| format!("kind:  {}", kind(&keyspace))));
+    [&lines, notes].concat().join("\n")
+}
+
+fn kind(keyspace: &KeyspaceSpec) -> &'static str {
+    if keyspace.is_serial() {
+        "serial keyspace, with job queues, streams and commands on several keys"
+    } else if keyspace.is_cache() {
+        "cache, which evicts its oldest keys"
+    } else {
+        "ordinary keyspace; job queues, streams and commands on several keys need a serial one, as `replica --redis` has"
+    }
 }
 
 fn addresses(replica: &Replica) -> String {

@@ -67,3 +67,14 @@ fn a_member_takes_its_zone_and_scaling_refuses_wrong_names_and_too_few_nodes() {
 fn scaling_down_succeeds_only_when_the_copies_have_moved() {
     replay("transcripts/scaling.md");
 }
+
+#[all_tests::only("uses curl or redis-cli")]
+#[test]
+fn a_node_that_stands_in_for_redis_grows_to_three_as_shown() {
+    replay("../../docs/single-node.md");
+}
+
+#[test]
+fn a_single_node_names_its_kind_and_the_other_directories_with_keys() {
+    replay("transcripts/single.md");
+}

@@ -103,6 +103,7 @@ impl Connection {
             has_database: true,
             scripts: Arc::default(),
             purges: Arc::default(),
+            wall_us: || 0,
             labels: &table::LABELS,
             command_totals: Arc::default(),
             slow_commands: Arc::default(),
@@ -126,6 +127,11 @@ impl Connection {
     /// Uses the scripts of the node instead of a cache of its own.
     pub fn set_scripts(&mut self, scripts: Arc<ScriptCache>) {
         self.context.scripts = scripts;
+    }
+
+    /// Gives `TIME` a wall clock with microseconds.
+    pub fn set_clock(&mut self, wall_us: fn() -> u64) {
+        self.context.wall_us = wall_us;
     }
 
     /// Uses what the node knows of purges. Without that, `WATCH` assumes that there are none.

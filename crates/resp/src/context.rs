@@ -45,6 +45,8 @@ pub(crate) struct Context {
     /// Whether the current command gets no reply.
     pub(crate) muted: bool,
     pub(crate) now: Now,
+    /// Reads the wall clock in microseconds, for `TIME`.
+    pub(crate) wall_us: fn() -> u64,
 }
 
 impl Context {

@@ -29,11 +29,13 @@ pub enum DriverRequest {
         /// The user for whom it is created if it is missing.
         creator: Option<Principal>,
     },
-    /// Alter the selected keyspace.
+    /// Alter keyspaces, one after the other.
     SetNotifications {
-        /// Its new flags.
+        /// Their names.
+        keyspaces: Vec<String>,
+        /// Their new flags.
         flags: Notifications,
-        /// The user for whom it is altered.
+        /// The user for whom they are altered.
         user: Principal,
     },
     /// Remove the connection's subscriptions, and select the listener's keyspace.
@@ -178,6 +180,8 @@ pub struct Effects {
     pub client_info_changed: bool,
     /// Whether the connection closes because the client speaks HTTP, possibly a browser controlled by a web page.
     pub cross_protocol: bool,
+    /// The last command that has not covered all databases as it does in Redis, and the keyspaces that it has left out.
+    pub left_out: Option<(&'static str, Vec<String>)>,
     /// Increments of the counters.
     pub counts: Counts,
     /// The calls of each command. Pass them to [`CommandTotals::take_from`](crate::CommandTotals::take_from) before a status is made.
@@ -185,6 +189,12 @@ pub struct Effects {
 }
 
 impl Effects {
+    pub(crate) fn leave_out(&mut self, command: &'static str, keyspaces: Vec<String>) {
+        if !keyspaces.is_empty() {
+            self.left_out = Some((command, keyspaces));
+        }
+    }
+
     /// Whether there are no effects except output and counters.
     pub fn is_quiet(&self) -> bool {
         self.asks.is_empty()

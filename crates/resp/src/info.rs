@@ -4,8 +4,11 @@ use std::fmt::Write;
 
 use quorate_auth::Rights;
 use quorate_commands::OwnedArgs;
+use quorate_types::KeyspaceId;
 use quorate_wire::{CacheFigures, Figure, NodeStatus};
 
+use crate::census::KeyCount;
+use crate::login::Login;
 use crate::settings::{REDIS_VERSION, ServerInfo};
 
 /// The requested sections.
@@ -13,6 +16,8 @@ use crate::settings::{REDIS_VERSION, ServerInfo};
 pub(crate) struct Sections {
     names: OwnedArgs,
     may_observe: bool,
+    /// The numbers and keyspaces of the databases that the user may know of.
+    pub(crate) databases: Vec<(usize, String)>,
 }
 
 /// The sections that every user gets: clients read them when they connect.
@@ -20,17 +25,29 @@ const FOR_ALL_USERS: [&str; 4] = ["server", "persistence", "replication", "clust
 
 impl Sections {
     /// Sections by name, in any case; the default ones if `names` is empty.
-    pub(crate) fn new(names: OwnedArgs, rights: Rights) -> Sections {
-        Sections { names, may_observe: rights.contains(Rights::OBSERVE) }
+    pub(crate) fn new(names: OwnedArgs, login: &Login, about: &ServerInfo) -> Sections {
+        let may_observe = login.unaudited().contains(Rights::OBSERVE);
+        let may_read = |name| login.rights_in(KeyspaceId::of_name(name)).contains(Rights::READ);
+        let visible = about.numbered_keyspaces().filter(|(_, name)| may_observe || may_read(name));
+        Sections {
+            names,
+            may_observe,
+            databases: visible.map(|(number, name)| (number, name.to_owned())).collect(),
+        }
+    }
+
+    pub(crate) fn is_named(&self, word: &str) -> bool {
+        let names = self.names.args();
+        (0..names.len()).any(|at| names.is(at, word))
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
-        let names = self.names.args();
-        let is_named = |word| (0..names.len()).any(|at| names.is(at, word));
+        let (names, is_named) = (self.names.args(), |word| self.is_named(word));
         // As in Redis, the statistics of commands are not among the default sections.
         let by_default = name != "commandstats" && (names.len() == 0 || is_named("default"));
         let is_requested = by_default || ["all", "everything", name].into_iter().any(is_named);
-        is_requested && (self.may_observe || FOR_ALL_USERS.contains(&name))
+        let has_databases = name == "keyspace" && !self.databases.is_empty();
+        is_requested && (self.may_observe || has_databases || FOR_ALL_USERS.contains(&name))
     }
 }
 
@@ -45,8 +62,8 @@ pub(crate) struct View<'a> {
     pub(crate) since: (u64, u64),
     /// An estimate of the number of keys in the selected database.
     pub(crate) keys: u64,
-    /// The number of each database, with estimates of its keys and of those with an expiry.
-    pub(crate) databases: Vec<(usize, (u64, u64))>,
+    /// The databases to list.
+    pub(crate) databases: &'a [KeyCount],
     /// The fields of the section `Commandstats`.
     pub(crate) commands: Vec<(String, String)>,
 }
@@ -137,8 +154,12 @@ impl View<'_> {
             ("used_memory_peak_human", human(peak)),
             ("used_memory_peak_perc", format!("{:.2}%", 100.0 * used as f64 / peak.max(1) as f64)),
             ("used_memory_dataset", bytes.to_string()),
+            ("total_system_memory", self.about.system_memory_bytes.to_string()),
+            ("total_system_memory_human", human(self.about.system_memory_bytes)),
             ("maxmemory", maxmemory),
             ("maxmemory_policy", policy),
+            // Redis divides the resident memory by `used_memory`, and here they are the same.
+            ("mem_fragmentation_ratio", "1.00".to_owned()),
         ];
         fields.extend(resident.map(|bytes| ("used_memory_rss", bytes.to_string())));
         fields
@@ -172,11 +193,11 @@ impl View<'_> {
     }
 
     fn keyspace(&self) -> Vec<(String, String)> {
-        // Metrics exporters require both fields.
-        let line = |(number, (keys, expires)): &(usize, (u64, u64))| {
-            (format!("db{number}"), format!("keys={keys},expires={expires}"))
+        // Metrics exporters require all three fields. For Redis too, an `avg_ttl` of 0 means that it is not known.
+        let line = |KeyCount { database, keys, expires }: &KeyCount| {
+            (format!("db{database}"), format!("keys={keys},expires={expires},avg_ttl=0"))
         };
-        self.databases.iter().filter(|(_, (keys, _))| *keys > 0).map(line).collect()
+        self.databases.iter().map(line).collect()
     }
 
     fn kv(&self) -> Vec<Field<'_>> {

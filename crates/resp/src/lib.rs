@@ -55,6 +55,7 @@
 #![forbid(unsafe_code)]
 
 mod call;
+mod census;
 mod change;
 mod cluster;
 mod command_stats;
@@ -66,6 +67,7 @@ mod docs;
 mod effects;
 mod encode;
 mod flow_control;
+mod flush;
 mod follow_up;
 mod handlers;
 mod held_messages;
@@ -122,7 +124,9 @@ pub use purges::PurgeHorizon;
 pub use push::Push;
 pub use released::{Connection, Effects};
 pub use script_cache::ScriptCache;
-pub use settings::{ClientInfo, ClientType, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings};
+pub use settings::{
+    ClientInfo, ClientType, DatabaseSettings, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings,
+};
 pub use slow_commands::SlowCommands;
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 

@@ -27,6 +27,8 @@ pub struct Limits {
     pub command_bytes_max: u32,
     /// Which transactions may have several keys.
     pub split: Split,
+    /// Whether `FLUSHALL` and `CONFIG SET notify-keyspace-events` cover all databases.
+    pub all_databases: bool,
     /// Bytes of an inline command.
     pub inline_bytes_max: u32,
     /// Unanswered commands; above, no further command is started.
@@ -60,6 +62,7 @@ impl Default for Limits {
             value_bytes_max: 1 << 20,
             command_bytes_max: 512 << 20,
             split: Split::default(),
+            all_databases: false,
             inline_bytes_max: 64 << 10,
             pipeline_max: 1_024,
             reads_max: 64,

@@ -12,8 +12,10 @@ use quorate_commands::Reply;
 use quorate_wire::{Executed, Publication};
 
 use crate::Proto;
+use crate::census::Census;
 use crate::cluster::ClusterView;
 use crate::effects::DriverRequest;
+use crate::flush::Flush;
 use crate::info::Sections;
 use crate::key_request::KeyRequest;
 use crate::multi_key::MultiKey;
@@ -87,19 +89,10 @@ pub(crate) enum Work {
     SlowLog(Box<SlowQuery>),
     /// `WAIT`, while it is paused.
     Wait(Wait),
-    /// `FLUSHDB`: later commands wait until it is finished.
-    Flush(Flush),
+    /// `FLUSHDB` or `FLUSHALL`: later commands wait until it is finished.
+    Flush(Box<Flush>),
     /// A `WAIT` that has ended.
     Waited(Wait),
-}
-
-/// The state of a `FLUSHDB`.
-#[derive(Debug)]
-pub(crate) enum Flush {
-    /// Waits for earlier commands.
-    Waiting,
-    Sent,
-    Answered(Box<quorate_wire::internal::ResponseBody>),
 }
 
 /// The format of a driver reply.
@@ -122,9 +115,9 @@ pub(crate) enum ReplyFormat {
 }
 
 /// The reply from a node's status.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) enum StatusReply {
-    Info(Sections),
+    Info(Box<Sections>, Box<Census>),
     DbSize,
 }
 
@@ -162,10 +155,11 @@ impl Work {
         match self {
             Work::Ready(_) | Work::Receipt | Work::SlowLog(_) | Work::Waited(_) => true,
             Work::Wait(_) | Work::Deferred(_) | Work::DeferredOne(_) | Work::DeferredDriver(..) => false,
-            Work::Flush(flush) => matches!(flush, Flush::Answered(_)),
+            Work::Flush(flush) => flush.result.is_some(),
             Work::One(request) => request.is_done(),
             Work::MultiKey(command) => command.is_done(),
             Work::Scan(scan) => scan.is_done(),
+            Work::Status { reply: StatusReply::Info(_, census), .. } if !census.is_done() => false,
             Work::Status { answer, .. } => answer.is_some(),
             Work::Driver(_, answer) => answer.is_some(),
         }

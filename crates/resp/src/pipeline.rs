@@ -26,6 +26,7 @@ use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{CommandResult, Output, Watch};
 
 use self::holding::Hold;
+pub(crate) use self::replies::estimated_keys;
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::encode::Writer;
@@ -35,7 +36,7 @@ use crate::key_search::KeySearch;
 use crate::limits::Limits;
 use crate::operation::Operation;
 use crate::order::{JOINED, KeyOrder};
-use crate::pending::{Flush, Pending, PendingCommand, Work, command_and_request, number};
+use crate::pending::{Pending, PendingCommand, Work, command_and_request, number};
 use crate::seen::SeenKeys;
 use crate::session::LastResults;
 use crate::timing::Timing;
@@ -399,10 +400,12 @@ impl Pipeline {
                     request_pages(position, pages, context, effects);
                 }
             }
-            Work::Status { .. } => self.on_status(position, body, context, effects),
+            Work::Status { .. } => self.on_status(id, body, context, effects),
             Work::Flush(flush) => {
-                *flush = Flush::Answered(Box::new(body));
-                self.flow.remove_barrier();
+                flush.on_response(&body);
+                if flush.result.is_some() {
+                    self.flow.remove_barrier();
+                }
             }
             _ => return,
         }

@@ -68,6 +68,8 @@ pub(crate) struct Scan {
     found: Vec<Bytes>,
     found_bytes: usize,
     seen: usize,
+    /// How many of the keys that it has seen have an expiry.
+    expiring: u64,
     /// The steps that matching may still take.
     match_steps: usize,
     end: Option<Result<u64, String>>,
@@ -174,6 +176,7 @@ impl Scan {
             found: Vec::new(),
             found_bytes: 0,
             seen: 0,
+            expiring: 0,
             match_steps: glob::STEPS_MAX,
             end: None,
             exceeded: None,
@@ -326,6 +329,7 @@ impl Scan {
     /// Returns `None` and ends the scan if the pattern has used up its steps.
     fn add(&mut self, key: &[u8], record: &Record) -> Option<()> {
         self.seen += 1;
+        self.expiring += u64::from(record.expiry.at_ms.is_some());
         self.match_steps += MATCH_STEPS_PER_BYTE * key.len();
         let pattern = self.wanted.pattern.as_ref();
         let value = record.value.as_deref().unwrap_or_default();
@@ -375,6 +379,11 @@ impl Scan {
             (Some(Err(error)), _) => w.error(error),
             (None, _) => w.error("ERR the scan is not finished"),
         }
+    }
+
+    /// The numbers of its keys and of those with an expiry, unless it has failed.
+    pub(crate) fn counted(&self) -> Option<(u64, u64)> {
+        matches!(self.end, Some(Ok(_))).then_some((self.seen as u64, self.expiring))
     }
 
     /// Bytes of the keys found.

@@ -42,12 +42,21 @@ pub(crate) struct Traits {
     pub(crate) key_use: KeyUse,
     /// Whether it [may call](quorate_commands::may_ask) commands on the node.
     pub(crate) may_ask: bool,
+    /// Whether it has `FLUSHALL` as a literal.
+    pub(crate) may_flush_all: bool,
 }
 
 impl Cached {
     pub(crate) fn new(source: Bytes) -> Cached {
+        let may_flush_all = source
+            .split(|byte| matches!(byte, b'\'' | b'"'))
+            .any(|text| text.eq_ignore_ascii_case(b"flushall"));
         Cached {
-            traits: Traits { key_use: KeyUse::Unknown, may_ask: quorate_commands::may_ask(&source) },
+            traits: Traits {
+                key_use: KeyUse::Unknown,
+                may_ask: quorate_commands::may_ask(&source),
+                may_flush_all,
+            },
             source,
         }
     }

@@ -68,12 +68,27 @@ pub struct ServerInfo {
     pub notifications: Notifications,
     /// For the selected keyspace and for that of each database, the number of partitions of which the node holds a copy.
     pub partitions_held: BTreeMap<String, usize>,
+    /// The same keyspaces, as far as they exist.
+    pub existing: BTreeMap<String, DatabaseSettings>,
+    /// The physical memory of the machine.
+    pub system_memory_bytes: u64,
     /// The sync policy as a value of Redis' `appendfsync`.
     pub appendfsync: &'static str,
     /// The names of the members.
     pub names: BTreeMap<NodeId, String>,
     /// `None` if the cluster has only one data centre.
     pub datacenters: Option<DatacenterSettings>,
+}
+
+/// What the commands on all databases need to know of each.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DatabaseSettings {
+    /// Whether its keyspace is serial.
+    pub is_serial: bool,
+    /// Whether it refuses to be flushed.
+    pub is_protected: bool,
+    /// The events that it announces.
+    pub notifications: Notifications,
 }
 
 /// What commands need to know in a cluster with several data centres.
@@ -118,6 +133,11 @@ impl ServerInfo {
         names()
             .enumerate()
             .filter(move |(number, name)| !names().take(*number).any(|earlier| earlier == *name))
+    }
+
+    /// The databases that exist besides the selected one.
+    pub(crate) fn other_databases(&self) -> impl Iterator<Item = (&String, &DatabaseSettings)> {
+        self.existing.iter().filter(|(name, _)| **name != self.keyspace)
     }
 
     /// The number of partitions of `keyspace` of which the node holds a copy.

@@ -143,12 +143,17 @@ impl Transaction {
 
     /// Adds a command that the connection runs after the commit. A reply keeps its place in the program.
     pub(crate) fn add_after_commit(&mut self, args: &Args<'_>) -> Result<(), NotQueued> {
+        self.run_after_commit(args);
+        self.add_reply(Reply::Null)
+    }
+
+    /// Has the connection run `args` after the commit. Their reply replaces that of the command which is added next.
+    pub(crate) fn run_after_commit(&mut self, args: &Args<'_>) {
         self.bytes += args.to_instruction().bytes();
         self.block
             .after_commit
             .insert(self.block.commands.len(), (0..args.len()).map(|at| args.at(at)).collect());
         self.block.needs_follow_up = true;
-        self.add_reply(Reply::Null)
     }
 
     /// Notes that one of its scripts may call commands on the node.

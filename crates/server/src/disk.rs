@@ -9,6 +9,7 @@ pub(crate) mod lost_values;
 mod merges;
 pub(crate) mod readers;
 pub(crate) mod snapshots;
+pub(crate) mod stored_keys;
 pub(crate) mod topology;
 
 use quorate_store::internal::{DiskContext, DiskSettings};

@@ -95,4 +95,6 @@ pub use state::security::policy::read_secret;
 
 /// What only other crates of Quorate need. It may change with any release.
 #[doc(hidden)]
-pub mod internal {}
+pub mod internal {
+    pub use crate::disk::stored_keys::has_keys;
+}

@@ -1,6 +1,6 @@
-//! `SELECT`.
+//! `SELECT`, and the commands on all databases.
 
-use super::{Client, start, start_with_users};
+use super::{Client, USERS, prepare, start, start_with_users};
 
 #[test]
 fn the_first_select_creates_a_database_for_all_nodes_and_needs_a_majority() {
@@ -75,4 +75,63 @@ fn a_connection_follows_a_dropped_keyspace_and_another_login() {
         "%…; >[subscribe news :1]; +OK; -NOPERM the user may no longer read channels…",
     );
     assert_eq!(admin.0.rest(), b"");
+}
+
+impl Client {
+    /// The lines of `INFO keyspace`.
+    fn databases(&mut self) -> Vec<String> {
+        self.send("INFO keyspace");
+        std::iter::repeat_with(|| self.0.line().expect("a line"))
+            .skip(2)
+            .take_while(|line| !line.is_empty())
+            .collect()
+    }
+}
+
+#[test]
+fn every_node_lists_a_database_with_one_copy_of_one_key_and_flushall_logs_that_it_stays() {
+    let mut cluster = start(2, "[[keyspace]]\nname = \"db1\"\nn = 1\n");
+    let mut clients = [1, 2].map(|k| Client::at(&cluster, k));
+    clients[0].check("SELECT 1; SET k v EX 9999; SELECT 0; FLUSHALL", "+OK; +OK; +OK; +OK");
+    for client in &mut clients {
+        cluster.await_that(
+            "it is listed",
+            || matches!(&client.databases()[..], [line] if line.starts_with("db1:") && !line.contains("=0,")),
+        );
+    }
+    cluster.await_that("it is logged", || cluster.log(1).contains("resp.all_databases is not set"));
+    cluster.kill(2);
+    assert_eq!(clients[0].databases().len(), 2, "a database that can't be scanned may have keys");
+}
+
+#[test]
+fn with_all_databases_a_flush_and_notifications_cover_each_database_or_none() {
+    let mut cluster = prepare(1, USERS);
+    cluster.edit_config(|text| {
+        format!(
+            "{}[resp]\nall_databases = true\n",
+            text.replace("[[keyspace]]\n", "[[keyspace]]\nserial = true\n")
+        )
+    });
+    cluster.add_user("admin --read * --write * --operate");
+    cluster.add_user("app --read default --write default");
+    cluster.spawn(1);
+    let [mut admin, mut app] = ["admin", "app"].map(|user| Client::logged_in(&cluster, user));
+    let fill = |admin: &mut Client| admin.check("SELECT 1; SET k v; SELECT 0; SET k v", "+OK; +OK; +OK; +OK");
+    fill(&mut admin);
+    admin.check("CONFIG SET notify-keyspace-events Eg", "+OK");
+    for database in [1, 2, 0] {
+        admin.check(&format!("SELECT {database}; CONFIG GET notify-keyspace-events"), "+OK; *[… gE]");
+    }
+    app.check("FLUSHALL; GET k", "-NOPERM…write in keyspace db1; v");
+    cluster.await_that("its own is listed", || app.databases() == ["db0:keys=1,expires=0,avg_ttl=0"]);
+    admin.check("EVAL redis.call('flushall') 0; GET k", "-UNSUPPORTED FLUSHALL in a script…; v");
+    admin.check("FLUSHALL; GET k; SELECT 1; GET k", "+OK; $-1; +OK; $-1");
+    fill(&mut admin);
+    admin.check("MULTI; FLUSHALL; SET new v; EXEC", "+OK; +QUEUED; +QUEUED; *[+OK +OK]");
+    admin.check("KEYS *; SELECT 1; GET k", "*[new]; +OK; $-1");
+
+    cluster.run("--user admin --secret-file @admin.secret keyspace alter db2 --protect true --wait");
+    fill(&mut admin);
+    admin.check("FLUSHALL; GET k", "-UNSUPPORTED…db2 is protected…; v");
 }

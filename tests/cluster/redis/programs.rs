@@ -187,7 +187,10 @@ fn info_has_the_keys_of_all_databases_without_the_pages_of_collections() {
     client.check(&format!("SET a 1 EX 1000; SELECT 1; RPUSH jobs {jobs}; KEYS *"), "+OK; +OK; :300; *[jobs]");
     for database in [1, 0] {
         client.check(&format!("SELECT {database}; INFO keyspace"), "+OK");
-        assert_eq!(client.text(), ["# Keyspace", "db0:keys=1,expires=1", "db1:keys=1,expires=0"]);
+        assert_eq!(
+            client.text(),
+            ["# Keyspace", "db0:keys=1,expires=1,avg_ttl=0", "db1:keys=1,expires=0,avg_ttl=0"]
+        );
     }
     client.send("INFO memory");
     assert!(client.text().iter().any(|line| line.starts_with("used_memory_peak_human:")));

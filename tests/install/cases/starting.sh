@@ -6,7 +6,8 @@ single_keeps_a_value_over_a_restart_in_an_empty_root() {
     export HOME=/home
     start --single
     prints '^n1 ready on 127.0.0.1:7381, redis 127.0.0.1:7379, http://127.0.0.1:7380; data in /home/.local/share/quorate
-try:   redis-cli -p 7379 set hello world$' cat ready.log
+try:   redis-cli -p 7379 set hello world
+kind:  ordinary keyspace' cat ready.log
     kvctl put hello world
     stop
     start --single

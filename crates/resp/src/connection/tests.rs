@@ -430,8 +430,13 @@ fn info_and_dbsize_come_from_the_status_of_the_node() {
     assert_eq!(client.call("SET expired 1 PXAT 1"), "+OK\r\n");
     assert_eq!(client.call("DBSIZE"), ":3\r\n");
     let info = client.call("INFO");
-    for field in ["redis_version:7.2.0", "role:master", "loading:0", "db0:keys=3,expires=1\r\n", "kv_node:n1"]
-    {
+    for field in [
+        "redis_version:7.2.0",
+        "role:master",
+        "loading:0",
+        "db0:keys=3,expires=1,avg_ttl=0\r\n",
+        "kv_node:n1",
+    ] {
         assert!(info.contains(&format!("\r\n{field}")), "{field} in {info}");
     }
     for field in ["used_memory:4096", "used_memory_rss:4096", "used_memory_dataset:10"] {

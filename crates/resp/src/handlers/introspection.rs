@@ -85,13 +85,16 @@ pub(super) fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 pub(super) fn info(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    let reply = StatusReply::Info(Sections::new(args.skip(1).owned(), call.login.unaudited()));
+    let sections = Sections::new(args.skip(1).owned(), call.login, &call.context.settings.about);
+    let reply = StatusReply::Info(Box::new(sections), Box::default());
     call.start(Work::Status { reply, taken_over: 0, answer: None })
 }
 
 pub(super) fn time(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
-    let ms = call.context.now.wall_ms;
-    call.reply(|w| w.bulks([ms / 1_000, ms % 1_000 * 1_000].iter().map(u64::to_string)))
+    // The node may have corrected its clock by those of its peers, so only the fraction is taken from it.
+    let first_us = call.context.now.wall_ms * 1_000;
+    let us = (call.context.wall_us)().clamp(first_us, first_us + 999);
+    call.reply(|w| w.bulks([us / 1_000_000, us % 1_000_000].iter().map(u64::to_string)))
 }
 
 /// Applies the settings of the slow log and of notifications, and accepts those that only tune how Redis encodes collections in memory.

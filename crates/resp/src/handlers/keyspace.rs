@@ -1,10 +1,13 @@
-//! Commands that concern all keys: `SCAN`, `KV.SCAN`, `KEYS`, `DBSIZE` and `FLUSHDB`.
+//! Commands that concern all keys: `SCAN`, `KV.SCAN`, `KEYS`, `DBSIZE`, `FLUSHDB` and `FLUSHALL`.
 
-use quorate_commands::{Args, ScanArguments, check_flush};
+use quorate_auth::Rights;
+use quorate_commands::{Args, Error, ScanArguments, check_flush, unsupported};
 use quorate_types::Token;
 
 use crate::call::{Call, Handled};
-use crate::pending::{Flush, StatusReply, Work};
+use crate::effects::Names;
+use crate::flush::Flush;
+use crate::pending::{StatusReply, Work};
 use crate::range::RangeArguments;
 use crate::scan::{ScanOptions, ScanReply};
 
@@ -42,5 +45,28 @@ pub(super) fn db_size(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 
 pub(super) fn flush(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     check_flush(args)?;
-    call.start(Work::Flush(Flush::Waiting))
+    let mut keyspaces = if args.is(0, "FLUSHALL") { others_to_flush(call)? } else { Vec::new() };
+    // A transaction has flushed its own database already, and may have written to it since.
+    if call.context.follow_up.is_none() {
+        keyspaces.insert(0, call.context.settings.about.keyspace.clone());
+    }
+    if keyspaces.is_empty() { call.ok() } else { call.start(Work::Flush(Box::new(Flush::new(keyspaces)))) }
+}
+
+/// The keyspaces that `FLUSHALL` empties besides the selected one. Fails if it may not empty all of them.
+pub(super) fn others_to_flush(call: &mut Call<'_>) -> Result<Vec<String>, Error> {
+    let settings = &call.context.settings;
+    let names = settings.about.other_databases().map(|(name, _)| name.clone()).collect();
+    if !settings.limits.all_databases {
+        call.effects.leave_out("FLUSHALL", names);
+        return Ok(Vec::new());
+    }
+    for (name, _) in settings.about.other_databases() {
+        call.login.authorize_in(name, "flushall", Rights::WRITE, Names::Keys(Vec::new()), call.effects)?;
+    }
+    if let Some((name, _)) = settings.about.existing.iter().find(|(_, database)| database.is_protected) {
+        let why = format!("keyspace {name} is protected, and nothing was deleted. Use FLUSHDB in the others");
+        return Err(unsupported("FLUSHALL", &why));
+    }
+    Ok(names)
 }

@@ -10,7 +10,7 @@ use quorate_types::internal::Limit;
 use quorate_wire::{Broadcast, Writes};
 
 use super::help::help;
-use super::{program, selected};
+use super::{keyspace, program, selected};
 use crate::call::Verb::{Handler, Subcommands, Unqueued};
 use crate::call::{Call, Command, Handled};
 use crate::program::Step;
@@ -78,6 +78,11 @@ fn run(call: &mut Call<'_>, args: &Args<'_>, access: Access, cached: Option<(Sha
         Ok(parsed) => parsed,
         Err(error) => return program::fail(call, error),
     };
+    if traits.may_flush_all && !keyspace::others_to_flush(call)?.is_empty() {
+        let why =
+            "a script uses one database, and nothing was run. Call FLUSHDB, or send FLUSHALL on its own";
+        return Err(quorate_commands::unsupported("FLUSHALL in a script", why));
+    }
     script.is_read_only |= access == Access::Read;
     selected::script(call, script, args, keys, traits)
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_commands::{Access, Args, Code, Error, Flag, Group, Reply, Statement};
 
-use super::{program, selected};
+use super::{keyspace, program, selected};
 use crate::call::{Call, Command, Handled, Verb};
 use crate::program::Step;
 use crate::settings::Settings;
@@ -80,6 +80,13 @@ pub(super) fn unwatch(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 /// Adds the command to the open transaction.
 pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Handled {
     let context = call.context.for_parsing();
+    if command.name == "flushall"
+        && selected::takes_any_keys(call)
+        && !keyspace::others_to_flush(call)?.is_empty()
+        && let Some(open) = call.context.session.transaction.as_mut().filter(|open| !open.is_aborted())
+    {
+        open.run_after_commit(args);
+    }
     program::queue(call, |open| match command.verb {
         Verb::Statement(parse) => match parse(args, context) {
             // A queued reply must not keep the whole input buffer alive.

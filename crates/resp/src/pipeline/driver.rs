@@ -113,7 +113,7 @@ fn error(reply: &DriverReply, format: &ReplyFormat, counts: &mut Counts) -> Opti
             )
         }
         (DriverReply::Altered(Err(why)), _) => {
-            format!("TRYAGAIN the keyspace of this database can't be altered now: {why}")
+            format!("TRYAGAIN not all keyspaces have the new flags yet: {why}")
         }
         (DriverReply::LinkFull, _) => {
             "TRYAGAIN the queue to another node is full (broadcast_backlog): nothing was sent".into()

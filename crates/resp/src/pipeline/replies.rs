@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::effects::{AccessEvent, Counts, Effects, Names};
 use crate::encode::Writer;
 use crate::key_request::KeyRequest;
-use crate::pending::{Flush, PendingCommand, StatusReply, Work};
+use crate::pending::{PendingCommand, StatusReply, Work};
 use crate::pipeline::holding::is_question;
 use crate::pipeline::{Pipeline, is_error};
 use crate::program::broadcast_of;
@@ -128,9 +128,9 @@ impl Replies<'_> {
             Work::MultiKey(command) => command.reply(settings.limits.output_bytes_max, w),
             Work::Scan(scan) => scan.reply(w),
             Work::Waited(wait) => wait.reply(w),
-            Work::Flush(Flush::Answered(answer)) => match outcome::error(answer) {
-                Some(error) => w.error(&error),
-                None => w.status("OK"),
+            Work::Flush(flush) => match &flush.result {
+                Some(Err(error)) => w.error(error),
+                _ => w.status("OK"),
             },
             Work::Receipt => match &self.last.receipt {
                 Some(receipt) => kv_replies::receipt(receipt, &settings.about, w),
@@ -144,7 +144,6 @@ impl Replies<'_> {
             Work::Driver(_, None)
             | Work::Status { answer: None, .. }
             | Work::Wait(_)
-            | Work::Flush(_)
             | Work::Deferred(_)
             | Work::DeferredOne(_)
             | Work::DeferredDriver(..) => {}
@@ -153,11 +152,10 @@ impl Replies<'_> {
 
     fn status(&mut self, reply: &StatusReply, taken_over: usize, status: &NodeStatus, w: &mut Writer<'_>) {
         let Context { settings, now, labels, command_totals, .. } = self.context;
-        let estimate = |keyspace| estimated_keys(settings, keyspace, status, taken_over);
-        let (keys, _) = estimate(&settings.about.keyspace);
+        let (keys, _) = estimated_keys(settings, &settings.about.keyspace, status, taken_over);
         match reply {
             StatusReply::DbSize => w.count(keys),
-            StatusReply::Info(sections) => {
+            StatusReply::Info(sections, census) => {
                 let last_info = self.last.info.replace((info::commands(status), now.wall_ms));
                 let since = last_info.unwrap_or((0, now.wall_ms.saturating_sub(status.uptime_ms)));
                 let view = info::View {
@@ -167,11 +165,7 @@ impl Replies<'_> {
                     wall_ms: now.wall_ms,
                     since,
                     keys,
-                    databases: settings
-                        .about
-                        .numbered_keyspaces()
-                        .map(|(number, name)| (number, estimate(name)))
-                        .collect(),
+                    databases: &census.counts(),
                     commands: if sections.has("commandstats") {
                         command_totals.fields(labels)
                     } else {
@@ -186,7 +180,7 @@ impl Replies<'_> {
 
 /// Estimates, from the copies on this node, the number of live keys of `keyspace` in its part of the ring, and how many of them have
 /// an expiry.
-pub(super) fn estimated_keys(
+pub(crate) fn estimated_keys(
     settings: &Settings,
     keyspace: &str,
     status: &NodeStatus,
@@ -210,9 +204,7 @@ impl Counts {
             Work::One(request) => self.of(request),
             Work::MultiKey(command) => command.count(self),
             Work::Scan(scan) => scan.count(self),
-            Work::Flush(Flush::Answered(answer)) => {
-                self.errors += u64::from(outcome::error(answer).is_some());
-            }
+            Work::Flush(flush) => self.errors += u64::from(matches!(flush.result, Some(Err(_)))),
             _ => {}
         }
     }

@@ -1,12 +1,13 @@
 //! Runs the commands that concern all keys: `SCAN`, `KEYS`, `DBSIZE`, `INFO` and `FLUSHDB`.
 
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::internal::{Request, RequestBody, ResponseBody};
 
 use super::replies::estimated_keys;
 use super::request_pages;
+use crate::census::{Census, PAGE_TIME_MS};
 use crate::context::Context;
 use crate::effects::{DriverRequest, Effects};
-use crate::pending::{Flush, PendingCommand, StatusReply, Work, command_and_request, number};
+use crate::pending::{PendingCommand, StatusReply, Work, command_and_request, number};
 use crate::pipeline::Pipeline;
 use crate::scan::{ScanOptions, ScanReply};
 use crate::sections::RingSections;
@@ -16,21 +17,40 @@ const COUNTED_KEYS_MAX: u64 = 10_000;
 const COUNTED_BYTES_MAX: u64 = 16 << 20;
 
 impl Pipeline {
-    /// Continues `DBSIZE` as a scan if the store is small, and its keys are not exactly those of this node.
+    /// Continues `DBSIZE` as a scan if the store is small, and its keys are not exactly those of this node. `INFO` goes on
+    /// with its census, whose pages arrive here too.
     pub(super) fn on_status(
         &mut self,
-        position: u64,
+        id: u64,
         body: ResponseBody,
         context: &Context,
         effects: &mut Effects,
     ) {
+        let (position, part) = command_and_request(id);
         let Some(PendingCommand { work: Work::Status { reply, taken_over, answer }, .. }) =
             self.pending.at(position)
         else {
             return;
         };
         let (settings, taken_over) = (&context.settings, *taken_over);
-        if let (StatusReply::DbSize, ResponseBody::Status(status)) = (reply, &body)
+        if let StatusReply::Info(sections, census) = reply {
+            let pages = if answer.is_some() {
+                census.on_page(context, part, body)
+            } else {
+                if let ResponseBody::Status(status) = &body {
+                    **census = Census::new(sections, status, taken_over, context);
+                }
+                *answer = Some(Box::new(body));
+                census.begin_scan(context)
+            };
+            for (at, body) in pages.into_iter().enumerate() {
+                let number = number(position, at);
+                effects.asks.push(Request { number, want_receipt: false, time_left_ms: PAGE_TIME_MS, body });
+            }
+            if census.is_done() {
+                self.flow.remove_barrier();
+            }
+        } else if let ResponseBody::Status(status) = &body
             // A node lacks what is only in the journal of a serial keyspace.
             && (settings.cluster.is_some() || settings.about.is_serial || settings.about.partitions_of(&settings.about.keyspace) < RingSections::WHOLE.covered(0))
             && let (estimate @ ..=COUNTED_KEYS_MAX, _) = estimated_keys(settings, &settings.about.keyspace, status, taken_over)
@@ -93,13 +113,12 @@ impl Pipeline {
         true
     }
 
-    /// Starts the truncation if it is the oldest command.
+    /// Starts the next truncation if the oldest command is a flush.
     pub(super) fn begin_flush(&mut self, context: &Context, effects: &mut Effects) {
-        let Some((position, Work::Flush(Flush::Waiting))) = self.pending.oldest() else { return };
-        if let Some(entry) = self.pending.at(position) {
-            entry.work = Work::Flush(Flush::Sent);
-        }
-        let (keyspace, level) = (context.settings.keyspace, context.request_options().write);
+        let Some((position, Work::Flush(_))) = self.pending.oldest() else { return };
+        let Some(PendingCommand { work: Work::Flush(flush), .. }) = self.pending.at(position) else { return };
+        let Some(keyspace) = flush.begin_next() else { return };
+        let level = context.request_options().write;
         let body = RequestBody::Truncate { keyspace, level, version: None, force: false };
         context.submit(number(position, 0), body, effects);
     }

@@ -344,6 +344,9 @@ section! {
         pipeline_bytes_max: ByteSize = ByteSize(redis().pipeline_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
         /// Maximum total size of the incomplete and waiting commands of all clients.
         commands_bytes_max: ByteSize = ByteSize(redis().commands_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
+        /// Whether FLUSHALL and CONFIG SET notify-keyspace-events cover all databases, as in Redis. Otherwise they cover the
+        /// selected one, and log which they have left out.
+        all_databases: bool = false; [private, reloadable]
         /// Names by which clients ask for the primary at `sentinel_addr`. All lead to the same node.
         sentinel_names: SentinelNames = SentinelNames::default(); [private]
         /// Whether `sentinel_addr` also answers without TLS and without a login. It reveals only the addresses of the nodes.

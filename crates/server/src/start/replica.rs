@@ -143,6 +143,13 @@ impl Replica {
         self.state.identity.generation
     }
 
+    /// The keyspace in which Redis clients begin, unless it was dropped.
+    #[doc(hidden)]
+    pub fn resp_keyspace(&self) -> Option<quorate_wire::KeyspaceSpec> {
+        let id = quorate_types::KeyspaceId::of_name(&self.state.info.config.resp.keyspace);
+        self.state.info.topology().keyspace(id).map(|keyspace| keyspace.spec().clone())
+    }
+
     /// Its number of shards.
     pub fn shards(&self) -> usize {
         self.state.inboxes.len()

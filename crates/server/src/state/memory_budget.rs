@@ -147,7 +147,7 @@ impl MemoryBudget {
 
 /// The memory of a machine without `/proc/meminfo`. That file comes first, because some containers show their limit only there.
 #[expect(unsafe_code, reason = "neither nix nor rustix offers this on macOS")]
-fn physical_bytes() -> Option<u64> {
+pub(crate) fn physical_bytes() -> Option<u64> {
     // SAFETY: it takes no pointer, and returns -1 for a name that it does not know.
     let figure = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
     figure(libc::_SC_PHYS_PAGES)?.checked_mul(figure(libc::_SC_PAGESIZE)?)

@@ -127,7 +127,7 @@ fn all_nodes_together_return_each_key_once_also_while_a_node_is_down() {
     assert_eq!(counted(&mut client, &[1, 3]), 300);
     client.down = vec![NodeId(1), NodeId(3)];
     assert_eq!(scanned(&mut client, &[2]), keys);
-    assert!(client.call("INFO keyspace").contains("db0:keys=300,expires=0\r\n"));
+    assert!(client.call("INFO keyspace").contains("db0:keys=300,expires=0,avg_ttl=0\r\n"));
 }
 
 #[test]

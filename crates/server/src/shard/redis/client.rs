@@ -28,6 +28,14 @@ const MEMORY_STEP_BYTES: usize = 16 << 10;
 /// buffering only takes time from the commands.
 const READ_AHEAD_BESIDE_BYTES_MAX: usize = 2 << 20;
 
+/// A change of a keyspace on which the members are agreeing.
+pub(super) struct Changing {
+    pub(super) change: quorate_wire::ClusterChange,
+    pub(super) user: quorate_auth::Principal,
+    /// The keyspaces that get the same notifications afterwards.
+    pub(super) further: Vec<String>,
+}
+
 pub(super) struct RedisClient {
     pub(super) machine: Connection,
     /// The settings of its listener when it connected.
@@ -51,7 +59,7 @@ pub(super) struct RedisClient {
     /// Whether messages wait for room in its output.
     pub(super) has_messages: bool,
     /// The change of a keyspace that its `SELECT` or `CONFIG SET` waits for. No other request is in progress meanwhile.
-    pub(super) changing: Option<Box<quorate_wire::ClusterChange>>,
+    pub(super) changing: Option<Box<Changing>>,
     pub(super) closing: Option<Closing>,
     /// Its permit within `resp.connections_max`, and its place among the open connections.
     pub(super) _permit: (Permit, Counted),

@@ -36,6 +36,7 @@ use crate::inbox::new_connection::NewRedisClient;
 use crate::metrics::request_labels::Outcome;
 use crate::state::NodeState;
 use crate::state::client_memory::Holding;
+use crate::state::log_limiter::LogLimiter;
 use crate::state::partial_commands::PartialCommand;
 use key_reports::KeyReports;
 use timeouts::TimeoutCheck;
@@ -79,6 +80,8 @@ pub(crate) struct RedisConnections {
     settings: CurrentSettings,
     effects: Effects,
     key_reports: KeyReports,
+    /// For each command, the lines about databases that it has left out.
+    left_out: HashMap<&'static str, LogLimiter>,
     requests: Vec<(Origin, Request)>,
     broadcasts: Vec<NewBroadcast>,
     /// Clients that have left while a command of theirs may be blocked.
@@ -111,6 +114,7 @@ impl RedisConnections {
             settings: CurrentSettings::new(active, limits),
             effects: Effects::default(),
             key_reports: KeyReports::default(),
+            left_out: HashMap::new(),
             requests: Vec::new(),
             broadcasts: Vec::new(),
             left: Vec::new(),
@@ -219,6 +223,7 @@ impl RedisConnections {
         machine.set_policy(self.settings.policy(&settings.about.keyspace));
         let clients = &self.state.redis_clients;
         machine.set_scripts(Arc::clone(&clients.scripts));
+        machine.set_clock(crate::state::clock::wall_us);
         machine.set_purges(Arc::clone(&clients.purges));
         machine.set_statistics(Arc::clone(&clients.command_totals), Arc::clone(&clients.slow_commands));
         clients.set(id, machine.client_info());
@@ -280,7 +285,7 @@ impl RedisConnections {
         }
         let Some(client) = self.open.get_mut(&id.0) else { return self.publish_for_closed(id, &response) };
         if let Some(change) = client.changing.take() {
-            return self.on_changed(id, &change, &response);
+            return self.on_changed(id, *change, &response);
         }
         client.pipeline.on_response();
         // One commit answers many clients at once. Each would start all that it has buffered, before any of that is counted.
@@ -374,8 +379,8 @@ impl RedisConnections {
             DriverRequest::Select { keyspace, creator } => {
                 return self.select((id, number), keyspace, creator.as_ref());
             }
-            DriverRequest::SetNotifications { flags, user } => {
-                return self.set_notifications((id, number), flags, &user);
+            DriverRequest::SetNotifications { keyspaces, flags, user } => {
+                return self.set_notifications((id, number), keyspaces, flags, user);
             }
             DriverRequest::Reset => {
                 self.state.redis_clients.subscriptions.lock().remove(id.0);
@@ -412,6 +417,9 @@ impl RedisConnections {
     /// Sends the replies of this tick.
     pub(crate) fn flush(&mut self) {
         counts::add(std::mem::take(&mut self.effects.counts), &self.state.counters);
+        if self.effects.left_out.is_some() {
+            self.log_left_out();
+        }
         for id in self.held.take_due(self.now.mono) {
             if let Some(client) = self.open.get_mut(&id.0) {
                 client.pipeline.release();

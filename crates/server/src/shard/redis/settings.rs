@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_membership::Placement;
 use quorate_node::ActiveTopology;
-use quorate_resp::{ClusterEndpoint, DatacenterSettings, Limits, Settings};
+use quorate_resp::{ClusterEndpoint, DatabaseSettings, DatacenterSettings, Limits, Settings};
 use quorate_types::{KeyspaceId, KeyspacePolicy, PartitionId};
 use quorate_wire::{MemberState, TopologyMember};
 
@@ -80,21 +80,18 @@ fn derived(
             }
         });
     }
-    let partitions_held = |name: &str| {
-        let keyspace = active.topology.keyspace(KeyspaceId::of_name(name))?;
-        Some((
-            name.to_owned(),
-            PartitionId::all().filter(|at| keyspace.is_held_by(*at, state.identity.node)).count(),
-        ))
-    };
-    settings.about.partitions_held = listener
-        .about
-        .databases
-        .iter()
-        .map(String::as_str)
-        .chain([name])
-        .filter_map(partitions_held)
-        .collect();
+    for name in listener.about.databases.iter().map(String::as_str).chain([name]) {
+        let keyspace = active.topology.keyspace(KeyspaceId::of_name(name));
+        let Some(keyspace) = keyspace.filter(|keyspace| keyspace.spec().name == name) else { continue };
+        let held = PartitionId::all().filter(|at| keyspace.is_held_by(*at, state.identity.node)).count();
+        let database = DatabaseSettings {
+            is_serial: keyspace.spec().is_serial(),
+            is_protected: keyspace.policy().protect,
+            notifications: keyspace.spec().options.notify_keyspace_events,
+        };
+        settings.about.partitions_held.insert(name.to_owned(), held);
+        settings.about.existing.insert(name.to_owned(), database);
+    }
     settings.cluster = listener.cluster.as_ref().map(|alone| {
         let endpoint = |member: &TopologyMember| -> Option<ClusterEndpoint> {
             let endpoints = state.endpoints(active, member)?;

@@ -113,7 +113,7 @@ fn info_has_the_number_of_keys_and_of_those_that_expire() {
     client.assert_reply("PERSIST b", ":1\r\n");
     client.assert_reply("SET c 4 EX 100", "+OK\r\n");
     client.assert_reply("DEL c", ":1\r\n");
-    client.assert_reply("INFO keyspace", "$34\r\n# Keyspace\r\ndb0:keys=3,expires=1\r\n\r\n");
+    client.assert_reply("INFO keyspace", "$44\r\n# Keyspace\r\ndb0:keys=3,expires=1,avg_ttl=0\r\n\r\n");
 }
 
 /// All keys that `SCAN` returns at one node.

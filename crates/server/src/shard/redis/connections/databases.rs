@@ -10,6 +10,7 @@ use quorate_wire::{Admin, AdminReply, ClusterChange, KeyspaceEdit, Notifications
 
 use super::{RedisConnections, Requester};
 use crate::connection_id::ConnectionId;
+use crate::shard::redis::client::Changing;
 
 impl RedisConnections {
     /// Selects the keyspace `name`. Returns `None` while it is being created for `creator`.
@@ -35,56 +36,87 @@ impl RedisConnections {
         // The operator accepts its price for each keyspace.
         edit.purge_by_majority = None;
         let change = ClusterChange::CreateKeyspace { name: name.clone(), edit };
-        (!self.begin_change((id, number), change, creator)).then_some(DriverReply::NoKeyspace(name))
+        let changing = Changing { change, user: creator.clone(), further: Vec::new() };
+        (!self.begin_change((id, number), changing)).then_some(DriverReply::NoKeyspace(name))
     }
 
-    /// Gives the selected keyspace these `flags`. Returns `None` while the members agree on that.
+    /// Gives the `keyspaces` these `flags`. Returns `None` while the members agree on that.
     pub(super) fn set_notifications(
         &mut self,
         requester: Requester,
+        mut keyspaces: Vec<String>,
         flags: Notifications,
-        user: &Principal,
+        user: Principal,
     ) -> Option<DriverReply> {
-        let name = self.open.get(&requester.0.0)?.machine.keyspace().to_owned();
+        // The selected one comes last, because libraries don't try again once they find their flags there.
+        let Some(name) = keyspaces.pop() else { return Some(DriverReply::Altered(Ok(()))) };
         let mut edit = KeyspaceEdit::default();
         edit.notify_keyspace_events = Some(flags);
-        let has_begun = self.begin_change(requester, ClusterChange::AlterKeyspace { name, edit }, user);
+        let change = ClusterChange::AlterKeyspace { name, edit };
+        let has_begun = self.begin_change(requester, Changing { change, user, further: keyspaces });
         (!has_begun).then(|| DriverReply::Altered(Err("the user needs operate in all keyspaces".to_owned())))
     }
 
-    /// Returns false if `user` may not make the `change`.
-    fn begin_change(&mut self, (id, number): Requester, change: ClusterChange, user: &Principal) -> bool {
+    /// Returns false if the user may not make the change.
+    fn begin_change(&mut self, (id, number): Requester, changing: Changing) -> bool {
+        let Changing { change, user, .. } = &changing;
         let Some(client) = self.open.get_mut(&id.0) else { return false };
         let body =
             RequestBody::Admin(Box::new(Admin::apply(RandomState::new().hash_one(id.0), change.clone())));
         if self.state.authorize(&client.caller, user, &Action::of_body(&body)).is_err() {
             return false;
         }
-        client.changing = Some(Box::new(change));
+        client.changing = Some(Box::new(changing));
         self.effects.asks.push(Request { number, want_receipt: false, time_left_ms: 0, body });
         true
     }
 
-    /// Finishes the command that has tried to make `change`. It also succeeds if another client was faster.
+    /// Continues the command that has tried to make a change. It also succeeds if another client was faster.
     #[cold]
-    pub(super) fn on_changed(&mut self, id: ConnectionId, change: &ClusterChange, response: &Response) {
+    pub(super) fn on_changed(&mut self, id: ConnectionId, changing: Changing, response: &Response) {
         let failure = match &response.body {
             ResponseBody::Refused(why) => why.to_string(),
             ResponseBody::Admin(reply) if let AdminReply::Refused(why) = &**reply => why.to_string(),
             _ => "the members did not agree in time".to_owned(),
         };
-        let reply = match change {
+        let reply = match &changing.change {
             ClusterChange::CreateKeyspace { name, .. } if self.switch(id, name) => DriverReply::Selected,
             ClusterChange::AlterKeyspace { name, edit } => {
                 let topology = self.state.info.topology();
                 let flags = topology
                     .keyspace(KeyspaceId::of_name(name))
                     .map(|it| it.spec().options.notify_keyspace_events);
-                DriverReply::Altered(if flags == edit.notify_keyspace_events { Ok(()) } else { Err(failure) })
+                if let Some(flags) = flags.filter(|_| flags == edit.notify_keyspace_events) {
+                    let next =
+                        self.set_notifications((id, response.number), changing.further, flags, changing.user);
+                    let Some(reply) = next else { return self.carry_out(id) };
+                    reply
+                } else {
+                    DriverReply::Altered(Err(format!("{name} can't be altered now: {failure}")))
+                }
             }
             _ => DriverReply::NotCreated(failure),
         };
         self.on_driver_reply((id, response.number), &reply);
+    }
+
+    #[cold]
+    pub(super) fn log_left_out(&mut self) {
+        if let Some((command, keyspaces)) = self.effects.left_out.take()
+            && let Some(passed_over) = self.left_out.entry(command).or_default().allow(self.now.mono)
+        {
+            let why = if self.settings.limits.all_databases {
+                "they are not serial"
+            } else {
+                "resp.all_databases is not set"
+            };
+            tracing::warn!(
+                command,
+                keyspaces = keyspaces.join(", "),
+                passed_over,
+                "unlike in Redis, a command leaves out other databases, because {why}"
+            );
+        }
     }
 
     /// Gives the client the settings of the keyspace `name`. Returns false if there is no such keyspace.

@@ -1,0 +1,56 @@
+//! The ways to run one node without a configuration file. Each has a data directory of its own.
+
+use std::path::{Path, PathBuf};
+
+use quorate_server::internal::has_keys;
+
+use crate::data_dir;
+use crate::failure::Failure;
+
+/// That of the Debian package, so that `kvctl` reaches either node with it.
+const CONFIG: &str = include_str!("../../packaging/cluster.toml");
+
+/// The kind of a single node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Single {
+    Ordinary,
+    Serial,
+    Cache,
+    Redis,
+}
+
+impl Single {
+    /// The text of its configuration, which variables and flags override.
+    pub(crate) fn config(self) -> String {
+        if self == Single::Redis {
+            CONFIG.replace(":7379", ":6379") + "[resp]\nall_databases = true\n"
+        } else {
+            CONFIG.to_owned()
+        }
+    }
+
+    fn flags_and_dir(self) -> (&'static str, &'static str) {
+        match self {
+            Single::Ordinary => ("--single", "quorate"),
+            Single::Serial => ("--single --serial", "quorate-serial"),
+            Single::Cache => ("--single --cache SIZE", "quorate-cache"),
+            Single::Redis => ("--redis", "quorate-redis"),
+        }
+    }
+
+    pub(crate) fn default_dir(self) -> Result<PathBuf, Failure> {
+        data_dir::of_user(self.flags_and_dir().1)
+    }
+}
+
+/// If `own` has no keys, a line for each default directory that has some. Whoever changes a flag would think them lost.
+pub(crate) fn notes_on_other_keys(own: &Path) -> Vec<String> {
+    let note = |single: Single| {
+        let dir = single.default_dir().ok().filter(|dir| dir != own && has_keys(dir))?;
+        let (dir, (flags, _)) = (dir.display(), single.flags_and_dir());
+        Some(format!("note:  this node is empty, but {dir} has keys; `replica {flags}` serves them"))
+    };
+    let all = [Single::Ordinary, Single::Serial, Single::Cache, Single::Redis];
+    let notes: Vec<_> = all.into_iter().filter_map(note).collect();
+    if notes.is_empty() || has_keys(own) { Vec::new() } else { notes }
+}
