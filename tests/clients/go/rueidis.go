@@ -16,10 +16,9 @@ func rueidisTLS(addr string, as login, body func(c rueidis.Client) error) error 
 	return rueidisWith(rueidis.ClientOption{InitAddress: []string{addr}, Username: as.user, Password: as.secret, TLSConfig: tlsConfig()}, body)
 }
 
-// The cache on the client's side needs CLIENT TRACKING, which is not offered. One connection: which of several takes a
-// command is left to chance.
+// One connection: which of several takes a command is left to chance.
 func rueidisWith(options rueidis.ClientOption, body func(c rueidis.Client) error) error {
-	options.DisableCache, options.PipelineMultiplex = true, -1
+	options.PipelineMultiplex = -1
 	c, err := rueidis.NewClient(options)
 	if err != nil {
 		return err
@@ -77,7 +76,7 @@ var rueidisCases = []testCase{
 		return c.Do(ctx, c.B().Set().Key(k).Value(allBytes()).Build()).Error()
 	})},
 	{"get", rueidisDo(func(c rueidis.Client) error {
-		found, err := c.Do(ctx, c.B().Get().Key(k).Build()).ToString()
+		found, err := c.DoCache(ctx, c.B().Get().Key(k).Cache(), time.Hour).ToString()
 		if missing := c.Do(ctx, c.B().Get().Key(nobody).Build()).Error(); !rueidis.IsRedisNil(missing) {
 			return fmt.Errorf("nobody: %w", missing)
 		}
