@@ -54,7 +54,7 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     },
     Refused {
         parent: "",
-        names: "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
+        names: "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl httl",
         why: "hashes have the commands of Redis 7.2, in which fields do not expire. Use EXPIRE on the key, one key per field, or in Redisson RMapCache instead of RMapCacheNative",
     },
     Refused {

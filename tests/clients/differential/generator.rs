@@ -199,10 +199,11 @@ fn data(source: Source<'_>, is_wanted: impl Fn(&str) -> bool) -> BoxedStrategy<W
 
 /// A command on data with something wrong: an argument less or more, or another one.
 fn mutated(source: Source<'_>) -> impl Strategy<Value = Words> + use<> {
-    // The result would depend on Redis' limits, rounding or version, on chance, on a second key, or on unequal scores.
-    const EXCLUDED: [&str; 18] = [
+    // The result would depend on Redis' limits, rounding or version, on chance, on a second key, on unequal scores, or on
+    // fields that expire.
+    const EXCLUDED: [&str; 19] = [
         "BIT", "FLOAT", "DELEX", " IF", "ZRANK", "LSET", "SCAN", "RAND", "SPOP", "SUNION", "SORT", "MPOP",
-        " a a", "ZADD C 0", "ZADD K 0", "PFCOUNT", "PFMERGE", "STORE a",
+        " a a", "ZADD C 0", "ZADD K 0", "PFCOUNT", "PFMERGE", "STORE a", "HSETEX",
     ];
     // These could get a long timeout, or another database.
     let is_unsafe =

@@ -83,7 +83,7 @@ impl Peer {
         let needs_8_4 = line.starts_with("DELEX") || line.starts_with("MSETEX") || line.contains(" IF");
         let needs_7_4 = line.contains("NOVALUES");
         !(needs_7_4 && self.is_before(7, 4)
-            || line.starts_with("HGETDEL") && self.is_before(8, 0)
+            || (line.starts_with("HGETDEL") || line.starts_with("HSETEX")) && self.is_before(8, 0)
             || line.starts_with("BITOP DIFF") && self.is_before(8, 2)
             || line.contains("AGGREGATE COUNT") && self.is_before(8, 8)
             || !super::streams::is_known_to(self, line)

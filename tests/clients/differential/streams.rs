@@ -14,7 +14,7 @@ pub const TEMPLATES: &[Weighted] = &[
     (2, "XADD C 5-*/5-*/5-3/6/0-0/0-*/5-x M V M M"),
     (2, "XADD C NOMKSTREAM MAXLEN 0/2/4/-1 5-* M M"),
     (1, "XADD C MINID = 5-1/5-3/x 5-* M M"),
-    (1, "XADD C MAXLEN ~/= 1000 LIMIT 0/100/-1 5-* M M"),
+    (1, "XADD C MAXLEN ~ 1000 LIMIT 0/100/-1 5-* M M"),
     (1, "XADD C KEEPREF MAXLEN 3 5-* M M"),
     (1, "XTRIM C MAXLEN 0/1/3"),
     (1, "XTRIM C MINID 5-1/5-2/6"),

@@ -187,6 +187,7 @@ const HASHES: &[Weighted] = &[
     (2, "HGET C M"),
     (1, "HMGET C M M M"),
     (3, "HDEL C M M"),
+    (2, "HSETEX C KEEPTTL/FNX/FXX FIELDS 2 M M M M"),
     (2, "HGETDEL C FIELDS 2 M M"),
     (1, "HGETDEL C FIELDS/FIELDS/x 1/1/0/2/x M"),
     (1, "HEXISTS/HSTRLEN C M"),

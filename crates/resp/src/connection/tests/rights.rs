@@ -23,7 +23,7 @@ const BOTH: &str = "append bitfield bitop blmove blmpop blpop brpop brpoplpush b
     lpush lpushx lrem lset ltrim msetex msetnx rename renamenx restore restore-asking rpop rpoplpush rpush rpushx sadd \
     sdiffstore setbit setnx setrange sinterstore smove sort spop srem sunionstore xautoclaim xclaim xreadgroup zadd \
     zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore zrem zremrangebylex zremrangebyrank zremrangebyscore \
-    zunionstore geoadd georadius georadiusbymember geosearchstore hgetdel pfadd pfmerge";
+    zunionstore geoadd georadius georadiusbymember geosearchstore hgetdel hsetex pfadd pfmerge";
 const OBSERVE: &str = "client|list slowlog|get slowlog|len";
 const OPERATE: &str = "acl|getuser acl|list acl|users client|kill slowlog|reset";
 
