@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod advice;
 mod change;
+mod oversized;
 mod report;
 mod scale;
 mod tables;

@@ -5,6 +5,7 @@
 //!
 //! Invariant: a dry run and a real one make the same checks, and the real one writes nothing unless all of them pass.
 
+mod conversion;
 mod keys;
 mod serial;
 mod survey;
@@ -172,9 +173,9 @@ impl Loader<'_> {
     }
 
     async fn write(&self, survey: &Survey) -> Result<Written, Error> {
-        let (options, mut written) = (options(self.args), Written::default());
-        for change in &self.target.creations {
-            self.client.change_cluster(change.clone(), &options).await?;
+        let mut written = Written::default();
+        for (id, edit) in &self.target.creations {
+            Box::pin(self.create(*id, edit.clone(), survey, &mut written)).await?;
         }
         for spec in self.keyspaces.iter().filter(|spec| self.target.copied.contains(&spec.id)) {
             written.keys += self.copy_serial(spec, &survey.damage).await?;

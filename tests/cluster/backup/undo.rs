@@ -104,6 +104,25 @@ fn deleted_keys_of_every_type_come_back_and_newer_keys_stay() {
     run(&cluster, "get q:list -k rest", 1, "");
 }
 
+#[test]
+fn a_conversion_names_values_that_it_cannot_change_and_its_backup_is_restored() {
+    let cluster = Cluster::start(&Spec { more: "[limits]\nvalue_bytes_max = \"32KiB\"\n", ..one() });
+    cluster.await_members(&[1]);
+    run(&cluster, &format!("put q:text {}", "t".repeat(30_000)), 0, "");
+    run(&cluster, "put q:small v", 0, "");
+    for flag in [" --dry-run", ""] {
+        let named = "key q:text: it exceeds serial_write_bytes_max = 24576";
+        let output = run(&cluster, &format!("keyspace alter default --serial{flag}"), 0, named);
+        assert!(!output.stdout.contains("q:small"));
+    }
+    cluster.write("in.jsonl", &collection("q:stream", "stream", &json!([["1-1", "a", "b"]])));
+    run(&cluster, "import @/in.jsonl", 0, "");
+    run(&cluster, "backup --to @/b", 0, "");
+    run(&cluster, "restore --from @/b --into test --as copy", 0, "3 keys written");
+    run(&cluster, "backup --to @/b", 0, "");
+    assert_eq!(queues(&cluster, "--from @/b -k copy"), queues(&cluster, "--from @/b -k default"));
+}
+
 #[all_tests::only("long")]
 #[test]
 fn a_dry_run_ends_as_the_real_run_does_and_both_name_the_key() {
@@ -117,14 +136,13 @@ fn a_dry_run_ends_as_the_real_run_does_and_both_name_the_key() {
     };
     let restore = format!("restore --from {} --into test", source.file("b").display());
     both(&target, &restore, 2, "default/q:stream (only a serial keyspace can hold");
-    both(
-        &target,
-        &format!("{restore} --as jobs"),
-        2,
-        "1 key: default/q:text (it exceeds serial_write_bytes_max",
-    );
     let fewer = "keyspace jobs gets n = 1, fewer copies than default with n = 2";
-    assert!(both(&target, &format!("{restore} --as jobs --partial"), 8, fewer).contains("6 keys written"));
+    assert!(both(&target, &format!("{restore} --as jobs"), 0, fewer).contains("7 keys written"));
+    // A keyspace that is serial already can't take the string.
+    run(&target, "keyspace create other --serial -n 1", 0, "");
+    let unfit = "1 key: default/q:text (it exceeds serial_write_bytes_max";
+    both(&target, &format!("{restore} --as other"), 2, unfit);
+    assert!(both(&target, &format!("{restore} --as other --partial"), 8, unfit).contains("6 keys written"));
     // Without that key it is copied as a whole, in batches that fit the limit.
     run(&source, "del q:text", 0, "");
     run(&source, "backup --to @/b", 0, "");

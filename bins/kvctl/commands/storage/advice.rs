@@ -102,7 +102,7 @@ fn of_refused(refused: &Refused) -> String {
              to restore all of a serial keyspace, `kvctl truncate` it first".into()
         }
         Refused::UnfitKeys { .. } | Refused::Keys { .. } => {
-            "raise that limit on all nodes, or name a new keyspace with --as; or --partial, which \
+            "name a new keyspace with --as while all nodes run, or raise that limit on all nodes; or --partial, which \
              restores the rest".into()
         }
         Refused::Key { .. } => "--partial restores the other keys".into(),

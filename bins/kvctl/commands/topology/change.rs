@@ -6,6 +6,7 @@ use quorate_status::{admin_json, moves};
 use quorate_wire::{Change, ChangeReport, ClusterChange};
 use serde_json::json;
 
+use super::oversized;
 use super::report::AdminSession;
 use crate::cli::Format;
 use crate::cli::topology::ChangeArgs;
@@ -28,13 +29,14 @@ impl AdminSession<'_> {
         if how.force && !matches!(change, ClusterChange::Basic(Change::DropKeyspace { .. })) {
             options = options.without_room_check();
         }
-        let (loss, caveat) = (loss(&change).filter(|_| !how.yes), caveat(&change));
+        let (loss, caveats) = (loss(&change).filter(|_| !how.yes), Box::pin(self.caveats(&change)).await);
+        let caveat: String = caveats.iter().flat_map(|line| ["WARN  ", line, "\n"]).collect();
         if how.dry_run || loss.is_some() {
             let planned =
                 session.call(self.request, client.dry_run_cluster(change.clone(), &options)).await?;
             let Some((warning, names)) = loss.filter(|_| !how.dry_run) else {
-                let text = summary(&planned.value) + caveat + "dry run: nothing was changed\n";
-                return Ok(screen.show(&self.answer("planned", text, &planned.value))?);
+                let text = summary(&planned.value) + &caveat + "dry run: nothing was changed\n";
+                return Ok(screen.show(&self.answer("planned", text, &planned.value, &caveats))?);
             };
             screen.err.write_all(summary(&planned.value).as_bytes())?;
             confirm(self.request.verb, &format!("{warning} Type {names} to confirm: "), &names, screen)?;
@@ -49,7 +51,7 @@ impl AdminSession<'_> {
         if !how.wait && report.moves.partitions > 0 {
             text.push_str("progress: `kvctl topology`; until it ends: `kvctl topology wait`\n");
         }
-        let applied = self.answer("applied", text, &report);
+        let applied = self.answer("applied", text, &report, &caveats);
         if !how.wait || matches!(screen.format, Format::Table | Format::Raw) {
             screen.show(&applied)?;
         }
@@ -70,9 +72,24 @@ impl AdminSession<'_> {
         Ok(screen.show(&Answer { json: fields, ..waited })?)
     }
 
-    fn answer(&self, result: &str, text: String, report: &ChangeReport) -> Answer {
+    /// What clients can't do after `change`.
+    async fn caveats(&self, change: &ClusterChange) -> Vec<String> {
+        match change {
+            ClusterChange::AlterKeyspace { name, edit } if edit.serial == Some(true) => {
+                let general = "a keyspace stays serial for good; it needs a majority at every level, and refuses writes that bring \
+                               their own version or id";
+                [vec![general.to_owned()], oversized::warnings(self.session, name).await].concat()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn answer(&self, result: &str, text: String, report: &ChangeReport, caveats: &[String]) -> Answer {
         let mut fields = admin_json::change(result, report);
         fields["verb"] = json!(self.request.verb);
+        if !caveats.is_empty() {
+            fields["caveats"] = json!(caveats);
+        }
         Answer::new(Exit::Ok, text, fields)
     }
 }
@@ -81,17 +98,6 @@ fn summary(report: &ChangeReport) -> String {
     let mut text = format!("{}: {}\n", report.description, moves::plan(&report.moves));
     text.extend(moves::risks(&report.moves).iter().flat_map(|risk| ["WARN  ", risk, "\n"]));
     text
-}
-
-/// A line on what clients can't do after `change`, or nothing.
-fn caveat(change: &ClusterChange) -> &'static str {
-    match change {
-        ClusterChange::AlterKeyspace { edit, .. } if edit.serial == Some(true) => {
-            "WARN  a keyspace stays serial for good; it needs a majority at every level, and refuses writes that bring their own \
-             version or id\n"
-        }
-        _ => "",
-    }
 }
 
 /// For a change that gives up data: the warning, and the names that confirm it.

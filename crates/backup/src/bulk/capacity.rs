@@ -10,6 +10,8 @@ use quorate_types::KeyspaceId;
 use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
 use quorate_wire::{Figure, KeyspaceSpec, NodeStatus};
 
+use super::transactions::{check_write, write_bytes};
+
 /// The least memory that a key takes beside its own bytes.
 const KEY_OVERHEAD_BYTES: u64 = 40;
 
@@ -43,6 +45,18 @@ impl Capacity {
 
     pub(crate) fn value_bytes_max(&self) -> usize {
         self.value_bytes_max.map_or(VALUE_BYTES_MAX, |bytes| bytes as usize)
+    }
+
+    /// Whether all members run and no copies move, so that a keyspace can become serial.
+    pub(crate) fn can_convert(&self) -> bool {
+        let topology = self.cluster.topology.as_ref();
+        topology.is_some_and(|topology| topology.is_balanced() && topology.aside().is_none())
+            && self.cluster.lines().iter().all(|line| line.down.is_none() || line.membership.is_lost())
+    }
+
+    /// Why a serial keyspace can't write a value of `value_bytes` under `key` as one record, if it can't.
+    pub fn too_large_for_serial(&self, key: &[u8], value_bytes: usize) -> Option<String> {
+        check_write(write_bytes(key, &[]) + value_bytes, self.value_bytes_max()).err()
     }
 
     /// Why the keyspace `spec` has too few replicas for its levels, if it exists and has.

@@ -98,7 +98,7 @@ impl Loader<'_> {
             (destinations.collect::<BTreeMap<_, _>>(), Writes::default(), Pages::default());
         let mut records = Records::of(&self.sources, &keyspaces, Damage::default())?;
         while let Some(entry) = records.next()? {
-            if !self.is_selected(&entry) || survey.unusable.contains(&(entry.keyspace, entry.key.clone())) {
+            if !self.is_selected(&entry) || survey.excludes(&entry) {
                 continue;
             }
             match self.prepare(&entry) {
@@ -121,7 +121,11 @@ impl Loader<'_> {
         check_no_new_damage(&survey.damage, records)
     }
 
-    async fn drain(&self, writes: &mut Writes<String>, written: &mut Written) -> Result<(), Error> {
+    pub(super) async fn drain(
+        &self,
+        writes: &mut Writes<String>,
+        written: &mut Written,
+    ) -> Result<(), Error> {
         while let Some(Finished { label, result, .. }) = writes.next().await {
             self.count(label, result.map_err(Failure::Cluster), written)?;
         }

@@ -6,7 +6,7 @@ use quorate_types::KeyspaceId;
 
 use super::keys::Prepared;
 use super::{Loader, serial};
-use crate::bulk::{Need, Stopped, Transactions, entry_of};
+use crate::bulk::{Failure, Need, Stopped, Transactions, entry_of};
 use crate::clock::wall_ms;
 use crate::damage::Damage;
 use crate::error::{Damaged, Error, Refused, Unavailable};
@@ -24,12 +24,22 @@ pub(crate) struct Survey {
     /// The keys whose values were lost before the backup was made.
     pub(crate) lost: Examples,
     /// The large values that can't be restored. Unlike with other keys, their records do not show that.
-    pub(crate) unusable: BTreeSet<(KeyspaceId, bytes::Bytes)>,
+    unusable: BTreeSet<(KeyspaceId, bytes::Bytes)>,
+    /// The keys that are written before their new keyspace becomes serial.
+    pub(crate) before_conversion: BTreeSet<(KeyspaceId, bytes::Bytes)>,
     refused: Examples,
     unreadable: Examples,
     /// The keyspaces that have a record which can't be copied as it is.
     not_whole: BTreeSet<KeyspaceId>,
     need: Need,
+}
+
+impl Survey {
+    /// Whether `entry` must be left out when the other keys of its keyspace are written.
+    pub(super) fn excludes(&self, entry: &Entry) -> bool {
+        let id = (entry.keyspace, entry.key.clone());
+        self.unusable.contains(&id) || self.before_conversion.contains(&id)
+    }
 }
 
 impl Loader<'_> {
@@ -84,21 +94,26 @@ impl Loader<'_> {
         }
         let Some(prepared) = self.prepare(entry) else { return Ok(()) };
         survey.selected += 1;
-        let mut add =
-            |bytes| capacity.add(&mut survey.need, &self.target.specs[&entry.keyspace], &entry.key, bytes);
-        match prepared {
-            Prepared::Refused(why) => survey.refused.add(format!("{} ({why})", name())),
-            Prepared::Small(small) => add(small.bytes()),
+        let size = match prepared {
+            Prepared::Refused(why) => Err(Stopped::Write(Failure::Rejected(why))),
+            Prepared::Small(small) => Ok(small.bytes()),
             Prepared::Large(value) => {
                 let rehearsal = Transactions::rehearsal(capacity.value_bytes_max());
                 let uploaded = self.upload(entry, &value, pages, rehearsal).await?;
                 survey.unusable.extend(uploaded.is_err().then(|| (entry.keyspace, entry.key.clone())));
-                match uploaded {
-                    Ok((_, bytes)) => add(bytes),
-                    Err(Stopped::Read(_)) => survey.unreadable.add(name()),
-                    Err(Stopped::Write(why)) => survey.refused.add(format!("{} ({why})", name())),
-                }
+                uploaded.map(|(_, bytes)| bytes)
             }
+        };
+        let mut add =
+            |bytes| capacity.add(&mut survey.need, &self.target.specs[&entry.keyspace], &entry.key, bytes);
+        match size {
+            Ok(bytes) => add(bytes),
+            Err(Stopped::Read(_)) => survey.unreadable.add(name()),
+            Err(Stopped::Write(_)) if self.fits_before_conversion(entry) => {
+                add(entry.record.value.as_ref().map_or(0, bytes::Bytes::len));
+                survey.before_conversion.insert((entry.keyspace, entry.key.clone()));
+            }
+            Err(Stopped::Write(why)) => survey.refused.add(format!("{} ({why})", name())),
         }
         Ok(())
     }

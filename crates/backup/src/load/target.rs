@@ -19,8 +19,8 @@ use crate::warning::Warning;
 
 /// The cluster that a backup is written into.
 pub(crate) struct Target {
-    /// The changes that create the keyspaces which it lacks.
-    pub(crate) creations: Vec<ClusterChange>,
+    /// The settings of the keyspaces that it lacks, by their ids in the backup.
+    pub(crate) creations: BTreeMap<KeyspaceId, KeyspaceEdit>,
     /// For each keyspace of the backup, the one that gets its keys.
     pub(crate) specs: BTreeMap<KeyspaceId, KeyspaceSpec>,
     /// The serial keyspaces of the backup that are copied as a whole.
@@ -49,7 +49,7 @@ impl Target {
         }
         let report = client.topology(&options(args)).await?.value;
         let mut target = Target {
-            creations: Vec::new(),
+            creations: BTreeMap::new(),
             specs: BTreeMap::new(),
             copied: BTreeSet::new(),
             warnings: Vec::new(),
@@ -69,7 +69,7 @@ impl Target {
                 target.problems.extend(target.check_existing(client, ours, &theirs, args).await.err());
             } else {
                 match creation(client, &mut theirs, &report.topology.members, args).await {
-                    Ok(change) => target.creations.push(change),
+                    Ok(edit) => target.creations.extend([(ours.id, edit)]),
                     Err(problem) => target.problems.push(problem),
                 }
                 target.warnings.extend(fewer_copies(&theirs, existing()));
@@ -138,26 +138,26 @@ fn fewer_copies<'a>(new: &KeyspaceSpec, others: impl Iterator<Item = &'a Keyspac
     })
 }
 
-/// The change that creates a keyspace like `spec` in a cluster of `members`. If these are in one data centre, the keyspace gets
+/// The settings that create a keyspace like `spec` in a cluster of `members`. If these are in one data centre, the keyspace gets
 /// as many copies as it had in its largest one, and `spec` gets that `n`.
 async fn creation(
     client: &Client,
     spec: &mut KeyspaceSpec,
     members: &[TopologyMember],
     args: &LoadOptions,
-) -> Result<ClusterChange, Error> {
+) -> Result<KeyspaceEdit, Error> {
     let mut edit = KeyspaceEdit::creating(spec);
     if members.iter().all(|member| member.datacenter == members[0].datacenter) {
         edit.settings.n = spec.copies().iter().map(|(_, copies)| copies.min(members.len())).max();
         (edit.copies, edit.home) = (Copies::default(), None);
         spec.policy.n = edit.settings.n.unwrap_or(spec.policy.n);
     }
-    let change = ClusterChange::CreateKeyspace { name: spec.name.clone(), edit };
+    let change = ClusterChange::CreateKeyspace { name: spec.name.clone(), edit: edit.clone() };
     client
-        .dry_run_cluster(change.clone(), &options(args))
+        .dry_run_cluster(change, &options(args))
         .await
         .map_err(|cause| Error::CreateKeyspace { name: spec.name.clone(), cause: Arc::new(cause) })?;
-    Ok(change)
+    Ok(edit)
 }
 
 /// Refuses a keyspace of the cluster that would lose what the backup has.
