@@ -1,9 +1,10 @@
-//! The wall clocks of all replicas are an hour ahead, as after a start with a wrong time, and are set right.
+//! The wall clocks of all replicas are an hour ahead, as after a start with a wrong time, and are set right. Or they differ a little.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use quorate_test_support::cluster::{Cluster, Spec};
+use quorate_test_support::connection::Connection;
 use quorate_types::Level;
 
 /// Shifts the wall clock of the process by the seconds in the file `$CLOCK_SHIFT`.
@@ -29,9 +30,9 @@ struct Clocks {
 }
 
 impl Clocks {
-    /// Four replicas with clocks that can be shifted. The library is linked by `cc`, as every program of rustc is here.
-    fn prepare() -> Clocks {
-        let mut cluster = Cluster::prepare(&Spec::default());
+    /// Replicas with clocks that can be shifted. The library is linked by `cc`, as every program of rustc is here.
+    fn prepare(spec: &Spec) -> Clocks {
+        let mut cluster = Cluster::prepare(spec);
         let (source, library) = (cluster.folder().join("shim.c"), cluster.folder().join("shim.so"));
         std::fs::write(&source, SHIM).expect("shim.c written");
         let compiled =
@@ -76,7 +77,7 @@ fn shift_file(cluster: &Cluster, k: usize) -> PathBuf {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: LD_PRELOAD")]
 fn after_an_hour_ahead_and_set_right_each_acknowledged_write_is_read_over_restarts_too() {
-    let mut clocks = Clocks::prepare();
+    let mut clocks = Clocks::prepare(&Spec::default());
     clocks.shift(3_600);
     clocks.cluster.start_all();
     clocks.write_and_read("ahead");
@@ -89,4 +90,57 @@ fn after_an_hour_ahead_and_set_right_each_acknowledged_write_is_read_over_restar
     clocks.cluster.kill_all();
     clocks.cluster.start_all();
     clocks.write_and_read("restarted");
+}
+
+/// Nodes whose clocks are ahead by these seconds, and a Redis client of each.
+fn with_shifts(seconds: &[u32], keyspace: &'static str) -> (Clocks, Vec<Connection>) {
+    let (nodes, more) = (seconds.len(), "[limits]\nrequest_deadline = \"30s\"\n");
+    let mut clocks = Clocks::prepare(&Spec { nodes, n: nodes, keyspace, more, ..Spec::default() });
+    let cluster = &mut clocks.cluster;
+    for (k, seconds) in (1..).zip(seconds) {
+        std::fs::write(shift_file(cluster, k), seconds.to_string()).expect("shift written");
+        let id = format!("id = \"n{k}\"\n");
+        cluster.edit_config(|text| {
+            text.replace(&id, &format!("{id}resp_addr = \"{}\"\n", cluster.listener(k, 7379)))
+        });
+    }
+    cluster.start_all();
+    cluster.await_members(&(1..=nodes).collect::<Vec<_>>());
+    let clients = (1..=nodes).map(|k| Connection::to(&cluster.listener(k, 7379), None)).collect();
+    (clocks, clients)
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: LD_PRELOAD")]
+fn each_script_sees_a_later_microsecond_than_the_last_also_when_the_clocks_go_back() {
+    const IS_LATER: &str = "EVAL \"local t = redis.call('TIME') local now = t[1] * 1e6 + t[2] \
+        return now > tonumber(redis.call('GETSET', KEYS[1], string.format('%d', now)) or 0)\" 1 k\r\n";
+    for (seconds, keyspace) in [(&[2][..], ""), (&[2, 0], ""), (&[2, 0], "serial = true\n")] {
+        let (clocks, mut clients) = with_shifts(seconds, keyspace);
+        for _ in 0..4 {
+            for client in &mut clients {
+                client.send(IS_LATER.repeat(20).as_bytes()).unwrap();
+            }
+            for client in &mut clients {
+                assert_eq!([(); 20].map(|()| client.line().unwrap()), [":1"; 20], "{seconds:?} {keyspace}");
+            }
+            clocks.shift(0);
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: LD_PRELOAD")]
+fn the_scans_of_a_serial_keyspace_agree_with_its_reads_on_an_expiry() {
+    let (clocks, mut clients) = with_shifts(&[0, 3], "serial = true\n");
+    assert_eq!(clients[0].redis("SET k v PX 1000").unwrap(), "+OK");
+    clocks.cluster.await_that("the key has expired", || {
+        let mut has_expired = true;
+        for client in &mut clients {
+            let counts = ["EXISTS k", "DBSIZE", "EXISTS k"].map(|command| client.redis(command).unwrap());
+            assert!(counts.iter().rev().is_sorted(), "{counts:?}");
+            has_expired &= counts[0] == ":0";
+        }
+        has_expired
+    });
 }

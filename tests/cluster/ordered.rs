@@ -162,3 +162,36 @@ fn a_cursor_keeps_its_order_when_the_option_changes_and_an_error_names_the_comma
         assert!(scan(&cluster, &format!("{query}&cursor={}", cursor.unwrap())).unwrap_err().contains(ADVICE));
     }
 }
+
+#[test]
+fn a_range_refuses_the_cursor_of_another_one_and_takes_those_of_release_0_5() {
+    let cluster = start(&Spec { nodes: 1, n: 1, keyspace: "ordered = true\n", ..Spec::default() });
+    cluster.await_that("the index is built", || over_http(&cluster, "from=").is_ok());
+    for (scan, after_a_2) in SCANS.into_iter().zip(["key:613a32", "__8BYToy"]) {
+        for (first, second, error) in [
+            ("prefix=a:", "prefix=a:&reverse=true", "other direction"),
+            ("prefix=a:&reverse=true", "prefix=a:", "other direction"),
+            ("prefix=a:", "prefix=b", "another range"),
+            ("from=a:2", "to=a:1", "another range"),
+        ] {
+            let cursor = scan(&cluster, &format!("limit=1&{first}")).unwrap().1.unwrap();
+            assert!(
+                scan(&cluster, &format!("{second}&cursor={cursor}")).unwrap_err().contains(error),
+                "{second}"
+            );
+        }
+        let rest = |query| scan(&cluster, &format!("{query}&cursor={after_a_2}")).unwrap().0;
+        assert_eq!(rest("prefix=a:"), ["a:3"]);
+        assert_eq!(rest("prefix=a:&reverse=true"), ["a:10", "a:1"]);
+    }
+    assert_eq!(
+        request(&cluster.at(HTTP), "POST /api/v1/delete-prefix?prefix=a:1&confirm=a:1&cursor=__8BYToy").0,
+        400
+    );
+    assert!(
+        Connection::to(&cluster.at(REDIS), None)
+            .redis("KV.SCAN a: AFTER b")
+            .unwrap()
+            .contains("another range")
+    );
+}

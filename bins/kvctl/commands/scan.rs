@@ -23,13 +23,21 @@ use crate::output::text::{Names, bytes, json_bytes, json_value, plain_value, raw
 /// `-o json` is one object. It is written entry by entry, so that `--all` needs no more memory than a page.
 const JSON_START: &str = "{\n  \"entries\": [";
 /// What a cursor has in place of a partition if its scan is in the order of keys.
+const ASCENDING: &str = "asc";
+const DESCENDING: &str = "desc";
+/// The same in release 0.5.0, for both directions.
 const IN_ORDER: &str = "key";
 
 /// Lists what `args` asks for.
 pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> Ended {
     let options = session.options(&args.request, args.request.read_level())?;
-    let from = args.cursor.as_deref().map(read_cursor).transpose()?;
-    let order = order(args, from.as_ref())?;
+    let (from, direction) = args.cursor.as_deref().map(read_cursor).transpose()?.unzip();
+    let order = order(args)?;
+    if let Some(Cursor { partition, after }) = from.clone() {
+        order
+            .check_cursor(&args.prefix.0, &(partition, after), direction.flatten())
+            .map_err(|why| rejected(&why.to_string()))?;
+    }
     let request = RequestInfo { verb: "scan", key: None, level: args.request.read_level() };
     let has_siblings = !args.keys_only && session.call(request, session.has_siblings(&args.request)).await?;
     let page_limit = if args.all { 1000 } else { args.limit.clamp(1, 1000) as u32 };
@@ -63,21 +71,19 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
     Ok(Exit::Ok)
 }
 
-/// The order that `args` ask for, if it can continue at `cursor`.
-fn order(args: &Scan, cursor: Option<&Cursor>) -> Result<ScanOrder, Answer> {
+fn direction(args: &Scan) -> Direction {
+    if args.reverse { Direction::Descending } else { Direction::Ascending }
+}
+
+/// The order that `args` ask for.
+fn order(args: &Scan) -> Result<ScanOrder, Answer> {
     if args.from.is_none() && args.to.is_none() && !args.reverse {
         return Ok(ScanOrder::KeysIfOrdered);
     }
     let [from, to] = [&args.from, &args.to].map(|bound| bound.as_ref().map_or(&[][..], |key| &key.0));
-    let direction = if args.reverse { Direction::Descending } else { Direction::Ascending };
-    let order =
-        ScanOrder::Keys(keys_between(from, to, direction).map_err(|swapped| rejected(&swapped.to_string()))?);
-    if cursor.is_some_and(|cursor| !order.can_continue_in(cursor.partition)) {
-        return Err(rejected(
-            "the cursor is of a scan without order; leave out --from, --to and --reverse, or --cursor",
-        ));
-    }
-    Ok(order)
+    keys_between(from, to, direction(args))
+        .map(ScanOrder::Keys)
+        .map_err(|swapped| rejected(&swapped.to_string()))
 }
 
 /// What has been listed, and where to go on.
@@ -182,8 +188,8 @@ impl<'a> Listing<'a> {
     fn end(&self, screen: &mut Screen<'_>) -> io::Result<()> {
         if screen.format == Format::Json {
             write!(screen.out, "{}],", if self.listed == 0 { JSON_START } else { "\n  " })?;
-            let rest =
-                json!({ "schema": SCHEMA, "verb": "scan", "cursor": self.next.as_ref().map(write_cursor) });
+            let cursor = self.next.as_ref().map(|next| write_cursor(next, direction(self.args)));
+            let rest = json!({ "schema": SCHEMA, "verb": "scan", "cursor": cursor });
             writeln!(screen.out, "{}", format!("{rest:#}").trim_start_matches('{'))?;
         }
         screen.out.flush()
@@ -194,7 +200,11 @@ impl<'a> Listing<'a> {
             if self.is_cut { "kvctl: long values are cut; `kvctl get KEY` prints all of one\n" } else { "" };
         match &self.next {
             Some(next) if next.partition != ALL_PARTITIONS || next.after.is_some() => {
-                format!("{cut}kvctl: {} listed; continue with --cursor {}\n", self.listed, write_cursor(next))
+                format!(
+                    "{cut}kvctl: {} listed; continue with --cursor {}\n",
+                    self.listed,
+                    write_cursor(next, direction(self.args))
+                )
             }
             _ => cut.to_owned(),
         }
@@ -214,30 +224,38 @@ fn entry_line(key: &[u8], value: &[u8], terminal: Terminal) -> (String, bool) {
     (format!("{key}  {}{size}", begin(&text, room.saturating_sub(size.len()))), true)
 }
 
-/// `PARTITION` or `PARTITION:KEY IN HEX`, where the partition can be [`IN_ORDER`].
-fn write_cursor(cursor: &Cursor) -> String {
+/// `PARTITION` or `PARTITION:KEY IN HEX`, where the partition can be [`ASCENDING`] or [`DESCENDING`].
+fn write_cursor(cursor: &Cursor, direction: Direction) -> String {
     let key = cursor.after.as_ref().map_or_else(String::new, |key| {
         let digits = key.iter().flat_map(|byte| [byte >> 4, byte & 15]);
         let hex: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
         format!(":{hex}")
     });
-    if cursor.partition == ALL_PARTITIONS {
-        format!("{IN_ORDER}{key}")
-    } else {
-        format!("{}{key}", cursor.partition)
+    match (cursor.partition, direction) {
+        (ALL_PARTITIONS, Direction::Ascending) => format!("{ASCENDING}{key}"),
+        (ALL_PARTITIONS, Direction::Descending) => format!("{DESCENDING}{key}"),
+        (partition, _) => format!("{partition}{key}"),
     }
 }
 
-fn read_cursor(text: &str) -> Result<Cursor, Answer> {
+fn read_cursor(text: &str) -> Result<(Cursor, Option<Direction>), Answer> {
     let (partition, key) =
         text.split_once(':').map_or((text, None), |(partition, key)| (partition, Some(key)));
+    let direction = match partition {
+        ASCENDING => Some(Direction::Ascending),
+        DESCENDING => Some(Direction::Descending),
+        _ => None,
+    };
     let partition = match partition {
-        IN_ORDER => Some(ALL_PARTITIONS.0),
+        ASCENDING | DESCENDING | IN_ORDER => Some(ALL_PARTITIONS.0),
         number => number.parse::<u16>().ok().filter(|number| usize::from(*number) < PARTITIONS),
     };
     let key = key.map(|hex| key::from_hex(hex).ok_or(())).transpose();
     if let (Some(partition), Ok(key)) = (partition, key) {
-        return Ok(Cursor { partition: PartitionId(partition), after: key.map(bytes::Bytes::from) });
+        return Ok((
+            Cursor { partition: PartitionId(partition), after: key.map(bytes::Bytes::from) },
+            direction,
+        ));
     }
     let note = format!("error: {text:?} is not a cursor; use one that an earlier scan printed\n");
     let fields =
@@ -255,7 +273,7 @@ mod tests {
         #[test]
         fn a_cursor_is_read_back_as_it_was_written(partition in prop_oneof![0u16..4096, Just(ALL_PARTITIONS.0)], key in proptest::option::of(proptest::collection::vec(any::<u8>(), 1..9))) {
             let cursor = Cursor { partition: PartitionId(partition), after: key.map(bytes::Bytes::from) };
-            prop_assert_eq!(read_cursor(&write_cursor(&cursor)).unwrap(), cursor);
+            prop_assert_eq!(read_cursor(&write_cursor(&cursor, Direction::Descending)).unwrap().0, cursor);
         }
 
         #[test]

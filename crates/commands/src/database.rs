@@ -73,6 +73,8 @@ pub struct Finished {
     pub is_too_large: bool,
     /// The latest expiry of a key that it has seen expired, in milliseconds since 1970, or 0.
     pub expired_ms: u64,
+    /// What the next request may get from `TIME`, in microseconds since 1970.
+    pub time_us: u64,
     /// The notifications that must follow its commit.
     pub events: Vec<KeyEvent>,
     /// Whether it has written records of a backup, whose expiries `due` does not list.
@@ -261,6 +263,11 @@ impl Database {
         if !self.may_grow && !self.has_drained {
             self.has_drained = names.any(|name| self.keys.get(name).is_some_and(|key| key.is_written));
         }
+    }
+
+    /// Sets what the next instruction gets from `TIME`, in microseconds since 1970.
+    pub fn set_time(&mut self, time_us: u64) {
+        self.keyless.time_us = time_us;
     }
 
     pub(crate) fn keyless(&self) -> &KeyState {

@@ -35,6 +35,11 @@ pub trait Interpreter: Debug + Send {
         host.run_command(args)
     }
 
+    /// The wall clock in microseconds since 1970, or 0 if it has none.
+    fn wall_us(&self) -> u64 {
+        0
+    }
+
     /// Whether `PUBLISH` in a script or transaction returns 0, as it did up to release 0.4.0.
     fn publish_returns_0(&self) -> bool {
         false
@@ -61,6 +66,8 @@ pub struct Host<'a> {
     scope: Scope<'a>,
     /// Whether the current script was called by `EVAL_RO` or `EVALSHA_RO`.
     is_read_only: bool,
+    /// Whether the current instruction has called `TIME`.
+    has_read_time: bool,
     publications: Vec<Publication>,
     published_bytes: usize,
 }
@@ -81,6 +88,7 @@ impl<'a> Host<'a> {
             program,
             scope,
             is_read_only: false,
+            has_read_time: false,
             publications: Vec::new(),
             published_bytes: 0,
         }
@@ -261,11 +269,28 @@ impl<'a> Host<'a> {
         self.publications
     }
 
-    fn time(&self, args: &Args<'_>) -> Result<Reply, Error> {
+    /// Gives the next instruction a later time, if this one has read it.
+    pub(crate) fn end_instruction(&mut self) {
+        if std::mem::take(&mut self.has_read_time) {
+            let next_us = self.time_us() + 1;
+            match &mut self.scope {
+                Scope::One(_, state) => state.time_us = next_us,
+                Scope::All(database) => database.set_time(next_us),
+            }
+        }
+    }
+
+    fn time_us(&self) -> u64 {
+        let KeyState { time_us, wall_ms, .. } = *self.state();
+        if time_us == 0 { wall_ms * 1_000 } else { time_us }
+    }
+
+    fn time(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 1 {
             return Err(wrong_arity("time"));
         }
-        let seconds_and_micros = [self.state().wall_ms / 1_000, self.state().wall_ms % 1_000 * 1_000];
+        self.has_read_time = true;
+        let seconds_and_micros = [self.time_us() / 1_000_000, self.time_us() % 1_000_000];
         Ok(Reply::Array(seconds_and_micros.map(|number| Reply::Bulk(number.to_string().into())).into()))
     }
 

@@ -61,6 +61,7 @@ mod streams;
 mod strings;
 mod subsequence;
 mod table;
+pub mod time;
 mod tree;
 mod usage;
 pub mod used_keys;

@@ -70,6 +70,11 @@ impl Environment {
         Mono(self.busy_until.0.saturating_sub(BURST.as_nanos() as u64))
     }
 
+    /// The current microsecond within `wall_ms`, the millisecond by which the programs judge expiries.
+    pub fn wall_us(&self, wall_ms: u64) -> u64 {
+        self.interpreter.as_ref().map_or(0, |it| it.wall_us()).clamp(wall_ms * 1_000, wall_ms * 1_000 + 999)
+    }
+
     /// The time that programs have used so far.
     pub fn time_used(&self) -> Duration {
         self.time_used
@@ -174,6 +179,7 @@ fn run_instructions(
                 .run_script(script, environment.interpreter.as_deref_mut().ok_or(NO_INTERPRETER)?)
                 .or_else(Error::catch)?,
         };
+        host.end_instruction();
         let bytes = reply.bytes();
         if let Some(database) = host.database() {
             // Its program is aborted beyond the limit, so no reply is omitted.

@@ -37,6 +37,8 @@ pub struct KeyState {
     pub is_written: bool,
     /// The current time, which does not advance while commands run.
     pub wall_ms: u64,
+    /// What the next instruction gets from `TIME`, in microseconds since 1970; 0 stands for `wall_ms`.
+    pub time_us: u64,
     /// The size of the largest value that may be written.
     pub value_bytes_max: u32,
     /// Whether a value was refused for its size, which aborts the program.

@@ -1,6 +1,6 @@
 //! A request that needs a round, and all the ways in which one comes about.
 
-use quorate_commands::is_unconditional;
+use quorate_commands::{is_unconditional, time};
 use quorate_types::{Consistency, Mono, Record, Timestamp, TruncationMark, Version};
 use quorate_wire::{Command, Condition, ExpiryRequest, Program, SENT_ONCE};
 
@@ -64,6 +64,15 @@ pub(crate) struct SentPut {
     pub(crate) write: Option<WriteHandle>,
 }
 
+/// A version that is so many microseconds after `base`.
+#[inline]
+pub(crate) fn later_by(base: Version, us: u64) -> Version {
+    if us == 0 {
+        return base;
+    }
+    base.max(Version { timestamp: Timestamp::from_wall_us(base.timestamp.wall_us() + us), ..base })
+}
+
 impl ClientChange {
     /// A client's commands. `id` is that of an earlier attempt, or [`SENT_ONCE`].
     #[inline]
@@ -90,6 +99,17 @@ impl ClientChange {
     #[inline]
     pub fn above(&self) -> Option<Version> {
         (self.after > Timestamp(0)).then(|| TruncationMark(self.after).version())
+    }
+
+    /// What its ballot must exceed if it builds directly on the version `base`.
+    #[inline]
+    pub fn above_base(&self, base: Version) -> Option<Version> {
+        Some(later_by(base, self.time_readings_max())).max(self.above())
+    }
+
+    #[inline]
+    pub(crate) fn time_readings_max(&self) -> u64 {
+        self.program().map_or(0, time::readings_max)
     }
 
     /// A client's program. It comes from a Redis connection, so it is never sent again.

@@ -45,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) behind: BTreeMap<NodeId, Mono>,
     /// The truncation mark of each keyspace, as far as known.
     pub(crate) truncated: BTreeMap<KeyspaceId, TruncationMark>,
+    /// For each serial keyspace, the time of its runner when that last admitted a page.
+    pub(crate) runner_times: BTreeMap<KeyspaceId, Option<u64>>,
     pub(crate) caches: Caches,
     /// Empty between the calls of the coordinator.
     pub(crate) handovers: VecDeque<Handover>,

@@ -113,6 +113,7 @@ impl Coordinator {
             latencies: Latencies::default(),
             behind: BTreeMap::new(),
             truncated: BTreeMap::new(),
+            runner_times: BTreeMap::new(),
             handovers: VecDeque::new(),
             programs: Environment::default(),
             disk_takes: DiskTakes::AllValues,
@@ -462,6 +463,11 @@ impl Coordinator {
     pub fn on_truncated(&mut self, keyspace: KeyspaceId, mark: TruncationMark) {
         let known = self.shared.truncated.entry(keyspace).or_insert(mark);
         *known = mark.max(*known);
+    }
+
+    /// Sets the time by which the scans of clients judge expiries in a serial keyspace. An older runner reports none.
+    pub fn set_runner_time(&mut self, keyspace: KeyspaceId, wall_ms: Option<u64>) {
+        self.shared.runner_times.insert(keyspace, wall_ms);
     }
 
     /// The hits and misses among the reads of a cache that it has answered.

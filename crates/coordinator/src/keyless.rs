@@ -56,6 +56,7 @@ impl KeylessPrograms {
         } else {
             let value_bytes_max = context.shared.config.value_bytes_max;
             let mut state = KeyState { wall_ms: now.wall_ms, value_bytes_max, seed, ..KeyState::default() };
+            state.time_us = environment.wall_us(now.wall_ms);
             let output = run_program(program, None, &mut state, environment);
             let executed = Executed { output, is_written: false, version: None };
             context.answer(owner, ResponseBody::Executed(Box::new(executed)), None);

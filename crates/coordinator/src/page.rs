@@ -49,6 +49,15 @@ pub(crate) struct PageTask {
     check_at: Mono,
 }
 
+/// The time by which a page judges expiries. In a serial keyspace, a client's page has just waited for the runner, whose clock
+/// also decides for `GET`.
+pub(crate) fn expiry_time_ms(context: &Context, keyspace: KeyspaceId, owner: Owner) -> u64 {
+    match (context.shared.runner_times.get(&keyspace), owner) {
+        (Some(&Some(wall_ms)), Owner::Client(_)) if is_serial(context, keyspace) => wall_ms,
+        _ => context.now.wall_ms,
+    }
+}
+
 /// All page reads in flight.
 pub(crate) type Pages = Slab<PageTask>;
 
@@ -376,7 +385,7 @@ impl PageTask {
         let bounds = Bounds {
             entries_max: self.ask.limit as usize,
             bytes_max: u64::from(self.ask.bytes_max),
-            wall_ms: context.now.wall_ms,
+            wall_ms: expiry_time_ms(context, self.ask.keyspace, self.owner),
             mark: context.shared.truncated.get(&self.ask.keyspace).copied(),
             is_serial: is_serial(context, self.ask.keyspace),
             content: self.content,

@@ -33,7 +33,7 @@ use crate::head::Owner;
 use crate::latency::SILENT_AFTER_MIN;
 use crate::load::Charge;
 use crate::page::merge::{Bounds, entry_bytes};
-use crate::page::{count_outcome, decline_page, is_serial, plan_page};
+use crate::page::{count_outcome, decline_page, expiry_time_ms, is_serial, plan_page};
 use crate::plan::{Operation, Plan, PlanRequest};
 use crate::quorum::Quorum;
 use crate::request::{Liveness, PageReply};
@@ -277,7 +277,7 @@ impl Ranges {
         let bounds = Bounds {
             entries_max: page.limit as usize,
             bytes_max: u64::from(context.shared.config.page_bytes_max),
-            wall_ms: context.now.wall_ms,
+            wall_ms: expiry_time_ms(context, page.keyspace, request.owner),
             mark: marks.fold(context.shared.truncated.get(&page.keyspace).copied(), Ord::max),
             is_serial: is_serial(context, page.keyspace),
             content: page.content,

@@ -20,7 +20,7 @@ use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::scan::{Cursor, TIME_MAX, default_order};
+use crate::scan::{Cursor, TIME_MAX, default_order, position};
 use crate::{body, outcome, reply};
 
 pub(crate) async fn delete_prefix(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
@@ -57,8 +57,7 @@ fn query(frontend: &Frontend, params: &Params) -> Result<DeletionQuery, Problem>
     query.order = default_order(frontend, keyspace);
     (query.read, query.write) = (params.level()?, params.level()?);
     (query.rate, query.is_dry_run) = (params.parsed("rate")?, params.flag("dry-run")?);
-    let from = params.bytes("cursor").map(Cursor::from_text).transpose()?;
-    query.from = from.map(|Cursor { partition, after }| (partition, after));
+    query.from = position(params, &query.order)?;
     // Leaves most of `requests_max` to other clients.
     query.in_flight_max = query.in_flight_max.min(frontend.limits.requests.max().div_ceil(4));
     if !query.is_dry_run && params.bytes("confirm") != Some(prefix) {

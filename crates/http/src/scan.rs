@@ -6,6 +6,8 @@
 //!   has the cursor to continue with;
 //! - a scan that continues from cursors, at any node, returns each record once that exists all the time.
 
+mod direction;
+
 use std::time::Duration;
 
 use axum::extract::{Request, State};
@@ -17,7 +19,9 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use quorate_types::internal::Direction;
 use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, Record};
-use quorate_wire::internal::{ALL_PARTITIONS, RequestBody, ResponseBody, ScanOrder, keys_between};
+use quorate_wire::internal::{
+    ALL_PARTITIONS, RequestBody, ResponseBody, ScanOrder, ScanPosition, keys_between,
+};
 use quorate_wire::{KeyspaceSpec, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner};
 use serde::Serialize;
 use serde_json::json;
@@ -52,6 +56,7 @@ pub(crate) struct Cursor {
 struct Scan<'a> {
     frontend: &'a Frontend,
     scanner: Scanner<Problem>,
+    direction: Direction,
     deadline_ms: u32,
     left: u64,
     lines: Vec<u8>,
@@ -102,6 +107,12 @@ async fn records(frontend: &Frontend, request: Request) -> Result<(Vec<u8>, Opti
         let next = scan.page().await?;
         let enough = scan.left == 0 || scan.lines.len() >= ANSWER_BYTES_MAX || began.elapsed() >= TIME_MAX;
         if next.is_none() || enough {
+            // An older node would skip a key that lies between the real one and the marked one.
+            let next = if frontend.node.has_older_cursors() {
+                next
+            } else {
+                next.map(|it| it.marked(scan.direction))
+            };
             return Ok((scan.lines, next.as_ref().map(Cursor::to_text)));
         }
     }
@@ -134,27 +145,36 @@ fn requested_order(params: &Params) -> Result<Option<ScanOrder>, Problem> {
     }
 }
 
+/// Where the cursor in `params` continues, if there is one. It must be that of the same scan.
+pub(crate) fn position(params: &Params, order: &ScanOrder) -> Result<Option<ScanPosition>, Problem> {
+    let Some(text) = params.bytes("cursor") else { return Ok(None) };
+    let Cursor { partition, after } = Cursor::from_text(text)?;
+    let (key, direction) =
+        after.as_deref().filter(|_| partition == ALL_PARTITIONS).and_then(direction::unmark).unzip();
+    let position = (partition, key.map(Bytes::from).or(after));
+    order
+        .check_cursor(params.bytes("prefix").unwrap_or_default(), &position, direction)
+        .map_err(|why| Problem::bad("bad-cursor", why.to_string()))?;
+    Ok(Some(position))
+}
+
 impl<'a> Scan<'a> {
     fn new(frontend: &'a Frontend, params: &Params) -> Result<Scan<'a>, Problem> {
         let limit = params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
         if !(1..=LIMIT_MAX).contains(&limit) {
             return Err(params::bad("limit", &format!("{limit} must be from 1 to {LIMIT_MAX}")));
         }
-        let cursor = params.bytes("cursor").map(Cursor::from_text).transpose()?;
         let mut query =
             ScanQuery::new(params.keyspace(frontend)?, level(params)?, limit.min(PAGE_LIMIT) as u32);
         query.prefix = Bytes::copy_from_slice(params.bytes("prefix").unwrap_or_default());
         query.content = if params.flag("keys-only")? { ScanContent::Keys } else { ScanContent::Records };
         query.pages_ahead = limit.div_ceil(PAGE_LIMIT) as usize;
         let order = requested_order(params)?.unwrap_or_else(|| default_order(frontend, query.keyspace));
-        if cursor.as_ref().is_some_and(|cursor| !order.can_continue_in(cursor.partition)) {
-            let detail =
-                "the cursor is of a scan without order: leave out from, to and reverse, or start without it";
-            return Err(Problem::bad("bad-cursor", detail));
-        }
+        let from = position(params, &order)?;
         Ok(Scan {
             frontend,
-            scanner: Scanner::resume(query, order, cursor.map(|cursor| (cursor.partition, cursor.after))),
+            direction: order.direction(),
+            scanner: Scanner::resume(query, order, from),
             deadline_ms: params.deadline_ms()?,
             left: limit,
             lines: Vec::new(),
@@ -256,6 +276,12 @@ pub(crate) fn ndjson(lines: Vec<u8>) -> Response {
 }
 
 impl Cursor {
+    fn marked(self, direction: Direction) -> Cursor {
+        let key = self.after.as_ref().filter(|_| self.partition == ALL_PARTITIONS);
+        let marked = key.and_then(|key| direction::mark(key, direction));
+        Cursor { after: marked.map(Bytes::from).or(self.after), ..self }
+    }
+
     /// Opaque text: 2 bytes partition, then byte 1 and the key if there is one.
     pub(crate) fn to_text(&self) -> String {
         let mut bytes = self.partition.0.to_be_bytes().to_vec();

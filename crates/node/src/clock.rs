@@ -26,8 +26,6 @@ use quorate_types::{ClockSkew, FutureStamps, Generation, Hlc, HlcExhausted, Mono
 
 use crate::config::ClockConfig;
 
-/// A thousand of these fit below the counter's highest bit, which marks [`FutureStamps`].
-const COUNTER_PER_US: u16 = 32;
 /// A clock jumps if it follows a timestamp that is further ahead than this. It is far above [`SKIP_MS`], so that the skip of
 /// one node does not make the next one jump.
 const JUMP_MS: u64 = 32;
@@ -90,9 +88,8 @@ impl Clock {
     ///
     /// The counter begins at the fraction of the millisecond, because writes can follow each other faster than that.
     pub(crate) fn follow_clock(&mut self, now: Now, wall_us: u64) {
-        let counter = (wall_us % 1_000) as u16 * COUNTER_PER_US;
         // An error means that it is too far ahead, and not followed.
-        let _ = self.hlc.observe(Timestamp::from_parts(wall_us / 1_000, counter), now.wall_ms);
+        let _ = self.hlc.observe(Timestamp::from_wall_us(wall_us), now.wall_ms);
     }
 
     /// Issues a timestamp above a version that the clock must not follow; `None`: there is no larger one.

@@ -200,13 +200,15 @@ impl Serial {
         replica: &mut LocalReplica,
         requests: &mut Requests,
         ticket: Ticket,
-        result: WorkResult,
+        mut result: WorkResult,
     ) {
         let Ticket { keyspace, origin, form, target, .. } = ticket;
         cx.record_if_slow(origin, None, || Some((keyspace, target?, WaitedFor::Runner)));
         self.unanswered = self.unanswered.checked_sub(1).expect("each request is counted");
+        let runner_ms = result.take_time();
         match (form, result) {
             (Form::Page(mut request, deadline), WorkResult::Settled { flushed, .. }) => {
+                requests.set_runner_time(keyspace, runner_ms);
                 if flushed > Timestamp(0) {
                     requests.hide_flushed(keyspace, TruncationMark(flushed));
                 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_commands::{Args, Error, SCAN_COUNT_MAX, SYNTAX_ERROR, err};
 use quorate_types::collection::has_mark;
 use quorate_types::internal::{Direction, KeyRange};
-use quorate_wire::internal::{RequestBody, ResponseBody, ScanOrder, keys_between};
+use quorate_wire::internal::{ForeignCursor, RequestBody, ResponseBody, ScanOrder, keys_between};
 use quorate_wire::{Entries, ScanContent, ScanQuery, ScanTicket, Scanner};
 
 use crate::encode::Writer;
@@ -48,6 +48,9 @@ impl RangeArguments {
         }
         let keys =
             keys_between(from, to, direction).map_err(|swapped| err!("{swapped}"))?.with_prefix(args.at(1));
+        if !after.is_empty() && !keys.contains(after) {
+            return Err(err!("{}", ForeignCursor::OtherRange));
+        }
         Ok(RangeArguments { keys: if after.is_empty() { keys } else { keys.after(after) }, limit, content })
     }
 }

@@ -115,6 +115,10 @@ impl Luau {
 }
 
 impl Interpreter for Luau {
+    fn wall_us(&self) -> u64 {
+        std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64)
+    }
+
     fn publish_returns_0(&self) -> bool {
         self.publish_returns_0
     }

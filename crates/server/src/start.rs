@@ -76,7 +76,6 @@ use crate::start::shard_thread::ShardThread;
 use crate::state::clock::wall_ms;
 use crate::state::data_dir::{DataDir, LOAD_FAILED};
 use crate::state::node_info::NodeInfo;
-use crate::state::peer_protocols::PeerProtocols;
 use crate::state::security::Security;
 use crate::state::security::audit::Audit;
 use crate::state::security::policy::{OwnNode, Policy};
@@ -455,7 +454,7 @@ impl Starter<'_> {
             threads.checkpoints.insert(CheckpointThread::start(state, checkpoints, eraser)?).requests.clone();
         let driver =
             StoreDriver::new(Readers::start(state, &mut threads.others)?, checkpoints.clone(), state);
-        let protocols = Arc::new(PeerProtocols::open(Arc::clone(self.io), &self.setup.data_dir));
+        let protocols = Arc::clone(&state.info.data_dir.protocols);
         state.follow_value_limits(&protocols);
         for (index, shard) in shards.into_iter().enumerate() {
             let (hints, topology) = (hints.clone(), topology.clone());

@@ -9,6 +9,8 @@ use thiserror::Error;
 use crate::NodeId;
 
 const COUNTER_BITS: u32 = 16;
+/// A thousand of these fit below the counter's highest bit, which marks [`FutureStamps`](crate::FutureStamps).
+const COUNTER_PER_US: u16 = 32;
 
 /// A hybrid logical timestamp: 48 bits of wall milliseconds, 16 bits of counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -23,6 +25,19 @@ impl Timestamp {
     /// Milliseconds since the Unix epoch.
     pub fn wall_ms(self) -> u64 {
         self.0 >> COUNTER_BITS
+    }
+
+    /// The first timestamp of a microsecond since the Unix epoch.
+    #[doc(hidden)]
+    #[inline]
+    pub fn from_wall_us(wall_us: u64) -> Timestamp {
+        Timestamp::from_parts(wall_us / 1_000, (wall_us % 1_000) as u16 * COUNTER_PER_US)
+    }
+
+    /// Microseconds since the Unix epoch. A later timestamp never has fewer.
+    #[doc(hidden)]
+    pub fn wall_us(self) -> u64 {
+        self.wall_ms() * 1_000 + u64::from(self.counter() / COUNTER_PER_US).min(999)
     }
 
     /// The counter within the millisecond.

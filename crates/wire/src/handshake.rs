@@ -71,6 +71,8 @@ pub const PROTOCOL_RANGES: u16 = 8;
 pub const PROTOCOL_FEWER_SYNCS: u16 = 8;
 /// The first protocol in which a node reports [how it has started](crate::StartReport).
 pub const PROTOCOL_START_REPORTS: u16 = 9;
+/// The first protocol in which a scan gets the time of a runner, and a cursor of HTTP has a direction.
+pub const PROTOCOL_EXACT_SCANS: u16 = 9;
 /// The first protocol in which a batch can travel [in pieces](crate::SerialMessage::BatchPiece), and a program can have `HSETEX`.
 pub const PROTOCOL_LARGE_BATCHES: u16 = 9;
 /// The bit of its topology tag that a [local read](PROTOCOL_LOCAL_READS) inverts.

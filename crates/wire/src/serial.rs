@@ -92,6 +92,15 @@ pub enum WorkResult {
     Unknown,
     /// The result of a peek: for each key the version of its value, if it has one. The journal never records it.
     Peeked(Vec<Option<Version>>),
+    /// The result of waiting for earlier writes before a scan. The journal never records it. Needs protocol 9.
+    SettledAt {
+        /// As in [`WorkResult::Settled`].
+        written: Timestamp,
+        /// As in [`WorkResult::Settled`].
+        flushed: Timestamp,
+        /// The time by which the runner judges expiries, in milliseconds since 1970.
+        wall_ms: u64,
+    },
 }
 
 impl WorkResult {
@@ -119,6 +128,13 @@ impl WorkResult {
                 WorkResult::Changed(changed) => changed.results.iter().map(value_bytes).sum(),
                 _ => 0,
             }
+    }
+
+    /// Turns [`WorkResult::SettledAt`] into [`WorkResult::Settled`], and returns its time.
+    pub fn take_time(&mut self) -> Option<u64> {
+        let WorkResult::SettledAt { written, flushed, wall_ms } = *self else { return None };
+        *self = WorkResult::Settled { written, flushed };
+        Some(wall_ms)
     }
 
     /// Whether it is known to have written.
@@ -284,6 +300,11 @@ impl SerialMessage {
                     _ => PROTOCOL_CACHES,
                 };
                 batch.works.iter().map(needs).fold(PROTOCOL_CACHES, u16::max)
+            }
+            SerialMessage::Reply(_, _, BatchReply::Ran(results))
+                if results.iter().any(|result| matches!(result, WorkResult::SettledAt { .. })) =>
+            {
+                crate::PROTOCOL_EXACT_SCANS
             }
             SerialMessage::Reply(_, _, BatchReply::Ran(results))
                 if results.iter().any(|result| matches!(result, WorkResult::Peeked(_))) =>

@@ -81,7 +81,8 @@ impl DirectChanges {
         let batch = std::slice::from_mut(waiter);
         // A second reference to the value would take an allocation.
         let value = copy.newest.held.record.as_mut().and_then(|record| record.value.take());
-        let draft = Draft::new(context, &copy.newest, value, batch, ballot.timestamp.0 ^ token.0);
+        let draft =
+            Draft::new(context, &copy.newest, value, batch, Some(ballot), ballot.timestamp.0 ^ token.0);
         let accept = if draft.writes() {
             draft.propose(ballot, None, batch)
         } else if copy.is_applied {

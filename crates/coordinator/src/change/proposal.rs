@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{Environment, KeyState, run_program};
+use quorate_commands::{Environment, KeyState, run_program, time};
 use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
 use quorate_wire::{
     Chain, ChainedRecord, Changed, CommandResult, MadeChange, Output, Program, Promise, Watch,
@@ -52,6 +52,8 @@ pub(super) struct Draft {
     writers: u32,
     /// How many requests of the batch it includes.
     pub(super) requests: usize,
+    /// What the first of them could get from `TIME`.
+    first_us: u64,
     disk_takes: DiskTakes,
     encode_chain: EncodeChain,
 }
@@ -72,6 +74,7 @@ impl Draft {
         newest: &Promise,
         value: Option<Bytes>,
         batch: &mut [Waiter],
+        ballot: Option<Version>,
         seed: u64,
     ) -> Draft {
         let (record, wall_ms, config) =
@@ -82,9 +85,11 @@ impl Draft {
         let base = record.map(|record| record.version);
         let mut state = key_state(record, value, &chain, wall_ms);
         (state.value_bytes_max, state.seed) = (config.value_bytes_max, seed);
+        state.time_us = first_us(context, batch, base, ballot);
         let has_other_expiry = record.is_some_and(|record| record.expiry.version > record.version);
         let disk_takes = context.shared.disk_takes;
         let mut draft = Draft {
+            first_us: state.time_us,
             state,
             chain,
             base,
@@ -133,6 +138,16 @@ impl Draft {
 
     pub(super) fn writes(&self) -> bool {
         self.writers != 0
+    }
+
+    /// The last microsecond that its programs have got from `TIME`.
+    pub(super) fn last_us(&self) -> Option<u64> {
+        (self.state.time_us > self.first_us).then(|| self.state.time_us - 1)
+    }
+
+    /// Whether it needs a later ballot, because the next round would repeat a time that it may have written.
+    pub(super) fn has_passed(&self, ballot: Version) -> bool {
+        self.writes() && self.last_us().is_some_and(|last_us| last_us > ballot.timestamp.wall_us())
     }
 
     pub(super) fn has_already_applied(&self) -> bool {
@@ -310,6 +325,19 @@ impl Draft {
             number,
         });
     }
+}
+
+/// What `batch` gets from its first `TIME`: after `base`, and if possible so early that its last one is not after `ballot`.
+#[inline]
+fn first_us(context: &Context, batch: &[Waiter], base: Option<Version>, ballot: Option<Version>) -> u64 {
+    let readings @ 1.. = time_readings_max(batch) else { return 0 };
+    let latest_us = ballot.map_or(u64::MAX, |it| it.timestamp.wall_us().saturating_sub(readings - 1));
+    let wall_us = context.shared.programs.wall_us(context.now.wall_ms).min(latest_us);
+    time::first_us_after(base.map_or(Timestamp(0), |base| base.timestamp), wall_us)
+}
+
+pub(super) fn time_readings_max(batch: &[Waiter]) -> u64 {
+    batch.iter().map(|waiter| waiter.change.time_readings_max()).sum()
 }
 
 /// What commands see of `record`, whose value is `value`.

@@ -17,10 +17,10 @@ use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal};
 pub(super) use self::deferral::Deferral;
 use self::prepared::Prepared;
 use super::direct::{BUSY_VALUE_BYTES_MAX, has_only_copy};
-use super::proposal::{Draft, merge};
+use super::proposal::{Draft, merge, time_readings_max};
 use super::waiter::Waiter;
 use crate::answer::NotServed;
-use crate::client_change::ChangeKind;
+use crate::client_change::{ChangeKind, later_by};
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind, RoundAsk};
 use crate::limits::no_time_for_programs;
@@ -106,6 +106,8 @@ pub(super) struct Rounds {
     failures: (u32, Option<Refusal>),
     /// Whether any round has failed, which suggests that other nodes change the key too.
     is_contended: bool,
+    /// Whether a program has called `TIME`, so that ballots leave a microsecond for each.
+    reads_time: bool,
     /// For the bytes of the value.
     charge: Charge,
 }
@@ -134,6 +136,7 @@ impl Rounds {
             next: None,
             failures: (0, None),
             is_contended: false,
+            reads_time: false,
             charge: Charge::default(),
         }
     }
@@ -259,7 +262,8 @@ impl Rounds {
             waiter.id.max(waiter.far_write().map(Record::newest)).max(waiter.change.above())
         };
         let above = self.batch.iter().map(of_waiter).fold(self.above, Ord::max);
-        step.context.out.push(Effect::Stamp { handle, above });
+        let readings = if self.reads_time { time_readings_max(&self.batch) } else { 0 };
+        step.context.out.push(Effect::Stamp { handle, above: above.map(|above| later_by(above, readings)) });
     }
 
     pub(super) fn on_stamp(&mut self, step: &mut Step, stamp: Result<Version, Refusal>) {
@@ -421,7 +425,7 @@ impl Rounds {
 
     /// Runs the batch on the newest record. Requests that the draft leaves out return to the queue. If programs have no
     /// time to begin with, the phase is prolonged instead.
-    fn draft(&mut self, step: &mut Step, seed: u64) -> Option<Draft> {
+    fn draft(&mut self, step: &mut Step, ballot: Option<Version>) -> Option<Draft> {
         step.context.shared.programs.advance(step.context.now.mono);
         // A request that has reached its deadline has left the batch.
         if let Some(draft) = self.waiting_draft.take().filter(|draft| draft.requests == self.batch.len()) {
@@ -434,7 +438,11 @@ impl Rounds {
             return None;
         }
         let value = self.newest.held.record.as_ref().and_then(|record| record.value.clone());
-        let draft = Draft::new(step.context, &self.newest, value, &mut self.batch, seed ^ self.token.0);
+        let of_request =
+            || step.context.now.mono.0 ^ self.batch[0].change.head.owner.number().rotate_left(32);
+        let seed = ballot.map_or_else(of_request, |ballot| ballot.timestamp.0) ^ self.token.0;
+        let draft = Draft::new(step.context, &self.newest, value, &mut self.batch, ballot, seed);
+        self.reads_time |= draft.last_us().is_some();
         self.batch.drain(draft.requests..).rev().for_each(|waiter| self.queue.push_front(waiter));
         Some(draft)
     }
@@ -445,8 +453,7 @@ impl Rounds {
             self.plan.quorum.is_met_by(self.holders),
             "a condition is judged on the record of a minority"
         );
-        let seed = step.context.now.mono.0 ^ self.batch[0].change.head.owner.number().rotate_left(32);
-        let Some(draft) = self.draft(step, seed) else { return };
+        let Some(draft) = self.draft(step, None) else { return };
         if draft.writes() {
             return self.stamp(step);
         }
@@ -460,7 +467,10 @@ impl Rounds {
             let held = ChainedRecord { record: Some(record), chain: None };
             self.merge(ReplicaMask::NONE, Promise { held, ..Promise::default() });
         }
-        let Some(draft) = self.draft(step, ballot.timestamp.0) else { return };
+        let Some(draft) = self.draft(step, Some(ballot)) else { return };
+        if draft.has_passed(ballot) {
+            return self.stamp(step);
+        }
         mutant!(MadeWithoutMajority if draft.has_already_applied() && !draft.writes() => return self.succeed(step));
         // A replica outside the home may have an unfinished round of a request at another level.
         let all = self.plan.quorum.replicas.all();

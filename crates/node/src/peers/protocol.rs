@@ -50,6 +50,8 @@ pub(crate) enum Feature {
     CompactVotes,
     /// They report how they have started.
     StartReports,
+    /// Their scans of a serial keyspace take the time of its runner.
+    ExactScans,
     /// Their runners take batches in pieces.
     LargeBatches,
     /// Their programs can have the Redis commands of release 0.6.0.
@@ -88,6 +90,7 @@ impl Protocol {
             Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
             Feature::StartReports => wire::PROTOCOL_START_REPORTS,
             Feature::LargeBatches | Feature::CommandsOf06 => wire::PROTOCOL_LARGE_BATCHES,
+            Feature::ExactScans => wire::PROTOCOL_EXACT_SCANS,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first

@@ -187,7 +187,7 @@ impl Requests {
         {
             return None;
         }
-        let ballot = self.stamps.issue(cx, Some(latest.above).max(change.above())).ok()??;
+        let ballot = self.stamps.issue(cx, change.above_base(latest.above)).ok()??;
         Some(OnlyCopy { newest: latest.newest, is_applied: latest.is_applied, ballot })
     }
 

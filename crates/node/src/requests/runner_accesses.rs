@@ -136,4 +136,8 @@ impl Requests {
     pub(crate) fn hide_flushed(&mut self, keyspace: KeyspaceId, mark: TruncationMark) {
         self.coordinator.on_truncated(keyspace, mark);
     }
+
+    pub(crate) fn set_runner_time(&mut self, keyspace: KeyspaceId, wall_ms: Option<u64>) {
+        self.coordinator.set_runner_time(keyspace, wall_ms);
+    }
 }

@@ -218,7 +218,9 @@ impl Hosted {
         for effect in std::mem::take(&mut self.of_sender) {
             match effect {
                 SenderEffect::Answer(ticket, mut result) => {
-                    if let WorkResult::Settled { flushed, .. } = result {
+                    if let WorkResult::Settled { flushed, .. } | WorkResult::SettledAt { flushed, .. } =
+                        result
+                    {
                         self.truncate(cx, replica, flushed);
                         // A snapshot of this node follows a `Settle`. It has only the marks that are applied, and without
                         // that of the last flush it would show some of the deleted records.

@@ -59,8 +59,15 @@ impl Steps {
     }
 
     /// Sends the reply to the batch `id`, in pieces if it is large and the peer knows them.
-    pub(super) fn reply(&mut self, cx: &mut Context, channel: Channel, id: BatchId, reply: BatchReply) {
+    pub(super) fn reply(&mut self, cx: &mut Context, channel: Channel, id: BatchId, mut reply: BatchReply) {
         let (link, keyspace) = channel;
+        if let BatchReply::Ran(results) = &mut reply
+            && !cx.peers.links().has(link, Feature::ExactScans)
+        {
+            for result in results {
+                result.take_time();
+            }
+        }
         if needs_pieces(&reply, cx.config.limits.serial_piece_bytes)
             && cx.peers.links().has(link, Feature::Backlogs)
         {

@@ -110,7 +110,7 @@ const OWN: &[Command] = commands! {
         "Runs the commands since MULTI, atomically if they are on one key.";
     "flushall" -1 Write WRITE NONE Server [InTransactions, SerialPrograms] "1.0.0" Handler(keyspace::flush);
         "FLUSHALL [ASYNC | SYNC]"
-        "Deletes all keys of the selected database only, as FLUSHDB does.";
+        "Deletes all keys of the selected database, or with `resp.all_databases` those of all databases.";
     "flushdb" -1 Write WRITE NONE Server [InTransactions, SerialPrograms] "1.0.0" Handler(keyspace::flush);
         "FLUSHDB [ASYNC | SYNC]"
         "Deletes all keys of the keyspace, on all nodes, unless it is protected; memory is freed soon after, either way.";
@@ -324,7 +324,7 @@ const CONFIG: &[Command] = commands! {
         "Lists the subcommands.";
     "set" -4 None LOGIN NONE Server "2.0.0" Handler(introspection::config_set);
         "CONFIG SET name value [name value ...]"
-        "Sets slowlog-log-slower-than and slowlog-max-len on this node, and notify-keyspace-events for the selected serial keyspace, which needs the `operate` permission. Accepts the limits of Redis' encodings, such as hash-max-listpack-entries, without effect. Other settings are refused.";
+        "Sets slowlog-log-slower-than and slowlog-max-len on this node, and notify-keyspace-events for the selected serial keyspace or with `resp.all_databases` for all, which needs the `operate` permission. Accepts the limits of Redis' encodings, such as hash-max-listpack-entries, without effect. Other settings are refused.";
 };
 
 const MEMORY: &[Command] = commands! {

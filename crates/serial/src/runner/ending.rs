@@ -216,13 +216,19 @@ impl Runner {
         let events = run.take_events();
         out.extend((!events.is_empty()).then_some(RunnerEffect::Notify(events)));
         let announcements = self.announcements.on_run(now.mono, &run);
+        let wall_ms = run.wall_ms;
         for (batch, mut results) in run.into_results() {
             set_mark(&mut results, self.journal.mark());
-            for work in &batch.works {
+            for (at, work) in batch.works.iter().enumerate() {
                 match *work {
                     Work::Pause(ms) => self.inbox.pause(now.mono, Duration::from_millis(ms.into())),
                     // The senders hold back the requests.
                     Work::Settle(Some(ms)) => self.upkeep.pause(now.mono + Duration::from_millis(ms.into())),
+                    Work::Settle(None)
+                        if let Some(&WorkResult::Settled { written, flushed }) = results.get(at) =>
+                    {
+                        results[at] = WorkResult::SettledAt { written, flushed, wall_ms };
+                    }
                     _ => {}
                 }
             }

@@ -188,7 +188,7 @@ impl Puts {
 /// Tells the senders of flushes and scans up to which timestamp they may truncate the records.
 pub(super) fn set_mark(results: &mut [WorkResult], mark: Timestamp) {
     for result in results {
-        if let WorkResult::Settled { flushed, .. } = result {
+        if let WorkResult::Settled { flushed, .. } | WorkResult::SettledAt { flushed, .. } = result {
             *flushed = mark;
         }
     }

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Allowance, Announcing, Conditions, Database, Finished, Records, Stored, is_due_key};
+use quorate_commands::{
+    Allowance, Announcing, Conditions, Database, Finished, Records, Stored, is_due_key, time,
+};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{NodeId, Timestamp, Version, mutant};
 use quorate_wire::internal::KeyEvent;
@@ -90,7 +92,9 @@ pub(super) struct Run {
     /// The timestamp of its commit, if it makes one.
     pub(super) stamp: Option<Timestamp>,
     /// The time that all its requests see in all their attempts, in milliseconds since 1970.
-    wall_ms: u64,
+    pub(super) wall_ms: u64,
+    /// What its first request gets from `TIME`.
+    first_us: u64,
     /// What seeds the random numbers of a run that has no timestamp.
     seed: Timestamp,
     /// Whether all members read format 2 of the journal.
@@ -134,6 +138,7 @@ impl Run {
             before,
             stamp,
             wall_ms,
+            first_us: time::first_us_after(before.times.top, cx.environment.wall_us(wall_ms)),
             seed: Timestamp(cx.now.mono.0),
             is_upgraded,
             announcing: Announcing { flags: cx.notifications, listed_since },
@@ -172,7 +177,7 @@ impl Run {
         let mut result_bytes: usize = self.steps().map(|step| step.result_bytes).sum();
         let mut written_bytes: usize = self.steps().map(|step| step.written_bytes).sum();
         let (began, mut batches) = (cx.environment.time_used(), std::mem::take(&mut self.batches));
-        let (mut lacking, mut too_large) = (LackingPages::default(), None);
+        let (mut lacking, mut too_large, mut time_us) = (LackingPages::default(), None, self.next_us());
         let own = matches!(self.purpose, Purpose::Freeing { .. } | Purpose::Parts(_)).then_some(None);
         let requests = batches.iter().enumerate().flat_map(|(at, batch)| {
             batch.works.iter().enumerate().map(move |(place, work)| Some((at, place, work)))
@@ -193,7 +198,7 @@ impl Run {
                 view.prefetch(&batches[at].works[place..]);
             }
             let conditions = self.conditions(cx);
-            let mut step = self.attempt(cx, view, work, conditions);
+            let mut step = self.attempt(cx, view, work, conditions, time_us);
             if self.judge(cx, work, &mut step, &conditions) == Verdict::NeedsLargeRun {
                 // A later request of its batch returns to the sender, and comes again as the first.
                 (too_large, self.end) =
@@ -206,6 +211,7 @@ impl Run {
             if step.written_bytes > 0 {
                 exclusive(view).write(&step.finished.writes);
             }
+            time_us = time_us.max(step.finished.time_us);
             result_bytes += step.result_bytes;
             written_bytes += step.written_bytes;
             if is_flush {
@@ -239,6 +245,7 @@ impl Run {
             program: program.clone(),
             conditions,
             announcing: self.announcing,
+            time_us: self.first_us,
             cursors,
         }
     }
@@ -292,6 +299,11 @@ impl Run {
         self.steps.iter().map(|(_, step)| step)
     }
 
+    /// What the next step gets from `TIME`.
+    fn next_us(&self) -> u64 {
+        self.steps().map(|step| step.finished.time_us).fold(self.first_us, u64::max)
+    }
+
     fn wanted(&mut self) -> Wanted {
         let guessed = self.steps().flat_map(|step| &step.finished.guessed).cloned().collect();
         let ahead = self.steps.iter_mut().flat_map(|(_, step)| std::mem::take(&mut step.finished.ahead));
@@ -317,6 +329,7 @@ impl Run {
         view: &Arc<View>,
         work: Option<&Work>,
         conditions: Conditions,
+        time_us: u64,
     ) -> Attempt {
         let Times { top, written, flushed } = self.before.times;
         if let (None, Purpose::Parts(change)) = (work, &self.purpose) {
@@ -329,6 +342,7 @@ impl Run {
         }
         let mut database = Database::new(Arc::clone(view) as Arc<dyn Records>, conditions);
         database.announce(self.announcing);
+        database.set_time(time_us);
         if self.may_become_large(work) {
             database.allow_large_run();
         }
@@ -512,9 +526,13 @@ impl Run {
         let is_flush = self.purpose == Purpose::Flush;
         let mut has_written = is_flush || self.steps().any(|step| !step.finished.writes.is_empty());
         mutant!(serial::WriteUnnoticed => has_written = false);
+        // The next run begins its time after `top`.
+        let last_us =
+            Some(self.next_us()).filter(|next_us| *next_us > self.first_us).map_or(0, |next_us| next_us - 1);
+        let top = stamp.max(Timestamp::from_wall_us(last_us));
         Header {
             times: Times {
-                top: self.steps().map(|step| step.finished.newest_page).fold(stamp, Timestamp::max),
+                top: self.steps().map(|step| step.finished.newest_page).fold(top, Timestamp::max),
                 written: if has_written { stamp } else { times.written },
                 flushed: if is_flush { times.top } else { times.flushed },
             },

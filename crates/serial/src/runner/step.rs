@@ -30,6 +30,7 @@ pub struct Execution {
     pub(super) program: Box<Program>,
     pub(super) conditions: Conditions,
     pub(super) announcing: Announcing,
+    pub(super) time_us: u64,
     /// Those of the shard, since a scan may go on in a small run.
     pub(super) cursors: Cursors,
 }
@@ -37,11 +38,12 @@ pub struct Execution {
 impl Execution {
     /// Makes the attempt, which may take as long as `serial_time_max`.
     pub fn run(self, environment: &mut Environment) -> Attempt {
-        let Execution { view, program, conditions, announcing, cursors } = self;
+        let Execution { view, program, conditions, announcing, time_us, cursors } = self;
         environment.cursors = cursors;
         let (mut database, began) =
             (Database::new(view as Arc<dyn Records>, conditions), environment.time_used());
         database.announce(announcing);
+        database.set_time(time_us);
         let result = executed(database.run_program(&program, environment));
         let time_used = environment.time_used().saturating_sub(began);
         Attempt { time_used, ..Attempt::new(database, result, conditions.version) }

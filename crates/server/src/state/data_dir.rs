@@ -12,6 +12,7 @@ use tracing::{error, warn};
 
 use crate::mutex::Mutex;
 use crate::state::NodeState;
+use crate::state::peer_protocols::PeerProtocols;
 
 /// An empty file that makes the next start load all partitions before it serves.
 pub(crate) const LOAD_FAILED: &str = "load-failed";
@@ -25,12 +26,14 @@ pub(crate) struct DataDir {
     topology: Mutex<Vec<u8>>,
     /// The directories `replaced-TIME` as they were last listed, so that a status does not wait for the disk.
     replaced: Mutex<Vec<String>>,
+    pub(crate) protocols: Arc<PeerProtocols>,
 }
 
 impl DataDir {
     pub(crate) fn new(io: Arc<dyn Io>, path: &Path, identity: Identity, topology: Vec<u8>) -> DataDir {
         let replaced = Mutex::new(replaced_dirs(&*io, path).unwrap_or_default());
-        DataDir { io, path: path.into(), identity, topology: Mutex::new(topology), replaced }
+        let protocols = Arc::new(PeerProtocols::open(Arc::clone(&io), path));
+        DataDir { io, path: path.into(), identity, topology: Mutex::new(topology), replaced, protocols }
     }
 
     pub(crate) fn save_topology(&self, payload: &[u8]) -> Result<(), DiskError> {

@@ -37,7 +37,47 @@ pub fn keys_between(from: &[u8], to: &[u8], direction: Direction) -> Result<KeyR
     }
 }
 
+/// Why a scan can't continue at a cursor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ForeignCursor {
+    /// It is a position on the ring.
+    #[error("the cursor is of a scan without order; leave out from, to and reverse, or start without it")]
+    Unordered,
+    /// Its scan had the other direction.
+    #[error("the cursor is of a scan in the other direction; repeat reverse as it was, or start without it")]
+    OtherDirection,
+    /// Its key is outside the range.
+    #[error("the cursor is of another range; repeat prefix, from and to as they were, or start without it")]
+    OtherRange,
+}
+
 impl ScanOrder {
+    /// The direction in which it returns keys, if it has them in order.
+    pub fn direction(&self) -> Direction {
+        if let ScanOrder::Keys(keys) = self { keys.direction() } else { Direction::Ascending }
+    }
+
+    /// Checks that a scan for `prefix` can have returned this position. The cursors of release 0.5.0 have no `direction`.
+    pub fn check_cursor(
+        &self,
+        prefix: &[u8],
+        (partition, after): &ScanPosition,
+        direction: Option<Direction>,
+    ) -> Result<(), ForeignCursor> {
+        let is_outside = |key: &Bytes| {
+            !key.starts_with(prefix) || matches!(self, ScanOrder::Keys(keys) if !keys.contains(key))
+        };
+        if !self.can_continue_in(*partition) {
+            Err(ForeignCursor::Unordered)
+        } else if direction.is_some_and(|direction| direction != self.direction()) {
+            Err(ForeignCursor::OtherDirection)
+        } else if *partition == ALL_PARTITIONS && after.as_ref().is_some_and(is_outside) {
+            Err(ForeignCursor::OtherRange)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Whether a scan that asks for this order can continue in `partition`. A position on the ring is none in a range.
     pub fn can_continue_in(&self, partition: PartitionId) -> bool {
         partition == ALL_PARTITIONS || !matches!(self, ScanOrder::Keys(_))

@@ -85,9 +85,12 @@ impl Rounds {
             0,
         );
         self.newest.purged = self.newest.purged.max(due);
-        let Some(draft) = self.draft(step, ballot.timestamp.0) else { return };
+        let Some(draft) = self.draft(step, Some(ballot)) else { return };
         // That a program has hit a limit is not final, as the local record may be outdated.
         self.batch.iter_mut().for_each(|waiter| waiter.aborted = None);
+        if draft.has_passed(ballot) {
+            return self.stamp(step);
+        }
         if !draft.writes() {
             self.waiting_draft = Some(Box::new(draft));
             return self.prepare_others(step, ballot);

@@ -79,7 +79,7 @@ impl Rounds {
         }
         self.newest.held = prepared.held;
         // A condition may be false only because another node has changed the record since.
-        let Some(draft) = self.draft(step, ballot.timestamp.0).filter(Draft::writes) else { return false };
+        let Some(draft) = self.draft(step, Some(ballot)).filter(Draft::writes) else { return false };
         step.context.counters().change_rounds += 1;
         step.context.counters().change_rounds_prepared += 1;
         if self.prepares_next(step) {

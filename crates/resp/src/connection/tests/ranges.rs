@@ -30,7 +30,7 @@ fn a_range_has_its_bounds_direction_limit_and_cursor() {
         ("a: rev limit 2 withvalues", "a:0002 a:hash nil a:0002 v"),
         ("a: REV AFTER a:0002", "nil a:0001 a:0000"),
         ("a:0 REV AFTER \"\" TO \"\" LIMIT 9223372036854775807", "nil a:0002 a:0001 a:0000"),
-        ("a: AFTER z", "nil"),
+        ("a: AFTER a:z", "nil"),
         (
             "a FROM b TO a REV",
             "-ERR from is above to; from is the lowest key and to the highest, also in reverse",
