@@ -10,6 +10,8 @@ const WORK_BYTES_MAX: usize = 64 << 20;
 const ELEMENT_BYTES: usize = 16;
 /// What finding a key, or searching in it, costs.
 const KEY_BYTES: usize = 512;
+/// What an element costs each time that its key is named again.
+const REPEATED_ELEMENT_BYTES: usize = 256;
 
 /// The bytes that a command may still process.
 #[derive(Debug)]
@@ -33,6 +35,10 @@ impl Budget {
 
     pub(crate) fn spend_on_element(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.spend(ELEMENT_BYTES + bytes.len())
+    }
+
+    pub(crate) fn spend_on_repetition(&mut self, elements: usize) -> Result<(), Error> {
+        self.spend(elements.saturating_mul(REPEATED_ELEMENT_BYTES))
     }
 
     pub(crate) fn spend_on_key(&mut self) -> Result<(), Error> {

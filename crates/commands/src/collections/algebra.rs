@@ -2,6 +2,7 @@
 //!
 //! An intersection walks its smallest input and a difference its first. The other inputs are only searched.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use quorate_types::collection::Kind::{self, Set, SortedSet};
@@ -187,6 +188,7 @@ impl<'a> Combination<'a> {
             // Redis adds the scores in this order too, which decides how they are rounded.
             self.inputs.sort_by_key(|input| input.set.len());
         }
+        self.check_repetitions()?;
         let mut result = if self.operation == Union { self.union()? } else { self.filter()? };
         if self.kind == Set {
             for element in &mut result {
@@ -195,6 +197,18 @@ impl<'a> Combination<'a> {
         }
         result.sort_unstable_by(Element::order);
         Ok(result)
+    }
+
+    /// Refuses a command at once if it names large keys too often. The memory of a large run bounds its time only for different
+    /// keys, so a repeated one is charged as if it were a copy.
+    fn check_repetitions(&self) -> Result<(), Error> {
+        let [first, _, _, ..] = &self.inputs[..] else { return Ok(()) };
+        let (mut seen, mut budget) = (BTreeSet::new(), Budget::new(first.key));
+        for repeated in self.inputs.iter().filter(|input| !seen.insert(std::ptr::from_ref(input.key))) {
+            let walked = if self.operation == Union { repeated } else { first };
+            budget.spend_on_repetition(walked.set.len())?;
+        }
+        Ok(())
     }
 
     fn weighted_score(&self, input: &Input<'_>, element: Element<'_>) -> f64 {

@@ -123,6 +123,15 @@ fn a_command_beyond_a_limit_names_it_and_writes_nothing() {
 }
 
 #[test]
+fn a_key_with_many_elements_can_be_named_again_only_a_limited_number_of_times() {
+    let members: Vec<_> = (0..500).map(|member| member.to_string()).collect();
+    let keyspace = Keyspace::after(&[&format!("SADD s {}", members.join(" "))]);
+    let count = |times: usize| keyspace.run(&format!("SINTERCARD {times}{}", " s".repeat(times))).0;
+    assert_eq!(count(5), Reply::Integer(500));
+    assert!(matches!(count(600), Reply::Error(error) if error.contains("command_work_bytes_max")));
+}
+
+#[test]
 fn no_combination_of_strings_becomes_a_collection() {
     let mut keyspace = Keyspace::default();
     let inverse = quorate_types::collection::MARK.map(|byte| !byte).to_vec();

@@ -163,6 +163,8 @@ pub(super) fn pop_of(work: &Work) -> Option<Box<Blocked>> {
         allowance: None,
     };
     let mut database = Database::new(Arc::new(Empty::default()), conditions);
+    // A pop from very many keys then stops early instead of holding the shard, and waits as a consumer does.
+    database.allow_large_run();
     database.run_program(program, &mut Environment::default());
     database.finish().blocked
 }
