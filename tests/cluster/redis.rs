@@ -137,3 +137,27 @@ fn scripts_have_their_library_under_the_name_that_valkey_gives_it() {
         "*[:1 :1]; -ERR…readonly…",
     );
 }
+
+/// <https://github.com/apache/kvrocks/issues/1267>
+#[test]
+fn the_empty_key_does_not_exist_and_takes_no_value() {
+    let cluster = start_with_both_kinds();
+    let mut client = Client::at(&cluster, 1);
+    for database in 0..2 {
+        client.check(&format!("SELECT {database}; SET a 1"), "+OK; +OK");
+        client.check("GET ; TTL ; HGETALL ; GETDEL ; EXPIRE  9; LPOP ", "$-1; :-2; *[]; $-1; :0; $-1");
+        client.check("MGET  a ; MGET  ; EXISTS a  a; MEMORY USAGE ", "*[$-1 1 $-1]; *[$-1 $-1]; :2; $-1");
+        client.check("MULTI; GET ; INCR a; EXEC", "+OK; +QUEUED; +QUEUED; *[$-1 :2]");
+        client.check("EVAL return{redis.call('DEL',''),redis.call('GET','a')} 0", "*[:0 2]");
+        for write in ["SET  v", "HSET  f v", "EVAL redis.call('INCR','') 0"] {
+            client.check(write, "-…the key has 0 bytes…");
+        }
+        client.check("DEL a ; UNLINK  a; KEYS *", ":1; :0; *[]");
+    }
+    client.check("SADD s m; SUNION s ", ":1; *[m]");
+    for write in
+        ["RENAME s ", "SMOVE s  m", "MSET s 1  2", "XADD  * f v", "XGROUP CREATE  g 0 MKSTREAM", "BLPOP  0"]
+    {
+        client.check(&format!("{write}; SMEMBERS s"), "-UNSUPPORTED the key has 0 bytes…; *[m]");
+    }
+}

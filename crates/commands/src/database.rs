@@ -146,6 +146,7 @@ impl Database {
 
     /// Runs commands of the native protocol on the key `name`.
     pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, Error> {
+        check_name(name)?;
         let written = self.run.conditions.version;
         self.may_grow |= !commands.iter().all(|command| matches!(command, Command::Delete(_)));
         let words = commands.iter().filter(|_| self.records_events()).find_map(events::redis_words);
@@ -206,10 +207,13 @@ impl Database {
         self.blocked = None;
     }
 
-    /// The key `name`, which is loaded if this is its first use.
+    /// The key `name`, which is loaded if this is its first use. The empty key has no record, and never exists.
     pub(crate) fn key(&mut self, name: &[u8]) -> Result<&mut KeyState, Error> {
         if self.keys.get(name).is_some() {
             return Ok(self.keys.get_mut(name).expect("it was just found"));
+        }
+        if name.is_empty() {
+            return Ok(self.keys.insert(Bytes::new(), self.blank_key()));
         }
         check_name(name)?;
         let is_within_limits = self.run.count(|usage| {
@@ -225,6 +229,13 @@ impl Database {
             self.load(Bytes::copy_from_slice(name))
         };
         Ok(self.keys.insert(name, key))
+    }
+
+    /// Undoes what a command has written to the empty key, and fails if that was a value.
+    pub(crate) fn check_empty_key(&mut self) -> Result<(), Error> {
+        let Some(has_value) = self.keys.get(b"").map(|key| key.value.is_some()) else { return Ok(()) };
+        self.keys.remove(b"");
+        if has_value { check_name(b"") } else { Ok(()) }
     }
 
     /// Several keys at once, for reading.
@@ -323,7 +334,7 @@ impl Database {
     }
 }
 
-fn check_name(name: &[u8]) -> Result<(), Error> {
+pub(crate) fn check_name(name: &[u8]) -> Result<(), Error> {
     if !(1..=KEY_BYTES_MAX).contains(&name.len()) {
         return Err(Error::exceeds(
             Limit::KeyBytes,

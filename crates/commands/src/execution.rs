@@ -11,7 +11,7 @@ use quorate_wire::{ExpiryRequest, Reply};
 
 use crate::allowance::Allowance;
 use crate::args::Args;
-use crate::database::{Called, Database, STOPPED};
+use crate::database::{Called, Database, STOPPED, check_name};
 use crate::error::Error;
 use crate::records::{Conditions, NoRecords};
 use crate::spec::{Access, Flag, Spec};
@@ -87,6 +87,9 @@ impl Database {
         let before = (self.records_events() && command.access == Access::Write)
             .then(|| self.before_write(command.key_positions(args).map(|at| args.at(at))));
         let reply = self.call(command, args);
+        if command.access == Access::Write {
+            self.check_empty_key()?;
+        }
         if let Some(before) = before {
             let last_key = command.key_positions(args).last().unwrap_or_default();
             let called = Called { name: command.name, args, last_key, reply: reply.as_ref().ok() };
@@ -117,6 +120,10 @@ impl Database {
                     "{} lacks the flag Blocks",
                     command.name
                 );
+                // A wait reads the records of its keys, and the empty key has none.
+                if across.may_block {
+                    names.try_for_each(|(_, name)| check_name(name))?;
+                }
                 across.run(self)
             }
             Statement::GetEach(_) => {

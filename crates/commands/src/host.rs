@@ -16,8 +16,8 @@ use crate::error::{Code, Error, Reason};
 use crate::publications::publication;
 use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
-use crate::statement::Parse;
-use crate::table::{command_of, find, run, unknown_command};
+use crate::statement::{Context, Parse};
+use crate::table::{call_on_empty_key, command_of, find, run, unknown_command};
 use crate::usage::RESULT_BYTES_MAX;
 use crate::{questions, used_keys};
 
@@ -173,7 +173,10 @@ impl<'a> Host<'a> {
         if !command.takes(args.len()) {
             return Err("Wrong number of args calling Redis command from script".into());
         }
-        command.key_positions(args).try_for_each(|at| self.check_key(args.at(at)))?;
+        if let Err(error) = command.key_positions(args).try_for_each(|at| self.check_key(args.at(at))) {
+            let (wall_ms, value_bytes_max) = (self.state().wall_ms, self.state().value_bytes_max as usize);
+            return call_on_empty_key(args, Context { wall_ms, value_bytes_max }).unwrap_or(Err(error));
+        }
         let reply = match command.access {
             Access::Write if self.is_read_only => Err(READ_ONLY.into()),
             Access::Write if !self.program.may_write => Err(no_permission(args)),
@@ -294,8 +297,8 @@ impl<'a> Host<'a> {
         Ok(Reply::Array(seconds_and_micros.map(|number| Reply::Bulk(number.to_string().into())).into()))
     }
 
-    /// Keeps a message until the commit. Only their own nodes know the subscribers, so the reply is 1 for a message that is
-    /// accepted. Scripts take a 0 as a reason to stop publishing.
+    /// Keeps a message until the commit. Only their own nodes know the subscribers, so the reply is 1 unless the script can
+    /// ask for them. Scripts take a 0 as a reason to stop publishing.
     fn publish(&mut self, kind: ChannelKind, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 3 {
             return Err(wrong_arity(&args.text(0).to_lowercase()));
@@ -328,7 +331,9 @@ impl<'a> Host<'a> {
             )).aborting());
         }
         self.publications.push(kept);
-        Ok(Reply::Integer((!self.publish_returns_0).into()))
+        let receivers =
+            if self.publish_returns_0 { Some(0) } else { questions::receivers(self.program, args)? };
+        Ok(Reply::Integer(receivers.unwrap_or(1)))
     }
 }
 

@@ -3,9 +3,11 @@
 //! The script may run on another node, and it can't wait. So such a *question* aborts it, and nothing is written. The connection
 //! runs the command itself, adds the answer to the end of the program, and starts that again. An answer is an instruction with a
 //! known reply, which a runner of any release accepts.
+//!
+//! A script that uses the reply of `PUBLISH` learns it in the same way. The question is that command without its message.
 
 use bytes::Bytes;
-use quorate_wire::{Instruction, Output, Program, Reply};
+use quorate_wire::{ChannelKind, Instruction, Output, Program, Reply};
 
 use crate::args::{Args, unsupported};
 use crate::builtins::{Action, Builtin};
@@ -13,6 +15,10 @@ use crate::error::{Error, Reason};
 
 /// A question travels in the text of an error, and is recorded in the journal.
 const QUESTION_BYTES_MAX: usize = 64 << 10;
+/// A script asks for no further receivers once it has this many answers. Its channels may differ in each run.
+const ANSWERS_WITH_RECEIVERS_MAX: usize = 16;
+/// The second instruction of a program whose connection counts receivers for it.
+const COUNTING_OFFERED: &str = "RECEIVERS";
 
 /// The words of a command that a script needs the reply to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +29,32 @@ impl Question {
     pub fn of(output: &Output) -> Option<Question> {
         let Output::Aborted(text) = output else { return None };
         let Reason::NeedsReply(words) = Error::from_text(text)?.reason else { return None };
-        is_question(words.first()?).then_some(Question(words))
+        let question = Question(words);
+        (is_question(question.0.first()?) || question.channel().is_some()).then_some(question)
+    }
+
+    /// The channel whose receivers it asks for, if it does.
+    pub fn channel(&self) -> Option<(ChannelKind, Bytes)> {
+        let [name, channel] = &self.0[..] else { return None };
+        Some((kind_published_by(name)?, channel.clone()))
+    }
+
+    /// Whether a script uses the reply of `PUBLISH`, because the call is part of an expression. Most don't, and need no second run.
+    pub fn needs_receivers(source: &[u8]) -> bool {
+        let source = String::from_utf8_lossy(source);
+        source.match_indices("call(").any(|(at, call)| {
+            let literal = source[at + call.len()..].trim_start().strip_prefix(['\'', '"']);
+            let name = literal.and_then(|literal| literal.split(['\'', '"']).next());
+            let before =
+                source[..at].trim_end_matches(|it: char| it.is_ascii_alphabetic() || it == '.').trim_end();
+            name.is_some_and(|name| kind_published_by(name.as_bytes()).is_some())
+                && ["=", "+", "(", "{", ",", "if", "return"].iter().any(|end| before.ends_with(end))
+        })
+    }
+
+    /// Lets `program`, which is one script, ask for receivers. The connections of older nodes can't answer that.
+    pub fn offer_receivers(program: &mut Program) {
+        program.instructions.push(Instruction::Reply(Reply::Status(COUNTING_OFFERED.into())));
     }
 
     /// The instruction that gives a program the `reply` to it.
@@ -32,6 +63,32 @@ impl Question {
             Reply::Array(self.0.into_iter().map(Reply::Bulk).collect()),
             reply,
         )]))
+    }
+}
+
+fn kind_published_by(name: &[u8]) -> Option<ChannelKind> {
+    match Builtin::find(name)?.action {
+        Action::Publish => Some(ChannelKind::Plain),
+        Action::PublishSharded => Some(ChannelKind::Sharded),
+        _ => None,
+    }
+}
+
+/// The number of receivers of the `PUBLISH` in `args`, or else the error that asks for it. `None` if it can't be known.
+pub(crate) fn receivers(program: &Program, args: &Args<'_>) -> Result<Option<i64>, Error> {
+    let answers = match &program.instructions[..] {
+        [_, Instruction::Reply(Reply::Status(offer)), answers @ ..] if offer == COUNTING_OFFERED => answers,
+        _ => return Ok(None),
+    };
+    match ask(program, &args.upto(2)) {
+        Ok(Reply::Integer(count)) => Ok(Some(count)),
+        Err(error)
+            if matches!(error.reason, Reason::NeedsReply(_))
+                && answers.len() < ANSWERS_WITH_RECEIVERS_MAX =>
+        {
+            Err(error)
+        }
+        _ => Ok(None),
     }
 }
 
@@ -99,6 +156,19 @@ mod tests {
     fn a_script_cannot_have_its_connection_run_another_command() {
         let error = Error::of_key(Reason::NeedsReply(["AUTH".into(), "secret".into()].into()));
         assert_eq!(Question::of(&Output::Aborted(error.to_string())), None);
+    }
+
+    #[test]
+    fn only_a_script_that_uses_the_reply_of_publish_needs_receivers() {
+        for (source, needs) in [
+            ("local n = redis.call('publish', c, m)", true),
+            ("if rcall( \"SPUBLISH\", c, m) > 0 then end", true),
+            ("if a then redis.call('publish', c, m) end", false),
+            ("return redis.call('get', 'publish')", false),
+            ("call('", false),
+        ] {
+            assert_eq!(Question::needs_receivers(source.as_bytes()), needs, "{source}");
+        }
     }
 
     #[test]

@@ -74,6 +74,21 @@ pub fn call_in_sequence(args: &Args<'_>, key: &mut KeyState) -> Reply {
     command_of(args).and_then(|command| run(command, args, key)).unwrap_or_else(Reply::from)
 }
 
+/// The result of a command whose keys are all empty, unless it would store a value. The empty key never exists, so no replica has
+/// to be asked.
+#[cold]
+pub fn call_on_empty_key(args: &Args<'_>, context: Context) -> Option<Result<Reply, Error>> {
+    let command = command_of(args).ok()?;
+    if command.key_positions(args).map(|at| args.at(at).len()).max() != Some(0) {
+        return None;
+    }
+    let (wall_ms, value_bytes_max) = (context.wall_ms, context.value_bytes_max as u32);
+    let mut key = KeyState { wall_ms, value_bytes_max, ..KeyState::default() };
+    let result = run(command, args, &mut key);
+    key.end_sequence();
+    (key.value.is_none() && !key.is_oversized).then_some(result)
+}
+
 /// The command that `args` name, if it takes that many arguments.
 pub(crate) fn command_of(args: &Args<'_>) -> Result<&'static Spec<Parse>, Error> {
     match find(args.at(0)) {

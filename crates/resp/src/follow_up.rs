@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_commands::{Error, OwnedArgs, Question, Reply};
 use quorate_types::internal::Limit;
-use quorate_wire::{Output, Program};
+use quorate_wire::{ChannelKind, Output, Program};
 
 /// A program starts again for each question, so they count against `serial_runs_max`.
 const QUESTIONS_MAX: usize = 64;
@@ -37,6 +37,8 @@ pub(crate) enum Form {
 pub(crate) enum Next {
     /// Run this command, and hold its reply.
     Ask(OwnedArgs),
+    /// Count the receivers of a message on this channel, and hold that reply.
+    CountReceivers(ChannelKind, Bytes),
     /// Start the program again, and hold its reply.
     Restart(Form, Program),
     /// Run this command for the client.
@@ -71,7 +73,7 @@ pub(crate) struct FollowUp {
 impl FollowUp {
     /// It follows `program`, which starts now. That of a transaction begins with an instruction that has no reply.
     pub(crate) fn new(form: Form, program: Program, after_commit: BTreeMap<usize, OwnedArgs>) -> FollowUp {
-        let commands = program.instructions.len() - usize::from(form == Form::Transaction);
+        let commands = if form == Form::Script { 1 } else { program.instructions.len() - 1 };
         let (bytes, elements) = (program.bytes(), Vec::new().into_iter());
         FollowUp {
             form,
@@ -124,7 +126,11 @@ impl FollowUp {
                 ),
             ));
         }
-        Next::Ask(self.asked.insert(question).0.iter().collect())
+        let question = self.asked.insert(question);
+        match question.channel() {
+            Some((kind, channel)) => Next::CountReceivers(kind, channel),
+            None => Next::Ask(question.0.iter().collect()),
+        }
     }
 }
 

@@ -15,7 +15,7 @@ mod notifications;
 pub(crate) mod oversized;
 mod per_key;
 mod program;
-mod pubsub;
+pub(crate) mod pubsub;
 mod script;
 mod selected;
 pub(crate) mod serial;

@@ -29,6 +29,8 @@ pub struct Limits {
     pub split: Split,
     /// Whether `FLUSHALL` and `CONFIG SET notify-keyspace-events` cover all databases.
     pub all_databases: bool,
+    /// The connections of the node, for `CONFIG GET maxclients`. The driver enforces it.
+    pub connections_max: usize,
     /// Bytes of an inline command.
     pub inline_bytes_max: u32,
     /// Unanswered commands; above, no further command is started.
@@ -63,6 +65,7 @@ impl Default for Limits {
             command_bytes_max: 512 << 20,
             split: Split::default(),
             all_databases: false,
+            connections_max: 10_000,
             inline_bytes_max: 64 << 10,
             pipeline_max: 1_024,
             reads_max: 64,

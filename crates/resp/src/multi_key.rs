@@ -117,7 +117,18 @@ impl MultiKey {
         if each == ForEach::Get {
             many.results.values = vec![None; many.keys()];
         }
+        many.skip_empty_keys();
         many
+    }
+
+    /// The empty key never exists, so it adds nothing to a read or a deletion. A command without any other key does not come here.
+    fn skip_empty_keys(&mut self) {
+        if let Source::Command(ForEach::Get | ForEach::Exists | ForEach::Del(_) | ForEach::Unlink, command) =
+            &self.source
+        {
+            let args = command.args();
+            self.started += (1 + self.started..args.len()).take_while(|at| args.at(*at).is_empty()).count();
+        }
     }
 
     pub(crate) fn of_transaction(split: SplitTransaction, options: RequestOptions) -> MultiKey {
@@ -194,6 +205,7 @@ impl MultiKey {
         let token = Token::of(&key, hash_seed).0;
         let request = KeyRequest::new(operation, token, key, &body, options);
         self.started += 1;
+        self.skip_empty_keys();
         let number = self.free.pop().unwrap_or_else(|| {
             self.requests.push(None);
             self.requests.len() - 1
@@ -304,7 +316,7 @@ impl MultiKey {
     fn failure(&self) -> Option<String> {
         let Results { failures, failed, first_failure, sent, .. } = &self.results;
         let first = first_failure.as_ref().filter(|_| self.wait().is_none())?;
-        let keys = self.keys();
+        let keys = self.results.done;
         let nothing_written = *failures == keys && !sent;
         if self.only_reads() || nothing_written || keys == 1 {
             return Some(first.clone());

@@ -104,7 +104,7 @@ pub fn is_notification(publication: &Publication) -> bool {
 }
 
 /// The keyspace whose notifications `channel` carries, if the user lacks `rights` there.
-fn forbidden_keyspace<'a>(
+pub(crate) fn forbidden_keyspace<'a>(
     channel: &'a [u8],
     rights: Rights,
     login: &Login,

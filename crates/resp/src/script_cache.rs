@@ -42,6 +42,8 @@ pub(crate) struct Traits {
     pub(crate) key_use: KeyUse,
     /// Whether it [may call](quorate_commands::may_ask) commands on the node.
     pub(crate) may_ask: bool,
+    /// Whether it uses the reply of `PUBLISH`.
+    pub(crate) needs_receivers: bool,
     /// Whether it has `FLUSHALL` as a literal.
     pub(crate) may_flush_all: bool,
 }
@@ -55,6 +57,7 @@ impl Cached {
             traits: Traits {
                 key_use: KeyUse::Unknown,
                 may_ask: quorate_commands::may_ask(&source),
+                needs_receivers: quorate_commands::Question::needs_receivers(&source),
                 may_flush_all,
             },
             source,

@@ -190,6 +190,12 @@ impl Subscriptions {
                 reply
                     .counts
                     .extend(names.iter().map(|name| by_name.get(name).map_or(0, BTreeSet::len) as u64));
+                // A script asks for the receivers of one channel, and those include the subscribers of patterns.
+                if let [channel] = &names[..] {
+                    let all =
+                        matching(&self.by_kind, *kind, channel, b"").map(|(_, clients)| clients.len() as u64);
+                    reply.counts.push(all.sum::<u64>() - reply.counts[0]);
+                }
             }
             ChannelRequest::List(kind, pattern) => match self.by_kind[*kind as usize].list(pattern) {
                 Some(names) => reply.names = names,

@@ -160,7 +160,7 @@ pub const DIFFERENCES: &[Difference] = &[
         &["MSET a 1 b 2 c 3 d 4 e 5 f 6 g 7 h 8", "SCAN 0 COUNT 1"],
         |_, ours, theirs| same_shape(ours, theirs),
     ),
-    difference(&[], "a key has at least one byte", &["GET "], |_, ours, _| {
+    difference(&[], "the empty key can't have a value", &["INCR "], |_, ours, _| {
         is_error(ours, "the key has 0 bytes")
     }),
     difference(&[], "errors are worded as in Redis 7", &[], |_, ours, theirs| match theirs {

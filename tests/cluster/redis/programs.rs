@@ -52,6 +52,23 @@ fn a_script_that_stops_at_0_receivers_publishes_all_its_messages_on_either_kind_
     }
 }
 
+/// The `JCache` of Redisson waits for as many acknowledgements as its script has counted.
+#[test]
+fn a_script_of_a_serial_keyspace_learns_the_receivers_at_all_nodes() {
+    let cluster = start_serial(2, SLOW);
+    let [mut client, mut near, mut far] = [1, 1, 2].map(|k| Client::at(&cluster, k));
+    let script = eval("return redis.call('PUBLISH', 'c', redis.call('INCR', 'n'))");
+    client.check(&format!("{}; GET n", script.replace("'c'", "'other'")), ":0; 1");
+    near.check("SUBSCRIBE c", "*[subscribe c :1]");
+    far.check("PSUBSCRIBE c*", "*[psubscribe c* :1]");
+    client.check(&format!("{script}; PUBSUB NUMSUB c; PUBLISH c end"), ":2; *[c :1]; :2");
+    far.expect("*[pmessage c* c 2]; *[pmessage c* c end]");
+    client.check(
+        &eval("local n = 0 for i = 1, 100 do n = n + redis.call('PUBLISH', i, 'm') end return n"),
+        ":84",
+    );
+}
+
 #[test]
 fn waitaof_counts_only_replicas_that_sync_each_write() {
     let mut cluster = prepare(1, "[limits]\nscript_publish_returns_0 = true\n");

@@ -49,4 +49,5 @@ fn caching_applies_to_one_command_or_transaction_and_other_modes_are_refused() {
     );
     client.check("CLIENT CACHING NO; GET a; GET b", &format!("+OK; _; _; {B}"));
     client.check("CLIENT TRACKING OFF; GET a; PING", "+OK; _; +PONG");
+    client.check("CLIENT SETINFO LIB-NAME Lettuce; CLIENT TRACKING ON", "+OK; -UNSUPPORTED…Lettuce…");
 }

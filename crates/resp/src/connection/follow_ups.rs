@@ -29,6 +29,14 @@ impl Connection {
                 self.pipeline.hold_next_reply();
                 self.run_own_command(&command, effects);
             }
+            Next::CountReceivers(kind, channel) => {
+                self.pipeline.hold_next_reply();
+                if let Err(error) =
+                    handlers::pubsub::count_receivers(&mut self.call(Value::Present, effects), kind, &channel)
+                {
+                    self.error(&error.to_string(), effects);
+                }
+            }
             Next::Restart(form, program) => {
                 self.pipeline.hold_next_reply();
                 if let Err(error) =

@@ -397,6 +397,7 @@ fn command_describes_the_table() {
         ),
         "{help}"
     );
+    assert_eq!(client.call("CONFIG GET maxclients"), "*2\r\n$10\r\nmaxclients\r\n$5\r\n10000\r\n");
     assert_eq!(client.call("CONFIG GET save"), "*2\r\n$4\r\nsave\r\n$0\r\n\r\n");
 }
 

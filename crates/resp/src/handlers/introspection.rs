@@ -132,6 +132,7 @@ pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         ("appendfsync", about.appendfsync.to_owned()),
         ("appendonly", "yes".to_owned()),
         ("databases", about.databases.len().max(1).to_string()),
+        ("maxclients", limits.connections_max.to_string()),
         ("maxmemory", maxmemory),
         ("maxmemory-policy", policy),
         (notifications::SETTING, about.notifications.to_string()),

@@ -6,7 +6,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_auth::Rights;
-use quorate_commands::{Args, Atomic, Code, Error, Flag, Part, Read, Reply, Script, Statement, unsupported};
+use quorate_commands::{
+    Args, Atomic, Code, Context, Error, Flag, Part, Read, Reply, Script, Statement, call_on_empty_key,
+    unsupported,
+};
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{Consistency, Token};
 use quorate_wire::internal::RequestBody;
@@ -31,6 +34,10 @@ use crate::transaction::{Block, NotQueued, Watched};
 
 /// Starts a parsed command outside a transaction.
 pub(super) fn command(call: &mut Call<'_>, statement: Statement, args: &Args<'_>, row: &Command) -> Handled {
+    if let Some(result) = on_empty_key(args, row, call.context.for_parsing()) {
+        let reply = result?;
+        return call.reply(|w| w.reply(&reply));
+    }
     let options = call.context.request_options();
     match statement {
         Statement::Reply(reply) => call.reply(|w| w.reply(&reply)),
@@ -67,6 +74,13 @@ pub(super) fn command(call: &mut Call<'_>, statement: Statement, args: &Args<'_>
     }
 }
 
+/// The result of a command that only reads or deletes the empty key.
+#[inline]
+pub(super) fn on_empty_key(args: &Args<'_>, row: &Command, context: Context) -> Option<Result<Reply, Error>> {
+    let first = row.keys.first as usize;
+    if first < args.len() && args.at(first).is_empty() { call_on_empty_key(args, context) } else { None }
+}
+
 /// Starts an operation whose first request `body` makes.
 pub(super) fn request(
     call: &mut Call<'_>,
@@ -81,6 +95,9 @@ pub(super) fn request(
 /// Estimates the memory of key, value, record header, hash table slot and allocation.
 pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     const HEADER_SLOT_ALLOCATION: usize = 13 + 2 + 18 + 16;
+    if args.at(2).is_empty() {
+        return call.reply(|w| w.reply(&Reply::Null));
+    }
     let overhead = args.at(2).len() + HEADER_SLOT_ALLOCATION;
     let usage = Read::new(Part::Value, move |key| {
         Ok(key.value.as_ref().map_or(Reply::Null, |value| Reply::count(overhead + value.len())))

@@ -11,7 +11,7 @@ use super::help::help;
 use crate::call::Verb::{Handler, Statement, Subcommands};
 use crate::call::{Call, Command, Handled};
 use crate::effects::{DriverRequest, Names};
-use crate::notifications::authorize_channel;
+use crate::notifications::{authorize_channel, forbidden_keyspace};
 use crate::pending::ReplyFormat;
 use crate::subscriptions::{CHANNELS_LISTED_MAX, SubscriptionChange};
 
@@ -131,6 +131,20 @@ fn publish(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
     let broadcast = Broadcast::Channels(call.context.settings.about.channels_keyspace(), request);
     let format = ReplyFormat::Deliveries { sent_bytes: broadcast.bytes() };
     call.request_in_order(DriverRequest::Broadcast(broadcast), format)
+}
+
+/// Replies with the number of subscribers at all nodes that a message on `channel` would reach, and sends none.
+pub(crate) fn count_receivers(call: &mut Call<'_>, kind: ChannelKind, channel: &[u8]) -> Handled {
+    let request = ChannelRequest::Count(kind, vec![name(call, channel)?]);
+    let about = &call.context.settings.about;
+    let keyspace = about.channels_keyspace();
+    if !call.login.may_write(keyspace)
+        || forbidden_keyspace(channel, Rights::WRITE, call.login, about).is_some()
+    {
+        return call.reply(|w| w.count(0));
+    }
+    let format = ReplyFormat::Deliveries { sent_bytes: 0 };
+    call.request_in_order(DriverRequest::Broadcast(Broadcast::Channels(keyspace, request)), format)
 }
 
 fn list(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {

@@ -8,7 +8,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{
-    Access, Args, Error, OwnedArgs, Reply, Script, Statement, is_absent_token, transaction_start, used_keys,
+    Access, Args, Error, OwnedArgs, Question, Reply, Script, Statement, is_absent_token, transaction_start,
+    used_keys,
 };
 use quorate_types::Token;
 use quorate_types::internal::Limit;
@@ -91,7 +92,7 @@ pub(super) fn script(
     mut script: Script,
     args: &Args<'_>,
     keys: Range<usize>,
-    Traits { may_ask, .. }: Traits,
+    Traits { may_ask, needs_receivers, .. }: Traits,
 ) -> Handled {
     (script.keys, script.arguments) =
         (keys.len(), (keys.start..args.len()).map(|at| args.bytes(at)).collect());
@@ -103,8 +104,12 @@ pub(super) fn script(
             }
             open.add_step(None, step)
         });
-    } else if may_ask {
-        return begin_with_follow_up(call, Form::Script, step.into(), BTreeMap::new());
+    } else if may_ask || needs_receivers {
+        let mut program = step.into();
+        if needs_receivers {
+            Question::offer_receivers(&mut program);
+        }
+        return begin_with_follow_up(call, Form::Script, program, BTreeMap::new());
     }
     begin(call, Operation::Program, step.into())
 }

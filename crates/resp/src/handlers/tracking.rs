@@ -26,6 +26,9 @@ pub(super) fn switch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     } else if !args.is(2, "ON") {
         return Err(SYNTAX_ERROR.into());
     }
+    // Lettuce stores a value after it has handled the invalidation that follows it, and would then keep it for ever:
+    // <https://github.com/redis/lettuce/issues/3481>.
+    let refused = refused.or(session.lib_name.starts_with("Lettuce").then_some("Lettuce"));
     if let Some(what) = refused.or((session.proto == Proto::Resp2).then_some("RESP2")) {
         call.effects.counts.refused += 1;
         return Err(unsupported(

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_commands::{Access, Args, Code, Error, Flag, Group, Reply, Statement};
 
-use super::{keyspace, program, selected};
+use super::{keyspace, per_key, program, selected};
 use crate::call::{Call, Command, Handled, Verb};
 use crate::program::Step;
 use crate::settings::Settings;
@@ -101,6 +101,12 @@ pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> 
             }
             Ok(Statement::Across(across)) if !open.takes_any_keys() => {
                 Err(NotQueued::refused(&across.refusal()))
+            }
+            Ok(_)
+                if !open.takes_any_keys()
+                    && let Some(result) = per_key::on_empty_key(args, command, context) =>
+            {
+                open.add_reply(result.unwrap_or_else(Reply::from))
             }
             Ok(statement) => open.add_command(command, &statement, args),
             // Redis would run this command, and the later ones may rely on it, as a `DEL` does after `SORT … STORE`.

@@ -153,7 +153,7 @@ fn write_reply(reply: &DriverReply, format: &ReplyFormat, context: &Context, w: 
             confirmation.pushes.iter().for_each(|push| push.write(w));
         }
         (DriverReply::Broadcast(all), ReplyFormat::Deliveries { .. }) => {
-            w.count(all.counts.first().copied().unwrap_or(0));
+            w.count(all.counts.iter().copied().fold(0, u64::saturating_add));
         }
         (DriverReply::Broadcast(all), ReplyFormat::NumberOfNames) => w.count(all.names.len() as u64),
         (DriverReply::Broadcast(all), ReplyFormat::CountOfEach(names)) => {

@@ -100,6 +100,7 @@ pub(crate) fn resp_limits(config: &Config) -> quorate_resp::Limits {
             SplitPolicy::All => quorate_resp::Split::All,
         },
         all_databases: config.private.resp.all_databases,
+        connections_max: resp.connections_max,
         reads_max: resp.reads_max,
         output_pause_bytes: resp.output_pause_bytes.0 as usize,
         output_bytes_max: within_memory(config, resp.output_bytes_max),
