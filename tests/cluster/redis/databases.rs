@@ -99,7 +99,9 @@ fn every_node_lists_a_database_with_one_copy_of_one_key_and_flushall_logs_that_i
             || matches!(&client.databases()[..], [line] if line.starts_with("db1:") && !line.contains("=0,")),
         );
     }
-    cluster.await_that("it is logged", || cluster.log(1).contains("resp.all_databases is not set"));
+    cluster.await_that("it is logged", || {
+        std::fs::read_to_string(cluster.log(1)).unwrap().contains("resp.all_databases is not set")
+    });
     cluster.kill(2);
     assert_eq!(clients[0].databases().len(), 2, "a database that can't be scanned may have keys");
 }
