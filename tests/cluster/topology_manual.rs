@@ -68,8 +68,8 @@ fn scaling_down_succeeds_only_when_the_copies_have_moved() {
     replay("transcripts/scaling.md");
 }
 
-#[all_tests::only("uses curl or redis-cli")]
 #[test]
+#[ignore = "very long: run by .ci/nightly"]
 fn a_node_that_stands_in_for_redis_grows_to_three_as_shown() {
     replay("../../docs/single-node.md");
 }
