@@ -5,6 +5,7 @@ mod connection;
 mod differences;
 pub mod documented;
 mod generator;
+pub mod moves;
 pub mod notifications;
 mod peer;
 pub mod scripts;

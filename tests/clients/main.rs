@@ -182,6 +182,8 @@ impl Suite {
         let scripts = move || differential::scripts::generated_scripts(&settings);
         let settings = self.settings.clone();
         let serial = move || differential::serial_sequences(&settings);
+        let settings = self.settings.clone();
+        let moves = move || differential::moves::keys_move_in_and_out(&settings);
         let name = |case: &str| format!("differential::{case}");
         vec![
             self.trial("redis-server", name("random_commands_are_replied_to_as_by_redis"), sequences),
@@ -195,6 +197,7 @@ impl Suite {
                 name("keyspace_notifications_are_those_of_redis"),
                 differential::notifications::events_are_those_of_redis,
             ),
+            self.trial("redis-server", name("the_keys_of_random_commands_move_in_and_out"), moves),
             self.trial("redis-server", name("generated_scripts_run_as_in_redis"), scripts),
             self.trial(
                 "redis-server",

@@ -416,7 +416,7 @@ impl Replay {
 }
 
 fn parts_of(stored: &mut Stored) -> Result<Vec<Value>, String> {
-    stored.as_mut().map_err(|why| why.clone())?.to_parts().map_err(|error| error.reason.to_string())
+    stored.as_mut().map_err(|why| why.clone())?.parts().map_err(|error| error.reason.to_string())
 }
 
 fn memory((_, key): &Place, stored: &Stored) -> usize {

@@ -71,7 +71,7 @@ impl KeyState {
     }
 
     /// The value of a key of [`Database::call_on`](crate::Database::call_on), or the parts of its stream.
-    pub fn to_parts(&mut self) -> Result<Vec<Value>, Error> {
+    pub fn parts(&mut self) -> Result<Vec<Value>, Error> {
         self.end_sequence();
         let Some(payload) = self.stream_payload() else {
             return Ok(vec![Value::new(self.value.clone().unwrap_or_default(), self.expires_at_ms)]);

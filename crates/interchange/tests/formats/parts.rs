@@ -2,7 +2,7 @@
 
 use quorate_interchange::Collections::InParts;
 use quorate_interchange::json::{JsonCollection, parse_collection};
-use quorate_interchange::{Entry, Part, TextOptions, csv, json, rdb, redis, stream};
+use quorate_interchange::{Entry, Part, TextOptions, Value, csv, json, rdb, redis, stream};
 use quorate_types::collection::{Element, Kind, encode};
 use quorate_types::internal::Head;
 
@@ -104,4 +104,24 @@ fn a_row_that_could_be_taken_for_the_options_of_a_command_is_refused() {
     for row in ["* a b", "MAXLEN 0 1-1 a b", "1-1", "1-1 a", "group g"] {
         assert!(stream::commands(b"k", &stream::encode(row.split(' '))).is_err(), "{row}");
     }
+}
+
+#[test]
+fn a_snapshot_has_a_member_once_even_if_two_parts_repeat_it() {
+    let set =
+        |members: &[&str]| encode(Kind::Set, members.iter().map(|it| Element::new(it.as_bytes()))).unwrap();
+    let (mut file, mut part, mut found) = (Vec::new(), Part::first(Some(Kind::Set)), Vec::new());
+    let mut snapshot = rdb::Snapshot::begin(&mut file, 3, 0).unwrap();
+    for value in [part.fill(set(&["a", "b"])), part.finish(set(&["b", "c"]))] {
+        snapshot.write(&mut file, &Entry::new("k", [value.expiring(Some(7))])).unwrap();
+    }
+    let siblings = Entry::new("s", [Value::new("1", None), Value::new("2", None)]);
+    assert!(snapshot.write(&mut file, &siblings).unwrap_err().to_string().contains("siblings"));
+    snapshot.finish(&mut file).unwrap();
+    rdb::read_items(&mut &file[..], InParts, &mut |item| {
+        found.push(item);
+        Ok(())
+    })
+    .unwrap();
+    assert_eq!(found, [rdb::Item::Key(3, b"k".to_vec(), Ok(Value::new(set(&["a", "b", "c"]), Some(7))))]);
 }

@@ -252,3 +252,52 @@ fn a_peek_returns_the_version_of_a_live_value_and_a_run_reports_the_expiry_that_
     assert_eq!(keyspace.last.expired_ms, 2_000);
     assert_eq!((keyspace.call("LLEN k"), keyspace.last.expired_ms), (Reply::Integer(0), 2_000));
 }
+
+fn restore(keyspace: &mut Keyspace, key: &str, payload: &Reply) -> Reply {
+    let Reply::Bulk(payload) = payload else { panic!("{payload:?}") };
+    keyspace.transaction(&[[b"RESTORE", key.as_bytes(), b"0", payload].into_iter().collect()]).remove(0)
+}
+
+#[test]
+fn a_restored_stream_has_its_counters_and_its_pending_entries_even_if_they_are_deleted() {
+    let mut keyspace = Keyspace::new(256);
+    for number in 1..=250 {
+        keyspace.call(&format!("XADD s {}-{} f{} {number}", number * 99_999, 250 - number, number % 2));
+    }
+    for line in ["XGROUP CREATE s g 0", "XREADGROUP GROUP g c COUNT 3 STREAMS s >", "XDEL s 99999-249"] {
+        keyspace.call(line);
+    }
+    keyspace.forget();
+    let payload = keyspace.call("DUMP s");
+    assert_eq!(restore(&mut keyspace, "t", &payload), Reply::OK);
+    assert!(error_of(restore(&mut keyspace, "t", &payload)).starts_with("BUSYKEY"));
+    for read in ["XRANGE # - +", "XINFO STREAM #", "XINFO GROUPS #", "XPENDING # g - + 9 c"] {
+        assert_eq!(keyspace.call(&read.replace('#', "t")), keyspace.call(&read.replace('#', "s")), "{read}");
+    }
+    keyspace.free();
+}
+
+#[test]
+fn a_stream_whose_ids_do_not_rise_is_not_restored() {
+    use quorate_interchange::{rdb, stream::Row};
+    let rows = [2, 1].map(|id| Row::Entry { id, words: vec![b"f", b"v"] });
+    let (mut keyspace, payload) = (Keyspace::new(256), rdb::stream_to_payload(rows.into_iter(), 0));
+    assert_eq!(error_of(restore(&mut keyspace, "s", &Reply::Bulk(payload.into()))), "ERR Bad data format");
+    assert_eq!(keyspace.last.writes, []);
+}
+
+#[test]
+fn a_collection_above_one_value_is_restored_by_a_large_run_within_its_allowance() {
+    let mut keyspace = Keyspace::new(1 << 10);
+    keyspace.fill("ZADD z", "# #", 2_000);
+    let payload = keyspace.call("DUMP z");
+    keyspace.conditions.value_bytes_max = 16 << 10;
+    restore(&mut keyspace, "copy", &payload);
+    assert!(keyspace.last.is_too_large && keyspace.last.writes.is_empty());
+    let allowance = |bytes| Some(Allowance { bytes, time_max: Duration::MAX, time_used: Duration::ZERO });
+    keyspace.conditions.allowance = allowance(64 << 10);
+    assert!(error_of(restore(&mut keyspace, "copy", &payload)).contains("serial_work_bytes_max"));
+    keyspace.conditions.allowance = allowance(8 << 20);
+    assert_eq!(restore(&mut keyspace, "copy", &payload), Reply::OK);
+    assert_eq!(keyspace.call("DUMP copy"), payload);
+}

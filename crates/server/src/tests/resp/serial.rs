@@ -171,3 +171,19 @@ fn a_runner_restarts_during_an_endless_script_which_the_next_one_stops_at_the_li
     client.assert_reply("EXISTS partial", ":0\r\n");
     assert_eq!(cluster.client(other).counter("limit_serial_time"), 1);
 }
+
+#[all_tests::only("long")]
+#[test]
+fn a_request_above_a_frame_reaches_the_runner_from_all_nodes_unless_it_exceeds_the_memory_for_work() {
+    let cluster = three_nodes("serial_work_bytes_max = \"20MiB\"\n");
+    let member = format!("$1000000\r\n{}\r\n", "x".repeat(1_000_000));
+    let remove =
+        |count| format!("*{}\r\n$4\r\nSREM\r\n$1\r\ns\r\n{}$1\r\nm", count + 3, member.repeat(count));
+    for node in NODES {
+        let mut client = Client::new(cluster.resp_addr(node));
+        client.assert_reply("SADD s m", ":1\r\n");
+        client.assert_reply(&remove(17), ":1\r\n");
+    }
+    Client::new(cluster.resp_addr("n1")).assert_reply(&remove(22), "-UNSUPPORTED");
+    assert_eq!(cluster.client("n1").counter("limit_serial_work_bytes"), 1);
+}
