@@ -7,6 +7,7 @@ mod notifications;
 mod programs;
 mod script_keys;
 mod sentinel;
+mod tracking;
 mod transactions;
 
 use quorate_test_support::cluster::{Cluster, Spec};
@@ -29,6 +30,13 @@ fn prepare(nodes: usize, more: &'static str) -> Cluster {
 fn start(nodes: usize, more: &'static str) -> Cluster {
     let mut cluster = prepare(nodes, more);
     cluster.start_all();
+    cluster
+}
+
+/// One node whose database 0 is ordinary, and whose database 1 is serial.
+fn start_with_both_kinds() -> Cluster {
+    let cluster = start(1, "");
+    cluster.run("keyspace create db1 --serial --yes");
     cluster
 }
 
@@ -118,4 +126,38 @@ fn a_refusal_keeps_the_connection_and_a_protocol_error_ends_it() {
     client.0.send(b"*1\r\n:1\r\n").unwrap();
     client.expect("-ERR Protocol error…");
     cluster.await_that("a client that goes on sending is closed", || client.0.send(b"more").is_err());
+}
+
+/// <https://github.com/valkey-io/valkey/issues/213>
+#[test]
+fn scripts_have_their_library_under_the_name_that_valkey_gives_it() {
+    let cluster = start(1, "");
+    Client::at(&cluster, 1).check(
+        "EVAL return{server.call('INCR',KEYS[1]),server==redis} 1 k; EVAL server.call=nil 0",
+        "*[:1 :1]; -ERR…readonly…",
+    );
+}
+
+/// <https://github.com/apache/kvrocks/issues/1267>
+#[test]
+fn the_empty_key_does_not_exist_and_takes_no_value() {
+    let cluster = start_with_both_kinds();
+    let mut client = Client::at(&cluster, 1);
+    for database in 0..2 {
+        client.check(&format!("SELECT {database}; SET a 1"), "+OK; +OK");
+        client.check("GET ; TTL ; HGETALL ; GETDEL ; EXPIRE  9; LPOP ", "$-1; :-2; *[]; $-1; :0; $-1");
+        client.check("MGET  a ; MGET  ; EXISTS a  a; MEMORY USAGE ", "*[$-1 1 $-1]; *[$-1 $-1]; :2; $-1");
+        client.check("MULTI; GET ; INCR a; EXEC", "+OK; +QUEUED; +QUEUED; *[$-1 :2]");
+        client.check("EVAL return{redis.call('DEL',''),redis.call('GET','a')} 0", "*[:0 2]");
+        for write in ["SET  v", "HSET  f v", "EVAL redis.call('INCR','') 0"] {
+            client.check(write, "-…the key has 0 bytes…");
+        }
+        client.check("DEL a ; UNLINK  a; KEYS *", ":1; :0; *[]");
+    }
+    client.check("SADD s m; SUNION s ", ":1; *[m]");
+    for write in
+        ["RENAME s ", "SMOVE s  m", "MSET s 1  2", "XADD  * f v", "XGROUP CREATE  g 0 MKSTREAM", "BLPOP  0"]
+    {
+        client.check(&format!("{write}; SMEMBERS s"), "-UNSUPPORTED the key has 0 bytes…; *[m]");
+    }
 }

@@ -38,7 +38,7 @@ pub use self::watches::{is_absent_token, transaction_start};
 use crate::args::OwnedArgs;
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};
-use crate::records::{Conditions, NoRecords, Records, Stored};
+use crate::records::{Conditions, Records, Stored};
 use crate::state::KeyState;
 use crate::tree::{Blank, Large, Run, Tree};
 use crate::usage::{ACCESS_STEPS, RECORD_BYTES};
@@ -73,6 +73,8 @@ pub struct Finished {
     pub is_too_large: bool,
     /// The latest expiry of a key that it has seen expired, in milliseconds since 1970, or 0.
     pub expired_ms: u64,
+    /// What the next request may get from `TIME`, in microseconds since 1970.
+    pub time_us: u64,
     /// The notifications that must follow its commit.
     pub events: Vec<KeyEvent>,
     /// Whether it has written records of a backup, whose expiries `due` does not list.
@@ -127,24 +129,24 @@ impl Database {
         }
     }
 
-    /// Lends `keys` to `run`, in a keyspace that has no records. Their collections never become trees.
+    /// Lends `keys` to `run`, in a keyspace that has no records.
     pub(crate) fn with_keys(
+        mut self,
         keys: &mut BTreeMap<Bytes, Box<KeyState>>,
-        conditions: Conditions,
         run: impl FnOnce(&mut Database) -> Result<Reply, Error>,
     ) -> Result<Reply, Error> {
-        let mut database = Database::new(Arc::new(NoRecords), conditions);
-        database.keys.others = std::mem::take(keys);
-        let result = run(&mut database);
-        for name in &database.guessed {
-            database.keys.remove(name);
+        self.keys.others = std::mem::take(keys);
+        let result = run(&mut self);
+        for name in &self.guessed {
+            self.keys.remove(name);
         }
-        *keys = database.keys.others;
-        if database.guessed.is_empty() { result } else { Err("it uses keys that it does not name".into()) }
+        *keys = self.keys.others;
+        result
     }
 
     /// Runs commands of the native protocol on the key `name`.
     pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, Error> {
+        check_name(name)?;
         let written = self.run.conditions.version;
         self.may_grow |= !commands.iter().all(|command| matches!(command, Command::Delete(_)));
         let words = commands.iter().filter(|_| self.records_events()).find_map(events::redis_words);
@@ -205,10 +207,13 @@ impl Database {
         self.blocked = None;
     }
 
-    /// The key `name`, which is loaded if this is its first use.
+    /// The key `name`, which is loaded if this is its first use. The empty key has no record, and never exists.
     pub(crate) fn key(&mut self, name: &[u8]) -> Result<&mut KeyState, Error> {
         if self.keys.get(name).is_some() {
             return Ok(self.keys.get_mut(name).expect("it was just found"));
+        }
+        if name.is_empty() {
+            return Ok(self.keys.insert(Bytes::new(), self.blank_key()));
         }
         check_name(name)?;
         let is_within_limits = self.run.count(|usage| {
@@ -224,6 +229,13 @@ impl Database {
             self.load(Bytes::copy_from_slice(name))
         };
         Ok(self.keys.insert(name, key))
+    }
+
+    /// Undoes what a command has written to the empty key, and fails if that was a value.
+    pub(crate) fn check_empty_key(&mut self) -> Result<(), Error> {
+        let Some(has_value) = self.keys.get(b"").map(|key| key.value.is_some()) else { return Ok(()) };
+        self.keys.remove(b"");
+        if has_value { check_name(b"") } else { Ok(()) }
     }
 
     /// Several keys at once, for reading.
@@ -262,6 +274,11 @@ impl Database {
         if !self.may_grow && !self.has_drained {
             self.has_drained = names.any(|name| self.keys.get(name).is_some_and(|key| key.is_written));
         }
+    }
+
+    /// Sets what the next instruction gets from `TIME`, in microseconds since 1970.
+    pub fn set_time(&mut self, time_us: u64) {
+        self.keyless.time_us = time_us;
     }
 
     pub(crate) fn keyless(&self) -> &KeyState {
@@ -317,7 +334,7 @@ impl Database {
     }
 }
 
-fn check_name(name: &[u8]) -> Result<(), Error> {
+pub(crate) fn check_name(name: &[u8]) -> Result<(), Error> {
     if !(1..=KEY_BYTES_MAX).contains(&name.len()) {
         return Err(Error::exceeds(
             Limit::KeyBytes,

@@ -16,8 +16,8 @@ use crate::error::{Code, Error, Reason};
 use crate::publications::publication;
 use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
-use crate::statement::Parse;
-use crate::table::{command_of, find, run, unknown_command};
+use crate::statement::{Context, Parse};
+use crate::table::{call_on_empty_key, command_of, find, run, unknown_command};
 use crate::usage::RESULT_BYTES_MAX;
 use crate::{questions, used_keys};
 
@@ -33,6 +33,11 @@ pub trait Interpreter: Debug + Send {
     /// Runs a command of a transaction by [`Host::run_command`], within the limit on time that its scripts have.
     fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Error> {
         host.run_command(args)
+    }
+
+    /// The wall clock in microseconds since 1970, or 0 if it has none.
+    fn wall_us(&self) -> u64 {
+        0
     }
 
     /// Whether `PUBLISH` in a script or transaction returns 0, as it did up to release 0.4.0.
@@ -61,6 +66,8 @@ pub struct Host<'a> {
     scope: Scope<'a>,
     /// Whether the current script was called by `EVAL_RO` or `EVALSHA_RO`.
     is_read_only: bool,
+    /// Whether the current instruction has called `TIME`.
+    has_read_time: bool,
     publications: Vec<Publication>,
     published_bytes: usize,
 }
@@ -81,6 +88,7 @@ impl<'a> Host<'a> {
             program,
             scope,
             is_read_only: false,
+            has_read_time: false,
             publications: Vec::new(),
             published_bytes: 0,
         }
@@ -165,7 +173,10 @@ impl<'a> Host<'a> {
         if !command.takes(args.len()) {
             return Err("Wrong number of args calling Redis command from script".into());
         }
-        command.key_positions(args).try_for_each(|at| self.check_key(args.at(at)))?;
+        if let Err(error) = command.key_positions(args).try_for_each(|at| self.check_key(args.at(at))) {
+            let (wall_ms, value_bytes_max) = (self.state().wall_ms, self.state().value_bytes_max as usize);
+            return call_on_empty_key(args, Context { wall_ms, value_bytes_max }).unwrap_or(Err(error));
+        }
         let reply = match command.access {
             Access::Write if self.is_read_only => Err(READ_ONLY.into()),
             Access::Write if !self.program.may_write => Err(no_permission(args)),
@@ -261,16 +272,33 @@ impl<'a> Host<'a> {
         self.publications
     }
 
-    fn time(&self, args: &Args<'_>) -> Result<Reply, Error> {
+    /// Gives the next instruction a later time, if this one has read it.
+    pub(crate) fn end_instruction(&mut self) {
+        if std::mem::take(&mut self.has_read_time) {
+            let next_us = self.time_us() + 1;
+            match &mut self.scope {
+                Scope::One(_, state) => state.time_us = next_us,
+                Scope::All(database) => database.set_time(next_us),
+            }
+        }
+    }
+
+    fn time_us(&self) -> u64 {
+        let KeyState { time_us, wall_ms, .. } = *self.state();
+        if time_us == 0 { wall_ms * 1_000 } else { time_us }
+    }
+
+    fn time(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 1 {
             return Err(wrong_arity("time"));
         }
-        let seconds_and_micros = [self.state().wall_ms / 1_000, self.state().wall_ms % 1_000 * 1_000];
+        self.has_read_time = true;
+        let seconds_and_micros = [self.time_us() / 1_000_000, self.time_us() % 1_000_000];
         Ok(Reply::Array(seconds_and_micros.map(|number| Reply::Bulk(number.to_string().into())).into()))
     }
 
-    /// Keeps a message until the commit. Only their own nodes know the subscribers, so the reply is 1 for a message that is
-    /// accepted. Scripts take a 0 as a reason to stop publishing.
+    /// Keeps a message until the commit. Only their own nodes know the subscribers, so the reply is 1 unless the script can
+    /// ask for them. Scripts take a 0 as a reason to stop publishing.
     fn publish(&mut self, kind: ChannelKind, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 3 {
             return Err(wrong_arity(&args.text(0).to_lowercase()));
@@ -303,7 +331,9 @@ impl<'a> Host<'a> {
             )).aborting());
         }
         self.publications.push(kept);
-        Ok(Reply::Integer((!self.publish_returns_0).into()))
+        let receivers =
+            if self.publish_returns_0 { Some(0) } else { questions::receivers(self.program, args)? };
+        Ok(Reply::Integer(receivers.unwrap_or(1)))
     }
 }
 

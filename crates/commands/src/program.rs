@@ -70,6 +70,11 @@ impl Environment {
         Mono(self.busy_until.0.saturating_sub(BURST.as_nanos() as u64))
     }
 
+    /// The current microsecond within `wall_ms`, the millisecond by which the programs judge expiries.
+    pub fn wall_us(&self, wall_ms: u64) -> u64 {
+        self.interpreter.as_ref().map_or(0, |it| it.wall_us()).clamp(wall_ms * 1_000, wall_ms * 1_000 + 999)
+    }
+
     /// The time that programs have used so far.
     pub fn time_used(&self) -> Duration {
         self.time_used
@@ -96,16 +101,14 @@ pub fn may_block(program: &Program) -> bool {
     )
 }
 
-/// The name of a command in `program` that a node of release 0.4.0 does not know. Such a node would still run the others.
-pub fn newer_command(program: &Program) -> Option<&'static str> {
+/// The name of a command in `program` that has the flag `since`. A node of an earlier release would still run the others.
+pub fn newer_command(program: &Program, since: Flag) -> Option<&'static str> {
     program.instructions.iter().find_map(|instruction| {
         let Instruction::Command(buffer, spans) = instruction else { return None };
         let name = Args::new(buffer, 0, spans).at(0);
         match find(name) {
-            Some(command) => command.has(Flag::Since05).then_some(command.name),
-            None => {
-                Builtin::find(name).filter(|builtin| builtin.has(Flag::Since05)).map(|builtin| builtin.name)
-            }
+            Some(command) => command.has(since).then_some(command.name),
+            None => Builtin::find(name).filter(|builtin| builtin.has(since)).map(|builtin| builtin.name),
         }
     })
 }
@@ -176,6 +179,7 @@ fn run_instructions(
                 .run_script(script, environment.interpreter.as_deref_mut().ok_or(NO_INTERPRETER)?)
                 .or_else(Error::catch)?,
         };
+        host.end_instruction();
         let bytes = reply.bytes();
         if let Some(database) = host.database() {
             // Its program is aborted beyond the limit, so no reply is omitted.

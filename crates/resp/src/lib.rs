@@ -55,6 +55,7 @@
 #![forbid(unsafe_code)]
 
 mod call;
+mod census;
 mod change;
 mod cluster;
 mod command_stats;
@@ -66,6 +67,7 @@ mod docs;
 mod effects;
 mod encode;
 mod flow_control;
+mod flush;
 mod follow_up;
 mod handlers;
 mod held_messages;
@@ -103,6 +105,7 @@ mod slow_commands;
 mod split;
 mod subscriptions;
 mod timing;
+mod tracking;
 mod transaction;
 mod unreplicated_writes;
 mod unsupported;
@@ -121,7 +124,9 @@ pub use purges::PurgeHorizon;
 pub use push::Push;
 pub use released::{Connection, Effects};
 pub use script_cache::ScriptCache;
-pub use settings::{ClientInfo, ClientType, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings};
+pub use settings::{
+    ClientInfo, ClientType, DatabaseSettings, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings,
+};
 pub use slow_commands::SlowCommands;
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 
@@ -134,6 +139,7 @@ pub type About = ServerInfo;
 pub mod internal {
     pub use crate::connection::Connection;
     pub use crate::effects::Effects;
+    pub use crate::notifications::is_notification;
     pub use crate::sentinel::{
         Observation, OtherSentinel, Ranking, SentinelAccess, SentinelConnection, SentinelStep, SentinelView,
     };

@@ -27,6 +27,10 @@ pub struct Limits {
     pub command_bytes_max: u32,
     /// Which transactions may have several keys.
     pub split: Split,
+    /// Whether `FLUSHALL` and `CONFIG SET notify-keyspace-events` cover all databases.
+    pub all_databases: bool,
+    /// The connections of the node, for `CONFIG GET maxclients`. The driver enforces it.
+    pub connections_max: usize,
     /// Bytes of an inline command.
     pub inline_bytes_max: u32,
     /// Unanswered commands; above, no further command is started.
@@ -60,6 +64,8 @@ impl Default for Limits {
             value_bytes_max: 1 << 20,
             command_bytes_max: 512 << 20,
             split: Split::default(),
+            all_databases: false,
+            connections_max: 10_000,
             inline_bytes_max: 64 << 10,
             pipeline_max: 1_024,
             reads_max: 64,

@@ -54,7 +54,7 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     },
     Refused {
         parent: "",
-        names: "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
+        names: "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl httl",
         why: "hashes have the commands of Redis 7.2, in which fields do not expire. Use EXPIRE on the key, one key per field, or in Redisson RMapCache instead of RMapCacheNative",
     },
     Refused {
@@ -100,11 +100,6 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
         names: "array bitmap blocking bloom cms cuckoo dangerous fast geo hash hyperloglog json keyspace list pubsub \
             scripting search set slow sortedset stream string tdigest timeseries topk transaction",
         why: "there is one category for each permission. ACL CAT lists them",
-    },
-    Refused {
-        parent: "client",
-        names: "caching getredir tracking trackinginfo",
-        why: "nodes do not track the keys that a client has read. Turn off the client's own cache (DisableCache in rueidis, no clientSideCache in node-redis, no cache_config in redis-py), or use a watch",
     },
     Refused {
         parent: "client",

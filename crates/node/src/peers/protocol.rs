@@ -50,6 +50,12 @@ pub(crate) enum Feature {
     CompactVotes,
     /// They report how they have started.
     StartReports,
+    /// Their scans of a serial keyspace take the time of its runner.
+    ExactScans,
+    /// Their runners take batches in pieces.
+    LargeBatches,
+    /// Their programs can have the Redis commands of release 0.6.0.
+    CommandsOf06,
 }
 
 /// The protocol that both ends of a link speak.
@@ -83,6 +89,8 @@ impl Protocol {
             Feature::NextBallots | Feature::CompactVotes => wire::PROTOCOL_FEWER_SYNCS,
             Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
             Feature::StartReports => wire::PROTOCOL_START_REPORTS,
+            Feature::LargeBatches | Feature::CommandsOf06 => wire::PROTOCOL_LARGE_BATCHES,
+            Feature::ExactScans => wire::PROTOCOL_EXACT_SCANS,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first

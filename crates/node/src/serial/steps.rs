@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_types::Mono;
-use quorate_wire::{BatchId, BatchReply, PeerMessage, SerialMessage};
+use quorate_wire::{Batch, BatchId, BatchReply, PeerMessage, SerialMessage};
 
 use super::transfers::{Channel, Transfers, needs_pieces};
 use crate::context::Context;
@@ -50,9 +50,24 @@ impl Steps {
         cx.peers.links().send(link, message, cx.out);
     }
 
+    pub(super) fn send_batch(&mut self, cx: &mut Context, link: LinkId, batch: Batch) {
+        if batch.needs_pieces() {
+            self.transfers.start_batch(cx.now.mono, link, &batch);
+        } else {
+            self.send(cx, link, SerialMessage::Batch(batch));
+        }
+    }
+
     /// Sends the reply to the batch `id`, in pieces if it is large and the peer knows them.
-    pub(super) fn reply(&mut self, cx: &mut Context, channel: Channel, id: BatchId, reply: BatchReply) {
+    pub(super) fn reply(&mut self, cx: &mut Context, channel: Channel, id: BatchId, mut reply: BatchReply) {
         let (link, keyspace) = channel;
+        if let BatchReply::Ran(results) = &mut reply
+            && !cx.peers.links().has(link, Feature::ExactScans)
+        {
+            for result in results {
+                result.take_time();
+            }
+        }
         if needs_pieces(&reply, cx.config.limits.serial_piece_bytes)
             && cx.peers.links().has(link, Feature::Backlogs)
         {

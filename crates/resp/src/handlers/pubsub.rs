@@ -1,6 +1,7 @@
 //! The commands for publishing and subscribing.
 
 use bytes::Bytes;
+use quorate_auth::Rights;
 use quorate_commands::{Args, Error, Flag, commands, err, unsupported};
 use quorate_types::internal::Limit;
 use quorate_wire::ChannelKind::{self, Pattern, Plain, Sharded};
@@ -9,7 +10,8 @@ use quorate_wire::{Broadcast, ChannelRequest};
 use super::help::help;
 use crate::call::Verb::{Handler, Statement, Subcommands};
 use crate::call::{Call, Command, Handled};
-use crate::effects::DriverRequest;
+use crate::effects::{DriverRequest, Names};
+use crate::notifications::{authorize_channel, forbidden_keyspace};
 use crate::pending::ReplyFormat;
 use crate::subscriptions::{CHANNELS_LISTED_MAX, SubscriptionChange};
 
@@ -64,8 +66,18 @@ const PUBSUB: &[Command] = commands! {
         "Returns the number of subscribers of each sharded channel.";
 };
 
+/// Checks the permissions for `command`, whose full name is `name`, and passes it to the audit log.
+pub(super) fn authorize(call: &mut Call<'_>, command: &Command, name: &str, args: &Args<'_>) -> Handled {
+    let about = &call.context.settings.about;
+    if command.has(Flag::Publishes) {
+        authorize_channel((name, command.needs), args.at(1), call.login, about, call.effects)?;
+    }
+    let channels = Names::Channels(channel_positions(command, args).map(|at| args.bytes(at)).collect());
+    call.login.authorize_in(about.listener_keyspace(), name, command.needs, channels, call.effects)
+}
+
 /// The positions of the channels or patterns on which `command` sends or receives messages.
-pub(super) fn channel_positions(command: &Command, args: &Args<'_>) -> std::ops::Range<usize> {
+fn channel_positions(command: &Command, args: &Args<'_>) -> std::ops::Range<usize> {
     if command.has(Flag::Publishes) {
         1..2
     } else if command.has(Flag::Subscribes) {
@@ -121,6 +133,20 @@ fn publish(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
     call.request_in_order(DriverRequest::Broadcast(broadcast), format)
 }
 
+/// Replies with the number of subscribers at all nodes that a message on `channel` would reach, and sends none.
+pub(crate) fn count_receivers(call: &mut Call<'_>, kind: ChannelKind, channel: &[u8]) -> Handled {
+    let request = ChannelRequest::Count(kind, vec![name(call, channel)?]);
+    let about = &call.context.settings.about;
+    let keyspace = about.channels_keyspace();
+    if !call.login.may_write(keyspace)
+        || forbidden_keyspace(channel, Rights::WRITE, call.login, about).is_some()
+    {
+        return call.reply(|w| w.count(0));
+    }
+    let format = ReplyFormat::Deliveries { sent_bytes: 0 };
+    call.request_in_order(DriverRequest::Broadcast(Broadcast::Channels(keyspace, request)), format)
+}
+
 fn list(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
     if args.len() > 3 {
         return Err(err!(
@@ -143,6 +169,11 @@ fn count(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
         return Err(unsupported(&what, "send several commands"));
     }
     let names = names(call, args, 2)?;
+    // A number of subscribers would confirm the name of a key.
+    let command = (if kind == Sharded { "pubsub|shardnumsub" } else { "pubsub|numsub" }, Rights::READ);
+    for channel in &names {
+        authorize_channel(command, channel, call.login, &call.context.settings.about, call.effects)?;
+    }
     ask(call, ChannelRequest::Count(kind, names.clone()), ReplyFormat::CountOfEach(names))
 }
 

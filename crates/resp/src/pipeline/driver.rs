@@ -113,7 +113,7 @@ fn error(reply: &DriverReply, format: &ReplyFormat, counts: &mut Counts) -> Opti
             )
         }
         (DriverReply::Altered(Err(why)), _) => {
-            format!("TRYAGAIN the keyspace of this database can't be altered now: {why}")
+            format!("TRYAGAIN not all keyspaces have the new flags yet: {why}")
         }
         (DriverReply::LinkFull, _) => {
             "TRYAGAIN the queue to another node is full (broadcast_backlog): nothing was sent".into()
@@ -153,7 +153,7 @@ fn write_reply(reply: &DriverReply, format: &ReplyFormat, context: &Context, w: 
             confirmation.pushes.iter().for_each(|push| push.write(w));
         }
         (DriverReply::Broadcast(all), ReplyFormat::Deliveries { .. }) => {
-            w.count(all.counts.first().copied().unwrap_or(0));
+            w.count(all.counts.iter().copied().fold(0, u64::saturating_add));
         }
         (DriverReply::Broadcast(all), ReplyFormat::NumberOfNames) => w.count(all.names.len() as u64),
         (DriverReply::Broadcast(all), ReplyFormat::CountOfEach(names)) => {
