@@ -4,28 +4,20 @@
 //!
 //! Invariant: a database whose scan fails is listed, with 0 keys. So are those after it, so that `INFO` waits for one timeout only.
 
-use quorate_types::{KeyspaceId, PARTITIONS};
-use quorate_wire::NodeStatus;
+use quorate_types::{Consistency, KeyspaceId, Mono, PARTITIONS};
 use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{LabelledFigure, NodeStatus};
 
 use crate::cluster::ClusterMap;
-use crate::context::Context;
-use crate::info::Sections;
+use crate::info::{KeyCount, Sections};
 use crate::scan::{Scan, ScanOptions, ScanReply};
 use crate::sections::RingSections;
+use crate::settings::Settings;
 
 /// Clients send `INFO` when they connect, and monitors when the cluster is in trouble. So a page gets less time than other requests.
 pub(crate) const PAGE_TIME_MS: u32 = 500;
 /// A scan ends after about so many keys.
 const COUNTED_KEYS: usize = 1_000;
-
-/// A line of the section `Keyspace`.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KeyCount {
-    pub(crate) database: usize,
-    pub(crate) keys: u64,
-    pub(crate) expires: u64,
-}
 
 /// The counts of one `INFO`.
 #[derive(Debug, Default)]
@@ -42,13 +34,14 @@ impl Census {
         sections: &Sections,
         status: &NodeStatus,
         taken_over: usize,
-        context: &Context,
+        settings: &Settings,
+        level: Option<Consistency>,
     ) -> Census {
-        let (settings, mut census) = (&context.settings, Census { taken_over, ..Census::default() });
+        let mut census = Census { taken_over, ..Census::default() };
         // A copy can also lag, but only for a short time. That is not worth a scan for each client that connects.
         let may_lag = sections.is_named("keyspace") && settings.about.names.len() > 1;
         for &(database, ref name) in sections.databases.iter().filter(|_| sections.has("keyspace")) {
-            let (keys, expires) = crate::pipeline::estimated_keys(settings, name, status, taken_over);
+            let (keys, expires) = estimated_keys(settings, name, status, taken_over);
             let is_partial = settings.cluster.is_some() || settings.about.partitions_of(name) < PARTITIONS;
             if keys > 0 {
                 census.counts.push(KeyCount { database, keys, expires });
@@ -61,7 +54,6 @@ impl Census {
                 let ring = settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
                 let wanted =
                     ScanOptions { count: COUNTED_KEYS, ..ScanOptions::all(ScanReply::Count { estimate: 0 }) };
-                let level = context.session.read.or(settings.read);
                 census.scans.push((
                     database,
                     Scan::new(KeyspaceId::of_name(name), settings.hash_seed, level, wanted, ring),
@@ -72,17 +64,14 @@ impl Census {
     }
 
     /// The first pages of the next database; none if all are counted.
-    pub(crate) fn begin_scan(&mut self, context: &Context) -> Vec<RequestBody> {
-        self.scans
-            .last_mut()
-            .map(|(_, scan)| scan.begin(context.now.mono, self.taken_over))
-            .unwrap_or_default()
+    pub(crate) fn begin_scan(&mut self, now: Mono) -> Vec<RequestBody> {
+        self.scans.last_mut().map(|(_, scan)| scan.begin(now, self.taken_over)).unwrap_or_default()
     }
 
     /// Takes the response to request `part`, and returns the pages to request now.
-    pub(crate) fn on_page(&mut self, context: &Context, part: usize, body: ResponseBody) -> Vec<RequestBody> {
+    pub(crate) fn on_page(&mut self, now: Mono, part: usize, body: ResponseBody) -> Vec<RequestBody> {
         let Some(&mut (database, ref mut scan)) = self.scans.last_mut() else { return Vec::new() };
-        if !scan.on_page(context.now.mono, part, body) {
+        if !scan.on_page(now, part, body) {
             return Vec::new();
         } else if !scan.is_done() {
             return scan.next_pages();
@@ -97,7 +86,7 @@ impl Census {
                 expires: 0,
             }));
         }
-        self.begin_scan(context)
+        self.begin_scan(now)
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -110,4 +99,24 @@ impl Census {
         counts.sort_by_key(|count| count.database);
         counts
     }
+}
+
+/// Estimates, from the copies on this node, the number of live keys of `keyspace` in its part of the ring, and how many of them have
+/// an expiry.
+pub(crate) fn estimated_keys(
+    settings: &Settings,
+    keyspace: &str,
+    status: &NodeStatus,
+    taken_over: usize,
+) -> (u64, u64) {
+    let sections = settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
+    let (covered, partitions) =
+        (sections.covered(taken_over) as u64, settings.about.partitions_of(keyspace) as u64);
+    let estimate = |copies: u64| (copies * covered).checked_div(partitions).unwrap_or(0);
+    let id = KeyspaceId::of_name(keyspace);
+    let held = status.keyspaces.iter().find(|held| held.id == id).map_or(0, |held| held.keys);
+    let [expiring, expired, reserved] =
+        [LabelledFigure::KeysExpiring, LabelledFigure::KeysExpired, LabelledFigure::KeysReserved]
+            .map(|figure| figure.of(status, keyspace).unwrap_or(0));
+    (estimate(held.saturating_sub(expired + reserved)), estimate(expiring.saturating_sub(expired)))
 }

@@ -7,7 +7,6 @@ use quorate_commands::OwnedArgs;
 use quorate_types::KeyspaceId;
 use quorate_wire::{CacheFigures, Figure, NodeStatus};
 
-use crate::census::KeyCount;
 use crate::login::Login;
 use crate::settings::{REDIS_VERSION, ServerInfo};
 
@@ -49,6 +48,14 @@ impl Sections {
         let has_databases = name == "keyspace" && !self.databases.is_empty();
         is_requested && (self.may_observe || has_databases || FOR_ALL_USERS.contains(&name))
     }
+}
+
+/// A line of the section `Keyspace`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyCount {
+    pub(crate) database: usize,
+    pub(crate) keys: u64,
+    pub(crate) expires: u64,
 }
 
 /// The data of the reply.

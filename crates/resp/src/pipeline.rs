@@ -26,7 +26,6 @@ use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{CommandResult, Output, Watch};
 
 use self::holding::Hold;
-pub(crate) use self::replies::estimated_keys;
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::encode::Writer;

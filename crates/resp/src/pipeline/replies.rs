@@ -3,12 +3,11 @@
 use bytes::{Bytes, BytesMut};
 use quorate_auth::{Principal, Rights};
 use quorate_commands::{Error, channel_of};
-use quorate_types::KeyspaceId;
 use quorate_types::internal::Limit;
+use quorate_wire::NodeStatus;
 use quorate_wire::internal::ResponseBody;
-use quorate_wire::{LabelledFigure, NodeStatus};
 
-use crate::cluster::ClusterMap;
+use crate::census::estimated_keys;
 use crate::context::Context;
 use crate::effects::{AccessEvent, Counts, Effects, Names};
 use crate::encode::Writer;
@@ -17,9 +16,7 @@ use crate::pending::{PendingCommand, StatusReply, Work};
 use crate::pipeline::holding::is_question;
 use crate::pipeline::{Pipeline, is_error};
 use crate::program::broadcast_of;
-use crate::sections::RingSections;
 use crate::session::LastResults;
-use crate::settings::Settings;
 use crate::{info, kv_replies, outcome};
 
 impl Pipeline {
@@ -176,26 +173,6 @@ impl Replies<'_> {
             }
         }
     }
-}
-
-/// Estimates, from the copies on this node, the number of live keys of `keyspace` in its part of the ring, and how many of them have
-/// an expiry.
-pub(crate) fn estimated_keys(
-    settings: &Settings,
-    keyspace: &str,
-    status: &NodeStatus,
-    taken_over: usize,
-) -> (u64, u64) {
-    let sections = settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
-    let (covered, partitions) =
-        (sections.covered(taken_over) as u64, settings.about.partitions_of(keyspace) as u64);
-    let estimate = |copies: u64| (copies * covered).checked_div(partitions).unwrap_or(0);
-    let id = KeyspaceId::of_name(keyspace);
-    let held = status.keyspaces.iter().find(|held| held.id == id).map_or(0, |held| held.keys);
-    let [expiring, expired, reserved] =
-        [LabelledFigure::KeysExpiring, LabelledFigure::KeysExpired, LabelledFigure::KeysReserved]
-            .map(|figure| figure.of(status, keyspace).unwrap_or(0));
-    (estimate(held.saturating_sub(expired + reserved)), estimate(expiring.saturating_sub(expired)))
 }
 
 impl Counts {

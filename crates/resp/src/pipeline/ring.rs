@@ -2,9 +2,8 @@
 
 use quorate_wire::internal::{Request, RequestBody, ResponseBody};
 
-use super::replies::estimated_keys;
 use super::request_pages;
-use crate::census::{Census, PAGE_TIME_MS};
+use crate::census::{Census, PAGE_TIME_MS, estimated_keys};
 use crate::context::Context;
 use crate::effects::{DriverRequest, Effects};
 use crate::pending::{PendingCommand, StatusReply, Work, command_and_request, number};
@@ -35,13 +34,14 @@ impl Pipeline {
         let (settings, taken_over) = (&context.settings, *taken_over);
         if let StatusReply::Info(sections, census) = reply {
             let pages = if answer.is_some() {
-                census.on_page(context, part, body)
+                census.on_page(context.now.mono, part, body)
             } else {
                 if let ResponseBody::Status(status) = &body {
-                    **census = Census::new(sections, status, taken_over, context);
+                    let level = context.session.read.or(settings.read);
+                    **census = Census::new(sections, status, taken_over, settings, level);
                 }
                 *answer = Some(Box::new(body));
-                census.begin_scan(context)
+                census.begin_scan(context.now.mono)
             };
             for (at, body) in pages.into_iter().enumerate() {
                 let number = number(position, at);
