@@ -25,6 +25,8 @@ pub(crate) const PATTERNS_MAX: usize = 10_000;
 pub(crate) const CHANNELS_LISTED_MAX: usize = 10_000;
 /// The bytes of its pattern that such a command compares at most.
 const LISTING_STEPS_MAX: usize = 1 << 25;
+/// The part of `match_steps_max` that all patterns share for a long channel. A published message can take about as many steps.
+const EVENT_STEPS_MAX: usize = glob::STEPS_MAX / 4;
 
 /// A command that changes the subscriptions of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -236,10 +238,13 @@ fn matching<'a>(
 /// Whether `channel` matches `pattern`, which is one of so many `patterns`, or `None` if that takes too long to find out.
 ///
 /// `subscriptions_max` bounds the steps for a published channel, but that of a notification includes a key, and can be 32 times as
-/// long. Each pattern then gets an equal share of `match_steps_max`, so that a slow one takes nothing from the others.
+/// long. Each pattern then gets an equal share of the steps, so that a slow one takes nothing from the others.
 fn matches_within_share(pattern: &[u8], channel: &[u8], patterns: usize) -> Option<bool> {
-    let mut steps =
-        if channel.len() > ChannelRequest::NAME_BYTES_MAX { glob::STEPS_MAX / patterns } else { usize::MAX };
+    let mut steps = if channel.len() > ChannelRequest::NAME_BYTES_MAX {
+        pattern.len() + 1 + EVENT_STEPS_MAX / patterns
+    } else {
+        usize::MAX
+    };
     glob::matches_within(pattern, channel, &mut steps)
 }
 
@@ -359,7 +364,7 @@ mod tests {
         for (client, names) in (0..).zip([others, vec![slow.into()], vec!["a*".into(), "*a".into()]]) {
             all.change(client, SubscriptionChange::Add(ChannelKind::Pattern, names)).unwrap();
         }
-        for (bytes, of_slow) in [(1_024, Ok(0)), (8_000, Err(Limit::MatchSteps))] {
+        for (bytes, of_slow) in [(1_024, Ok(0)), (3_000, Err(Limit::MatchSteps))] {
             let (kind, channel) = (ChannelKind::Plain, "a".repeat(bytes).into());
             all.answer(&ChannelRequest::Publish { kind, channel, message: "set".into() }, 1 << 20, |id| {
                 woken.push(id)
