@@ -132,6 +132,10 @@ fn errors(addr: &str, group: &str, commands: &[Command]) -> io::Result<Vec<Strin
             let group = group.map(|line| Command(line.split(' ').map(Vec::from).collect()));
             [on_new_key(&["XADD", "k", "0-1", "1", "1"]), group.into()].concat()
         }
+        _ if commands[0].name() == "CLIENT CACHING" => {
+            let mode = if commands[0].word(2) == "YES" { "OPTIN" } else { "OPTOUT" };
+            vec![Command::of(&["HELLO", "3"]), Command::of(&["CLIENT", "TRACKING", "ON", mode])]
+        }
         "scripting" => vec![Command::of(&["SCRIPT", "LOAD", SCRIPT])],
         _ => vec![Command::of(&["UNLINK", "k"])],
     };
