@@ -155,9 +155,15 @@ fn wrong_siblings(read: &Operation, all: &[Operation], circumstances: &Circumsta
             if is_last && Some(*version) <= circumstances.truncated {
                 return Some(format!("returns #{}, which is truncated (S2)", put.id()));
             }
-            // A retry may get a second dot.
-            let later =
-                writes().find(|later| !put.is_retried && later.has_seen(put, all) && must_reflect(later))?;
+            // A retry may get a second dot. A put in progress is repeated above a truncation, which has removed what replaced it.
+            let may_return = |later: &Operation| {
+                put.is_retried
+                    || (!put.precedes(later)
+                        && later.version.is_some()
+                        && later.version <= circumstances.truncated)
+            };
+            let later = writes()
+                .find(|later| !may_return(later) && later.has_seen(put, all) && must_reflect(later))?;
             return Some(format!("returns #{}, which #{} has replaced (S2)", put.id(), later.id()));
         }
         let version =
