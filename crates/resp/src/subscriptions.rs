@@ -367,7 +367,7 @@ mod tests {
         for (bytes, of_slow) in [(1_024, Ok(0)), (3_000, Err(Limit::MatchSteps))] {
             let (kind, channel) = (ChannelKind::Plain, "a".repeat(bytes).into());
             all.answer(&ChannelRequest::Publish { kind, channel, message: "set".into() }, 1 << 20, |id| {
-                woken.push(id)
+                woken.push(id);
             });
             let taken = [0, 1, 2].map(|client| all.take(client, 1 << 20).map(|(pushes, _)| pushes.len()));
             assert_eq!(taken, [Ok(0), of_slow, Ok(2)]);

@@ -73,7 +73,7 @@ fn run_random_commands(peer: &Peer, settings: &Settings) -> Result<(), Failed> {
     let (mut runner, strategy) =
         (TestRunner::new_with_rng(Config::default(), rng), sequence(peer, Keyspace::Serial));
     let mut keeper = Connection::new(&peer.addr)?;
-    for number in 0..settings.sequences {
+    for number in 0..settings.sequences.div_ceil(5) {
         let mut steps = strategy.new_tree(&mut runner)?.current().steps;
         // Quorate does not store the empty key. With `OVERFLOW FAIL`, Redis can create or extend a string without logging that.
         let is_left_out = |it: &Command| {

@@ -37,7 +37,7 @@ pub(crate) fn payload(map: &SortedMap, now_ms: u64) -> Vec<u8> {
     let rows = entries.chain([state]).chain(groups).take_while(|row| {
         let words = if let Row::Entry { words, .. } = row { &words[..] } else { &[] };
         map.run.count(|usage| {
-            usage.add_copy(1, size_of_val(words) + words.iter().map(|it| it.len()).sum::<usize>())
+            usage.add_copy(1, size_of_val(words) + words.iter().map(|it| it.len()).sum::<usize>());
         })
     });
     quorate_interchange::rdb::stream_to_payload(rows, now_ms)

@@ -36,7 +36,7 @@ pub(super) fn put_stream<'a>(out: &mut Vec<u8>, rows: impl Iterator<Item = Row<'
                 node_bytes += bytes;
                 match nodes.last_mut() {
                     Some(node) if node.len() < NODE_ENTRIES_MAX && node_bytes <= NODE_BYTES_MAX => {
-                        node.push((id, words))
+                        node.push((id, words));
                     }
                     _ => {
                         nodes.push(vec![(id, words)]);
@@ -46,10 +46,10 @@ pub(super) fn put_stream<'a>(out: &mut Vec<u8>, rows: impl Iterator<Item = Row<'
             }
             Row::State { last, added, deleted } => state = (last, added, deleted),
             Row::Group { name, last, read } => {
-                _ = groups.insert(name, Group { last, read, ..Group::default() })
+                _ = groups.insert(name, Group { last, read, ..Group::default() });
             }
             Row::Consumer { group, name } => {
-                _ = groups.entry(group).or_default().consumers.entry(name).or_default()
+                _ = groups.entry(group).or_default().consumers.entry(name).or_default();
             }
             Row::Pending { group, consumer, id, at_ms, count } => {
                 let group = groups.entry(group).or_default();
