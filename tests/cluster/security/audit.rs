@@ -273,7 +273,7 @@ fn every_key_that_a_request_uses_in_a_serial_keyspace_is_audited() {
         for (command, reply) in [
             (r#"EVAL "redis.call('get', 'read') return redis.call('set', 'written', 1)" 0"#, "+OK"),
             ("SORT ids BY by-* STORE to", ":1"),
-            (r#"EVAL "redis.call('get', '')" 0"#, "-UNSUPPORTED"),
+            (r#"EVAL "redis.call('set', '', 1)" 0"#, "-UNSUPPORTED"),
             ("MULTI", "+OK"),
             ("GET named", "+QUEUED"),
             (r#"EVAL "redis.call('set', 'named', 1)" 0"#, "+QUEUED"),
