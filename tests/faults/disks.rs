@@ -64,7 +64,10 @@ pub fn a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_ro
         let mut nemesis = Nemesis::begin("full", seed, settings, cluster)?;
         while nemesis.has_time_left() {
             nemesis.pause(PAUSE_MS);
+            // Otherwise the node may free its reserve in the meantime, and the ballast would take that space too.
+            nemesis.cluster.signal(K, "STOP");
             fill(&disk.join("ballast"))?;
+            nemesis.cluster.signal(K, "CONT");
             nemesis.count("disk full");
             write_until(&mut nemesis, "n2 finds its disk full", |cluster| says_full(cluster, K))?;
             others_serve(&nemesis);
