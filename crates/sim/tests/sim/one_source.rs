@@ -30,15 +30,15 @@ fn answers(keyspace: &str, member: Member) -> bool {
     cluster.set_storage(plan.storage);
     restart(&mut cluster, &[1, 2, 3]);
     let (keyspace, partition) = (cluster.keyspace(), cluster.partition_of(b"deleted"));
-    let key = (0..u32::MAX)
-        .map(|n| n.to_string())
-        .find(|key| cluster.partition_of(key.as_bytes()) == partition)
-        .unwrap();
+    let mut keys =
+        (0..u32::MAX).map(|n| n.to_string()).filter(|key| cluster.partition_of(key.as_bytes()) == partition);
+    // A read of the planted key would fail in any case, so it could not show whether the partition answers.
+    let (planted, key) = (keys.next().unwrap(), keys.next().unwrap());
     assert!(cluster.put(1, "deleted", "value", All).is_written());
     cluster.run_for(Duration::from_secs(1));
     if member == Member::Different {
         let record = cluster.copy(3, b"deleted").unwrap();
-        plant(&mut cluster, &key, record);
+        plant(&mut cluster, &planted, record);
     }
     cluster.kill(3);
     cluster.run_until("n3 is set aside", LONG, |cluster| cluster.topology().aside().is_some()).unwrap();
