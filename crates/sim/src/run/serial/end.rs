@@ -69,7 +69,9 @@ impl Run<'_> {
 
     /// J7.
     fn wait_for_workers(&mut self) {
-        let within = DRAINED_WITHIN + DRAINING_COMMANDS * far_time(&self.cx);
+        // With the smallest `changes_bytes_max`, each commit waits for a checkpoint.
+        let slowdown = if self.cx.plan.storage.changes_bytes_max == Some(1) { 3 } else { 1 };
+        let within = slowdown * DRAINED_WITHIN + DRAINING_COMMANDS * far_time(&self.cx);
         let until = self.cx.now() + within;
         while !self.serial.workers.have_ended() && self.cx.now() < until {
             self.run_for(Duration::from_millis(200));
