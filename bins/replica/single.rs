@@ -43,7 +43,7 @@ impl Single {
     }
 }
 
-/// If `own` has no keys, a line for each default directory that has some. Whoever changes a flag would think them lost.
+/// If `own` has no keys, returns a line for each default directory that has some. Without it, they would seem lost after a change of flags.
 pub(crate) fn notes_on_other_keys(own: &Path) -> Vec<String> {
     let note = |single: Single| {
         let dir = single.default_dir().ok().filter(|dir| dir != own && has_keys(dir))?;

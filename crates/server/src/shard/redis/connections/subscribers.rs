@@ -29,7 +29,7 @@ impl RedisConnections {
     pub(super) fn publish_for_closed(&mut self, id: ConnectionId, response: &Response) {
         let ResponseBody::Executed(executed) = &response.body else { return };
         let keyspace = KeyspaceId::of_name(&self.state.info.config.resp.keyspace);
-        // The permissions of its user are no longer known.
+        // A closed connection has no user whose permissions could be checked.
         for publication in executed.publications().iter().filter(|it| !is_notification(it)) {
             self.broadcast(id, None, broadcast_of(publication, keyspace));
         }
