@@ -8,6 +8,7 @@ mod help;
 pub mod interchange;
 pub mod key;
 pub mod security;
+pub mod setup;
 mod sim;
 pub mod storage;
 pub mod topology;
@@ -193,12 +194,15 @@ pub enum Verb {
     /// Simulates a cluster under faults, repeatable by seed; needs no cluster
     #[command(subcommand)]
     Sim(SimVerb),
+    /// Sets up the machines of a cluster, with TLS, users, backups and monitoring
+    #[command(subcommand)]
+    Setup(setup::SetupVerb),
     /// Checks and prints configurations; needs no cluster
     #[command(subcommand)]
     Config(ConfigVerb),
     /// Makes and shows certificates for TLS; needs no cluster
     Cert(security::Cert),
-    /// Adds and removes users in the users file; needs no cluster
+    /// Changes users in the file or, with auth.shared, on all nodes
     User(security::User),
     /// Reads, checks or truncates a log on disk; needs no cluster
     #[command(subcommand)]
@@ -265,6 +269,8 @@ pub enum Request {
     /// Shows the busiest and the largest keys of the cluster
     #[command(alias = "hotkeys", alias = "bigkeys")]
     HotKeys(HotKeysArgs),
+    /// Shows the requests, errors and bytes per second of each client, over all nodes
+    Clients(ClientsArgs),
     /// Shows whether all replicas have identical copies, and if not, why
     Repair(RepairCopies),
     /// Lists the keys that differ between two nodes
@@ -275,6 +281,8 @@ pub enum Request {
     Topology(topology::Topology),
     /// Lists, creates, changes and drops keyspaces
     Keyspace(topology::Keyspace),
+    /// Shows the release of each member, and finishes an upgrade
+    Upgrade(topology::Upgrade),
     /// Shows the heartbeats that one node has of all members
     Gossip(topology::AskedNode),
 }
@@ -350,6 +358,14 @@ pub struct HotKeysArgs {
     /// Keys in each list, at most 50
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50), default_value = "10", value_name = "N")]
     pub limit: u8,
+}
+
+/// `clients`
+#[derive(Args, Debug)]
+pub struct ClientsArgs {
+    /// How long to measure, 100ms to 1h
+    #[arg(long, value_parser = interval, default_value = "2s", value_name = "TIME")]
+    pub interval: Duration,
 }
 
 /// `diff`

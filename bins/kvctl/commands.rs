@@ -4,6 +4,7 @@ mod atomic;
 mod bench;
 mod cert;
 mod check;
+mod clients;
 pub mod completion;
 mod config;
 mod dashboard;
@@ -21,6 +22,7 @@ mod range;
 mod repair;
 mod request;
 mod scan;
+mod setup;
 mod shell;
 mod siblings;
 mod sim;
@@ -51,6 +53,7 @@ pub fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
         Verb::Config(verb) => Ok(screen.show(&config::run(verb, &cli.global, here))?),
         Verb::Cert(args) => Ok(screen.show(&cert::run(args, &cli.global, here)?)?),
         Verb::User(args) => Ok(screen.show(&user::run(args, &cli.global, here)?)?),
+        Verb::Setup(verb) => setup::run(verb, &cli.global, screen),
         Verb::Wal(verb) => wal::run(verb, screen),
         Verb::Sim(verb) => sim::run(verb, screen),
         Verb::Demo(args) => demo::run(args, &cli.global, screen),

@@ -130,6 +130,9 @@ impl Failure {
             E::Io { source, .. } | E::Wal(quorate_wal::Error::Io { source, .. }) => {
                 (DIRECTORY, io_remedy(source))
             }
+            E::UnknownVersion { .. } => {
+                (DAMAGED, "install the newer release that has written this directory, and keep the data")
+            }
             _ if error.is_damage() => (
                 DAMAGED,
                 "check the disk, then start with refill = true in [repair], or KV__REPAIR__REFILL=true: the node keeps these files \

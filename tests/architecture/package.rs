@@ -65,6 +65,6 @@ fn all_crates_package_and_that_of_the_binaries_has_no_tests_or_documents() {
     let root = list("quorate");
     let nested: Vec<_> =
         root.lines().filter(|file| file.contains('/') && !file.starts_with("bins/")).collect();
-    assert_eq!(nested, ["packaging/cluster.toml"]);
+    assert_eq!(nested, ["docs/operations/alerts.yml", "packaging/cluster.toml"]);
     assert!(list("quorate-sim").contains("\nregressions/one-way-link.toml\n"));
 }

@@ -13,6 +13,7 @@ const PARTS: &[(&str, &str)] = &[
     ("loading", "Deferred"),
     ("background", "Jobs"),
     ("forwards", "Forwards"),
+    ("undelete", "Undelete"),
     ("requests", "Requests"),
     ("watches", "Watches"),
     ("serial", "Serial"),

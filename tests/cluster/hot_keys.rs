@@ -1,14 +1,14 @@
-//! `kvctl hot-keys` and the counters of keyspaces, on real processes.
+//! `kvctl hot-keys` and the counters of keyspaces and clients, on real processes.
 
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_test_support::connection::Connection;
 use quorate_test_support::http::request;
 use serde_json::{Value, json};
 
-const REDIS: u16 = 7379;
-const HTTP: u16 = 7380;
+pub const REDIS: u16 = 7379;
+pub const HTTP: u16 = 7380;
 
-fn start(spec: &Spec) -> Cluster {
+pub fn start(spec: &Spec) -> Cluster {
     let mut cluster = Cluster::prepare(spec);
     let listeners =
         format!("id = \"n1\"\nresp_addr = \"{}\"\nhttp_addr = \"{}\"\n", cluster.at(REDIS), cluster.at(HTTP));
@@ -94,4 +94,19 @@ fn requests_bytes_and_errors_are_counted_by_keyspace_and_commands_of_all_shards_
             assert_eq!(found, Some(&*count.to_string()), "{start}");
         }
     }
+}
+
+#[test]
+fn the_commands_errors_and_bytes_of_a_connection_are_counted_once() {
+    let cluster = start(&Spec { nodes: 1, n: 1, shards: 2, ..Spec::default() });
+    let [mut redis, mut other] = [(); 2].map(|()| Connection::to(&cluster.at(REDIS), None));
+    let commands =
+        ["SET k text", "INCR k", "LLEN k", "NONSENSE", "GET", "CLIENT SETNAME a", "CLIENT SETNAME b"];
+    let sent: usize = commands.iter().map(|command| command.len() + 2).sum();
+    let received: usize = commands.iter().map(|command| redis.redis(command).unwrap().len() + 2).sum();
+    let totals = format!("tot-net-in={sent} tot-net-out={received} tot-cmds=7\n");
+    cluster.await_that(&totals, || other.redis("CLIENT LIST").unwrap().contains(&totals));
+    drop(redis);
+    let (_, metrics) = Connection::to(&cluster.at(HTTP), None).http("GET /metrics", "", "").unwrap();
+    assert!(metrics.contains("quorate_user_errors_total{user=\"default\"} 4\n"), "{metrics}");
 }

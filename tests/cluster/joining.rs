@@ -43,7 +43,7 @@ fn nodes_join_at_once_past_dead_seeds_and_restart_without_any() {
     cluster.spawn_together(&new);
     cluster.start_all();
     cluster.assert_keys(5);
-    cluster.await_log(1, "n5 is a member and not listed");
+    cluster.await_log(1, "the members differ from the [[node]] list");
 }
 
 /// scylladb#3889, scylla-operator#1349: an empty node that is its own seed founds a second cluster.

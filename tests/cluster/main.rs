@@ -26,6 +26,7 @@ mod members;
 mod one_killed;
 mod ordered;
 mod process;
+mod quotas;
 mod redis;
 mod released;
 mod reloading;

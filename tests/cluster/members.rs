@@ -54,7 +54,7 @@ fn a_removed_node_stays_out_and_is_not_ready_until_it_is_added() {
 
 #[all_tests::only("long")]
 #[test]
-fn an_edited_list_changes_nothing_and_the_log_has_the_commands() {
+fn an_edited_list_changes_nothing_and_only_a_reload_offers_to_change_the_members() {
     let mut cluster = listed(2);
     cluster.add_node("");
     cluster.launch(3).has_no_file = false;
@@ -65,9 +65,12 @@ fn an_edited_list_changes_nothing_and_the_log_has_the_commands() {
     cluster.spawn_together(&[1, 3]);
     let add = format!("topology add n3 --addr {}", cluster.addr(3));
     for k in [1, 3] {
-        cluster.await_log(k, &add);
+        cluster.await_log(k, "the members differ from the [[node]] list");
         cluster.await_log(k, "kvctl topology set n2 --capacity 2");
+        assert!(!std::fs::read_to_string(cluster.log(k)).expect("it has a log").contains(&add));
     }
+    cluster.signal(2, "HUP");
+    cluster.await_log(2, &add);
     cluster.await_members(&[1, 2]);
     cluster.assert_keys(1);
     cluster.change(&add);

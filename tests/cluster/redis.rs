@@ -9,6 +9,7 @@ mod script_keys;
 mod sentinel;
 mod tracking;
 mod transactions;
+mod undelete;
 
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_test_support::connection::Connection;

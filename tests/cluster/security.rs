@@ -2,6 +2,7 @@
 
 mod audit;
 mod certificates;
+mod differences;
 mod files;
 mod hot_keys;
 mod listeners;
@@ -11,6 +12,7 @@ mod refusals;
 mod reloading;
 mod rights;
 mod shared_ca;
+mod shared_users;
 
 use std::process::Stdio;
 

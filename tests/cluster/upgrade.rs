@@ -1,5 +1,7 @@
 //! A cluster of the released program is upgraded node by node while clients write and read.
 
+mod finish;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -284,18 +286,6 @@ fn a_cluster_of_protocol_6_is_upgraded_under_load_and_a_node_can_go_back() {
     upgrade_and_go_back(&released("REPLICA_0_3"));
 }
 
-#[test]
-#[ignore = "REPLICA_0_4 must name the `replica` of release 0.4.0: .ci/nightly builds one"]
-fn a_cluster_of_protocol_7_is_upgraded_under_load_and_a_node_can_go_back() {
-    upgrade_and_go_back(&released("REPLICA_0_4"));
-}
-
-#[test]
-#[ignore = "REPLICA_0_5 must name the `replica` of release 0.5.0: .ci/nightly builds one"]
-fn a_cluster_of_protocol_8_is_upgraded_under_load_and_a_node_can_go_back() {
-    upgrade_and_go_back(&released("REPLICA_0_5"));
-}
-
 fn upgrade_and_go_back(old: &Launch) {
     let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, old);
     std::thread::scope(|scope| {
@@ -406,7 +396,7 @@ fn assert_nothing_was_lost(cluster: &Cluster, load: &Load) {
     assert_eq!(repaired.code, 0, "{repaired:?}");
     let repair = cluster.kvctl(&["repair"]);
     assert!(
-        repair.stdout.starts_with("default: all 4,096 partitions identical on all 3 replicas"),
+        repair.stdout.contains("default: all 4,096 partitions identical on all 3 replicas"),
         "{repair:?}"
     );
 }

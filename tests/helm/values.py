@@ -46,6 +46,7 @@ REFUSED = {
     "keyspaces: {a: {n: 5}}": "at most 3",
     "keyspaces: {a: {n: 2, write: three}}": "more replicas than n",
     "keyspaces: {a: {copies: {eu: 3}}}": "data centre `default`",
+    "keyspaces: {a: {keys_max: 5, cache_bytes_max: 1GiB}}": "can't have bytes_max or keys_max",
     "keyspaces: {a: {serial: true, cache_bytes_max: 1GiB}}": "can't be a cache",
     "auth: {users: {a: {read: [shop-*]}}}": "shop-*",
     "tls: {hosts: ['kv:7379']}": "kv:7379",

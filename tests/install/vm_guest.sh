@@ -84,5 +84,17 @@ grep '"event":"login"' /var/log/quorate/audit.log.1
 # Field 19 is the nice value of a thread. That of merges must have been allowed to raise it.
 cut -d' ' -f19 "/proc/$(systemctl show --property MainPID --value quorate)"/task/*/stat | grep '^[1-9]'
 prints 'the audit log in /var/log/quorate is kept' dpkg -P quorate
+
+echo "== a bundle replaces the package's node, and its backup runs in the sandbox"
+rm -r /etc/quorate /etc/default/quorate /etc/systemd/system/quorate.service.d /var/lib/quorate
+dpkg -i quorate.deb
+kvctl setup init /root/prod db1 --backup-to /srv/backup
+kvctl setup bundle /root/prod db1 >db1.bundle
+prints restarted kvctl setup install db1.bundle
+prints reloaded kvctl setup install db1.bundle
+systemctl is-active quorate-backup.timer
+echo KV_TIMEOUT=60s >>/etc/default/quorate-backup
+systemctl start --wait quorate-backup
+prints '1 backup of at most 7' kvctl backup list --from /srv/backup
 trap - EXIT
 echo "all checks under systemd passed"

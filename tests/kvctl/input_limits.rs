@@ -20,6 +20,7 @@ fn an_endless_input_is_refused_at_its_limit() {
         ("kvctl config check /dev/stdin", 16, "16MiB, the limit for a configuration"),
         ("kvctl user list --file /dev/stdin", 16, "16MiB, the limit for a users file"),
         ("kvctl sim run /dev/stdin", 64, "64MiB, the limit for a plan"),
+        ("kvctl setup install --root machine", 64, "64MiB, the limit for a bundle"),
         ("kvctl shell", 16, "16MiB, the limit for a line"),
         ("kvctl bench --keys 1 --connections 1 --history h --events", 0, "4KiB, the limit for an event"),
         ("replica --config /dev/stdin", 16, "16MiB, the limit for a configuration"),

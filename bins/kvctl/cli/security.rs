@@ -82,20 +82,27 @@ pub struct NodeCertificate {
 /// `user`
 #[derive(Args, Debug)]
 pub struct User {
-    /// The users file [default: that of the configuration, else users.toml beside it]
+    /// Edit this users file, and not the cluster [default without auth.shared: that of the configuration, else users.toml beside it]
     #[arg(long, global = true)]
     pub file: Option<PathBuf>,
     #[command(subcommand)]
     pub verb: UserVerb,
 }
 
-/// The verbs of `user`. To change permissions, edit the file.
+/// The verbs of `user`.
 #[derive(Subcommand, Debug)]
 pub enum UserVerb {
     /// Adds a user and prints its secret
     Add(NewUser),
     /// Lists the users and their permissions
     List,
+    /// Changes the permissions that you name
+    Set {
+        /// The user
+        name: String,
+        #[command(flatten)]
+        permissions: Permissions,
+    },
     /// Gives a user a second secret and prints it
     Rotate {
         /// The user
@@ -114,8 +121,29 @@ pub enum UserVerb {
     },
 }
 
+/// `user set`
+#[derive(Args, Debug, Clone)]
+#[group(required = true, multiple = true)]
+pub struct Permissions {
+    /// All keyspaces that it may read, comma-separated; '*': all, '': none
+    #[arg(long, value_delimiter = ',', value_name = "KEYSPACE")]
+    pub read: Option<Vec<String>>,
+    /// All keyspaces that it may write; '*': all, '': none
+    #[arg(long, value_delimiter = ',', value_name = "KEYSPACE")]
+    pub write: Option<Vec<String>>,
+    /// Whether it may see status, metrics and the dashboard
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    pub observe: Option<bool>,
+    /// Whether it may observe, and change members, keyspaces, snapshots and nodes
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    pub operate: Option<bool>,
+    /// Which of its requests for keys go to the audit log
+    #[arg(long, value_parser = ["none", "changes", "all"])]
+    pub audit: Option<String>,
+}
+
 /// `user add`
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Clone)]
 pub struct NewUser {
     /// Its name
     pub name: String,

@@ -1,6 +1,6 @@
 //! The arguments of `snapshot`, `backup`, `restore`, `lost`, `vacuum` and `info`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use quorate_server::config::ByteSize;
@@ -23,11 +23,42 @@ pub enum StorageVerb {
     Backup(BackupVerb),
     /// Makes data directories of a backup, or writes its keys into a running cluster
     Restore(Restore),
+    /// Lists the keyspaces that were flushed, truncated or dropped in the last day, or brings one back
+    Undelete(Undelete),
     /// Lists the keys whose values can't be read from disk, and gives them up
     #[command(subcommand)]
     Lost(LostVerb),
     /// Erases deleted and overwritten values from the disks of the nodes; live data is unchanged
     Vacuum(Vacuum),
+}
+
+/// `undelete`
+#[derive(Args, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub struct Undelete {
+    /// The keyspace to bring back [default: list all]
+    pub keyspace: Option<String>,
+    /// The deletion at this time of the list; a part such as 14:05 is enough [default: the newest]
+    #[arg(long, value_name = "TIME", requires = "keyspace")]
+    pub at: Option<String>,
+    /// Write the keys into the keyspace of this name
+    #[arg(long = "as", value_name = "KEYSPACE", requires = "keyspace")]
+    pub renamed: Option<String>,
+    /// Only keys with this prefix
+    #[arg(long, value_name = "TEXT", requires = "keyspace")]
+    pub prefix: Option<Key>,
+    /// Keep the keys that were written since; this is the default unless the keyspace is serial
+    #[arg(long, requires = "keyspace", conflicts_with = "replace")]
+    pub if_absent: bool,
+    /// Overwrite the keys that were written since
+    #[arg(long, requires = "keyspace")]
+    pub replace: bool,
+    /// Write what the snapshots have, even if they may lack acknowledged writes
+    #[arg(long, requires = "keyspace")]
+    pub partial: bool,
+    /// Read the snapshots and show what would be done; write nothing
+    #[arg(long, requires = "keyspace")]
+    pub dry_run: bool,
 }
 
 /// `vacuum`
@@ -190,12 +221,15 @@ pub struct Backup {
 }
 
 /// `restore`
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct Restore {
     /// A directory or s3://BUCKET/PATH with backups, or a snapshot in a data directory
-    #[arg(long, value_name = "DIR")]
-    pub from: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "snapshot")]
+    pub from: Option<PathBuf>,
+    /// With --into: read the snapshot of this name from all nodes of that cluster
+    #[arg(long, value_name = "NAME", value_parser = snapshot_name, requires = "into", conflicts_with_all = ["from", "backup", "nodes", "data_dir"])]
+    pub snapshot: Option<String>,
     /// The backup with this number in `kvctl backup list` [default: the newest]
     #[arg(long, value_name = "NUMBER")]
     pub backup: Option<u64>,
@@ -226,9 +260,16 @@ pub struct Restore {
     /// With --into: write one keyspace under this name
     #[arg(long = "as", value_name = "KEYSPACE", requires = "into")]
     pub renamed: Option<String>,
-    /// With --into: leave out damaged partitions and keys that the cluster can't take, instead of stopping
+    /// With --into: leave out missing or damaged partitions and keys that the cluster can't take, instead of stopping
     #[arg(long, requires = "into")]
     pub partial: bool,
+}
+
+impl Restore {
+    /// The directory of a restore without `--snapshot`.
+    pub fn directory(&self) -> &Path {
+        self.from.as_deref().expect("the grammar requires it without --snapshot")
+    }
 }
 
 pub(super) fn rate(text: &str) -> Result<u64, &'static str> {

@@ -1,7 +1,6 @@
-//! The arguments of `topology`, `keyspace` and `gossip`.
+//! The arguments of `topology`, `keyspace`, `upgrade` and `gossip`.
 
 use clap::{Args, Subcommand};
-use quorate_types::internal::{SIZE_EXPECTED, size_from_text};
 use quorate_types::{Compression, ConflictPolicy, Consistency, KeyspaceSettings, ReadRepairPolicy};
 use quorate_wire::{Copies, KeyspaceEdit};
 
@@ -25,6 +24,25 @@ pub struct Keyspace {
     pub asked: AskedNode,
 }
 
+/// `upgrade`
+#[derive(Args, Debug)]
+pub struct Upgrade {
+    #[command(subcommand)]
+    pub verb: Option<UpgradeVerb>,
+    #[command(flatten)]
+    pub asked: AskedNode,
+}
+
+#[derive(Subcommand, Debug)]
+pub enum UpgradeVerb {
+    /// Lets the nodes store the new formats; no node can go back afterwards
+    Finish {
+        /// Don't ask
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
 /// The node that gets the request.
 #[derive(Args, Debug, Default)]
 pub struct AskedNode {
@@ -43,7 +61,7 @@ pub struct ChangeArgs {
     /// Wait until all copies have moved, or for --timeout if that is given
     #[arg(long)]
     pub wait: bool,
-    /// Don't ask before data is given up
+    /// Don't ask before a step that can't be undone
     #[arg(long)]
     pub yes: bool,
     /// Make the change even if its copies don't fit on a member; moves pause when it has no room
@@ -187,7 +205,7 @@ pub enum KeyspaceVerb {
     Create(KeyspaceChange),
     /// Changes settings of a keyspace; another n or --copies moves data
     Alter(KeyspaceChange),
-    /// Deletes a keyspace with all its keys; this can't be undone
+    /// Deletes a keyspace with all its keys
     #[command(mut_arg("force", |flag| flag.help("Drop it even if it is protected")))]
     Drop {
         /// The keyspace
@@ -238,8 +256,14 @@ pub struct KeyspaceChange {
     #[arg(long, value_name = "METHOD")]
     pub memory_compression: Option<Compression>,
     /// Evict the oldest keys above this size of one copy, such as 256MiB; only a new keyspace can become a cache
-    #[arg(long, value_parser = size, value_name = "SIZE")]
+    #[arg(long, value_parser = KeyspaceEdit::parse_size, value_name = "SIZE")]
     pub cache_bytes_max: Option<u64>,
+    /// Refuse writes that add data once one copy has this size, such as 10GiB; 0 removes the quota
+    #[arg(long, value_parser = KeyspaceEdit::parse_size, value_name = "SIZE")]
+    pub bytes_max: Option<u64>,
+    /// Refuse writes that add data once it has this many keys; 0 removes the quota
+    #[arg(long, value_name = "N")]
+    pub keys_max: Option<u64>,
     /// Run all requests one after another, for job queues, streams and commands on any keys; `alter` can turn this on, but not off
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     pub serial: Option<bool>,
@@ -254,10 +278,6 @@ pub struct KeyspaceChange {
     pub notify_keyspace_events: Option<quorate_wire::Notifications>,
     #[command(flatten)]
     pub how: ChangeArgs,
-}
-
-fn size(text: &str) -> Result<u64, String> {
-    size_from_text(text).ok_or_else(|| format!("it must be {SIZE_EXPECTED}"))
 }
 
 impl KeyspaceChange {
@@ -278,6 +298,7 @@ impl KeyspaceChange {
         (edit.memory_compression, edit.cache_bytes_max) = (self.memory_compression, self.cache_bytes_max);
         (edit.serial, edit.purge_by_majority) = (self.serial, self.purge_by_majority);
         (edit.ordered, edit.notify_keyspace_events) = (self.ordered, self.notify_keyspace_events);
+        (edit.bytes_max, edit.keys_max) = (self.bytes_max, self.keys_max);
         edit
     }
 }

@@ -25,6 +25,20 @@ use issuing::{Authority, CHANGE_THE_CA, Holder, NODE_LIFETIME_MAX, Pair};
 
 /// Every node is reached by these too: by operators on its machine, and through tunnels.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const DEFAULTS: NodeCertificate =
+    NodeCertificate { hosts: Vec::new(), cluster: None, valid_for: NODE_LIFETIME_MAX };
+
+/// Makes a CA, and a certificate for each node of `config`.
+pub fn issue_first(config: &Config) -> Result<(), Answer> {
+    Files { paths: config.tls.clone(), config: Some(config.clone()) }.init(&DEFAULTS).map(drop)
+}
+
+/// Checks that the node `id` of `config` can get a certificate, and returns the step that writes it.
+pub fn prepare_further(config: &Config, id: &str) -> Result<impl FnOnce() -> Result<(), Answer>, Answer> {
+    let files = Files { paths: config.tls.clone(), config: Some(config.clone()) };
+    let (ca, node) = (Authority::open(&files.ca())?, files.node(id.to_owned(), &DEFAULTS)?);
+    Ok(move || issue(&ca, vec![node], &DEFAULTS).map(drop))
+}
 
 /// Does what `args` asks for.
 pub fn run(args: &Cert, global: &Global, here: &Path) -> Result<Answer, Answer> {

@@ -3,22 +3,20 @@
 use std::fmt::Write as _;
 
 use quorate_client::Options;
-use quorate_transport::internal::HotKeysError;
 use quorate_types::KeyspaceId;
-use quorate_wire::{BusyKey, HotKeys, KeyName, LargeKey, StorageFailureKind};
+use quorate_wire::{BusyKey, HotKeys, KeyName, LargeKey};
 use serde_json::{Value, json};
 
 use crate::cli::HotKeysArgs;
 use crate::cli::key::{remark, to_text};
-use crate::cluster::hot_keys::gather;
+use crate::cluster::hot_keys::{check_failures, gather};
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
-use crate::output::problem::Problem;
 use crate::output::table::Side::{Left, Right};
 use crate::output::table::Table;
-use crate::output::text::{Names, bytes, count, counted, json_bytes, with_causes};
+use crate::output::text::{Names, bytes, count, counted, json_bytes};
 
 const VERB: &str = "hot-keys";
 
@@ -29,21 +27,7 @@ pub async fn hot_keys(session: &Session, args: &HotKeysArgs) -> Result<Answer, A
         (RequestInfo { verb: VERB, key: None, level: None }, Options::default().deadline(session.timeout));
     let members = session.call(request, session.client.datacenters(&options)).await?.value;
     let (mut keys, failures) = gather(session, &members.all, session.timeout).await;
-    for (node, why) in &failures {
-        if let HotKeysError::Failed(failure) = why
-            && failure.kind == StorageFailureKind::Denied
-        {
-            let denied = quorate_backup::Error::Node { node: node.clone(), failure: failure.clone() };
-            return Err(Problem::from(denied).answer(VERB, "nothing was changed"));
-        }
-    }
-    let reasons: Vec<_> =
-        failures.iter().map(|(node, why)| format!("{node}: {}", with_causes(why))).collect();
-    if failures.len() == members.all.nodes.len() {
-        let problem =
-            Problem { exit: Exit::Unavailable, errors: reasons, advice: "`kvctl status`".to_owned() };
-        return Err(problem.answer(VERB, "nothing was changed"));
-    }
+    let reasons = check_failures(VERB, &members.all, &failures)?;
     keys.select(args.keyspace.as_deref().map(KeyspaceId::of_name), args.limit.into());
     let names = Names::of_datacenters(&members);
     let hidden: Vec<_> = keys.hidden.iter().map(|keyspace| names.keyspace(*keyspace)).collect();

@@ -28,7 +28,7 @@ pub async fn nodes(session: &Session, terminal: Option<Terminal>) -> Result<Answ
 }
 
 /// Columns of `nodes` that a narrow terminal leaves out, in this order.
-const OPTIONAL_COLUMNS: [&str; 7] = ["SHARDS", "CAPACITY", "ZONE", "LOG", "SYNC", "RTT", "BYTES"];
+const OPTIONAL_COLUMNS: [&str; 8] = ["SHARDS", "RELEASE", "CAPACITY", "ZONE", "LOG", "SYNC", "RTT", "BYTES"];
 
 fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
     let (l, r) = (Side::Left, Side::Right);
@@ -46,10 +46,11 @@ fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
         ("HINTS", r),
         ("UP", r),
         ("SHARDS", r),
+        ("RELEASE", l),
     ]);
     let lines = cluster.lines();
     for line in &lines {
-        table.row(node_row(line));
+        table.row(node_row(line).into_iter().chain([cluster.release(line).unwrap_or(DASH).to_owned()]));
     }
     table.insert_column(2, "DC", lines.iter().map(|line| line.datacenter));
     let text = format!(
@@ -312,15 +313,15 @@ mod tests {
         let lines: Vec<&str> = answer.text.lines().collect();
         assert_eq!(
             lines[0],
-            "S   NODE  ADDRESS         ZONE  CAPACITY   KEYS      BYTES     LOG  SYNC    RTT  HINTS          UP  SHARDS"
+            "S   NODE  ADDRESS         ZONE  CAPACITY   KEYS      BYTES     LOG  SYNC    RTT  HINTS          UP  SHARDS  RELEASE"
         );
         assert_eq!(
             lines[1],
-            "UN  n1    127.0.0.1:7381  -            1  1,200  146.5 KiB  1000 B  90us  210us      0      4m 10s       2"
+            "UN  n1    127.0.0.1:7381  -            1  1,200  146.5 KiB  1000 B  90us  210us      0      4m 10s       2  -"
         );
         assert_eq!(
             lines[3],
-            "DN  n3    127.0.0.1:7401  -            1      -          -       -     -      -  1,200  (down 38s)       -"
+            "DN  n3    127.0.0.1:7401  -            1      -          -       -     -      -  1,200  (down 38s)       -  -"
         );
         assert_eq!(answer.json["nodes"][0]["counters"]["hints_taken"], json!(400));
     }

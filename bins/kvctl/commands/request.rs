@@ -5,8 +5,8 @@ use std::path::Path;
 use crate::cli::{Cli, Request, Status};
 use crate::cluster::session::{Session, runtime};
 use crate::commands::{
-    atomic, data, delete_prefix, diff, explain, export, hot_keys, import, nodes, range, repair, scan,
-    siblings, status, topology, truncate, watch,
+    atomic, clients, data, delete_prefix, diff, explain, export, hot_keys, import, nodes, range, repair,
+    scan, siblings, status, topology, truncate, watch,
 };
 use crate::output::answer::{Ended, Screen};
 use crate::output::exit::Exit;
@@ -69,11 +69,13 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
         Request::Ring(args) => nodes::ring(session, args, terminal).await,
         Request::Nodes => nodes::nodes(session, terminal).await,
         Request::Hints => nodes::hints(session).await,
+        Request::Clients(args) => clients::clients(session, args).await,
         Request::HotKeys(args) => hot_keys::hot_keys(session, args).await,
         Request::Repair(args) => repair::repair(session, args).await,
         Request::Diff(args) => diff::diff(session, args).await,
         Request::Topology(args) => return topology::topology(session, args, screen).await,
         Request::Keyspace(args) => return topology::keyspace(session, args, screen).await,
+        Request::Upgrade(args) => return topology::upgrade(session, args, screen).await,
         Request::Gossip(args) => return topology::gossip(session, args, screen).await,
         Request::Explain(args) => explain::explain(session, args).await,
     };

@@ -36,7 +36,7 @@ const HELP: &str = "  get KEY      put KEY VALUE [--ttl 30s]      del KEY...    
   create KEY VALUE      update KEY VALUE      incr KEY      resolve KEY VALUE
   ttl KEY      expire KEY 7d      watch KEY      watch --prefix P
   explain KEY  where it lives, what each replica has
-  status  nodes  ring  hints  repair  top  topology  keyspace  gossip
+  status  nodes  ring  hints  repair  top  topology  keyspace  upgrade  gossip
   help VERB    what it takes; `kvctl --help`: all verbs; Tab completes
   quit         ends the shell
 ";

@@ -98,6 +98,7 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
         let _ = writeln!(text, "WARN  {reason}");
     }
     text.extend(cluster.progress().map(|progress| format!("NOTE  {progress}   -> kvctl topology\n")));
+    text.extend(cluster.upgrade_note().map(|note| format!("NOTE  {note}   -> kvctl upgrade\n")));
     let empty = cluster.started_empty();
     let empty: Vec<_> = empty.iter().map(|(name, ms)| format!("{name} {} ago", age(*ms))).collect();
     if !empty.is_empty() {
@@ -154,6 +155,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
             keyspace.name, covered.read, covered.write
         );
         text.extend(cluster.cache(keyspace).map(|cache| format!("      cache: {}\n", cache.text())));
+        text.extend(cluster.quotas(&keyspace.name).iter().map(|it| format!("      quota: {}\n", it.text())));
         text.extend(cluster.runner(keyspace).map(|runner| format!("      serial: runs on {runner}\n")));
     }
 }
@@ -192,6 +194,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
                 "partitions_lacking": covered.lacking,
                 "partitions_reduced": covered.reduced,
                 "cache": cluster.cache(covered.keyspace),
+                "quotas": cluster.quotas(&covered.keyspace.name),
                 "runner": cluster.runner(covered.keyspace),
             })
         })

@@ -8,6 +8,7 @@ mod load;
 mod lost;
 mod restore;
 mod snapshot;
+mod undelete;
 mod vacuum;
 mod warning;
 
@@ -62,9 +63,10 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
             let (links, names) = connect(cli, here, &args.nodes)?;
             Ok(lost::give_up(&links, &names, args, screen)?)
         }
+        StorageVerb::Undelete(args) => return undelete::run(args, cli, here, screen),
         StorageVerb::Vacuum(args) => Ok(vacuum::vacuum(&links(&args.nodes)?, args, screen)?),
         StorageVerb::Restore(args) => match &args.into {
-            Some(cluster) => return load::load(args, cluster, &cli.global, here, screen),
+            Some(cluster) => return load::load(args, cluster, cli, here, screen),
             None => restore::restore(args, &cli.global, here),
         },
     };

@@ -2,11 +2,12 @@
 
 #[cfg(test)]
 mod advice;
-mod change;
+pub mod change;
 mod oversized;
 mod report;
 mod scale;
 mod tables;
+mod upgrade;
 
 use std::slice::from_ref;
 
@@ -17,6 +18,7 @@ use crate::cli::topology::{AskedNode, ChangeArgs, Keyspace, KeyspaceVerb, Share,
 use crate::cluster::session::{Session, rejected};
 use crate::output::answer::{Answer, Ended, Screen};
 use report::AdminSession;
+pub use upgrade::upgrade;
 
 /// Shows or changes the members.
 pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_>) -> Ended {

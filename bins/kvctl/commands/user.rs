@@ -1,206 +1,169 @@
-//! `user`: edits the users file, and keeps its comments; needs no cluster.
+//! `user`: changes the users of a cluster that has `auth.shared`, and otherwise the users file.
+
+mod file;
 
 use std::fmt::Write as _;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use quorate_auth::{Rights, SecretHash, User, Users};
-use quorate_server::config::{Config, InputLimit};
-use quorate_types::toml_text;
+use quorate_client::Options;
+use quorate_server::config::Config;
+use quorate_wire::internal::{PermissionEdit, UserChange, UserEdit, UserRecord, UserRecords};
+use quorate_wire::{ClusterChange, Figure};
 use serde_json::{Value, json};
-use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table, value};
+use tokio::task::JoinSet;
 
+use self::file::UsersFile;
 use crate::cli::Global;
-use crate::cli::security::{self, NewUser, UserVerb};
+use crate::cli::security::{self, NewUser, Permissions, UserVerb};
 use crate::cluster::endpoints::config_file;
-use crate::output::answer::Answer;
+use crate::cluster::session::{Session, runtime};
+use crate::commands::topology::change::CHANGE_TIMEOUT;
+use crate::output::answer::{Abort, Answer};
 use crate::output::exit::Exit;
-use crate::output::files::{self, Readers, refused};
+use crate::output::failure::RequestInfo;
+use crate::output::files::{self, refused};
 use crate::output::table::{self, Side};
 
 /// A generated secret has 160 random bits.
 const SECRET_BYTES: usize = 20;
-const CORRECT_IT: &str = "correct the file";
+const ANOTHER_FILE: &str = "another file for --write-secret";
 
 /// Does what `args` asks for.
-pub fn run(args: &security::User, global: &Global, here: &Path) -> Result<Answer, Answer> {
-    let mut file = UsersFile::open(args, global, here)?;
-    match &args.verb {
-        UserVerb::List => Ok(list(&file.users()?)),
-        UserVerb::Add(user) => file.add(user),
-        UserVerb::Rotate { name, finish: false, write_secret } => {
-            file.add_secret(name, write_secret.as_deref())
-        }
-        UserVerb::Rotate { name, finish: true, .. } => {
-            let newest = *file.secrets(name)?.last().expect("a user has a secret");
-            file.entry(name)?["secret"] = value(newest.to_string());
-            file.save("user rotate", name, None)
-        }
-        UserVerb::Remove { name } => {
-            file.entry(name)?;
-            if file.entries()?.len() == 1 {
-                return Err(refused(&format!("{name} is the last user"), "add another one first"));
+pub fn run(args: &security::User, global: &Global, here: &Path) -> Result<Answer, Abort> {
+    let config_file = config_file(global, here).filter(|_| args.file.is_none());
+    let config = config_file.as_deref().map(Config::load).transpose().map_err(Answer::from)?;
+    let is_shared = config.as_ref().is_some_and(Config::shares_users);
+    let named = args.file.clone().or(config.filter(Config::has_users).map(|it| it.auth.users_file));
+    let default = config_file.map_or(here.join("users.toml"), |file| file.with_file_name("users.toml"));
+    let (file, mut warning) = (UsersFile::open(args, named, default), "");
+    // With these flags, the configuration at hand need not be that of the nodes.
+    if is_shared || args.file.is_none() && !global.endpoints.is_empty() && global.credentials.user.is_some() {
+        let runtime = runtime()?;
+        match runtime.block_on(shared_users(global, here)) {
+            Ok((session, Some(users))) => {
+                let Some(wanted) = Wanted::of(&args.verb)? else {
+                    return Ok(list(&Users::of_records(&users)));
+                };
+                return Ok(wanted.make(|| runtime.block_on(change_cluster(&session, &wanted.change)))?);
             }
-            file.entries()?.retain(|entry| !is_named(entry, name));
-            file.save("user remove", name, None)
-        }
-    }
-}
-
-/// A secret that was just made.
-#[derive(Clone, Copy)]
-struct NewSecret<'a> {
-    text: &'a str,
-    /// Where it is written. `None`: it is printed.
-    file: Option<&'a Path>,
-}
-
-struct UsersFile {
-    path: PathBuf,
-    /// Whether the configuration names it, or it was named by a flag.
-    is_in_use: bool,
-    document: DocumentMut,
-}
-
-impl UsersFile {
-    fn open(args: &security::User, global: &Global, here: &Path) -> Result<UsersFile, Answer> {
-        let (path, is_in_use) = match (&args.file, config_file(global, here)) {
-            (Some(file), _) => (file.clone(), true),
-            (None, Some(file)) => match Config::load(&file)? {
-                config if config.has_users() => (config.auth.users_file, true),
-                _ => (file.with_file_name("users.toml"), false),
-            },
-            (None, None) => (here.join("users.toml"), false),
-        };
-        let bytes = match InputLimit::USERS.read_file(&path) {
-            Err(error)
-                if error.kind() == io::ErrorKind::NotFound && matches!(args.verb, UserVerb::Add(_)) =>
-            {
-                Vec::new()
+            Ok((_, None)) if is_shared => {
+                let advice =
+                    "give the nodes this configuration and reload them, or edit the file with --file";
+                return Err(refused("not all nodes have auth.shared", advice).into());
             }
-            read => read.map_err(|error| files::unusable("read", &path, &error))?,
-        };
-        let text = toml_text(&bytes).map_err(|_| invalid(&path, "it is not text; save it as UTF-8"))?;
-        // The error of `Users` quotes no line of the file.
-        let syntax = |_| {
-            invalid(
-                &path,
-                Users::parse(&text).err().map_or_else(|| "not TOML".to_owned(), |why| why.to_string()),
-            )
-        };
-        Ok(UsersFile { document: text.parse().map_err(syntax)?, path, is_in_use })
-    }
-
-    fn users(&self) -> Result<Users, Answer> {
-        Users::parse(&self.document.to_string()).map_err(|why| invalid(&self.path, why))
-    }
-
-    fn entries(&mut self) -> Result<&mut ArrayOfTables, Answer> {
-        let entries = self.document.entry("user").or_insert(Item::ArrayOfTables(ArrayOfTables::new()));
-        entries
-            .as_array_of_tables_mut()
-            .ok_or_else(|| invalid(&self.path, "each user must be written as [[user]]"))
-    }
-
-    fn entry(&mut self, name: &str) -> Result<&mut Table, Answer> {
-        let unknown = refused(&format!("{} has no user {name:?}", self.path.display()), "`kvctl user list`");
-        self.entries()?.iter_mut().find(|entry| is_named(entry, name)).ok_or(unknown)
-    }
-
-    fn secrets(&mut self, name: &str) -> Result<Vec<SecretHash>, Answer> {
-        self.entry(name)?;
-        Ok(self.users()?.named(name.as_bytes()).map_or_else(Vec::new, |user| user.secrets().to_vec()))
-    }
-
-    fn add(&mut self, user: &NewUser) -> Result<Answer, Answer> {
-        let NewUser { name, read, write, observe, operate, audit, write_secret } = user;
-        if self.entry(name).is_ok() {
-            let advice =
-                format!("edit its permissions in the file; `kvctl user rotate {name}` gives it a new secret");
-            return Err(refused(&format!("{} has the user {name} already", self.path.display()), &advice));
+            Err(mut failure) if is_shared || file.is_err() => {
+                failure
+                    .note
+                    .push_str("  with --file, this command edits a users file and needs no cluster\n");
+                return Err(failure.into());
+            }
+            Err(_) => {
+                warning = "WARN  no node has said whether it has auth.shared, so only the file was used\n"
+            }
+            Ok((_, None)) => {}
         }
-        let (secret, mut entry) = (new_secret()?, Table::new());
-        entry["name"] = value(name);
-        entry["secret"] = value(SecretHash::of(secret.as_bytes()).to_string());
-        entry["read"] = value(Array::from_iter(read));
-        entry["write"] = value(Array::from_iter(write));
-        entry["observe"] = value(*observe);
-        entry["operate"] = value(*operate);
-        entry["audit"] = value(audit);
-        if let Err(why) = Users::parse(&format!("[[user]]\n{entry}")) {
-            return Err(refused(
-                &why.problem,
-                "quote '*', or the shell replaces it; `kvctl user add --help`",
-            ));
-        }
-        self.entries()?.push(entry);
-        self.save("user add", name, Some(NewSecret { text: &secret, file: write_secret.as_deref() }))
     }
+    let mut answer = match Wanted::of(&args.verb)? {
+        Some(wanted) => wanted.make(|| file?.change(&wanted.change, wanted.secret_file))?,
+        None => list(&file?.users()?),
+    };
+    answer.note.push_str(warning);
+    Ok(answer)
+}
 
-    fn add_secret(&mut self, name: &str, file: Option<&Path>) -> Result<Answer, Answer> {
-        let [old] = self.secrets(name)?[..] else {
-            let advice =
-                format!("`kvctl user rotate {name} --finish` when all its clients have the newer one");
-            return Err(refused(&format!("{name} has two secrets already"), &advice));
-        };
+/// A change with the secret that was made for it.
+struct Wanted<'a> {
+    change: UserChange,
+    secret: Option<String>,
+    /// Where the secret is written. `None`: it is printed.
+    secret_file: Option<&'a Path>,
+}
+
+impl Wanted<'_> {
+    /// `None` if `verb` changes nothing.
+    fn of(verb: &UserVerb) -> Result<Option<Wanted<'_>>, Answer> {
         let secret = new_secret()?;
-        let both = [old, SecretHash::of(secret.as_bytes())].map(|hash| hash.to_string());
-        self.entry(name)?["secret"] = value(Array::from_iter(both));
-        self.save("user rotate", name, Some(NewSecret { text: &secret, file }))
+        let hash = SecretHash::of(secret.as_bytes()).0;
+        let (name, edit, secret_file) = match verb {
+            UserVerb::List => return Ok(None),
+            UserVerb::Add(user) => {
+                let NewUser { read, write, observe, operate, audit, .. } = user.clone();
+                let record = UserRecord { secrets: vec![hash], read, write, observe, operate, audit };
+                (&user.name, UserEdit::Add(record), user.write_secret.as_deref())
+            }
+            UserVerb::Set { name, permissions } => {
+                let Permissions { mut read, mut write, observe, operate, audit } = permissions.clone();
+                read.iter_mut().chain(&mut write).for_each(|names| names.retain(|name| !name.is_empty()));
+                (name, UserEdit::Set(PermissionEdit { read, write, observe, operate, audit }), None)
+            }
+            UserVerb::Rotate { name, finish: true, .. } => (name, UserEdit::FinishRotation, None),
+            UserVerb::Rotate { name, write_secret, .. } => {
+                (name, UserEdit::AddSecret(hash), write_secret.as_deref())
+            }
+            UserVerb::Remove { name } => (name, UserEdit::Remove, None),
+        };
+        let secret = matches!(edit, UserEdit::Add(_) | UserEdit::AddSecret(_)).then_some(secret);
+        let change = UserChange { name: name.clone(), edit, file: UserRecords::new() };
+        Ok(Some(Wanted { change, secret, secret_file }))
     }
 
-    fn write(&self) -> Result<(), Answer> {
-        files::replace(&self.path, &self.document.to_string(), Readers::All)
-    }
-
-    /// Writes the secret first, so that no user has a secret that nobody knows.
-    fn write_with_secret(&self, secret: &str, file: &Path) -> Result<(), Answer> {
-        const ADVICE: &str = "another file for --write-secret";
-        if file.symlink_metadata().is_ok() {
-            return Err(refused(&format!("{} exists already", file.display()), ADVICE));
+    /// Writes the secret first, and keeps it if the outcome is unknown, so that no user has a secret that nobody knows.
+    fn make(&self, apply: impl FnOnce() -> Result<Answer, Answer>) -> Result<Answer, Answer> {
+        if let Some((secret, file)) = self.secret.as_ref().zip(self.secret_file) {
+            if file.symlink_metadata().is_ok() {
+                return Err(refused(&format!("{} exists already", file.display()), ANOTHER_FILE));
+            }
+            files::create_secret(file, secret)?;
         }
-        files::create_secret(file, secret)?;
-        let is_users_file = file.canonicalize().ok() == self.path.canonicalize().ok();
-        let written = if is_users_file {
-            Err(refused(&format!("{} is the users file", file.display()), ADVICE))
-        } else {
-            self.write()
-        };
-        written.inspect_err(|_| drop(std::fs::remove_file(file)))
-    }
-
-    fn save(&self, verb: &str, name: &str, secret: Option<NewSecret<'_>>) -> Result<Answer, Answer> {
-        self.users()?;
-        let (secret, secret_file) = match secret {
-            Some(NewSecret { text, file: Some(file) }) => {
-                self.write_with_secret(text, file)?;
-                (None, Some(file.display().to_string()))
+        let mut answer = match apply() {
+            Err(failure) if failure.exit != Exit::Unknown => {
+                let _ = self.secret_file.map(std::fs::remove_file);
+                return Err(failure);
             }
-            printed => {
-                self.write()?;
-                (printed.map(|secret| secret.text), None)
-            }
+            Ok(answer) | Err(answer) => answer,
         };
-        let file = self.path.display().to_string();
-        let setting = if self.is_in_use { "" } else { ", set users_file = \"users.toml\" in [auth]" };
-        let note = format!("next:  copy {file} to all nodes{setting}, and send them SIGHUP\n");
-        let text = match (secret, &secret_file) {
+        let secret_file = self.secret_file.map(|file| file.display().to_string());
+        let secret = self.secret.as_deref().filter(|_| secret_file.is_none());
+        answer.text = match (secret, &secret_file) {
             (Some(secret), _) => format!("secret, shown once: {secret}\n"),
             (_, Some(secret_file)) => format!("the secret is in {secret_file}\n"),
-            _ => format!("{file} is written\n"),
+            _ => answer.text,
         };
-        let fields =
-            json!({ "verb": verb, "user": name, "file": file, "secret": secret, "secret_file": secret_file });
-        Ok(Answer::new(Exit::Ok, text, fields).with_raw(secret.unwrap_or_default()).with_note(note))
+        (answer.json["verb"], answer.json["user"]) = (json!(self.change.verb()), json!(self.change.name));
+        (answer.json["secret"], answer.json["secret_file"]) = (json!(secret), json!(secret_file));
+        Ok(answer.with_raw(secret.unwrap_or_default()))
     }
 }
 
-fn is_named(entry: &Table, name: &str) -> bool {
-    entry.get("name").and_then(Item::as_str) == Some(name)
+async fn shared_users(global: &Global, here: &Path) -> Result<(Session, Option<UserRecords>), Answer> {
+    let (session, request) =
+        (Session::open(global, here).await?, RequestInfo { verb: "user list", key: None, level: None });
+    let users = session.call(request, session.client.shared_users(&Options::default())).await?.value;
+    Ok((session, users))
 }
 
-fn invalid(path: &Path, why: impl std::fmt::Display) -> Answer {
-    refused(&format!("{}: {why}", path.display()), CORRECT_IT)
+/// Makes the change, and names the members that have not confirmed it.
+async fn change_cluster(session: &Session, change: &UserChange) -> Result<Answer, Answer> {
+    let (verb, options) = (change.verb(), Options::default().deadline(CHANGE_TIMEOUT.max(session.timeout)));
+    let call = session.client.change_cluster(ClusterChange::User(Box::new(change.clone())), &options);
+    let epoch = session.call(RequestInfo { verb, key: None, level: None }, call).await?.value.epoch;
+    let checks = session.view.iter().flat_map(|view| &view.nodes).map(|member| {
+        let (client, name) = (session.client.clone(), member.name.clone());
+        let options = Options::default().coordinator(member.node).without_retries();
+        async move {
+            let known = client.status(&options).await.ok().and_then(|it| Figure::TopologyEpoch.of(&it.value));
+            (known < Some(epoch)).then_some(name)
+        }
+    });
+    let mut unconfirmed: Vec<String> =
+        checks.collect::<JoinSet<_>>().join_all().await.into_iter().flatten().collect();
+    unconfirmed.sort();
+    let warn =
+        |node| ["WARN  ", node, " has not confirmed it, and gets it as soon as it reaches another node\n"];
+    let note: String = unconfirmed.iter().map(String::as_str).flat_map(warn).collect();
+    let text = format!("ok  epoch {epoch}  {verb} {}\n", change.name);
+    Ok(Answer::new(Exit::Ok, text, json!({ "epoch": epoch, "unconfirmed": unconfirmed })).with_note(note))
 }
 
 /// Hexadecimal, so that it needs no escapes in a URL or a shell.

@@ -41,7 +41,7 @@ const TABLE: [(Exit, u8, &str); 16] = [
     (
         Exit::Files,
         11,
-        "import, export, backup, restore, cert, user, watch: a directory or file here is locked, full or unusable",
+        "import, export, backup, restore, setup, cert, user, watch: a directory or file here is locked, full or unusable",
     ),
     (Exit::Corrupt, 12, "wal: the log is corrupt or not a log; snapshot, backup, restore: a file is damaged"),
     (Exit::Violated, 13, "check, sim: a promise was broken, or a scenario did not end as it says"),

@@ -226,7 +226,7 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
         | ClientError::Unavailable { .. }
         | ClientError::ReadTimedOut { .. }
         | ClientError::NoAnswer { .. }
-            if matches!(request.verb, "repair" | "topology" | "keyspace" | "gossip") =>
+            if matches!(request.verb, "repair" | "topology" | "keyspace" | "upgrade" | "gossip") =>
         {
             "again when all nodes are up; `kvctl status` shows who is down".to_owned()
         }
@@ -323,6 +323,9 @@ fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
     match reason {
         Refusal::ValueTooLarge { .. } => {
             "a smaller value; `kvctl status` says whether the limit can be raised"
+        }
+        _ if reason.cause() == Cause::QuotaReached => {
+            "`kvctl status` shows the quota, and `kvctl keyspace alter` changes it"
         }
         _ if reason.cause() == Cause::TooManySiblings => "`kvctl get` to see the siblings",
         _ if reason.cause() == Cause::NeedsRanges => {

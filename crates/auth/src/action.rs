@@ -2,7 +2,7 @@
 
 use quorate_types::KeyspaceId;
 use quorate_wire::internal::RequestBody;
-use quorate_wire::{Admin, Command, StorageRequest, Writes};
+use quorate_wire::{Admin, ClusterChange, Command, StorageRequest, Writes};
 
 use crate::Rights;
 
@@ -55,12 +55,14 @@ impl<'a> Action<'a> {
     pub fn of_storage(request: &'a StorageRequest) -> Action<'a> {
         let (verb, needs, name) = match request {
             StorageRequest::Report => ("info", Rights::OBSERVE, None),
+            StorageRequest::Deletions => ("undelete", Rights::OBSERVE, None),
             StorageRequest::List => ("snapshot list", Rights::OBSERVE, None),
             StorageRequest::Create { name } => ("snapshot create", Rights::OPERATE, name.as_ref()),
             StorageRequest::Delete { name } => ("snapshot delete", Rights::OPERATE, Some(name)),
             StorageRequest::Verify { name, .. } => ("snapshot verify", Rights::OPERATE, Some(name)),
             StorageRequest::LostKeys { .. } => ("lost list", Rights::OBSERVE.with(Rights::READ), None),
             // The answer has only the keys that the user may read.
+            StorageRequest::Clients => ("clients", Rights::OBSERVE, None),
             StorageRequest::HotKeys => ("hot-keys", Rights::OBSERVE, None),
             StorageRequest::GiveUp(_) => ("lost give-up", Rights::OPERATE, None),
             StorageRequest::Erase { .. } => ("vacuum", Rights::OPERATE, None),
@@ -98,6 +100,11 @@ pub(crate) fn verb_and_needs(body: &RequestBody) -> (&'static str, Rights) {
         RequestBody::Repair { start: false } => ("repair", Rights::OBSERVE),
         RequestBody::Repair { start: true } => ("repair --now", Rights::OPERATE),
         RequestBody::Admin(admin) if **admin == Admin::Show => ("topology", Rights::OBSERVE),
+        RequestBody::Users => ("user list", Rights::OPERATE),
+        // It needs every permission, so that nobody gains one by it.
+        RequestBody::Admin(admin) if matches!(admin.change(), Some(ClusterChange::User(_))) => {
+            ("user change", Rights::ALL)
+        }
         RequestBody::Admin(admin) if admin.applies() => ("topology change", Rights::OPERATE),
         RequestBody::Admin(_) => ("dry run", Rights::OBSERVE),
     }

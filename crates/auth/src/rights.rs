@@ -21,6 +21,8 @@ impl Rights {
     pub const OBSERVE: Rights = Rights(8);
     /// To change nodes, members and keyspaces.
     pub const OPERATE: Rights = Rights(16);
+    /// To change users. It includes all others.
+    pub const ALL: Rights = Rights::OPERATE.with(Rights::READ_WRITE);
 
     /// The union.
     #[must_use]

@@ -2,25 +2,28 @@
 
 use std::fmt;
 
+use quorate_wire::internal::HashBytes;
 use sha2::{Digest as _, Sha256};
 
 const PREFIX: &str = "sha256:";
 
 /// The SHA-256 of a secret. The time of a comparison says nothing about the secret, since a caller can't choose a hash.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct SecretHash([u8; 32]);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SecretHash(pub HashBytes);
 
 impl SecretHash {
     /// The hash of `secret`.
     pub fn of(secret: &[u8]) -> SecretHash {
-        SecretHash(Sha256::digest(secret).into())
+        SecretHash(HashBytes(Sha256::digest(secret).into()))
     }
 
     /// Parses `sha256:` and 64 hexadecimal digits.
     pub(crate) fn from_text(text: &str) -> Option<SecretHash> {
         let digits = text.trim().strip_prefix(PREFIX)?.chars().map(|digit| digit.to_digit(16));
         let digits: Vec<u32> = digits.collect::<Option<_>>().filter(|all: &Vec<_>| all.len() == 64)?;
-        Some(SecretHash(std::array::from_fn(|at| (digits[2 * at] << 4 | digits[2 * at + 1]) as u8)))
+        Some(SecretHash(HashBytes(std::array::from_fn(|at| {
+            (digits[2 * at] << 4 | digits[2 * at + 1]) as u8
+        }))))
     }
 }
 
@@ -28,14 +31,7 @@ impl SecretHash {
 impl fmt::Display for SecretHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(PREFIX)?;
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-/// Without the hash: a weak secret could be found from it.
-impl fmt::Debug for SecretHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SecretHash")
+        self.0.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use quorate_types::KeyspaceId;
+use quorate_wire::internal::{UserRecord, UserRecords};
 use serde::Deserialize;
 
 use crate::{Action, Rights, SecretHash};
@@ -93,6 +94,19 @@ impl User {
 
     fn with_all_rights() -> Arc<User> {
         Arc::new(User { operate: true, ..User::default_in(Keyspaces::ALL) })
+    }
+
+    fn of_record(name: &str, record: &UserRecord) -> User {
+        let audit = [AuditLevel::None, AuditLevel::Changes].into_iter().find(|it| it.name() == record.audit);
+        User {
+            name: name.to_owned(),
+            secrets: record.secrets.iter().copied().map(SecretHash).collect(),
+            read: Keyspaces::of(record.read.clone()),
+            write: Keyspaces::of(record.write.clone()),
+            observe: record.observe,
+            operate: record.operate,
+            audit: audit.unwrap_or(AuditLevel::All),
+        }
     }
 
     /// Its name.
@@ -223,6 +237,44 @@ impl Users {
         Users { by_name, anonymous: None, password: None }
     }
 
+    /// The users of `records` that are not removed. All clients must log in.
+    pub fn of_records(records: &UserRecords) -> Users {
+        let present = records.iter().filter(|(_, record)| !record.secrets.is_empty());
+        Users::of(
+            present.map(|(name, record)| (name.clone(), Arc::new(User::of_record(name, record)))).collect(),
+        )
+    }
+
+    /// The records of the users that have a secret of their own.
+    pub fn records(&self) -> UserRecords {
+        let record = |user: &User| UserRecord {
+            secrets: user.secrets.iter().map(|hash| hash.0).collect(),
+            read: user.read.names.clone(),
+            write: user.write.names.clone(),
+            observe: user.observe,
+            operate: user.operate,
+            audit: user.audit.name().to_owned(),
+        };
+        self.all()
+            .filter(|user| !user.secrets.is_empty())
+            .map(|user| (user.name.clone(), record(user)))
+            .collect()
+    }
+
+    /// A hash of the names, secrets and permissions of those users. It does not depend on how they were written down.
+    pub fn fingerprint(&self) -> SecretHash {
+        let mut words = Vec::new();
+        for user in self.all().filter(|user| !user.secrets.is_empty()) {
+            words.extend([user.name.clone(), user.rights(None).to_string(), user.audit.name().to_owned()]);
+            let secrets: Vec<_> = user.secrets.iter().map(ToString::to_string).collect();
+            for list in [&secrets, &user.read.names, &user.write.names] {
+                words.extend(list.iter().cloned().collect::<BTreeSet<_>>());
+                words.push(String::new());
+            }
+        }
+        SecretHash::of(words.join("\n").as_bytes())
+    }
+
     /// The same, but clients that don't log in have all rights.
     #[must_use]
     pub fn with_anonymous(self) -> Users {
@@ -305,6 +357,21 @@ mod tests {
         let renewed = users(&["old", "new"], "write = [\"*\"]").renew(&shop).unwrap();
         assert_eq!(renewed.rights(cache), Rights::LOGIN.with(Rights::WRITE));
         assert_eq!(users(&["new"], "").renew(&shop), None);
+    }
+
+    #[test]
+    fn the_fingerprint_follows_secrets_and_permissions_but_not_their_order() {
+        let of = |secrets, rights| users(secrets, rights).fingerprint();
+        assert_eq!(of(&["a", "b"], "read = [\"x\", \"y\"]"), of(&["b", "a"], "read = ['y', 'x', 'y']\r\n"));
+        let rights = ["", "read = 'x'", "write = 'x'", "observe = true", "operate = true", "audit = 'all'"];
+        let all = rights.map(|rights| of(&["a"], rights)).into_iter().chain([of(&["b"], "")]);
+        assert_eq!(all.map(|hash| hash.to_string()).collect::<BTreeSet<_>>().len(), 7);
+        // Nodes of different releases compare it.
+        let text = format!("shop\nlogin\nnone\n{}\n\nx\n\n", SecretHash::of(b"a"));
+        assert_eq!(of(&["a"], "read = 'x'"), SecretHash::of(text.as_bytes()));
+        for users in rights.map(|rights| users(&["a", "b"], rights)) {
+            assert_eq!(Users::of_records(&users.records()), users);
+        }
     }
 
     #[test]

@@ -9,12 +9,13 @@ use quorate_wire::KeyspaceSpec;
 
 use crate::archive::Archive;
 use crate::bulk::Stopped;
+use crate::coverage::Gap;
 use crate::damage::Damage;
 use crate::error::{Damaged, Error, Refused};
 use crate::examples::Examples;
 use crate::link::Link;
 use crate::pages::Pages;
-use crate::parallel::all;
+use crate::parallel::{all, each, partition};
 use crate::records::{Entry, Records, keyspaces};
 use crate::source::{Source, created_ms};
 use crate::warning::Warning;
@@ -26,6 +27,8 @@ pub struct Contents {
     pub(crate) keyspaces: Vec<KeyspaceSpec>,
     /// That of the snapshots which can't be opened.
     pub(crate) damage: Damage,
+    /// Why the snapshots of some nodes are left out.
+    not_read: Option<Error>,
 }
 
 /// One value of a key, or one part of a large collection or a stream.
@@ -88,14 +91,49 @@ impl Contents {
         Contents::new(all(links, |link| Source::on_node(link, name, None))?, keyspace, Damage::default())
     }
 
+    /// Those of the snapshot `name` on the `links` that can deliver it. It fails only if none can.
+    pub fn of_available(links: &[Arc<Link>], name: &str, keyspace: Option<&str>) -> Result<Contents, Error> {
+        Contents::of_readable(each(links, |link| Source::on_node(link, name, None)), keyspace)
+    }
+
+    pub(crate) fn of_readable(
+        opened: Vec<Result<Source, Error>>,
+        keyspace: Option<&str>,
+    ) -> Result<Contents, Error> {
+        match partition(opened) {
+            (sources, Some(error)) if sources.is_empty() => Err(error),
+            (sources, not_read) => {
+                Ok(Contents { not_read, ..Contents::new(sources, keyspace, Damage::default())? })
+            }
+        }
+    }
+
     fn new(sources: Vec<Source>, keyspace: Option<&str>, damage: Damage) -> Result<Contents, Error> {
         let keyspaces = keyspaces(&sources[0], keyspace)?;
-        Ok(Contents { sources: sources.into_iter().map(Arc::new).collect(), keyspaces, damage })
+        Ok(Contents {
+            sources: sources.into_iter().map(Arc::new).collect(),
+            keyspaces,
+            damage,
+            not_read: None,
+        })
     }
 
     /// The selected keyspaces, as they are in the snapshots.
     pub fn keyspaces(&self) -> &[KeyspaceSpec] {
         &self.keyspaces
+    }
+
+    /// What they lack of the selected keyspaces.
+    pub fn gaps(&self) -> Vec<Gap> {
+        Gap::all(&self.sources, |id| self.keyspaces.iter().any(|spec| spec.id == id))
+    }
+
+    /// What a reader of these snapshots should know, apart from their gaps.
+    pub fn warnings(&self) -> Vec<Warning> {
+        let epoch = |source: &Source| source.saved.topology.epoch();
+        let differ = self.sources.iter().any(|source| epoch(source) != epoch(&self.sources[0]));
+        let not_read = self.not_read.clone().map(Warning::NotRead);
+        not_read.into_iter().chain(differ.then_some(Warning::DifferentEpochs)).collect()
     }
 
     /// Passes the keys with `prefix` to `write`, as they were when the snapshots were taken. The inner error is that of `write`.
@@ -104,7 +142,7 @@ impl Contents {
         prefix: &[u8],
         mut write: impl FnMut(Row<'_>) -> Result<(), E>,
     ) -> Result<Result<DumpReport, E>, Error> {
-        let Contents { sources, keyspaces, damage } = self;
+        let Contents { sources, keyspaces, damage, .. } = self;
         let (wall_ms, mut records) = (created_ms(&sources), Records::of(&sources, &keyspaces, damage)?);
         let (mut lost, mut unreadable, mut pages) = <(Examples, Examples, Pages)>::default();
         while let Some(entry) = records.next()? {

@@ -1,9 +1,10 @@
-//! Decides which nodes a backup copies, and whether their snapshots are enough.
+//! Decides which nodes a backup copies, and finds what the snapshots of some nodes lack.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_types::{NodeId, PartitionId};
+use quorate_types::{KeyspaceId, NodeId, PartitionId};
 
 use crate::error::{Error, Refused, Unavailable};
 use crate::link::Link;
@@ -54,67 +55,80 @@ impl Coverage {
 
     /// Refuses snapshots that lack more than the operator has accepted.
     pub(crate) fn check(&self, sources: &[Source]) -> Result<(), Error> {
-        if !self.down.is_empty() {
-            check_quorums(sources)?;
+        let (topology, gaps) = (&sources[0].saved.topology, Gap::all(sources, |_| true));
+        if let Some(gap) = gaps.iter().find(|_| !self.down.is_empty()) {
+            let partitions = gap.missing + gap.incomplete;
+            return Err(Unavailable::Quorum { keyspace: gap.keyspace.clone(), partitions }.into());
         }
-        check_complete(sources, &self.skipped)
+        if sources.iter().any(|source| source.saved.topology != *topology) {
+            return Err(Refused::DifferentTopologies.into());
+        }
+        let is_copied = |node: NodeId| sources.iter().any(|source| source.snapshot.identity.node == node);
+        let mut members = topology.members().iter().filter(|member| has_data(topology, member.node));
+        if let Some(member) = members.find(|one| !is_copied(one.node) && !self.skipped.contains(&one.name)) {
+            return Err(Unavailable::NotCopied { member: member.name.clone() }.into());
+        }
+        let Some(gap) = gaps.into_iter().find(|gap| gap.missing > 0) else { return Ok(()) };
+        Err(Unavailable::OnlySkipped { keyspace: gap.keyspace, partitions: gap.missing }.into())
     }
 }
 
-/// Refuses snapshots that may lack a write at QUORUM, because the copies that are missing from them could be a majority.
-fn check_quorums(sources: &[Source]) -> Result<(), Error> {
-    let topology = &sources[0].saved.topology;
-    let copied: BTreeMap<_, _> =
-        sources.iter().map(|source| (source.snapshot.identity.node, &source.saved)).collect();
-    let members = topology.members().iter().map(|member| member.node);
-    let skipped: Vec<NodeId> =
-        members.filter(|node| has_data(topology, *node) && !copied.contains_key(node)).collect();
-    for keyspace in topology.keyspaces() {
-        let may_lack_writes = |partition: &PartitionId| {
-            // During a move, a write needs a majority of the old replicas too.
-            let (replicas, [home, _]) = (keyspace.replicas(*partition), keyspace.homes(*partition));
-            let voters: Vec<NodeId> = topology.within(home, replicas).collect();
-            // In a sloppy keyspace, any node may have acknowledged in place of a replica.
-            let absent =
-                skipped.iter().filter(|node| keyspace.policy().sloppy || voters.contains(node)).count();
-            // A node that has lost its disk lacks what it has acknowledged, until it has pulled the partition again.
-            let has_forgotten = |node: &&NodeId| {
-                copied.get(*node).map_or(topology.is_lost(**node), |saved| saved.is_behind(*partition))
-            };
-            absent > 0 && absent + voters.iter().filter(has_forgotten).count() > voters.len() / 2
-        };
-        let lacking = PartitionId::all().filter(may_lack_writes).count() as u64;
-        if lacking > 0 {
-            let keyspace = keyspace.spec().name.clone();
-            return Err(Unavailable::Quorum { keyspace, partitions: lacking }.into());
-        }
-    }
-    Ok(())
+/// What some snapshots lack of a keyspace, because those of other members are not among them.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Gap {
+    /// The name of the keyspace.
+    pub keyspace: String,
+    /// The number of partitions of which they have no copy.
+    pub missing: u64,
+    /// The number of further partitions that may lack a write at `QUORUM`, because the absent copies could be a majority.
+    pub incomplete: u64,
+    /// The names of the members whose snapshots are absent.
+    pub absent: Vec<String>,
 }
 
-/// Refuses snapshots that together may lack a partition.
-fn check_complete(sources: &[Source], skipped: &[String]) -> Result<(), Error> {
-    let topology = &sources[0].saved.topology;
-    if sources.iter().any(|source| source.saved.topology != *topology) {
-        return Err(Refused::DifferentTopologies.into());
-    }
-    let is_copied = |node: &NodeId| sources.iter().any(|source| source.snapshot.identity.node == *node);
-    let mut members = topology.members().iter().filter(|member| has_data(topology, member.node));
-    if let Some(member) = members.find(|member| !is_copied(&member.node) && !skipped.contains(&member.name)) {
-        return Err(Unavailable::NotCopied { member: member.name.clone() }.into());
-    }
-    for keyspace in topology.view().keyspaces.iter().map(|entry| &entry.spec) {
-        let replicas =
-            |partition| topology.replicas(quorate_types::BucketId { keyspace: keyspace.id, partition });
-        let is_missing = |replicas: &&[NodeId]| {
-            !replicas.iter().any(is_copied) && replicas.iter().any(|node| has_data(topology, *node))
-        };
-        let missing = PartitionId::all().map(replicas).filter(is_missing).count() as u64;
-        if missing > 0 {
-            return Err(
-                Unavailable::OnlySkipped { keyspace: keyspace.name.clone(), partitions: missing }.into()
-            );
+impl Gap {
+    /// One for each selected keyspace of which `sources` lack something.
+    pub(crate) fn all(sources: &[impl Borrow<Source>], is_selected: impl Fn(KeyspaceId) -> bool) -> Vec<Gap> {
+        let topology = &sources[0].borrow().saved.topology;
+        let sources = sources.iter().map(Borrow::<Source>::borrow);
+        let copied: BTreeMap<_, _> = sources.map(|one| (one.snapshot.identity.node, &one.saved)).collect();
+        let (skipped, absent): (Vec<NodeId>, Vec<String>) = (topology.members().iter())
+            .filter(|member| has_data(topology, member.node) && !copied.contains_key(&member.node))
+            .map(|member| (member.node, member.name.clone()))
+            .unzip();
+        let mut gaps = Vec::new();
+        for keyspace in topology.keyspaces().filter(|keyspace| is_selected(keyspace.spec().id)) {
+            let (mut missing, mut incomplete) = (0, 0);
+            for partition in PartitionId::all() {
+                // During a move, a write needs a majority of the old replicas too.
+                let (replicas, [home, _]) = (keyspace.replicas(partition), keyspace.homes(partition));
+                let voters: Vec<NodeId> = topology.within(home, replicas).collect();
+                // In a sloppy keyspace, any node may have acknowledged in place of a replica.
+                let unread =
+                    skipped.iter().filter(|node| keyspace.policy().sloppy || voters.contains(node)).count();
+                // A node that has lost its disk lacks what it has acknowledged, until it has pulled the partition again.
+                let has_forgotten = |node: &&NodeId| {
+                    copied.get(*node).map_or(topology.is_lost(**node), |saved| saved.is_behind(partition))
+                };
+                let has_copy = replicas.iter().any(|node| copied.contains_key(node));
+                if !has_copy && replicas.iter().any(|node| skipped.contains(node)) {
+                    missing += 1;
+                } else if unread > 0
+                    && unread + voters.iter().filter(has_forgotten).count() > voters.len() / 2
+                {
+                    incomplete += 1;
+                }
+            }
+            if missing + incomplete > 0 {
+                gaps.push(Gap {
+                    keyspace: keyspace.spec().name.clone(),
+                    missing,
+                    incomplete,
+                    absent: absent.clone(),
+                });
+            }
         }
+        gaps
     }
-    Ok(())
 }

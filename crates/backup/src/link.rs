@@ -114,8 +114,13 @@ impl Link {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let (connection, runtime) =
             open.get_or_insert_with(|| self.connect()).as_mut().map_err(|why| why.clone())?;
-        let is_quick =
-            matches!(request, StorageRequest::Report | StorageRequest::List | StorageRequest::Read { .. });
+        let is_quick = matches!(
+            request,
+            StorageRequest::Report
+                | StorageRequest::List
+                | StorageRequest::Deletions
+                | StorageRequest::Read { .. }
+        );
         let within = self.timeout.unwrap_or(if is_quick { REPLY_TIMEOUT } else { DISK_TIMEOUT });
         let reply = runtime.block_on(async { timeout(within, exchange(connection, request)).await });
         let node = || self.node.clone();

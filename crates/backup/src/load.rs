@@ -16,8 +16,9 @@ use std::time::Duration;
 
 use quorate_client::{Client, Options};
 use quorate_status::ClusterStatus;
-use quorate_wire::KeyspaceSpec;
+use quorate_wire::{KeyspaceEdit, KeyspaceSpec};
 
+pub(crate) use self::serial::is_journal;
 use self::survey::Survey;
 use self::target::Target;
 use crate::archive::Archive;
@@ -93,7 +94,7 @@ impl<'a> Load<'a> {
         status: ClusterStatus,
         args: &'a LoadOptions,
     ) -> Result<Load<'a>, Error> {
-        let Contents { sources, keyspaces, damage } = contents;
+        let Contents { sources, keyspaces, damage, .. } = contents;
         assert!(args.renamed.is_none() || keyspaces.len() <= 1, "{} keyspaces get one name", keyspaces.len());
         let target = Box::pin(Target::inspect(client, status, &keyspaces, args)).await?;
         let mut loader = Loader { args, client, target, sources, keyspaces };
@@ -113,12 +114,12 @@ impl<'a> Load<'a> {
 
     /// Writes the keys if a dry run passes. After any other error, some keys may be written.
     ///
-    /// `archive` is where they are read. A cluster that has replaced the one of these backups may then continue them.
-    pub async fn write(self, archive: &Archive) -> Result<LoadReport, Error> {
+    /// `archive` is where they are read, unless they come from the nodes. A cluster that has replaced the one of these backups may then continue them.
+    pub async fn write(self, archive: Option<&Archive>) -> Result<LoadReport, Error> {
         self.check()?;
         let written = Box::pin(self.loader.write(&self.survey)).await?;
         let mut report = self.report(&written);
-        report.warnings.extend(self.loader.hand_over(archive));
+        report.warnings.extend(archive.and_then(|archive| self.loader.hand_over(archive)));
         Ok(report)
     }
 
@@ -174,13 +175,24 @@ impl Loader<'_> {
 
     async fn write(&self, survey: &Survey) -> Result<Written, Error> {
         let mut written = Written::default();
-        for (id, edit) in &self.target.creations {
-            Box::pin(self.create(*id, edit.clone(), survey, &mut written)).await?;
+        let mut later = Vec::new();
+        for (id, mut edit) in self.target.creations.clone() {
+            // A keyspace may have been above its quota, and must get all its keys back.
+            if survey.need.may_reach_quota(&self.target.specs[&id]) {
+                let mut quotas = KeyspaceEdit::default();
+                (quotas.bytes_max, quotas.keys_max) = (edit.bytes_max.take(), edit.keys_max.take());
+                later.push((id, quotas));
+            }
+            Box::pin(self.create(id, edit, survey, &mut written)).await?;
         }
         for spec in self.keyspaces.iter().filter(|spec| self.target.copied.contains(&spec.id)) {
             written.keys += self.copy_serial(spec, &survey.damage).await?;
         }
-        self.write_keys(survey, &mut written).await.map(|()| written)
+        self.write_keys(survey, &mut written).await?;
+        for (id, quotas) in later {
+            Box::pin(self.alter(id, quotas)).await?;
+        }
+        Ok(written)
     }
 
     /// Lets a cluster that was installed again continue these backups, unless it got only a selection. Returns a warning if that fails.

@@ -10,7 +10,7 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use quorate_store::DiskError;
-use quorate_store::disk::snapshot::{Stored, for_each_stored, is_damage};
+use quorate_store::disk::snapshot::{Stored, for_each_selected, is_damage};
 use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{BucketId, KeyspaceId, Record, Sibling, Token, TruncationMark, Version, key_to_text};
@@ -236,7 +236,8 @@ impl Records {
 fn read(source: &Source, select: impl Fn(BucketId) -> Option<KeyspaceId>, sender: &mpsc::SyncSender<Batch>) {
     let send = |batch| sender.send(batch).map_or(ControlFlow::Break(()), ControlFlow::Continue);
     let (mut batch, mut bytes) = (Vec::new(), 0);
-    let read = for_each_stored(&*source.io, &source.dir, |bucket, stored| {
+    let is_selected = |bucket| select(bucket).is_some();
+    let read = for_each_selected(&*source.io, &source.dir, is_selected, |bucket, stored| {
         let (keyspace, key, held) = match (select(bucket), stored) {
             (Some(keyspace), Stored::Record(key, record)) => {
                 bytes += record.value.map_or(0, <[u8]>::len);

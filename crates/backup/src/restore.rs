@@ -111,6 +111,11 @@ impl<'a> RestorePlan<'a> {
         self.sources[0].saved.topology.voters().iter().copied().filter(is_other).collect()
     }
 
+    /// Whether the backup has users that the cluster keeps (`auth.shared`).
+    pub fn has_users(&self) -> bool {
+        !self.sources[0].saved.topology.users().is_empty()
+    }
+
     /// Checks every byte of the snapshots. Changes nothing.
     pub fn verify(&self) -> Result<(), Error> {
         all(&self.sources, Source::verify).map(drop)

@@ -31,6 +31,8 @@ pub(crate) struct Source {
     pub(crate) snapshot: Snapshot,
     /// The contents of its file `topology`.
     pub(crate) saved: Saved,
+    /// Whether it is read from a running node.
+    pub(crate) is_on_node: bool,
 }
 
 impl Source {
@@ -54,7 +56,7 @@ impl Source {
             };
             Ok(Arc::new(file) as _)
         });
-        Source::new(Snapshot::read(&io, &dir)?, Arc::new(io), dir)
+        Ok(Source { is_on_node: true, ..Source::new(Snapshot::read(&io, &dir)?, Arc::new(io), dir)? })
     }
 
     /// The snapshot in `location` whose small files are in `small`, and its runs in `dir`.
@@ -71,7 +73,7 @@ impl Source {
     fn new(snapshot: Snapshot, io: Arc<dyn Io>, dir: PathBuf) -> Result<Source, Error> {
         let saved = Saved::decode(&snapshot.topology, None)
             .map_err(|why| Damaged::Topology { dir: dir.clone(), why: why.to_string() })?;
-        Ok(Source { io, dir, snapshot, saved })
+        Ok(Source { io, dir, snapshot, saved, is_on_node: false })
     }
 
     /// The name of its node.

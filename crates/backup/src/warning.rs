@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use crate::coverage::Gap;
 use crate::error::{Damaged, Error};
 
 /// One such fact. The enum is exhaustive, so that `kvctl` does not compile without a text for each.
@@ -12,6 +13,12 @@ pub enum Warning {
     Rebuilt { path: PathBuf, fault: IndexFault },
     /// The copy of `node` has an `error`. The other copies are used, so writes that only it had may be missing.
     DamagedCopy { node: String, error: Error },
+    /// The snapshots that are read lack a part of a keyspace.
+    Gap(Gap),
+    /// The snapshots of some nodes can't be read, so only the others are used.
+    NotRead(Error),
+    /// The members or keyspaces have changed between the snapshots of two nodes.
+    DifferentEpochs,
     /// The new backup lacks these values, and has all others.
     Partial(Damaged),
     /// The previous backup may have values that the new one lacks, and is kept in this directory.

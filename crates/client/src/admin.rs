@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::NodeId;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody, UserRecords};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeReport, ClusterChange, ClusterReport, Figure, NodeStatus,
 };
@@ -72,6 +72,13 @@ impl Client {
         let spread = self.await_epoch(reply.coordinator, reply.value.epoch);
         let _ = timeout_at(until.min(Instant::now() + SPREAD_TIMEOUT), spread).await;
         Ok(reply)
+    }
+
+    /// The users of a node, without their hashes. `None` if it does not have `auth.shared`.
+    #[doc(hidden)]
+    pub async fn shared_users(&self, options: &Options) -> Result<Reply<Option<UserRecords>>, ClientError> {
+        let value = |body| if let ResponseBody::Users(users) = body { Some(users) } else { None };
+        self.call(RequestBody::Users, options, value).await
     }
 
     async fn await_epoch(&self, coordinator: NodeId, epoch: u64) {

@@ -115,6 +115,7 @@ fn after_refusal(refusal: &Refusal) -> Decision {
         | Cause::PeerTooOld
         | Cause::Unsupported
         | Cause::TooLate
+        | Cause::QuotaReached
         | Cause::TooManySiblings
         | Cause::NeedsRanges
         | Cause::NotOrdered

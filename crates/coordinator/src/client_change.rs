@@ -1,7 +1,7 @@
 //! A request that needs a round, and all the ways in which one comes about.
 
 use quorate_commands::{is_unconditional, time};
-use quorate_types::{Consistency, Mono, Record, Timestamp, TruncationMark, Version};
+use quorate_types::{Consistency, Mono, Record, Refusal, Timestamp, TruncationMark, Version};
 use quorate_wire::{Command, Condition, ExpiryRequest, Program, SENT_ONCE};
 
 use crate::answer::Findings;
@@ -22,6 +22,8 @@ pub struct ClientChange {
     pub(crate) prepares_next: bool,
     /// Whether the copy on this node met its condition when it arrived.
     pub(crate) is_met_locally: bool,
+    /// The answer if its program adds data.
+    pub(crate) growth_refusal: Option<Box<Refusal>>,
 }
 
 /// What a round does with the newest record of its key.
@@ -80,6 +82,12 @@ impl ClientChange {
         let kind = if id == Some(SENT_ONCE) { ChangeKind::SentOnce } else { ChangeKind::Change(id) };
         let work = if commands.is_empty() { Work::Nothing } else { Work::Commands(commands) };
         ClientChange::new(head, work, kind)
+    }
+
+    /// The same change, which is rejected with `refusal` if its program adds data.
+    #[must_use]
+    pub fn refusing_growth(self, refusal: Refusal) -> ClientChange {
+        ClientChange { growth_refusal: Some(Box::new(refusal)), ..self }
     }
 
     /// The same change, whose record gets a version with a later timestamp than `after`. It must not be delegated.
@@ -187,6 +195,7 @@ impl ClientChange {
             after: Timestamp(0),
             prepares_next: false,
             is_met_locally: false,
+            growth_refusal: None,
         }
     }
 

@@ -1,6 +1,6 @@
 // Draws the keyspaces with their size and settings.
 
-import { badge, dataTable } from "./dom.js";
+import { badge, bar, dataTable } from "./dom.js";
 import { byName, count, duration, plural, size } from "./format.js";
 
 /** @param {View} view */
@@ -16,6 +16,7 @@ export function keyspacesTable({ keyspaces, details, nodes }) {
       ["Keyspace", "", ({ name }) => name],
       ["Keys", "number keys", ({ keys }) => figure(count, keys)],
       ["Size", "number size", ({ bytes }) => figure(size, bytes)],
+      ["Quota", "number gauge quota", ({ quotas }) => !!quotas?.length && quotas.flatMap(quotaGauge)],
       ["Cache size", "number", ({ cache }) => cache && size(cache.bytes_max)],
       ["Hits", "number", ({ cache }) => cache && count(cache.hits)],
       ["Misses", "number", ({ cache }) => cache && count(cache.misses)],
@@ -30,6 +31,13 @@ export function keyspacesTable({ keyspaces, details, nodes }) {
       ["Settings", "settings muted", ({ settings }) => settings && describe(settings)],
     ],
   );
+}
+
+/** @param {Quota} quota */
+function quotaGauge({ setting, used, max }) {
+  const percent = Math.floor((100 * used) / max);
+  const tone = percent >= 100 ? "bad" : percent >= 80 ? "warn" : "accent";
+  return [`${count(percent)} % of ${setting === "keys_max" ? plural(max, "key") : size(max)}`, bar(max, [tone, used])];
 }
 
 /** @param {Record<string, number>} copies by data centre */

@@ -142,6 +142,7 @@ interface KeyspaceDetails {
   bytes: number | null;
   settings: KeyspaceSettings | null;
   runner?: string | null;
+  quotas?: Quota[];
   cache?: { bytes_max: number; hits: number; misses: number; evicted_keys: number; oldest_age_ms: number } | null;
 }
 
@@ -277,6 +278,9 @@ type KeyChange = JsonValue & {
   siblings?: JsonValue[];
   expires_at_ms?: number;
 };
+
+/** How much of its `bytes_max` or `keys_max` a keyspace uses. */
+type Quota = { setting: string; used: number; max: number };
 
 /** A key in `api/v1/hot-keys`. */
 type ReportedKey = { keyspace: string; key?: string; key64?: string; key_truncated: boolean };

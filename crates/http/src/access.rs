@@ -13,7 +13,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_auth::{Action, Principal, Rights, Subject};
 use quorate_transport::tls::Stream;
 use quorate_types::{KeyspaceId, Refusal};
-use quorate_wire::internal::RequestBody;
+use quorate_wire::internal::{ClientCounters, RequestBody};
 use quorate_wire::{HandshakeRefusal, Login};
 use tokio::net::TcpStream;
 
@@ -33,6 +33,9 @@ pub trait Security: Send + Sync + 'static {
 
 /// The other side of one connection.
 pub trait Caller: Send + Sync + 'static {
+    /// Its address.
+    fn addr(&self) -> SocketAddr;
+
     /// The user of a request with these credentials.
     fn log_in(&self, login: Option<&Login>) -> Result<Principal, LoginRefused>;
 
@@ -41,6 +44,11 @@ pub trait Caller: Send + Sync + 'static {
 
     /// Resolves when a reload has taken away what the connection was accepted for. An event stream would go on otherwise.
     fn revoked(&self) -> BoxFuture<'_, ()>;
+
+    /// Where the connection counts its traffic.
+    fn counters(&self) -> Arc<ClientCounters> {
+        Arc::default()
+    }
 }
 
 /// Why a client is not served.
@@ -77,6 +85,11 @@ tokio::task_local! {
     pub(crate) static CALLER: Option<Arc<dyn Caller>>;
     /// The user of the current request.
     pub(crate) static USER: Option<Principal>;
+}
+
+/// The user and the address of the client whose request this task serves.
+pub fn current_client() -> Option<(Principal, SocketAddr)> {
+    Some((USER.try_with(Clone::clone).ok()??, CALLER.try_with(Clone::clone).ok()??.addr()))
 }
 
 /// Checks `request` against its route, and returns its user if it has one.

@@ -15,6 +15,7 @@ use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use quorate_types::internal::Limit;
+use quorate_wire::internal::Traffic;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tracing::debug;
@@ -70,7 +71,8 @@ where
 {
     let limits = &frontend.limits;
     let state = Arc::new(ResponseState::default());
-    let stream = ErrorRewriter::new(stream, Arc::clone(&state), limits);
+    let counters = &CALLER.with(|caller| caller.as_ref().map(|it| it.counters()).unwrap_or_default());
+    let stream = ErrorRewriter::new(stream, Arc::clone(&state), Arc::clone(counters), limits);
     let router = TowerToHyperService::new(router);
     let is_last = AtomicBool::new(false);
     let last = &is_last;
@@ -78,6 +80,10 @@ where
         let (guard, response) = (state.begin(), router.call(request));
         async move {
             let mut response = response.await?;
+            // A missing key and a false condition are results, as in the other protocols.
+            let is_error = !matches!(response.status().as_u16(), ..400 | 404 | 412);
+            counters.add(Traffic::Requests, 1);
+            counters.add(Traffic::Errors, is_error.into());
             if last.load(Ordering::Relaxed) {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }

@@ -22,6 +22,7 @@ use std::task::{Context, Poll, ready};
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Response, StatusCode};
 use hyper::body::{Frame, SizeHint};
+use quorate_wire::internal::{ClientCounters, Traffic};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tracing::Span;
 
@@ -101,19 +102,25 @@ impl HttpBody for GuardedBody {
     }
 }
 
-/// The stream of a connection; see the module. Its writes have a timeout.
+/// The stream of a connection; see the module. Its writes have a timeout, and its bytes are counted.
 pub(crate) struct ErrorRewriter<S> {
     stream: WriteTimeout<S>,
     state: Arc<ResponseState>,
+    counters: Arc<ClientCounters>,
     head_bytes_max: usize,
     /// What is left to send of the response that replaces hyper's.
     replacement: Option<Bytes>,
 }
 
 impl<S: AsyncWrite + Unpin> ErrorRewriter<S> {
-    pub(crate) fn new(stream: S, state: Arc<ResponseState>, limits: &CurrentLimits) -> ErrorRewriter<S> {
+    pub(crate) fn new(
+        stream: S,
+        state: Arc<ResponseState>,
+        counters: Arc<ClientCounters>,
+        limits: &CurrentLimits,
+    ) -> ErrorRewriter<S> {
         let stream = WriteTimeout::new(stream, limits.write_timeout.get());
-        ErrorRewriter { stream, state, head_bytes_max: limits.head_bytes_max(), replacement: None }
+        ErrorRewriter { stream, state, counters, head_bytes_max: limits.head_bytes_max(), replacement: None }
     }
 
     /// Whether `bytes` are an error response of hyper, which is replaced.
@@ -168,7 +175,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for ErrorRewriter<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream.inner).poll_read(context, buffer)
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.stream.inner).poll_read(context, buffer);
+        self.counters.add(Traffic::BytesIn, buffer.filled().len() - before);
+        read
     }
 }
 
@@ -181,7 +191,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ErrorRewriter<S> {
         if self.is_replaced(bytes) {
             return Poll::Ready(Ok(bytes.len()));
         }
-        self.stream.poll(context, |stream, context| stream.poll_write(context, bytes))
+        let written = ready!(self.stream.poll(context, |stream, context| stream.poll_write(context, bytes)));
+        Poll::Ready(written.inspect(|bytes| self.counters.add(Traffic::BytesOut, *bytes)))
     }
 
     fn poll_write_vectored(
@@ -194,7 +205,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ErrorRewriter<S> {
         if self.is_replaced(first) {
             return Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()));
         }
-        self.stream.poll(context, |stream, context| stream.poll_write_vectored(context, slices))
+        let written =
+            ready!(self.stream.poll(context, |stream, context| stream.poll_write_vectored(context, slices)));
+        Poll::Ready(written.inspect(|bytes| self.counters.add(Traffic::BytesOut, *bytes)))
     }
 
     fn is_write_vectored(&self) -> bool {

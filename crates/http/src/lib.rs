@@ -90,7 +90,7 @@ mod views;
 mod watch;
 mod write_timeout;
 
-pub use access::{Caller, LoginRefused, Security};
+pub use access::{Caller, LoginRefused, Security, current_client};
 pub use connection::{DRAIN_GRACE, Stop};
 pub use feed::{Feed, NodeEvent};
 pub use frontend::Frontend;

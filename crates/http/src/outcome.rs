@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use quorate_types::internal::Cause;
+use quorate_types::internal::{Cause, Limit};
 use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
 use quorate_wire::PageOutcome;
 use quorate_wire::internal::{RequestBody, ResponseBody};
@@ -195,6 +195,8 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
     match refusal.cause() {
         Cause::DiskFull => full("disk-full"),
         Cause::MemoryFull => full("memory-full"),
+        Cause::QuotaReached => Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "quota-reached", detail)
+            .with("limit", refusal.limit().map(Limit::name)),
         Cause::QueueFull { wait } => overloaded(wait),
         Cause::Busy
         | Cause::DiskStalled

@@ -26,6 +26,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_types::{DiskId, NodeId, crash_point};
+use quorate_wire::internal::{Decree, TopologyEntries};
 use quorate_wire::{Ballot, DiskReport, PeerMessage, Phase, Step, TopologyMessage, TopologyView, Vote};
 
 pub(crate) use self::acceptor::Acceptor;
@@ -33,6 +34,9 @@ use self::outbox::Outbox;
 use self::proposer::Proposer;
 use crate::mutants::mutant;
 use crate::{Saved, Topology, TopologyInvalid};
+
+/// A topology as it is sent.
+type Whole = (TopologyView, TopologyEntries);
 
 /// An action for the driver, to be carried out in order.
 #[derive(Clone, Debug, PartialEq)]
@@ -88,10 +92,12 @@ pub struct Agreement {
     has_unsaved_marks: bool,
     /// Whether all voters run a release that can begin a new lineage, as far as is known.
     may_begin_lineage: bool,
+    /// The founders that speak the protocol of this release, and have no data of an older one.
+    empty_founders: BTreeSet<NodeId>,
     proposer: Option<Proposer>,
-    wanted: Option<Step>,
+    wanted: Option<Decree>,
     /// The topology after the step that was last checked: usually that step is decided next.
-    next: Option<(Step, Topology)>,
+    next: Option<(Decree, Topology)>,
     /// The decision that led to the topology, for a peer that lacks only that.
     last: Option<TopologyMessage>,
     /// Linked nodes. They get decisions even if they are no members: they may coordinate requests.
@@ -112,6 +118,7 @@ impl Agreement {
             state,
             is_disk_proven: false,
             may_begin_lineage: true,
+            empty_founders: BTreeSet::new(),
             proposer: None,
             wanted: None,
             next: None,
@@ -149,7 +156,7 @@ impl Agreement {
     }
 
     /// Sets the step to propose after [`Agreement::topology`]. It is forgotten with that topology.
-    pub fn want(&mut self, step: Option<Step>) {
+    pub fn want(&mut self, step: Option<Decree>) {
         self.wanted = step;
     }
 
@@ -161,6 +168,11 @@ impl Agreement {
     /// `peer` runs a release that can't begin a new lineage. If it has a vote, new disks are registered one by one.
     pub fn on_older_release(&mut self, peer: NodeId) {
         self.may_begin_lineage &= !self.topology().voters().contains(&peer);
+    }
+
+    /// Sets the nodes that have no data of an older release. If all founders are among them, the cluster gets this release's floor.
+    pub fn set_empty_founders(&mut self, nodes: impl Iterator<Item = NodeId>) {
+        self.empty_founders = nodes.collect();
     }
 
     /// Adopts and spreads a topology of [`Topology::forced`].
@@ -229,8 +241,8 @@ impl Agreement {
     }
 
     /// Takes the topology of a `seed`, which has `disk` and needs no link.
-    pub fn on_seed(&mut self, seed: NodeId, disk: Option<DiskId>, view: TopologyView, out: &mut Vec<Effect>) {
-        if let Err(why) = self.on_whole(seed, disk, view) {
+    pub fn on_seed(&mut self, seed: NodeId, disk: Option<DiskId>, whole: Whole, out: &mut Vec<Effect>) {
+        if let Err(why) = self.on_whole(seed, disk, whole) {
             self.outbox.push(Effect::Refused { peer: seed, why });
         }
         self.flush(out);
@@ -283,13 +295,16 @@ impl Agreement {
             TopologyMessage::Decided { epoch, parent, step } if epoch == ours + 1 => {
                 self.check_parent(parent)?;
                 if self.awaits_registration() {
-                    self.check_voters(peer, disk, &self.topology().after(&step)?)?;
+                    self.check_voters(peer, disk, &self.topology().after_decree(&step)?)?;
                 }
                 self.apply(step)?;
             }
             TopologyMessage::Decided { epoch, .. } if epoch > ours => self.tell_current(peer),
             TopologyMessage::Decided { .. } => {}
-            TopologyMessage::Whole(view) => self.on_whole(peer, disk, *view)?,
+            TopologyMessage::Whole(view) => self.on_whole(peer, disk, (*view, TopologyEntries::default()))?,
+            TopologyMessage::WholeWithEntries(view, entries) => {
+                self.on_whole(peer, disk, (*view, entries))?
+            }
         }
         Ok(())
     }
@@ -299,12 +314,12 @@ impl Agreement {
         &mut self,
         peer: NodeId,
         disk: Option<DiskId>,
-        view: TopologyView,
+        (view, entries): Whole,
     ) -> Result<(), TopologyInvalid> {
         if view.epoch <= self.topology().epoch() {
             return Ok(());
         }
-        let newer = self.topology().with_view(view)?;
+        let newer = self.topology().with_view(view)?.with_entries(entries);
         if !self.may_adopt(&newer) {
             return Err(TopologyInvalid::OtherLineage);
         }
@@ -330,13 +345,13 @@ impl Agreement {
         if theirs == ours { Ok(()) } else { Err(TopologyInvalid::Conflict { epoch, ours, theirs }) }
     }
 
-    fn after(&mut self, step: &Step) -> Result<Topology, TopologyInvalid> {
+    fn after(&mut self, step: &Decree) -> Result<Topology, TopologyInvalid> {
         let known = self.next.take().filter(|(checked, _)| checked == step);
-        known.map_or_else(|| self.topology().after(step), |(_, next)| Ok(next))
+        known.map_or_else(|| self.topology().after_decree(step), |(_, next)| Ok(next))
     }
 
     /// `step` is decided.
-    fn apply(&mut self, step: Step) -> Result<(), TopologyInvalid> {
+    fn apply(&mut self, step: Decree) -> Result<(), TopologyInvalid> {
         let (parent, next) = (self.topology().hash(), self.after(&step)?);
         let epoch = next.epoch();
         self.adopt(next);
@@ -412,7 +427,7 @@ impl Agreement {
         self.proposer.as_mut().filter(|proposer| proposer.ballot == ballot)
     }
 
-    fn on_promise(&mut self, from: NodeId, disk: DiskId, ballot: Ballot, accepted: Option<(Ballot, Step)>) {
+    fn on_promise(&mut self, from: NodeId, disk: DiskId, ballot: Ballot, accepted: Option<(Ballot, Decree)>) {
         let current = Arc::clone(self.topology());
         let promised =
             self.proposer_of(ballot).and_then(|proposer| proposer.on_promise(from, disk, accepted, &current));
@@ -426,7 +441,7 @@ impl Agreement {
     }
 
     /// The step that this node proposes if it may choose; `disks` are those of the members that promised.
-    fn choice(&self, disks: &[(NodeId, DiskId)]) -> Option<Step> {
+    fn choice(&self, disks: &[(NodeId, DiskId)]) -> Option<Decree> {
         let (node, disk) = (self.node, self.state.disk);
         // Without a registered disk, the promises suffice only if they are of all voters.
         let are_all_new = disks.iter().all(|(node, disk)| self.topology().disk_of(*node) != Some(*disk));
@@ -435,10 +450,13 @@ impl Agreement {
             for member in &mut goal.members {
                 member.disk = disks.iter().find(|(node, _)| *node == member.node).map(|(_, disk)| *disk);
             }
-            return Some(Step::Found(Box::new(goal)));
+            let is_new = !self.topology().is_founded()
+                && disks.iter().all(|(node, _)| self.empty_founders.contains(node));
+            let entries = is_new.then(|| self.topology().entries_when_finished());
+            return Some(Decree { step: Step::Found(Box::new(goal)), entries });
         }
         let is_unregistered = self.topology().member(node).is_some_and(|own| own.disk != Some(disk));
-        if is_unregistered { Some(Step::Admit { node, disk }) } else { self.wanted.clone() }
+        if is_unregistered { Some(Step::Admit { node, disk }.into()) } else { self.wanted.clone() }
     }
 
     fn on_accepted(&mut self, from: NodeId, disk: DiskId, ballot: Ballot) -> Result<(), TopologyInvalid> {
@@ -489,7 +507,11 @@ impl Agreement {
 
     fn tell_whole(&mut self, peer: NodeId) {
         let view = Box::new(self.topology().view().clone());
-        self.send(peer, PeerMessage::Topology(Box::new(TopologyMessage::Whole(view))));
+        let whole = match self.topology().entries() {
+            none if none.is_empty() => TopologyMessage::Whole(view),
+            entries => TopologyMessage::WholeWithEntries(view, entries.clone()),
+        };
+        self.send(peer, PeerMessage::Topology(Box::new(whole)));
     }
 
     fn send(&mut self, to: NodeId, message: PeerMessage) {

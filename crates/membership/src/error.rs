@@ -83,6 +83,9 @@ pub enum TopologyInvalid {
         /// The epoch that it was to follow.
         epoch: u64,
     },
+    /// A saved floor above the protocol of this release.
+    #[error("the upgrade of this cluster to a later release is finished")]
+    LaterRelease,
     /// Bytes that are no saved state.
     #[error("the saved topology can't be read: {0}")]
     Encoding(#[from] postcard::Error),

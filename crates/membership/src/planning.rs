@@ -6,10 +6,12 @@ mod copies;
 mod datacenters;
 mod keyspaces;
 mod members;
+mod users;
 mod vnodes;
 
 use quorate_types::{NAME_BYTES_MAX, Timestamp, is_name};
 use quorate_wire::ChangeRefusedKind::{Conflict, Invalid};
+use quorate_wire::internal::{Decree, TopologyEntries};
 use quorate_wire::{Change, ChangeRefused, ClusterChange, Goal, GoalChange, MemberState, Step};
 
 use crate::rings::Replication;
@@ -25,6 +27,7 @@ const TEXT_BYTES_MAX: usize = 300;
 struct Planner<'a> {
     topology: &'a Topology,
     goal: Goal,
+    entries: TopologyEntries,
     /// The id of the operator's request.
     request: u64,
 }
@@ -40,13 +43,15 @@ impl Topology {
         time: Timestamp,
     ) -> Result<(GoalChange, Topology), ChangeRefused> {
         let change = change.into();
-        let mut planner = Planner { topology: self, goal: self.goal(), request: id };
+        let mut planner =
+            Planner { topology: self, goal: self.goal(), entries: self.entries().clone(), request: id };
         let description = planner.apply(&change)?;
         let (follows, is_undo) = (self.last_change(), change == Change::Undo.into());
         let planned = GoalChange { id, follows, description, goal: planner.goal, is_undo, time };
+        let entries = Some(planner.entries).filter(|entries| entries != self.entries());
         let next = match change {
             ClusterChange::Basic(Change::Force(_)) => self.forced(&planned),
-            _ => self.after(&Step::Change(Box::new(planned.clone()))),
+            _ => self.after_decree(&Decree { step: Step::Change(Box::new(planned.clone())), entries }),
         };
         let next = next.map_err(|why| match why {
             TopologyInvalid::NoVoters => Conflict
@@ -79,6 +84,11 @@ impl Planner<'_> {
             ClusterChange::RenameDatacenter { name, to } => return self.rename_datacenter(name, to),
             ClusterChange::CreateKeyspace { name, edit } => return self.create(name, edit),
             ClusterChange::AlterKeyspace { name, edit } => return self.alter(name, edit),
+            ClusterChange::FinishUpgrade => {
+                self.entries = self.topology.entries_when_finished();
+                return Ok("finish the upgrade".to_owned());
+            }
+            ClusterChange::User(change) => return self.change_user(change),
             ClusterChange::Basic(change) => return self.apply_basic(change),
             _ => Err(Invalid.because("this node does not know the change", "upgrade it")),
         }?;

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId};
-use quorate_wire::{Contact, DiskMark, KeyspaceOptions, TopologyView};
+use quorate_wire::internal::TopologyEntries;
+use quorate_wire::{Contact, DiskMark, KeyspaceOptions, PROTOCOL_MAX, PROTOCOL_QUOTAS, TopologyView};
 
 use crate::agreement::Acceptor;
 use crate::{PartitionSet, Topology, TopologyInvalid};
@@ -14,8 +15,10 @@ use crate::{PartitionSet, Topology, TopologyInvalid};
 /// Follows the disk id. A file of protocol 3 has its epoch there, which is never 0.
 const FORMAT: u8 = 0;
 
-/// Precedes the options of the configured keyspaces, which end the payload if any has some.
+/// Precedes the options of the configured keyspaces, if any has some.
 const OPTIONS_FOLLOW: u8 = 1;
+/// Precedes the entries of the topology, if it has any. Older releases refuse such a payload.
+const ENTRIES_FOLLOW: u8 = 2;
 
 /// The saved state of the agreement on one node.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,9 +116,16 @@ impl Saved {
         let policies: Vec<_> = self.configured.iter().map(|(id, (policy, _))| (id, policy)).collect();
         let rest = (promised, accepted, self.behind.to_bytes(), &self.marks, contacts, policies);
         payload = postcard::to_extend(&rest, payload)?;
-        let options: Vec<_> = self.configured.values().map(|(_, options)| options).collect();
-        if options.iter().any(|options| **options != KeyspaceOptions::default()) {
+        let mut options: Vec<_> = self.configured.values().map(|(_, options)| options.clone()).collect();
+        // Until the upgrade is finished, an older release must be able to read this.
+        for options in options.iter_mut().filter(|_| self.topology.floor() < PROTOCOL_QUOTAS) {
+            (options.bytes_max, options.keys_max) = (0, 0);
+        }
+        if options.iter().any(|options| *options != KeyspaceOptions::default()) {
             payload = postcard::to_extend(&(OPTIONS_FOLLOW, options), payload)?;
+        }
+        if !self.topology.entries().is_empty() {
+            payload = postcard::to_extend(&(ENTRIES_FOLLOW, self.topology.entries()), payload)?;
         }
         Ok(payload)
     }
@@ -140,6 +150,10 @@ impl Saved {
             [OPTIONS_FOLLOW, rest @ ..] => postcard::take_from_bytes(rest)?,
             _ => (Vec::new(), rest),
         };
+        let (entries, rest) = match rest {
+            [ENTRIES_FOLLOW, rest @ ..] => postcard::take_from_bytes(rest)?,
+            _ => (TopologyEntries::default(), rest),
+        };
         options.resize_with(policies.len(), KeyspaceOptions::default);
         let configured =
             policies.into_iter().zip(options).map(|((id, policy), options)| (id, (policy, options)));
@@ -152,8 +166,8 @@ impl Saved {
         let mut saved = Saved {
             disk,
             topology: Arc::new(match initial {
-                Some(initial) => initial.with_view(view)?,
-                None => Topology::of_view(view, None)?,
+                Some(initial) => initial.with_view(view)?.with_entries(entries),
+                None => Topology::of_view(view, None)?.with_entries(entries),
             }),
             configured: configured.collect(),
             acceptor: Acceptor { promised, accepted },
@@ -170,6 +184,6 @@ impl Saved {
             }
             saved.topology = Arc::clone(listed);
         }
-        Ok(saved)
+        if saved.topology.floor() > PROTOCOL_MAX { Err(TopologyInvalid::LaterRelease) } else { Ok(saved) }
     }
 }

@@ -3,6 +3,7 @@
 mod aside;
 mod conversion;
 mod datacenters;
+mod entries;
 mod exploration;
 mod heartbeats;
 mod lineages;

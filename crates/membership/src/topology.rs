@@ -9,6 +9,7 @@
 mod aside;
 mod conversion;
 mod datacenters;
+mod entries;
 mod first;
 mod goal;
 mod moves;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 
 use quorate_ring::Ring;
 use quorate_types::{BucketId, DiskId, KeyspaceId, NodeId};
+use quorate_wire::internal::TopologyEntries;
 use quorate_wire::{Goal, MemberState, TopologyMember, TopologyView};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -37,6 +39,7 @@ pub const EPOCH_FIRST: u64 = 1;
 #[derive(Clone, Debug)]
 pub struct Topology {
     view: TopologyView,
+    entries: TopologyEntries,
     rings: Arc<Rings>,
     /// The first of `rings`.
     ring: Arc<Ring>,
@@ -64,7 +67,8 @@ impl Topology {
         let voters = view.members.iter().filter(has_vote).map(|member| member.node).collect();
         let (ring, targets) = (Arc::clone(rings.all()[0]), rings.targets_of(&view));
         let datacenters = Datacenters::new(&view.members, &rings);
-        Topology { view, rings, ring, targets, datacenters, voters, encoded, hash }
+        let entries = TopologyEntries::default();
+        Topology { view, entries, rings, ring, targets, datacenters, voters, encoded, hash }
     }
 
     /// Its epoch, from 1; each step adds one.

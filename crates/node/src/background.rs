@@ -10,6 +10,7 @@ mod lag;
 mod lost_values;
 mod promises;
 mod purges;
+mod quotas;
 mod repair;
 pub(crate) mod surplus_buckets;
 
@@ -84,6 +85,7 @@ jobs! {
     Periodic => lag::Lag,
     BeforeReads => promises::Promises,
     AfterReads => hints::Hints,
+    AfterReads => quotas::Quotas,
     WhenLoaded => repair::Repair,
     WhenLoaded => surplus_buckets::SurplusBuckets,
     WhenLoaded => purges::Purges,

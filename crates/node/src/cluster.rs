@@ -23,6 +23,7 @@ mod aside;
 mod automatic;
 mod conversion;
 mod disk_check;
+mod floor;
 mod former_copies;
 mod gossip;
 mod moves;
@@ -37,6 +38,7 @@ use std::time::Duration;
 
 use quorate_membership::{Agreement, Due, Effect, PartitionSet, Topology, TopologyInvalid};
 use quorate_types::{DiskId, Mono, NodeId, PartitionId, mutant};
+use quorate_wire::internal::{Decree, DerivedFloor};
 use quorate_wire::{DiskMark, DiskReport, PeerMessage, StartReport, TopologyMessage};
 
 use self::admin::AdminRequests;
@@ -79,6 +81,7 @@ struct LinkedPeer {
     /// Messages go to the last one: the newest, or that of its last message. Others may be closed at its end.
     links: Vec<LinkId>,
     has_start_reports: bool,
+    floor: DerivedFloor,
     /// What it has reported of its disk since the first of these links came up.
     disk: PeerDisk,
     /// The epoch and the hash of the topology in its last report.
@@ -196,10 +199,12 @@ impl AgreementDriver {
     fn on_topology_message(&mut self, peer: NodeId, message: &TopologyMessage, out: &mut Effects) {
         let Some(linked) = self.linked.get_mut(&peer) else { return };
         linked.sent.on_message(message);
-        let Some(disks @ (report, _)) = message.disks() else { return };
+        let Some(disks @ (report, start)) = message.disks() else { return };
         self.is_replaced |= report.recorded.is_some_and(|recorded| recorded != self.machine.disk());
         linked.disk = self.disk.on_report(&mut self.machine, peer, disks, &mut self.effects);
         (linked.epoch, linked.topology_hash) = (report.epoch, report.hash);
+        linked.floor = start.unwrap_or_default().floor;
+        self.note_empty_founders();
         let link = self.link_to(peer).filter(|_| report.asks && !self.is_leaving_lineage());
         out.sends.extend(link.map(|link| (link, self.report(peer))));
     }
@@ -282,7 +287,7 @@ impl AgreementDriver {
 
     fn send(&mut self, now: Mono, to: NodeId, message: PeerMessage, out: &mut Effects) {
         if let PeerMessage::Topology(update) = &message
-            && let TopologyMessage::Whole(view) = &**update
+            && let TopologyMessage::Whole(view) | TopologyMessage::WholeWithEntries(view, _) = &**update
             && let Some(linked) = self.linked.get_mut(&to)
             && let Err(lost_at) = linked.sent.send(now, view.epoch)
         {
@@ -378,7 +383,7 @@ impl Cluster {
             // The log will soon have grown beyond the mark that has exposed it.
             machine.save(&mut effects);
         }
-        let agreement = AgreementDriver {
+        let mut agreement = AgreementDriver {
             active: Arc::clone(machine.topology()),
             save: HeldSave::new(Arc::clone(machine.topology())),
             marks_saved_at: Mono(0),
@@ -398,6 +403,7 @@ impl Cluster {
             report_at: Mono(0),
             repeat_at: Mono(0),
         };
+        agreement.note_empty_founders();
         let active = agreement.update(&PartitionSet::EMPTY);
         (
             Cluster { agreement: (config.shard == 0).then(|| Box::new(agreement)), ..Cluster::default() },
@@ -524,8 +530,11 @@ impl Cluster {
         agreement.save_marks_if_due(cx, replica);
         agreement.apply_effects(cx);
         agreement.gossip(cx);
-        let step = agreement.requested_step(cx, replica).or_else(|| agreement.automatic_step(cx, replica));
-        let step = step.or_else(|| agreement.moving_step(cx, replica, cx.now.mono));
+        agreement.derive_floor(cx);
+        let step = agreement
+            .requested_step(cx, replica)
+            .or_else(|| agreement.automatic_step(cx, replica).map(Decree::from));
+        let step = step.or_else(|| agreement.moving_step(cx, replica, cx.now.mono).map(Decree::from));
         agreement.machine.want(step);
         let topology = agreement.machine.topology();
         let is_joining =

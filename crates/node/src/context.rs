@@ -18,7 +18,7 @@ use crate::effects::Effects;
 use crate::outcome::{JobResult, Outcome};
 use crate::peers::Peers;
 use crate::peers::outbound::write_bytes;
-use crate::peers::protocol::Feature;
+use crate::peers::protocol::{Feature, Protocol};
 use crate::report::Report;
 use crate::slow::WaitedFor;
 use crate::topology::ShardTopology;
@@ -54,6 +54,11 @@ impl Context<'_> {
         members
             .filter(|member| member.node != self.config.node && !member.state.is_lost())
             .all(|member| self.peers.links().had(member.node, feature) == Some(true))
+    }
+
+    /// Whether this node may begin to store the format of `feature`, which ends the way back to the releases that lack it.
+    pub(crate) fn may_store(&self, feature: Feature) -> bool {
+        Protocol(self.topology.floor()).has(feature) && self.all_members_have(feature)
     }
 
     /// If the request of `origin` is slow, records what it has waited for `since` a time, or else since it arrived.

@@ -9,7 +9,7 @@ use quorate_coordinator::{
 use quorate_membership::{Contacts, PartitionSet, Topology};
 use quorate_serial::{Access, Accessed, Route};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestamp, Token, TruncationMark};
-use quorate_wire::internal::{ConversionReport, RangeAsk, Request};
+use quorate_wire::internal::{ConversionReport, QuotaPart, RangeAsk, Request};
 use quorate_wire::{ChangesAsk, ChangesReply, PageResult, PeerMessage, PlaceId, Work, WorkResult};
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
@@ -71,6 +71,8 @@ pub enum CrossShardMessage {
     Topology(ActiveTopology),
     /// From shard 0: no member holds an older write as a stand-in.
     HandedOver(Timestamp),
+    /// From shard 0: this node's floor has risen. The driver saves it.
+    Floor(quorate_wire::internal::DerivedFloor),
     /// To shard 0: this partition was pulled from all its other replicas.
     Pulled(PartitionId),
     /// To shard 0: the state of the sender's copies.
@@ -93,10 +95,14 @@ pub enum CrossShardMessage {
     Watches(Vec<WatchMessage>),
     /// A step of a truncation, which the other shards take like those of other nodes.
     Truncation(PeerMessage),
+    /// The same for the count of keys that precedes it.
+    Undelete(Box<quorate_wire::internal::UndeleteMessage>),
     /// Between the shard that hosts a serial keyspace, and those of its requests and records.
     Serial(Vec<SerialStep>),
     /// What the sender has of a cache, if that has changed.
     Cache(KeyspaceId, CachePart),
+    /// The same for all keyspaces with a quota.
+    Quotas(Vec<QuotaPart>),
     /// From the coordinator of a range, which asks the other shards like those of other nodes.
     ReadRange(PageHandle, Box<RangeAsk>),
     /// The answer to that.
@@ -196,6 +202,8 @@ pub(crate) enum Form {
     Change,
     /// This request for a page, which starts when the result arrives, unless this deadline has passed.
     Page(Box<Request>, Mono),
+    /// The pause that precedes the snapshots for this drop.
+    Drop(Box<crate::deletion::PlannedDeletion>),
 }
 
 /// One read of one watch.

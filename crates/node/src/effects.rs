@@ -17,7 +17,7 @@ use quorate_wire::internal::Response;
 use quorate_wire::{ChangeRefused, PeerMessage};
 
 use crate::cross_shard::{CrossShardMessage, Recipient, RunnerId};
-use crate::event::{DialFailure, Event, ExecutedRun, LinkId, LinkLoss};
+use crate::event::{DialFailure, Event, ExecutedRun, LinkId, LinkLoss, SnapshotOrder};
 use crate::slow::SlowAnswer;
 use crate::span::FinishedSpan;
 
@@ -42,6 +42,8 @@ pub struct Effects {
     pub fetches: Vec<Fetch>,
     /// Large runs of serial keyspaces, for another thread; each is answered by the event that [`LargeRun::run`] returns.
     pub executions: Vec<LargeRun>,
+    /// Snapshots to take, for another thread; each is answered by [`Event::SnapshotEnded`].
+    pub snapshots: Vec<SnapshotOrder>,
     /// Keyspace notifications for the Redis subscribers of all nodes, in order.
     pub notifications: Vec<quorate_wire::internal::KeyEvents>,
     /// Peers to dial now: a message came from them, but they count as down here.
@@ -84,6 +86,7 @@ impl Effects {
         self.hints.clear();
         self.fetches.clear();
         self.executions.clear();
+        self.snapshots.clear();
         self.notifications.clear();
         self.redial.clear();
         self.close.clear();
@@ -105,6 +108,7 @@ impl Effects {
             && self.hints.is_empty()
             && self.fetches.is_empty()
             && self.executions.is_empty()
+            && self.snapshots.is_empty()
             && self.notifications.is_empty()
             && self.redial.is_empty()
             && self.close.is_empty()

@@ -18,7 +18,7 @@ use quorate_store::internal::{HintBacklog, HintResult};
 use quorate_store::{Fetched, Hint, HintNumber};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
 use quorate_wire::internal::Request;
-use quorate_wire::{ClusterReport, LinkEpoch, PeerMessage};
+use quorate_wire::{LinkEpoch, PeerMessage};
 
 use crate::cross_shard::{CrossShardMessage, RunnerId};
 
@@ -164,7 +164,7 @@ pub enum Event {
         message: Box<CrossShardMessage>,
     },
     /// For shard 0: the answer of a seed, if the node reaches none of the members that it knows.
-    Seed(Box<ClusterReport>),
+    Seed(Box<quorate_wire::internal::SeedReport>),
     /// The agreement's state `number` is durable ([`Effects::topology`](crate::internal::Effects::topology)).
     TopologySaved {
         /// Its number.
@@ -214,6 +214,8 @@ pub enum Event {
     Fetched(Box<Fetched>),
     /// One of [`Effects::executions`](crate::internal::Effects::executions) is done.
     Executed(Box<ExecutedRun>),
+    /// This snapshot is durable, or will not be taken.
+    SnapshotEnded(Box<SnapshotOrder>),
     /// A checkpoint or merge is published.
     Runs(Box<Runs>),
     /// Time passed: send it when [`Shard::next_timer`](crate::internal::Shard::next_timer) is due.
@@ -233,6 +235,15 @@ impl From<HintResult> for Event {
             HintResult::PageFailed { target } => Event::HintPageFailed { target },
         }
     }
+}
+
+/// Asks the driver for a snapshot that has every write which is applied by now.
+#[derive(Debug)]
+pub struct SnapshotOrder {
+    /// The deletion that waits for it.
+    pub deletion: quorate_wire::internal::Deletion,
+    /// The link of the shard that waits, if that is another one.
+    pub(crate) link: Option<LinkId>,
 }
 
 /// The result of a [`LargeRun`](crate::LargeRun).

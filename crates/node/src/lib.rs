@@ -91,6 +91,7 @@ mod config;
 mod context;
 mod counters;
 mod cross_shard;
+mod deletion;
 mod effects;
 mod event;
 mod forwards;
@@ -111,6 +112,7 @@ mod start_queue;
 mod status;
 mod timers;
 mod topology;
+mod undelete;
 mod waiter;
 mod watches;
 
@@ -148,5 +150,6 @@ pub use watches::WatchLoad;
 pub mod internal {
     pub use crate::effects::Effects;
     pub use crate::event::Event;
+    pub use crate::event::SnapshotOrder;
     pub use crate::shard::Shard;
 }

@@ -14,6 +14,7 @@ use quorate_wire::internal::{Request, ResponseBody};
 use quorate_wire::{Admin, ChangesReply, Promise, WatchRequest};
 
 use crate::cross_shard::{ActiveTopology, FormerCopies};
+use crate::deletion::{Deleter, PlannedDeletion};
 use crate::waiter::{PeerWrite, ReadKind, Waiter};
 
 /// Something that happened in one part and concerns another. The shard passes it on before its next step.
@@ -37,6 +38,12 @@ pub(crate) enum Outcome {
     RoundAbandoned(KeyId),
     /// An operator's request arrived, with this deadline.
     Admin(Origin, Box<Admin>, Mono),
+    /// The runner must pause, because this request drops its keyspace.
+    PauseForDrop(Origin, Box<PlannedDeletion>),
+    /// A truncation or a drop waits for snapshots.
+    WillDelete(Box<PlannedDeletion>),
+    /// That wait has ended, or none is needed.
+    MayDelete(Box<Deleter>),
     /// A watcher asks for its next events.
     Watch(Origin, Box<WatchRequest>),
     /// A watcher closes the watch with this keyspace and id.
@@ -61,6 +68,8 @@ pub(crate) enum Outcome {
     Progressed,
     /// No member holds an older write as a stand-in.
     HandedOver(Timestamp),
+    /// This node's floor has risen.
+    Floor(quorate_wire::internal::DerivedFloor),
     /// Every background job gets this.
     Job(JobResult),
 }

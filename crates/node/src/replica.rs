@@ -34,7 +34,7 @@ mod writes;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Access, Changes, Fetched, Store, Ticket};
 use quorate_types::{
-    BucketId, KeyspaceId, Merge, Mono, NodeId, PartitionId, Token, crash_point, mutant, prefetch,
+    BucketId, KeyspaceId, Merge, Mono, NodeId, PartitionId, Refusal, Token, crash_point, mutant, prefetch,
 };
 
 use self::backlog::Backlog;
@@ -87,6 +87,8 @@ pub(crate) struct LocalReplica {
     pub(crate) damage: Damage,
     pub(crate) incoming: Incoming,
     pub(crate) streams: Streams,
+    /// The keyspaces that are at a quota, each with the answer to a client that adds data.
+    pub(crate) reached_quotas: Vec<(KeyspaceId, Refusal)>,
     /// Why durable records are not being applied.
     stall: Option<Stall>,
     /// The last log record that was accepted under an older topology.
@@ -120,6 +122,7 @@ impl LocalReplica {
             incoming: Incoming::default(),
             streams: Streams::new(config, &store),
             draining: None,
+            reached_quotas: Vec::new(),
             storage: Storage {
                 store,
                 log: LogQueue::new(),
@@ -128,6 +131,12 @@ impl LocalReplica {
                 serial_writes: 0,
             },
         }
+    }
+
+    /// Refuses a client that adds data to `keyspace` while that is at a quota.
+    #[inline]
+    pub(crate) fn check_quota(&self, keyspace: KeyspaceId) -> Result<(), Refusal> {
+        self.reached_quotas.iter().find(|(id, _)| *id == keyspace).map_or(Ok(()), |(_, why)| Err(why.clone()))
     }
 
     pub(crate) fn store(&self) -> &Store {
@@ -347,8 +356,7 @@ impl LocalReplica {
     /// Does the work that is due about every half ping interval.
     pub(crate) fn run_periodic(&mut self, cx: &mut Context) {
         // The new format closes the way back to an older release, so only a node that gains from it gets it.
-        if self.votes.are_used() && !self.store().embeds_votes() && cx.all_members_have(Feature::CompactVotes)
-        {
+        if self.votes.are_used() && !self.store().embeds_votes() && cx.may_store(Feature::CompactVotes) {
             self.storage.store.raise_format();
         }
         self.memory.run_periodic(cx, &mut self.storage.store);

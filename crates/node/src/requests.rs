@@ -361,6 +361,7 @@ impl Requests {
             RequestBody::Status
             | RequestBody::Ring
             | RequestBody::Datacenters
+            | RequestBody::Users
             | RequestBody::Repair { .. } => {
                 return Err(Refusal::Unsupported {
                     what: "a request for the node, sent to a shard".to_owned(),

@@ -38,7 +38,7 @@ use std::collections::BTreeMap;
 use quorate_coordinator::{Origin, RunnerTicket};
 use quorate_serial::{Accessed, Caller, Route, SenderEffect, journal_key};
 use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, Refusal, Timestamp, TruncationMark};
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
+use quorate_wire::internal::{JournalState, Request, RequestBody, ResponseBody};
 use quorate_wire::{Batch, BatchReply, SerialMessage, Work, WorkResult};
 
 use self::hosted::Hosted;
@@ -46,7 +46,9 @@ use self::lender::Lender;
 use self::steps::{LENDER_SHARD, Steps};
 use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Form, Recipient, RunnerId, SerialStep, Ticket};
+use crate::deletion::PlannedDeletion;
 use crate::event::{ExecutedRun, LinkId};
+use crate::outcome::Outcome;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::requests::Requests;
@@ -105,6 +107,25 @@ impl Serial {
                 }
             }
             Err(why) => requests.sessions_mut().refuse(cx, origin, why),
+        }
+    }
+
+    /// Has the runner store its journal and hold back all writes, so that the snapshots before a drop have one state.
+    pub(crate) fn pause_for_drop(&mut self, cx: &Context, origin: Origin, plan: Box<PlannedDeletion>) {
+        let (keyspace, wait_ms) = (plan.keyspace, time_left_ms(cx.now.mono, plan.until));
+        let route = Route { connection: origin.connection, time_left_ms: wait_ms / 2 };
+        let ticket =
+            Ticket { shard: cx.config.shard, keyspace, origin, form: Form::Drop(plan), target: None };
+        // The pause should last until the members have agreed on the drop.
+        let pause = clients::pause(cx, wait_ms.saturating_mul(2));
+        self.unanswered += 1;
+        self.steps.push(host_of(cx, keyspace), SerialStep::Submit(Box::new(ticket), pause, route));
+    }
+
+    /// The flush with this ticket may be committed.
+    pub(crate) fn on_snapshots(&mut self, keyspace: KeyspaceId, ticket: u64) {
+        if let Some(hosted) = self.touch(keyspace) {
+            hosted.runner.on_snapshots(ticket);
         }
     }
 
@@ -221,6 +242,13 @@ impl Serial {
                 }
                 request.time_left_ms = time_left_ms(cx.now.mono, deadline);
                 requests.on_settled(cx, replica, origin, *request);
+            }
+            (Form::Drop(mut plan), result) => {
+                plan.journal = JournalState::Unstored;
+                if let WorkResult::Settled { written, flushed } = result {
+                    (plan.journal, plan.mark, plan.newest) = (JournalState::Stored, flushed, written);
+                }
+                cx.emit(Outcome::WillDelete(plan));
             }
             (form, result) => {
                 if let Some(limit) = clients::limit_of(&result) {

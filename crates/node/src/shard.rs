@@ -47,6 +47,7 @@ use crate::requests::Requests;
 use crate::serial::Serial;
 use crate::timers::earliest;
 use crate::topology::ShardTopology;
+use crate::undelete::Undelete;
 use crate::waiter::{ReadKind, Waiter};
 use crate::watches::Watches;
 
@@ -60,6 +61,7 @@ pub struct Shard {
     deferred: Deferred,
     jobs: Jobs,
     forwards: Forwards,
+    undelete: Undelete,
     requests: Requests,
     watches: Watches,
     serial: Serial,
@@ -114,6 +116,7 @@ impl Shard {
     ) -> Shard {
         let (cluster, active) = Cluster::new(&config, start);
         let mut shard = Shard { cluster, ..Shard::with_topology(config, active, store, clock_start) };
+        shard.shared.topology.raise_floor(start.floor.protocol());
         if clock_start > Timestamp(0) {
             shard.jobs.lag.on_restart();
         }
@@ -138,6 +141,7 @@ impl Shard {
             deferred: Deferred::default(),
             jobs: Jobs::new(&config, &topology),
             forwards: Forwards::default(),
+            undelete: Undelete::default(),
             watches: Watches::default(),
             serial: Serial::default(),
             cluster: Cluster::default(),
@@ -231,6 +235,7 @@ impl Shard {
             }
             Event::Fetched(fetched) => self.on_fetched(now, *fetched, out),
             Event::Executed(executed) => self.serial.on_executed(*executed),
+            Event::SnapshotEnded(order) => self.undelete.on_snapshot(cx, replica.store(), &order),
             Event::Runs(runs) => replica.storage.set_runs(*runs),
             Event::Tick => {}
             Event::Drain(drain) => {
@@ -278,6 +283,7 @@ impl Shard {
         self.requests.start_arrived_changes(&mut self.shared.context(now, out), &mut self.replica);
         // Deadlines come after all events, so that an answer which has arrived in this tick still counts.
         self.requests.on_tick(&mut self.shared.context(now, out), &mut self.replica);
+        self.undelete.poll(&mut self.shared.context(now, out));
         self.dispatch_effects(now, out);
         // The answers of this tick are counted by the topology under which they came, so this precedes the next one.
         self.requests.truncator().poll(&mut self.shared.context(now, out), &mut self.replica);
@@ -368,6 +374,7 @@ impl Shard {
             self.deferred.next_timer(),
             self.watches.next_timer(),
             self.serial.next_timer(),
+            self.undelete.next_timer(),
             self.replica.next_timer(),
             // Only housekeeping expires sessions: an earlier tick would do nothing.
             self.requests.sessions().next_timer().map(|at| at.max(self.housekeeping_due)),
@@ -443,6 +450,7 @@ impl Shard {
         match message {
             CrossShardMessage::Topology(active) => self.apply_topology(now, &active, out),
             CrossShardMessage::HandedOver(through) => drop(self.shared.topology.set_handed_over(through)),
+            CrossShardMessage::Floor(floor) => self.shared.topology.raise_floor(floor.protocol()),
             CrossShardMessage::Pulled(partition) => self.cluster.on_pulled(partition),
             CrossShardMessage::Progress(progress) => self.cluster.on_progress(*progress),
             CrossShardMessage::AskSerialWrites => {
@@ -462,12 +470,16 @@ impl Shard {
             CrossShardMessage::Identical(as_of_ms) => self.jobs.lag.on_shard_identical(cx, from, as_of_ms),
             CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
             CrossShardMessage::Serial(steps) => self.serial.on_steps(cx, replica, &mut self.requests, steps),
+            CrossShardMessage::Quotas(parts) => drop(self.jobs.quotas.of_shards.insert(from, parts)),
             CrossShardMessage::Cache(cache, part) => self.jobs.evictions.on_part(from, cache, part),
             CrossShardMessage::ReadRange(handle, ask) => {
                 replica.reader().read_range(cx, RangeAsker::Shard(from, handle), ask);
             }
             CrossShardMessage::RangePage(handle, result) => {
                 self.requests.on_page_reply(cx, PageReply { from: cx.config.node, handle, result: *result });
+            }
+            CrossShardMessage::Undelete(message) => {
+                self.undelete.on_message(cx, replica.store(), (cx.config.node, from as u16), None, *message);
             }
             CrossShardMessage::Truncation(message) => {
                 self.requests.truncator().on_other_shard(cx, replica, from, message);

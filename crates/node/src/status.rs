@@ -26,6 +26,8 @@ pub struct ShardStatus {
     pub reserved: Vec<(KeyspaceId, u64)>,
     /// The keyspaces that evict.
     pub caches: Vec<(KeyspaceId, CacheFigures)>,
+    /// The entries of a status for the quotas. They are those of the whole cluster, so don't add them up.
+    pub quotas: Vec<(String, u64)>,
     /// The serial keyspaces whose journals belong to it.
     pub serial: Vec<SerialReport>,
     /// Records that it holds as a stand-in.

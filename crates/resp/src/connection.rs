@@ -31,6 +31,7 @@ use quorate_commands::Args;
 use quorate_types::internal::Limit;
 use quorate_types::{Consistency, KeyspacePolicy, Mono, Now};
 use quorate_wire::internal::Response;
+use quorate_wire::internal::{ClientCounters, Traffic};
 
 use crate::call::{Call, Value};
 use crate::command_stats::CommandTotals;
@@ -107,6 +108,7 @@ impl Connection {
             labels: &table::LABELS,
             command_totals: Arc::default(),
             slow_commands: Arc::default(),
+            counters: Arc::default(),
             peer,
             session,
             follow_up: None,
@@ -454,6 +456,11 @@ impl Connection {
         self.pipeline.output_bytes() == 0 && !self.is_over()
     }
 
+    /// It counts its commands and errors here, and the driver adds the bytes.
+    pub fn counters(&self) -> &Arc<ClientCounters> {
+        &self.context.counters
+    }
+
     /// The connection, for `CLIENT LIST`.
     pub fn client_info(&self) -> ClientInfo {
         self.context.client_info(self.login.user_name())
@@ -591,6 +598,7 @@ impl Connection {
             open.abort(None);
         }
         effects.counts.errors += 1;
+        self.context.counters.add(Traffic::Errors, 1);
         self.pipeline.reply(&self.context, |w| w.error(text));
     }
 }

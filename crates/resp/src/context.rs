@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_commands::Cursor;
 use quorate_types::{Consistency, KeyspacePolicy, Now, Token};
+use quorate_wire::internal::{ClientCounters, Traffic};
 use quorate_wire::internal::{Request, RequestBody};
 
 use crate::cluster::ClusterMap;
@@ -36,6 +37,7 @@ pub(crate) struct Context {
     pub(crate) labels: &'static [Label],
     pub(crate) command_totals: Arc<CommandTotals>,
     pub(crate) slow_commands: Arc<SlowCommands>,
+    pub(crate) counters: Arc<ClientCounters>,
     pub(crate) peer: Peer,
     pub(crate) session: Session,
     /// What is left to do for the last command, if that is a program with commands on the node.
@@ -50,8 +52,9 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Decides whether the command that starts now gets a reply.
+    /// Counts the command that starts now, and decides whether it gets a reply.
     pub(crate) fn begin_command(&mut self) {
+        self.counters.add(Traffic::Requests, 1);
         self.muted = self.session.reply != ReplyMode::On;
         if self.session.reply == ReplyMode::SkipNext {
             self.session.reply = ReplyMode::On;
@@ -111,6 +114,7 @@ impl Context {
             protocol: self.session.proto as u8 + 2,
             since_ms: self.session.since_ms,
             memory_bytes: 0,
+            traffic: self.counters.counts(),
         }
     }
 }

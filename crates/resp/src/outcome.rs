@@ -66,7 +66,7 @@ fn unavailable(what: &str, required: u8, alive: u8) -> String {
 fn refused(refusal: &Refusal) -> String {
     match refusal.cause() {
         Cause::DiskFull => format!("MISCONF {refusal}: nothing was written"),
-        Cause::MemoryFull => format!("OOM {refusal}: nothing was written"),
+        Cause::MemoryFull | Cause::QuotaReached => format!("OOM {refusal}: nothing was written"),
         Cause::BehindSession => format!("READTIMEOUT {refusal}"),
         Cause::TooManySiblings => {
             format!("UNSUPPORTED {refusal}. KV.GET key META returns the context, KV.PUT takes it as CONTEXT")

@@ -205,6 +205,8 @@ pub struct ClientInfo {
     pub since_ms: u64,
     /// The memory of its commands, replies, subscriptions and messages.
     pub memory_bytes: usize,
+    /// Its commands, errors, bytes in and bytes out.
+    pub traffic: [u64; 4],
 }
 
 impl ClientInfo {
@@ -220,11 +222,13 @@ impl ClientInfo {
             protocol,
             since_ms,
             memory_bytes,
+            traffic: [commands, _, bytes_in, bytes_out],
             ..
         } = self;
         let age = wall_ms.saturating_sub(*since_ms) / 1_000;
         format!(
-            "id={} addr={} laddr={} name={name} age={age} db={database} tot-mem={memory_bytes} user={user} resp={protocol} lib-name={lib_name} lib-ver={lib_version}\n",
+            "id={} addr={} laddr={} name={name} age={age} db={database} tot-mem={memory_bytes} user={user} resp={protocol} lib-name={lib_name} lib-ver={lib_version} \
+             tot-net-in={bytes_in} tot-net-out={bytes_out} tot-cmds={commands}\n",
             peer.id, peer.addr, peer.local_addr
         )
     }

@@ -22,6 +22,7 @@ mod announcements;
 mod cache;
 mod ending;
 mod expiry_scan;
+mod flush;
 mod host;
 mod inbox;
 mod key_map;
@@ -46,6 +47,7 @@ use quorate_wire::{Batch, WorkResult};
 use self::announcements::Announcements;
 use self::cache::Cache;
 use self::expiry_scan::ExpiryScan;
+use self::flush::FlushStep;
 use self::host::Tickets;
 pub use self::host::{Caller, Context, RunnerCounters, RunnerEffect};
 use self::inbox::{ADVANCING, Arrived, Inbox};
@@ -74,6 +76,7 @@ enum Phase {
     /// Another thread has the view, so the answers to puts are kept until it has ended.
     Executing(u64, Box<Run>, Vec<(u64, Accessed)>),
     Executed(Box<Run>, Box<Attempt>),
+    Flushing(FlushStep, Box<Run>),
     Committing(u64, Box<Run>),
 }
 
@@ -206,6 +209,7 @@ impl Runner {
         match std::mem::take(&mut self.phase) {
             Phase::Idle | Phase::Resting(_) => self.begin(cx, out),
             Phase::ReadingKeys(run) => self.continue_reads(cx, run, out),
+            Phase::Flushing(step, run) => self.continue_flush(cx, step, run, out),
             Phase::Executed(mut run, attempt) => {
                 self.inbox.progress = now;
                 let wanted = run.on_executed(cx, *attempt);
@@ -224,10 +228,12 @@ impl Runner {
             Phase::Idle => (self.upkeep_at(now).filter(|at| *at > now.mono), None),
             Phase::Resting(until) => (Some(*until), None),
             Phase::Full | Phase::ReadingJournal(_, None) => (None, None),
+            Phase::Flushing(FlushStep::Puts { until, .. }, run) => (Some(*until), Some(run)),
             Phase::ReadingJournal(_, Some(run))
             | Phase::ReadingKeys(run)
             | Phase::Executing(_, run, _)
             | Phase::Executed(run, _)
+            | Phase::Flushing(_, run)
             | Phase::Committing(_, run) => (None, Some(run)),
         };
         let started = run.iter().flat_map(|run| &run.batches).chain(self.staging.iter().map(|it| &it.batch));
@@ -262,6 +268,7 @@ impl Runner {
             | Phase::ReadingKeys(run)
             | Phase::Executing(_, run, _)
             | Phase::Executed(run, _)
+            | Phase::Flushing(_, run)
             | Phase::Committing(_, run) => &mut run.batches[..],
             _ => &mut [],
         };

@@ -97,4 +97,5 @@ pub use state::security::policy::read_secret;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::disk::stored_keys::has_keys;
+    pub use crate::start::reload::needs_restart;
 }

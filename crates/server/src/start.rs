@@ -21,7 +21,7 @@ mod join;
 mod linking;
 pub(crate) mod process;
 mod refill;
-mod reload;
+pub(crate) mod reload;
 pub(crate) mod replica;
 mod retry;
 mod seed;
@@ -45,7 +45,7 @@ use quorate_store::disk::{
 use quorate_store::internal::Eraser;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wal::Io;
-use quorate_wire::ClusterReport;
+use quorate_wire::internal::SeedReport;
 use tracing::{error, info, warn};
 
 use crate::config::Config;
@@ -75,6 +75,7 @@ use crate::start::setup::NodeSetup;
 use crate::start::shard_thread::ShardThread;
 use crate::state::clock::wall_ms;
 use crate::state::data_dir::{DataDir, LOAD_FAILED};
+use crate::state::floor::has_no_keys;
 use crate::state::node_info::NodeInfo;
 use crate::state::security::Security;
 use crate::state::security::audit::Audit;
@@ -201,7 +202,7 @@ impl Replica {
         node: &str,
         options: &StartOptions,
         io: &Arc<dyn Io>,
-        refill_report: Option<Box<ClusterReport>>,
+        refill_report: Option<Box<SeedReport>>,
     ) -> Result<Replica, StartError> {
         let setup = NodeSetup::new(config, node, options)?;
         let mut attempts = StartRetry::new();
@@ -227,7 +228,7 @@ impl Replica {
         // Checked only now: if this node runs already, "data directory locked" explains more than "address in use".
         let BoundListeners { native, resp, http, admin, .. } = listeners?;
         starter.warn_if_hidden(native);
-        let (state, shards) = starter.state_and_shards(&mut opened, &agreement, security, options);
+        let (state, shards) = starter.state_and_shards(&mut opened, agreement, security, options);
         drop(recovering);
         let resp_addrs = resp.iter().map(|bound| bound.local_addr).collect();
         // If a later step fails, dropping `replica` ends its threads, which hold the lock of the data directory.
@@ -377,7 +378,7 @@ impl Starter<'_> {
     fn state_and_shards(
         &self,
         opened: &mut Opened,
-        agreement: &AgreementStart,
+        mut agreement: AgreementStart,
         security: Arc<Security>,
         options: &StartOptions,
     ) -> (Arc<NodeState>, Vec<Shard>) {
@@ -391,21 +392,25 @@ impl Starter<'_> {
         };
         space.measure(&opened.wal, None);
         let (count, started_empty) = (opened.stores.len(), has_no_keys(&opened.stores));
+        let owner = settings::identity(config, setup.node, &setup.name);
+        let saved = opened.topology.clone().expect("the options have a default");
+        let dir = DataDir::new(Arc::clone(self.io), &setup.data_dir, owner, saved);
+        let protocol_max = config.private.cluster.protocol_max;
+        agreement.floor =
+            dir.floor.derive(agreement.topology(), &opened.stores, &dir.protocols, protocol_max);
         let shard = |(index, store)| {
             let config = shard_config(config, &identity, index, count);
-            Shard::with_agreement(config, agreement, store, opened.clock_start)
+            Shard::with_agreement(config, &agreement, store, opened.clock_start)
         };
         let shards: Vec<Shard> = opened.stores.drain(..).enumerate().map(shard).collect();
         let guard = agreement.lineage_guard(identity.node, &identity.name);
-        let owner = settings::identity(config, setup.node, &setup.name);
-        let saved = opened.topology.clone().expect("the options have a default");
         let mut info = NodeInfo::new(
             config,
             shards[0].active_topology().clone(),
             opened.wal.clone(),
             Arc::clone(space),
             guard,
-            DataDir::new(Arc::clone(self.io), &setup.data_dir, owner, saved),
+            dir,
         );
         info.started_empty = started_empty;
         info.checkpointed(opened.checkpoints.manifest());
@@ -477,9 +482,4 @@ impl Starter<'_> {
         }
         Ok((AdminCommands { state: Arc::clone(state), checkpoints }, opening))
     }
-}
-
-/// Whether there is not one record: the data directory is new, emptied, or the wrong one.
-fn has_no_keys(stores: &[Store]) -> bool {
-    stores.iter().flat_map(Store::stats).all(|(_, totals)| totals.keys + totals.tombstones == 0)
 }

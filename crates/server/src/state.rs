@@ -3,15 +3,18 @@
 mod addresses;
 mod client_limits;
 pub(crate) mod client_memory;
+pub(crate) mod client_traffic;
 pub(crate) mod clock;
 pub(crate) mod counters;
 pub(crate) mod data_dir;
+pub(crate) mod deletions;
 pub(crate) mod descriptors;
 pub(crate) mod disk_space;
 pub(crate) mod events;
 pub(crate) mod fault;
 pub(crate) mod first_dials;
 mod first_inbound_links;
+pub(crate) mod floor;
 mod gossip_watch;
 pub(crate) mod heartbeats;
 pub(crate) mod hot_keys;
@@ -23,12 +26,14 @@ pub(crate) mod outage;
 pub(crate) mod partial_commands;
 pub(crate) mod peer_health;
 pub(crate) mod peer_protocols;
+mod peer_settings;
 pub(crate) mod process;
 pub(crate) mod redis_clients;
 mod referrals;
 pub(crate) mod ring_view;
 pub(crate) mod run_state;
 pub(crate) mod security;
+mod shared_users;
 pub(crate) mod span_ids;
 pub(crate) mod storage;
 pub(crate) mod storage_queue;
@@ -107,10 +112,13 @@ pub(crate) struct NodeState {
     pub(crate) storage: Storage,
     pub(crate) value_limit: ValueLimit,
     pub(crate) client_limits: ClientLimits,
+    pub(crate) client_traffic: client_traffic::ClientTraffic,
     pub(crate) peer_health: PeerHealth,
+    peer_settings: peer_settings::PeerSettings,
     pub(crate) first_dials: FirstDials,
     pub(crate) first_inbound_links: FirstInboundLinks,
     pub(crate) storage_queue: storage_queue::StorageQueue,
+    pub(crate) deletions: deletions::Deletions,
     pub(crate) events: Events,
     pub(crate) descriptors: Descriptors,
     pub(crate) heartbeats: Heartbeats,
@@ -161,10 +169,13 @@ impl NodeState {
             value_limit: ValueLimit::new(info.config.own_value_limit(storage.budget.bytes())),
             client_limits: ClientLimits::new(&info.config),
             storage,
+            client_traffic: client_traffic::ClientTraffic::default(),
             peer_health: PeerHealth::new(shards),
+            peer_settings: Mutex::default(),
             first_dials: FirstDials::new(shards * peers_count),
             first_inbound_links: FirstInboundLinks::new(shards),
             storage_queue: storage_queue::StorageQueue::default(),
+            deletions: deletions::Deletions::default(),
             events: Events::new(identity.generation.0, info.config.http.events_kept_max),
             descriptors: Descriptors::new(shards),
             heartbeats: Heartbeats::new(shards),
@@ -207,6 +218,8 @@ impl NodeState {
 
     /// Replaces the topology.
     pub(crate) fn set_topology(&self, active: &ActiveTopology) {
+        // First, so that a node which reports an epoch has the users of that epoch.
+        self.set_cluster_users(active.topology.users());
         let members = active.topology.members().iter().map(|member| member.node);
         let peers = members.filter(|node| *node != self.identity.node);
         self.descriptors.set_peers(peers.clone().count());

@@ -36,6 +36,7 @@ mod process;
 mod replica;
 pub(crate) mod responses;
 mod run_files;
+mod snapshots;
 mod spec;
 mod start_queues;
 mod storage;
@@ -84,6 +85,7 @@ pub(crate) use process::RESERVE_BYTES;
 use process::{Process, Start};
 use replica::Replicas;
 use responses::Clients;
+pub(crate) use snapshots::Snapshot;
 pub(crate) use spec::{CACHE_BYTES_MAX, REPAIR_INTERVAL_MS, WATCH_BYTES_MAX};
 pub use spec::{ClusterSpec, KeyspaceSpec, Tuning};
 pub(crate) use start_queues::ClientKind;
@@ -290,7 +292,7 @@ impl Cluster {
     pub fn run_until_event(&mut self, until: Mono) {
         self.kernel.at(until, Task::Nothing);
         let quiet = |cluster: &Cluster| {
-            let Incidents { power_losses, log_failures, disk_events } = &cluster.incidents;
+            let Incidents { power_losses, log_failures, disk_events, .. } = &cluster.incidents;
             !cluster.clients.has_responses()
                 && power_losses.len() + log_failures.len() + disk_events.len() == 0
         };
@@ -466,6 +468,7 @@ impl Cluster {
             limits: self.replicas[k].memory_limits(&self.storage),
             storage: &self.storage,
             now: self.now_at(k),
+            protocol: self.protocol(k),
         };
         self.replicas[k].start(&start)?;
         self.in_process(k, |process, host| {

@@ -52,6 +52,9 @@ rules! {
     W3 2,
     W4 1,
     Y1 13,
+    Y2 1,
+    Y3 1,
+    Y4 1,
 }
 
 /// Why a rule promises nothing in a case.

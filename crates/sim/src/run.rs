@@ -42,6 +42,7 @@ mod serial;
 mod sessions;
 mod status;
 mod timer;
+mod undelete;
 mod watches;
 
 use std::cell::Cell;

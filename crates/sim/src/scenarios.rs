@@ -54,7 +54,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "serial-clocks-set-back", "serial-failure-twice", "serial-flush", "serial-late-acknowledgement", "serial-pages",
     "serial-prepared", "serial-rivals", "serial-stale-runner", "session-after-purge", "session-at-one",
     "sloppy-ends-without-a-stand-in", "sloppy-then-permanent", "snapshot-plus-log", "stale-own-version", "three-of-four",
-    "tombstone-not-revived", "truncation-in-a-cut", "truncation-under-changes",
+    "tombstone-not-revived", "truncation-in-a-cut", "truncation-under-changes", "undelete", "undelete-serial",
     "update-invalid", "update-nonreplica-failed", "update-one-failed",
     "update-replicates", "update-stabilised", "update-two-failed", "wal-replay",
     "watch-backlog", "watch-crash-in-checkpoint", "watch-expiry", "watch-gap", "watch-late-write",

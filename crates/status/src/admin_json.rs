@@ -88,6 +88,9 @@ pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
         fields["home"] = json!(spec.options.home);
         fields["memory_compression"] = json!(spec.options.memory_compression.to_string());
         fields["cache_bytes_max"] = json!(spec.options.cache_bytes_max);
+        for (limit, max) in spec.quotas() {
+            fields[limit.name()] = json!((max > 0).then_some(max));
+        }
         fields["serial"] = json!(spec.is_serial());
         fields["ordered"] = json!(spec.is_ordered());
         fields["purge_by_majority"] = json!(spec.options.purge_by_majority);

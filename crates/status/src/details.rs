@@ -93,6 +93,7 @@ fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
             "bytes": copies.once(bytes),
             "settings": settings.remove(name),
             "cache": cluster.cache(keyspace),
+            "quotas": cluster.quotas(name),
             "runner": cluster.runner(keyspace),
         })
     };

@@ -11,6 +11,7 @@ mod memory;
 mod purges;
 mod security;
 pub(crate) mod storage;
+mod upgrade;
 
 use std::cmp::Reverse;
 
@@ -93,9 +94,16 @@ pub struct Finding {
 impl Reason {
     /// All reasons.
     pub fn all() -> impl Iterator<Item = &'static Reason> {
-        [members::REASONS, storage::REASONS, memory::REASONS, purges::REASONS, security::REASONS]
-            .into_iter()
-            .flatten()
+        [
+            members::REASONS,
+            storage::REASONS,
+            memory::REASONS,
+            purges::REASONS,
+            security::REASONS,
+            upgrade::REASONS,
+        ]
+        .into_iter()
+        .flatten()
     }
 
     /// A sentence for each case of this reason in `cluster`.

@@ -23,6 +23,8 @@ pub(crate) struct Counts {
     pub totals: Totals,
     /// Bytes of keys and values that stay in memory when all that can be evicted is.
     pub unevictable_bytes: u64,
+    /// The part of the total bytes that belongs to tombstones.
+    pub deleted_bytes: u64,
     /// Bytes of the values above [`VALUE_BYTES_DEFAULT`].
     pub large_bytes: u64,
     /// The values above [`SMALL_VALUE_BYTES_MAX`].
@@ -44,6 +46,9 @@ impl Counts {
         self.reserved += u64::from(is_reserved(key, record));
         let value_bytes = held.value_bytes();
         self.totals.bytes += (key.len() + value_bytes) as u64;
+        if record.is_deleted() {
+            self.deleted_bytes += (key.len() + value_bytes) as u64;
+        }
         self.above_small += u64::from(value_bytes > SMALL_VALUE_BYTES_MAX);
         if value_bytes > VALUE_BYTES_DEFAULT {
             self.large_bytes += value_bytes as u64;
@@ -62,6 +67,9 @@ impl Counts {
         self.reserved -= u64::from(is_reserved(key, record));
         let value_bytes = held.value_bytes();
         self.totals.bytes -= (key.len() + value_bytes) as u64;
+        if record.is_deleted() {
+            self.deleted_bytes -= (key.len() + value_bytes) as u64;
+        }
         self.above_small -= u64::from(value_bytes > SMALL_VALUE_BYTES_MAX);
         if value_bytes > VALUE_BYTES_DEFAULT {
             self.large_bytes -= value_bytes as u64;

@@ -188,6 +188,15 @@ impl Store {
         self.totals(keyspace).tombstones + expired
     }
 
+    /// The bytes and the number of the values of a keyspace that have not expired, and how many of them have reserved keys.
+    #[doc(hidden)]
+    pub fn live_counts(&self, keyspace: KeyspaceId) -> [u64; 3] {
+        self.keyspaces.get(&keyspace).map_or([0; 3], |Keyspace { counts, .. }| {
+            let (all, expired) = (counts.totals, counts.expiries.passed());
+            [all.bytes - counts.deleted_bytes - expired.bytes, all.keys - expired.values, counts.reserved]
+        })
+    }
+
     /// The entry of one keyspace in [`Store::stats`]; all zero if it is unknown.
     #[doc(hidden)]
     pub fn totals(&self, keyspace: KeyspaceId) -> Totals {

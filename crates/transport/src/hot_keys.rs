@@ -1,20 +1,20 @@
-//! Asks one node for its busiest and largest keys. Both `kvctl` and the dashboard of another node do that.
+//! Asks one node for its busiest and largest keys, or for the traffic of its clients.
 
 use std::time::Duration;
 
 use quorate_types::{ClusterId, NodeId};
 use quorate_wire::internal::decode;
 use quorate_wire::{
-    Hello, HotKeys, Login, PROTOCOL_HOT_KEYS, PROTOCOL_MAX, PROTOCOL_MIN, Role, StorageFailure, StorageReply,
-    StorageRequest, frame_of,
+    Hello, Login, PROTOCOL_HOT_KEYS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_QUOTAS, Role, StorageFailure,
+    StorageReply, StorageRequest, frame_of,
 };
 
 use crate::{Transport, TransportError, handshake};
 
-/// Why a node has not reported its keys.
+/// Why a node has sent no report.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum HotKeysError {
+pub enum ReportError {
     /// It can't be reached, or has refused the connection.
     #[error(transparent)]
     Transport(#[from] TransportError),
@@ -22,24 +22,23 @@ pub enum HotKeysError {
     #[error(transparent)]
     Failed(#[from] StorageFailure),
     /// It does not know the request.
-    #[error("it runs an older release, which does not sample keys")]
+    #[error("it runs an older release, which does not collect these figures")]
     TooOld,
     /// It is paused or overloaded.
     #[error("no answer within {0:?}")]
     TimedOut(Duration),
-    /// Its answer is that of another request.
-    #[error("unexpected reply")]
-    Unexpected,
 }
 
 /// The report of `node` at `addr`. The connection is closed afterwards, because a node serves few storage connections at a time.
-pub async fn request_hot_keys(
+pub async fn request_report(
     transport: &dyn Transport,
     (cluster, node): (ClusterId, NodeId),
     addr: &str,
     login: Option<&Login>,
+    request: StorageRequest,
     within: Duration,
-) -> Result<HotKeys, HotKeysError> {
+) -> Result<StorageReply, ReportError> {
+    let protocol_min = if request == StorageRequest::HotKeys { PROTOCOL_HOT_KEYS } else { PROTOCOL_QUOTAS };
     let hello = Hello {
         protocol_min: PROTOCOL_MIN,
         protocol_max: PROTOCOL_MAX,
@@ -50,20 +49,17 @@ pub async fn request_hot_keys(
     };
     let exchange = async {
         let mut connection = transport.dial(addr).await?;
-        if handshake::initiate_as(&mut connection, &hello, login, within).await?.protocol < PROTOCOL_HOT_KEYS
-        {
-            return Err(HotKeysError::TooOld);
+        if handshake::initiate_as(&mut connection, &hello, login, within).await?.protocol < protocol_min {
+            return Err(ReportError::TooOld);
         }
-        let (request, mut frames) =
-            (frame_of(&StorageRequest::HotKeys).map_err(TransportError::from)?, Vec::new());
+        let (request, mut frames) = (frame_of(&request).map_err(TransportError::from)?, Vec::new());
         connection.sink.try_send(request).map_err(|_| TransportError::Closed)?;
         connection.source.recv(&mut frames).await?;
         let reply = frames.into_iter().flat_map(decode).next().ok_or(TransportError::Closed)?;
         match reply.and_then(StorageReply::try_from).map_err(TransportError::from)? {
-            StorageReply::HotKeys(keys) => Ok(keys),
             StorageReply::Failed(failure) => Err(failure.into()),
-            _ => Err(HotKeysError::Unexpected),
+            report => Ok(report),
         }
     };
-    tokio::time::timeout(within, exchange).await.unwrap_or(Err(HotKeysError::TimedOut(within)))
+    tokio::time::timeout(within, exchange).await.unwrap_or(Err(ReportError::TimedOut(within)))
 }

@@ -97,6 +97,6 @@ pub use tcp::{Tcp, TcpOptions};
 /// What only other crates of Quorate need. It may change with any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::hot_keys::{HotKeysError, request_hot_keys};
+    pub use crate::hot_keys::{ReportError, request_report};
     pub use crate::ports::ReservedPorts;
 }

@@ -20,6 +20,8 @@ pub enum Cause {
     DiskStalled,
     /// The keys of a replica fill its memory.
     MemoryFull,
+    /// The keyspace has reached its quota of bytes or of keys.
+    QuotaReached,
     /// A replica can't read the value from its disk.
     ValueUnreadable,
     /// No replica that answers has what the session has seen.

@@ -71,6 +71,8 @@ limits! {
     RequestBytes = setting "request_bytes_max", Shard "limit_request_bytes";
     /// Writes refused because their value is larger than `value_bytes_max`.
     ValueBytes = setting "value_bytes_max", Shard "limit_value_bytes";
+    /// Snapshots for `kvctl undelete` that were deleted early or not taken, because the node has 32 or its disk is filling up.
+    UndeleteSnapshots = fixed "undelete_snapshots_max", Server "limit_undelete_snapshots";
     /// Values of at least `value_bytes_warn`.
     ValueBytesWarn = setting "value_bytes_warn", Server "values_large";
     /// Requests refused because their key is empty or too long.
@@ -109,6 +111,12 @@ limits! {
     SiblingBytes = fixed "sibling_bytes_max", ShardWithoutEvent "limit_sibling_bytes";
     /// New keys refused because the index had reached `memory_bytes_max`.
     MemoryBytes = setting "memory_bytes_max", Shard "limit_memory";
+    /// Writes refused because their keyspace had reached its `bytes_max`.
+    QuotaBytes = setting "bytes_max", Server "bytes_max_hit";
+    /// Writes refused because their keyspace had reached its `keys_max`.
+    QuotaKeys = setting "keys_max", Server "keys_max_hit";
+    /// Times that the traffic of a client was counted without its name, because `client_rows_max` was reached.
+    ClientRows = fixed "client_rows_max", Server "client_rows_max_hit";
     /// Values of other nodes refused because they are larger than half of `segment_bytes`.
     SegmentBytes = setting "segment_bytes", Shard "limit_segment_bytes";
     /// Reads refused because `disk_reads_max` waited for the disk.

@@ -310,6 +310,8 @@ pub mod serial {
         NextNotLogged: "the promise for the next commit is answered without being logged",
         NextUsedTwice: "a commit keeps its own ballot for the next one",
         ReadFromPrepared: "a runner that has prepared its next commit answers reads without reading the journal",
+        SnapshotBeforePuts: "the snapshots before a flush do not wait until the journal's writes are in their records",
+        SnapshotsNotAwaited: "a truncation or a flush begins as soon as its snapshots are requested",
     }
 }
 

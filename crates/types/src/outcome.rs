@@ -81,7 +81,7 @@ pub enum Refusal {
     #[error("the node is shutting down")]
     ShuttingDown,
     /// The request is of a kind that this version does not serve.
-    #[error("not supported: {what}")]
+    #[error("{}{what}", Refusal::start_of_unsupported(what))]
     Unsupported {
         /// What was asked for.
         what: String,

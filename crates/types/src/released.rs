@@ -75,6 +75,8 @@ const DATACENTER: &str = "datacenter ";
 const RESOLVE: &str =
     "nothing was written. Write with the context of a read (`kvctl resolve`), or delete the key";
 
+/// How the `what` of [`Refusal::quota_reached`] begins.
+const QUOTA: &str = "the quota ";
 /// In the `what` of [`Refusal::not_upgraded`].
 const UNTIL_UPGRADED: &str = "until all nodes have run this release";
 /// How the `what` of [`Refusal::not_ordered`] begins.
@@ -107,6 +109,7 @@ impl Refusal {
             },
             Refusal::Unsupported { ref what } => match what.as_str() {
                 TOO_LATE => Cause::TooLate,
+                what if what.starts_with(QUOTA) => Cause::QuotaReached,
                 what if what.starts_with(NOT_ORDERED) => Cause::NotOrdered,
                 what if what.ends_with(RESOLVE) => Cause::TooManySiblings,
                 what if what.contains(UNTIL_UPGRADED) => Cause::NotUpgraded,
@@ -176,6 +179,18 @@ impl Refusal {
     #[doc(hidden)]
     pub fn not_ordered(name: &str) -> Refusal {
         Refusal::Unsupported { what: format!("{NOT_ORDERED}; run `kvctl keyspace alter {name} --ordered`") }
+    }
+
+    /// The `keyspace` has reached its quota `limit`. This is no `Overloaded`, so that no client of any release repeats the write.
+    #[doc(hidden)]
+    pub fn quota_reached(limit: Limit, keyspace: &str) -> Refusal {
+        Refusal::Unsupported {
+            what: format!("{QUOTA}{limit} of keyspace {keyspace} is reached; delete keys or raise it"),
+        }
+    }
+
+    pub(crate) fn start_of_unsupported(what: &str) -> &'static str {
+        if what.starts_with(QUOTA) { "" } else { "not supported: " }
     }
 
     /// The node's disk is full: it takes no writes until there is room.

@@ -107,11 +107,17 @@ impl Admin {
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..
+            } if edit.bytes_max.or(edit.keys_max).is_some() => crate::PROTOCOL_QUOTAS,
+            Admin::Extended {
+                change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
+                ..
             } if edit.needs_protocol_8() => crate::PROTOCOL_SET_ASIDE,
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..
             } if edit.cache_bytes_max.is_some() || edit.serial.is_some() => PROTOCOL_CACHES,
+            Admin::Extended { change: ClusterChange::User(_), .. } => crate::handshake::PROTOCOL_SETTINGS,
+            Admin::Extended { change: ClusterChange::FinishUpgrade, .. } => crate::internal::PROTOCOL_ENTRIES,
             Admin::Extended { .. } => PROTOCOL_DATACENTERS,
             Admin::DryRun(change) | Admin::Apply { change, .. } => {
                 let sets_conflict = matches!(change,

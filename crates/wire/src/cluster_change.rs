@@ -45,6 +45,11 @@ pub enum ClusterChange {
         /// The settings that change.
         edit: KeyspaceEdit,
     },
+    /// Lets the nodes store the formats of their release, and refuse the nodes of older ones. It can't be undone.
+    FinishUpgrade,
+    /// Changes a user, on nodes that have `auth.shared`.
+    #[doc(hidden)]
+    User(Box<crate::internal::UserChange>),
 }
 
 impl ClusterChange {
@@ -58,8 +63,15 @@ impl ClusterChange {
 
     /// All its fields as text, for logs and hashes. A change that older releases know has the same text there.
     pub fn details(&self) -> String {
-        let extended =
-            || format!("{self:?}").replace(", cache_bytes_max: None", "").replace(", serial: None", "");
+        if let ClusterChange::User(user) = self {
+            return format!("user {}: {:?}", user.name, user.edit);
+        }
+        let extended = || {
+            format!("{self:?}")
+                .replace(", cache_bytes_max: None", "")
+                .replace(", serial: None", "")
+                .replace(", bytes_max: None, keys_max: None", "")
+        };
         self.as_basic().map_or_else(extended, |basic| format!("{basic:?}"))
     }
 

@@ -25,6 +25,8 @@ quorate_types::labels! {
     SeparateCluster = "separate_cluster",
     Unreached = "unreached",
     ClockAheadMs = "clock_ahead_ms",
+    ProtocolFloor = "protocol_floor",
+    UpgradeUnfinishedSeconds = "upgrade_unfinished_seconds",
 
     // Requests
     RequestsInFlight = "requests_in_flight",
@@ -43,6 +45,7 @@ quorate_types::labels! {
 
     // Memory
     MemoryBytesMax = "memory_bytes_max",
+    MemoryBudgetLoweredTo = "memory_budget_lowered_to",
     ProcessResidentBytes = "process_resident_bytes",
     ProcessPeakBytes = "process_peak_bytes",
     IndexBytes = "index_bytes",
@@ -121,10 +124,14 @@ quorate_types::labels! {
 
     // By setting and keyspace, with a colon between them
     SerialRefusals = "serial_refusals:",
+    QuotaUsed = "quota_used:",
+    QuotaMax = "quota_max:",
 
     // By peer
     AwaitedPeer = "awaited_peer:",
     OtherLineage = "other_lineage:",
+    ProtocolOfPeer = "protocol_of_peer:",
+    RefusedProtocol = "refused_protocol:",
     ValueLimitOfPeer = "value_limit_of_peer:",
 
     // By voter and the peer that has named it, with a colon between them
@@ -133,6 +140,12 @@ quorate_types::labels! {
     // By setting
     NeedsRestart = "needs_restart:",
     ValueLimitOfSetting = "value_limit_of_setting:",
+
+    // By setting, node and value, with colons between them. A hash is replaced by `#` and a number. The figure is the age in seconds.
+    DifferingSetting = "differing_setting:",
+
+    // By user
+    UserEditIgnored = "user_edit_ignored:",
 
     // By snapshot
     SnapshotBytes = "snapshot_bytes:",

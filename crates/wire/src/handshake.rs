@@ -69,17 +69,32 @@ pub const PROTOCOL_KEY_SCANS: u16 = 8;
 pub const PROTOCOL_RANGES: u16 = 8;
 /// The first protocol in which an accept can name the next ballot, and a vote can be embedded in its record.
 pub const PROTOCOL_FEWER_SYNCS: u16 = 8;
+/// The first protocol in which nodes take snapshots before a truncation or a drop.
+pub const PROTOCOL_UNDELETE: u16 = 9;
 /// The first protocol in which a node reports [how it has started](crate::StartReport).
 pub const PROTOCOL_START_REPORTS: u16 = 9;
 /// The first protocol in which a scan gets the time of a runner, and a cursor of HTTP has a direction.
 pub const PROTOCOL_EXACT_SCANS: u16 = 9;
 /// The first protocol in which a batch can travel [in pieces](crate::SerialMessage::BatchPiece), and a program can have `HSETEX`.
 pub const PROTOCOL_LARGE_BATCHES: u16 = 9;
+/// The first protocol in which nodes compare their settings, and the cluster can keep the users.
+pub(crate) const PROTOCOL_SETTINGS: u16 = 9;
+/// The first protocol in which a topology has named entries, and an operator finishes an upgrade.
+pub const PROTOCOL_ENTRIES: u16 = 9;
+/// The first protocol with quotas of keyspaces, and with reports of the traffic of clients.
+pub const PROTOCOL_QUOTAS: u16 = 9;
 /// The bit of its topology tag that a [local read](PROTOCOL_LOCAL_READS) inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
 /// Older nodes ignore it, since they take the smaller of the two protocol numbers.
 pub const IS_FOUNDED: u16 = 1 << 14;
+
+/// The first release that speaks `protocol`.
+pub fn release_of(protocol: u64) -> &'static str {
+    const NEWEST_OF_EACH: [(u64, &str); 6] =
+        [(2, "0.1.0"), (5, "0.2.0"), (6, "0.3.0"), (7, "0.4.0"), (8, "0.5.0"), (9, "0.6.0")];
+    NEWEST_OF_EACH.iter().find(|(newest, _)| protocol <= *newest).map_or("a later release", |(_, name)| name)
+}
 
 /// The caller's handshake message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ mod edit;
 mod encoding;
 mod notifications;
 
+use quorate_types::internal::Limit;
 use quorate_types::{
     Compression, Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy, Refusal, Timestamp,
 };
@@ -61,6 +62,10 @@ pub struct KeyspaceOptions {
     pub notify_keyspace_events: Notifications,
     /// Whether each replica keeps an index of its keys in order, which ranges need. Needs protocol 8.
     pub ordered: bool,
+    /// Its quota for the size of one copy of its keys and values, or 0 if it has none. Needs protocol 9.
+    pub bytes_max: u64,
+    /// The same for the number of its keys.
+    pub keys_max: u64,
     /// The member that is set aside. It is no setting: the members change it themselves. Needs protocol 8.
     #[doc(hidden)]
     pub aside: Option<Aside>,
@@ -118,6 +123,17 @@ impl KeyspaceSpec {
             || self.options.conversion.is_some()
     }
 
+    /// Its quotas of bytes and of keys; 0 is none.
+    #[doc(hidden)]
+    pub fn quotas(&self) -> [(Limit, u64); 2] {
+        [(Limit::QuotaBytes, self.options.bytes_max), (Limit::QuotaKeys, self.options.keys_max)]
+    }
+
+    /// Whether it has a quota of bytes or of keys.
+    pub fn has_quota(&self) -> bool {
+        self.options.bytes_max > 0 || self.options.keys_max > 0
+    }
+
     /// If it was ordinary and has become serial: a timestamp that none of its records had exceeded until then.
     #[doc(hidden)]
     #[inline]
@@ -157,6 +173,11 @@ impl KeyspaceSpec {
                 !is_serial && !self.options.notify_keyspace_events.is_empty(),
                 "notify_keyspace_events",
                 "only a serial keyspace has notifications",
+            ),
+            (
+                is_cache && self.has_quota(),
+                "cache_bytes_max",
+                "a cache evicts keys, so it can't have bytes_max or keys_max",
             ),
             (is_tiny, "cache_bytes_max", "a cache has at least 64KiB"),
             (is_cache && policy.has_siblings(), "conflict", "a cache can't have siblings"),

@@ -58,6 +58,7 @@ mod broadcast;
 mod cache_figures;
 mod change;
 mod changed_keys;
+mod clients;
 mod cluster_change;
 mod confirm;
 mod datacenter_view;
@@ -66,6 +67,7 @@ mod delegation;
 mod deletion;
 mod dots;
 mod encode;
+mod entries;
 mod error;
 mod explain;
 mod figure;
@@ -95,11 +97,14 @@ mod room;
 mod scanner;
 mod scope;
 mod serial;
+mod settings;
 mod status;
 mod storage;
 mod topology;
 mod topology_view;
 mod traced;
+mod undelete;
+mod users;
 mod watch;
 mod watcher;
 
@@ -135,7 +140,7 @@ pub use handshake::{
     PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM,
     PROTOCOL_DATACENTERS, PROTOCOL_DELEGATE, PROTOCOL_EXACT_SCANS, PROTOCOL_FEWER_SYNCS, PROTOCOL_HOT_KEYS,
     PROTOCOL_KEY_SCANS, PROTOCOL_LARGE_BATCHES, PROTOCOL_LOCAL_READS, PROTOCOL_MAX, PROTOCOL_MIN,
-    PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_RANGES, PROTOCOL_REPAIR,
+    PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_QUOTAS, PROTOCOL_RANGES, PROTOCOL_REPAIR,
     PROTOCOL_RUNNER_PAUSES, PROTOCOL_SET_ASIDE, PROTOCOL_START_REPORTS, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY,
     PROTOCOL_TRACED, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
 };
@@ -190,14 +195,23 @@ pub use watcher::Watcher;
 /// The requests, responses and messages that Quorate itself uses. Unlike the released types of the same names, they may grow.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::clients::{ClientCounters, ClientKey, ClientsReport, Traffic};
     pub use crate::decode::{Messages, decode};
+    pub use crate::entries::{Decree, SeedReport, TopologyEntries};
+    pub use crate::handshake::PROTOCOL_UNDELETE;
+    pub use crate::handshake::{PROTOCOL_ENTRIES, release_of};
     pub use crate::keyspace::{Conversion, ConversionReport, KeyEvent, KeyEvents};
     pub use crate::message::{Kind, Message};
     pub use crate::range::{Completeness, RangeAsk, RangePage, RangeRequest, RangeValues};
     pub use crate::request::settle::settle_bytes;
     pub use crate::request::{Request, RequestBody};
     pub use crate::response::{Response, ResponseBody};
+    pub use crate::room::QuotaPart;
     pub use crate::scanner::order::{
         ALL_PARTITIONS, ForeignCursor, ScanOrder, ScanPosition, SwappedBounds, keys_between,
     };
+    pub use crate::settings::{SettingValue, Settings};
+    pub use crate::topology::DerivedFloor;
+    pub use crate::undelete::{Deletion, JournalState, KeptSnapshot, KeyCount, UndeleteMessage};
+    pub use crate::users::{HashBytes, PermissionEdit, UserChange, UserEdit, UserRecord, UserRecords};
 }

@@ -80,8 +80,11 @@ kinds! {
     Serial = 85,
     Health = 86,
     Conversion = 87,
+    Quotas = 89,
     Readiness = 90,
+    Settings = 91,
     ReadRange = 92,
+    Undelete = 94,
 }
 
 impl Request {
@@ -132,8 +135,11 @@ impl PeerMessage {
             M::Changes { .. } | M::Changed(_) => handshake::PROTOCOL_WATCH,
             M::Resume { .. } | M::Resumed { .. } => handshake::PROTOCOL_PAUSE,
             M::Delegate { .. } | M::Decided { .. } => handshake::PROTOCOL_DELEGATE,
+            M::Undelete(_) => handshake::PROTOCOL_UNDELETE,
             M::ReadRange { .. } => handshake::PROTOCOL_RANGES,
             M::Serial { message, .. } => message.protocol_min(),
+            M::Settings(_) => handshake::PROTOCOL_SETTINGS,
+            M::Quotas(_) => handshake::PROTOCOL_QUOTAS,
             M::ValueSizes { .. } => handshake::PROTOCOL_VALUE_SIZES,
             M::Health(_) | M::Conversion(_) | M::Readiness(_) => handshake::PROTOCOL_BACKLOGS,
         }

@@ -188,11 +188,18 @@ pub enum PeerMessage {
     Room(Room),
     /// Sent to the dialler with each `Pong`, and when the disk becomes full, while a keyspace is serial. Needs protocol 8.
     Health(crate::Health),
+    /// What the sender's node holds of each keyspace with a quota. Sent to the dialler after changes, and each second. Needs protocol 9.
+    Quotas(Vec<crate::room::QuotaPart>),
     /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
     /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
     Reasons(Vec<String>),
     /// Sent by the dialler's shard 0 twice a second and after each change, if it has `sentinel_addr` or `resp.cluster`. Needs protocol 8.
     Readiness(Box<crate::Readiness>),
+    /// A step of the snapshots before a truncation or a drop.
+    Undelete(Box<crate::internal::UndeleteMessage>),
+    /// Sent by the dialler's shard 0 on a new link, after each change, and each second. Needs protocol 9.
+    #[doc(hidden)]
+    Settings(Box<crate::internal::Settings>),
     /// Sent to the dialler first on each link, and by the dialler each second while it holds large values. Needs protocol 7.
     ValueSizes {
         /// The largest value that the sender's own settings and memory allow.

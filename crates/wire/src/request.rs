@@ -221,6 +221,8 @@ pub enum RequestBody<B = Bytes> {
     },
     /// A page of a range of keys in an ordered keyspace. Needs [`PROTOCOL_RANGES`](crate::PROTOCOL_RANGES).
     Range(Box<RangeRequest>),
+    /// The users of a node that has `auth.shared`. Needs protocol 9.
+    Users,
     /// Runs a program atomically, at most once. This and `Settle` have a message type of their own. They must stay the last
     /// variants, so that they take no number.
     #[serde(skip)]

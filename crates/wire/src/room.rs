@@ -1,6 +1,6 @@
 //! How much more data a node can take, and which peers it can't reach.
 
-use quorate_types::NodeId;
+use quorate_types::{KeyspaceId, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// The free memory and disk space of a node, as one of its shards reports them.
@@ -12,6 +12,17 @@ pub struct Room {
     pub memory_bytes: Option<u64>,
     /// The disk space that is left for them; `None` if it is unknown.
     pub disk_bytes: Option<u64>,
+}
+
+/// What a shard or a node holds of a keyspace that has a quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuotaPart {
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The bytes and the keys that count for the quota.
+    pub used: [u64; 2],
+    /// The copies of partitions in which they were counted.
+    pub partitions: u64,
 }
 
 /// What decides whether serial keyspaces rely on a node, besides its [`Room`].

@@ -67,6 +67,10 @@ pub enum StorageRequest {
         /// The erasure to wait for, from [`StorageReply::Erasing`]. `None` asks for a new one.
         number: Option<u64>,
     },
+    /// The traffic of the node's clients. Needs [`PROTOCOL_QUOTAS`](crate::PROTOCOL_QUOTAS).
+    Clients,
+    /// The snapshots that were taken before truncations and drops. Only for nodes whose report has `undelete_window_ms`.
+    Deletions,
 }
 
 /// The answer to a [`StorageRequest`].
@@ -98,6 +102,10 @@ pub enum StorageReply {
         /// Its number.
         number: u64,
     },
+    /// To `Clients`.
+    Clients(crate::clients::ClientsReport),
+    /// To `Deletions`.
+    Deletions(Vec<crate::internal::KeptSnapshot>),
 }
 
 /// A key whose value a node can't read from its disk. Pages are in the order of these fields.

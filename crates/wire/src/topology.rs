@@ -8,6 +8,7 @@
 use quorate_types::{DiskId, Generation, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::entries::{Decree, TopologyEntries};
 use crate::{Goal, PlaceId, TopologyView};
 
 /// The number of a proposal: larger ones win. Unique, because a disk never uses a round twice.
@@ -90,12 +91,12 @@ pub enum Phase {
     /// Phase 1b: no proposal with a smaller ballot will be accepted.
     Promise {
         /// The proposal with the largest ballot that was accepted so far.
-        accepted: Option<(Ballot, Step)>,
+        accepted: Option<(Ballot, Decree)>,
     },
     /// Phase 2a: asks to accept this step.
     Accept {
         /// The step.
-        step: Step,
+        step: Decree,
     },
     /// Phase 2b: accepted.
     Accepted,
@@ -123,7 +124,7 @@ pub enum TopologyMessage {
         /// The hash of the topology of the epoch before.
         parent: u64,
         /// The step.
-        step: Step,
+        step: Decree,
     },
     /// The whole topology, for a node that missed steps.
     Whole(Box<TopologyView>),
@@ -131,6 +132,8 @@ pub enum TopologyMessage {
     Disks(DiskReport),
     /// Takes the place of `Disks` from protocol 9 on.
     DisksAndStart(DiskReport, StartReport),
+    /// Takes the place of `Whole` if the topology has entries.
+    WholeWithEntries(Box<TopologyView>, TopologyEntries),
 }
 
 impl TopologyMessage {
@@ -154,6 +157,27 @@ pub struct StartReport {
     pub is_starting: bool,
     /// Whether its disk is an older copy, on which it has taken writes of a serial keyspace.
     pub has_diverged: bool,
+    /// How far it can go back while the topology has no floor.
+    pub floor: DerivedFloor,
+}
+
+/// What a node knows about the releases to which its cluster can go back, until the first upgrade is finished.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DerivedFloor {
+    /// The cluster may come from a release before 0.5.0.
+    #[default]
+    None,
+    /// The same, but this node has begun without data. If all founders have, they have nothing to go back to.
+    Empty,
+    /// The cluster uses the formats of 0.5.0.
+    Protocol8,
+}
+
+impl DerivedFloor {
+    /// The oldest protocol that it admits, or 0.
+    pub fn protocol(self) -> u16 {
+        if self == DerivedFloor::Protocol8 { crate::PROTOCOL_SET_ASIDE } else { 0 }
+    }
 }
 
 /// How far the log on one disk was known to be durable.

@@ -41,6 +41,18 @@ pub struct TopologyView {
 }
 
 impl TopologyView {
+    /// The oldest protocol in which a peer can decode it.
+    #[doc(hidden)]
+    pub fn protocol_min(&self) -> u16 {
+        let needs = [
+            (crate::PROTOCOL_QUOTAS, self.needs_protocol_9()),
+            (crate::PROTOCOL_SET_ASIDE, self.needs_protocol_8()),
+            (crate::PROTOCOL_CACHES, self.needs_protocol_7()),
+            (crate::PROTOCOL_DATACENTERS, self.is_extended()),
+        ];
+        needs.iter().find(|(_, is_needed)| *is_needed).map_or(crate::PROTOCOL_MIN, |(first, _)| *first)
+    }
+
     /// Whether it has data centres or options of keyspaces, which peers before protocol 6 can't decode.
     pub fn is_extended(&self) -> bool {
         let mut members = self.members.iter().chain(self.undo.iter().flat_map(|(_, goal)| &goal.members));
@@ -58,6 +70,22 @@ impl TopologyView {
     #[doc(hidden)]
     pub fn needs_protocol_8(&self) -> bool {
         self.specs().any(KeyspaceSpec::needs_protocol_8)
+    }
+
+    /// Whether only nodes of protocol 9 can decode it.
+    fn needs_protocol_9(&self) -> bool {
+        self.specs().any(KeyspaceSpec::has_quota)
+    }
+
+    /// Removes what a client before protocol 9 can't decode. The rest stays valid.
+    #[doc(hidden)]
+    pub fn remove_options_of_protocol_9(&mut self) {
+        if self.needs_protocol_9() {
+            self.undo = None;
+            for entry in &mut self.keyspaces {
+                (entry.spec.options.bytes_max, entry.spec.options.keys_max) = (0, 0);
+            }
+        }
     }
 
     /// Removes what a client before protocol 8 can't decode. The rest stays valid, so that it still finds the replicas of each partition.

@@ -44,6 +44,7 @@ fn snapshots(cluster: &Cluster, marker: &str) -> usize {
     run(cluster, &format!("snapshot create {marker} --node n1 --no-pause"), 0, "");
     cluster.await_log(1, marker);
     let log = std::fs::read_to_string(cluster.log(1)).expect("a log");
+    assert!(!log.contains("can't delete a temporary snapshot"), "{log}");
     log.lines().filter(|line| line.contains("snapshot created") && line.contains(".backup-")).count()
 }
 

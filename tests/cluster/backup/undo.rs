@@ -165,3 +165,38 @@ fn a_dry_run_ends_as_the_real_run_does_and_both_name_the_key() {
     }
     both(&target, "import @/in.jsonl -w one", 0, "1 record");
 }
+
+/// <https://github.com/etcd-io/etcd/issues/13328>, <https://github.com/scylladb/scylladb/issues/20760>
+#[all_tests::only("long")]
+#[test]
+fn a_snapshot_is_read_from_all_nodes_and_every_reader_says_what_it_lacks() {
+    let mut cluster = Cluster::with_keys(&Spec::default());
+    cluster.await_members(&[1, 2, 3, 4]);
+    run(&cluster, "snapshot create all", 0, "");
+    run(&cluster, "snapshot create half --node n1,n2", 0, "");
+    run(&cluster, "truncate default --yes", 0, "");
+
+    let of_one = format!("--from {}/snapshots/all", cluster.data_dir(1).display());
+    for reader in [
+        format!("restore {of_one} --into test --dry-run"),
+        format!("snapshot dump {of_one}"),
+        "snapshot dump all --node n1".to_owned(),
+    ] {
+        let warned = run(&cluster, &reader, 0, "keyspace default lacks 1,024 partitions");
+        assert!(warned.stderr.contains("restore --snapshot"), "{warned:?}");
+    }
+    assert_eq!(run(&cluster, "snapshot dump all", 0, "").stderr, "");
+    run(&cluster, "restore --snapshot none --into test", 2, "no snapshot none");
+    run(&cluster, "restore --snapshot all", 2, "--into");
+    run(&cluster, "restore --snapshot half --into test", 4, "may lack acknowledged writes");
+    run(
+        &cluster,
+        "restore --snapshot half --into test --partial --as half",
+        8,
+        "left out: without the data of",
+    );
+
+    cluster.kill(4);
+    run(&cluster, "restore --snapshot all --into test", 0, "100 keys written");
+    cluster.assert_keys(1);
+}

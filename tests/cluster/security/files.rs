@@ -61,6 +61,19 @@ fn a_secret_is_written_to_a_file_of_its_owner_and_is_not_printed() {
 }
 
 #[test]
+fn user_set_changes_only_what_it_names_in_the_file() {
+    let cluster = secured(1, USERS);
+    let before = cluster.text("users.toml").replace("read = [\"*\"]", "# for audits\nread = '*'  # all");
+    cluster.write("users.toml", &format!("\u{feff}{}", before.replace('\n', "\r\n")));
+    cluster.run("user set admin --read a,b --write= --observe");
+    let expected = before.replace("'*'", "[\"a\", \"b\"]").replace("[\"*\"]", "[]").replace("false", "true");
+    for words in ["admin", "admin --read a*", "nobody --observe"] {
+        assert_eq!(cluster.attempt(&format!("user set {words}")).code, 2, "{words}");
+    }
+    assert_eq!(cluster.text("users.toml"), expected);
+}
+
+#[test]
 fn a_secret_overwrites_no_file_and_no_user_is_added_without_it() {
     let cluster = secured(1, USERS);
     let files = || ["users.toml", "admin.secret", "new.toml"].map(|file| cluster.text(file));

@@ -1,9 +1,9 @@
-//! The busiest and the largest keys are shown only to users that may read them.
+//! The busiest and the largest keys are shown only to users that may read them, and clients are shown with their users.
 
 use quorate_test_support::connection::{Connection, Tls, basic};
 use serde_json::{Value, json};
 
-use super::{AS_ADMIN, HTTP, TLS, USERS, secured};
+use super::{AS_ADMIN, HTTP, REDIS, TLS, USERS, secured};
 
 #[test]
 fn kvctl_and_the_dashboard_show_a_user_the_keys_of_all_nodes_in_the_keyspaces_that_it_may_read() {
@@ -31,4 +31,45 @@ fn kvctl_and_the_dashboard_show_a_user_the_keys_of_all_nodes_in_the_keyspaces_th
     });
     let ran = cluster.attempt("hot-keys --timeout 1m --user reader --secret-file @reader.secret");
     assert!(ran.code == 2 && ran.stderr.contains("lacks observe") && ran.stdout.is_empty(), "{ran:?}");
+}
+
+#[test]
+fn short_connections_of_all_protocols_and_nodes_are_listed_with_their_users_and_names() {
+    let mut cluster = secured(2, &format!("{TLS}{USERS}"));
+    cluster.add_user("shop --read default");
+    cluster.start_all();
+    let (tls, secret) = (Tls::of(&cluster, None), cluster.secret("shop"));
+    let load = || {
+        let mut redis = Connection::to(&cluster.at(REDIS), Some(&tls));
+        for command in [&format!("AUTH shop {secret}"), "CLIENT SETNAME <b>{x}%s", "SET k v"] {
+            redis.redis(command).unwrap();
+        }
+        let mut http = Connection::to(&cluster.at(HTTP), Some(&tls));
+        assert_eq!(http.http("PUT /api/v1/store/k", &basic("shop", &secret), "v").unwrap().0, 403);
+        cluster.attempt("put k v --coordinator n2 --user shop --secret-file @shop.secret");
+    };
+    let with_all_figures = || {
+        let mut kvctl = std::process::Command::new(quorate_test_support::binary("kvctl"));
+        kvctl.current_dir(cluster.folder()).arg("--config").arg(cluster.config());
+        kvctl.args(
+            "clients --interval 1s --timeout 1m -o json --user admin --secret-file admin.secret".split(' '),
+        );
+        let asked = std::thread::spawn(move || kvctl.output().unwrap().stdout);
+        while !asked.is_finished() {
+            load();
+        }
+        let report: Value = serde_json::from_slice(&asked.join().unwrap()).unwrap();
+        let rows = report["clients"].as_array().unwrap().iter();
+        let rows =
+            rows.filter(|row| row["user"] == "shop" && row.as_object().unwrap().values().all(|it| it != 0));
+        let mut rows: Vec<_> = rows.map(|row| json!([row["protocol"], row["name"]])).collect();
+        rows.sort_by_key(Value::to_string);
+        json!(rows)
+    };
+    cluster.await_eq(with_all_figures, &json!([["http", ""], ["resp", "<b>{x}%s"], ["tcp", ""]]));
+    let ran = cluster.attempt("clients --timeout 1m --user shop --secret-file @shop.secret");
+    assert!(ran.code == 2 && ran.stderr.contains("lacks observe"), "{ran:?}");
+    cluster.kill(2);
+    let ran = cluster.run(&format!("clients --interval 100ms --timeout 1m {AS_ADMIN}"));
+    assert!(ran.stderr.contains("No figures from n2"), "{ran:?}");
 }

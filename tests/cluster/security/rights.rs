@@ -213,6 +213,7 @@ fn requests() -> Vec<(RequestBody, &'static str)> {
         (RequestBody::Ring, ALL),
         (RequestBody::Datacenters, ALL),
         (RequestBody::Status, OBSERVE),
+        (RequestBody::Users, OPERATE),
         (RequestBody::Repair { start: false }, OBSERVE),
         (RequestBody::Repair { start: true }, OPERATE),
         (admin(Admin::Show), OBSERVE),
@@ -247,7 +248,9 @@ fn every_message_needs_its_right() {
     for (request, expected) in [
         (StorageRequest::Report, OBSERVE),
         (StorageRequest::List, OBSERVE),
+        (StorageRequest::Deletions, OBSERVE),
         (StorageRequest::HotKeys, OBSERVE),
+        (StorageRequest::Clients, OBSERVE),
         (StorageRequest::Create { name: Some(name()) }, OPERATE),
         (StorageRequest::Verify { name: name(), run: 0 }, OPERATE),
         (StorageRequest::Read { name: name(), file: "MANIFEST".to_owned(), offset: 0, bytes: 1 }, ADMIN_ONLY),

@@ -2,12 +2,12 @@
 //!
 //! Processes are awaited by their ready line or by polling a condition with a deadline; nothing sleeps for a fixed time.
 
-use std::cell::OnceCell;
 use std::ffi::OsString;
 use std::fmt::{Debug, Write as _};
 use std::io::{BufRead, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::sync::OnceLock;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -122,7 +122,7 @@ pub struct Cluster {
     replicas: Vec<Option<Child>>,
     launches: Vec<Launch>,
     runtime: Runtime,
-    client: OnceCell<Client>,
+    client: OnceLock<Client>,
     /// Of the clients that it makes.
     pub credentials: Credentials,
 }
@@ -189,7 +189,7 @@ impl Cluster {
             replicas,
             launches,
             runtime,
-            client: OnceCell::new(),
+            client: OnceLock::new(),
             credentials: Credentials::default(),
         }
     }

@@ -130,7 +130,12 @@ impl Connection {
 
     /// The handshake of the native protocol with n1: `welcome`, or the refusal.
     pub fn hello(&mut self, role: Role, login: Option<&Login>) -> io::Result<String> {
-        let (cluster, cluster_name, dialled) = (None, String::new(), Some(NodeId::of_name("n1")));
+        self.hello_to(1, role, login)
+    }
+
+    /// The same with node `k`.
+    pub fn hello_to(&mut self, k: usize, role: Role, login: Option<&Login>) -> io::Result<String> {
+        let (cluster, cluster_name, dialled) = (None, String::new(), Some(NodeId::of_name(&format!("n{k}"))));
         let hello =
             Hello { protocol_min: 1, protocol_max: PROTOCOL_MAX, cluster, cluster_name, dialled, role };
         self.send(&hello_frame(&hello, login).expect("it fits"))?;

@@ -34,6 +34,8 @@ export async function the_demo_opens_with_keys_to_browse_a_load_to_stop_and_char
   await page.click('[data-prefix=""]');
   await shows(page, "#list-status", "146 keys live");
   await shows(page, "[data-figure=requests]", /^[1-9]/);
+  command(`--endpoints ${new URL(n1).hostname}:7381 keyspace alter sample --keys-max 1000 --bytes-max 1GiB`);
+  await shows(page, "#keyspaces tbody .quota", /0 % of 1\S* GiB\s*14 % of 1,000 keys/);
   await page.click("#hot-keys summary");
   await shows(page, "#busiest-keys tbody td", /^sample\|[\d.]+ %/);
   await shows(page, "#largest-keys tbody td", /^sample\|\d+ B/);

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use quorate_backup::{Archive, Contents, DumpReport, Link, Row, RowKind};
+use quorate_backup::{Archive, Contents, DumpReport, Link, Row, RowKind, Warning};
 use quorate_interchange::json::exported;
 use serde_json::{Value, json};
 
@@ -28,8 +28,10 @@ pub fn dump(links: &[Arc<Link>], args: &Dump, screen: &mut Screen<'_>) -> Ended 
         Some(archive) => Contents::of_archive(archive, &args.nodes.only, &args.nodes.skip, keyspace),
         None => Contents::of_snapshot(links, args.name.as_deref().unwrap_or_default(), keyspace),
     };
-    let dumped =
-        contents.and_then(|contents| contents.dump(&args.prefix.0, |row| screen.json_line(line(row)?)));
+    let contents = contents.map_err(failed)?;
+    let gaps: Vec<_> = contents.gaps().into_iter().map(Warning::Gap).collect();
+    write!(screen.err, "{}", notes(contents.warnings().iter().chain(&gaps)))?;
+    let dumped = contents.dump(&args.prefix.0, |row| screen.json_line(line(row)?));
     let DumpReport { warnings, missing } = dumped.map_err(failed)??;
     write!(screen.err, "{}", notes(&warnings))?;
     if missing.is_empty() {

@@ -22,6 +22,7 @@ const VERB: &str = "restore";
 const UNCHANGED: &str = "no data was changed";
 const INCOMPLETE: &str =
     "the restore is incomplete: start no node until it has succeeded; no old data was deleted";
+const OLD_USERS: &str = "WARN  a restore of all nodes brings back the users and secrets of this backup; repeat later removals and rotations\n";
 const OTHER_COPIES: &str = "another backup; or restore the other nodes with --node and start this one empty, if they have copies of its \
                             keys; or --into CLUSTER, which uses all copies that are intact";
 
@@ -29,7 +30,7 @@ const OTHER_COPIES: &str = "another backup; or restore the other nodes with --no
 pub fn restore(args: &Restore, global: &Global, here: &Path) -> Result<Answer, Answer> {
     let config = config_file(global, here).map(|file| Config::load(&file)).transpose()?;
     let (config, unchanged) = (config.as_ref(), failed(VERB, UNCHANGED));
-    let archive = Archive::open(&args.from, args.backup).map_err(unchanged)?;
+    let archive = Archive::open(args.directory(), args.backup).map_err(unchanged)?;
     let data_dir = |node: &str| args.data_dir.clone().or_else(|| Some(config?.node(node)?.data_dir.clone()));
     let plan = RestorePlan::new(&archive, options(args, config), data_dir).map_err(unchanged)?;
     if args.data_dir.is_some() && plan.targets().len() > 1 {
@@ -60,7 +61,8 @@ pub fn restore(args: &Restore, global: &Global, here: &Path) -> Result<Answer, A
         };
         (replaced.into_iter().map(outcome).collect(), next_steps(&plan, config))
     };
-    Ok(render(&plan, &outcomes, args).with_note(notes(&archive.rebuilt) + &next))
+    Ok(render(&plan, &outcomes, args)
+        .with_note(notes(&archive.rebuilt) + if plan.has_users() { OLD_USERS } else { "" } + &next))
 }
 
 fn options(args: &Restore, config: Option<&Config>) -> RestoreOptions {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_backup::{Link, vacuum};
+use quorate_backup::{Deleted, Link, vacuum};
 use serde_json::json;
 
 use crate::cli::storage::Vacuum;
@@ -17,6 +17,13 @@ const VERB: &str = "vacuum";
 /// Erases on all nodes that answer, and names those that may still have deleted values.
 pub fn vacuum(links: &[Arc<Link>], args: &Vacuum, screen: &mut Screen<'_>) -> std::io::Result<Answer> {
     let started = Instant::now();
+    if let deletions @ 1.. = Deleted::list(links).0.len() as u64 {
+        writeln!(
+            screen.err,
+            "kvctl: this also erases what `kvctl undelete` keeps of {}",
+            counted(deletions, "deletion")
+        )?;
+    }
     let delay_ms = if args.now { None } else { vacuum::delay_ms(links) };
     if let Some(delay_ms) = delay_ms {
         writeln!(screen.err, "kvctl: waiting {}, so that the latest deletions are included", age(delay_ms))?;

@@ -1,12 +1,21 @@
 //! The texts of the warnings of backups and restores.
 
-use quorate_backup::{Error, IndexFault, Warning};
+use quorate_backup::{Error, Gap, IndexFault, Warning};
 
 use crate::output::text::counted;
 
 /// The lines that show `warnings` on standard error.
 pub fn notes<'a>(warnings: impl IntoIterator<Item = &'a Warning>) -> String {
     warnings.into_iter().map(|warning| ["kvctl: ", &text(warning), "\n"].concat()).collect()
+}
+
+/// What is lacking, without advice.
+pub fn lack(Gap { keyspace, missing, incomplete, absent, .. }: &Gap) -> String {
+    let parts = [(*missing, "lacks"), (*incomplete, "may lack acknowledged writes in")];
+    let parts = parts.iter().filter(|(partitions, _)| *partitions > 0);
+    let parts: Vec<_> =
+        parts.map(|(partitions, what)| format!("{what} {}", counted(*partitions, "partition"))).collect();
+    format!("without the data of {}, keyspace {keyspace} {}", absent.join(", "), parts.join(", and "))
 }
 
 /// One line, without its end.
@@ -25,6 +34,14 @@ pub fn text(warning: &Warning) -> String {
         }
         Warning::DamagedCopy { node, error } => {
             format!("{error}; the intact copies are used, so writes that only {node} had may be missing")
+        }
+        Warning::Gap(gap) => format!(
+            "{}; `kvctl restore --snapshot NAME --into CLUSTER` and `kvctl snapshot dump NAME` read a snapshot from all nodes",
+            lack(gap)
+        ),
+        Warning::NotRead(error) => format!("{error}; the snapshots of the other nodes are used"),
+        Warning::DifferentEpochs => {
+            "members or keyspaces changed while the nodes took these snapshots, so keys that were moving may be missing".to_owned()
         }
         Warning::Partial(lacks) => {
             format!("{lacks}; it has all other keys. See `kvctl lost list` and `kvctl lost give-up`")

@@ -1,21 +1,24 @@
-//! Makes a change: dry run, confirmation if data is given up, decision, wait.
+//! Makes a change: dry run, confirmation if it can't be undone, decision, wait.
 
+use std::io::{IsTerminal as _, stdin};
 use std::time::Duration;
 
 use quorate_status::{admin_json, moves};
-use quorate_wire::{Change, ChangeReport, ClusterChange};
+use quorate_types::KeyspaceId;
+use quorate_wire::{Change, ChangeReport, ClusterChange, PROTOCOL_SET_ASIDE};
 use serde_json::json;
 
 use super::oversized;
 use super::report::AdminSession;
 use crate::cli::Format;
 use crate::cli::topology::ChangeArgs;
+use crate::cluster::cluster_status::gather;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::confirm::confirm;
 use crate::output::exit::Exit;
 
 /// The time for a decision without `--timeout`: it takes several syncs on a majority, and may compete with others.
-pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
+pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl AdminSession<'_> {
     pub(super) async fn change(
@@ -29,8 +32,19 @@ impl AdminSession<'_> {
         if how.force && !matches!(change, ClusterChange::Basic(Change::DropKeyspace { .. })) {
             options = options.without_room_check();
         }
-        let (loss, caveats) = (loss(&change).filter(|_| !how.yes), Box::pin(self.caveats(&change)).await);
+        let (mut loss, caveats) = (loss(&change).filter(|_| !how.yes), Box::pin(self.caveats(&change)).await);
         let caveat: String = caveats.iter().flat_map(|line| ["WARN  ", line, "\n"]).collect();
+        if !how.yes
+            && !how.dry_run
+            && let Some((warning, name)) = Box::pin(self.lasting_effect(&change)).await
+        {
+            // Scripts make these changes without --yes.
+            if stdin().is_terminal() {
+                loss = Some((warning, name));
+            } else {
+                writeln!(screen.err, "kvctl: {warning}")?;
+            }
+        }
         if how.dry_run || loss.is_some() {
             let planned =
                 session.call(self.request, client.dry_run_cluster(change.clone(), &options)).await?;
@@ -38,7 +52,7 @@ impl AdminSession<'_> {
                 let text = summary(&planned.value) + &caveat + "dry run: nothing was changed\n";
                 return Ok(screen.show(&self.answer("planned", text, &planned.value, &caveats))?);
             };
-            screen.err.write_all(summary(&planned.value).as_bytes())?;
+            screen.err.write_all((summary(&planned.value) + &caveat).as_bytes())?;
             confirm(self.request.verb, &format!("{warning} Type {names} to confirm: "), &names, screen)?;
             options = options.coordinator(planned.coordinator);
         }
@@ -72,6 +86,38 @@ impl AdminSession<'_> {
         Ok(screen.show(&Answer { json: fields, ..waited })?)
     }
 
+    /// For a change of a keyspace that is hard or impossible to undo: the warning, and the name that confirms it.
+    async fn lasting_effect(&self, change: &ClusterChange) -> Option<(&'static str, String)> {
+        let (ClusterChange::AlterKeyspace { name, edit } | ClusterChange::CreateKeyspace { name, edit }) =
+            change
+        else {
+            return None;
+        };
+        let (id, is_altered) =
+            (KeyspaceId::of_name(name), matches!(change, ClusterChange::AlterKeyspace { .. }));
+        let keyspaces = self.report().await.ok()?.topology.keyspaces;
+        let old = keyspaces.iter().map(|entry| &entry.spec).find(|spec| is_altered && spec.id == id);
+        let converts = old.is_some_and(|old| !old.is_serial() && edit.serial == Some(true));
+        let shrinks = old.is_some_and(|old| edit.applied_to(old).policy.n < old.policy.n);
+        let needs_protocol_8 = converts || edit.new_keyspace(name).needs_protocol_8();
+        if !shrinks && !needs_protocol_8 {
+            return None;
+        }
+        let cluster = gather(self.session, self.request.verb).await.ok()?;
+        let raises_floor =
+            needs_protocol_8 && cluster.floor().is_some_and(|floor| floor < PROTOCOL_SET_ASIDE.into());
+        // A node that does not answer may have keys.
+        let has_keys = cluster.statuses.iter().any(|node| {
+            node.as_ref().is_none_or(|node| node.keyspaces.iter().any(|it| it.id == id && it.keys > 0))
+        });
+        let warnings = [
+            (raises_floor, "After this change, no node can go back to a release before 0.5.0."),
+            (converts && has_keys, "This keyspace has keys, and can't become an ordinary one again."),
+            (shrinks && has_keys, "This change deletes copies of the keyspace's keys."),
+        ];
+        warnings.into_iter().find(|(applies, _)| *applies).map(|(_, warning)| (warning, name.clone()))
+    }
+
     /// What clients can't do after `change`.
     async fn caveats(&self, change: &ClusterChange) -> Vec<String> {
         match change {
@@ -100,11 +146,14 @@ fn summary(report: &ChangeReport) -> String {
     text
 }
 
-/// For a change that gives up data: the warning, and the names that confirm it.
+/// For a change that gives up data or the way back: the warning, and the names that confirm it.
 fn loss(change: &ClusterChange) -> Option<(&'static str, String)> {
     let lost = "Writes that no other member has are given up.";
     if let ClusterChange::RemoveDatacenter { name, is_lost: true } = change {
         return Some(("Writes that have reached no other data centre are given up.", name.clone()));
+    }
+    if *change == ClusterChange::FinishUpgrade {
+        return Some(("No node can go back to an older release afterwards.", "finish".to_owned()));
     }
     match &change.as_basic()? {
         Change::Remove { names, is_lost: true } => Some((lost, names.join(","))),

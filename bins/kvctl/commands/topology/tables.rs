@@ -93,11 +93,14 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     if topology.keyspaces.iter().any(|entry| !entry.spec.options.notify_keyspace_events.is_empty()) {
         keys.push("notify_keyspace_events");
     }
+    if topology.keyspaces.iter().any(|entry| entry.spec.has_quota()) {
+        keys.extend(["bytes_max", "keys_max"]);
+    }
     let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
     let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));
     let cell = |key: &str, value: &Value| match value {
-        Value::Number(size) if key == "cache_bytes_max" => size_to_text(size.as_u64().unwrap_or_default()),
+        Value::Number(size) if key.ends_with("bytes_max") => size_to_text(size.as_u64().unwrap_or_default()),
         Value::Null => "-".to_owned(),
         Value::String(text) => text.clone(),
         Value::Object(copies) => {

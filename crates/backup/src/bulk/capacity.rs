@@ -7,8 +7,9 @@ use quorate_status::ClusterStatus;
 use quorate_status::text::{bytes, count, counted};
 use quorate_store::Store;
 use quorate_types::KeyspaceId;
-use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
-use quorate_wire::{Figure, KeyspaceSpec, NodeStatus};
+use quorate_types::internal::Limit;
+use quorate_types::limits::{RESERVED_KEY_PREFIX, SIBLINGS_MAX, VALUE_BYTES_MAX};
+use quorate_wire::{Figure, KeyspaceSpec, KeyspaceStatus, NodeStatus, RingKeyspace};
 
 use super::transactions::{check_write, write_bytes};
 
@@ -29,6 +30,18 @@ pub struct Need {
     disk_bytes: u64,
     /// How many of the copies that each keyspace has now may still be replaced.
     replaceable: BTreeMap<KeyspaceId, u64>,
+    /// The bytes and the keys that count for the quotas of each keyspace.
+    added: BTreeMap<KeyspaceId, [u64; 2]>,
+    /// A large value is added in parts, which have the same key.
+    last_key: Vec<u8>,
+}
+
+impl Need {
+    /// Whether the keys take more than half of a quota of `spec`, so that an estimate of the nodes could reach it.
+    pub(crate) fn may_reach_quota(&self, spec: &KeyspaceSpec) -> bool {
+        let added = self.added.get(&spec.id).into_iter().flatten();
+        added.zip(spec.quotas()).any(|(added, (_, max))| max > 0 && *added > max / 2)
+    }
 }
 
 impl Capacity {
@@ -108,15 +121,18 @@ impl Capacity {
 
     /// Adds a key that has `bytes` with its values to `need`, unless it may replace one of the cluster.
     pub fn add(&self, need: &mut Need, spec: &KeyspaceSpec, key: &[u8], bytes: usize) {
-        let stored = self.cluster.statuses.iter().flatten().flat_map(|status| &status.keyspaces);
-        let stored = stored.filter(|keyspace| keyspace.id == spec.id).map(|keyspace| keyspace.keys);
+        let stored = self.stored(spec.id).map(|keyspace| keyspace.keys);
         let (replaceable, copies) =
             (need.replaceable.entry(spec.id).or_insert_with(|| stored.sum()), self.copies(spec));
+        let [added_bytes, added_keys] = need.added.entry(spec.id).or_default();
         // A cache evicts other keys.
         if *replaceable == 0 && !spec.is_cache() {
             let ordered_bytes = if spec.is_ordered() { Store::ORDERED_KEY_BYTES } else { 0 };
             need.memory_bytes += copies * (key.len() as u64 + KEY_OVERHEAD_BYTES + ordered_bytes);
             need.disk_bytes += copies * bytes as u64;
+            *added_bytes += bytes as u64;
+            *added_keys += u64::from(need.last_key != key && !key.starts_with(&RESERVED_KEY_PREFIX));
+            key.clone_into(&mut need.last_key);
         }
         *replaceable = replaceable.saturating_sub(copies);
     }
@@ -137,7 +153,32 @@ impl Capacity {
             ("memory", need.memory_bytes, Figure::KeysMemoryFreeBytes),
             ("disk space", disk_bytes, Figure::ValuesDiskFreeBytes),
         ];
-        needs.into_iter().filter_map(shortage).collect()
+        needs.into_iter().filter_map(shortage).chain(self.exceeded_quotas(need)).collect()
+    }
+
+    fn exceeded_quotas(&self, need: &Need) -> Vec<String> {
+        let mut exceeded = Vec::new();
+        for RingKeyspace { id, name, .. } in &self.cluster.view.keyspaces {
+            let Some(added) = need.added.get(id) else { continue };
+            for mut quota in self.cluster.quotas(name) {
+                // The figure of the quota is up to a second old, which matters right after a truncation.
+                let at = usize::from(quota.setting == Limit::QuotaKeys.name());
+                let used = quota.used.min(self.stored(*id).map(|it| [it.bytes, it.keys][at]).sum());
+                quota.used = used + added[at];
+                if used >= quota.max || quota.used > quota.max {
+                    let (size, flag) = (quota.text(), quota.setting.replace('_', "-"));
+                    exceeded.push(format!(
+                        "keyspace {name} would have {size}; raise its quota with `kvctl keyspace alter {name} --{flag}`"
+                    ));
+                }
+            }
+        }
+        exceeded
+    }
+
+    /// What each node holds of a keyspace.
+    fn stored(&self, id: KeyspaceId) -> impl Iterator<Item = &KeyspaceStatus> {
+        self.cluster.statuses.iter().flatten().flat_map(|it| &it.keyspaces).filter(move |it| it.id == id)
     }
 
     /// The `n` that the keyspace has in the cluster, or gets there.

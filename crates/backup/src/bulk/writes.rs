@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_client::{CausalContext, ChangeRefusedKind, Client, ClientError, Conditional, Options, Record};
 use quorate_interchange::{Entry, Value};
+use quorate_types::internal::Cause;
 use quorate_types::{KeyspaceId, Refusal, Token};
 use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::RequestBody;
@@ -68,7 +69,7 @@ fn may_pass(error: &ClientError) -> bool {
 /// Whether the cluster has refused a write for its key or value, so that others may succeed.
 pub(crate) fn is_about_one_key(error: &ClientError) -> bool {
     matches!(error, ClientError::Rejected { reason, .. }
-        if matches!(reason, Refusal::ValueTooLarge { .. } | Refusal::Unsupported { .. }) || reason.is_too_many_siblings())
+        if matches!(reason, Refusal::ValueTooLarge { .. } | Refusal::Unsupported { .. }) && reason.cause() != Cause::QuotaReached)
 }
 
 /// The keyspace into which keys are written, and how.

@@ -47,11 +47,17 @@ impl Loader<'_> {
         self.client.change_cluster(creation(edit), &options).await?;
         self.write_before_conversion(id, survey, written).await?;
         for edit in [conversion, events].into_iter().filter(|edit| edit.given().count() > 0) {
-            let (change, mut patience) =
-                (ClusterChange::AlterKeyspace { name: name.clone(), edit }, Patience::default());
-            while let Err(error) = self.client.change_cluster(change.clone(), &options).await {
-                patience.wait(error).await?;
-            }
+            self.alter(id, edit).await?;
+        }
+        Ok(())
+    }
+
+    /// Changes the keyspace that gets the keys of the backup's keyspace `id`.
+    pub(super) async fn alter(&self, id: KeyspaceId, edit: KeyspaceEdit) -> Result<(), Error> {
+        let change = ClusterChange::AlterKeyspace { name: self.target.specs[&id].name.clone(), edit };
+        let mut patience = Patience::default();
+        while let Err(error) = self.client.change_cluster(change.clone(), &options(self.args)).await {
+            patience.wait(error).await?;
         }
         Ok(())
     }

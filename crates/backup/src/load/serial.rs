@@ -76,7 +76,7 @@ fn size(entry: &Entry) -> usize {
     write_bytes(&entry.key, entry.record.value.as_deref().unwrap_or_default())
 }
 
-pub(super) fn is_journal(key: &[u8]) -> bool {
+pub(crate) fn is_journal(key: &[u8]) -> bool {
     matches!(key.strip_prefix(&RESERVED_KEY_PREFIX), Some([JOURNAL_TAG, ..]))
 }
 

@@ -8,6 +8,7 @@ use super::keys::Prepared;
 use super::{Loader, serial};
 use crate::bulk::{Failure, Need, Stopped, Transactions, entry_of};
 use crate::clock::wall_ms;
+use crate::coverage::Gap;
 use crate::damage::Damage;
 use crate::error::{Damaged, Error, Refused, Unavailable};
 use crate::examples::Examples;
@@ -31,7 +32,7 @@ pub(crate) struct Survey {
     unreadable: Examples,
     /// The keyspaces that have a record which can't be copied as it is.
     not_whole: BTreeSet<KeyspaceId>,
-    need: Need,
+    pub(super) need: Need,
 }
 
 impl Survey {
@@ -44,7 +45,9 @@ impl Survey {
 
 impl Loader<'_> {
     pub(super) async fn survey(&mut self, mut damage: Damage) -> Result<Survey, Error> {
-        for (source, verified) in self.sources.iter().zip(each(&self.sources, |source| source.verify())) {
+        // Of a running node, only the selected keyspaces are fetched. Their checksums are tested as they are read.
+        let stored: Vec<_> = self.sources.iter().filter(|source| !source.is_on_node).collect();
+        for (source, verified) in stored.iter().zip(each(&stored, |source| source.verify())) {
             if let Err(problem) = verified {
                 damage.report(source.node(), problem);
             }
@@ -54,7 +57,9 @@ impl Loader<'_> {
         let mut has_changed = false;
         for spec in &self.keyspaces {
             let is_damaged = !survey.damage.missing(&self.sources, std::slice::from_ref(spec)).is_empty();
-            if is_damaged || survey.not_whole.contains(&spec.id) {
+            let lacks_partitions =
+                Gap::all(&self.sources, |id| id == spec.id).iter().any(|gap| gap.missing > 0);
+            if is_damaged || lacks_partitions || survey.not_whole.contains(&spec.id) {
                 has_changed |= self.target.copied.remove(&spec.id);
             }
         }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{Environment, KeyState, run_program, time};
-use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
+use quorate_types::{Expiry, NodeId, Record, Refusal, Timestamp, Version, mutant};
 use quorate_wire::{
     Chain, ChainedRecord, Changed, CommandResult, MadeChange, Output, Program, Promise, Watch,
 };
 
-use super::waiter::{DiskFull, Run, Waiter};
+use super::waiter::{Run, Waiter};
 use crate::client_change::{ChangeKind, ClientChange, SentPut};
 use crate::context::{Context, EncodeChain};
 use crate::limits::DiskTakes;
@@ -216,35 +216,39 @@ impl Draft {
             && (watch.exists, watch.expires_at_ms) == (self.state.value.is_some(), self.state.expires_at_ms)
     }
 
-    fn run_program(&mut self, program: &Program, key: &[u8], environment: &mut Environment) -> Run {
+    fn run_program(
+        &mut self,
+        program: &Program,
+        change: &ClientChange,
+        environment: &mut Environment,
+    ) -> Run {
         if program.watch.is_some_and(|watch| !self.is_unchanged(watch)) {
             return Ok(Output::WatchFailed);
         }
-        let before = (self.disk_takes != DiskTakes::AllValues).then(|| self.state.clone());
-        let output = run_program(program, Some(key), &mut self.state, environment);
+        let lacks_room = self.disk_takes != DiskTakes::AllValues || change.growth_refusal.is_some();
+        let before = lacks_room.then(|| self.state.clone());
+        let output = run_program(program, Some(&change.head.key), &mut self.state, environment);
         // Judged before anything is proposed, so that the refusal is exact. A replica's refusal would leave the outcome open.
-        let Some(before) = before.filter(|before| !self.fits_full_disk(before)) else {
+        let Some(before) = before.filter(|before| !self.needs_no_room(before)) else {
             return Ok(output);
         };
         self.state = before;
-        Err(DiskFull)
+        Err(change.growth_refusal.as_deref().cloned().unwrap_or_else(Refusal::disk_full))
     }
 
-    /// Whether a full disk has room for what a program has made of the key.
-    fn fits_full_disk(&self, before: &KeyState) -> bool {
+    /// Whether a full disk or a keyspace at its quota takes what a program has made of the key.
+    fn needs_no_room(&self, before: &KeyState) -> bool {
         let Some(new) = self.state.value.as_ref().filter(|_| self.state.is_written) else { return true };
-        self.disk_takes == DiskTakes::SmallerValues
+        self.disk_takes != DiskTakes::NoValues
             && before.value.as_ref().is_some_and(|old| new.len() < old.len() || new == old)
     }
 
     fn run(&mut self, waiter: &mut Waiter, environment: &mut Environment) -> Changed {
         if let Some(program) = waiter.change.program() {
-            let run = || Arc::new(self.run_program(program, &waiter.change.head.key, environment));
+            let run = || Arc::new(self.run_program(program, &waiter.change, environment));
             waiter.output = Some(waiter.aborted.take().unwrap_or_else(run));
-            waiter.aborted = waiter
-                .output
-                .clone()
-                .filter(|output| matches!(**output, Ok(Output::Aborted(_)) | Err(DiskFull)));
+            waiter.aborted =
+                waiter.output.clone().filter(|output| matches!(**output, Ok(Output::Aborted(_)) | Err(_)));
         }
         let state = &mut self.state;
         let results = state.run_all(waiter.change.commands());

@@ -17,12 +17,8 @@ use crate::request::WriteHandle;
 use crate::slab::Slot;
 use crate::tracker::Tracker;
 
-/// The disk has no room for what a program has written, so its client gets [`Refusal::disk_full`].
-#[derive(Clone, Copy, Debug)]
-pub(super) struct DiskFull;
-
-/// The result of one run of a program.
-pub(super) type Run = Result<Output, DiskFull>;
+/// The result of one run of a program. It is refused if the disk or the quota has no room for what it has written.
+pub(super) type Run = Result<Output, Refusal>;
 
 /// The result of a request in a round that was proposed.
 #[derive(Debug)]
@@ -174,9 +170,7 @@ impl Waiter {
         context.counters().changes_written += u64::from(changed.is_written);
         let body =
             match (self.change.kind, changed.version.filter(|_| changed.is_written), self.take_output()) {
-                (.., Some(Err(DiskFull))) => {
-                    ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::disk_full() })
-                }
+                (.., Some(Err(reason))) => ResponseBody::Write(WriteOutcome::Rejected { reason }),
                 (.., Some(Ok(output))) => {
                     context.counters().changes_unmet += u64::from(output == Output::WatchFailed);
                     let (is_written, version) = (changed.is_written, changed.version.or(changed.based_on));

@@ -1,6 +1,7 @@
 //! The acceptor of Paxos: what was promised and accepted for the next epoch.
 
-use quorate_wire::{Ballot, Phase, Step};
+use quorate_wire::internal::Decree;
+use quorate_wire::{Ballot, Phase};
 
 /// A node's vote on the next step, and the largest ballot that it used or promised.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -8,7 +9,7 @@ pub(crate) struct Acceptor {
     /// Ballots below this are refused.
     pub(crate) promised: Option<Ballot>,
     /// The accepted proposal with the largest ballot.
-    pub(crate) accepted: Option<(Ballot, Step)>,
+    pub(crate) accepted: Option<(Ballot, Decree)>,
 }
 
 impl Acceptor {
@@ -22,7 +23,7 @@ impl Acceptor {
     }
 
     /// Phase 2b.
-    pub(crate) fn accept(&mut self, ballot: Ballot, step: Step) -> Phase {
+    pub(crate) fn accept(&mut self, ballot: Ballot, step: Decree) -> Phase {
         if let Some(promised) = self.promised.filter(|promised| *promised > ballot) {
             return Phase::Nack { promised };
         }

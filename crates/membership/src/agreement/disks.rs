@@ -32,7 +32,7 @@ impl Agreement {
             Step::Found(goal) => goal.members.iter().find(|member| member.node == node)?.disk,
             _ => None,
         };
-        let accepted = || self.state.acceptor.accepted.as_ref().and_then(|(_, step)| named(step));
+        let accepted = || self.state.acceptor.accepted.as_ref().and_then(|(_, decree)| named(&decree.step));
         self.topology().member(node)?.disk.or_else(accepted)
     }
 

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use quorate_types::{DiskId, NodeId};
-use quorate_wire::{Ballot, Step};
+use quorate_wire::Ballot;
+use quorate_wire::internal::Decree;
 
 use crate::Topology;
 use crate::mutants::mutant;
 
 /// The members that promised with their disks, and the step that must be proposed, if one may be decided already.
-pub(super) type Promised = (Vec<(NodeId, DiskId)>, Option<Step>);
+pub(super) type Promised = (Vec<(NodeId, DiskId)>, Option<Decree>);
 
 /// One ballot of this node.
 #[derive(Clone, Debug)]
@@ -21,9 +22,9 @@ pub(super) struct Proposer {
 #[derive(Clone, Debug)]
 enum State {
     /// Phase 1: members that promised, with their disks.
-    Preparing { disks: BTreeMap<NodeId, DiskId>, accepted: Option<(Ballot, Step)> },
+    Preparing { disks: BTreeMap<NodeId, DiskId>, accepted: Option<(Ballot, Decree)> },
     /// Phase 2: members that accepted, with their disks.
-    Accepting { step: Step, disks: BTreeMap<NodeId, DiskId> },
+    Accepting { step: Decree, disks: BTreeMap<NodeId, DiskId> },
 }
 
 impl Proposer {
@@ -37,12 +38,12 @@ impl Proposer {
         &mut self,
         from: NodeId,
         disk: DiskId,
-        reported: Option<(Ballot, Step)>,
+        reported: Option<(Ballot, Decree)>,
         current: &Topology,
     ) -> Option<Promised> {
         let State::Preparing { disks, accepted } = &mut self.state else { return None };
         disks.insert(from, disk);
-        let ballot = |proposal: &Option<(Ballot, Step)>| proposal.as_ref().map(|(ballot, _)| *ballot);
+        let ballot = |proposal: &Option<(Ballot, Decree)>| proposal.as_ref().map(|(ballot, _)| *ballot);
         if ballot(&reported) > ballot(accepted) {
             *accepted = reported;
         }
@@ -52,12 +53,12 @@ impl Proposer {
         current.is_decided_by(disks).then(promised)
     }
 
-    pub(super) fn propose(&mut self, step: Step) {
+    pub(super) fn propose(&mut self, step: Decree) {
         self.state = State::Accepting { step, disks: BTreeMap::new() };
     }
 
     /// Counts an acceptance. Returns the step once enough members accepted it as the one after `current`.
-    pub(super) fn on_accepted(&mut self, from: NodeId, disk: DiskId, current: &Topology) -> Option<Step> {
+    pub(super) fn on_accepted(&mut self, from: NodeId, disk: DiskId, current: &Topology) -> Option<Decree> {
         let State::Accepting { step, disks } = &mut self.state else { return None };
         disks.insert(from, disk);
         current.is_decided_by(disks).then(|| step.clone())

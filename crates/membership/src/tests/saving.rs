@@ -32,7 +32,7 @@ fn saved() -> Saved {
     let contact = Contact { node: NodeId(2), incarnation: 3, endpoints };
     let contacts = Arc::new([(NodeId(2), KnownContact { contact, has_moved: true })].into());
     let ballot = Ballot { round: 3, node: NodeId(2), disk: DiskId(14) };
-    let accepted = Some((ballot, Step::Admit { node: NodeId(2), disk: DiskId(14) }));
+    let accepted = Some((ballot, Step::Admit { node: NodeId(2), disk: DiskId(14) }.into()));
     let acceptor = Acceptor { promised: Some(Ballot { round: 4, ..ballot }), accepted };
     let mut behind = PartitionSet::EMPTY;
     assert_eq!([3, 4_095].map(|number| behind.insert(PartitionId(number))), [true; 2]);

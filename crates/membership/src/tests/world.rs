@@ -347,7 +347,7 @@ impl World {
         let Vote { epoch, ballot, disk, ref phase, .. } = **vote;
         match phase {
             Phase::Accept { step } => {
-                drop(self.proposals.insert((epoch, ballot), (step.clone(), BTreeMap::new())));
+                drop(self.proposals.insert((epoch, ballot), (step.step.clone(), BTreeMap::new())));
             }
             Phase::Accepted => self.check_accepted((node, disk), (epoch, ballot)),
             Phase::Promise { .. } | Phase::Prepare | Phase::Nack { .. } => {}

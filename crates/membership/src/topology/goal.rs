@@ -39,7 +39,7 @@ impl Topology {
         self.fence_conversion(&mut next);
         moves::remove_unused(&mut next, &rings);
         self.record(&mut next, change, &rings);
-        Topology::validated(next, &rings.all())
+        Ok(Topology::validated(next, &rings.all())?.with_entries(self.entries.clone()))
     }
 
     /// `wanted` with the registered disks. Members that it omits leave.

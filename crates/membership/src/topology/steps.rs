@@ -33,7 +33,7 @@ impl Topology {
         };
         applied.ok_or_else(|| self.inapplicable())?;
         moves::remove_unused(&mut next, &self.rings);
-        Ok(Topology::assembled(next, Arc::clone(&self.rings)))
+        Ok(self.with_same_rings(next))
     }
 
     /// The topology after a change that no majority decided. It replaces every topology of the lineage before it, and
@@ -54,10 +54,11 @@ impl Topology {
     pub(crate) fn separated(&self) -> Topology {
         let id = xxh3_64(&self.hash.to_le_bytes());
         let (epoch, lineage, tags) = (self.epoch() + 1, vec![id], Tags { first: None, base: id });
-        Topology::assembled(
-            TopologyView { epoch, lineage, tags, ..self.view.clone() },
-            Arc::clone(&self.rings),
-        )
+        self.with_same_rings(TopologyView { epoch, lineage, tags, ..self.view.clone() })
+    }
+
+    fn with_same_rings(&self, view: TopologyView) -> Topology {
+        Topology::assembled(view, Arc::clone(&self.rings)).with_entries(self.entries.clone())
     }
 
     /// Whether `node` is leaving and is the replica of no partition any more.

@@ -155,13 +155,13 @@ impl CachePart {
     }
 }
 
-/// The partitions of a cache of which this shard is a replica, and the others of which it has records.
-fn count_partitions(cx: &Context, store: &Store, cache: Placement<'_>) -> (usize, usize) {
+/// The partitions of a keyspace of which this shard is a replica, and the others of which it has records.
+pub(super) fn count_partitions(cx: &Context, store: &Store, keyspace: Placement<'_>) -> (usize, usize) {
     let (mut held, mut surplus) = (0, 0);
     for partition in cx.topology.partitions() {
-        if cache.is_held_by(partition, cx.config.node) {
+        if keyspace.is_held_by(partition, cx.config.node) {
             held += 1;
-        } else if store.records_in(BucketId { keyspace: cache.id(), partition }) > 0 {
+        } else if store.records_in(BucketId { keyspace: keyspace.id(), partition }) > 0 {
             surplus += 1;
         }
     }

@@ -12,14 +12,15 @@ use quorate_membership::Topology;
 use quorate_types::internal::Limit;
 use quorate_types::{ConflictPolicy, KeyspaceId, Mono, NodeId, Refusal, Timestamp};
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::internal::{Decree, Response, ResponseBody, TopologyEntries};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterChange, ClusterReport, GoalChange,
-    MemberState, Moves, Room, Step,
+    Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterChange, ClusterReport, GoalChange, Moves,
+    Room, Step,
 };
 
 use self::capacity::Resource;
 use super::conversion::{check_not_cancelled, converts};
+use super::floor::{check_all_upgraded, check_formats};
 use super::{AgreementDriver, Backoff, Cluster};
 use crate::checks::wrong_shard;
 use crate::context::Context;
@@ -40,6 +41,8 @@ struct AdminRequest {
     admin: Admin,
     deadline: Mono,
     planned: Option<GoalChange>,
+    /// The entries after the planned change, if it sets one.
+    entries: Option<TopologyEntries>,
 }
 
 impl AdminRequests {
@@ -64,7 +67,7 @@ impl Cluster {
         if admin.applies() && agreement.backoff.attempts > 2 {
             agreement.backoff = Backoff::default();
         }
-        agreement.requests.0.push(AdminRequest { origin, admin, deadline, planned: None });
+        agreement.requests.0.push(AdminRequest { origin, admin, deadline, planned: None, entries: None });
         agreement.has_changed = true;
         Ok(())
     }
@@ -72,7 +75,7 @@ impl Cluster {
 
 impl AgreementDriver {
     /// Answers what can be answered. Returns the step of the oldest change that is left.
-    pub(super) fn requested_step(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<Step> {
+    pub(super) fn requested_step(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<Decree> {
         for mut request in std::mem::take(&mut self.requests.0) {
             let reply =
                 self.reply(cx, replica, &mut request).unwrap_or_else(|why| Some(AdminReply::Refused(why)));
@@ -84,9 +87,11 @@ impl AgreementDriver {
             let (origin, body) = (request.origin, ResponseBody::Admin(Box::new(reply)));
             cx.report.send_response(origin, Response { number: origin.number, body, receipt: None }, cx.out);
         }
-        let planned = self.requests.0.first()?.planned.as_ref()?;
+        let AdminRequest { planned: Some(planned), entries, .. } = self.requests.0.first()? else {
+            return None;
+        };
         (planned.follows == self.machine.topology().last_change())
-            .then(|| Step::Change(Box::new(planned.clone())))
+            .then(|| Decree { step: Step::Change(Box::new(planned.clone())), entries: entries.clone() })
     }
 
     /// `None`: the request waits.
@@ -140,6 +145,7 @@ impl AgreementDriver {
             };
             return Ok(Some(AdminReply::Planned(report)));
         }
+        request.entries = (next.entries() != topology.entries()).then(|| next.entries().clone());
         if let (ClusterChange::Basic(Change::Force(_)), Some(forced)) = (change, next.view().history.last()) {
             planned.id = forced.id;
             self.machine.force(next, &mut self.effects);
@@ -263,23 +269,8 @@ pub(super) fn plan(
     if converts(topology, change) {
         check_all_up(cx, topology, "a keyspace can't become serial", "start or remove that node")?;
         check_all_upgraded(cx, topology, Feature::SetAside, "keyspaces that become serial")?;
-    } else if next.view().needs_protocol_8() && !topology.view().needs_protocol_8() {
-        check_all_upgraded(
-            cx,
-            topology,
-            Feature::SetAside,
-            "ordered keyspaces, notifications and purges by a majority",
-        )?;
-    } else if next.view().needs_protocol_7() && !topology.view().needs_protocol_7() {
-        check_all_upgraded(cx, topology, Feature::Caches, "caches and serial keyspaces")?;
-    } else if next.view().is_extended() && !topology.view().is_extended() {
-        check_all_upgraded(
-            cx,
-            topology,
-            Feature::Datacenters,
-            "data centres, their levels and memory_compression",
-        )?;
     }
+    check_formats(cx, topology, &next)?;
     Ok((planned, next))
 }
 
@@ -290,30 +281,6 @@ fn check_all_up(cx: &Context, topology: &Topology, problem: &str, advice: &str) 
         Some(member) => Err(Unavailable.because(format!("{problem} while {} is down", member.name), advice)),
         None => Ok(()),
     }
-}
-
-/// Refuses the first topology that needs `feature`, unless every member that may run again is known to have it.
-fn check_all_upgraded(
-    cx: &Context,
-    topology: &Topology,
-    feature: Feature,
-    what: &str,
-) -> Result<(), ChangeRefused> {
-    let mut names = not_upgraded(cx, topology, feature);
-    if names.is_empty() {
-        return Ok(());
-    }
-    names.sort_unstable();
-    let problem = format!("{what} need this release on all members");
-    Err(Unavailable.because(problem, format!("start or upgrade {}", names.join(", "))))
-}
-
-/// The names of the members that may run again, and are not known to have `feature`.
-pub(super) fn not_upgraded<'a>(cx: &Context, topology: &'a Topology, feature: Feature) -> Vec<&'a str> {
-    let started =
-        topology.members().iter().filter(|member| member.disk.is_some() && member.state != MemberState::Lost);
-    let is_upgraded = |node| node == cx.config.node || cx.peers.links().had(node, feature) == Some(true);
-    started.filter(|member| !is_upgraded(member.node)).map(|member| member.name.as_str()).collect()
 }
 
 /// The names of the members that `change` declares lost.

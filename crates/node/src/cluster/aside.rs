@@ -9,10 +9,9 @@ use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::{Aside, Step};
 
 use super::AgreementDriver;
-use super::admin::not_upgraded;
+use super::floor::may_change_purges;
 use super::moves::is_reachable;
 use crate::context::Context;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 
 /// A keyspace is left out if its share of the dead keys is below one in so many. The member must compare each listed one in full.
@@ -39,7 +38,7 @@ impl AgreementDriver {
             let is_new = |id: &KeyspaceId| {
                 topology.keyspace(*id).is_some_and(|it| it.spec().options.aside != Some(Aside::Away(node)))
             };
-            (keyspaces.iter().any(is_new) && not_upgraded(cx, topology, Feature::SetAside).is_empty())
+            (keyspaces.iter().any(is_new) && may_change_purges(cx, topology))
                 .then(|| topology.step_setting_aside(node, &keyspaces))
         })
     }

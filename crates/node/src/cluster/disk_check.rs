@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use quorate_membership::{Agreement, Effect};
 use quorate_types::{DiskId, Generation, Mono, NodeId, mutant};
+use quorate_wire::internal::DerivedFloor;
 use quorate_wire::{DiskMark, DiskReport, StartReport};
 
 use super::start::AgreementStart;
@@ -72,12 +73,20 @@ pub(super) struct DiskCheck {
     log_end: u64,
     durable: u64,
     spare: Option<DiskId>,
+    pub(super) floor: DerivedFloor,
 }
 
 impl DiskCheck {
     pub(super) fn new(generation: Generation, start: &AgreementStart, machine: &mut Agreement) -> DiskCheck {
         let (phase, log_end) = (Phase::Starting(LinkWait::First), start.log_end);
-        let mut check = DiskCheck { phase, generation, log_end, durable: log_end, spare: start.spare };
+        let mut check = DiskCheck {
+            phase,
+            generation,
+            log_end,
+            durable: log_end,
+            spare: start.spare,
+            floor: start.floor,
+        };
         if machine.topology().voters() == [machine.node()] {
             check.begin_serving(machine);
         }
@@ -102,7 +111,7 @@ impl DiskCheck {
 
     pub(super) fn start_report(&self, machine: &Agreement) -> StartReport {
         let mut report = StartReport::default();
-        report.log_end = self.log_end;
+        (report.log_end, report.floor) = (self.log_end, self.floor);
         report.is_starting = matches!(self.phase, Phase::Starting(_)) && machine.topology().is_founded();
         report.has_diverged = self.phase == Phase::Diverged;
         report

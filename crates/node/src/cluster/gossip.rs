@@ -4,7 +4,8 @@
 
 use quorate_membership::Heartbeats;
 use quorate_types::{Mono, NodeId, Timestamp};
-use quorate_wire::{ClusterReport, Contact, Endpoints, Gossip, GossipRow, PeerMessage, TopologyMember};
+use quorate_wire::internal::SeedReport;
+use quorate_wire::{Contact, Endpoints, Gossip, GossipRow, PeerMessage, TopologyMember};
 
 use super::{AgreementDriver, Cluster};
 use crate::config::ShardConfig;
@@ -41,11 +42,11 @@ impl GossipState {
 
 impl Cluster {
     /// Takes the topology and the addresses that a seed has.
-    pub(crate) fn on_seed(&mut self, report: ClusterReport) {
+    pub(crate) fn on_seed(&mut self, SeedReport { cluster: report, entries }: SeedReport) {
         let Some(agreement) = &mut self.agreement else { return };
         let lineage = report.topology.lineage.clone();
         let disk = report.gossip.iter().find(|row| row.node == report.node).and_then(|row| row.disk);
-        agreement.machine.on_seed(report.node, disk, report.topology, &mut agreement.effects);
+        agreement.machine.on_seed(report.node, disk, (report.topology, entries), &mut agreement.effects);
         if agreement.machine.topology().view().lineage == lineage {
             report
                 .gossip

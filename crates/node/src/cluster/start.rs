@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate_membership::{LineageGuard, Saved, Topology, TopologyInvalid};
 use quorate_store::disk::FirstTopology;
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, mutant};
+use quorate_wire::internal::DerivedFloor;
 use quorate_wire::{KeyspaceOptions, KeyspaceSpec};
 
 /// The state with which a node joins the agreement.
@@ -19,6 +20,8 @@ pub struct AgreementStart {
     pub(super) spare: Option<DiskId>,
     /// The `[[keyspace]]` entries that are new or edited since they were last applied.
     pub(super) edits: Vec<KeyspaceSpec>,
+    /// What the driver has derived from the data directory.
+    pub floor: DerivedFloor,
 }
 
 impl AgreementStart {
@@ -73,7 +76,8 @@ impl AgreementStart {
         };
         let current = settings(configured);
         let edits = configured.iter().filter(|spec| saved.configured.get(&spec.id) != current.get(&spec.id));
-        Ok(AgreementStart { edits: edits.cloned().collect(), saved, log_end, lost_records, spare })
+        let edits = edits.cloned().collect();
+        Ok(AgreementStart { edits, saved, log_end, lost_records, spare, floor: DerivedFloor::None })
     }
 
     /// For a configuration without entries: removing the last one must not restore the defaults.

@@ -56,6 +56,10 @@ pub(crate) enum Feature {
     LargeBatches,
     /// Their programs can have the Redis commands of release 0.6.0.
     CommandsOf06,
+    /// Their topology has entries, and they store no new format before the upgrade is finished.
+    Entries,
+    /// They take snapshots before a truncation or a drop.
+    Undelete,
 }
 
 /// The protocol that both ends of a link speak.
@@ -91,6 +95,8 @@ impl Protocol {
             Feature::StartReports => wire::PROTOCOL_START_REPORTS,
             Feature::LargeBatches | Feature::CommandsOf06 => wire::PROTOCOL_LARGE_BATCHES,
             Feature::ExactScans => wire::PROTOCOL_EXACT_SCANS,
+            Feature::Entries => wire::internal::PROTOCOL_ENTRIES,
+            Feature::Undelete => wire::internal::PROTOCOL_UNDELETE,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first

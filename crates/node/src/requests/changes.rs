@@ -51,8 +51,14 @@ impl Requests {
             return Ok(None);
         }
         cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "compare-and-set")?;
-        if may_write_value(&commands) {
+        if commands.iter().any(writes_value) {
             replica.storage.check_disk(cx.counters, || true)?;
+            if commands
+                .iter()
+                .any(|it| writes_value(it) && !matches!(it, Command::Expire(_) | Command::ExpireIf(..)))
+            {
+                replica.check_quota(head.keyspace)?;
+            }
         }
         for command in &commands {
             if let Command::Set { value, .. } | Command::Append(value) | Command::SetRange(_, value) = command
@@ -107,6 +113,11 @@ impl Requests {
             program.writes = program.writes.min(Writes::Sometimes);
         }
         check_hints(cx, replica)?;
+        if let Err(refusal) = replica.check_quota(head.keyspace) {
+            // Otherwise each refused program would leave a promise, which takes memory.
+            program.writes = program.writes.min(Writes::Sometimes);
+            return Ok(ClientChange::of_program(head, program).refusing_growth(refusal));
+        }
         Ok(ClientChange::of_program(head, program))
     }
 
@@ -258,9 +269,7 @@ fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> 
     Ok(())
 }
 
-/// Whether a change may write a value. One of the expiry writes the value again.
-pub(super) fn may_write_value(commands: &[Command]) -> bool {
-    !commands.iter().all(|command| {
-        matches!(command, Command::Delete(_) | Command::Get | Command::GetBits(_) | Command::ExpiresAt)
-    })
+/// Whether a command may write a value. One of the expiry writes the value again.
+fn writes_value(command: &Command) -> bool {
+    !matches!(command, Command::Delete(_) | Command::Get | Command::GetBits(_) | Command::ExpiresAt)
 }

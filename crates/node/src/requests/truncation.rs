@@ -32,7 +32,9 @@ use super::truncation_tasks::{Order, Task, Truncations, Unstamped};
 use crate::checks::exhausted;
 use crate::config::ShardConfig;
 use crate::context::Context;
+use crate::deletion::{Deleter, PlannedDeletion};
 use crate::event::{LinkId, LinkPeer};
+use crate::outcome::Outcome;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::truncation::{Missed, send_held_marks};
@@ -109,12 +111,23 @@ impl Truncator<'_> {
         }
         cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters).map_err(refused)?;
         let older = cx.peers.links().peers_without(Feature::Order).collect();
-        let request = self.truncations.queries.begin(cx.now.mono, unstamped, older);
+        self.truncations.queries.add(cx.now.mono, unstamped, older);
+        if replica.marks.wants_snapshots(cx, keyspace) {
+            let plan = PlannedDeletion::new(cx.now, keyspace, Deleter::Truncation(id), deadline);
+            cx.emit(Outcome::WillDelete(Box::new(plan)));
+        } else {
+            self.begin_query(cx, replica, id);
+        }
+        Ok(())
+    }
+
+    /// Asks all shards for their newest timestamps. This follows the snapshots, because it pauses the rounds of the keyspace.
+    pub(crate) fn begin_query(&mut self, cx: &mut Context, replica: &mut LocalReplica, id: u64) {
+        let Some((keyspace, request)) = self.truncations.queries.begin(id) else { return };
         cx.peers.links().send_outbound(&request, cx.out);
         cx.out.send_truncation(request);
         let newest = replica.on_ask_newest(cx, (cx.config.node, id), keyspace);
         self.on_newest(own_shard(cx.config, cx.config.shard), id, newest);
-        Ok(())
     }
 
     /// Gives a truncation its mark, above all that the shards have reported.

@@ -60,6 +60,9 @@ impl Requests {
         if !self.sessions.deduplicate(cx, head.origin(), version) {
             return Ok(());
         }
+        if value.is_some() {
+            replica.check_quota(keyspace)?;
+        }
         let write = ClientWrite { head, value, part: RecordPart::Both, expires_at_ms: None };
         let pending = PendingWrite { write, expiry, version, above: None, causal, is_looked_up: false };
         match (read_level, cx.topology.has_siblings(keyspace)) {

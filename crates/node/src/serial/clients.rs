@@ -55,7 +55,7 @@ pub(super) fn work_of(
             adapt_to_any_keys(key, &mut program)?;
             (Form::Change, Work::Program(program))
         }
-        RequestBody::Settle { pause_ms, .. } => (Form::Change, pause(cx, pause_ms.min(PAUSE_MS_MAX))),
+        RequestBody::Settle { pause_ms, .. } => (Form::Change, pause(cx, pause_ms)),
         RequestBody::Truncate { force, .. } => {
             let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
             if is_protected && !force {
@@ -113,7 +113,8 @@ fn check_commands(cx: &Context, keyspace: KeyspaceId, work: &Work) -> Result<(),
 
 /// An older runner does not pause, and an older sender can't settle while a runner holds its batch. So the senders pause as long
 /// as such a node is up. One that is down must not count, because nodes that have restarted since don't know its release.
-fn pause(cx: &Context, pause_ms: u32) -> Work {
+pub(super) fn pause(cx: &Context, pause_ms: u32) -> Work {
+    let pause_ms = pause_ms.min(PAUSE_MS_MAX);
     let has_older = cx.peers.links().peers_without(Feature::RunnerPauses).any(|peer| cx.peers.is_alive(peer));
     if has_older { Work::Settle(Some(pause_ms)) } else { Work::Pause(pause_ms) }
 }

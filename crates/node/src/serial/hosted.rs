@@ -18,8 +18,10 @@ use super::steps::{LENDER_SHARD, Steps};
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::cross_shard::{Form, RunnerId, SerialStep, Ticket};
+use crate::deletion::{Deleter, PlannedDeletion};
 use crate::effects::LargeRun;
 use crate::event::LinkId;
+use crate::outcome::Outcome;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::requests::Requests;
@@ -166,13 +168,13 @@ impl Hosted {
         runners: &[NodeId],
     ) {
         let (now, limits, keyspace) = (cx.now, cx.config.limits, self.id.keyspace);
-        let shortage = self.shortage.refusal(cx, replica, keyspace);
+        let shortage = self.shortage.refusal(cx, replica, keyspace).or(replica.check_quota(keyspace).err());
         let is_first = runners.first() == Some(&cx.config.node);
-        let (are_all_upgraded, clock_skew_max_ms) =
-            (cx.all_members_have(Feature::Backlogs), cx.clock.skew_max_ms());
+        let (are_all_upgraded, clock_skew_max_ms) = (cx.may_store(Feature::Backlogs), cx.clock.skew_max_ms());
         let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
         let share_max = if self.activity.is_busy(now.mono) { usize::MAX } else { IDLE_CACHE_BYTES_MAX };
         let notifications = self.notifications(cx);
+        let wants_snapshots = replica.marks.wants_snapshots(cx, keyspace);
         let (environment, issue) = requests.environment_and_clock();
         self.awaits_log = false;
         let stamp = &mut |above: Timestamp| {
@@ -187,6 +189,7 @@ impl Hosted {
                 hash_seed: replica.store().config().hash_seed,
                 are_all_upgraded,
                 is_protected,
+                wants_snapshots,
                 clock_skew_max_ms,
                 keyspace,
                 now,
@@ -301,6 +304,12 @@ impl Hosted {
                     cx.out.notifications.push(KeyEvents { keyspace, flags, events });
                 }
                 RunnerEffect::Truncate(flushed) => self.truncate(cx, replica, flushed),
+                RunnerEffect::Snapshots { ticket, before, stamp: at, journal, until } => {
+                    let (deleter, mark, newest) =
+                        (Deleter::Runner(keyspace, ticket), before.flushed, before.top);
+                    let plan = PlannedDeletion { keyspace, deleter, until, at, journal, mark, newest };
+                    cx.emit(Outcome::WillDelete(Box::new(plan)));
+                }
                 RunnerEffect::Borrow => steps.push(LENDER_SHARD, SerialStep::Borrow(self.id)),
                 RunnerEffect::Release => steps.release(self.id),
                 RunnerEffect::Execute(ticket, execution) => {

@@ -114,6 +114,7 @@ impl Shard {
             expired: store.expired(now.wall_ms).filter(|(id, _)| is_shown(*id)).collect(),
             reserved: store.reserved().filter(|(id, _)| is_serial(*id)).collect(),
             caches: caches.map(|cache| (cache.id(), self.cache_figures(now, cache.id()))).collect(),
+            quotas: self.jobs.quotas.figures(topology),
             serial: self.serial.keyspaces(now.mono).collect(),
             stand_in_records: of_stand_in.map(|(_, totals)| totals.keys + totals.tombstones).sum(),
             surplus_buckets: self.jobs.surplus_buckets.len() as u64,

@@ -10,12 +10,14 @@ use quorate_wire::{PeerMessage, Promise};
 
 use super::Shard;
 use crate::cross_shard::{CrossShardMessage, Recipient};
+use crate::deletion::Deleter;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::outcome::{JobResult, Outcome};
 use crate::replica::streams::Requester;
 use crate::replica::truncation::send_held_marks;
 use crate::replica::{Applied, READ_AHEAD};
+use crate::undelete::Undelete;
 use crate::waiter::{ReadKind, Waiter};
 
 /// What the result of a write needs is prefetched so many results earlier.
@@ -85,10 +87,19 @@ impl Shard {
             }
             Outcome::RoundAbandoned(key) => self.requests.start_empty_round(cx, key),
             Outcome::Admin(origin, admin, deadline) => {
-                if let Err(why) = self.cluster.on_admin(cx.counters, origin, *admin, deadline) {
-                    self.requests.sessions_mut().refuse(cx, origin, why);
-                }
+                Undelete::on_admin(cx, &self.replica, origin, admin, deadline);
             }
+            Outcome::PauseForDrop(origin, plan) => self.serial.pause_for_drop(cx, origin, plan),
+            Outcome::WillDelete(plan) => self.undelete.begin(cx, self.replica.store(), *plan),
+            Outcome::MayDelete(deleter) => match *deleter {
+                Deleter::Truncation(id) => self.requests.truncator().begin_query(cx, &mut self.replica, id),
+                Deleter::Runner(keyspace, ticket) => self.serial.on_snapshots(keyspace, ticket),
+                Deleter::Admin(origin, admin, deadline) => {
+                    if let Err(why) = self.cluster.on_admin(cx.counters, origin, *admin, deadline) {
+                        self.requests.sessions_mut().refuse(cx, origin, why);
+                    }
+                }
+            },
             Outcome::Watch(origin, request) => self.watches.on_request(cx, &self.replica, origin, &request),
             Outcome::Unwatch(origin, id) => self.watches.on_unwatch(cx, &self.replica, origin, id),
             Outcome::WatchRead(number, result) => self.watches.on_read(number, &result),
@@ -105,6 +116,10 @@ impl Shard {
                 self.cluster.drop_former_copies(&self.replica, copies);
             }
             Outcome::Progressed => self.cluster.request_report(),
+            Outcome::Floor(floor) => {
+                self.shared.topology.raise_floor(floor.protocol());
+                out.cross_shard.push((Recipient::Others, CrossShardMessage::Floor(floor)));
+            }
             Outcome::HandedOver(through) => {
                 if self.shared.topology.set_handed_over(through) {
                     out.cross_shard.push((Recipient::Others, CrossShardMessage::HandedOver(through)));
@@ -298,6 +313,13 @@ impl Shard {
     pub(super) fn on_peer(&mut self, now: Now, link: LinkId, message: PeerMessage, out: &mut Effects) {
         if let PeerMessage::LatestSeal { through } = message {
             self.replica.seals.raise_latest(through);
+        } else if let PeerMessage::Undelete(message) = message {
+            let cx = &mut self.shared.context(now, out);
+            // Only answers need the shard of their sender, and they come on outbound links.
+            let dialled = cx.peers.outbound(link).map(|it| (it.peer.node, it.peer.shard));
+            if let Some(from) = dialled.or_else(|| Some((cx.peers.links().inbound_peer(link)?, 0))) {
+                self.undelete.on_message(cx, self.replica.store(), from, Some(link), *message);
+            }
         } else if let Some(peer) = self.shared.peers.outbound(link).map(|outbound| outbound.peer) {
             // Members send topology messages unasked: these don't prove that our requests reach them.
             if matches!(
@@ -327,6 +349,7 @@ impl Shard {
                 self.after_pong(now, link, peer.node, out);
             }
             PeerMessage::Room(room) => cx.peers.on_room(link, peer.node, room),
+            PeerMessage::Quotas(parts) => drop(self.jobs.quotas.of_nodes.insert(peer.node, parts)),
             PeerMessage::Health(health) => cx.peers.on_health(peer.node, health),
             PeerMessage::Acks(acks) => {
                 self.jobs.hints.handoff_mut().on_credit(peer.node, acks.credit_bytes);

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_commands::{Args, Code};
+use quorate_wire::internal::Traffic;
 
 use crate::command_stats::CommandStats;
 use crate::context::Context;
@@ -40,6 +41,7 @@ impl Pipeline {
     #[inline(never)]
     fn count_answered(&mut self, context: &Context, stats: &mut CommandStats) {
         let command = std::mem::take(&mut self.timing.current);
+        context.counters.add(Traffic::Errors, self.has_failed.into());
         stats.of(command.number).failed += u64::from(std::mem::take(&mut self.has_failed));
         self.timing.count(command, self.pending.next_position(), 0, context, stats);
     }

@@ -6,6 +6,7 @@ use quorate_commands::{Error, channel_of};
 use quorate_types::internal::Limit;
 use quorate_wire::NodeStatus;
 use quorate_wire::internal::ResponseBody;
+use quorate_wire::internal::Traffic;
 
 use crate::census::estimated_keys;
 use crate::context::Context;
@@ -80,8 +81,10 @@ impl Pipeline {
             let start = output.len();
             if !entry.muted || hold.is_some() || matches!(entry.work, Work::SlowLog(_)) {
                 replies.write(entry, effects, output);
-                effects.commands.of(entry.started.number).failed +=
-                    u64::from(is_counted && is_error(&output[start..]));
+                if is_counted && is_error(&output[start..]) {
+                    effects.commands.of(entry.started.number).failed += 1;
+                    context.counters.add(Traffic::Errors, 1);
+                }
             }
             if let Some(hold) = hold {
                 hold.keep(&entry.work, output.split_off(start));

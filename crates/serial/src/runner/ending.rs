@@ -55,11 +55,14 @@ impl Runner {
                 stamp => run.stamp = stamp.ok().flatten(),
             }
         }
+        if run.purpose == Purpose::Flush && cx.wants_snapshots {
+            return self.begin_flush(cx, run, out);
+        }
         self.confirm(cx, run, out);
     }
 
     /// Commits `run`, or reads the journal again if it has no timestamp.
-    fn confirm(&mut self, cx: &Context, run: Box<Run>, out: &mut Vec<RunnerEffect>) {
+    pub(super) fn confirm(&mut self, cx: &Context, run: Box<Run>, out: &mut Vec<RunnerEffect>) {
         run.assert_committable(&self.view);
         if run.stamp.is_none() {
             // Another runner may have acknowledged a write that this run has not seen. Only an unchanged journal rules that out.

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use quorate_commands::Environment;
-use quorate_types::{KeyspaceId, NodeId, Now, Refusal, Timestamp};
-use quorate_wire::internal::KeyEvent;
+use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp};
+use quorate_wire::internal::{JournalState, KeyEvent};
 use quorate_wire::{BatchId, BatchReply, Notifications};
 
 use super::step::Execution;
 use crate::access::Access;
+use crate::journal::Times;
 
 /// Where the answer to a batch goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,19 @@ pub enum RunnerEffect {
     Notify(Vec<KeyEvent>),
     /// Truncate the keyspace up to this timestamp, unless that was done before.
     Truncate(Timestamp),
+    /// Have the nodes take snapshots before a flush, and then call [`Runner::on_snapshots`](super::Runner::on_snapshots).
+    Snapshots {
+        /// The number for that call.
+        ticket: u64,
+        /// Those of the last journal.
+        before: Times,
+        /// The timestamp of the flush.
+        stamp: Timestamp,
+        /// Whether its writes are stored.
+        journal: JournalState,
+        /// The latest time for that call.
+        until: Mono,
+    },
     /// Call [`Runner::on_lent`](super::Runner::on_lent) when no other runner of the node has the allowance for a large run.
     Borrow,
     /// Take the allowance back.
@@ -46,6 +60,8 @@ pub struct Context<'a> {
     pub keyspace: KeyspaceId,
     /// Whether it must not be flushed.
     pub is_protected: bool,
+    /// Whether snapshots precede a flush.
+    pub wants_snapshots: bool,
     /// The seed of the token hash.
     pub hash_seed: u64,
     /// The time.

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::internal::Cause;
 use quorate_types::{Mono, mutant};
 use quorate_wire::{Blocked, Reply, Work, WorkResult};
 
@@ -118,7 +119,8 @@ impl<Ticket> Waiters<Ticket> {
                 true
             }
             WorkResult::Refused(why)
-                if !request.reports_failure(now) && !why.is_disk_full() && !why.is_memory_full() =>
+                if !request.reports_failure(now)
+                    && !matches!(why.cause(), Cause::DiskFull | Cause::MemoryFull | Cause::QuotaReached) =>
             {
                 false
             }

@@ -319,6 +319,8 @@ fn contradictions(config: &Config, found: &mut Vec<Located>) {
     rule!(fits, resp.output_bytes_max, "value_bytes_max" => value_bytes_max.to_toml(), "the largest value must fit a reply");
     let fits = http.body_bytes_max <= http.bodies_bytes_max;
     rule!(fits, http.bodies_bytes_max, http.body_bytes_max, "the largest body must fit");
+    let auth = &config.private.auth;
+    rule!(!auth.shared || config.has_users(), auth.shared, "users_file" => config.auth.users_file.to_toml(), "the first users come from that file");
     let is_first = clock.clock_skew_warn <= clock.clock_skew_max;
     rule!(is_first, clock.clock_skew_warn, clock.clock_skew_max, "the warning must come first");
 }

@@ -26,6 +26,12 @@ impl Config {
         !self.auth.users_file.as_os_str().is_empty()
     }
 
+    /// Whether the cluster keeps the users (`auth.shared`).
+    #[doc(hidden)]
+    pub fn shares_users(&self) -> bool {
+        self.private.auth.shared
+    }
+
     /// The file with the CAs that sign for clients, if they have their own.
     pub fn client_ca(&self) -> Option<&Path> {
         Some(self.private.tls.client_ca.as_path()).filter(|file| !file.as_os_str().is_empty())

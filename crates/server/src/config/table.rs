@@ -138,7 +138,8 @@ section! {
         /// How long a node tries to join before it exits.
         join_timeout: Duration = secs(60), millis(0) => secs(86_400); [private]
         /// Newest protocol version that this node offers its peers until the cluster is founded. Set it to 2, the version of
-        /// release 0.1.0, to postpone the founding of an upgraded cluster. Its members can't change until then.
+        /// release 0.1.0, to postpone the founding of an upgraded cluster. Its members can't change until then. With 8, a new
+        /// cluster admits nodes of 0.5.0 until `kvctl upgrade finish`.
         protocol_max: u16 = PROTOCOL_MAX, PROTOCOL_TRACED => PROTOCOL_MAX; [private]
     }
 }
@@ -208,6 +209,10 @@ section! {
         /// Makes the keyspace a cache, which evicts the keys that were written longest ago when one copy of its keys and values
         /// is larger than this. With "0B" it keeps every key. A keyspace is a cache from its creation on, or never.
         cache_bytes_max: ByteSize = ByteSize(0); [private]
+        /// Its quota: writes that add data are refused once one copy of its keys and values has this size. "0B" is no quota.
+        bytes_max: ByteSize = ByteSize(0); [private]
+        /// The same for the number of its keys.
+        keys_max: u64 = 0; [private]
         /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
         /// keys, and blocking commands, streams and large collections work. For an existing keyspace, run `kvctl keyspace alter`.
         serial: bool = false; [private]
@@ -431,6 +436,9 @@ section! {
         /// Whether clients must log in if there is a users file. If false, a client that does not log in has all permissions,
         /// so use that only while you introduce users in a running cluster.
         required: bool = true; [reloadable]
+        /// Whether the cluster keeps the users, so that `kvctl user` changes them on all nodes at once. Its first change copies
+        /// the users file. From then on, the file only adds users whose names the cluster has never had.
+        shared: bool = false; [private, reloadable]
     }
 }
 
@@ -520,6 +528,9 @@ section! {
         checkpoint_slice_bytes: ByteSize = kib(256), kib(4) => mib(64); [reloadable]
         /// Time within which every run is read and checked again, and deleted values are erased from the disk.
         scrub_interval: Duration = secs(7 * 86_400), secs(1) => secs(3_650 * 86_400); [private, reloadable]
+        /// How long `kvctl undelete` can bring back a keyspace that was truncated or dropped. A value above a quarter of
+        /// scrub_interval is lowered to that. "0s" keeps nothing.
+        undelete_window: Duration = secs(86_400), secs(0) => secs(365 * 86_400); [private, reloadable]
     }
 }
 

@@ -153,6 +153,7 @@ impl KeyspaceConfig {
         spec.options.home = Some(private.home).filter(|home| !home.is_empty() && home != NO_HOME);
         spec.options.memory_compression = private.memory_compression;
         spec.options.cache_bytes_max = Some(private.cache_bytes_max.0).filter(|bytes| *bytes > 0);
+        (spec.options.bytes_max, spec.options.keys_max) = (private.bytes_max.0, private.keys_max);
         spec.options.serial = private.serial;
         spec.options.ordered = private.ordered;
         spec.options.purge_by_majority = private.purge_by_majority;

@@ -4,6 +4,8 @@
 //! - only files of snapshots can be read;
 //! - a snapshot's topology was active during its whole checkpoint, so it has every copy that this topology places here.
 
+mod undelete;
+
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,6 +19,7 @@ use quorate_types::{NodeId, is_name};
 use quorate_wal::Io;
 use quorate_wal::io::OpenMode;
 use quorate_wire::StorageFailureKind::{Damaged, Exists, Invalid, NotFound, TopologyChanging, Unavailable};
+use quorate_wire::internal::KeptSnapshot;
 use quorate_wire::{READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageReply, StorageRequest};
 use tracing::{error, info, warn};
 
@@ -25,8 +28,8 @@ use crate::disk::{erasure, lost_values};
 use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
-use crate::state::hot_keys;
 use crate::state::node_info::NodeInfo;
+use crate::state::{client_traffic, hot_keys};
 
 /// Most snapshots with a name. Each keeps runs on disk that merges have replaced.
 const SNAPSHOTS_MAX: usize = 256;
@@ -47,6 +50,8 @@ pub(crate) struct Snapshots {
     changing: Mutex<()>,
     /// Held while they are listed, so that an older list does not replace a newer one.
     listing: Mutex<()>,
+    /// Those that were taken before deletions.
+    kept: Mutex<Vec<KeptSnapshot>>,
 }
 
 #[derive(Clone)]
@@ -63,7 +68,8 @@ impl Snapshots {
         io: Arc<dyn Io>,
         dir: PathBuf,
     ) -> Snapshots {
-        if let Err(failure) = snapshot::sweep(&*io, &dir) {
+        let kept = snapshot::sweep_undescribed(&*io, &dir, KeptSnapshot::decode);
+        if let Err(failure) = &kept {
             warn!(%failure, "can't delete the temporary snapshots of an earlier start");
         }
         let last_backup = io.read(&dir.join(LAST_BACKUP), 32).ok();
@@ -76,6 +82,7 @@ impl Snapshots {
             temporaries: AtomicU64::new(0),
             changing: Mutex::new(()),
             listing: Mutex::new(()),
+            kept: Mutex::new(kept.unwrap_or_default()),
         };
         snapshots.update_status();
         snapshots
@@ -95,12 +102,16 @@ impl Snapshots {
             StorageRequest::LostKeys { after } => {
                 lost_values::list(&self.state, after).map(StorageReply::LostKeys)
             }
+            StorageRequest::Clients => Ok(StorageReply::Clients(client_traffic::report(&self.state))),
             StorageRequest::HotKeys => hot_keys::of_node(&self.state).map(StorageReply::HotKeys),
             StorageRequest::BackedUp { created_ms } => {
                 self.note_backup(created_ms);
                 Ok(StorageReply::Done)
             }
-            StorageRequest::Erase { number } => erasure::wait_for(&self.state, number),
+            StorageRequest::Deletions => Ok(StorageReply::Deletions(self.kept.lock().clone())),
+            StorageRequest::Erase { number } => self
+                .delete_kept("vacuum", |_, _| number.is_none())
+                .and_then(|_| erasure::wait_for(&self.state, number)),
             StorageRequest::GiveUp(keys) => {
                 lost_values::give_up(&self.state, &self.checkpoints, keys).map(StorageReply::LostKeys)
             }
@@ -157,6 +168,8 @@ impl Snapshots {
         numbers.push(("last_backup_ms", self.state.storage.last_backup_ms.load(Ordering::Relaxed)));
         numbers.push(("last_erasure_ms", self.state.storage.erasures.last_ms()));
         numbers.push(("purge_delay_ms", self.state.info.config.purge_delay().as_millis() as u64));
+        numbers.push(("undelete_window_ms", self.window_ms()));
+        numbers.push(("undelete_snapshots", self.kept.lock().len() as u64));
         if let Some((ago, took)) = report.last_checkpoint {
             numbers.push(("checkpoint_ago_us", ago.as_micros() as u64));
             numbers.push(("checkpoint_took_us", took.as_micros() as u64));
@@ -288,7 +301,9 @@ impl Snapshots {
 
     /// The directory of a snapshot that exists.
     fn path(&self, name: &str) -> Result<PathBuf, StorageFailure> {
-        if !is_snapshot_name(name.strip_prefix(TEMPORARY).unwrap_or(name)) {
+        if !is_snapshot_name(
+            name.strip_prefix(TEMPORARY).or(name.strip_prefix(undelete::PREFIX)).unwrap_or(name),
+        ) {
             return Err(invalid_name(name));
         }
         let path = snapshot::snapshots_dir(&self.files.dir).join(name);

@@ -131,6 +131,8 @@ pub(crate) struct HttpReply {
     pub(crate) response: oneshot::Sender<Response>,
     /// The span of log lines about the request; has its trace.
     pub(crate) span: Span,
+    /// The client of a truncation or of a change of the topology.
+    pub(crate) client: Option<Box<(quorate_auth::Principal, std::net::SocketAddr)>>,
 }
 
 /// Results of requests that crossed to shard `from`, from one of its ticks.

@@ -9,7 +9,7 @@ use quorate_http::{
 use quorate_status::ClusterStatus;
 use quorate_types::internal::Limit;
 use quorate_types::{SpanId, Trace};
-use quorate_wire::internal::{Request, Response};
+use quorate_wire::internal::{Request, RequestBody, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 
@@ -32,7 +32,9 @@ impl Node for HttpNode {
     fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response> {
         let (response, received) = oneshot::channel();
         let shard = shard_for(&request.body, &self.state);
-        let reply = HttpReply { response, span: Span::current() };
+        let is_logged = matches!(request.body, RequestBody::Truncate { .. } | RequestBody::Admin(_));
+        let client = is_logged.then(quorate_http::current_client).flatten().map(Box::new);
+        let reply = HttpReply { response, span: Span::current(), client };
         self.state.inboxes[shard].push(ShardMessage::HttpRequest(Box::new(request), trace, reply));
         received
     }

@@ -8,12 +8,14 @@ use quorate_http::{BoxFuture, LoginRefused};
 use quorate_transport::tls::Stream;
 use quorate_types::Refusal;
 use quorate_wire::Login;
+use quorate_wire::internal::ClientCounters;
 use tokio::net::TcpStream;
 
 use crate::inbox::caller::{Caller, Counted};
 use crate::metrics::request_labels::Protocol;
 use crate::mutex::Mutex;
 use crate::state::NodeState;
+use crate::state::client_traffic::TrackedClient;
 use crate::state::security::policy::Policy;
 
 /// Applies the node's TLS settings and users to HTTP connections.
@@ -28,8 +30,14 @@ impl quorate_http::Security for HttpSecurity {
         Box::pin(async move {
             let (stream, caller) = self.0.security.accept(stream, addr, Protocol::Http).await?;
             let counted = self.0.security.clients.add(caller.tls.as_ref());
-            let client =
-                HttpClient { state: Arc::clone(&self.0), caller, user: Mutex::default(), _counted: counted };
+            let tracked = TrackedClient::new(&self.0, &caller, "", Arc::default());
+            let client = HttpClient {
+                state: Arc::clone(&self.0),
+                caller,
+                user: Mutex::default(),
+                tracked,
+                _counted: counted,
+            };
             Some((stream, Arc::new(client) as _))
         })
     }
@@ -44,6 +52,7 @@ struct HttpClient {
     caller: Caller,
     /// The user of the last request that had one.
     user: Mutex<Option<Principal>>,
+    tracked: TrackedClient,
     _counted: Counted,
 }
 
@@ -59,10 +68,15 @@ impl HttpClient {
 }
 
 impl quorate_http::Caller for HttpClient {
+    fn addr(&self) -> SocketAddr {
+        self.caller.addr
+    }
+
     fn log_in(&self, login: Option<&Login>) -> Result<Principal, LoginRefused> {
         let user = self.state.security.log_in(&self.caller, login)?;
         if self.user.lock().replace(user.clone()).is_none_or(|last| last.name() != user.name()) {
             self.state.security.logged_in(&self.caller, &user);
+            self.tracked.rename(user.name(), "");
         }
         Ok(user)
     }
@@ -73,6 +87,10 @@ impl quorate_http::Caller for HttpClient {
             || Refusal::Denied { user: user.name().to_owned(), missing: "a valid login".to_owned() };
         let user = self.state.security.policy().users.renew(user).ok_or_else(removed)?;
         self.state.authorize(&self.caller, &user, action)
+    }
+
+    fn counters(&self) -> Arc<ClientCounters> {
+        Arc::clone(&self.tracked.counters)
     }
 
     fn revoked(&self) -> BoxFuture<'_, ()> {

@@ -42,6 +42,8 @@ impl StorageThread {
     /// Closes the connections, and waits for the requests in progress.
     pub(crate) fn join(self) {
         self.state.storage_queue.close();
+        // If the queue is full, its thread is awake.
+        let _ = self.state.deletions.sender.try_send(None);
         if self.thread.join().is_err() {
             error!("the storage thread panicked");
         }
@@ -50,6 +52,10 @@ impl StorageThread {
 
 fn run(state: &NodeState, snapshots: &Snapshots) {
     std::thread::scope(|scope| {
+        let undelete = std::thread::Builder::new().name("undelete".to_owned());
+        if let Err(failure) = undelete.spawn_scoped(scope, || snapshots.serve_deletions()) {
+            error!(%failure, "no thread for snapshots before truncations; restart the node");
+        }
         while let Some((job, permit)) = state.storage_queue.pop() {
             let work = move || {
                 match job {
@@ -132,7 +138,10 @@ impl Session<'_> {
 
     fn delete_temporary(&mut self) {
         let Some(name) = self.temporary.take() else { return };
-        if let StorageReply::Failed(failure) = self.snapshots.execute(StorageRequest::Delete { name }) {
+        // A backup deletes it by itself when it must take its snapshots again.
+        if let StorageReply::Failed(failure) = self.snapshots.execute(StorageRequest::Delete { name })
+            && failure.kind != StorageFailureKind::NotFound
+        {
             warn!(%failure, "can't delete a temporary snapshot; the next start deletes it");
         }
     }

@@ -81,9 +81,11 @@ impl Outcome {
             | ResponseBody::Status(_)
             | ResponseBody::Ring(_)
             | ResponseBody::Datacenters(_)
+            | ResponseBody::Users(_)
             | ResponseBody::Watched(_)
             | ResponseBody::Repair(_)
             | ResponseBody::Admin(_)
+            | ResponseBody::Seed(_)
             | ResponseBody::Outlined { .. } => Outcome::Answered,
         }
     }

@@ -33,6 +33,11 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
     figures.extend(of_fullness(&state.storage.fullness()));
     figures.extend(capacity(state));
     figures.extend(state.value_limit_figures());
+    figures
+        .extend(state.storage.budget.lowered_bytes().map(|bytes| Figure::MemoryBudgetLoweredTo.entry(bytes)));
+    figures.extend(state.differing_settings().into_values().flatten());
+    let policy = state.security.policy();
+    figures.extend(policy.sources.ignored_edits().map(|name| LabelledFigure::UserEditIgnored.entry(name, 1)));
     let backup_age = state.storage.last_backup_age_seconds();
     figures.extend(backup_age.map(|age| Figure::LastBackupAgeSeconds.entry(age)));
     figures.extend(state.info.disk_space.free_inodes().map(|free| Figure::DiskFreeInodes.entry(free)));
@@ -47,6 +52,11 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
     }
     figures.extend(missing_keyspaces(state));
     figures.extend(state.refill_figures());
+    figures.extend(state.info.data_dir.floor.figures(&state.info.topology()));
+    for (peer, known) in state.info.data_dir.protocols.all() {
+        figures.push(LabelledFigure::ProtocolOfPeer.entry(state.info.name_of(peer), known.protocol.into()));
+    }
+    figures.extend(state.info.lineages.older());
     let others = state.info.lineages.others();
     figures.extend(others.iter().map(|name| LabelledFigure::OtherLineage.entry(name, 1)));
     let unconfirmed = state.info.lineages.unconfirmed_voter(&state.info.topology());

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use quorate_auth::{Action, Principal, Rights, Subject};
 use quorate_http::ClusterHotKeys;
-use quorate_transport::internal::request_hot_keys;
-use quorate_wire::HotKeys;
+use quorate_transport::internal::request_report;
+use quorate_wire::{HotKeys, StorageReply, StorageRequest};
 use tokio::task::JoinSet;
 
 use crate::inbox::caller::Caller;
@@ -43,16 +43,21 @@ fn is_member(state: &NodeState, caller: &Caller) -> bool {
 /// The reports of all members that answer.
 pub(crate) async fn of_cluster(state: &Arc<NodeState>) -> ClusterHotKeys {
     let (mut asked, own) = (JoinSet::new(), Arc::clone(state));
-    asked.spawn_blocking(move || (own.identity.node, of_node(&own).ok()));
+    asked.spawn_blocking(move || (own.identity.node, of_node(&own).ok().map(StorageReply::HotKeys)));
     for ((node, _), addr) in peers_to_ask(state) {
         let (transport, cluster) = (state.security.transport(), state.identity.cluster);
         asked.spawn(async move {
-            (node, request_hot_keys(&*transport, (cluster, node), &addr, None, TIMEOUT).await.ok())
+            (
+                node,
+                request_report(&*transport, (cluster, node), &addr, None, StorageRequest::HotKeys, TIMEOUT)
+                    .await
+                    .ok(),
+            )
         });
     }
     let (mut reports, mut silent) = (Vec::new(), state.info.topology().members().to_vec());
     while let Some(answer) = asked.join_next().await {
-        if let Ok((node, Some(report))) = answer {
+        if let Ok((node, Some(StorageReply::HotKeys(report)))) = answer {
             reports.push(report);
             silent.retain(|member| member.node != node);
         }

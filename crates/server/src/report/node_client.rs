@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use quorate_transport::{Connection, Transport, TransportError, handshake};
 use quorate_types::Refusal;
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody, decode};
+use quorate_wire::internal::{
+    Request, RequestBody, Response, ResponseBody, SeedReport, TopologyEntries, decode,
+};
 use quorate_wire::{
-    Admin, AdminReply, ClusterReport, FrameWriter, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_TOPOLOGY,
-    RepairView, Role, WireError,
+    Admin, AdminReply, FrameWriter, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, RepairView, Role,
+    WireError,
 };
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -71,11 +73,15 @@ impl NodeClient {
         Ok(view.cluster_name)
     }
 
-    pub(crate) async fn report(&mut self) -> Result<Box<ClusterReport>, CallError> {
-        let AdminReply::Cluster(report) = self.admin(Admin::Show).await? else {
-            return Err(CallError::Unexpected);
-        };
-        Ok(report)
+    pub(crate) async fn report(&mut self) -> Result<Box<SeedReport>, CallError> {
+        match self.call(RequestBody::Admin(Box::new(Admin::Show))).await? {
+            ResponseBody::Seed(report) => Ok(report),
+            ResponseBody::Admin(reply) => {
+                let AdminReply::Cluster(cluster) = *reply else { return Err(CallError::Unexpected) };
+                Ok(Box::new(SeedReport { cluster: *cluster, entries: TopologyEntries::default() }))
+            }
+            _ => Err(CallError::Unexpected),
+        }
     }
 
     pub(crate) async fn admin(&mut self, request: Admin) -> Result<AdminReply, CallError> {

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use quorate_node::ShardStatus;
 use quorate_status::Reason;
 use quorate_types::internal::Limit;
+use quorate_wire::internal::Traffic as OfClient;
 use quorate_wire::{CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, LabelledFigure, MemberState};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
@@ -48,12 +49,16 @@ fn per_cache<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(CacheFigures) -
     CacheFigures::all(&snapshot.status).map(|(name, cache)| Sample::of(name, value(cache))).collect()
 }
 
-fn serial_refusals(snapshot: &Snapshot) -> Vec<Sample> {
-    let sample = |(label, refusals): (&str, u64)| {
+fn per_user(snapshot: &Snapshot, what: OfClient) -> Vec<Sample> {
+    snapshot.users.iter().map(|(user, counts)| Sample::of(user, counts[what as usize])).collect()
+}
+
+fn per_setting(snapshot: &Snapshot, figure: LabelledFigure) -> Vec<Sample> {
+    let sample = |(label, value): (&str, u64)| {
         let (setting, keyspace) = label.split_once(':')?;
-        Some(Sample { labels: vec![keyspace.to_owned(), setting.to_owned()], value: refusals.into() })
+        Some(Sample { labels: vec![keyspace.to_owned(), setting.to_owned()], value: value.into() })
     };
-    LabelledFigure::SerialRefusals.all(&snapshot.status).filter_map(sample).collect()
+    figure.all(&snapshot.status).filter_map(sample).collect()
 }
 
 /// One sample for each keyspace that has more than one replica.
@@ -173,6 +178,14 @@ metrics! {
         "Bytes of the keys, values and arguments in these requests.";
     Requests Counter "quorate_keyspace_response_bytes" ["keyspace"] = Found(|s| traffic(s, |it| it.response_bytes)),
         "Bytes of the values in their responses, and of the keys in those of scans. The events of watches are not counted.";
+    Requests Counter "quorate_user_requests" ["user"] = Found(|s| per_user(s, OfClient::Requests)),
+        "Requests and Redis commands of each user. The user is empty before a login.";
+    Requests Counter "quorate_user_errors" ["user"] = Found(|s| per_user(s, OfClient::Errors)),
+        "Requests and Redis commands of each user that were answered with an error.";
+    Requests Counter "quorate_user_received_bytes" ["user"] = Found(|s| per_user(s, OfClient::BytesIn)),
+        "Bytes that the clients of each user have sent to this node.";
+    Requests Counter "quorate_user_sent_bytes" ["user"] = Found(|s| per_user(s, OfClient::BytesOut)),
+        "Bytes that this node has sent to the clients of each user.";
     Requests Counter "quorate_requests_begun" = Counter("requests"),
         "Requests of clients that reached the shard of their key, duplicates included.";
     Requests Gauge "quorate_requests_in_flight" = Found(|s| bare(s.figure(Figure::RequestsInFlight))),
@@ -251,8 +264,12 @@ metrics! {
         "Deletions in this node's copies.";
     Store Gauge "quorate_store_bytes" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.bytes)),
         "Bytes of keys and values in this node's copies.";
-    Replica Gauge "quorate_serial_recent_refusals" ["keyspace", "setting"] = Found(serial_refusals),
+    Replica Gauge "quorate_serial_recent_refusals" ["keyspace", "setting"] = Found(|s| per_setting(s, LabelledFigure::SerialRefusals)),
         "Requests of this node's clients that exceeded this limit of a serial keyspace. It returns to 0 after 15 minutes without one.";
+    Store Gauge "quorate_quota_max" ["keyspace", "setting"] = Found(|s| per_setting(s, LabelledFigure::QuotaMax)),
+        "The quota of a keyspace: its `bytes_max` or `keys_max`.";
+    Store Gauge "quorate_quota_used" ["keyspace", "setting"] = Found(|s| per_setting(s, LabelledFigure::QuotaUsed)),
+        "The bytes or keys that count for that quota. Each node reports those of the whole cluster.";
     Store Gauge "quorate_cache_max_bytes" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.bytes_max)),
         "The size of one copy of a keyspace that evicts: its `cache_bytes_max`.";
     Store Counter "quorate_cache_hits" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.hits)),

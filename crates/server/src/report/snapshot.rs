@@ -15,10 +15,10 @@ use crate::metrics::keyspace_traffic::Traffic;
 use crate::metrics::request_counts::RequestCounts;
 use crate::report::status::merged;
 use crate::report::{cluster, repair};
-use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 use crate::state::process::Process;
 use crate::state::storage::StorageReport;
+use crate::state::{NodeState, client_traffic};
 
 /// One value of a metric with its labels.
 #[derive(Clone, Debug, PartialEq)]
@@ -83,6 +83,7 @@ pub(crate) struct Snapshot {
     pub(crate) counters: BTreeMap<String, u64>,
     pub(crate) requests: RequestCounts,
     pub(crate) traffic: BTreeMap<KeyspaceId, Traffic>,
+    pub(crate) users: BTreeMap<String, [u64; 4]>,
     pub(crate) peers: Vec<PeerMetrics>,
     /// Hints by target, with the target's name.
     pub(crate) hints: Vec<(String, quorate_wire::HintStatus)>,
@@ -129,6 +130,7 @@ impl Snapshot {
             repair: repair::merged(repairs),
             requests,
             traffic,
+            users: client_traffic::by_user(state),
             peers: peers(&status, &statuses, &links, name),
             hints: status.hints.iter().map(|hints| (name(hints.target), hints.clone())).collect(),
             clients: [connections, state.redis_clients.len() as u64, http.connections],

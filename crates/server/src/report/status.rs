@@ -137,6 +137,8 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         figures.bytes_max = cache.spec().options.cache_bytes_max.unwrap_or_default();
         sums.extend(figures.counters(&cache.spec().name));
     }
+    // Every shard estimates the use of the whole cluster.
+    sums.extend(parts.iter().take(1).flat_map(|part| part.quotas.iter().cloned()));
     sums.extend(serial(state, parts));
     for part in parts {
         for (name, value) in &part.counters {

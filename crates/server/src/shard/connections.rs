@@ -16,7 +16,7 @@ use quorate_transport::{FrameSink, SendError};
 use quorate_types::internal::Limit;
 use quorate_types::limits::{FRAME_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use quorate_types::{NodeId, Refusal};
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::internal::{Response, ResponseBody, Traffic};
 use quorate_wire::{
     AdminReply, CommandError, CommandResult, Encode, Executed, FrameWriter, Output, PROTOCOL_CACHES,
     PROTOCOL_DATACENTERS, PROTOCOL_PROGRAMS, PeerMessage, Reply, WireError,
@@ -28,7 +28,9 @@ use tracing::{error, warn};
 use crate::connection_id::ConnectionId;
 use crate::inbox::caller::Caller;
 use crate::inbox::new_connection::NativeClient;
+use crate::metrics::request_labels::Outcome;
 use crate::shard::in_flight::InFlightLimit;
+use crate::state::client_traffic::TrackedClient;
 use crate::state::counters::Counters;
 use crate::state::security::policy::Policy;
 
@@ -52,10 +54,9 @@ pub(crate) fn drop_replies(executed: &mut Executed, bytes_max: usize) {
 }
 
 /// What is at the other end.
-#[derive(Debug)]
 pub(crate) enum ConnectionKind {
     /// A client, with its requests in flight.
-    Client(Arc<InFlightLimit>, NativeClient),
+    Client(Arc<InFlightLimit>, NativeClient, TrackedClient),
     /// A peer; with its caller if it has dialled.
     Link(NodeId, Option<Caller>),
 }
@@ -64,7 +65,7 @@ impl ConnectionKind {
     /// Takes the rights of `policy`. Returns whether it admits the connection. Outgoing links are checked by their task.
     pub(crate) fn renew(&mut self, policy: &Policy) -> bool {
         match self {
-            ConnectionKind::Client(_, client) => {
+            ConnectionKind::Client(_, client, _) => {
                 policy.renew(client).map(|renewed| *client = renewed).is_some()
             }
             ConnectionKind::Link(_, caller) => caller
@@ -90,8 +91,14 @@ struct OpenConnection {
 }
 
 impl OpenConnection {
+    fn count(&self, what: Traffic, amount: usize) {
+        if let ConnectionKind::Client(.., tracked) = &self.kind {
+            tracked.counters.add(what, amount);
+        }
+    }
+
     fn finish_request(&self) {
-        if let ConnectionKind::Client(in_flight, _) = &self.kind {
+        if let ConnectionKind::Client(in_flight, ..) = &self.kind {
             in_flight.remove();
         }
     }
@@ -147,6 +154,7 @@ impl OpenConnection {
             return;
         }
         let frame = self.writer.finish();
+        self.count(Traffic::BytesOut, frame.len());
         match (self.try_send(frame), &self.kind) {
             (Ok(()) | Err(SendError::Closed), _) => {}
             (Err(_), ConnectionKind::Link(..)) => counters.peer_frames_dropped.increment(),
@@ -268,7 +276,9 @@ impl ConnectionTable {
     pub(crate) fn respond(&mut self, id: ConnectionId, mut response: Response) {
         let Some(open) = self.open.get_mut(&id.0) else { return };
         open.finish_request();
-        if let (ResponseBody::Changed(changed), ConnectionKind::Client(_, client)) =
+        open.count(Traffic::Requests, 1);
+        open.count(Traffic::Errors, Outcome::of(&response.body).is_error().into());
+        if let (ResponseBody::Changed(changed), ConnectionKind::Client(_, client, _)) =
             (&mut response.body, &open.kind)
             && client.protocol < PROTOCOL_PROGRAMS
             && let [CommandResult::Failed(CommandError::WrongType | CommandError::ReservedPrefix), ..] =
@@ -277,15 +287,14 @@ impl ConnectionTable {
             // An older client cannot decode these errors. This one also tells it that the value does not suit the command.
             changed.results.fill(CommandResult::Failed(CommandError::NotAnInteger));
         }
-        if let (ResponseBody::Admin(reply), ConnectionKind::Client(_, client)) =
+        if let (ResponseBody::Admin(reply), ConnectionKind::Client(_, client, _)) =
             (&mut response.body, &open.kind)
-            && client.protocol < quorate_wire::PROTOCOL_SET_ASIDE
+            && client.protocol < quorate_wire::PROTOCOL_QUOTAS
             && let AdminReply::Cluster(report) = &mut **reply
         {
-            let must_not_be_saved = client.is_node && report.topology.needs_protocol_8();
-            report.topology.remove_options_of_protocol_8();
-            if must_not_be_saved {
-                report.topology.invalidate();
+            report.topology.remove_options_of_protocol_9();
+            if client.protocol < quorate_wire::PROTOCOL_SET_ASIDE {
+                report.topology.remove_options_of_protocol_8();
             }
             if client.protocol < PROTOCOL_CACHES {
                 report.topology.remove_options_of_protocol_7();

@@ -42,15 +42,18 @@ use crate::shard::redis::connections::RedisConnections;
 use crate::shard::slow_log::SlowLog;
 use crate::shard::storage::StoreDriver;
 use crate::state::NodeState;
+use crate::state::deletions::LoggedRequest;
 use crate::state::peer_protocols::PeerProtocols;
 
 mod connecting;
+mod deletions;
 mod health;
 mod hot_keys;
 mod input;
 mod limits;
 mod output;
 mod pauses;
+mod seeds;
 mod value_sizes;
 
 pub(crate) use input::shard_for;
@@ -73,6 +76,8 @@ pub(crate) struct ShardLoop {
     pub(crate) redis: RedisConnections,
     pub(crate) broadcasts: Broadcasts,
     pub(crate) http_requests: HttpRequests,
+    /// By connection and number.
+    pub(crate) logged_requests: std::collections::BTreeMap<(u64, u64), Arc<LoggedRequest>>,
     pub(crate) cross_shard: CrossShard,
     pub(crate) admission: Admission,
     pub(crate) start_queue: StartQueue,

@@ -51,6 +51,10 @@ impl HttpRequests {
         self.pending.get(&number).map_or_else(Span::none, |reply| reply.span.clone())
     }
 
+    pub(crate) fn client(&self, number: u64) -> Option<&(quorate_auth::Principal, std::net::SocketAddr)> {
+        self.pending.get(&number)?.client.as_deref()
+    }
+
     /// Removes a request that gets no response.
     pub(crate) fn remove(&mut self, number: u64) {
         self.pending.remove(&number);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_node::Topology;
 use quorate_types::PartitionId;
 use quorate_wire::{KeyspaceEdit, KeyspaceSpec, MemberState};
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::config::Config;
 use crate::state::NodeState;
@@ -19,9 +19,10 @@ pub(super) async fn log_when_known(state: Arc<NodeState>) {
     }
 }
 
-/// Logs how the members in a reloaded configuration differ from the cluster.
-pub(super) fn log_members(config: &Config, topology: &Topology) {
-    of_members(config, topology).into_iter().for_each(log_difference);
+/// Logs how the members in `config` differ from the cluster. It offers to add or remove only those whose entries were added or
+/// removed since `old`. The rest of the list may be older than a change of members, which such a command would undo.
+pub(super) fn log_members(old: &Config, config: &Config, topology: &Topology) {
+    of_members(old, config, topology).into_iter().for_each(log_difference);
 }
 
 /// The keyspaces whose entries in `new` differ both from `old` and from the cluster, which a restart would change.
@@ -40,7 +41,13 @@ fn log_difference((difference, command): (String, String)) {
 }
 
 fn log(config: &Config, topology: &Topology) {
-    log_members(config, topology);
+    log_members(config, config, topology);
+    let members: Vec<_> = topology.members().iter().map(|member| member.name.as_str()).collect();
+    let is_listed = members.len() == config.nodes.len() && members.iter().all(|id| config.node(id).is_some());
+    if config.has_member_list() && !is_listed {
+        let members = members.join(", ");
+        info!(members, "the members differ from the [[node]] list, which is used only to found the cluster");
+    }
     config
         .configured_keyspaces()
         .into_iter()
@@ -57,14 +64,16 @@ fn log(config: &Config, topology: &Topology) {
     }
 }
 
-fn of_members(config: &Config, topology: &Topology) -> Vec<(String, String)> {
+fn of_members(old: &Config, config: &Config, topology: &Topology) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut add = |difference, verb: String| found.push((difference, format!("kvctl topology {verb}")));
     for node in &config.nodes {
         let (id, datacenter) = (&node.id, config.given_datacenter(&node.id));
         let Some(member) = topology.member(node.number()) else {
             let flag = datacenter.map(|name| format!(" --datacenter {name}")).unwrap_or_default();
-            add(format!("{id} is not a member"), format!("add {id} --addr {}{flag}", node.addr));
+            if old.node(id).is_none() {
+                add(format!("{id} is not a member"), format!("add {id} --addr {}{flag}", node.addr));
+            }
             continue;
         };
         if let Some(given) = datacenter.filter(|given| *given != member.datacenter) {
@@ -87,7 +96,8 @@ fn of_members(config: &Config, topology: &Topology) -> Vec<(String, String)> {
         }
     }
     let active = topology.members().iter().filter(|member| member.state == MemberState::Active);
-    for member in active.filter(|member| config.has_member_list() && config.node(&member.name).is_none()) {
+    let was_removed = |id| old.node(id).is_some() && config.node(id).is_none();
+    for member in active.filter(|member| config.has_member_list() && was_removed(&member.name)) {
         add(format!("{} is a member and not listed", member.name), format!("remove {}", member.name));
     }
     found

@@ -19,6 +19,7 @@ use quorate_store::disk::{self, Identity};
 use quorate_transport::{Transport, handshake};
 use quorate_wal::Io;
 use quorate_wire::ChangeRefusedKind::{Exists, Invalid, Unavailable};
+use quorate_wire::internal::SeedReport;
 use quorate_wire::{Admin, AdminReply, ClusterChange, ClusterReport, MemberState, NodeSettings, Role};
 use tokio::net::TcpListener;
 use tracing::{info, warn};
@@ -46,7 +47,7 @@ pub(super) struct Membership {
     /// The topology for a directory that has none.
     pub(super) initial: Option<Arc<Topology>>,
     /// The answer of a seed, with the current addresses.
-    pub(super) report: Option<Box<ClusterReport>>,
+    pub(super) report: Option<Box<SeedReport>>,
 }
 
 /// The cluster by the list or by the data directory. `None`: the node must [`join`].
@@ -112,7 +113,8 @@ pub(super) fn check_not_separate(
     for seed in config.seeds() {
         let report =
             runtime()?.block_on(async { NodeClient::connect(&*transport, seed).await?.report().await });
-        if report.is_ok_and(|report| report.topology.lineage.first() != saved.view().lineage.first()) {
+        if report.is_ok_and(|report| report.cluster.topology.lineage.first() != saved.view().lineage.first())
+        {
             return Err(JoinError::Separate { seed: seed.clone() }.into());
         }
     }
@@ -177,9 +179,9 @@ impl Joiner<'_> {
             return Err(Failure::Final(JoinError::OtherCluster { seed: addr.to_owned(), ours, theirs }));
         }
         let mut report = seed.report().await?;
-        self.check_name(&report)?;
-        self.check_addresses(&report).map_err(Failure::Final)?;
-        let own = report.topology.members.iter().find(|member| member.name == self.own.id);
+        self.check_name(&report.cluster)?;
+        self.check_addresses(&report.cluster).map_err(Failure::Final)?;
+        let own = report.cluster.topology.members.iter().find(|member| member.name == self.own.id);
         if let Some((own, given)) = own.zip(self.config.given_datacenter(&self.own.id))
             && own.datacenter != given
         {
@@ -191,8 +193,9 @@ impl Joiner<'_> {
             self.add(&mut seed).await?;
             report = seed.report().await?;
         }
-        let topology = Topology::of_view(report.topology.clone(), None)
-            .map_err(|why| Failure::NotNow(why.to_string()))?;
+        let topology = Topology::of_view(report.cluster.topology.clone(), None)
+            .map_err(|why| Failure::NotNow(why.to_string()))?
+            .with_entries(report.entries.clone());
         info!(seed = addr, cluster = theirs, epoch = topology.epoch(), "joined");
         Ok(Membership { cluster_name: theirs, initial: Some(Arc::new(topology)), report: Some(report) })
     }

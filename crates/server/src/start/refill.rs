@@ -16,7 +16,8 @@ use quorate_store::internal::{Refill, replaced_dirs};
 use quorate_transport::Transport;
 use quorate_types::NodeId;
 use quorate_wal::Io;
-use quorate_wire::{ClusterReport, Figure};
+use quorate_wire::Figure;
+use quorate_wire::internal::SeedReport;
 use tracing::{debug, error, warn};
 
 use crate::config::Config;
@@ -66,7 +67,7 @@ pub(super) fn empty_directory(
     io: &dyn Io,
     security: &Security,
     damage: DiskError,
-) -> Result<Option<Box<ClusterReport>>, StartError> {
+) -> Result<Option<Box<SeedReport>>, StartError> {
     let (dir, described) = (&setup.data_dir, damage.to_string());
     let refuse =
         |why: Obstacle| Err(StartError::NotRefilled { damage: damage.into(), obstacle: why.to_string() });
@@ -112,7 +113,7 @@ struct Survey {
     /// Every address at which a member may be. The answers add to them.
     addresses: BTreeSet<String>,
     /// The latest answer.
-    report: Option<Box<ClusterReport>>,
+    report: Option<Box<SeedReport>>,
 }
 
 impl Survey {
@@ -150,7 +151,7 @@ impl Survey {
             asked.insert(addr);
         }
         let topology = decide_refill(self.owner.node, self.lineage, &sources)?;
-        let mut rows = self.report.iter().flat_map(|report| &report.gossip);
+        let mut rows = self.report.iter().flat_map(|report| &report.cluster.gossip);
         if rows.any(|row| row.node == self.owner.node && row.is_linked) {
             return Err(Obstacle::Running);
         }
@@ -161,14 +162,16 @@ impl Survey {
     async fn ask(&mut self, addr: &str) -> Result<Option<(NodeId, RefillSource)>, CallError> {
         let mut client = NodeClient::connect(&*self.transport, addr).await?;
         let (report, status) = (client.report().await?, client.status().await?);
-        let topology = Topology::of_view(report.topology.clone(), None).map_err(|_| CallError::Unexpected)?;
+        let topology =
+            Topology::of_view(report.cluster.topology.clone(), None).map_err(|_| CallError::Unexpected)?;
         if status.cluster != self.owner.cluster || topology.member(status.node).is_none() {
             return Ok(None);
         }
-        let running = topology.members().iter().zip(&report.gossip).filter(|(_, row)| row.is_linked);
+        let running = topology.members().iter().zip(&report.cluster.gossip).filter(|(_, row)| row.is_linked);
         for (member, row) in running {
             self.addresses.insert(row.contact.as_ref().map_or(&member.addr, |at| &at.endpoints.addr).clone());
         }
+        let topology = topology.with_entries(report.entries.clone());
         self.report = Some(report);
         let copies = match Figure::CopiesComplete.of(&status) {
             Some(0) => CopyState::Incomplete,

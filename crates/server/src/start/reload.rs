@@ -54,11 +54,19 @@ pub(crate) fn reload(replica: &Replica, wanted: Result<Config, ConfigError>) -> 
     }
     let topology = state.info.topology();
     if wanted.nodes != old.config.nodes {
-        differences::log_members(&wanted, &topology);
+        differences::log_members(&old.config, &wanted, &topology);
     }
     needs_restart.extend(differences::edited_keyspaces(&old.config, &wanted, &topology));
     state.security.needs_restart.lock().clone_from(&needs_restart);
     succeeded(&applied, &needs_restart)
+}
+
+/// Whether `node`, which runs with `old`, needs more than a reload to follow `new`.
+pub fn needs_restart(old: &Config, new: &Config, node: &str) -> bool {
+    let started = Started { node, config: old, value_bytes_max: |config| own_value_limit(config).bytes };
+    old.node(node).is_none()
+        || old.configured_keyspaces() != new.configured_keyspaces()
+        || !started.plan(old, new).needs_restart.is_empty()
 }
 
 /// Passes the limits on to the parts that keep copies of them.
@@ -171,7 +179,10 @@ fn replace(state: &NodeState, new: Policy, cause: &str) -> Result<(), StartError
     // In the old output: the new settings may have none.
     security.audit.add(&Entry { event: "reload", why: Some(cause), ..Entry::default() });
     security.audit.set_output(output);
-    security.policy.send_replace(Arc::new(new));
+    // The cluster may have changed a user while the files were read, so its users are taken over under the lock.
+    security.policy.send_modify(|old| {
+        *old = Arc::new(new.with_cluster_users(old.sources.cluster.clone(), &old.sources))
+    });
     state.send_to_all(|| ShardMessage::PolicyChanged);
     state.counters.reloads.increment();
     state.events.publish(&NodeEvent::Reloaded);

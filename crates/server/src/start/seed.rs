@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_node::internal::Event;
 use quorate_transport::Transport;
-use quorate_wire::ClusterReport;
+use quorate_wire::internal::SeedReport;
 use tracing::debug;
 
 use crate::inbox::message::ShardMessage;
@@ -16,7 +16,7 @@ use crate::state::NodeState;
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// Passes the topology and the addresses of a seed to shard 0.
-pub(super) fn deliver(state: &NodeState, report: Box<ClusterReport>) {
+pub(super) fn deliver(state: &NodeState, report: Box<SeedReport>) {
     state.inboxes[0].push(ShardMessage::Event(Box::new(Event::Seed(report))));
 }
 
@@ -35,8 +35,10 @@ pub(super) async fn ask_without_majority(state: Arc<NodeState>, transport: Arc<d
         for addresses in [state.info.config.seeds(), &old].into_iter().filter(|list| !list.is_empty()) {
             let addr = &addresses[attempt % addresses.len()];
             match async { NodeClient::connect(&*transport, addr).await?.report().await }.await {
-                Ok(report) if report.node == state.identity.node => {}
-                Ok(report) if !state.info.lineages.guard().may_learn_from(&active.topology, report.node) => {}
+                Ok(report) if report.cluster.node == state.identity.node => {}
+                Ok(report)
+                    if !state.info.lineages.guard().may_learn_from(&active.topology, report.cluster.node) => {
+                }
                 Ok(report) => deliver(&state, report),
                 Err(why) => debug!(addr, %why, "no answer from a seed"),
             }

@@ -99,6 +99,7 @@ impl ShardThread {
                 Arc::clone(&state.security.client_queue_allowance),
             ),
             broadcasts: Broadcasts::new(Arc::clone(&state)),
+            logged_requests: std::collections::BTreeMap::new(),
             http_requests: HttpRequests::default(),
             cross_shard: CrossShard::new(index, &state.inboxes, config.limits.requests_max),
             admission: Admission::new(config),

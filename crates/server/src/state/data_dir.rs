@@ -12,6 +12,7 @@ use tracing::{error, warn};
 
 use crate::mutex::Mutex;
 use crate::state::NodeState;
+use crate::state::floor::Floor;
 use crate::state::peer_protocols::PeerProtocols;
 
 /// An empty file that makes the next start load all partitions before it serves.
@@ -27,13 +28,23 @@ pub(crate) struct DataDir {
     /// The directories `replaced-TIME` as they were last listed, so that a status does not wait for the disk.
     replaced: Mutex<Vec<String>>,
     pub(crate) protocols: Arc<PeerProtocols>,
+    pub(crate) floor: Arc<Floor>,
 }
 
 impl DataDir {
     pub(crate) fn new(io: Arc<dyn Io>, path: &Path, identity: Identity, topology: Vec<u8>) -> DataDir {
         let replaced = Mutex::new(replaced_dirs(&*io, path).unwrap_or_default());
         let protocols = Arc::new(PeerProtocols::open(Arc::clone(&io), path));
-        DataDir { io, path: path.into(), identity, topology: Mutex::new(topology), replaced, protocols }
+        let floor = Arc::new(Floor::open(Arc::clone(&io), path));
+        DataDir {
+            io,
+            path: path.into(),
+            identity,
+            topology: Mutex::new(topology),
+            replaced,
+            protocols,
+            floor,
+        }
     }
 
     pub(crate) fn save_topology(&self, payload: &[u8]) -> Result<(), DiskError> {

@@ -1,16 +1,16 @@
-//! The check of lineages in handshakes, and the nodes that it has refused recently.
+//! The check of lineages and of the floor in handshakes, and the nodes that it has refused recently.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use quorate_membership::{LineageGuard, Topology, TopologyInvalid};
 use quorate_types::{NodeId, is_name};
-use quorate_wire::{
-    HandshakeRefusal, Lineage, PROTOCOL_CACHES, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_SET_ASIDE,
-};
+use quorate_wire::internal::release_of;
+use quorate_wire::{HandshakeRefusal, LabelledFigure, Lineage, PROTOCOL_MAX, PROTOCOL_MIN};
 use tracing::error;
 
+use super::floor::Floor;
 use crate::mutex::Mutex;
 
 /// How long a refused node is reported. While it runs, it dials or is dialled every second.
@@ -18,25 +18,33 @@ const REPORTED_FOR: Duration = Duration::from_secs(5);
 /// The most nodes that are reported. Further ones are refused all the same.
 const REPORTED_MAX: usize = 256;
 
-/// This node's lineage, and the running nodes that are known to have another one.
+/// The last handshake with a node that gets no link.
+struct Refused {
+    name: String,
+    at: Instant,
+    /// Its protocol, if that is below the floor. Otherwise it is of another lineage.
+    protocol: Option<u16>,
+}
+
+/// This node's lineage, and the running nodes that it refuses.
 pub(crate) struct Lineages {
     guard: Mutex<LineageGuard>,
-    /// The name of each, and the time of the last handshake with it.
-    others: Mutex<BTreeMap<NodeId, (String, Instant)>>,
+    floor: Arc<Floor>,
+    others: Mutex<BTreeMap<NodeId, Refused>>,
     /// The last topology that was refused for a further voter, with the epoch that this node kept.
     unconfirmed: Mutex<Option<(u64, String)>>,
 }
 
 impl Lineages {
-    pub(crate) fn new(guard: LineageGuard) -> Lineages {
-        Lineages { guard: Mutex::new(guard), others: Mutex::default(), unconfirmed: Mutex::default() }
+    pub(crate) fn new(guard: LineageGuard, floor: Arc<Floor>) -> Lineages {
+        Lineages { guard: Mutex::new(guard), floor, others: Mutex::default(), unconfirmed: Mutex::default() }
     }
 
     pub(crate) fn guard(&self) -> MutexGuard<'_, LineageGuard> {
         self.guard.lock()
     }
 
-    /// As [`LineageGuard::admit`], and records the result. It also refuses a `protocol` in which `topology` can't be sent.
+    /// As [`LineageGuard::admit`], and records the result. It also refuses a `protocol` below the floor.
     pub(crate) fn admit(
         &self,
         topology: &Topology,
@@ -44,13 +52,14 @@ impl Lineages {
         theirs: Option<&Lineage>,
         protocol: u16,
     ) -> Result<(), HandshakeRefusal> {
-        let needed = [
-            (PROTOCOL_SET_ASIDE, topology.view().needs_protocol_8()),
-            (PROTOCOL_CACHES, topology.view().needs_protocol_7()),
-        ];
-        if let Some((ours_min, _)) =
-            needed.into_iter().find(|(first, is_needed)| *is_needed && protocol < *first)
-        {
+        let ours_min = self.floor.protocol(topology);
+        if protocol < ours_min {
+            let name =
+                topology.member(peer).map(|member| &member.name).or(theirs.map(|theirs| &theirs.node_name));
+            if let Some(peer) = self.note(peer, name.map_or("", |name| name), Some(protocol)) {
+                let (release, needed) = (release_of(protocol.into()), release_of(ours_min.into()));
+                error!(peer, release, needed, "a node of an older release gets no link; upgrade it");
+            }
             let (ours_max, theirs_min) = (PROTOCOL_MAX, PROTOCOL_MIN);
             return Err(HandshakeRefusal::ProtocolMismatch {
                 ours_min,
@@ -68,11 +77,17 @@ impl Lineages {
         admitted
     }
 
-    /// Records that `peer`, which calls itself `name`, is of another lineage.
-    pub(crate) fn note_other(&self, peer: NodeId, name: &str) {
+    /// Records a refusal of `peer`. Returns the name for the log, unless it was refused a moment ago.
+    fn note(&self, peer: NodeId, name: &str, protocol: Option<u16>) -> Option<String> {
         let name = if is_name(name) { name.to_owned() } else { peer.to_string() };
         let mut others = self.recent();
-        if others.len() < REPORTED_MAX && others.insert(peer, (name.clone(), Instant::now())).is_none() {
+        let refused = Refused { name: name.clone(), at: Instant::now(), protocol };
+        (others.len() < REPORTED_MAX && others.insert(peer, refused).is_none()).then_some(name)
+    }
+
+    /// Records that `peer`, which calls itself `name`, is of another lineage.
+    pub(crate) fn note_other(&self, peer: NodeId, name: &str) {
+        if let Some(name) = self.note(peer, name, None) {
             error!(
                 peer = name,
                 "a node of another lineage gets no link, and no data was exchanged: one side was founded separately, or \
@@ -84,7 +99,14 @@ impl Lineages {
 
     /// The names of the nodes of another lineage that were seen in the last seconds.
     pub(crate) fn others(&self) -> Vec<String> {
-        self.recent().values().map(|(name, _)| name.clone()).collect()
+        self.recent().values().filter(|it| it.protocol.is_none()).map(|it| it.name.clone()).collect()
+    }
+
+    /// A figure for each node below the floor that was seen in the last seconds.
+    pub(crate) fn older(&self) -> Vec<(String, u64)> {
+        let figure =
+            |it: &Refused| Some(LabelledFigure::RefusedProtocol.entry(&it.name, it.protocol?.into()));
+        self.recent().values().filter_map(figure).collect()
     }
 
     /// Records why this node keeps `topology`.
@@ -103,9 +125,9 @@ impl Lineages {
             .map(|(_, names)| names)
     }
 
-    fn recent(&self) -> MutexGuard<'_, BTreeMap<NodeId, (String, Instant)>> {
+    fn recent(&self) -> MutexGuard<'_, BTreeMap<NodeId, Refused>> {
         let mut others = self.others.lock();
-        others.retain(|_, (_, seen)| seen.elapsed() < REPORTED_FOR);
+        others.retain(|_, refused| refused.at.elapsed() < REPORTED_FOR);
         others
     }
 }

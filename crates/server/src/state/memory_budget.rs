@@ -33,7 +33,7 @@ pub(crate) struct MemoryBudget {
 
 impl MemoryBudget {
     /// `configured`, or if that is 0, three quarters of the machine's memory or of its container's limit. Never more than seven
-    /// eighths of that limit, at which the process would be killed.
+    /// eighths of that limit, at which the process would be killed. A setting above the memory of the machine is lowered likewise.
     pub(crate) fn of_this_machine(configured: u64, shards: usize) -> MemoryBudget {
         MemoryBudget::new(configured, shards, |path| std::fs::read_to_string(path).ok())
     }
@@ -49,9 +49,10 @@ impl MemoryBudget {
         }
     }
 
-    /// Changes `memory_bytes_max`. The budget follows within a second, as it follows the limit of the container.
+    /// Changes `memory_bytes_max`.
     pub(crate) fn set_configured(&self, configured: u64) {
         self.configured.store(configured, Ordering::Relaxed);
+        self.refresh_from(|path| std::fs::read_to_string(path));
     }
 
     pub(crate) fn set_serial_work_bytes(&self, configured: u64) {
@@ -91,8 +92,10 @@ impl MemoryBudget {
             Some(kib.split_whitespace().next()?.parse::<u64>().ok()? << 10)
         });
         let container = container_limit(&read).unwrap_or(u64::MAX);
+        let total = total.or_else(physical_bytes).unwrap_or(u64::MAX);
         let bytes = match configured {
-            0 => total.or_else(physical_bytes).unwrap_or(u64::MAX).min(container) / 4 * 3,
+            0 => total.min(container) / 4 * 3,
+            bytes if bytes > total => total.min(container) / 8 * 7,
             bytes => bytes.min(container / 8 * 7),
         };
         bytes.max(BYTES_MIN)
@@ -100,6 +103,11 @@ impl MemoryBudget {
 
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// The budget, if it is less than `memory_bytes_max`.
+    pub(crate) fn lowered_bytes(&self) -> Option<u64> {
+        Some(self.bytes()).filter(|bytes| *bytes < self.configured.load(Ordering::Relaxed))
     }
 
     /// `clients_bytes_max`: a quarter of the budget, but enough for a few of the largest values, and for the reply of a large run.
@@ -188,7 +196,7 @@ mod tests {
 
     #[test]
     fn the_budget_follows_the_machine_or_the_smallest_limit_of_its_control_groups() {
-        assert_eq!(budget(0, &[]), 12 * GIB);
+        assert_eq!([0, 15, 17].map(|gib| budget(gib * GIB, &[]) / GIB), [12, 15, 14]);
         let nested = [
             ("/proc/self/cgroup", "0::/pod/box\n"),
             ("/sys/fs/cgroup/pod/box/memory.max", "max\n"),

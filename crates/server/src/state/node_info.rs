@@ -55,8 +55,8 @@ impl NodeInfo {
             active: watch::Sender::new(active),
             wal,
             disk_space,
+            lineages: Lineages::new(guard, Arc::clone(&data_dir.floor)),
             data_dir,
-            lineages: Lineages::new(guard),
             started_empty: false,
             checkpoint: AtomicU64::new(0),
             replay_lsn: AtomicU64::new(0),
@@ -102,6 +102,11 @@ impl NodeInfo {
     /// The current topology. Takes a lock; do not keep the result.
     pub(crate) fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.active.borrow().topology)
+    }
+
+    /// The oldest protocol that a node of this cluster may speak.
+    pub(crate) fn floor(&self) -> u16 {
+        self.data_dir.floor.protocol(&self.topology())
     }
 
     /// The name of `node`, or its number if it is no member.

@@ -10,6 +10,7 @@ use quorate_resp::{
     ClientFilter, ClientInfo, CommandTotals, PurgeHorizon, ScriptCache, SlowCommands, Subscriptions,
 };
 use quorate_types::Mono;
+use quorate_wire::internal::ClientCounters;
 
 use crate::connection_id::ConnectionId;
 use crate::mutex::Mutex;
@@ -19,7 +20,7 @@ use crate::state::partial_commands::PartialCommands;
 /// The node's list of Redis clients. Locked only when a client connects, disconnects, changes its name or lists the others.
 #[derive(Debug, Default)]
 pub(crate) struct RedisClients {
-    clients: Mutex<BTreeMap<u64, ClientInfo>>,
+    clients: Mutex<BTreeMap<u64, (ClientInfo, Arc<ClientCounters>)>>,
     /// Locked for each message too.
     pub(crate) subscriptions: Mutex<Subscriptions>,
     /// Locked whenever the memory of a client changes by much.
@@ -37,8 +38,8 @@ impl RedisClients {
         self.slow_commands.set_threshold(Some(after).filter(|after| !after.is_zero()));
     }
 
-    pub(crate) fn set(&self, connection: ConnectionId, facts: ClientInfo) {
-        self.clients.lock().insert(connection.0, facts);
+    pub(crate) fn set(&self, connection: ConnectionId, facts: ClientInfo, counters: &Arc<ClientCounters>) {
+        self.clients.lock().insert(connection.0, (facts, Arc::clone(counters)));
     }
 
     pub(crate) fn remove(&self, connection: ConnectionId) {
@@ -82,16 +83,18 @@ impl RedisClients {
     pub(crate) fn list(&self, filter: &ClientFilter) -> Vec<ClientInfo> {
         let (clients, subscriptions, memory) =
             (self.clients.lock(), self.subscriptions.lock(), self.memory.lock());
-        let with_memory = |(&id, client): (&u64, &ClientInfo)| ClientInfo {
-            memory_bytes: subscriptions.bytes_of(id) + memory.bytes_of(id),
-            ..client.clone()
-        };
-        clients.iter().filter(|(_, client)| filter.matches(client)).map(with_memory).collect()
+        let with_memory =
+            |(&id, (client, counters)): (&u64, &(ClientInfo, Arc<ClientCounters>))| ClientInfo {
+                traffic: counters.counts(),
+                memory_bytes: subscriptions.bytes_of(id) + memory.bytes_of(id),
+                ..client.clone()
+            };
+        clients.iter().filter(|(_, it)| filter.matches(&it.0)).map(with_memory).collect()
     }
 
     /// The connections that match the filter of `CLIENT KILL`.
     pub(crate) fn matching(&self, filter: &ClientFilter) -> Vec<ConnectionId> {
         let clients = self.clients.lock();
-        clients.iter().filter(|(_, client)| filter.matches(client)).map(|(&id, _)| ConnectionId(id)).collect()
+        clients.iter().filter(|(_, it)| filter.matches(&it.0)).map(|(&id, _)| ConnectionId(id)).collect()
     }
 }

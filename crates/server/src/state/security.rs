@@ -8,6 +8,7 @@
 pub(crate) mod audit;
 pub(crate) mod policy;
 mod tls;
+mod user_sources;
 
 use std::io;
 use std::net::SocketAddr;

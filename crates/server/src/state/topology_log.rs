@@ -11,6 +11,9 @@ pub(super) fn log_changes(identity: &NodeIdentity, old: &ActiveTopology, new: &A
     for change in topology.view().history.iter().filter(|change| change.epoch > before.epoch()) {
         info!(epoch = change.epoch, change = change.description, "topology changed");
     }
+    if before.is_founded() && topology.floor() > before.floor() {
+        info!("the upgrade is finished: nodes of older releases are refused from now on");
+    }
     if topology.is_balanced() && !before.is_balanced() {
         let copies_moved = topology.view().copies_moved - topology.view().copies_moved_before;
         info!(epoch = topology.epoch(), copies_moved, "all moves have ended");

@@ -76,6 +76,11 @@ impl Cluster {
         &self.invariants
     }
 
+    /// The newest protocol of node `k`.
+    pub(crate) fn protocol(&self, k: usize) -> u16 {
+        self.links.protocols.get(&k).copied().unwrap_or(self.spec.tuning.protocol)
+    }
+
     pub(crate) fn number_of(&self, node: NodeId) -> usize {
         self.replicas.number_of(node)
     }

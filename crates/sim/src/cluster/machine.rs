@@ -328,6 +328,7 @@ pub(super) struct Incidents {
     pub power_losses: Vec<usize>,
     pub log_failures: Vec<usize>,
     pub disk_events: Vec<(usize, DiskEvent)>,
+    pub snapshots: Vec<super::Snapshot>,
 }
 
 /// Why a process can't go on.
@@ -444,6 +445,7 @@ fn describe(event: &Event) -> (&'static str, [u64; 2]) {
         Event::Seed(_) => ("standing", [0, 0]),
         Event::TopologySaved { number } => ("topology saved", [*number, 0]),
         Event::Executed(_) => ("executed", [0, 0]),
+        Event::SnapshotEnded(order) => ("snapshot ended", [order.deletion.id.1, 0]),
         Event::Tick => ("tick", [0, 0]),
         Event::Drain(drain) => ("drain", [*drain as u64, 0]),
     }

@@ -18,7 +18,8 @@ use quorate_types::{
 };
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options};
-use quorate_wire::KeyspaceSpec;
+use quorate_wire::internal::DerivedFloor;
+use quorate_wire::{KeyspaceSpec, PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
 
 use super::disk_threads::SharedDisk;
 use super::executions::Executions;
@@ -86,9 +87,22 @@ pub(crate) struct Start<'a> {
     pub limits: MemoryLimits,
     pub storage: &'a Storage,
     pub now: Now,
+    /// The newest protocol of its release.
+    pub protocol: u16,
 }
 
 impl Start<'_> {
+    /// The simulator keeps neither the floor nor the protocols of peers over a restart, as if their files were lost.
+    fn floor(&self, store: &Store) -> DerivedFloor {
+        if store.embeds_votes() || self.spec.tuning.protocol == PROTOCOL_SET_ASIDE {
+            DerivedFloor::Protocol8
+        } else if self.protocol == PROTOCOL_MAX {
+            DerivedFloor::Empty
+        } else {
+            DerivedFloor::None
+        }
+    }
+
     fn shard_config(&self, node: NodeId, generation: Generation, shard: usize, shards: usize) -> ShardConfig {
         let &Start { spec, kinds, setup, membership, storage, .. } = self;
         let mut config = spec.shard_config(node, generation, shard, shards);
@@ -100,6 +114,7 @@ impl Start<'_> {
         {
             config.limits.serial_page_bytes = bytes;
         }
+        config.limits.snapshots_per_minute_max = if storage.undelete { usize::MAX } else { 0 };
         let config = setup.map(|setup| setup.shard_config(&config)).unwrap_or(config);
         ShardConfig { membership: membership.config(storage), ..config }
     }
@@ -147,7 +162,8 @@ impl Process {
         let topology = opened.topology.expect("the options have one for an empty disk");
         let agreement =
             AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, Some(initial), entries);
-        let agreement = agreement.expect("its checksum is right, so a node wrote it");
+        let mut agreement = agreement.expect("its checksum is right, so a node wrote it");
+        agreement.floor = start.floor(&opened.stores[0]);
         let shard = |(shard, store)| {
             let config = start.shard_config(node, opened.generation, shard, shards);
             let mut shard = Shard::with_agreement(config, &agreement, store, opened.clock_start);
@@ -280,6 +296,7 @@ impl Process {
             }
         }
         out.fetches.drain(..).for_each(|fetch| self.files.begin_fetch(host, shard, fetch));
+        out.snapshots.drain(..).for_each(|order| self.files.begin_snapshot(host, shard, order));
         out.executions.drain(..).for_each(|run| self.executions.begin(host, shard, run));
         let store = self.shards[shard].store();
         if store.needs_checkpoint() || store.awaits_format() {

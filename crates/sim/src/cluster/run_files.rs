@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorate_node::internal::{Event, Shard};
+use quorate_node::internal::{Event, Shard, SnapshotOrder};
 use quorate_store::Fetch;
 use quorate_store::disk::{Checkpoints, Scrub, lock_checkpoints};
 use quorate_store::internal::{CheckpointStep, Checkpointer, Compactor, CompactorEvent};
@@ -13,6 +13,7 @@ use quorate_types::Mono;
 use super::disk_threads::{SharedDisk, Wakeup};
 use super::log_writer::LogWriter;
 use super::machine::{DiskEvent, Exit, Host};
+use super::snapshots::Orders;
 use super::tasks::Work;
 
 /// The state of that work in a running replica.
@@ -27,6 +28,7 @@ pub(crate) struct RunFiles {
     /// The reads that have begun, by number.
     fetches: BTreeMap<u64, Fetch>,
     fetches_begun: u64,
+    snapshots: Orders,
 }
 
 impl RunFiles {
@@ -40,6 +42,7 @@ impl RunFiles {
             measured: now,
             fetches: BTreeMap::new(),
             fetches_begun: 0,
+            snapshots: Orders::default(),
         }
     }
 
@@ -55,6 +58,11 @@ impl RunFiles {
 
     pub fn begin_checkpoint(&mut self, host: &mut Host<'_>) {
         self.tell_checkpointer(host, Checkpointer::request);
+    }
+
+    pub fn begin_snapshot(&mut self, host: &mut Host<'_>, shard: usize, order: SnapshotOrder) {
+        self.snapshots.add(host, shard, order);
+        self.checkpoint_wakeup.within(host, slice(host));
     }
 
     pub fn hurry_checkpoint(&mut self, host: &mut Host<'_>) {
@@ -102,10 +110,21 @@ impl RunFiles {
         if !self.checkpoint_wakeup.take_due(host) {
             return;
         }
+        // A checkpoint that has begun may lack the last changes.
+        if !self.checkpointer.is_busy() && self.snapshots.begin(shards) {
+            self.checkpointer.request();
+        }
         let cx = disk.context(host);
         let step = || self.checkpointer.step(&cx, &self.checkpoints, || has_changes(shards));
         let Some(step) = host.on_disk(step) else { return };
         self.carry_out(host, &step, shards, log);
+        if !self.checkpointer.is_busy() {
+            let checkpoints =
+                self.checkpointer.failure().is_none().then(|| lock_checkpoints(&self.checkpoints));
+            if self.snapshots.end(host, shards, checkpoints.as_deref()) {
+                self.checkpoint_wakeup.within(host, slice(host));
+            }
+        }
         if host.storage.watches_space() && !self.checkpointer.is_busy() {
             self.measure_space(host, disk, shards);
         }

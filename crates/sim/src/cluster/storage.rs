@@ -44,6 +44,9 @@ pub struct Storage {
     /// A member that is missed for so long is set aside, however few keys are dead; `None`: none is. It applies from the next start on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set_aside_after_ms: Option<u64>,
+    /// Whether snapshots precede each truncation and drop, however many there are.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub undelete: bool,
 }
 
 impl Default for Storage {
@@ -62,6 +65,7 @@ impl Default for Storage {
             rotten_hints: None,
             execution_ms_most: None,
             set_aside_after_ms: None,
+            undelete: false,
         }
     }
 }

@@ -35,6 +35,8 @@ pub enum Change {
     Set { node: usize, capacity: u32 },
     /// Undoes the last change.
     Undo,
+    /// Finishes the upgrade of the older nodes.
+    FinishUpgrade,
     /// Declares members lost without a majority.
     Force { lost: Vec<usize> },
     /// Changes the keyspace with this index.
@@ -97,6 +99,7 @@ impl Change {
             Change::Replace { node, with, .. } => vec![*node, *with],
             Change::Force { lost } => lost.clone(),
             Change::Undo
+            | Change::FinishUpgrade
             | Change::Alter { .. }
             | Change::PurgeByMajority { .. }
             | Change::Serial { .. }
@@ -136,6 +139,7 @@ impl Change {
                 let capacity = Some(Capacity::from(f64::from(capacity)));
                 Basic::Set(vec![NodeSettings { capacity, ..named(node) }]).into()
             }
+            Change::FinishUpgrade => ClusterChange::FinishUpgrade,
             Change::Undo => Basic::Undo.into(),
             Change::Force { ref lost } => Basic::Force(lost.iter().copied().map(name).collect()).into(),
             Change::Alter { space, n, sloppy } => {

@@ -8,7 +8,7 @@ use super::features::Feature::{
     Absence, Atomic, Backlog, Burst, Busy, Cache, Calm, Changes, ColdValues, Conversion, Crashes,
     Datacenters, Erasure, Faults, FewPartitions, FullDisks, FullMemory, Lasting, LazySync, Linearizable,
     Notifications, Older, Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse, RollingRestart, Serial,
-    Sessions, Truncations, Watchers,
+    Sessions, Truncations, Undelete, Watchers,
 };
 use super::features::{Feature, Features, Forced};
 use super::{
@@ -103,6 +103,10 @@ stages! {
     "serial keyspace" [Serial Ordinary] serial_keyspace,
     "serial clients" [Serial !Backlog] call!(serial::clients),
     "sets and streams" [Serial !Backlog] call!(serial::collection_clients),
+    "undelete" [Undelete] |_, plan, _| plan.storage.undelete = true,
+    "flushes to undo" [Undelete Serial !Backlog] |_, plan, _| {
+        plan.add_serial_clients(0, SerialClients::new(2_000, vec![SerialKind::Flushes]));
+    },
     "small journal" [Backlog] call!(backlogs::small_journal),
     "jobs" [Backlog] call!(backlogs::jobs),
     "clients beside jobs" [Backlog] call!(backlogs::clients),

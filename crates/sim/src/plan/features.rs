@@ -90,6 +90,8 @@ features! {
     FullMemory "full-memory" 12 false,
     /// The run ends with nodes that come back in an older state.
     Returns "returns" 50 false,
+    /// Snapshots precede truncations and drops, and a serial keyspace is flushed.
+    Undelete "undelete" 60 false,
 }
 
 /// Features that are of no use without others.

@@ -23,6 +23,9 @@ pub struct OlderNodes {
     /// From this time on, a restart upgrades a node; `None`: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade_from_ms: Option<u64>,
+    /// Whether the operator finishes the upgrade once all of them are upgraded.
+    #[serde(default)]
+    pub finish: bool,
 }
 
 impl OlderNodes {
@@ -57,5 +60,6 @@ pub(super) fn older_nodes(draw: &mut Stream, plan: &mut Plan, features: Features
         nodes: (1..=founders).filter(|k| *k == first || draw.one_in(4)).collect(),
         protocol: pick(draw, &protocols),
         upgrade_from_ms: (!draw.one_in(3)).then(|| draw.below(plan.run_ms.div_ceil(2))),
+        finish: !draw.one_in(4),
     });
 }

@@ -38,6 +38,7 @@ impl Run<'_> {
             self.check_serial();
         }
         self.requests.check_expectations(&mut self.cx, &self.atomic);
+        super::undelete::check(&mut self.cx);
         datacenters::check(&mut self.cx);
         self.redis.check(&mut self.cx);
         self.caches.check_sizes(&mut self.cx);

@@ -92,6 +92,11 @@ pub(super) fn time_of_first(cx: &Context<'_>, wanted: impl Fn(&Action) -> bool) 
     first.map_or(Mono(u64::MAX), |step| Mono(0) + Duration::from_millis(step.at_ms))
 }
 
+/// How many times longer a write may take. With the smallest `changes_bytes_max`, it waits for the current checkpoint and the next.
+pub(super) fn write_slowdown(cx: &Context<'_>) -> u32 {
+    if cx.plan.storage.changes_bytes_max == Some(1) { 3 } else { 1 }
+}
+
 pub(super) fn local_time_max(cx: &Context<'_>) -> Duration {
     let tuning = &cx.plan.cluster.tuning;
     LOCAL_DELAY
@@ -124,7 +129,8 @@ pub(super) fn has_hidden_faults(cx: &Context<'_>) -> bool {
 fn check_availability(cx: &mut Context<'_>, id: usize, took: Duration, first_change: Mono) {
     let (op, begun) = (cx.recorder.ops[id].clone(), cx.recorder.history.ops()[id].begun);
     cx.count("local request checked");
-    if !cx.recorder.succeeded(id) || (took > local_time_max(cx) && begun + took < first_change) {
+    let time_max = local_time_max(cx) * if op.writes() { write_slowdown(cx) } else { 1 };
+    if !cx.recorder.succeeded(id) || (took > time_max && begun + took < first_change) {
         let (Op { level, by, .. }, outcome) = (&op, cx.recorder.outcome(id));
         let what = format!(
             "#{id} at {level} needs only the data centre of n{by}, but ends after {took:?} as {outcome:?} (G2)"

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_node::{ReplicaSets, Topology};
 use quorate_types::{Mono, PartitionId};
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Admin, AdminReply, ChangeRefusedKind};
+use quorate_wire::{Admin, AdminReply, ChangeRefusedKind, PROTOCOL_MAX};
 
 use super::context::{Context, Sender};
 use super::datacenters::record_layout;
@@ -33,11 +33,13 @@ pub(super) struct Operator {
     topology: Arc<Topology>,
     /// The copies that all changes so far would move if each waited for the one before.
     copies_to_move: u64,
+    has_asked_to_finish: bool,
 }
 
 impl Operator {
     pub fn new(topology: Arc<Topology>) -> Operator {
-        Operator { open: BTreeMap::new(), last_id: 0, sent: BTreeMap::new(), topology, copies_to_move: 0 }
+        let (open, sent) = Default::default();
+        Operator { open, last_id: 0, sent, topology, copies_to_move: 0, has_asked_to_finish: false }
     }
 
     pub fn next_timer(&self) -> Option<Mono> {
@@ -56,6 +58,11 @@ impl Operator {
 
     /// Sends the requests that are due. After the faults the operator gives up.
     pub fn request_changes(&mut self, cx: &mut Context<'_>) {
+        let older = cx.plan.older.as_ref().filter(|older| older.finish && !self.has_asked_to_finish);
+        if older.is_some_and(|older| older.nodes.iter().all(|k| cx.cluster.protocol(*k) == PROTOCOL_MAX)) {
+            self.has_asked_to_finish = true;
+            return self.change(cx, 1, &Change::FinishUpgrade);
+        }
         let now = cx.now();
         let due: Vec<_> = self.open.extract_if(.., |_, (.., at)| *at <= now).collect();
         if cx.is_quiescent {
@@ -101,6 +108,7 @@ impl Operator {
         for new in cx.topologies().after(self.topology.epoch()).cloned().collect::<Vec<_>>() {
             let old = std::mem::replace(&mut self.topology, Arc::clone(&new));
             cx.add("copies moved", new.view().copies_moved.saturating_sub(old.view().copies_moved));
+            cx.add("upgrade finished", (old.is_founded() && new.floor() > old.floor()).into());
             cx.add("member set aside", (old.aside().is_none() && new.aside().is_some()).into());
             if let Some((keyspace, _)) = old.conversion().filter(|_| new.conversion().is_none()) {
                 let is_serial = new.keyspace(keyspace.id()).is_some_and(|it| it.spec().is_serial());

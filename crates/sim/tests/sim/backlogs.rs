@@ -40,3 +40,19 @@ fn a_commit_that_is_refused_without_a_rival_fails_no_request() {
     let report = run(&Plan::draw(3_000_000_562, Shape { run_ms: 9_000, ..Shape::default() }));
     assert!(report.passed(), "{}", report.text);
 }
+
+#[all_tests::only("long")]
+#[test]
+fn after_an_upgrade_from_protocol_7_large_runs_begin_only_with_the_finish() {
+    let mut plan = plan(
+        "do.fault.kill = { node = 3, back = { after_ms = 100 } }\n[[step]]\nat_ms = 400\n\
+         do.jobs = { count = 60, workers = 1, workers_after_ms = 1500 }\n\
+         [older]\nnodes = [3]\nprotocol = 7\nupgrade_from_ms = 0\nfinish = true",
+    );
+    plan.run_ms = 2_500;
+    let report = run(&plan);
+    assert!(report.passed(), "{}", report.text);
+    assert_eq!((report.tally["upgrade finished"], report.tally["job delivered"]), (1, 60));
+    plan.older.as_mut().unwrap().finish = false;
+    assert!(violation(&plan, "(J7)").contains("60 jobs have reached no worker"));
+}

@@ -135,6 +135,8 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
     ("return-restore", &["VoterFromHearsay"]),
     ("return-set-aside", &["ExpiryRescuesValue"]),
     ("return-short-log", &["OwnMarkIgnored"]),
+    ("undelete", &["SnapshotsNotAwaited"]),
+    ("undelete-serial", &["SnapshotBeforePuts"]),
     ("serial-backups", &["PauseOnlyLocal"]),
     ("serial-batch-twice", &["BatchRunsAgain", "OlderBatchRuns"]),
     ("serial-failure-twice", &["IdleBatchNotRecorded"]),

@@ -23,6 +23,7 @@ mod partitions;
 mod pauses;
 mod points;
 mod programs;
+mod quotas;
 mod ranges;
 mod recordings;
 mod released;

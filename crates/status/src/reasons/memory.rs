@@ -1,13 +1,16 @@
-//! Reasons that concern the room of a node: its memory, and what can't be copied to it.
+//! Reasons that concern the room of a node or keyspace: memory, quotas, and what can't be copied.
 
 use quorate_wire::{Figure, LabelledFigure, NodeStatus};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
+use crate::cluster::ClusterStatus;
 use crate::moves;
 use crate::text::{bytes, counted};
 
 /// The share of their memory that keys may take without a warning.
 const KEYS_PERCENT_WARN: u64 = 80;
+/// The same for the quota of a keyspace.
+const QUOTA_PERCENT_WARN: u64 = 80;
 /// So many refusals by a limit of a serial keyspace suggest that a library repeats a request. The alert has this number too.
 const SERIAL_REFUSALS_WARN: u64 = 3;
 
@@ -29,6 +32,35 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "Keys and versions take most of memory_bytes_max; soon new keys are refused.",
         action: "Raise the limit, delete keys, or add nodes.",
         check: Check::Node(memory_fills),
+    },
+    Reason {
+        name: "memory-budget-lowered",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateMemoryBudgetLowered", "1h"),
+        meaning: "memory_bytes_max is more than the machine or the container allows, so the node uses a smaller budget.",
+        action: "Lower or remove the setting and reload, or give the node more memory.",
+        check: Check::Node(budget_lowered),
+    },
+    Reason {
+        name: "quota-reached",
+        // One tenant must not stop a rolling restart.
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateQuotaReached", "1m").when("quorate_quota_used >= quorate_quota_max"),
+        meaning: "A keyspace has reached its quota, and refuses writes that add data.",
+        action: "Delete keys, or raise the quota with `kvctl keyspace alter`. `kvctl clients` shows who writes.",
+        check: Check::Cluster(|cluster| quotas(cluster, 100..u64::MAX, "refuses new data at its quota")),
+    },
+    Reason {
+        name: "quota-fills",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateQuotaFills", "10m")
+            .when("quorate_quota_used / quorate_quota_max >= 0.8 < 1"),
+        meaning: "A keyspace uses at least 80 % of its quota.",
+        action: "Delete keys, or raise the quota with `kvctl keyspace alter`.",
+        check: Check::Cluster(|cluster| quotas(cluster, QUOTA_PERCENT_WARN..100, "is near its quota")),
     },
     Reason {
         name: "moves-paused",
@@ -68,6 +100,26 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Node(serial_requests_refused),
     },
 ];
+
+fn budget_lowered(node: &NodeStatus) -> Option<String> {
+    let (name, budget) = (&node.name, bytes(nonzero(node, Figure::MemoryBudgetLoweredTo)?));
+    Some(format!(
+        "{name} lacks the memory for its memory_bytes_max, and uses {budget}: lower or remove the setting"
+    ))
+}
+
+fn quotas(cluster: &ClusterStatus, percents: std::ops::Range<u64>, state: &str) -> Vec<String> {
+    let mut cases = Vec::new();
+    for name in cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name) {
+        for quota in cluster.quotas(name).iter().filter(|quota| percents.contains(&quota.percent())) {
+            let (used, flag) = (quota.text(), quota.setting.replace('_', "-"));
+            cases.push(format!(
+                "keyspace {name} {state}, with {used}: delete keys, or raise it with `kvctl keyspace alter {name} --{flag}`"
+            ));
+        }
+    }
+    cases
+}
 
 fn serial_requests_refused(node: &NodeStatus) -> Option<String> {
     let describe = |(label, refusals): (&str, u64)| {

@@ -1,10 +1,12 @@
 //! Reasons that concern certificates, users, the audit log and reloads.
 
+use std::collections::BTreeMap;
+
 use quorate_wire::{Figure, LabelledFigure, NodeStatus};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
-use crate::CERTIFICATE_WARNING;
 use crate::text::{age, count};
+use crate::{CERTIFICATE_WARNING, ClusterStatus};
 
 const RENEW: &str = "Run `kvctl cert renew`, and copy the file to the node. If it is the CA, change the CA as security.md describes.";
 
@@ -53,6 +55,24 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "The last reload found changed settings that take effect only at a restart.",
         action: "Restart the nodes one at a time, or take the change back and reload.",
         check: Check::Node(restart_needed),
+    },
+    Reason {
+        name: "settings-differ",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateSettingsDiffer", "5m"),
+        meaning: "Nodes differ in their users, their CAs or a setting that must agree, so the answer to a client depends on its node.",
+        action: "`kvctl status` names the setting and the nodes. Give all nodes the same files, and reload or restart them.",
+        check: Check::Cluster(settings_differ),
+    },
+    Reason {
+        name: "user-edit-ignored",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateUserEditIgnored", "5m"),
+        meaning: "A user that the cluster keeps was edited in the users file, which has no effect.",
+        action: "Make the change with `kvctl user` without --file, or take the edit back.",
+        check: Check::Node(user_edit_ignored),
     },
     Reason {
         name: "audit-lines-lost",
@@ -116,6 +136,39 @@ fn reload_failing(node: &NodeStatus) -> Option<String> {
 fn restart_needed(node: &NodeStatus) -> Option<String> {
     let settings: Vec<_> = LabelledFigure::NeedsRestart.all(node).map(|(path, _)| path).collect();
     (!settings.is_empty()).then(|| format!("{} needs a restart to apply {}", node.name, settings.join(", ")))
+}
+
+/// Names all sides, because the majority may be the outdated one.
+fn settings_differ(cluster: &ClusterStatus) -> Vec<String> {
+    // Each node numbers the hashes in its own way, so the sides are those of the node that knows the most.
+    let best =
+        cluster.statuses.iter().flatten().max_by_key(|it| LabelledFigure::DifferingSetting.all(it).count());
+    let mut settings: BTreeMap<&str, BTreeMap<&str, (Vec<&str>, u64)>> = BTreeMap::new();
+    for (label, seconds) in best.into_iter().flat_map(|node| LabelledFigure::DifferingSetting.all(node)) {
+        let [setting, node, value] = label.splitn(3, ':').collect::<Vec<_>>()[..] else { continue };
+        let (nodes, newest) =
+            settings.entry(setting).or_default().entry(value).or_insert((Vec::new(), seconds));
+        nodes.push(node);
+        *newest = seconds.min(*newest);
+    }
+    let sentences = settings.into_iter().map(|(setting, sides)| {
+        let sides = sides.into_iter().map(|(value, (nodes, seconds))| {
+            let loaded = format!("loaded {} ago", age(seconds.saturating_mul(1000)));
+            format!("{} ({})", nodes.join(", "), if value.starts_with('#') { &loaded } else { value })
+        });
+        let mut sides: Vec<String> = sides.collect();
+        sides.sort();
+        let verb = if setting == "users" { "differ" } else { "differs" };
+        format!("{setting} {verb}: {}; give all nodes the same files, and reload them", sides.join(" from "))
+    });
+    sentences.collect()
+}
+
+fn user_edit_ignored(node: &NodeStatus) -> Option<String> {
+    let users: Vec<_> = LabelledFigure::UserEditIgnored.all(node).map(|(name, _)| name).collect();
+    let advice = "use `kvctl user set`, `rotate` or `remove` without --file, or take the edit back";
+    let (name, users) = (&node.name, users.join(", "));
+    (!users.is_empty()).then(|| format!("{name} ignores the edit of {users} in its users file: {advice}"))
 }
 
 fn audit_lines_lost(node: &NodeStatus) -> Option<String> {

@@ -5,6 +5,7 @@
 //! snapshots/NAME/MANIFEST, identity, topology   copies
 //! snapshots/NAME/created                        time and epoch
 //! snapshots/.NAME/                              temporary, or incomplete: deleted at the next start
+//! snapshots/.undelete-*/deletion                the truncation or drop before which this snapshot was taken
 //! ```
 //!
 //! Invariants:
@@ -24,7 +25,7 @@ use quorate_wal::io::OpenMode;
 
 pub use self::restore::{NODE_FILES, Restore, has_data};
 use super::envelope::{self, Kind};
-pub use super::stored::{Stored, for_each_stored};
+pub use super::stored::{Stored, for_each_selected, for_each_stored};
 use super::{
     Catalog, Identity, Manifest, RunFile, ensure_dir, names, publish_topology, read_topology, runs_dir,
     topology_path, verify_run,
@@ -32,6 +33,7 @@ use super::{
 use crate::error::DiskError;
 
 const CREATED: Kind = Kind { magic: *b"QRSNAPS\n", version: 1, bytes_max: envelope::SMALL };
+const DELETION: Kind = Kind { magic: *b"QRUNDEL\n", version: 1, bytes_max: envelope::SMALL };
 const COPY_BYTES: usize = 1 << 20;
 /// How a hard link fails between two file systems, and on one that has none.
 const NO_HARD_LINKS: [ErrorKind; 3] =
@@ -134,9 +136,31 @@ pub fn delete(io: &dyn Io, dir: &Path, name: &str) -> Result<(), DiskError> {
 
 /// Deletes the temporary and incomplete snapshots of the data directory `dir`.
 pub fn sweep(io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
-    let parent = snapshots_dir(dir);
-    let all = names(io, &parent)?;
-    all.iter().filter(|name| name.starts_with('.')).try_for_each(|name| remove_tree(io, &parent.join(name)))
+    sweep_undescribed::<()>(io, dir, |_| None).map(drop)
+}
+
+/// The same, but keeps those that have the description of a deletion, and returns these descriptions.
+#[doc(hidden)]
+pub fn sweep_undescribed<T>(
+    io: &dyn Io,
+    dir: &Path,
+    decode: fn(&[u8]) -> Option<T>,
+) -> Result<Vec<T>, DiskError> {
+    let (parent, mut kept) = (snapshots_dir(dir), Vec::new());
+    for name in names(io, &parent)?.iter().filter(|name| name.starts_with('.')) {
+        match envelope::read(io, &parent.join(name).join("deletion"), DELETION, decode) {
+            // A second dot shows that its removal has begun.
+            Ok(Some(description)) if !name.starts_with("..") => kept.push(description),
+            _ => remove_tree(io, &parent.join(name))?,
+        }
+    }
+    Ok(kept)
+}
+
+/// Adds the description of a deletion to the temporary snapshot `name`, durably.
+#[doc(hidden)]
+pub fn describe(io: &dyn Io, dir: &Path, name: &str, description: &[u8]) -> Result<(), DiskError> {
+    envelope::publish(io, &snapshots_dir(dir).join(name).join("deletion"), DELETION, description)
 }
 
 /// Copies `run` from one directory to another, where it replaces a file of its name. The name is durable after a sync of

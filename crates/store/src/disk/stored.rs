@@ -57,13 +57,26 @@ pub enum Stored<'a> {
 pub fn for_each_stored(
     io: &dyn Io,
     dir: &Path,
+    visit: impl FnMut(BucketId, Stored<'_>) -> ControlFlow<()>,
+) -> Result<(), DiskError> {
+    for_each_selected(io, dir, |_| true, visit)
+}
+
+/// As [`for_each_stored`], but reads only the selected buckets.
+///
+/// # Errors
+/// The manifest or a run can't be opened; nothing was visited.
+pub fn for_each_selected(
+    io: &dyn Io,
+    dir: &Path,
+    is_selected: impl Fn(BucketId) -> bool,
     mut visit: impl FnMut(BucketId, Stored<'_>) -> ControlFlow<()>,
 ) -> Result<(), DiskError> {
     let missing = || DiskError::io("read", Manifest::path(dir))(std::io::ErrorKind::NotFound.into());
     let (manifest, catalog) = Catalog::read(io, dir)?.ok_or_else(missing)?;
     let runs = Runs::open(io, dir, &catalog, &manifest)?;
     let mut reader = BucketReader::new(&runs, .., Reading::AllValues);
-    for bucket in runs.buckets(..) {
+    for bucket in runs.buckets(..).into_iter().filter(|bucket| is_selected(*bucket)) {
         let mark = catalog.truncation(bucket.keyspace);
         let visit_entry = |entry: Entry<'_>| match entry.held().and_then(|held| held.over(mark)) {
             None => ControlFlow::Continue(()),

@@ -49,6 +49,13 @@ impl Authority {
         }
     }
 
+    /// Their certificates in DER, in an order that does not depend on that of the file.
+    #[doc(hidden)]
+    pub fn sorted_bytes(&self) -> Vec<u8> {
+        let sorted: std::collections::BTreeSet<&[u8]> = self.certificates.iter().map(AsRef::as_ref).collect();
+        Vec::from_iter(sorted).concat()
+    }
+
     /// When the last of them expires, in seconds since the Unix epoch.
     pub fn ends_at(&self) -> Option<u64> {
         self.certificates.iter().filter_map(expires_at).max()

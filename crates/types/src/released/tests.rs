@@ -40,6 +40,7 @@ fn each_unsupported_request_is_read_back() {
     for (refusal, cause) in [
         (Refusal::too_late(), Cause::TooLate),
         (Refusal::BelowSeal { sealed_ms: 1 }.for_older(), Cause::TooLate),
+        (Refusal::quota_reached(Limit::QuotaKeys, "jobs"), Cause::QuotaReached),
         (Refusal::too_many_siblings("siblings_max", 64), Cause::TooManySiblings),
         (unsupported(not_upgraded), Cause::NotUpgraded),
         (unsupported("a stream cannot be read as one value. Use XRANGE"), Cause::NeedsRanges),

@@ -88,6 +88,9 @@ impl<'a> Body<'a> {
             Kind::Room => self.take().map(PeerMessage::Room),
             Kind::Conversion => self.take().map(PeerMessage::Conversion),
             Kind::Health => self.take().map(PeerMessage::Health),
+            Kind::Quotas => self.take().map(PeerMessage::Quotas),
+            Kind::Settings => self.take().map(PeerMessage::Settings),
+            Kind::Undelete => self.take().map(PeerMessage::Undelete),
             Kind::Readiness => self.take().map(PeerMessage::Readiness),
             Kind::Reasons => self.take().map(PeerMessage::Reasons),
             Kind::Broadcast => self.take().map(|(id, request)| PeerMessage::Broadcast { id, request }),
@@ -396,6 +399,7 @@ impl<'a> Body<'a> {
             RequestBody::Admin(ref admin) => RequestBody::Admin(admin.clone()),
             RequestBody::Status => RequestBody::Status,
             RequestBody::Ring => RequestBody::Ring,
+            RequestBody::Users => RequestBody::Users,
             RequestBody::Datacenters => RequestBody::Datacenters,
             RequestBody::Program { .. } | RequestBody::Settle { .. } => {
                 unreachable!("these are of the kind `Commands`")

@@ -39,6 +39,10 @@ pub struct KeyspaceEdit {
     pub notify_keyspace_events: Option<Notifications>,
     /// Whether its keys can be listed in order.
     pub ordered: Option<bool>,
+    /// The quota of bytes; 0 removes it.
+    pub bytes_max: Option<u64>,
+    /// The quota of keys; 0 removes it.
+    pub keys_max: Option<u64>,
 }
 
 impl KeyspaceEdit {
@@ -53,6 +57,8 @@ impl KeyspaceEdit {
             "purge_by_majority",
             "notify_keyspace_events",
             "ordered",
+            "bytes_max",
+            "keys_max",
         ])
     }
 
@@ -64,10 +70,9 @@ impl KeyspaceEdit {
             "read" => self.read_level = Some(parse(text)?),
             "write" => self.write_level = Some(parse(text)?),
             "memory_compression" => self.memory_compression = Some(parse(text)?),
-            "cache_bytes_max" => {
-                self.cache_bytes_max =
-                    Some(size_from_text(text).ok_or_else(|| format!("it must be {SIZE_EXPECTED}"))?);
-            }
+            "cache_bytes_max" => self.cache_bytes_max = Some(KeyspaceEdit::parse_size(text)?),
+            "bytes_max" => self.bytes_max = Some(KeyspaceEdit::parse_size(text)?),
+            "keys_max" => self.keys_max = Some(parse(text)?),
             "serial" => self.serial = Some(parse(text)?),
             "purge_by_majority" => self.purge_by_majority = Some(parse(text)?),
             "notify_keyspace_events" => self.notify_keyspace_events = Some(parse(text)?),
@@ -75,6 +80,14 @@ impl KeyspaceEdit {
             _ => self.settings.set(key, text)?,
         }
         Ok(())
+    }
+
+    /// The bytes of a size such as `10GiB`. Only 0 needs no unit.
+    #[doc(hidden)]
+    pub fn parse_size(text: &str) -> Result<u64, String> {
+        size_from_text(text)
+            .or((text == "0").then_some(0))
+            .ok_or_else(|| format!("it must be {SIZE_EXPECTED}"))
     }
 
     /// The configuration key and the value of each setting that is given.
@@ -93,6 +106,8 @@ impl KeyspaceEdit {
                 "notify_keyspace_events" if self.notify_keyspace_events?.is_empty() => "none".to_owned(),
                 "notify_keyspace_events" => self.notify_keyspace_events?.to_string(),
                 "ordered" => self.ordered?.to_string(),
+                "bytes_max" => size_to_text(self.bytes_max?),
+                "keys_max" => self.keys_max?.to_string(),
                 _ => self.settings.given().find(|(given, _)| *given == key)?.1,
             };
             Some((key, value))
@@ -123,6 +138,8 @@ impl KeyspaceEdit {
             purge_by_majority: changed(&false, options.purge_by_majority),
             notify_keyspace_events: changed(&Notifications::default(), options.notify_keyspace_events),
             ordered: changed(&false, options.ordered),
+            bytes_max: changed(&0, options.bytes_max),
+            keys_max: changed(&0, options.keys_max),
         }
     }
 
@@ -155,6 +172,8 @@ impl KeyspaceEdit {
                 new.options.notify_keyspace_events,
             ),
             ordered: changed(&old.options.ordered, new.options.ordered),
+            bytes_max: changed(&old.options.bytes_max, new.options.bytes_max),
+            keys_max: changed(&old.options.keys_max, new.options.keys_max),
         }
     }
 
@@ -177,6 +196,8 @@ impl KeyspaceEdit {
                 .notify_keyspace_events
                 .filter(|_| others.notify_keyspace_events.is_none()),
             ordered: self.ordered.filter(|_| others.ordered.is_none()),
+            bytes_max: self.bytes_max.filter(|_| others.bytes_max.is_none()),
+            keys_max: self.keys_max.filter(|_| others.keys_max.is_none()),
         }
     }
 
@@ -201,6 +222,8 @@ impl KeyspaceEdit {
         spec.options.notify_keyspace_events =
             self.notify_keyspace_events.unwrap_or(old.options.notify_keyspace_events);
         spec.options.ordered = self.ordered.unwrap_or(old.options.ordered);
+        spec.options.bytes_max = self.bytes_max.unwrap_or(old.options.bytes_max);
+        spec.options.keys_max = self.keys_max.unwrap_or(old.options.keys_max);
         spec
     }
 

@@ -19,6 +19,7 @@ enum Last {
     Notifying(LastSettings, Notifications),
     Converted(LastSettings, Option<Notifications>, Conversion),
     Ordered(LastSettings, Option<Notifications>, Option<Conversion>, bool),
+    Quotas(LastSettings, Option<Notifications>, Option<Conversion>, Option<bool>, [Option<u64>; 2]),
 }
 
 /// The settings that [`Last`] holds.
@@ -36,18 +37,19 @@ struct LastSettings {
     conversion: Option<Conversion>,
     #[serde(skip)]
     ordered: Option<bool>,
+    #[serde(skip)]
+    quotas: [Option<u64>; 2],
 }
 
 impl Last {
     fn new(settings: LastSettings) -> Option<Last> {
         let LastSettings { memory_compression, cache_bytes_max, serial, .. } = settings;
-        if let Some(ordered) = settings.ordered {
-            return Some(Last::Ordered(
-                settings,
-                settings.notify_keyspace_events,
-                settings.conversion,
-                ordered,
-            ));
+        let LastSettings { notify_keyspace_events, conversion, ordered, quotas, .. } = settings;
+        if quotas != [None; 2] {
+            return Some(Last::Quotas(settings, notify_keyspace_events, conversion, ordered, quotas));
+        }
+        if let Some(ordered) = ordered {
+            return Some(Last::Ordered(settings, notify_keyspace_events, conversion, ordered));
         }
         if let Some(conversion) = settings.conversion {
             return Some(Last::Converted(settings, settings.notify_keyspace_events, conversion));
@@ -89,6 +91,9 @@ impl Last {
                     ..settings
                 };
             }
+            Last::Quotas(settings, notify_keyspace_events, conversion, ordered, quotas) => {
+                return LastSettings { notify_keyspace_events, conversion, ordered, quotas, ..settings };
+            }
             Last::Notifying(settings, flags) => {
                 return LastSettings { notify_keyspace_events: Some(flags), ..settings };
             }
@@ -118,6 +123,7 @@ impl From<KeyspaceOptions> for EncodedOptions {
             conversion: options.conversion,
             notify_keyspace_events: Some(options.notify_keyspace_events).filter(|flags| !flags.is_empty()),
             ordered: options.ordered.then_some(true),
+            quotas: [options.bytes_max, options.keys_max].map(|max| (max > 0).then_some(max)),
         });
         let KeyspaceOptions { copies, home, read_level, write_level, .. } = options;
         EncodedOptions {
@@ -145,6 +151,8 @@ impl From<EncodedOptions> for KeyspaceOptions {
             purge_by_majority: last.purge_by_majority.unwrap_or_default(),
             notify_keyspace_events: last.notify_keyspace_events.unwrap_or_default(),
             ordered: last.ordered.unwrap_or_default(),
+            bytes_max: last.quotas[0].unwrap_or_default(),
+            keys_max: last.quotas[1].unwrap_or_default(),
             aside: last.aside,
             is_handed_over: last.is_handed_over,
             conversion: last.conversion,
@@ -171,6 +179,7 @@ impl From<KeyspaceEdit> for EncodedEdit {
             purge_by_majority: edit.purge_by_majority,
             notify_keyspace_events: edit.notify_keyspace_events,
             ordered: edit.ordered,
+            quotas: [edit.bytes_max, edit.keys_max],
             ..LastSettings::default()
         });
         let KeyspaceEdit { settings, copies, home, read_level, write_level, .. } = edit;
@@ -182,27 +191,21 @@ impl From<EncodedEdit> for KeyspaceEdit {
     fn from(encoded: EncodedEdit) -> KeyspaceEdit {
         let EncodedEdit { settings, copies, home, read_level, write_level, memory_compression: last } =
             encoded;
-        let LastSettings {
-            memory_compression,
-            cache_bytes_max,
-            serial,
-            purge_by_majority,
-            notify_keyspace_events,
-            ordered,
-            ..
-        } = last.map(Last::into_settings).unwrap_or_default();
+        let last = last.map(Last::into_settings).unwrap_or_default();
         KeyspaceEdit {
             settings,
             copies,
             home,
             read_level,
             write_level,
-            memory_compression,
-            cache_bytes_max,
-            serial,
-            purge_by_majority,
-            notify_keyspace_events,
-            ordered,
+            memory_compression: last.memory_compression,
+            cache_bytes_max: last.cache_bytes_max,
+            serial: last.serial,
+            purge_by_majority: last.purge_by_majority,
+            notify_keyspace_events: last.notify_keyspace_events,
+            ordered: last.ordered,
+            bytes_max: last.quotas[0],
+            keys_max: last.quotas[1],
         }
     }
 }
@@ -210,6 +213,16 @@ impl From<EncodedEdit> for KeyspaceEdit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quotas_have_these_bytes_and_an_edit_can_remove_one() {
+        let options = KeyspaceOptions { ordered: true, keys_max: 5, ..KeyspaceOptions::default() };
+        let bytes = [0, 0, 0, 0, 8, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 1, 5];
+        assert_eq!(postcard::to_stdvec(&options).unwrap(), bytes);
+        assert_eq!(postcard::from_bytes::<KeyspaceOptions>(&bytes).unwrap(), options);
+        let edit = KeyspaceEdit { bytes_max: Some(0), ..KeyspaceEdit::default() };
+        assert_eq!(postcard::from_bytes::<KeyspaceEdit>(&postcard::to_stdvec(&edit).unwrap()).unwrap(), edit);
+    }
 
     #[test]
     fn an_ordered_keyspace_has_these_bytes_and_an_edit_can_turn_the_order_off() {

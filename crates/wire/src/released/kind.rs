@@ -32,9 +32,9 @@ released_kinds! {
     DotIssued, Truncate, Truncated, AskNewest, Newest, LatestSeal, Inventory, Room, Reasons, Broadcast, BroadcastReply,
     CompareSum, Identical, ProposeCombined, Accepted, ConfirmReads, ReadsConfirmed, Changes, Changed;
 
-    Resume => Truncate, Resumed => Truncated,
+    Resume => Truncate, Resumed => Truncated, Undelete => Truncate,
     Delegate => Propose, Decided => ProposeReply,
-    ValueSizes => Room, Health => Room, Readiness => Reasons,
+    ValueSizes => Room, Health => Room, Quotas => Room, Readiness => Reasons, Settings => Reasons,
     ReadRange => ReadPage,
     Serial => Propose, Conversion => Topology,
     Commands => Request, Replies => Response,

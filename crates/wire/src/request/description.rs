@@ -10,7 +10,7 @@ use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, Version};
 use super::ExpiryRequest;
 use super::RequestBody::{
     self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Expire, Explain, Get, Outline, Page,
-    Program, Put, Range, Repair, Ring, Scan, Settle, Status, Truncate, Unwatch, Watch,
+    Program, Put, Range, Repair, Ring, Scan, Settle, Status, Truncate, Unwatch, Users, Watch,
 };
 use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_REPAIR};
 
@@ -62,7 +62,7 @@ impl<B> RequestBody<B> {
             Watch(watch) => Target::Partition(watch.query.keyspace, partition_of_watch(watch.id)),
             Unwatch { keyspace, id } => Target::Partition(*keyspace, partition_of_watch(*id)),
             Admin(_) => Target::Topology,
-            Status | Ring | Datacenters | Repair { .. } => Target::Node,
+            Status | Ring | Datacenters | Users | Repair { .. } => Target::Node,
         }
     }
 
@@ -104,7 +104,7 @@ impl<B> RequestBody<B> {
             Repair { .. } => (Verb::Repair, None),
             Outline { .. } => (Verb::Outline, None),
             Watch(_) | Unwatch { .. } => (Verb::Watch, None),
-            Admin(_) => (Verb::Admin, None),
+            Admin(_) | Users => (Verb::Admin, None),
         }
     }
 
@@ -131,6 +131,7 @@ impl<B> RequestBody<B> {
             Scan { .. } => crate::PROTOCOL_ORDER,
             Datacenters => PROTOCOL_DATACENTERS,
             Watch(_) | Unwatch { .. } => crate::PROTOCOL_WATCH,
+            Users => crate::handshake::PROTOCOL_SETTINGS,
             Admin(admin) => admin.protocol_min(),
         }
     }
@@ -153,7 +154,7 @@ macro_rules! write_fields {
             // These are never sent again.
             Program { .. } | Settle { .. } => None,
             // A change of the topology has an id from its first attempt on, by which the nodes recognise a repetition.
-            Admin(_) | Status | Ring | Datacenters | Repair { .. } => None,
+            Admin(_) | Users | Status | Ring | Datacenters | Repair { .. } => None,
         }
     };
 }

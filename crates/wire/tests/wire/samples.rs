@@ -30,6 +30,8 @@ mod serial;
 mod siblings;
 mod storage;
 mod topology;
+mod undelete;
+mod users;
 mod views;
 mod watchers;
 
@@ -103,6 +105,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("placement", placement::all());
     add("room", room::all());
     add("health", health::all());
+    add("tenants", health::quotas_and_clients());
     add("broadcast", broadcast::all());
     add("confirm", confirm::all());
     add("changed_keys", changed_keys::all());
@@ -112,6 +115,8 @@ pub fn all() -> Vec<(String, Message)> {
     add("commands", commands());
     add("hot_keys", storage::hot_keys());
     add("range", ranges::all());
+    add("undelete", undelete::all());
+    add("users", users::all());
     named
 }
 

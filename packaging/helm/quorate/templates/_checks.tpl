@@ -63,6 +63,7 @@ The rules are those of crates/server/src/config/check.rs, and tests/helm/values.
   (list (gt $n 3) "three pods found the cluster, so n can be at most 3 here; for more copies, use `kvctl keyspace`")
   (list (gt $needed $n) "read or write needs more replicas than n")
   (list (and $hasSiblings (has "linearizable" (list $it.read $it.write))) "siblings can't be LINEARIZABLE")
+  (list (and $cacheBytes (regexMatch "[1-9]" (print (get (last .) "bytes_max") (get (last .) "keys_max")))) "a cache can't have bytes_max or keys_max")
   (list (and $isSerial $cacheBytes) "a serial keyspace can't be a cache")
   (list (and (or $isSerial $cacheBytes) (or $hasSiblings (has $it.sloppy $yes))) "a cache or a serial keyspace can't be sloppy or have siblings")
   (list (and (has $it.purge_by_majority $yes) (or $hasSiblings (has $it.sloppy $yes))) "a keyspace that is sloppy or has siblings can't purge by a majority")

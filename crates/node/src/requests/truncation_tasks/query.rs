@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{Mono, NodeId, Refusal, Timestamp};
+use quorate_types::{KeyspaceId, Mono, NodeId, Refusal, Timestamp};
 use quorate_wire::PeerMessage;
 
 use super::Unstamped;
@@ -23,6 +23,8 @@ pub(crate) struct Query {
     shards: BTreeMap<(NodeId, u16), BTreeSet<u16>>,
     /// The nodes of which all shards have answered, or whose release can't.
     nodes: BTreeSet<NodeId>,
+    /// Whether the shards were asked. Until then it waits for snapshots.
+    is_asked: bool,
 }
 
 impl Query {
@@ -54,18 +56,22 @@ impl Queries {
         self.open.len()
     }
 
-    /// Begins a query, which does not wait for the nodes of `older` releases. Returns its request.
-    pub(crate) fn begin(&mut self, now: Mono, unstamped: Unstamped, older: BTreeSet<NodeId>) -> PeerMessage {
+    /// Adds a query, which does not wait for the nodes of `older` releases.
+    pub(crate) fn add(&mut self, now: Mono, unstamped: Unstamped, older: BTreeSet<NodeId>) {
         let (newest, shards) = (Timestamp(0), BTreeMap::new());
-        let query = Query { started: now, unstamped, newest, shards, nodes: older };
-        let request = query.request();
-        self.open.push(query);
-        request
+        self.open.push(Query { started: now, unstamped, newest, shards, nodes: older, is_asked: false });
+    }
+
+    /// Begins the query `id`, unless it has ended. Returns its keyspace and its request.
+    pub(crate) fn begin(&mut self, id: u64) -> Option<(KeyspaceId, PeerMessage)> {
+        let query = self.open.iter_mut().find(|query| query.unstamped.id == id)?;
+        query.is_asked = true;
+        Some((query.unstamped.keyspace, query.request()))
     }
 
     /// The requests of all queries, for a node that links later.
     pub(crate) fn requests(&self) -> impl Iterator<Item = PeerMessage> {
-        self.open.iter().map(Query::request)
+        self.open.iter().filter(|query| query.is_asked).map(Query::request)
     }
 
     pub(crate) fn on_answer(&mut self, from: LinkPeer, id: u64, newest: Timestamp) {
@@ -78,7 +84,11 @@ impl Queries {
 
     /// The queries that have enough answers, or whose deadline has passed.
     pub(crate) fn take_ended(&mut self, now: Mono) -> Vec<Query> {
-        self.open.extract_if(.., |query| query.unstamped.deadline <= now || query.result().is_ok()).collect()
+        self.open
+            .extract_if(.., |query| {
+                query.unstamped.deadline <= now || query.is_asked && query.result().is_ok()
+            })
+            .collect()
     }
 
     pub(crate) fn next_timer(&self) -> Option<Mono> {

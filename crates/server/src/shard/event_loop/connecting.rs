@@ -14,6 +14,7 @@ use crate::shard::connections::ConnectionKind;
 use crate::shard::event_loop::ShardLoop;
 use crate::shard::in_flight::InFlightLimit;
 use crate::shard::reader::Reader;
+use crate::state::client_traffic::TrackedClient;
 use crate::state::security::LINK_RENEWAL_PAUSE;
 
 impl ShardLoop {
@@ -32,7 +33,10 @@ impl ShardLoop {
                 let reader = Reader { id, inbox, in_flight: Some(Arc::clone(&in_flight)), peer: None };
                 let kept = (permit, security.clients.add(client.caller.tls.as_ref()));
                 let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
-                self.connections.add(id, connection.sink, ConnectionKind::Client(in_flight, client), reader);
+                let tracked =
+                    TrackedClient::new(&self.state, &client.caller, client.user.name(), Arc::default());
+                let kind = ConnectionKind::Client(in_flight, client, tracked);
+                self.connections.add(id, connection.sink, kind, reader);
             }
             Remote::Peer { peer, direction, caller, lineage } => {
                 let has_left =
@@ -48,6 +52,10 @@ impl ShardLoop {
                 self.connections.add(id, connection.sink, kind, reader);
                 if let Direction::Outbound { protocol, .. } = direction {
                     self.remember_protocol(peer.node, protocol);
+                    let settings = self.settings_message();
+                    if self.index == 0 && protocol >= settings.protocol_min() {
+                        self.connections.send(LinkId(id.0), &settings);
+                    }
                 } else {
                     self.state.first_inbound_links.on_link(peer, self.index);
                 }
@@ -79,6 +87,7 @@ impl ShardLoop {
     /// Closes the connections that the current policy does not admit: clients at once, links one after another.
     pub(super) fn follow_policy(&mut self, now: Now) {
         self.redis.follow_policy();
+        self.share_settings();
         self.shard.answer_watches(now, &mut self.effects);
         let (clients, link) = self.connections.follow_policy(&self.state.security.policy());
         for connection in clients.into_iter().chain(link) {

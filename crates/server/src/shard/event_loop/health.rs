@@ -1,7 +1,8 @@
-//! What a shard does for the health of its node: it exchanges reasons and readiness with peers, and answers for its lost values.
+//! What a shard does for the health of its node: it exchanges reasons, settings and readiness with peers, and answers for its lost values.
 
 use quorate_status::Reason;
 use quorate_types::Now;
+use quorate_wire::internal::Settings;
 use quorate_wire::{LostKey, PeerMessage, Readiness};
 
 use crate::connection_id::ConnectionId;
@@ -16,6 +17,7 @@ impl ShardLoop {
     pub(super) fn share_health(&mut self, now: Now) {
         self.state.on_gossip_table(&self.shard.gossip_table(now.mono));
         self.share_value_sizes();
+        self.share_settings();
         let own = status::merged(&self.state, &[]);
         let found = Reason::all().filter(|reason| reason.applies_to(&own));
         let names: Vec<String> = found.map(|reason| reason.name.to_owned()).collect();
@@ -27,6 +29,23 @@ impl ShardLoop {
     pub(super) fn on_peer_reasons(&self, now: Now, link: ConnectionId, names: &[String]) {
         if let Some(ConnectionKind::Link(peer, ..)) = self.connections.kind(link) {
             self.state.peer_health.set_reasons(now.mono, *peer, names);
+        }
+    }
+
+    pub(super) fn settings_message(&self) -> PeerMessage {
+        PeerMessage::Settings(Box::new(self.state.own_settings()))
+    }
+
+    /// A full link drops messages, so this is repeated each second.
+    pub(super) fn share_settings(&mut self) {
+        if self.index == 0 {
+            self.shard.send_to_peers(&self.settings_message(), &mut self.effects);
+        }
+    }
+
+    pub(super) fn on_peer_settings(&self, link: ConnectionId, settings: Settings) {
+        if let Some(ConnectionKind::Link(peer, ..)) = self.connections.kind(link) {
+            self.state.set_peer_settings(*peer, settings);
         }
     }
 

@@ -10,8 +10,8 @@ use quorate_node::{CrossShardMessage, Drain, LinkId, LinkLoss, TracedRequest, Wa
 use quorate_resp::DriverReply;
 use quorate_types::internal::Limit;
 use quorate_types::{Now, Refusal, SessionId, Token, Trace};
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody, decode};
-use quorate_wire::{PeerMessage, Target, WireError};
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody, Traffic, decode};
+use quorate_wire::{Admin, AdminReply, ClusterChange, PeerMessage, Target, WireError};
 use tracing::info;
 
 use crate::connection_id::ConnectionId;
@@ -222,7 +222,8 @@ impl ShardLoop {
     fn on_frames(&mut self, now: Now, connection: ConnectionId, frames: Vec<Bytes>) -> usize {
         let taken = match self.connections.kind(connection) {
             None => Ok(0),
-            Some(ConnectionKind::Client(in_flight, client)) => {
+            Some(ConnectionKind::Client(in_flight, client, tracked)) => {
+                tracked.counters.add(Traffic::BytesIn, frames.iter().map(Bytes::len).sum());
                 let (in_flight, client) = (Arc::clone(in_flight), client.clone());
                 self.on_requests(now, connection, &in_flight, &client, frames)
             }
@@ -252,6 +253,7 @@ impl ShardLoop {
                 }
                 PeerMessage::BroadcastReply { id, reply } => self.broadcasts.on_reply(link, id, *reply),
                 PeerMessage::Readiness(report) => self.on_peer_readiness(now, link, *report),
+                PeerMessage::Settings(settings) => self.on_peer_settings(link, *settings),
                 PeerMessage::Reasons(names) => self.on_peer_reasons(now, link, &names),
                 PeerMessage::ValueSizes { bytes_max, large_bytes } => {
                     self.on_value_sizes(link, bytes_max, large_bytes);
@@ -283,6 +285,15 @@ impl ShardLoop {
                 }
                 body => authorize(&self.state, client, body),
             };
+            if let (Ok(()), RequestBody::Admin(admin)) = (&admitted, &mut request.body)
+                && let Admin::Extended { change: ClusterChange::User(change), .. } = &mut **admin
+                && let Err(why) = self.state.prepare_user_change(&client.user, change)
+            {
+                taken += 1;
+                let origin = Origin { tag: self.meter.tag(now.mono, &request.body), ..origin };
+                self.respond_with(origin, ResponseBody::Admin(Box::new(AdminReply::Refused(why))));
+                continue;
+            }
             match admitted {
                 Ok(()) => taken += self.on_request(now, origin, request, None),
                 Err(denied) => {
@@ -318,6 +329,9 @@ impl ShardLoop {
         origin.tag = self.meter.tag(now.mono, &request.body);
         self.key_sample.on_request(now.mono, &request.body);
         self.admission.admit(now.mono, &mut request, &self.state.counters);
+        if matches!(request.body, RequestBody::Truncate { .. } | RequestBody::Admin(_)) {
+            self.note_client(origin, &request.body);
+        }
         if self.is_retried_elsewhere(origin, &request.body) {
             self.respond_with(origin, ResponseBody::Refused(Refusal::ShuttingDown));
         } else if self.start_queue.try_start(&origin, &request) {
@@ -363,6 +377,9 @@ impl ShardLoop {
                 }
                 RequestBody::Datacenters => {
                     self.respond_with(origin, ResponseBody::Datacenters(Box::new(self.state.datacenters())));
+                }
+                RequestBody::Users => {
+                    self.respond_with(origin, ResponseBody::Users(self.state.listed_users()))
                 }
                 RequestBody::Repair { start } => {
                     self.state.request_repair_view(RepairRequester { origin, start });

@@ -7,7 +7,6 @@ use quorate_node::internal::Event;
 use quorate_node::{ActiveTopology, CrossShardMessage, Recipient, Refused, SlowAnswer};
 use quorate_types::internal::Limit;
 use quorate_types::{Refusal, WriteOutcome};
-use quorate_wire::PeerMessage;
 use quorate_wire::internal::{Response, ResponseBody};
 use tracing::{Span, error, info, warn};
 
@@ -15,7 +14,7 @@ use crate::connection_id::ConnectionId;
 use crate::disk::hints::Commands;
 use crate::inbox::message::ShardMessage;
 use crate::shard::admission::count_limits;
-use crate::shard::connections::drop_replies;
+use crate::shard::connections::{ConnectionKind, drop_replies};
 use crate::shard::event_loop::ShardLoop;
 use crate::shard::trace_log;
 
@@ -32,6 +31,9 @@ impl ShardLoop {
         self.store_driver.carry_out(&self.state, self.index, &self.shard, &mut self.effects);
         while let Some(run) = self.effects.executions.pop() {
             crate::shard::executor::submit(&self.state, self.index, run);
+        }
+        while let Some(order) = self.effects.snapshots.pop() {
+            self.queue_snapshot(order);
         }
         for (link, message) in self.effects.sends.drain(..) {
             self.connections.send(link, &message);
@@ -128,10 +130,10 @@ impl ShardLoop {
                 self.state.follow_value_limits(&self.protocols);
                 self.follow_topology(active);
             }
-            CrossShardMessage::Truncation(PeerMessage::Resume { keyspace, mark, .. }) => {
-                // Only the truncation of a client has this step. An eviction does not.
-                let keyspace = self.state.info.keyspace_name(*keyspace);
-                info!(keyspace, up_to_ms = mark.0.wall_ms(), "truncating a keyspace on request of a client");
+            &CrossShardMessage::Floor(derived) => {
+                info!("the cluster uses the formats of 0.5.0: nodes of older releases are refused");
+                let floor = self.state.info.data_dir.floor.clone();
+                tokio::task::spawn_blocking(move || floor.save(derived));
             }
             _ => {}
         }
@@ -164,8 +166,20 @@ impl ShardLoop {
     }
 
     fn send_to_client(&mut self, origin: Origin, mut response: Response) {
-        if matches!(response.body, ResponseBody::Executed(_) | ResponseBody::Changed(_)) {
-            count_limits(&response.body, &self.state.counters);
+        match &response.body {
+            ResponseBody::Executed(_) | ResponseBody::Changed(_) => {
+                count_limits(&response.body, &self.state.counters)
+            }
+            ResponseBody::Refused(reason)
+            | ResponseBody::Write(quorate_types::WriteOutcome::Rejected { reason }) => {
+                if let Some(quota @ (Limit::QuotaBytes | Limit::QuotaKeys)) = reason.limit() {
+                    self.state.counters.hits.add(quota);
+                }
+            }
+            _ => {}
+        }
+        if !self.logged_requests.is_empty() {
+            self.log_client(origin, &response.body);
         }
         self.meter.answered(self.now.mono, &origin, &response.body);
         let connection = ConnectionId(origin.connection);
@@ -179,6 +193,12 @@ impl ShardLoop {
         } else if connection.is_redis() {
             self.redis.on_response(connection, response);
         } else {
+            if let ResponseBody::Admin(reply) = &response.body
+                && let Some(ConnectionKind::Client(_, client, _)) = self.connections.kind(connection)
+                && let Some(body) = super::seeds::answer(&self.state, client, reply)
+            {
+                response.body = body;
+            }
             self.connections.respond(connection, response);
         }
     }
@@ -199,6 +219,7 @@ impl ShardLoop {
     pub(super) fn finish_duplicate_here(&mut self, origin: Origin) {
         self.start_queue.finish(&origin);
         self.meter.unanswered(&origin);
+        self.logged_requests.remove(&(origin.connection, origin.number));
         let connection = ConnectionId(origin.connection);
         if connection.is_http() {
             self.http_requests.remove(origin.number);

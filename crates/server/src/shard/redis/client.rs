@@ -10,6 +10,7 @@ use quorate_resp::internal::Connection;
 use quorate_transport::Socket;
 use quorate_types::Mono;
 use quorate_types::internal::Limit;
+use quorate_wire::internal::Traffic;
 use tokio::task::AbortHandle;
 
 use super::pipelines::Pipeline;
@@ -17,6 +18,7 @@ use super::reader::ReadControl;
 use crate::connection_id::ConnectionId;
 use crate::inbox::caller::{Caller, Counted};
 use crate::state::client_memory::Holding;
+use crate::state::client_traffic::TrackedClient;
 use crate::state::counters::Counters;
 use crate::state::partial_commands::PartialCommand;
 
@@ -42,6 +44,7 @@ pub(super) struct RedisClient {
     pub(super) listener: Arc<Settings>,
     pub(super) socket: Arc<Socket>,
     pub(super) caller: Arc<Caller>,
+    pub(super) tracked: TrackedClient,
     pub(super) reader: AbortHandle,
     pub(super) read_control: Arc<ReadControl>,
     /// Set while the socket does not take all replies.
@@ -139,6 +142,7 @@ impl RedisClient {
         let output = self.machine.output();
         while !output.is_empty() {
             let sent = write(&self.socket, output)?;
+            self.tracked.counters.add(Traffic::BytesOut, sent);
             if sent == output.len() {
                 output.clear();
             } else {

@@ -22,7 +22,7 @@ use quorate_transport::Socket;
 use quorate_types::internal::Limit;
 use quorate_types::{Mono, Now, SessionId};
 use quorate_wire::Broadcast;
-use quorate_wire::internal::{Request, Response};
+use quorate_wire::internal::{Request, Response, Traffic};
 use tracing::{debug, info, warn};
 
 use super::client::{Blocked, Closing, RedisClient};
@@ -36,6 +36,7 @@ use crate::inbox::new_connection::NewRedisClient;
 use crate::metrics::request_labels::Outcome;
 use crate::state::NodeState;
 use crate::state::client_memory::Holding;
+use crate::state::client_traffic::TrackedClient;
 use crate::state::log_limiter::LogLimiter;
 use crate::state::partial_commands::PartialCommand;
 use key_reports::KeyReports;
@@ -226,12 +227,15 @@ impl RedisConnections {
         machine.set_clock(crate::state::clock::wall_us);
         machine.set_purges(Arc::clone(&clients.purges));
         machine.set_statistics(Arc::clone(&clients.command_totals), Arc::clone(&clients.slow_commands));
-        clients.set(id, machine.client_info());
+        let (facts, counters) = (machine.client_info(), machine.counters());
+        let tracked = TrackedClient::new(&self.state, &caller, &facts.user, Arc::clone(counters));
+        clients.set(id, facts, counters);
         let read_control = Arc::new(ReadControl::default());
         let inbox = Arc::clone(&self.state.inboxes[self.shard]);
         let reader = Reader { id, inbox, control: Arc::clone(&read_control) };
         let client = RedisClient {
             machine,
+            tracked,
             listener: settings,
             reader: tokio::spawn(reader.run(Arc::clone(&socket))).abort_handle(),
             socket,
@@ -262,6 +266,7 @@ impl RedisConnections {
         }
         client.last_progress = self.now.mono;
         client.pipeline.on_input();
+        client.tracked.counters.add(Traffic::BytesIn, bytes.len());
         client.machine.set_share(self.share, self.serial_share);
         client.machine.on_bytes(self.now, bytes, &mut self.effects);
         self.carry_out(id);
@@ -327,7 +332,9 @@ impl RedisConnections {
         let Some(client) = self.open.get_mut(&id.0) else { return };
         client.pipeline.on_requests(requested);
         if std::mem::take(&mut self.effects.client_info_changed) {
-            self.state.redis_clients.set(id, client.machine.client_info());
+            let facts = client.machine.client_info();
+            client.tracked.rename(&facts.user, &facts.name);
+            self.state.redis_clients.set(id, facts, &client.tracked.counters);
         }
         if std::mem::take(&mut self.effects.cross_protocol) {
             let peer_addr = client.machine.client_info().peer.addr;

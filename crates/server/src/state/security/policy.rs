@@ -1,20 +1,45 @@
 //! The certificates and users of a node, read from their files and checked.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
+use nix::unistd::{Uid, User};
 use quorate_auth::{SecretHash, Users};
-use quorate_transport::tls::{ClientTls, TlsPeer};
+use quorate_transport::tls::{Authority, ClientTls, TlsFileError, TlsPeer};
 use quorate_types::{decode_text, toml_text};
 use quorate_wire::HandshakeRefusal;
+use quorate_wire::internal::{SettingValue, UserRecords};
 
 use super::tls::{Tls, Trust};
+use super::user_sources::UserSources;
 use crate::config::security::Exposed;
 use crate::config::{Config, InputLimit, TlsMode};
 use crate::error::StartError;
 use crate::inbox::caller::Caller;
 use crate::inbox::new_connection::NativeClient;
+
+/// The settings that nodes compare, besides their users and CAs.
+const AGREED: &[&str] = &[
+    "auth.required",
+    "auth.shared",
+    "http.keyspace",
+    "limits.script_all_digits",
+    "limits.script_publish_returns_0",
+    "repair.purge_delay",
+    "resp.all_databases",
+    "resp.cluster",
+    "resp.databases",
+    "resp.keyspace",
+    "resp.sentinel_names",
+    "resp.sentinel_open",
+    "resp.split",
+    "tls.client_certs",
+    "tls.mode",
+];
 
 /// What a policy depends on beside the configuration; fixed at the start.
 #[derive(Clone, Debug)]
@@ -28,15 +53,19 @@ pub(crate) struct OwnNode {
 }
 
 /// The settings, certificates and users that are in force between two reloads.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Policy {
     /// As at the start, with the settings of the last reload.
     pub(crate) config: Config,
     pub(crate) node: OwnNode,
     /// Grows with each reload.
     pub(crate) generation: u64,
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) users: Arc<Users>,
+    pub(crate) sources: UserSources,
+    /// What the node compares with its peers.
+    pub(crate) agreed: BTreeMap<String, SettingValue>,
+    pub(crate) loaded_at: Instant,
 }
 
 impl Config {
@@ -49,32 +78,62 @@ impl Config {
 }
 
 impl Policy {
-    /// Reads the files of `config`, for the policy that follows `old`.
+    /// Reads the files of `config`, for the policy that follows `old`. It lacks the users of the cluster.
     pub(crate) fn load(config: Config, node: OwnNode, old: Option<&Policy>) -> Result<Policy, StartError> {
         config.check_exposed(&node.exposed).map_err(StartError::Exposed)?;
         let cluster = node.cluster.as_deref().or(config.stated_cluster_name());
-        let tls =
-            (config.tls.mode != TlsMode::Off).then(|| Tls::load(&config, &node.name, cluster)).transpose()?;
-        let mut users =
-            if config.has_users() { read_users(&config.auth.users_file)? } else { Users::default() };
-        if !config.auth.required {
-            users = users.with_anonymous();
+        let tls = (config.tls.mode != TlsMode::Off).then(|| Tls::load(&config, &node.name, cluster));
+        let explained =
+            |why: TlsFileError| TlsFileError { problem: denial(&why.path).unwrap_or(why.problem), ..why };
+        let tls = tls.transpose().map_err(explained)?;
+        let mut sources = UserSources::default();
+        if config.has_users() {
+            sources.file = read_users(&config.auth.users_file)?.records();
         }
         let file = &config.resp.password_file;
         if node.has_redis_listener && !file.as_os_str().is_empty() {
             // A pipe can be read only once.
             let is_pipe = file.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir());
             let kept = old.filter(|_| is_pipe).and_then(|old| old.users.password());
-            users = users.with_password(kept.map_or_else(|| read_password(file), Ok)?, &config.resp.keyspace);
+            sources.password = Some(kept.map_or_else(|| read_password(file), Ok)?);
         }
-        let generation = old.map_or(0, |old| old.generation + 1);
-        Ok(Policy { config, node, generation, tls, users: Arc::new(users) })
+        let (generation, loaded_at) = (old.map_or(0, |old| old.generation + 1), Instant::now());
+        let (tls, users, agreed) = (tls.map(Arc::new), Arc::default(), BTreeMap::new());
+        let policy = Policy { config, node, generation, tls, users, sources, agreed, loaded_at };
+        Ok(policy.with_cluster_users(UserRecords::new(), &UserSources::default()))
+    }
+
+    /// The same with the users that the cluster keeps. `old` are the sources of the policy in force.
+    pub(crate) fn with_cluster_users(mut self, cluster: UserRecords, old: &UserSources) -> Policy {
+        self.sources.set_cluster(cluster, old, &self.config);
+        self.users = Arc::new(self.sources.in_force(&self.config));
+        self.agreed = self.agreed_values();
+        self
+    }
+
+    fn agreed_values(&self) -> BTreeMap<String, SettingValue> {
+        let texts = self.config.shown().into_iter().filter(|shown| AGREED.contains(&&*shown.path));
+        let mut values: BTreeMap<_, _> = texts.map(|it| (it.path, SettingValue::Text(it.value))).collect();
+        let password = self.sources.password.unwrap_or(SecretHash::of(b""));
+        let mut hashes = vec![("users", self.users.fingerprint()), ("resp.password_file", password)];
+        if let Some((ca, client_ca, _)) = self.tls.as_deref().map(Tls::files) {
+            let of_clients = client_ca.map(Authority::sorted_bytes).unwrap_or_default();
+            hashes.push(("tls.ca", SecretHash::of(&ca.sorted_bytes())));
+            hashes.push(("tls.client_ca", SecretHash::of(&of_clients)));
+        }
+        values.extend(hashes.into_iter().map(|(name, hash)| (name.to_owned(), SettingValue::Hash(hash.0))));
+        // The settings of a listener that the node lacks have no effect.
+        let has_http = self.config.node(&self.node.name).is_some_and(|node| !node.http_addr.is_empty());
+        values.retain(|name, _| self.node.has_redis_listener || !name.starts_with("resp."));
+        values.retain(|name, _| has_http || !name.starts_with("http."));
+        values
     }
 
     /// Whether its files had the same content as those of `other`.
     pub(crate) fn has_files_of(&self, other: &Policy) -> bool {
-        let (ours, theirs) = (self.tls.as_ref().map(Tls::files), other.tls.as_ref().map(Tls::files));
-        self.users == other.users && ours == theirs
+        let [ours, theirs] = [self, other]
+            .map(|it| (it.tls.as_deref().map(Tls::files), &it.sources.file, it.sources.password));
+        ours == theirs
     }
 
     pub(crate) fn requires_tls(&self) -> bool {
@@ -158,9 +217,32 @@ impl Policy {
     }
 }
 
+/// If this process may not read `path`: the owner of the file or directory that prevents it, and the command that helps.
+fn denial(path: &Path) -> Option<String> {
+    nix::unistd::access(path, nix::unistd::AccessFlags::R_OK)
+        .err()
+        .filter(|why| *why == nix::Error::EACCES)?;
+    let (closed, owner) =
+        path.ancestors().find_map(|path| Some((path.display(), path.metadata().ok()?.uid())))?;
+    let name = |id| User::from_uid(id).ok().flatten().map_or_else(|| id.to_string(), |user| user.name);
+    let (owner, user) = (name(Uid::from_raw(owner)), name(Uid::current()));
+    let command = if !path.exists() {
+        "chmod a+x".to_owned()
+    } else if owner == user {
+        "chmod u+r".to_owned()
+    } else {
+        format!("chown {user}")
+    };
+    Some(format!(
+        "permission denied to user {user}; {closed} belongs to {owner}, so run `{command} {closed}`"
+    ))
+}
+
 fn read_users(path: &Path) -> Result<Users, StartError> {
     let invalid = |problem: String| StartError::UsersFile { path: path.to_owned(), problem };
-    let bytes = InputLimit::USERS.read_file(path).map_err(|error| invalid(error.to_string()))?;
+    let bytes = InputLimit::USERS
+        .read_file(path)
+        .map_err(|error| invalid(denial(path).unwrap_or_else(|| error.to_string())))?;
     let text = toml_text(&bytes).map_err(|_| invalid("it is not text; save it as UTF-8".to_owned()))?;
     Users::parse(&text).map_err(|error| invalid(error.to_string()))
 }
@@ -184,6 +266,17 @@ pub fn read_secret(path: &Path) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_compared_setting_exists_and_is_in_the_manual() {
+        let config = "[[node]]\nid = \"n1\"\naddr = \"127.0.0.1:1\"\n[[keyspace]]\nn = 1\n";
+        let shown = Config::parse(config, Path::new("")).unwrap().shown();
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/configure.md");
+        let page = std::fs::read_to_string(page).unwrap();
+        for path in AGREED {
+            assert!(shown.iter().any(|it| it.path == *path) && page.contains(&format!("`{path}`")), "{path}");
+        }
+    }
 
     #[test]
     fn a_secret_is_the_first_line_however_the_file_was_saved() {

@@ -18,6 +18,7 @@ use crate::random::{Stream, pick};
 use crate::rules::{Excuse, Rule};
 use crate::run::absences;
 use crate::run::context::Context;
+use crate::run::undelete::Kept;
 
 /// After a request has taken so long, its sender may have turned to a second runner, and prefers that for some seconds.
 const SLOW: Duration = Duration::from_millis(200);
@@ -144,5 +145,24 @@ impl Backup {
         }
         cx.count("serial backup checked");
         cx.add("serial backup without a member checked", absences::member(cx).is_some().into());
+    }
+}
+
+/// Y3: gives each acknowledged flush the replies that its snapshots have, for the history to judge.
+pub(super) fn read_before_flushes(cx: &mut Context<'_>, operations: &mut [Operation]) {
+    let (is_on, deadline) =
+        (cx.plan.storage.undelete, Duration::from_millis(cx.plan.longest_deadline_ms().into()));
+    let name = cx.plan.cluster.keyspaces[cx.cluster.serial_keyspace().0].name.clone();
+    for flush in operations.iter_mut().filter(|it| is_on && it.program.is_flush()) {
+        let Outcome::Ran(_, Some(version)) = flush.outcome else { continue };
+        let end = (flush.ended.0, 4 * flush.ended.0.since(flush.sent.0) >= deadline);
+        let kept = Kept::to_judge(cx, Rule::Y3, end, |it| {
+            it.deletion.keyspace == name && it.deletion.at == version.timestamp
+        });
+        let Some(records) = kept.map(Records::of_snapshots) else { continue };
+        if let Err(why) = records.check_pages() {
+            cx.fail(format!("in the snapshots before #{}, {why} (Y3)", flush.id));
+        }
+        flush.program.kept = Program::read_all().commands.into_iter().zip(records.read_all()).collect();
     }
 }

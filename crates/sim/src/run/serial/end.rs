@@ -24,7 +24,7 @@ use crate::plan::{Action, COMMAND_ROUND_TRIPS, SerialKind};
 use crate::rules::{Excuse, Rule};
 use crate::run::Run;
 use crate::run::context::Context;
-use crate::run::datacenters::time_of_first;
+use crate::run::datacenters::{time_of_first, write_slowdown};
 
 /// Longer than all expiries and errors of clocks in random plans.
 const DRAINED_WITHIN: Duration = Duration::from_mins(1);
@@ -50,6 +50,7 @@ impl Run<'_> {
             unanswered.disconnects_at = Some(self.cx.now());
         }
         requests.end_abandoned(&mut self.cx);
+        super::backups::read_before_flushes(&mut self.cx, &mut requests.operations);
         let commits = self.cx.cluster.invariants().journals().requests();
         // A large run holds up the clients that are woken meanwhile.
         let calm_until = if self.cx.plan.has_large_runs() { Mono(0) } else { first_fault(&self.cx) };
@@ -69,9 +70,7 @@ impl Run<'_> {
 
     /// J7.
     fn wait_for_workers(&mut self) {
-        // With the smallest `changes_bytes_max`, each commit waits for a checkpoint.
-        let slowdown = if self.cx.plan.storage.changes_bytes_max == Some(1) { 3 } else { 1 };
-        let within = slowdown * DRAINED_WITHIN + DRAINING_COMMANDS * far_time(&self.cx);
+        let within = write_slowdown(&self.cx) * DRAINED_WITHIN + DRAINING_COMMANDS * far_time(&self.cx);
         let until = self.cx.now() + within;
         while !self.serial.workers.have_ended() && self.cx.now() < until {
             self.run_for(Duration::from_millis(200));
@@ -228,7 +227,7 @@ fn pause_after(operation: &Operation, at: Mono) -> Duration {
 }
 
 /// Why requests may fail or be slow at the time `at`.
-pub(super) fn excuses_at(cx: &Context<'_>, at: Mono) -> [(Excuse, bool); 2] {
+pub(in crate::run) fn excuses_at(cx: &Context<'_>, at: Mono) -> [(Excuse, bool); 2] {
     let is_limited = cx.plan.cluster.tuning.rare_branches || has_small_links(cx);
     [(Excuse::SmallLimits, is_limited), (Excuse::Faults, at >= first_fault(cx))]
 }

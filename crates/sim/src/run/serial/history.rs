@@ -65,9 +65,9 @@ pub(super) enum Outcome {
 impl Operation {
     /// Runs it on `model`. The error describes the first reply that differs.
     fn run(&self, model: &mut Model) -> Result<(), String> {
-        let Program { commands, watched, .. } = &self.program;
+        let Program { commands, watched, kept, .. } = &self.program;
         let replies = if let Outcome::Ran(replies, _) = &self.outcome { &replies[..] } else { &[] };
-        let watched = watched.iter().map(|(command, reply)| (command, Some(reply)));
+        let watched = watched.iter().chain(kept).map(|(command, reply)| (command, Some(reply)));
         let own = commands.iter().enumerate().map(|(at, command)| (command, replies.get(at)));
         for (command, reply) in watched.chain(own) {
             let (expected, if_expired) = model.run(command);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{Conditions, Database, Environment, Stored, check_pages};
-use quorate_serial::is_part_key;
+use quorate_serial::{is_journal_key, is_part_key};
 use quorate_types::{NodeId, Record, Timestamp, TruncationMark, Version};
 use quorate_wire::Output;
 
@@ -13,6 +13,7 @@ use super::model::describe;
 use super::workload::Program;
 use crate::cluster::node_id;
 use crate::run::context::Context;
+use crate::run::undelete::Kept;
 
 #[derive(Default)]
 pub(super) struct Records {
@@ -36,6 +37,11 @@ impl Records {
         let mut records = Records::default();
         cx.running().for_each(|k| records.add_node(cx, k));
         records
+    }
+
+    pub fn of_snapshots(Kept { mut records, mark }: Kept) -> Records {
+        records.retain(|key, _| !is_journal_key(key));
+        Records { newest: records, truncated: Some(TruncationMark(mark).version()) }
     }
 
     /// Adds the copies of which node `k`, which runs, is a replica.

@@ -54,6 +54,8 @@ pub(super) struct Program {
     pub form: Form,
     /// The read of a watched key and its reply, which must still be the same when the commands run.
     pub watched: Option<(String, String)>,
+    /// For a flush: the same for reads of the snapshots that were taken before it.
+    pub kept: Vec<(String, String)>,
     pub is_burst: bool,
     pub expect: Option<SerialExpect>,
 }

@@ -1,7 +1,7 @@
 //! Lost values, backups, and what nodes report to each other about themselves.
 
 use quorate_types::{NodeId, Timestamp, Token};
-use quorate_wire::internal::{ConversionReport, Message};
+use quorate_wire::internal::{ClientKey, ClientsReport, ConversionReport, Message, QuotaPart};
 use quorate_wire::{Health, LostKey, PeerMessage, Readiness, StorageReply, StorageRequest};
 
 pub fn all() -> Vec<Message> {
@@ -30,5 +30,21 @@ pub fn all() -> Vec<Message> {
             is_incomplete: false,
             has_reserved_keys: true,
         }))),
+    ]
+}
+
+pub fn quotas_and_clients() -> Vec<Message> {
+    let client = ClientKey { user: "u".into(), host: "h".into(), protocol: "resp".into(), name: "n".into() };
+    vec![
+        Message::Peer(PeerMessage::Quotas(vec![QuotaPart {
+            keyspace: super::KS,
+            used: [300, 2],
+            partitions: 7,
+        }])),
+        Message::StorageRequest(StorageRequest::Clients),
+        Message::StorageReply(StorageReply::Clients(ClientsReport {
+            uptime_ms: 300,
+            clients: vec![(client, [1, 2, 3, 4])],
+        })),
     ]
 }

@@ -74,6 +74,6 @@ fn of_peers() -> [PeerMessage; 5] {
         },
         PeerMessage::Read { id, ring_hash: 0x77, keyspace, key: "k".into(), full, time_left_ms: 900 },
         PeerMessage::ReadReply { id, result: ReadResult::Purged(Box::new((held, Timestamp(2)))) },
-        PeerMessage::Topology(Box::new(TopologyMessage::Decided { epoch: 2, parent: 1, step })),
+        PeerMessage::Topology(Box::new(TopologyMessage::Decided { epoch: 2, parent: 1, step: step.into() })),
     ]
 }

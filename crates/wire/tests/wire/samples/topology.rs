@@ -4,6 +4,7 @@ use quorate_types::{
     DiskId, Generation, KeyspaceId, KeyspacePolicy, Level, PartitionId, ReadRepairPolicy, Timestamp,
     TruncationMark,
 };
+use quorate_wire::internal::{Decree, TopologyEntries};
 use quorate_wire::{
     Ballot, Capacity, Contact, DiskMark, DiskReport, Endpoints, Exchange, Goal, GoalChange, Gossip,
     Heartbeat, KeyspaceEntry, KeyspaceSpec, Layout, MemberState, PastChange, Phase, Place, PlaceId,
@@ -93,9 +94,11 @@ pub fn gossip() -> Gossip {
 }
 
 pub fn topologies() -> Vec<TopologyMessage> {
+    let mut entries = TopologyEntries::default();
+    entries.set("floor", &9_u16);
     let mut start = StartReport::default();
     (start.log_end, start.has_diverged) = (300, true);
-    let decided = |step| TopologyMessage::Decided { epoch: 9, parent: 0x77, step };
+    let decided = |step: Step| TopologyMessage::Decided { epoch: 9, parent: 0x77, step: step.into() };
     let places = |partition| vec![PlaceId { layout: 1, partition: PartitionId(partition) }];
     let description = "add n2".to_owned();
     let change =
@@ -111,6 +114,12 @@ pub fn topologies() -> Vec<TopologyMessage> {
         decided(Step::Cancel(N2)),
         decided(Step::Leave(N2)),
         TopologyMessage::DisksAndStart(disks(), start),
+        TopologyMessage::WholeWithEntries(Box::default(), entries.clone()),
+        TopologyMessage::Decided {
+            epoch: 9,
+            parent: 0x77,
+            step: Decree { step: admit(), entries: Some(entries) },
+        },
     ]
 }
 
@@ -119,8 +128,8 @@ pub fn votes() -> Vec<Vote> {
     let phases = [
         Phase::Prepare,
         Phase::Promise { accepted: None },
-        Phase::Promise { accepted: Some((ballot, admit())) },
-        Phase::Accept { step: admit() },
+        Phase::Promise { accepted: Some((ballot, admit().into())) },
+        Phase::Accept { step: admit().into() },
         Phase::Accepted,
         Phase::Nack { promised: Ballot { round: 4, node: N2, disk: DiskId(7) } },
     ];

@@ -26,6 +26,10 @@ impl RedisConnections {
         }
     }
 
+    pub(crate) fn user_and_addr(&self, id: ConnectionId) -> Option<(String, std::net::SocketAddr)> {
+        self.open.get(&id.0).map(|client| (client.machine.client_info().user, client.caller.addr))
+    }
+
     /// Gives all clients these limits.
     pub(crate) fn set_limits(&mut self, limits: Limits, active: &ActiveTopology) {
         self.settings.limits = limits;

@@ -1,0 +1,90 @@
+//! The arguments of `setup`.
+
+use std::net::Ipv6Addr;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use quorate_types::is_name;
+
+/// The verbs of `setup`.
+#[derive(Subcommand, Debug)]
+pub enum SetupVerb {
+    /// Writes a new directory with the configuration, certificates, users and Prometheus job of a cluster
+    Init(Init),
+    /// Prints the files of one machine, including its private key, for `setup install`
+    Bundle {
+        /// The directory of `setup init`
+        dir: PathBuf,
+        /// The machine's node
+        node: String,
+    },
+    /// Checks a bundle, installs it on this machine, and reloads or restarts the service
+    Install {
+        /// The bundle [default: standard input]
+        file: Option<PathBuf>,
+        /// Write the files below this directory, which may be /, and leave the service alone
+        #[arg(long, value_name = "DIR")]
+        root: Option<PathBuf>,
+    },
+    /// Prepares a further machine for the running cluster, or one that replaces a member
+    Add(Add),
+}
+
+/// `setup init`
+#[derive(Args, Debug)]
+pub struct Init {
+    /// The new directory; its name becomes that of the cluster
+    pub dir: PathBuf,
+    /// The nodes, each with its host name or IP address if that is not its name
+    #[arg(required = true, value_parser = machine, value_delimiter = ',', value_name = "NODE[=HOST]")]
+    pub machines: Vec<Machine>,
+    /// Back up each night to s3://BUCKET/PATH, or to this directory of the first machine
+    #[arg(long, value_name = "PLACE")]
+    pub backup_to: Option<String>,
+    /// The keys for S3, in the format of ~/.aws/credentials
+    #[arg(long, requires = "backup_to", value_name = "FILE")]
+    pub backup_credentials: Option<PathBuf>,
+}
+
+/// `setup add`
+#[derive(Args, Debug)]
+pub struct Add {
+    /// The directory of `setup init`
+    pub dir: PathBuf,
+    /// The new node, with its host name or IP address if that is not its name
+    #[arg(value_parser = machine, value_name = "NODE[=HOST]")]
+    pub machine: Machine,
+    /// It takes the place of this member
+    #[arg(long, value_name = "NODE")]
+    pub replace: Option<String>,
+    /// That member's data is gone: copy from the other replicas only
+    #[arg(long, requires = "replace")]
+    pub lost: bool,
+    /// Don't ask before data is given up
+    #[arg(long)]
+    pub yes: bool,
+}
+
+/// A node, and the host at which others reach it.
+#[derive(Clone, Debug)]
+pub struct Machine {
+    pub id: String,
+    /// As in an address, so IPv6 has brackets.
+    pub host: String,
+}
+
+/// Whether files can be named after this node. Those of a node `ca` would be the certificate and key of the CA.
+pub fn is_node_name(id: &str) -> bool {
+    is_name(id) && !id.starts_with(['.', '-']) && !id.eq_ignore_ascii_case("ca")
+}
+
+fn machine(text: &str) -> Result<Machine, &'static str> {
+    let (id, host) = text.split_once('=').unwrap_or((text, text));
+    let host = match host.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
+        Ok(address) => format!("[{address}]"),
+        Err(_) if host.split('.').all(is_name) => host.to_ascii_lowercase(),
+        Err(_) => return Err("write NODE or NODE=HOST, without a user or a port"),
+    };
+    let rule = "a node's name has up to 64 letters, digits, dashes, dots or underscores, and is not `ca`";
+    is_node_name(id).then(|| Machine { id: id.to_owned(), host }).ok_or(rule)
+}

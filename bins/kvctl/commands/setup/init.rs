@@ -1,0 +1,132 @@
+//! `setup init`: writes the directory of a new cluster.
+
+use std::fmt::Write as _;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use quorate_server::config::Config;
+use serde_json::json;
+use toml_edit::{Table, value};
+
+use super::{
+    BACKUP_CREDENTIALS, BACKUP_ENV, CA, CONFIG, PORTS, PROMETHEUS, USERS, backup_dir, describe, next_steps,
+    quoted, read_text, write_targets,
+};
+use crate::cli::Global;
+use crate::cli::security::{NewUser, User, UserVerb};
+use crate::cli::setup::Init;
+use crate::commands::{cert, user};
+use crate::output::answer::{Abort, Answer};
+use crate::output::exit::Exit;
+use crate::output::files::{self, Readers, refused, unusable};
+
+/// The operator's variables that backups to S3 inherit. None of them is a secret.
+const S3_VARIABLES: [&str; 5] =
+    ["AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_PROFILE"];
+
+pub(super) fn run(args: &Init, global: &Global) -> Result<Answer, Abort> {
+    let dir = &std::path::absolute(&args.dir).map_err(|error| unusable("create", &args.dir, &error))?;
+    if dir.symlink_metadata().is_ok() {
+        let advice = "`kvctl setup add` for a further machine, or another directory for another cluster";
+        return Err(refused(&format!("{} exists already", dir.display()), advice).into());
+    }
+    let text = config_text(args);
+    let config = Config::parse(&text, dir)?;
+    DirBuilder::new().mode(0o700).create(dir).map_err(|error| unusable("create", dir, &error))?;
+    let write = |name: &str, text: &str| files::replace(&dir.join(name), text, Readers::Owner);
+    let written = || {
+        cert::issue_first(&config)?;
+        write(&format!("{PROMETHEUS}/ca.crt"), &read_text(&dir.join(CA))?)?;
+        write(&format!("{PROMETHEUS}/job.yml"), include_str!("job.yml"))?;
+        write(&format!("{PROMETHEUS}/alerts.yml"), include_str!("../../../../docs/operations/alerts.yml"))?;
+        write_targets(dir, &config)?;
+        write_users(dir, global)?;
+        backup_files(args)?.iter().try_for_each(|(name, text)| write(name, text))?;
+        let [file, ca, secret] = [CONFIG, CA, "admin.secret"].map(|name| quoted(&dir.join(name)));
+        let variables = format!("KV_CONFIG={file} KV_CACERT={ca} KV_USER=admin KV_SECRET_FILE={secret}");
+        write("env", &format!("unset KV_ENDPOINTS\nexport {variables}\n"))?;
+        // This file comes last, so that the directory of an interrupted command gives no bundle.
+        write(CONFIG, &text).map_err(Abort::from)
+    };
+    written().inspect_err(|_| drop(fs::remove_dir_all(dir)))?;
+    Ok(summary(args, &config))
+}
+
+fn config_text(args: &Init) -> String {
+    let mut text = format!(
+        "# Edit this file in the directory of `kvctl setup`, and then install each machine's bundle again.\n\
+         # `kvctl config print-default` lists all settings.\n\n\
+         [cluster]\nname = {}\n{}\n[[keyspace]]\nname = \"default\"\nn = {}\n",
+        value(&*args.dir.file_name().unwrap_or_default().to_string_lossy()),
+        include_str!("settings.toml"),
+        args.machines.len().min(3)
+    );
+    for machine in &args.machines {
+        let mut entry = Table::new();
+        describe(machine, &mut entry);
+        let _ = write!(text, "\n[[node]]\n{entry}");
+    }
+    text
+}
+
+fn write_users(dir: &Path, global: &Global) -> Result<(), Abort> {
+    for (name, rights, folder) in [
+        ("admin", &["read", "write", "operate"][..], ""),
+        ("app", &["read", "write"], ""),
+        ("backup", &["read", "operate"], ""),
+        ("monitor", &["observe"], PROMETHEUS),
+    ] {
+        let keyspaces = |right| if rights.contains(&right) { vec!["*".to_owned()] } else { Vec::new() };
+        let verb = UserVerb::Add(NewUser {
+            name: name.to_owned(),
+            read: keyspaces("read"),
+            write: keyspaces("write"),
+            observe: rights.contains(&"observe"),
+            operate: rights.contains(&"operate"),
+            audit: "none".to_owned(),
+            write_secret: Some(dir.join(folder).join(format!("{name}.secret"))),
+        });
+        user::run(&User { file: Some(dir.join(USERS)), verb }, global, dir)?;
+    }
+    Ok(())
+}
+
+/// The name and text of each file that the scheduled backup needs beside its secret.
+fn backup_files(args: &Init) -> Result<Vec<(&'static str, String)>, Answer> {
+    let Some(to) = &args.backup_to else { return Ok(Vec::new()) };
+    let mut env = format!("BACKUP_TO={to}\nBACKUP_KEEP=7\n");
+    if backup_dir(&env)?.is_some() {
+        return Ok(vec![(BACKUP_ENV, env)]);
+    }
+    let credentials = args.backup_credentials.as_deref().map(read_text).transpose()?.unwrap_or_default();
+    if !credentials.to_ascii_lowercase().contains("aws_secret_access_key") {
+        let advice = "--backup-credentials with a file that has aws_access_key_id and aws_secret_access_key in [default]";
+        return Err(refused("there are no credentials for S3", advice));
+    }
+    env.extend(
+        S3_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}\n", std::env::var(name).ok()?))),
+    );
+    Ok(vec![(BACKUP_ENV, env), (BACKUP_CREDENTIALS, credentials)])
+}
+
+fn summary(args: &Init, config: &Config) -> Answer {
+    let (dir, cluster) = (quoted(&args.dir), &config.cluster.name);
+    let sentinels: Vec<_> = config.nodes.iter().filter_map(|node| config.sentinel_addr(&node.id)).collect();
+    let text = format!(
+        "{dir} has the CA and the secrets of the cluster {cluster}. Keep it private, and keep a copy.\n\n\
+         Open these TCP ports on each machine:\n{}\n{}  . {dir}/env; kvctl status\n\n\
+         Add to prometheus.yml:\n  scrape_config_files: [quorate/job.yml]\n  rule_files: [quorate/alerts.yml]\n\n\
+         Applications ask the Sentinels {} for mymaster.\n\
+         They use TLS with {dir}/{CA}, and log in as app with {dir}/app.secret, also at the Sentinels.\n",
+        PORTS.map(|(_, port, clients)| format!("  {port:>5}  for {clients}\n")).concat(),
+        next_steps(&args.dir, &args.machines),
+        sentinels.join(", ")
+    );
+    let notes = [
+        (sentinels.len() < 3).then_some("note:  with fewer than three nodes, none may fail\n"),
+        args.backup_to.is_none().then_some("note:  without --backup-to, no backups are made\n"),
+    ];
+    let fields = json!({ "verb": "setup init", "cluster": cluster, "sentinels": sentinels });
+    Answer::new(Exit::Ok, text, fields).with_note(notes.into_iter().flatten().collect::<String>())
+}

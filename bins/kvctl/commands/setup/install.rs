@@ -1,0 +1,289 @@
+//! `setup install`: makes this machine the node of a bundle.
+//!
+//! Invariants:
+//! - every check comes before the first change, and a command that fails after that can be repeated;
+//! - no data is deleted.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::net::UdpSocket;
+use std::os::unix::fs::{OpenOptionsExt as _, chown, fchown};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use nix::unistd::{User, geteuid};
+use quorate_server::config::{Config, NodeConfig, Overlay};
+use quorate_server::internal::{has_keys, needs_restart};
+use quorate_store::disk::Identity;
+use quorate_transport::tls::read_certificates;
+use quorate_wal::StdIo;
+use serde_json::json;
+
+use super::{
+    BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, Bundle, CA, CONFIG, USERS, backup_dir, read_text,
+    variables,
+};
+use crate::output::answer::Answer;
+use crate::output::exit::Exit;
+use crate::output::files::{refused, unusable};
+use crate::output::problem::Problem;
+use crate::output::text::wall_ms;
+
+const STATE: &str = "var/lib/quorate";
+const SERVICE_ENV: &str = "etc/default/quorate";
+const TIMER: &str = "quorate-backup.timer";
+
+struct Installation<'a> {
+    bundle: &'a Bundle,
+    root: PathBuf,
+    /// `/etc/quorate` below the root.
+    etc: PathBuf,
+    /// The user and group of the service. They are unknown below another root.
+    owner: Option<(u32, u32)>,
+    /// The new text of the service's environment file.
+    env: String,
+    uses_systemd: bool,
+}
+
+pub(super) fn run(bundle: &Bundle, root: Option<&Path>) -> Result<Answer, Answer> {
+    let this = Installation::new(bundle, root)?;
+    let mut overlay = Overlay { env: variables(&this.env), flags: Vec::new() };
+    overlay.env.push(("STATE_DIRECTORY".to_owned(), this.root.join(STATE).display().to_string()));
+    let new = Config::parse_with(&bundle.files[CONFIG], &this.etc, &overlay)?;
+    let old = Config::load_with(&this.etc.join(CONFIG), &overlay).ok();
+    let backup_dir = bundle.files.get(BACKUP_ENV).map(|text| backup_dir(text)).transpose()?.flatten();
+    let stage = this.stage().map_err(|error| unusable("write", &this.etc, &error))?;
+    this.check_files(stage.path()).map_err(|why| {
+        let why = why.to_string().replace(&format!("{}/", stage.path().display()), "");
+        refused(
+            &format!("the node would not start: {why}"),
+            "correct the directory, and make the bundle again",
+        )
+    })?;
+    let unused = this.check_data(stage.path(), old.as_ref(), &new)?;
+    this.check_address(&new)?;
+    let can_reload = old.is_some_and(|old| !needs_restart(&old, &new, &bundle.node));
+    let applied = || {
+        this.replace_files(unused.as_deref())?;
+        let is_reload = can_reload && this.systemctl(&["is-active", "quorate"]).is_ok();
+        this.systemctl(&[if is_reload { "reload" } else { "restart" }, "quorate"])?;
+        this.schedule_backups(backup_dir.as_deref())?;
+        io::Result::Ok(if is_reload { "reloaded" } else { "restarted" })
+    };
+    let action = applied().map_err(|why| {
+        Problem::new(
+            Exit::Files,
+            why.to_string(),
+            "see `journalctl -u quorate`, and then install the bundle again",
+        )
+        .answer("setup install", "some files may be new, and the service may be stopped; no data was deleted")
+    })?;
+    let (node, cluster) = (&bundle.node, &new.cluster.name);
+    let service = if this.uses_systemd { action } else { "left alone" };
+    let text = format!("installed {node} of the cluster {cluster}; the service was {service}\n");
+    Ok(Answer::new(
+        Exit::Ok,
+        text,
+        json!({ "verb": "setup install", "node": node, "cluster": cluster, "service": service }),
+    ))
+}
+
+impl<'a> Installation<'a> {
+    fn new(bundle: &'a Bundle, root: Option<&Path>) -> Result<Self, Answer> {
+        let (uses_systemd, root) = (root.is_none(), root.unwrap_or(Path::new("/")));
+        let root = std::path::absolute(root).map_err(|error| unusable("use", root, &error))?;
+        let owner = match User::from_name("quorate") {
+            _ if root != Path::new("/") => None,
+            Ok(Some(user)) if geteuid().is_root() => Some((user.uid.as_raw(), user.gid.as_raw())),
+            Ok(Some(_)) => {
+                return Err(refused("only root can install a bundle", "`sudo kvctl setup install`"));
+            }
+            _ => return Err(refused("this machine has no user quorate", "install the package first")),
+        };
+        if uses_systemd && !Path::new("/run/systemd/system").exists() {
+            return Err(refused("systemd does not run here", "add `--root /`, and start the node yourself"));
+        }
+        let file = root.join(SERVICE_ENV);
+        let old = if file.exists() { read_text(&file)? } else { String::new() };
+        if variables(&old).iter().any(|(name, _)| name == "KV_CONFIG") {
+            return Err(refused(
+                &format!("{} sets KV_CONFIG, which hides the bundle", file.display()),
+                "remove that line",
+            ));
+        }
+        let kept = old.lines().filter(|line| !line.starts_with("KV_NODE=")).flat_map(|line| [line, "\n"]);
+        let env = kept.chain(["KV_NODE=", &bundle.node, "\n"]).collect();
+        // Under the stricter mask of a hardened machine, the service could not read the new files.
+        rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+        Ok(Installation { bundle, etc: root.join("etc/quorate"), root, owner, env, uses_systemd })
+    }
+
+    /// Writes the files into a temporary directory, as they will be installed.
+    fn stage(&self) -> io::Result<tempfile::TempDir> {
+        fs::create_dir_all(&self.etc)?;
+        let stage = tempfile::tempdir_in(&self.etc)?;
+        self.write_files(stage.path()).map(|()| stage)
+    }
+
+    fn write_files(&self, dir: &Path) -> io::Result<()> {
+        let mut files = self.bundle.files.iter().filter(|(name, _)| *name != BACKUP_ENV);
+        files.try_for_each(|(name, text)| self.write(&dir.join(name), text))
+    }
+
+    /// Replaces a file in one step. The service can read it, and other users only what they need to connect.
+    fn write(&self, path: &Path, text: &str) -> io::Result<()> {
+        let (dir, temporary) = (path.parent().unwrap_or(&self.root), path.with_added_extension("new"));
+        let mode = if path.ends_with(CONFIG) || path.ends_with(CA) || path.ends_with("setup.conf") {
+            0o644
+        } else {
+            0o640
+        };
+        let written = || {
+            fs::create_dir_all(dir)?;
+            let _ = fs::remove_file(&temporary);
+            let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
+            fchown(&file, None, self.owner.map(|(_, group)| group))?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&temporary, path)?;
+            File::open(dir)?.sync_all()
+        };
+        written().map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
+    }
+
+    /// Lets `replica` check the staged files, with the user and the variables of the service.
+    fn check_files(&self, stage: &Path) -> io::Result<()> {
+        let mut replica = Command::new(std::env::current_exe()?.with_file_name("replica"));
+        replica
+            .args(["--check-config", "--config"])
+            .arg(stage.join(CONFIG))
+            .env_clear()
+            .envs(variables(&self.env));
+        if let Some((user, group)) = self.owner {
+            replica.uid(user).gid(group);
+        }
+        succeed(&mut replica)
+    }
+
+    /// Refuses a machine with data that the new node would leave behind. Returns the directory of the package's own node if it is empty.
+    fn check_data(
+        &self,
+        stage: &Path,
+        old: Option<&Config>,
+        new: &Config,
+    ) -> Result<Option<PathBuf>, Answer> {
+        let id = &self.bundle.node;
+        let own_dir = &new.node(id).expect("`replica` has accepted KV_NODE").data_dir;
+        let [installed, bundled] =
+            [&self.etc, stage].map(|dir| read_certificates(&dir.join(CA)).unwrap_or_default());
+        // Two clusters may have one name. At each step of a change of the CA, the old and the new file share a certificate.
+        let has_other_ca = !installed.is_empty() && !installed.iter().any(|ca| bundled.contains(ca));
+        let entries = self.root.join(STATE).read_dir().into_iter().flatten().flatten();
+        let found = entries
+            .filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'))
+            .map(|entry| entry.path());
+        let configured =
+            old.into_iter().chain([new]).flat_map(|config| &config.nodes).map(|node| node.data_dir.clone());
+        let mut unused = None;
+        for dir in found.chain(configured).filter(|dir| dir.is_dir()) {
+            let advice = format!(
+                "this machine's own bundle; or stop the service and move {} elsewhere",
+                dir.display()
+            );
+            let identity = Identity::read(&StdIo, &dir).map_err(|why| refused(&why.to_string(), &advice))?;
+            let Some(Identity { cluster_name, node_name, .. }) = identity else { continue };
+            let is_of_package = installed.is_empty() && cluster_name == "quorate" && node_name == "n1";
+            let why = if is_of_package && !has_keys(&dir) {
+                unused = Some(dir);
+                continue;
+            } else if is_of_package || cluster_name != new.cluster.name || node_name != *id {
+                format!("is for {id} of {}", new.cluster.name)
+            } else if has_other_ca {
+                "has another CA".to_owned()
+            } else if !Identity::path(own_dir).exists() {
+                format!("would start it empty in {}", own_dir.display())
+            } else {
+                continue;
+            };
+            let data = format!("this machine has the data of {node_name} of the cluster {cluster_name}");
+            return Err(refused(&format!("{data}, but the bundle {why}"), &advice));
+        }
+        Ok(unused)
+    }
+
+    /// Refuses the bundle of another machine. Behind NAT no node has an address of this machine, so that is allowed.
+    fn check_address(&self, config: &Config) -> Result<(), Answer> {
+        let id = &self.bundle.node;
+        let is_here = |node: &NodeConfig| UdpSocket::bind(&node.addr).is_ok();
+        if !self.uses_systemd || config.node(id).is_some_and(is_here) {
+            return Ok(());
+        }
+        let Some(other) = config.nodes.iter().find(|node| is_here(node)) else { return Ok(()) };
+        Err(refused(
+            &format!("this machine is {}, but the bundle is for {id}", other.id),
+            "this machine's own bundle",
+        ))
+    }
+
+    fn replace_files(&self, unused: Option<&Path>) -> io::Result<()> {
+        if let Some(dir) = unused {
+            // The directory is kept, because a client may have written to it since the check.
+            self.systemctl(&["stop", "quorate"])?;
+            fs::rename(dir, dir.with_file_name(format!(".unused-{}", wall_ms())))?;
+        }
+        // Somebody may have edited these on the machine.
+        for (name, path) in [CONFIG, USERS].map(|name| (name, self.etc.join(name))) {
+            if fs::read(&path).is_ok_and(|old| old != self.bundle.files[name].as_bytes()) {
+                fs::copy(&path, path.with_added_extension("previous"))?;
+            }
+        }
+        self.write_files(&self.etc)?;
+        self.write(&self.root.join(SERVICE_ENV), &self.env)
+    }
+
+    /// Enables the timer if the bundle has it, and takes it back if only an earlier bundle had it.
+    fn schedule_backups(&self, dir: Option<&str>) -> io::Result<()> {
+        let Some(env) = self.bundle.files.get(BACKUP_ENV) else {
+            if self.etc.join(BACKUP_SECRET).exists() {
+                self.systemctl(&["disable", "--now", TIMER])?;
+                let _ = fs::remove_file(self.etc.join(BACKUP_CREDENTIALS));
+                fs::remove_file(self.etc.join(BACKUP_SECRET))?;
+            }
+            return Ok(());
+        };
+        let mut unit =
+            format!("[Service]\nEnvironment=KV_USER=backup KV_SECRET_FILE=/etc/quorate/{BACKUP_SECRET}\n");
+        if self.bundle.files.contains_key(BACKUP_CREDENTIALS) {
+            unit.extend(["Environment=AWS_SHARED_CREDENTIALS_FILE=/etc/quorate/", BACKUP_CREDENTIALS, "\n"]);
+        }
+        if let Some(dir) = dir {
+            unit.extend(["ReadWritePaths=", dir, "\n[Unit]\nRequiresMountsFor=", dir, "\n"]);
+            if let Some((user, group)) = self.owner.filter(|_| !Path::new(dir).exists()) {
+                fs::create_dir_all(dir).and_then(|()| chown(dir, Some(user), Some(group)))?;
+            }
+        }
+        self.write(&self.root.join("etc/default/quorate-backup"), env)?;
+        self.write(&self.root.join("etc/systemd/system/quorate-backup.service.d/setup.conf"), &unit)?;
+        // This also makes systemd read the changed unit.
+        self.systemctl(&["enable", "--now", TIMER])
+    }
+
+    fn systemctl(&self, args: &[&str]) -> io::Result<()> {
+        if self.uses_systemd { succeed(Command::new("systemctl").args(args)) } else { Ok(()) }
+    }
+}
+
+/// Runs `command`. If it fails, the error has the first line of its standard error.
+fn succeed(command: &mut Command) -> io::Result<()> {
+    let why = match command.output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr)
+            .lines()
+            .next()
+            .unwrap_or("it failed")
+            .replace("error: ", ""),
+        Err(error) => error.to_string(),
+    };
+    Err(io::Error::other(format!("{}: {why}", command.get_program().display())))
+}

@@ -1,0 +1,62 @@
+//! `upgrade`: the release of each member, and the finish.
+
+use quorate_status::ClusterStatus;
+use quorate_wire::{ClusterChange, Figure, PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
+use serde_json::json;
+
+use super::report::AdminSession;
+use crate::cli::topology::{ChangeArgs, Upgrade, UpgradeVerb};
+use crate::cluster::cluster_status::gather;
+use crate::cluster::session::Session;
+use crate::output::answer::{Answer, Ended, Screen};
+use crate::output::exit::Exit;
+use crate::output::table::{Side, Table};
+
+/// What needs the floor of each protocol.
+const STORED: [(u16, &str); 2] = [
+    (
+        PROTOCOL_SET_ASIDE,
+        "smaller counters, large runs, purges without a member, notifications by CONFIG SET",
+    ),
+    (PROTOCOL_MAX, "shared users, quotas"),
+];
+
+/// Shows or finishes the upgrade.
+pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>) -> Ended {
+    let (mut admin, cluster) =
+        (AdminSession::new(session, "upgrade", &args.asked)?, gather(session, "upgrade").await?);
+    let (Some(UpgradeVerb::Finish { yes }), false) = (&args.verb, is_finished(&cluster)) else {
+        return Ok(screen.show(&render(&cluster))?);
+    };
+    // An older node could not say which members are missing.
+    let upgraded = cluster.statuses.iter().flatten().filter(|node| Figure::ProtocolFloor.of(node).is_some());
+    let best = upgraded.max_by_key(|node| node.peers.iter().filter(|peer| peer.alive).count());
+    admin.coordinator = admin.coordinator.or(best.map(|node| node.node));
+    let how = ChangeArgs { dry_run: false, wait: false, yes: *yes, force: true };
+    admin.change(ClusterChange::FinishUpgrade, how, screen).await
+}
+
+fn is_finished(cluster: &ClusterStatus) -> bool {
+    cluster.floor() >= Some(PROTOCOL_MAX.into()) && cluster.upgrade_seconds().is_none()
+}
+
+fn render(cluster: &ClusterStatus) -> Answer {
+    let (mut table, mut rows) =
+        (Table::new(&["NODE", "STATE", "RELEASE"].map(|name| (name, Side::Left))), Vec::new());
+    for line in cluster.lines() {
+        let (node, state, release) = (line.node.name.as_str(), line.health.name(), cluster.release(&line));
+        table.row([node, state, release.unwrap_or("unknown")].map(str::to_owned));
+        rows.push(json!({ "node": node, "state": state, "release": release }));
+    }
+    let waiting = STORED.iter().filter(|(protocol, _)| cluster.floor() < Some((*protocol).into()));
+    let waiting: Vec<_> = waiting.map(|(_, what)| *what).collect();
+    let state = match cluster.upgrade_note() {
+        Some(note) => format!("{note}\nthese wait for `kvctl upgrade finish`: {}", waiting.join(", ")),
+        None if is_finished(cluster) => {
+            "the upgrade is finished, and nodes of older releases are refused".to_owned()
+        }
+        None => "there is nothing to finish until all members run this release".to_owned(),
+    };
+    let fields = json!({ "verb": "upgrade", "finished": is_finished(cluster), "floor": cluster.floor(), "nodes": rows });
+    Answer::new(Exit::Ok, format!("{}{state}\n", table.render()), fields).with_rows(rows)
+}

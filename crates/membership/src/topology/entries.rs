@@ -1,0 +1,53 @@
+//! The named entries of a topology, and the floor, which is one of them.
+//!
+//! The *floor* is the oldest protocol to which a node may go back. Only the founding and the operator set it.
+//!
+//! The hash of a topology leaves its entries out, because clients see that hash and could test guessed secrets against it. They
+//! change only with the founding, or with a change whose id the hash covers.
+
+use quorate_wire::internal::{Decree, PROTOCOL_ENTRIES, TopologyEntries};
+use quorate_wire::{PROTOCOL_MAX, TopologyView};
+
+use super::Topology;
+use crate::TopologyInvalid;
+
+const FLOOR: &str = "floor";
+
+impl Topology {
+    /// Its entries. The topology of a client has none.
+    pub fn entries(&self) -> &TopologyEntries {
+        &self.entries
+    }
+
+    /// The same topology with the `entries` that belong to its view.
+    #[must_use]
+    pub fn with_entries(self, entries: TopologyEntries) -> Topology {
+        Topology { entries, ..self }
+    }
+
+    /// The protocol of the last finished upgrade, or of the founding. It is 0 in a cluster that an older release has founded.
+    pub fn floor(&self) -> u16 {
+        self.entries.get(FLOOR).unwrap_or(0)
+    }
+
+    /// The oldest protocol that a node with this topology may speak. O(keyspaces).
+    pub fn protocol_min(&self) -> u16 {
+        let of_entries = if self.entries.is_empty() { 0 } else { PROTOCOL_ENTRIES };
+        self.view.protocol_min().max(of_entries).max(self.floor())
+    }
+
+    /// Its entries with the floor of this release.
+    pub(crate) fn entries_when_finished(&self) -> TopologyEntries {
+        let mut entries = self.entries.clone();
+        entries.set(FLOOR, &PROTOCOL_MAX);
+        entries
+    }
+
+    /// As [`Topology::after`]. A change of entries is never undone, and the change before it still can be.
+    pub(crate) fn after_decree(&self, decree: &Decree) -> Result<Topology, TopologyInvalid> {
+        let next = self.after(&decree.step)?;
+        let Some(entries) = decree.entries.clone() else { return Ok(next) };
+        let view = TopologyView { undo: self.view.undo.clone(), ..next.view };
+        Ok(Topology::assembled(view, next.rings).with_entries(entries))
+    }
+}

@@ -1,0 +1,157 @@
+//! Estimates how much each keyspace with a quota holds, and tells the shard's coordinator and runners which ones are full.
+//!
+//! Each shard sends its counts to the other shards of its node, and the sum of the node to its peers. The sum of the live nodes,
+//! divided by the copies that they hold, is the size of one copy. Each of these three steps takes up to [`MEASURE_EVERY`].
+//!
+//! A wrong estimate can't lose a write. A request is refused before anything is sent, and replicas never refuse for a quota, so
+//! hints, repair and moves go on.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_membership::{Placement, Topology};
+use quorate_serial::journal_key;
+use quorate_store::{Held, Store};
+use quorate_types::internal::Limit;
+use quorate_types::{KeyspaceId, Mono, NodeId, PARTITIONS, Refusal};
+use quorate_wire::internal::QuotaPart;
+use quorate_wire::{KeyspaceSpec, LabelledFigure, PeerMessage};
+
+use super::Job;
+use super::evictions::count_partitions;
+use crate::config::ShardConfig;
+use crate::context::Context;
+use crate::cross_shard::{CrossShardMessage, Recipient};
+use crate::outcome::JobResult;
+use crate::peers::Peers;
+use crate::replica::LocalReplica;
+use crate::topology::ShardTopology;
+
+const MEASURE_EVERY: Duration = Duration::from_millis(200);
+/// An unchanged report is repeated for the links that are new.
+const REPEAT_EVERY: Duration = Duration::from_secs(1);
+
+/// The job that measures.
+#[derive(Debug, Default)]
+pub(crate) struct Quotas {
+    /// The last report of each shard of this node.
+    pub(crate) of_shards: BTreeMap<usize, Vec<QuotaPart>>,
+    /// The last report of each node, including this one.
+    pub(crate) of_nodes: BTreeMap<NodeId, Vec<QuotaPart>>,
+    /// The sums of the live nodes.
+    totals: BTreeMap<KeyspaceId, QuotaPart>,
+    /// The results of [`count_partitions`] under the current topology.
+    partitions: BTreeMap<KeyspaceId, (usize, usize)>,
+    /// `None` while no keyspace has a quota.
+    due: Option<Mono>,
+    repeat_due: Mono,
+}
+
+impl Job for Quotas {
+    fn new(_: &ShardConfig, topology: &ShardTopology) -> Quotas {
+        Quotas { due: limited(topology.current()).next().map(|_| Mono(0)), ..Quotas::default() }
+    }
+
+    fn next_timer(&self, _: &ShardTopology, _: &Peers, replica: &LocalReplica) -> Option<Mono> {
+        self.due.filter(|_| !replica.is_ending())
+    }
+
+    #[inline]
+    fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        if self.due.is_some_and(|due| due <= cx.now.mono) {
+            self.update(cx, replica);
+        }
+    }
+
+    fn on_result(&mut self, cx: &mut Context, replica: &mut LocalReplica, result: &JobResult) {
+        if matches!(result, JobResult::TopologyReplaced(_))
+            && (self.due.is_some() || limited(cx.topology.current()).next().is_some())
+        {
+            self.partitions.clear();
+            self.update(cx, replica);
+        }
+    }
+}
+
+impl Quotas {
+    fn update(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        let (topology, store) = (cx.topology.current(), replica.store());
+        self.due = limited(topology).next().map(|_| cx.now.mono + MEASURE_EVERY);
+        // Incomplete copies would lower the estimate.
+        let is_complete = !store.is_loading() && cx.topology.active().behind.is_empty();
+        let own: Vec<_> =
+            limited(topology).filter(|_| is_complete).map(|it| self.measure(cx, store, it)).collect();
+        if self.of_shards.insert(cx.config.shard, own.clone()).as_ref() != Some(&own) {
+            cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Quotas(own)));
+        }
+        let of_node: Vec<_> = sums(self.of_shards.values()).into_values().collect();
+        let last = self.of_nodes.insert(cx.config.node, of_node.clone());
+        if last.as_ref() != Some(&of_node) || self.repeat_due <= cx.now.mono {
+            self.repeat_due = cx.now.mono + REPEAT_EVERY;
+            cx.peers.links().send_inbound(&PeerMessage::Quotas(of_node), cx.out);
+        }
+        self.of_nodes.retain(|node, _| *node == cx.config.node || cx.peers.is_alive(*node));
+        // A keyspace that is dropped and created again must not inherit the counts.
+        for parts in self.of_nodes.values_mut() {
+            parts.retain(|it| topology.keyspace(it.keyspace).is_some_and(|it| it.spec().has_quota()));
+        }
+        self.totals = sums(self.of_nodes.values());
+        let reached = self.uses(topology).filter(|(.., used, max)| used >= max);
+        replica.reached_quotas =
+            reached.map(|(spec, limit, ..)| (spec.id, Refusal::quota_reached(limit, &spec.name))).collect();
+    }
+
+    /// The part of this shard. It leaves out tombstones and the journal, which no deletion would free.
+    fn measure(&mut self, cx: &Context, store: &Store, placement: Placement<'_>) -> QuotaPart {
+        let keyspace = placement.id();
+        let [mut bytes, mut keys, reserved] = store.live_counts(keyspace);
+        if placement.spec().is_serial() {
+            let key = journal_key(keyspace);
+            let journal =
+                cx.topology.checked_key(&key).ok().and_then(|token| store.held(keyspace, token, &key));
+            bytes =
+                bytes.saturating_sub(journal.map(Held::value_bytes).map_or(0, |it| key.len() + it) as u64);
+            keys = keys.saturating_sub(reserved);
+        }
+        let known = self.partitions.get(&keyspace).copied().filter(|(_, surplus)| *surplus == 0);
+        let (held, surplus) = known.unwrap_or_else(|| count_partitions(cx, store, placement));
+        self.partitions.insert(keyspace, (held, surplus));
+        QuotaPart { keyspace, used: [bytes, keys], partitions: (held + surplus) as u64 }
+    }
+
+    /// Each quota with what one copy uses of it, and with its maximum.
+    fn uses<'a>(&self, topology: &'a Topology) -> impl Iterator<Item = (&'a KeyspaceSpec, Limit, u64, u64)> {
+        let of_keyspace = |spec: &'a KeyspaceSpec| {
+            let (used, partitions) =
+                self.totals.get(&spec.id).map_or(([0; 2], 0), |it| (it.used, it.partitions));
+            // Less than one copy is not extrapolated, because a single large key could then seem to fill the quota.
+            let used =
+                used.map(|sum| sum.saturating_mul(PARTITIONS as u64) / partitions.max(PARTITIONS as u64));
+            spec.quotas().into_iter().zip(used).map(move |((limit, max), used)| (spec, limit, used, max))
+        };
+        limited(topology).map(Placement::spec).flat_map(of_keyspace).filter(|(.., max)| *max > 0)
+    }
+
+    /// The entries of the node's status.
+    pub(crate) fn figures(&self, topology: &Topology) -> Vec<(String, u64)> {
+        let entries = self.uses(topology).flat_map(|(spec, limit, used, max)| {
+            let label = format!("{limit}:{}", spec.name);
+            [LabelledFigure::QuotaUsed.entry(&label, used), LabelledFigure::QuotaMax.entry(&label, max)]
+        });
+        entries.collect()
+    }
+}
+
+fn limited(topology: &Topology) -> impl Iterator<Item = Placement<'_>> {
+    topology.keyspaces().filter(|keyspace| keyspace.spec().has_quota())
+}
+
+fn sums<'a>(reports: impl Iterator<Item = &'a Vec<QuotaPart>>) -> BTreeMap<KeyspaceId, QuotaPart> {
+    let mut sums = BTreeMap::new();
+    for part in reports.flatten() {
+        let sum = sums.entry(part.keyspace).or_insert(QuotaPart { used: [0; 2], partitions: 0, ..*part });
+        sum.used = [0, 1].map(|at| sum.used[at].saturating_add(part.used[at]));
+        sum.partitions = sum.partitions.saturating_add(part.partitions);
+    }
+    sums
+}

@@ -1,0 +1,146 @@
+//! What `kvctl undelete` can bring back after an acknowledged truncation:
+//!
+//! - Y2: if the snapshots cover all partitions, they have every write that was acknowledged at `QUORUM` or `ALL` before it was sent;
+//! - Y3: in a serial keyspace, they have exactly the state before the flush. J1 judges that as a read in the same step as the flush;
+//! - Y4: without faults, they cover all partitions, or the keyspace was empty.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_serial::is_journal_key;
+use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, PartitionId, Record, Timestamp};
+use quorate_wire::internal::{JournalState, PROTOCOL_UNDELETE};
+
+use super::context::Context;
+use super::losses::Losses;
+use super::requests::{Intent, Op};
+use super::serial::excuses_at;
+use crate::cluster::{Snapshot, counted_groups};
+use crate::rules::{Excuse, Rule};
+
+/// The merged snapshots of one deletion.
+#[derive(Default)]
+pub(super) struct Kept {
+    pub records: BTreeMap<Bytes, Record>,
+    /// That of the truncation before it.
+    pub mark: Timestamp,
+}
+
+impl Kept {
+    /// What is kept of the deletions that `is_meant` selects, if `rule` must judge that. Their request has `ended` at that time, and
+    /// `has_waited` if it may not have had the time for snapshots.
+    pub fn to_judge(
+        cx: &mut Context<'_>,
+        rule: Rule,
+        (ended, has_waited): (Mono, bool),
+        is_meant: impl Fn(&Snapshot) -> bool,
+    ) -> Option<Kept> {
+        let meant = || cx.cluster.snapshots().iter().filter(|it| is_meant(it));
+        let deletions: BTreeSet<_> = meant().map(|it| &it.deletion).collect();
+        let kept = deletions
+            .into_iter()
+            .find_map(|deletion| Kept::merge(meant().filter(|it| it.deletion == *deletion)));
+        let ([limits, faults], is_older) =
+            (excuses_at(cx, ended), cx.plan.oldest_protocol() < PROTOCOL_UNDELETE);
+        let is_due = cx.must_judge(
+            Rule::Y4,
+            [limits, faults, (Excuse::Settings, is_older), (Excuse::Waiting, has_waited)],
+        );
+        let has_lost = Losses::of_cluster(cx).first_at().0 <= ended.0 - cx.begin.0;
+        let is_judged =
+            cx.must_judge(rule, [(Excuse::LostDisks, has_lost), (Excuse::Faults, kept.is_none() && !is_due)]);
+        is_judged.then(|| kept.unwrap_or_default())
+    }
+
+    /// `None` if `kvctl` would warn or ask for `--partial`.
+    fn merge<'a>(all: impl Iterator<Item = &'a Snapshot>) -> Option<Kept> {
+        let is_in_time = |it: &&Snapshot| match it.deletion.journal {
+            JournalState::Absent => true,
+            JournalState::Stored => it
+                .records
+                .iter()
+                .all(|(key, record)| is_journal_key(key) || record.version.timestamp <= it.deletion.newest),
+            JournalState::Unstored => false,
+        };
+        let all: Vec<_> = all.filter(is_in_time).collect();
+        let Snapshot { deletion, topology, .. } = all.first()?;
+        let keyspace = KeyspaceId::of_name(&deletion.keyspace);
+        let is_sloppy = topology.keyspace(keyspace)?.policy().sloppy;
+        let members = topology.members().iter().map(|member| member.node);
+        let absent: Vec<_> = members.filter(|node| all.iter().all(|it| it.node != *node)).collect();
+        let is_covered = PartitionId::all()
+            .flat_map(|partition| {
+                counted_groups(topology, BucketId { keyspace, partition }, Consistency::Quorum, None)
+            })
+            .all(|voters| {
+                absent.iter().filter(|node| is_sloppy || voters.contains(node)).count() <= voters.len() / 2
+            });
+        let mut records = BTreeMap::<Bytes, Record>::new();
+        for (key, record) in all.iter().flat_map(|it| &it.records) {
+            records.entry(key.clone()).or_insert_with(|| record.clone()).merge(record);
+        }
+        (is_covered && all.iter().all(|it| it.topology == *topology))
+            .then_some(Kept { records, mark: deletion.mark })
+    }
+}
+
+/// Y2 and Y4 in ordinary keyspaces.
+pub(super) fn check(cx: &mut Context<'_>) {
+    for id in 0..if cx.plan.storage.undelete { cx.recorder.ops.len() } else { 0 } {
+        let op = &cx.recorder.ops[id];
+        if op.intent == Intent::Truncate
+            && op.retry_of.is_none()
+            && cx.stays_ordinary(op.key.space)
+            && cx.recorder.succeeded(id)
+        {
+            check_truncation(cx, id);
+        }
+    }
+}
+
+fn check_truncation(cx: &mut Context<'_>, id: usize) {
+    let (Op { key, time_left, .. }, recorded) = (cx.recorder.ops[id].clone(), &cx.recorder.history.ops()[id]);
+    let (space, name) = (key.space, cx.plan.cluster.keyspaces[key.space].name.clone());
+    let since_start = recorded.begun;
+    let [sent, ended] = [since_start, recorded.answers[0].at].map(|at| Mono(cx.begin.0 + at.0));
+    let mut others = cx.recorder.truncations(space, &[Consistency::Quorum, Consistency::All]);
+    others.retain(|other| other.begun <= ended);
+    let own = others.iter().position(|other| other.begun == sent).expect("it was not refused");
+    others.remove(own);
+    let is_meant = |it: &Snapshot| it.deletion.keyspace == name && (sent..=ended).contains(&it.asked);
+    let Some(kept) = Kept::to_judge(cx, Rule::Y2, (ended, 2 * ended.since(sent) >= time_left), is_meant)
+    else {
+        return;
+    };
+    let ops =
+        || cx.recorder.ops.iter().zip(cx.recorder.history.ops()).filter(|(op, _)| op.key.space == space);
+    // The tombstone or the expired value of such a key may be purged.
+    let may_vanish: BTreeSet<_> = ops()
+        .filter(|(op, it)| {
+            cx.begin.0 + it.begun.0 <= ended.0
+                && matches!(op.intent, Intent::Delete | Intent::Put { expires: true, .. })
+        })
+        .map(|(op, _)| &op.key)
+        .collect();
+    let missing = ops().find_map(|(op, recorded)| {
+        let version =
+            recorded.answers.first().filter(|answer| answer.at < since_start)?.outcome.written_version()?;
+        let is_promised =
+            op.intent != Intent::Truncate && matches!(op.level, Consistency::Quorum | Consistency::All);
+        let first_attempt = op.retry_of.map_or(recorded, |first| &cx.recorder.history.ops()[first]);
+        let may_be_truncated = version.timestamp <= kept.mark && !others.is_empty()
+            || kept.records.is_empty()
+                && others.iter().any(|other| other.may_follow(Mono(cx.begin.0 + first_attempt.begun.0)));
+        let is_kept = kept
+            .records
+            .get(op.key.name.as_bytes())
+            .map_or(may_vanish.contains(&op.key), |record| record.newest() >= version);
+        (is_promised && !may_be_truncated && !is_kept).then(|| (op.key.clone(), version))
+    });
+    if let Some((key, version)) = missing {
+        cx.fail_key(
+            &key,
+            format!("the snapshots before truncation #{id} lack the acknowledged write {version} (Y2)"),
+        );
+    }
+}

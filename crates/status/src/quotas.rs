@@ -1,0 +1,55 @@
+//! How full the keyspaces with a quota are.
+
+use quorate_types::KeyspaceId;
+use quorate_types::internal::Limit;
+use quorate_wire::LabelledFigure;
+use serde::Serialize;
+
+use crate::cluster::ClusterStatus;
+use crate::text::{bytes, count, counted};
+
+/// One quota of a keyspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Quota {
+    /// `bytes_max` or `keys_max`.
+    pub setting: &'static str,
+    /// The bytes or keys of one copy: the highest estimate of the nodes.
+    pub used: u64,
+    /// The value of the setting.
+    pub max: u64,
+}
+
+impl ClusterStatus {
+    /// The quotas of the keyspace with this name.
+    pub fn quotas(&self, keyspace: &str) -> Vec<Quota> {
+        let placement = self.topology.as_ref().and_then(|it| it.keyspace(KeyspaceId::of_name(keyspace)));
+        let quota = |(limit, max): (Limit, u64)| {
+            let label = format!("{limit}:{keyspace}");
+            let used =
+                self.statuses.iter().flatten().filter_map(|it| LabelledFigure::QuotaUsed.of(it, &label));
+            Some(Quota { setting: limit.name(), used: used.max()?, max })
+        };
+        placement
+            .iter()
+            .flat_map(|it| it.spec().quotas())
+            .filter(|(_, max)| *max > 0)
+            .filter_map(quota)
+            .collect()
+    }
+}
+
+impl Quota {
+    pub(crate) fn percent(&self) -> u64 {
+        self.used.saturating_mul(100) / self.max
+    }
+
+    /// Such as `900 of 1,000 keys (90 %)`.
+    pub fn text(&self) -> String {
+        if self.setting == Limit::QuotaBytes.name() {
+            format!("{} of {} ({} %)", bytes(self.used), bytes(self.max), self.percent())
+        } else {
+            format!("{} of {} ({} %)", count(self.used), counted(self.max, "key"), self.percent())
+        }
+    }
+}

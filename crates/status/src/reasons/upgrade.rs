@@ -1,0 +1,88 @@
+//! The releases of the members, and the reasons that concern an upgrade.
+
+use std::collections::BTreeMap;
+
+use quorate_wire::internal::release_of;
+use quorate_wire::{Figure, LabelledFigure, PROTOCOL_SET_ASIDE};
+
+use super::{Alert, Check, Reason, Severity};
+use crate::cluster::{ClusterStatus, NodeSummary};
+use crate::text::age;
+
+const UNFINISHED_SECONDS_MAX: u64 = 7 * 86_400;
+
+pub(super) const REASONS: &[Reason] = &[
+    Reason {
+        name: "release-refused",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateReleaseRefused", "1m"),
+        meaning: "A node gets no links, because its release can't read what the cluster stores.",
+        action: "Install the release of the other nodes on it. `kvctl status` names it.",
+        check: Check::Cluster(refused),
+    },
+    Reason {
+        name: "upgrade-unfinished",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateUpgradeUnfinished", "1h"),
+        meaning: "An upgrade began more than a week ago, and is not finished.",
+        action: "Upgrade the remaining nodes, and run `kvctl upgrade finish`.",
+        check: Check::Cluster(overdue),
+    },
+];
+
+impl ClusterStatus {
+    /// The oldest protocol to which a node may go back. `None` if only nodes of 0.5.0 or older have answered.
+    pub fn floor(&self) -> Option<u64> {
+        self.statuses.iter().flatten().filter_map(|node| Figure::ProtocolFloor.of(node)).max()
+    }
+
+    /// For how long an upgrade has been unfinished, if it is.
+    pub fn upgrade_seconds(&self) -> Option<u64> {
+        self.statuses.iter().flatten().filter_map(|node| Figure::UpgradeUnfinishedSeconds.of(node)).max()
+    }
+
+    /// A sentence about an unfinished upgrade.
+    pub fn upgrade_note(&self) -> Option<String> {
+        let oldest = self.floor().filter(|floor| *floor >= PROTOCOL_SET_ASIDE.into());
+        let back = oldest.map_or("their previous release", release_of);
+        self.upgrade_seconds().map(|_| format!("the upgrade is not finished, so nodes can go back to {back}"))
+    }
+
+    /// The release that a member reports, or else that of the oldest protocol with which a peer has last seen it.
+    pub fn release<'a>(&self, member: &NodeSummary<'a>) -> Option<&'a str> {
+        let seen = self
+            .statuses
+            .iter()
+            .flatten()
+            .filter_map(|node| LabelledFigure::ProtocolOfPeer.of(node, &member.node.name));
+        let own = member.status.and_then(|status| Some(LabelledFigure::Version.all(status).next()?.0));
+        own.or(seen.min().map(release_of))
+    }
+}
+
+fn refused(cluster: &ClusterStatus) -> Vec<String> {
+    let refused: BTreeMap<_, _> = cluster
+        .statuses
+        .iter()
+        .flatten()
+        .flat_map(|node| LabelledFigure::RefusedProtocol.all(node))
+        .collect();
+    let needed = release_of(cluster.floor().unwrap_or_default());
+    let describe = |(name, protocol)| {
+        format!(
+            "{name} is refused: it runs {}, and the cluster needs {needed}; upgrade it",
+            release_of(protocol)
+        )
+    };
+    refused.into_iter().map(describe).collect()
+}
+
+fn overdue(cluster: &ClusterStatus) -> Vec<String> {
+    let since = cluster
+        .upgrade_seconds()
+        .filter(|seconds| *seconds > UNFINISHED_SECONDS_MAX)
+        .map(|seconds| age(seconds.saturating_mul(1_000)));
+    Vec::from_iter(since.map(|since| format!("the upgrade began {since} ago; run `kvctl upgrade finish`")))
+}

@@ -1,0 +1,242 @@
+//! The way back stays open until the operator finishes the upgrade.
+
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use quorate_test_support::cluster::{Cluster, Launch, PATIENCE, Spec};
+use quorate_test_support::pattern::matches;
+
+use super::{Load, NODES, assert_nothing_was_lost, released};
+
+const PROTOCOL_MAX: &str = "KV__CLUSTER__PROTOCOL_MAX";
+const NOTIFY: &str = "CONFIG SET notify-keyspace-events KEA";
+
+/// Nodes with a Redis listener each, which were all started in this way.
+fn start(spec: &Spec, launch: &Launch) -> Cluster {
+    let mut cluster = Cluster::prepare(spec);
+    for k in 1..=spec.nodes {
+        let id = format!("id = \"n{k}\"\n");
+        cluster.edit_config(|text| {
+            text.replace(&id, &format!("{id}resp_addr = \"{}\"\n", cluster.listener(k, 7379)))
+        });
+        *cluster.launch(k) = launch.clone();
+    }
+    cluster.start_all();
+    cluster.await_members(&Vec::from_iter(1..=spec.nodes));
+    cluster
+}
+
+/// Each node speaks `protocol` until its next start.
+fn founded_with(protocol: &str, nodes: usize) -> Cluster {
+    let old = Launch { environment: vec![(PROTOCOL_MAX.into(), protocol.into())], ..Launch::default() };
+    let mut cluster = start(&Spec { nodes, n: nodes, shards: 2, ..Spec::default() }, &old);
+    (1..=nodes).for_each(|k| *cluster.launch(k) = Launch::default());
+    cluster
+}
+
+fn restart_all(cluster: &mut Cluster) {
+    cluster.kill_all();
+    cluster.start_all();
+}
+
+/// The first line of the reply to `command` in `keyspace`.
+fn redis(addr: &str, keyspace: &str, command: &str) -> io::Result<String> {
+    let mut stream = TcpStream::connect(addr)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(format!("SELECT {keyspace}\r\n{command}\r\n").as_bytes())?;
+    let lines: Vec<_> = BufReader::new(stream).lines().take(2).collect::<Result<_, _>>()?;
+    match &lines[..] {
+        [selected, reply] if selected == "+OK" => Ok(reply.clone()),
+        _ => Err(io::Error::other(format!("{lines:?}"))),
+    }
+}
+
+fn await_output(cluster: &Cluster, line: &str, pattern: &str) {
+    cluster.await_that(pattern, || {
+        let ran = cluster.attempt(line);
+        matches(&(ran.stdout + &ran.stderr), &format!("…{pattern}…"))
+    });
+}
+
+fn await_floor(cluster: &Cluster, floor: u64) {
+    for k in cluster.running() {
+        cluster.await_eq(|| cluster.counter(k, "protocol_floor"), &Some(floor));
+    }
+}
+
+fn manifest_version(cluster: &Cluster, k: usize) -> u8 {
+    std::fs::read(cluster.data_dir(k).join("MANIFEST")).expect("read")[8]
+}
+
+#[test]
+fn new_formats_wait_for_the_finish_which_needs_every_member_upgraded_but_not_running() {
+    let mut cluster = founded_with("7", 3);
+    cluster.run("incr visits");
+    cluster.kill_all();
+    cluster.spawn_together(&[1, 2]);
+    await_output(&cluster, "upgrade", "n3…down…0.4.0…can go back to their previous release…large runs");
+    await_output(&cluster, "upgrade finish --yes", "start or upgrade n3");
+    cluster.start_all();
+    await_output(&cluster, "upgrade finish", "add --yes");
+    cluster.run("incr visits");
+    assert_eq!(cluster.terminate(3), Some(0));
+    assert_eq!(manifest_version(&cluster, 3), 2);
+    cluster.run("upgrade finish --yes");
+    cluster.start_all();
+    for k in 1..=3 {
+        cluster.await_log(k, "the upgrade is finished");
+        cluster.await_eq(|| manifest_version(&cluster, k), &3);
+    }
+    await_output(&cluster, "upgrade finish", "the upgrade is finished");
+}
+
+#[test]
+fn a_new_cluster_refuses_an_empty_older_node_by_name_and_a_joining_node_gets_the_floor() {
+    let mut cluster = founded_with("9", 3);
+    cluster.destroy(3);
+    cluster.set_variable(3, PROTOCOL_MAX, "8");
+    cluster.spawn(3);
+    await_output(&cluster, "status", "n3 is refused: it runs 0.5.0, and the cluster needs 0.6.0");
+    cluster.destroy(3);
+    *cluster.launch(3) = Launch { has_no_file: true, ..Launch::default() };
+    cluster.set_flags(3, "--join @.1:7381");
+    cluster.spawn(3);
+    await_floor(&cluster, 9);
+    assert!(!cluster.run("status").stdout.contains("upgrade"));
+}
+
+#[test]
+fn a_cluster_of_protocol_8_keeps_its_floor_on_a_new_disk_and_warns_after_a_week() {
+    let mut cluster = founded_with("8", 3);
+    await_floor(&cluster, 8);
+    cluster.kill_all();
+    std::fs::write(cluster.data_dir(1).join("floor"), "0.5.0 1000\r\n").unwrap();
+    std::fs::write(cluster.data_dir(2).join("floor"), [0xff; 100]).unwrap();
+    std::fs::remove_dir_all(cluster.data_dir(3)).unwrap();
+    cluster.start_all();
+    await_floor(&cluster, 8);
+    await_output(
+        &cluster,
+        "status",
+        "WARN  the upgrade began…NOTE  the upgrade is not finished, so nodes can go back to 0.5.0",
+    );
+}
+
+#[test]
+fn a_client_cannot_raise_the_floor_but_an_operator_can_and_it_never_falls() {
+    let mut cluster = founded_with("7", 1);
+    cluster.run("keyspace create jobs --serial");
+    // This writes the file by which a first start recognises 0.5.0.
+    cluster.run("vacuum --now");
+    restart_all(&mut cluster);
+    let addr = cluster.listener(1, 7379);
+    let refused = redis(&addr, "jobs", NOTIFY).unwrap();
+    assert!(refused.contains("kvctl upgrade finish"), "{refused}");
+    assert!(cluster.run("keyspace create sorted --ordered").stderr.contains("no node can go back"));
+    cluster.await_log(1, "the cluster uses the formats of 0.5.0");
+    cluster.run("keyspace drop sorted --yes");
+    assert_eq!(cluster.terminate(1), Some(0));
+    cluster.start_all();
+    assert_eq!(redis(&addr, "jobs", NOTIFY).unwrap(), "+OK");
+}
+
+/// Keyspaces, each with its flags, a write of the number `#`, and a read that answers 1 after it. The last two need 0.5.0.
+const KINDS: [[&str; 4]; 8] = [
+    ["counters", "-n 3", "INCR #", "EXISTS #"],
+    ["sets", "-n 3", "SADD set #", "SISMEMBER set #"],
+    ["carts", "--conflict siblings", "SET # v", "EXISTS #"],
+    ["sloppy", "--sloppy", "SET # v", "EXISTS #"],
+    ["cache", "--cache-bytes-max 64MiB", "SET # v", "EXISTS #"],
+    [
+        "jobs",
+        "--serial",
+        "HSET tree # a-value-that-soon-makes-this-hash-larger-than-one-page",
+        "HEXISTS tree #",
+    ],
+    ["sorted", "--ordered", "SET # v", "EXISTS #"],
+    ["events", "--serial --notify-keyspace-events KEA", "SET # v EX 3600", "EXISTS #"],
+];
+
+#[test]
+#[ignore = "REPLICA_0_4 must name the `replica` of release 0.4.0: .ci/nightly builds one"]
+fn release_0_4_is_upgraded_goes_back_and_is_upgraded_for_good_under_load() {
+    up_back_and_up(&released("REPLICA_0_4"), &KINDS[..6]);
+}
+
+#[test]
+#[ignore = "REPLICA_0_5 must name the `replica` of release 0.5.0: .ci/nightly builds one"]
+fn release_0_5_is_upgraded_goes_back_and_is_upgraded_for_good_under_load() {
+    up_back_and_up(&released("REPLICA_0_5"), &KINDS);
+}
+
+/// Writes through one node after the other until the load is over. Returns the numbers that were acknowledged.
+fn write_numbers(
+    load: &Load,
+    addrs: &[String],
+    [name, _, write, _]: [&str; 4],
+    count: &AtomicUsize,
+) -> Vec<usize> {
+    let is_acknowledged = |number: &usize| {
+        std::thread::sleep(Duration::from_millis(50));
+        let reply = redis(&addrs[number % NODES], name, &write.replace('#', &number.to_string()));
+        let is_written = reply.is_ok_and(|reply| !reply.starts_with('-'));
+        count.fetch_add(is_written.into(), Ordering::Relaxed);
+        is_written
+    };
+    (0..usize::MAX).take_while(|_| !load.is_over.load(Ordering::Relaxed)).filter(is_acknowledged).collect()
+}
+
+fn up_back_and_up(old: &Launch, kinds: &[[&str; 4]]) {
+    let mut cluster = start(&Spec { shards: 2, ..Spec::default() }, old);
+    for [name, flags, ..] in kinds {
+        cluster.run(&format!("keyspace create {name} {flags} --wait"));
+    }
+    let (load, new) = (&Load::new(&cluster), Launch::default());
+    let addrs = &Vec::from_iter((1..=NODES).map(|k| cluster.listener(k, 7379)));
+    let counts: Vec<_> = kinds.iter().map(|_| AtomicUsize::new(0)).collect();
+    let await_all_kinds = |cluster: &Cluster| {
+        for count in &counts {
+            count.store(0, Ordering::Relaxed);
+        }
+        for ([name, ..], count) in kinds.iter().zip(&counts) {
+            cluster
+                .await_that(&format!("{name} takes writes"), || count.load(Ordering::Relaxed) >= 2 * NODES);
+        }
+    };
+    let written: Vec<_> = std::thread::scope(|scope| {
+        let over = load.start(scope);
+        let writers: Vec<_> = kinds
+            .iter()
+            .zip(&counts)
+            .map(|(kind, count)| scope.spawn(move || write_numbers(load, addrs, *kind, count)))
+            .collect();
+        for launch in [&new, old, &new] {
+            await_all_kinds(&cluster);
+            for k in 1..=NODES {
+                load.restart(&mut cluster, k, launch.clone());
+                await_all_kinds(&cluster);
+            }
+        }
+        cluster.run("upgrade finish --yes");
+        await_floor(&cluster, 9);
+        (1..=NODES).for_each(|k| cluster.await_eq(|| manifest_version(&cluster, k), &3));
+        await_all_kinds(&cluster);
+        drop(over);
+        writers.into_iter().map(|writer| writer.join().expect("no panic")).collect()
+    });
+    for ([name, _, _, read], numbers) in kinds.iter().zip(written) {
+        for number in numbers {
+            let read = read.replace('#', &number.to_string());
+            assert_eq!(redis(&addrs[0], name, &read).expect("a reply"), ":1", "{read} in {name}");
+        }
+    }
+    assert_nothing_was_lost(&cluster, load);
+    assert_eq!(cluster.terminate(NODES), Some(0));
+    *cluster.launch(NODES) = old.clone();
+    cluster.assert_refused(NODES, 12, "release");
+    std::fs::remove_dir_all(cluster.data_dir(NODES)).expect("removed");
+    cluster.spawn(NODES);
+    await_output(&cluster, "status", "n4 is refused: it runs 0.");
+}
