@@ -219,7 +219,7 @@ impl NodeState {
     /// Replaces the topology.
     pub(crate) fn set_topology(&self, active: &ActiveTopology) {
         // First, so that a node which reports an epoch has the users of that epoch.
-        self.set_cluster_users(active.topology.users());
+        self.set_cluster_users(&active.topology);
         let members = active.topology.members().iter().map(|member| member.node);
         let peers = members.filter(|node| *node != self.identity.node);
         self.descriptors.set_peers(peers.clone().count());

@@ -146,6 +146,7 @@ quorate_types::labels! {
 
     // By user
     UserEditIgnored = "user_edit_ignored:",
+    UserOutdated = "user_outdated:",
 
     // By snapshot
     SnapshotBytes = "snapshot_bytes:",

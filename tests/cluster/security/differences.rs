@@ -4,7 +4,7 @@ use quorate_test_support::cluster::Cluster;
 use quorate_test_support::connection::{Connection, Tls, basic};
 
 use super::HTTP;
-use super::shared_users::{as_admin, prepare, warnings};
+use super::shared_users::{as_admin, prepare, start_all, warnings};
 
 fn metric(cluster: &Cluster) -> String {
     let mut http = Connection::to(&cluster.listener(2, HTTP), Some(&Tls::of(cluster, None)));
@@ -27,7 +27,7 @@ fn the_status_names_each_difference_with_its_nodes_until_it_is_removed() {
     for (k, databases) in [(1, "jobs, cache"), (2, "jobs,cache"), (3, "cache, jobs")] {
         cluster.set_variable(k, "KV__RESP__DATABASES", databases);
     }
-    cluster.start_all();
+    start_all(&mut cluster);
     let expected = [
         "resp.databases differs: n1, n2 (\"jobs, cache\") from n3 (\"cache, jobs\")",
         "tls.ca differs: n1, n2 (loaded ",

@@ -31,9 +31,18 @@ pub(super) fn prepare() -> Cluster {
     cluster
 }
 
+/// Starts the nodes, and waits until each has the permissions of its users and serves Redis clients.
+pub(super) fn start_all(cluster: &mut Cluster) {
+    cluster.start_all();
+    for k in 1..=3 {
+        cluster
+            .await_eq(|| log_in(cluster, k, REDIS, "admin")?.redis("SET k v").ok(), &Some("+OK".to_owned()));
+    }
+}
+
 fn start() -> Cluster {
     let mut cluster = prepare();
-    cluster.start_all();
+    start_all(&mut cluster);
     cluster
 }
 
@@ -77,7 +86,9 @@ fn connections(cluster: &Cluster, k: usize) -> Vec<Connection> {
         assert_eq!(redis.redis(command).expect("a reply"), reply);
         all.push(redis);
     }
-    for (port, line) in [(HTTP, "GET /version"), (HTTP, "GET /api/v1/events"), (ADMIN, "GET /metrics")] {
+    for (port, line) in
+        [(HTTP, "GET /version"), (HTTP, "GET /api/v1/events"), (ADMIN, "GET /api/v1/admin/log")]
+    {
         let mut http = connect(cluster, k, port);
         assert_eq!(http.http(line, &basic("shop", &cluster.secret("shop")), "").expect("an answer").0, 200);
         all.push(http);
@@ -114,36 +125,43 @@ fn a_removal_ends_the_connections_on_every_port_of_every_node() {
 }
 
 /// The users also survive a restart without a quorum (etcd#14355), an outdated file, and the loss of a disk.
+#[all_tests::only("long")]
 #[test]
 fn a_node_that_was_down_ends_the_connections_as_soon_as_it_links() {
     let mut cluster = start();
     cluster.kill(3);
     let removed = cluster.run(&format!("user remove shop {AS_ADMIN}"));
     assert!(removed.stderr.contains("WARN  n3 has not confirmed it"), "{removed:?}");
-    cluster.await_that("n1 has it", || log_in(&cluster, 1, REDIS, "shop").is_none());
+    let get = |cluster: &Cluster, k, path: &str| {
+        ["admin", "shop"].map(|user| {
+            let login = basic(user, &cluster.secret(user));
+            connect(cluster, k, HTTP).http(&format!("GET {path}"), &login, "").expect("an answer").0
+        })
+    };
+    cluster.await_eq(|| get(&cluster, 1, "/version"), &[200, 401]);
     (1..=2).for_each(|k| cluster.kill(k));
     await_start(&mut cluster, 3);
-    let mut open =
-        [native(&cluster, 3, Role::Client {}, "shop"), log_in(&cluster, 3, REDIS, "shop").expect("a login")];
+    let mut open = native(&cluster, 3, Role::Client {}, "shop");
     await_start(&mut cluster, 1);
-    for connection in &mut open {
-        connection.rest();
-    }
+    open.rest();
     cluster.kill(1);
     cluster.kill(3);
     await_start(&mut cluster, 3);
-    let logins =
-        |cluster: &Cluster, k| ["admin", "shop"].map(|user| log_in(cluster, k, REDIS, user).is_some());
-    assert_eq!(logins(&cluster, 3), [true, false]);
+    cluster.await_eq(|| get(&cluster, 3, "/version"), &[200, 401]);
     cluster.reload(3);
-    assert_eq!(logins(&cluster, 3), [true, false]);
+    assert_eq!(get(&cluster, 3, "/version"), [200, 401]);
 
+    cluster.kill(3);
     std::fs::remove_dir_all(cluster.data_dir(2)).expect("deleted");
-    (1..=2).for_each(|k| await_start(&mut cluster, k));
-    cluster.await_eq(|| logins(&cluster, 2), &[true, false]);
+    await_start(&mut cluster, 2);
+    let denied = cluster.attempt("put k v -w one --user shop --secret-file @shop.secret --timeout 30s");
+    assert!(denied.stderr.contains("until this node has reached its cluster"), "{denied:?}");
+    cluster.start_all();
+    cluster.await_eq(|| get(&cluster, 2, "/api/v1/store/k"), &[200, 401]);
 }
 
 /// A change of permissions keeps the secret (etcd#5182), and ends a subscription that has lost its own (redis#11992).
+#[all_tests::only("long")]
 #[test]
 fn concurrent_changes_all_apply_and_nobody_gains_a_permission_or_locks_themselves_out() {
     let cluster = start();
@@ -189,9 +207,11 @@ fn concurrent_changes_all_apply_and_nobody_gains_a_permission_or_locks_themselve
 }
 
 /// etcd#9420
+#[all_tests::only("long")]
 #[test]
 fn the_file_gives_a_way_in_after_a_lost_secret_and_an_edit_without_effect_is_named() {
     let cluster = start();
+    let lost = cluster.secret("admin");
     run(&cluster, "user add new");
     cluster.add_user("rescue --read * --write * --operate --file @users.toml");
     cluster.reload(1);
@@ -210,6 +230,13 @@ fn the_file_gives_a_way_in_after_a_lost_secret_and_an_edit_without_effect_is_nam
     cluster.edit_config(|text| text.replace("shared = true", ""));
     run(&cluster, &format!("user remove shop --endpoints {} --ca @certs/ca.crt", cluster.addr(2)));
     cluster.await_that("no warning", || !warnings(&cluster).contains("users"));
+
+    (1..=3).for_each(|k| cluster.reload(k));
+    cluster.write("admin.secret", &lost);
+    assert!(
+        warnings(&cluster)
+            .contains("n1 takes users from its file that the cluster has removed or changed (admin)")
+    );
 }
 
 #[all_tests::only("long")]
@@ -228,11 +255,12 @@ fn an_undo_leaves_the_users_alone_and_a_restore_brings_back_those_of_the_backup(
     assert!(!run(&cluster, "user list").stdout.contains("new"));
     cluster.kill_all();
     assert!(cluster.run("restore --from @backup --replace").stderr.contains("brings back the users"));
-    cluster.start_all();
+    start_all(&mut cluster);
     assert!((1..=3).all(|k| log_in(&cluster, k, REDIS, "new").is_some()));
 }
 
 /// etcd#9635, etcd#13768
+#[all_tests::only("long")]
 #[test]
 fn no_secret_or_hash_reaches_a_log_or_a_client() {
     let mut cluster = prepare();
@@ -243,7 +271,7 @@ fn no_secret_or_hash_reaches_a_log_or_a_client() {
         "KV__RESP__PASSWORD_FILE",
         &cluster.file("password.secret").display().to_string(),
     );
-    cluster.start_all();
+    start_all(&mut cluster);
     let mut seen = Vec::new();
     let changes =
         ["user add new --write-secret @new.secret", "user rotate shop --write-secret @second.secret"];

@@ -37,6 +37,9 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         .extend(state.storage.budget.lowered_bytes().map(|bytes| Figure::MemoryBudgetLoweredTo.entry(bytes)));
     figures.extend(state.differing_settings().into_values().flatten());
     let policy = state.security.policy();
+    figures.extend(
+        policy.sources.outdated(&policy.config).map(|name| LabelledFigure::UserOutdated.entry(name, 1)),
+    );
     figures.extend(policy.sources.ignored_edits().map(|name| LabelledFigure::UserEditIgnored.entry(name, 1)));
     let backup_age = state.storage.last_backup_age_seconds();
     figures.extend(backup_age.map(|age| Figure::LastBackupAgeSeconds.entry(age)));

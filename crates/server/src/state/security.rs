@@ -250,7 +250,10 @@ impl Security {
         let entry =
             Entry::of(if missing.is_some() { "denied" } else { "allowed" }, caller, Some(user.name()));
         self.audit.add(&Entry { keyspace, missing: missing.as_deref(), ..entry.with_action(action) });
-        let Some(missing) = missing else { return Ok(()) };
+        let Some(mut missing) = missing else { return Ok(()) };
+        if self.policy().awaits_users() {
+            missing.push_str(", as all users do until this node has reached its cluster (auth.shared)");
+        }
         self.counters.requests_denied.increment();
         Err(Refusal::Denied { user: user.name().to_owned(), missing })
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_auth::{Principal, Rights};
+use quorate_node::Topology;
 use quorate_wire::ChangeRefused;
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
 use quorate_wire::internal::{HashBytes, UserChange, UserRecords};
@@ -12,7 +13,9 @@ use crate::state::NodeState;
 
 impl NodeState {
     /// Puts the users of a new topology in force. All connections are checked again, as after a reload.
-    pub(super) fn set_cluster_users(&self, users: UserRecords) {
+    pub(super) fn set_cluster_users(&self, topology: &Topology) {
+        // A node without peers has nobody to wait for.
+        let users = (topology.is_founded() || topology.members().len() == 1).then(|| topology.users());
         if self.security.policy().sources.cluster != users {
             self.security
                 .policy
@@ -43,14 +46,14 @@ impl NodeState {
                 "set shared = true in [auth] on all nodes and reload them, or edit the file with --file";
             return Err(Conflict.because("not all nodes have auth.shared", advice));
         }
-        if sources.cluster.is_empty() && differing.contains_key("users") {
+        if sources.cluster.as_ref().is_none_or(UserRecords::is_empty) && differing.contains_key("users") {
             let advice = "give all nodes the same users file and reload them; `kvctl status` names them";
             return Err(Unavailable
                 .because("the first change copies the users file, which differs between nodes", advice));
         }
         // An error is left to the planner, which also recognises a request that is repeated.
-        if let Ok(user) = change.applied_to(sources.cluster.get(name).or(sources.file.get(name)), "") {
-            sources.cluster.insert(name.clone(), user);
+        if let Ok(user) = change.applied_to(sources.of_cluster(name).or(sources.file.get(name)), "") {
+            sources.cluster.get_or_insert_default().insert(name.clone(), user);
             let renewed = sources.in_force(&policy.config).renew(caller);
             if !renewed.is_some_and(|caller| caller.rights(None).contains(Rights::ALL)) {
                 let advice = "log in as another user that has all permissions or, to finish a rotation, with the newer secret";

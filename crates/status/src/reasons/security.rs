@@ -66,13 +66,13 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Cluster(settings_differ),
     },
     Reason {
-        name: "user-edit-ignored",
+        name: "users-file-differs",
         severity: Severity::Warning,
         fails_readiness: false,
-        alert: Alert::warning("QuorateUserEditIgnored", "5m"),
-        meaning: "A user that the cluster keeps was edited in the users file, which has no effect.",
-        action: "Make the change with `kvctl user` without --file, or take the edit back.",
-        check: Check::Node(user_edit_ignored),
+        alert: Alert::warning("QuorateUsersFileDiffers", "5m"),
+        meaning: "The users file contradicts the users that the cluster keeps. With auth.shared its edit has no effect; without, removed users and secrets are valid again.",
+        action: "Set auth.shared, and make changes with `kvctl user` without --file. `kvctl status` names the users.",
+        check: Check::Node(users_file_differs),
     },
     Reason {
         name: "audit-lines-lost",
@@ -159,16 +159,27 @@ fn settings_differ(cluster: &ClusterStatus) -> Vec<String> {
         let mut sides: Vec<String> = sides.collect();
         sides.sort();
         let verb = if setting == "users" { "differ" } else { "differs" };
-        format!("{setting} {verb}: {}; give all nodes the same files, and reload them", sides.join(" from "))
+        format!(
+            "{setting} {verb}: {}; give all nodes the same files, and reload or restart them",
+            sides.join(" from ")
+        )
     });
     sentences.collect()
 }
 
-fn user_edit_ignored(node: &NodeStatus) -> Option<String> {
-    let users: Vec<_> = LabelledFigure::UserEditIgnored.all(node).map(|(name, _)| name).collect();
-    let advice = "use `kvctl user set`, `rotate` or `remove` without --file, or take the edit back";
-    let (name, users) = (&node.name, users.join(", "));
-    (!users.is_empty()).then(|| format!("{name} ignores the edit of {users} in its users file: {advice}"))
+fn users_file_differs(node: &NodeStatus) -> Option<String> {
+    let names =
+        |figure: LabelledFigure| figure.all(node).map(|(user, _)| user).collect::<Vec<_>>().join(", ");
+    let name = &node.name;
+    match (&*names(LabelledFigure::UserEditIgnored), &*names(LabelledFigure::UserOutdated)) {
+        ("", "") => None,
+        ("", users) => Some(format!(
+            "{name} takes users from its file that the cluster has removed or changed ({users}): set auth.shared, or remove or rename them there"
+        )),
+        (users, _) => Some(format!(
+            "{name} ignores the edit of {users} in its users file: use `kvctl user set`, `rotate` or `remove` without --file, or take the edit back"
+        )),
+    }
 }
 
 fn audit_lines_lost(node: &NodeStatus) -> Option<String> {

@@ -10,7 +10,7 @@ use crate::samples;
 
 /// Without the requests that were added after the released enum was frozen.
 fn released_samples() -> impl Iterator<Item = (String, internal::Message)> {
-    samples::all().into_iter().filter(|(name, _)| !name.starts_with("range."))
+    samples::all().into_iter().filter(|(name, _)| !name.starts_with("range.") && !name.starts_with("users."))
 }
 
 fn requests() -> impl Iterator<Item = (internal::RequestBody, RequestBody)> {

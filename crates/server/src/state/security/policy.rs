@@ -100,11 +100,11 @@ impl Policy {
         let (generation, loaded_at) = (old.map_or(0, |old| old.generation + 1), Instant::now());
         let (tls, users, agreed) = (tls.map(Arc::new), Arc::default(), BTreeMap::new());
         let policy = Policy { config, node, generation, tls, users, sources, agreed, loaded_at };
-        Ok(policy.with_cluster_users(UserRecords::new(), &UserSources::default()))
+        Ok(policy.with_cluster_users(None, &UserSources::default()))
     }
 
     /// The same with the users that the cluster keeps. `old` are the sources of the policy in force.
-    pub(crate) fn with_cluster_users(mut self, cluster: UserRecords, old: &UserSources) -> Policy {
+    pub(crate) fn with_cluster_users(mut self, cluster: Option<UserRecords>, old: &UserSources) -> Policy {
         self.sources.set_cluster(cluster, old, &self.config);
         self.users = Arc::new(self.sources.in_force(&self.config));
         self.agreed = self.agreed_values();
@@ -126,7 +126,13 @@ impl Policy {
         let has_http = self.config.node(&self.node.name).is_some_and(|node| !node.http_addr.is_empty());
         values.retain(|name, _| self.node.has_redis_listener || !name.starts_with("resp."));
         values.retain(|name, _| has_http || !name.starts_with("http."));
+        values.retain(|name, _| name != "users" || !self.awaits_users());
         values
+    }
+
+    /// Whether users may only observe, because the node does not know those of its cluster yet.
+    pub(crate) fn awaits_users(&self) -> bool {
+        self.config.shares_users() && self.sources.cluster.is_none()
     }
 
     /// Whether its files had the same content as those of `other`.
