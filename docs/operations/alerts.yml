@@ -218,6 +218,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Keys and versions take most of memory_bytes_max; soon new keys are refused."
           action: "Raise the limit, delete keys, or add nodes."
+      - alert: QuorateMemoryBudgetLowered
+        expr: "quorate_health_reason{reason=\"memory-budget-lowered\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: memory_bytes_max is more than the machine or the container allows, so the node uses a smaller budget."
+          action: "Lower or remove the setting and reload, or give the node more memory."
+      - alert: QuorateQuotaReached
+        expr: "quorate_quota_used >= quorate_quota_max"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A keyspace has reached its quota, and refuses writes that add data."
+          action: "Delete keys, or raise the quota with `kvctl keyspace alter`. `kvctl clients` shows who writes."
+      - alert: QuorateQuotaFills
+        expr: "quorate_quota_used / quorate_quota_max >= 0.8 < 1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A keyspace uses at least 80 % of its quota."
+          action: "Delete keys, or raise the quota with `kvctl keyspace alter`."
       - alert: QuorateMovesPaused
         expr: "quorate_health_reason{reason=\"moves-paused\"} == 1"
         for: 5m
@@ -306,6 +330,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The last reload found changed settings that take effect only at a restart."
           action: "Restart the nodes one at a time, or take the change back and reload."
+      - alert: QuorateSettingsDiffer
+        expr: "quorate_health_reason{reason=\"settings-differ\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Nodes differ in their users, their CAs or a setting that must agree, so the answer to a client depends on its node."
+          action: "`kvctl status` names the setting and the nodes. Give all nodes the same files, and reload or restart them."
+      - alert: QuorateUsersFileDiffers
+        expr: "quorate_health_reason{reason=\"users-file-differs\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The users file contradicts the users that the cluster keeps. With auth.shared its edit has no effect; without, removed users and secrets are valid again."
+          action: "Set auth.shared, and make changes with `kvctl user` without --file. `kvctl status` names the users."
       - alert: QuorateAuditLinesLost
         expr: "rate(quorate_audit_lines_lost_total[5m]) > 0"
         for: 1m
@@ -314,6 +354,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Lines of the audit log can't be written; requests go on without them."
           action: "Check the space and the speed of the disk with audit.file."
+      - alert: QuorateReleaseRefused
+        expr: "quorate_health_reason{reason=\"release-refused\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A node gets no links, because its release can't read what the cluster stores."
+          action: "Install the release of the other nodes on it. `kvctl status` names it."
+      - alert: QuorateUpgradeUnfinished
+        expr: "quorate_health_reason{reason=\"upgrade-unfinished\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: An upgrade began more than a week ago, and is not finished."
+          action: "Upgrade the remaining nodes, and run `kvctl upgrade finish`."
       - alert: QuorateNodeDown
         expr: "up{job=\"quorate\"} == 0 or absent(up{job=\"quorate\"})"
         for: 1m

@@ -314,7 +314,7 @@ pub fn credentials_advice(refusal: &HandshakeRefusal) -> Option<&'static str> {
 }
 
 /// The advice if the user lacks a permission.
-pub const DENIED_ADVICE: &str = "another --user, or add the permission to the users file of all nodes";
+pub const DENIED_ADVICE: &str = "another --user, or add the permission with `kvctl user set`";
 
 const LIMITS_ADVICE: &str =
     "a request within the limits; `kvctl config show` prints those of the configuration";

@@ -13,6 +13,8 @@ keyspace:
   "compression": {default: "lz4", expected: "\"lz4\" or \"none\"", pattern: '(?i)lz4|none'}
   "memory_compression": {default: "none", expected: "\"none\" or \"lz4\"", pattern: '(?i)none|off|lz4'}
   "cache_bytes_max": {default: "0B", expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
+  "bytes_max": {default: "0B", expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
+  "keys_max": {default: 0, expected: "a whole number", pattern: '\d+'}
   "serial": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "ordered": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "purge_by_majority": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
@@ -97,6 +99,7 @@ tls:
 auth:
   "users_file": {default: "", expected: "a path written out, without ~, $NAME, quotes or control characters", pattern: '([\w./{][ -~]*)?'}
   "required": {default: true, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
+  "shared": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
 audit:
   "file": {default: "", expected: "a path written out, without ~, $NAME, quotes or control characters", pattern: '([\w./{][ -~]*)?'}
 security:
@@ -124,6 +127,7 @@ checkpoint:
   "checkpoint_interval": {default: "500ms", range: ["100ms", "1d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "checkpoint_slice_bytes": {default: "256KiB", range: ["4KiB", "64MiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "scrub_interval": {default: "7d", range: ["1s", "3650d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
+  "undelete_window": {default: "1d", range: ["0s", "365d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
 hints:
   "hint_window": {default: "3h", range: ["0s", "30d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "hints_bytes_per_target_max": {default: "256MiB", range: ["1MiB", "1TiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
