@@ -33,7 +33,7 @@ const COMMANDS: [(&str, &str); 4] = [
     (
         "observe",
         "status; status --exit-code; ring; nodes; hints; repair; diff n1 n2; top; dashboard; gossip; topology; hot-keys; \
-         topology wait; keyspace list; info n1; snapshot list; lost list",
+         topology wait; keyspace list; info n1; snapshot list; lost list; clients; upgrade; undelete; undelete carts",
     ),
     (
         "operate",
@@ -46,8 +46,8 @@ const COMMANDS: [(&str, &str); 4] = [
 ];
 
 /// The verbs that send nothing to a cluster of the user's, and the shell, which runs the other verbs.
-const LOCAL_VERBS: [&str; 9] =
-    ["demo", "check", "sim", "config", "cert", "user", "wal", "completions", "shell"];
+const LOCAL_VERBS: [&str; 10] =
+    ["demo", "check", "sim", "config", "cert", "setup", "user", "wal", "completions", "shell"];
 
 fn start() -> Cluster {
     let mut cluster = secured(3, USERS);
