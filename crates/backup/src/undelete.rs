@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use quorate_store::disk::snapshot::{Stored, for_each_selected};
-use quorate_types::{KeyspaceId, TruncationMark};
+use quorate_types::{KeyspaceId, NodeId, TruncationMark};
 use quorate_wire::internal::{JournalState, KeptSnapshot};
 use quorate_wire::{StorageFailureKind, StorageReply, StorageRequest};
 
@@ -34,7 +34,10 @@ impl Deleted {
             (partition(each(links, Deleted::on_node)), BTreeMap::<_, Deleted>::new());
         for mut one in found.into_iter().flatten() {
             if let Some(known) = all.remove(&one.kept.deletion) {
-                one.kept.client = known.kept.client.or(one.kept.client);
+                // Other nodes may have got a flush of the same keyspace at that time.
+                let is_coordinator = NodeId::of_name(&one.links[0].node) == one.kept.deletion.id.0;
+                one.kept.client =
+                    one.kept.client.take_if(|_| is_coordinator).or(known.kept.client).or(one.kept.client);
                 one.until_ms = one.until_ms.min(known.until_ms);
                 one.links.splice(..0, known.links);
             }
