@@ -22,7 +22,7 @@ follow() {
 }
 
 make_machines() {
-    local k name
+    local k name log
     mount -t tmpfs tmpfs /run
     ip link add lan address 02:00:00:00:00:09 up type bridge
     ip addr add 192.0.2.9/24 dev lan
@@ -30,6 +30,7 @@ make_machines() {
     mount --bind hosts /etc/hosts
     for k in "${!machines[@]}"; do
         name=${machines[k]}
+        mount --mkdir -t tmpfs -o mode=755 tmpfs "$name"
         mkdir -p "$name/run/systemd/system"
         ROOT=$PWD/$name debian_root
         rm "$name/quorate.deb"
@@ -38,9 +39,10 @@ make_machines() {
         cp "$SOURCE/tests/install/systemctl" "$name/usr/bin"
         # Debian resolves a machine's own name to loopback.
         sed "s/.* $name$/127.0.1.1 $name/" hosts >"$name/etc/hosts"
-        touch "$name"/var/log/quorate{,-backup}.log
-        ln -s "$name/var/log/quorate.log" "$name.log"
-        ln -s "$name/var/log/quorate-backup.log" "$name-backup.log"
+        for log in quorate{,-backup}.log; do
+            touch "$name-$log" "$name/var/log/$log"
+            mount --bind "$name-$log" "$name/var/log/$log"
+        done
         ip netns add "$name"
         ip link add name "$name" up master lan type veth peer name eth0 netns "$name"
         ip -n "$name" addr add "192.0.2.1$k/24" dev eth0
@@ -87,6 +89,7 @@ three_machines_become_a_monitored_cluster_and_one_is_replaced() {
 
     (($({ block Start sh; block Monitor sh; } | grep -cv '^done') <= 10))
     follow 'Start the nodes'
+    block Monitor yaml | diff - "$SOURCE/bins/kvctl/commands/setup/job.yml"
     block Monitor yaml >>monitor/etc/prometheus/prometheus.yml
     follow 'Monitor and back up'
     ssh db1 systemctl is-enabled quorate-backup.timer
@@ -101,7 +104,7 @@ three_machines_become_a_monitored_cluster_and_one_is_replaced() {
     kvctl cert renew
     printf '[log]\nslow_request = "9s"\n' >>prod/cluster.toml
     follow 'Change a setting'
-    await grep 'reloaded; changed log.slow_request' db3.log
+    await grep 'reloaded; changed log.slow_request' db3-quorate.log
     [[ $(cat db?/run/quorate.pid) == "$before" ]]
     sed -i 's/^\[server\]/&\nshards = 1/' prod/cluster.toml
     prints 'db3 of the cluster prod; the service was restarted' follow 'Change a setting'
@@ -112,7 +115,13 @@ three_machines_become_a_monitored_cluster_and_one_is_replaced() {
     ip link set db1 down
     kill -9 "$(<db1/run/quorate.pid)"
     await sh -c 'tail -1 acknowledged | grep "db[23]"'
+    # In this copy, the command is repeated after it has changed only the cluster.
+    cp -r prod interrupted
+    exits 2 'add --yes' kvctl setup add prod db4 --replace db1 --lost
+    diff -r prod interrupted
     follow 'Replace or add'
+    kvctl setup add interrupted db4 --replace db1 --lost --yes
+    diff {prod,interrupted}/cluster.toml
     await kvctl status --exit-code
     kill $client
     wait $client
@@ -123,19 +132,25 @@ three_machines_become_a_monitored_cluster_and_one_is_replaced() {
     await is_scraping db2 db3 db4
     damaged_files_are_refilled
     mistakes_are_refused_and_a_reinstalled_machine_returns
-    kvctl status
+
+    # The cluster grows by a node that has only an IP address.
+    kvctl setup add prod Fifth=192.0.2.14
+    scp quorate.deb monitor:
+    ssh monitor dpkg -i quorate.deb
+    install_bundle prod Fifth monitor
+    prints '4 members' kvctl topology wait Fifth
 }
 
 damaged_files_are_refilled() {
     echo "== refill, after $SECONDS s"
     ssh db2 systemctl stop quorate
-    truncate --no-create --size 10 db2/var/lib/quorate/db2/MANIFEST
+    truncate --no-create --size 10 db2/var/lib/quorate/db2/{MANIFEST,topology}
     ssh db2 systemctl start quorate
-    await grep 'the damaged data was moved aside' db2.log
+    await grep 'the damaged data was moved aside' db2-quorate.log
     await kvctl status --exit-code
     prints '^0$' kvctl --user shop --secret-file shop.secret get key0 -r all --coordinator db2
-    await grep 'the members differ from the' db2.log
-    exits 1 '' grep 'kvctl topology \(add db1\|remove db4\)' db2.log
+    await grep 'the members differ from the' db2-quorate.log
+    exits 1 '' grep 'kvctl topology \(add db1\|remove db4\)' db2-quorate.log
 }
 
 mistakes_are_refused_and_a_reinstalled_machine_returns() {

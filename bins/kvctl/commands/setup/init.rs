@@ -38,7 +38,6 @@ pub(super) fn run(args: &Init, global: &Global) -> Result<Answer, Abort> {
     let written = || {
         cert::issue_first(&config)?;
         write(&format!("{PROMETHEUS}/ca.crt"), &read_text(&dir.join(CA))?)?;
-        write(&format!("{PROMETHEUS}/job.yml"), include_str!("job.yml"))?;
         write(&format!("{PROMETHEUS}/alerts.yml"), include_str!("../../../../docs/operations/alerts.yml"))?;
         write_targets(dir, &config)?;
         write_users(dir, global)?;
@@ -116,11 +115,12 @@ fn summary(args: &Init, config: &Config) -> Answer {
     let text = format!(
         "{dir} has the CA and the secrets of the cluster {cluster}. Keep it private, and keep a copy.\n\n\
          Open these TCP ports on each machine:\n{}\n{}  . {dir}/env; kvctl status\n\n\
-         Add to prometheus.yml:\n  scrape_config_files: [quorate/job.yml]\n  rule_files: [quorate/alerts.yml]\n\n\
+         Add to prometheus.yml:\n{}\n\
          Applications ask the Sentinels {} for mymaster.\n\
          They use TLS with {dir}/{CA}, and log in as app with {dir}/app.secret, also at the Sentinels.\n",
         PORTS.map(|(_, port, clients)| format!("  {port:>5}  for {clients}\n")).concat(),
         next_steps(&args.dir, &args.machines),
+        include_str!("job.yml"),
         sentinels.join(", ")
     );
     let notes = [
