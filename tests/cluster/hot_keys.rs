@@ -100,8 +100,7 @@ fn requests_bytes_and_errors_are_counted_by_keyspace_and_commands_of_all_shards_
 fn the_commands_errors_and_bytes_of_a_connection_are_counted_once() {
     let cluster = start(&Spec { nodes: 1, n: 1, shards: 2, ..Spec::default() });
     let [mut redis, mut other] = [(); 2].map(|()| Connection::to(&cluster.at(REDIS), None));
-    let commands =
-        ["SET k text", "INCR k", "LLEN k", "NONSENSE", "GET", "CLIENT SETNAME a", "CLIENT SETNAME b"];
+    let commands = ["SET k text", "INCR k", "LLEN k", "EXEC", "GET", "CLIENT SETNAME a", "CLIENT SETNAME b"];
     let sent: usize = commands.iter().map(|command| command.len() + 2).sum();
     let received: usize = commands.iter().map(|command| redis.redis(command).unwrap().len() + 2).sum();
     let totals = format!("tot-net-in={sent} tot-net-out={received} tot-cmds=7\n");

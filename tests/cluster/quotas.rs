@@ -49,7 +49,15 @@ fn at_a_quota_only_growth_is_refused_and_deletions_and_expiries_free_all_of_it()
         await_used(&cluster, "default", 0);
         cluster.run("keyspace alter default --keys-max 0 --bytes-max 1KiB --timeout 1m");
         await_used(&cluster, "default", 0);
-        assert_eq!(redis("SET c 1"), "+OK");
+        assert_eq!(redis(&format!("SET c {}", "v".repeat(1_023))), "+OK");
+        await_used(&cluster, "default", 1_024);
+        assert!(redis("SET d 1").starts_with("-OOM the quota bytes_max"));
+        assert_eq!(redis("FLUSHDB"), "+OK");
+        // A serial keyspace acknowledges a flush before its replicas have the mark.
+        if kind.contains("serial") {
+            await_used(&cluster, "default", 0);
+        }
+        assert_eq!(redis("SET d 1"), "+OK");
     }
 }
 
@@ -72,7 +80,7 @@ fn a_restore_keeps_a_quota_that_was_exceeded_and_nothing_is_loaded_beyond_one() 
     let restore = format!("restore --from @backups --into {name} --timeout 1m -k default --as");
     cluster.run(&format!("{restore} copy"));
     await_used(&cluster, "copy", 3);
-    std::fs::write(cluster.folder().join("keys.jsonl"), cluster.run("export --timeout 1m").stdout).unwrap();
+    cluster.run("export @keys.jsonl --timeout 1m");
     for command in [&format!("{restore} small"), "import @keys.jsonl -k small --dry-run --timeout 1m"] {
         let ran = cluster.attempt(command);
         assert!(ran.code != 0 && ran.stderr.contains("keyspace small would have 3 of 2 keys"), "{ran:?}");

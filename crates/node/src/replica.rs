@@ -34,7 +34,8 @@ mod writes;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Access, Changes, Fetched, Store, Ticket};
 use quorate_types::{
-    BucketId, KeyspaceId, Merge, Mono, NodeId, PartitionId, Refusal, Token, crash_point, mutant, prefetch,
+    BucketId, KeyspaceId, Merge, Mono, NodeId, PartitionId, Refusal, Token, TruncationMark, crash_point,
+    mutant, prefetch,
 };
 
 use self::backlog::Backlog;
@@ -87,8 +88,8 @@ pub(crate) struct LocalReplica {
     pub(crate) damage: Damage,
     pub(crate) incoming: Incoming,
     pub(crate) streams: Streams,
-    /// The keyspaces that are at a quota, each with the answer to a client that adds data.
-    pub(crate) reached_quotas: Vec<(KeyspaceId, Refusal)>,
+    /// The keyspaces that are at a quota, each with its last truncation then, and the answer to a client that adds data.
+    pub(crate) reached_quotas: Vec<(KeyspaceId, Option<TruncationMark>, Refusal)>,
     /// Why durable records are not being applied.
     stall: Option<Stall>,
     /// The last log record that was accepted under an older topology.
@@ -133,10 +134,13 @@ impl LocalReplica {
         }
     }
 
-    /// Refuses a client that adds data to `keyspace` while that is at a quota.
+    /// Refuses a client that adds data to `keyspace` while that is at a quota. A truncation ends this at once.
     #[inline]
     pub(crate) fn check_quota(&self, keyspace: KeyspaceId) -> Result<(), Refusal> {
-        self.reached_quotas.iter().find(|(id, _)| *id == keyspace).map_or(Ok(()), |(_, why)| Err(why.clone()))
+        self.reached_quotas
+            .iter()
+            .find(|(id, mark, _)| *id == keyspace && *mark == self.store().truncation(keyspace))
+            .map_or(Ok(()), |(.., why)| Err(why.clone()))
     }
 
     pub(crate) fn store(&self) -> &Store {

@@ -1,6 +1,6 @@
 //! How much more data a node can take, and which peers it can't reach.
 
-use quorate_types::{KeyspaceId, NodeId};
+use quorate_types::{KeyspaceId, NodeId, TruncationMark};
 use serde::{Deserialize, Serialize};
 
 /// The free memory and disk space of a node, as one of its shards reports them.
@@ -19,8 +19,12 @@ pub struct Room {
 pub struct QuotaPart {
     /// The keyspace.
     pub keyspace: KeyspaceId,
-    /// The bytes and the keys that count for the quota.
-    pub used: [u64; 2],
+    /// Its last truncation at the time of these counts.
+    pub mark: Option<TruncationMark>,
+    /// The bytes that count for the quota.
+    pub bytes: u64,
+    /// The keys that do.
+    pub keys: u64,
     /// The copies of partitions in which they were counted.
     pub partitions: u64,
 }

@@ -84,7 +84,7 @@ impl Quotas {
         if self.of_shards.insert(cx.config.shard, own.clone()).as_ref() != Some(&own) {
             cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Quotas(own)));
         }
-        let of_node: Vec<_> = sums(self.of_shards.values()).into_values().collect();
+        let of_node: Vec<_> = sums(store, self.of_shards.values()).into_values().collect();
         let last = self.of_nodes.insert(cx.config.node, of_node.clone());
         if last.as_ref() != Some(&of_node) || self.repeat_due <= cx.now.mono {
             self.repeat_due = cx.now.mono + REPEAT_EVERY;
@@ -95,10 +95,13 @@ impl Quotas {
         for parts in self.of_nodes.values_mut() {
             parts.retain(|it| topology.keyspace(it.keyspace).is_some_and(|it| it.spec().has_quota()));
         }
-        self.totals = sums(self.of_nodes.values());
+        self.totals = sums(store, self.of_nodes.values());
         let reached = self.uses(topology).filter(|(.., used, max)| used >= max);
-        replica.reached_quotas =
-            reached.map(|(spec, limit, ..)| (spec.id, Refusal::quota_reached(limit, &spec.name))).collect();
+        replica.reached_quotas = reached
+            .map(|(spec, limit, ..)| {
+                (spec.id, store.truncation(spec.id), Refusal::quota_reached(limit, &spec.name))
+            })
+            .collect();
     }
 
     /// The part of this shard. It leaves out tombstones and the journal, which no deletion would free.
@@ -116,14 +119,20 @@ impl Quotas {
         let known = self.partitions.get(&keyspace).copied().filter(|(_, surplus)| *surplus == 0);
         let (held, surplus) = known.unwrap_or_else(|| count_partitions(cx, store, placement));
         self.partitions.insert(keyspace, (held, surplus));
-        QuotaPart { keyspace, used: [bytes, keys], partitions: (held + surplus) as u64 }
+        QuotaPart {
+            keyspace,
+            mark: store.truncation(keyspace),
+            bytes,
+            keys,
+            partitions: (held + surplus) as u64,
+        }
     }
 
     /// Each quota with what one copy uses of it, and with its maximum.
     fn uses<'a>(&self, topology: &'a Topology) -> impl Iterator<Item = (&'a KeyspaceSpec, Limit, u64, u64)> {
         let of_keyspace = |spec: &'a KeyspaceSpec| {
             let (used, partitions) =
-                self.totals.get(&spec.id).map_or(([0; 2], 0), |it| (it.used, it.partitions));
+                self.totals.get(&spec.id).map_or(([0; 2], 0), |it| ([it.bytes, it.keys], it.partitions));
             // Less than one copy is not extrapolated, because a single large key could then seem to fill the quota.
             let used =
                 used.map(|sum| sum.saturating_mul(PARTITIONS as u64) / partitions.max(PARTITIONS as u64));
@@ -146,11 +155,17 @@ fn limited(topology: &Topology) -> impl Iterator<Item = Placement<'_>> {
     topology.keyspaces().filter(|keyspace| keyspace.spec().has_quota())
 }
 
-fn sums<'a>(reports: impl Iterator<Item = &'a Vec<QuotaPart>>) -> BTreeMap<KeyspaceId, QuotaPart> {
+/// Counts from before the last truncation are left out.
+fn sums<'a>(
+    store: &Store,
+    reports: impl Iterator<Item = &'a Vec<QuotaPart>>,
+) -> BTreeMap<KeyspaceId, QuotaPart> {
     let mut sums = BTreeMap::new();
-    for part in reports.flatten() {
-        let sum = sums.entry(part.keyspace).or_insert(QuotaPart { used: [0; 2], partitions: 0, ..*part });
-        sum.used = [0, 1].map(|at| sum.used[at].saturating_add(part.used[at]));
+    for part in reports.flatten().filter(|part| part.mark >= store.truncation(part.keyspace)) {
+        let sum =
+            sums.entry(part.keyspace).or_insert(QuotaPart { bytes: 0, keys: 0, partitions: 0, ..*part });
+        sum.bytes = sum.bytes.saturating_add(part.bytes);
+        sum.keys = sum.keys.saturating_add(part.keys);
         sum.partitions = sum.partitions.saturating_add(part.partitions);
     }
     sums

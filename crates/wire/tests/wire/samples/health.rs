@@ -38,7 +38,9 @@ pub fn quotas_and_clients() -> Vec<Message> {
     vec![
         Message::Peer(PeerMessage::Quotas(vec![QuotaPart {
             keyspace: super::KS,
-            used: [300, 2],
+            mark: None,
+            bytes: 300,
+            keys: 2,
             partitions: 7,
         }])),
         Message::StorageRequest(StorageRequest::Clients),
