@@ -127,6 +127,7 @@ const COUNTERS: &[&str] = &[
     "frames reordered",
     "checkpoint recovered",
     "backup restored",
+    "upgrade finished",
     "disk replaced after a crash of all nodes",
     "synced end of a log lost",
     "two histories kept apart",

@@ -152,6 +152,8 @@ fn explain(snapshot: &Snapshot) {
 fn a_node_reports_every_figure_that_does_not_depend_on_its_state_or_its_machine() {
     let conditional = [
         Figure::CatchUpSecondsLeft,
+        Figure::UpgradeUnfinishedSeconds,
+        Figure::MemoryBudgetLoweredTo,
         Figure::KeysMemoryFreeBytes,
         Figure::LastBackupAgeSeconds,
         Figure::ProcessResidentBytes,
