@@ -89,7 +89,7 @@ pub(crate) struct LocalReplica {
     pub(crate) incoming: Incoming,
     pub(crate) streams: Streams,
     /// The keyspaces that are at a quota, each with its last truncation then, and the answer to a client that adds data.
-    pub(crate) reached_quotas: Vec<(KeyspaceId, Option<TruncationMark>, Refusal)>,
+    reached_quotas: Vec<(KeyspaceId, Option<TruncationMark>, Refusal)>,
     /// Why durable records are not being applied.
     stall: Option<Stall>,
     /// The last log record that was accepted under an older topology.
@@ -132,6 +132,10 @@ impl LocalReplica {
                 serial_writes: 0,
             },
         }
+    }
+
+    pub(crate) fn set_reached_quotas(&mut self, reached: Vec<(KeyspaceId, Option<TruncationMark>, Refusal)>) {
+        self.reached_quotas = reached;
     }
 
     /// Refuses a client that adds data to `keyspace` while that is at a quota. A truncation ends this at once.

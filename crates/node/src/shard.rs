@@ -470,7 +470,7 @@ impl Shard {
             CrossShardMessage::Identical(as_of_ms) => self.jobs.lag.on_shard_identical(cx, from, as_of_ms),
             CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
             CrossShardMessage::Serial(steps) => self.serial.on_steps(cx, replica, &mut self.requests, steps),
-            CrossShardMessage::Quotas(parts) => drop(self.jobs.quotas.of_shards.insert(from, parts)),
+            CrossShardMessage::Quotas(parts) => self.jobs.quotas.on_shard_report(from, parts),
             CrossShardMessage::Cache(cache, part) => self.jobs.evictions.on_part(from, cache, part),
             CrossShardMessage::ReadRange(handle, ask) => {
                 replica.reader().read_range(cx, RangeAsker::Shard(from, handle), ask);

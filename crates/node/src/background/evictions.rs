@@ -15,7 +15,7 @@ use std::time::Duration;
 use quorate_membership::Placement;
 use quorate_store::Store;
 use quorate_store::internal::{CacheUsage, SampledRecord};
-use quorate_types::{BucketId, KeyspaceId, Mono, PARTITIONS, Timestamp, TruncationMark, mutant};
+use quorate_types::{KeyspaceId, Mono, PARTITIONS, Timestamp, TruncationMark, mutant};
 
 use super::Job;
 use crate::config::ShardConfig;
@@ -24,6 +24,7 @@ use crate::cross_shard::{CachePart, CrossShardMessage, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
+use crate::replica::memory::count_partitions;
 use crate::replica::seals::before;
 use crate::replica::truncation::EVICTED_AGE_MIN;
 use crate::topology::ShardTopology;
@@ -153,19 +154,6 @@ impl CachePart {
             surplus: self.surplus + other.surplus,
         }
     }
-}
-
-/// The partitions of a keyspace of which this shard is a replica, and the others of which it has records.
-pub(super) fn count_partitions(cx: &Context, store: &Store, keyspace: Placement<'_>) -> (usize, usize) {
-    let (mut held, mut surplus) = (0, 0);
-    for partition in cx.topology.partitions() {
-        if keyspace.is_held_by(partition, cx.config.node) {
-            held += 1;
-        } else if store.records_in(BucketId { keyspace: keyspace.id(), partition }) > 0 {
-            surplus += 1;
-        }
-    }
-    (held, surplus)
 }
 
 impl Cache {

@@ -18,13 +18,13 @@ use quorate_wire::internal::QuotaPart;
 use quorate_wire::{KeyspaceSpec, LabelledFigure, PeerMessage};
 
 use super::Job;
-use super::evictions::count_partitions;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
+use crate::replica::memory::count_partitions;
 use crate::topology::ShardTopology;
 
 const MEASURE_EVERY: Duration = Duration::from_millis(200);
@@ -35,9 +35,9 @@ const REPEAT_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
     /// The last report of each shard of this node.
-    pub(crate) of_shards: BTreeMap<usize, Vec<QuotaPart>>,
+    of_shards: BTreeMap<usize, Vec<QuotaPart>>,
     /// The last report of each node, including this one.
-    pub(crate) of_nodes: BTreeMap<NodeId, Vec<QuotaPart>>,
+    of_nodes: BTreeMap<NodeId, Vec<QuotaPart>>,
     /// The sums of the live nodes.
     totals: BTreeMap<KeyspaceId, QuotaPart>,
     /// The results of [`count_partitions`] under the current topology.
@@ -74,6 +74,14 @@ impl Job for Quotas {
 }
 
 impl Quotas {
+    pub(crate) fn on_shard_report(&mut self, shard: usize, parts: Vec<QuotaPart>) {
+        self.of_shards.insert(shard, parts);
+    }
+
+    pub(crate) fn on_peer_report(&mut self, peer: NodeId, parts: Vec<QuotaPart>) {
+        self.of_nodes.insert(peer, parts);
+    }
+
     fn update(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
         let (topology, store) = (cx.topology.current(), replica.store());
         self.due = limited(topology).next().map(|_| cx.now.mono + MEASURE_EVERY);
@@ -97,11 +105,12 @@ impl Quotas {
         }
         self.totals = sums(store, self.of_nodes.values());
         let reached = self.uses(topology).filter(|(.., used, max)| used >= max);
-        replica.reached_quotas = reached
+        let reached = reached
             .map(|(spec, limit, ..)| {
                 (spec.id, store.truncation(spec.id), Refusal::quota_reached(limit, &spec.name))
             })
             .collect();
+        replica.set_reached_quotas(reached);
     }
 
     /// The part of this shard. It leaves out tombstones and the journal, which no deletion would free.

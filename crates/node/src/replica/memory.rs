@@ -4,7 +4,7 @@ use quorate_membership::Placement;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Changes, Store};
 use quorate_types::internal::Limit;
-use quorate_types::{KeyedRecord, KeyspaceId, Mono, RecordKind, Refusal, Timestamp, Token};
+use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Mono, RecordKind, Refusal, Timestamp, Token};
 use quorate_wire::{Health, PeerMessage};
 
 use super::compression::MemoryCompression;
@@ -204,6 +204,19 @@ impl Memory {
     pub(super) fn has_work(&self) -> bool {
         self.has_work
     }
+}
+
+/// The partitions of a keyspace of which this shard is a replica, and the others of which it has records.
+pub(crate) fn count_partitions(cx: &Context, store: &Store, keyspace: Placement<'_>) -> (usize, usize) {
+    let (mut held, mut surplus) = (0, 0);
+    for partition in cx.topology.partitions() {
+        if keyspace.is_held_by(partition, cx.config.node) {
+            held += 1;
+        } else if store.records_in(BucketId { keyspace: keyspace.id(), partition }) > 0 {
+            surplus += 1;
+        }
+    }
+    (held, surplus)
 }
 
 /// Refuses a key because memory is full, unless it has a value here.

@@ -349,7 +349,7 @@ impl Shard {
                 self.after_pong(now, link, peer.node, out);
             }
             PeerMessage::Room(room) => cx.peers.on_room(link, peer.node, room),
-            PeerMessage::Quotas(parts) => drop(self.jobs.quotas.of_nodes.insert(peer.node, parts)),
+            PeerMessage::Quotas(parts) => self.jobs.quotas.on_peer_report(peer.node, parts),
             PeerMessage::Health(health) => cx.peers.on_health(peer.node, health),
             PeerMessage::Acks(acks) => {
                 self.jobs.hints.handoff_mut().on_credit(peer.node, acks.credit_bytes);
