@@ -94,7 +94,7 @@ prints restarted kvctl setup install db1.bundle
 prints reloaded kvctl setup install db1.bundle
 systemctl is-active quorate-backup.timer
 echo KV_TIMEOUT=60s >>/etc/default/quorate-backup
-systemctl start --wait quorate-backup
-prints '1 backup of at most 7' kvctl backup list --from /srv/backup
+systemctl start quorate-backup
+await sh -c 'kvctl backup list --from /srv/backup | grep "1 backup of at most 7"'
 trap - EXIT
 echo "all checks under systemd passed"
