@@ -84,6 +84,7 @@ struct Load {
     /// Whether what was started last is the release, which answers before it has reached its peers.
     is_released: [AtomicBool; NODES],
     acknowledged: AtomicUsize,
+    writes_between: usize,
     is_over: AtomicBool,
     faults: Mutex<Vec<String>>,
 }
@@ -120,6 +121,7 @@ impl Load {
             restarts: Default::default(),
             is_released: Default::default(),
             acknowledged: AtomicUsize::new(0),
+            writes_between: WRITES_BETWEEN,
             is_over: AtomicBool::new(false),
             faults: Mutex::default(),
         }
@@ -237,7 +239,7 @@ impl Load {
 
     fn await_writes(&self, cluster: &Cluster) {
         let acknowledged = || self.acknowledged.load(Ordering::Relaxed);
-        let enough = acknowledged() + WRITES_BETWEEN;
+        let enough = acknowledged() + self.writes_between;
         cluster.await_that("clients write", || acknowledged() >= enough);
     }
 }

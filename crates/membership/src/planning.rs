@@ -48,7 +48,7 @@ impl Topology {
         let description = planner.apply(&change)?;
         let (follows, is_undo) = (self.last_change(), change == Change::Undo.into());
         let planned = GoalChange { id, follows, description, goal: planner.goal, is_undo, time };
-        let entries = Some(planner.entries).filter(|entries| entries != self.entries());
+        let entries = change.sets_entries().then_some(planner.entries);
         let next = match change {
             ClusterChange::Basic(Change::Force(_)) => self.forced(&planned),
             _ => self.after_decree(&Decree { step: Step::Change(Box::new(planned.clone())), entries }),

@@ -61,6 +61,12 @@ impl ClusterChange {
         }
     }
 
+    /// Whether it sets an entry of the topology, perhaps to the same value.
+    #[doc(hidden)]
+    pub fn sets_entries(&self) -> bool {
+        matches!(self, ClusterChange::FinishUpgrade | ClusterChange::User(_))
+    }
+
     /// All its fields as text, for logs and hashes. A change that older releases know has the same text there.
     pub fn details(&self) -> String {
         if let ClusterChange::User(user) = self {

@@ -53,7 +53,7 @@ pub struct SeedReport {
 pub struct Decree {
     /// The change of the view.
     pub step: Step,
-    /// All entries afterwards, if they change.
+    /// All entries afterwards, if it sets one.
     pub entries: Option<TopologyEntries>,
 }
 

@@ -179,7 +179,7 @@ fn write_numbers(
     count: &AtomicUsize,
 ) -> Vec<usize> {
     let is_acknowledged = |number: &usize| {
-        std::thread::sleep(Duration::from_millis(50));
+        std::thread::sleep(Duration::from_millis(100));
         let reply = redis(&addrs[number % NODES], name, &write.replace('#', &number.to_string()));
         let is_written = reply.is_ok_and(|reply| !reply.starts_with('-'));
         count.fetch_add(is_written.into(), Ordering::Relaxed);
@@ -193,7 +193,7 @@ fn up_back_and_up(old: &Launch, kinds: &[[&str; 4]]) {
     for [name, flags, ..] in kinds {
         cluster.run(&format!("keyspace create {name} {flags} --wait"));
     }
-    let (load, new) = (&Load::new(&cluster), Launch::default());
+    let (load, new) = (&Load { writes_between: 40, ..Load::new(&cluster) }, Launch::default());
     let addrs = &Vec::from_iter((1..=NODES).map(|k| cluster.listener(k, 7379)));
     let counts: Vec<_> = kinds.iter().map(|_| AtomicUsize::new(0)).collect();
     let await_all_kinds = |cluster: &Cluster| {

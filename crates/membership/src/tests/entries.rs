@@ -14,10 +14,11 @@ fn after(topology: &Topology, change: ClusterChange) -> Topology {
 
 #[test]
 fn the_floor_outlasts_every_step_and_the_finish_keeps_what_can_be_undone() {
-    let before = cluster(4).then("remove n4");
+    let before = cluster(4).then("remove n4; settle");
     let finished = after(&before, ClusterChange::FinishUpgrade);
     assert_eq!((before.floor(), finished.floor()), (0, PROTOCOL_MAX));
     assert_eq!(finished.view().undo, before.view().undo);
+    assert!(before.is_balanced() && after(&finished, ClusterChange::FinishUpgrade).view().undo.is_some());
     let mut restored = finished.goal();
     restored.members.iter_mut().for_each(|member| member.disk = Some(DiskId(77)));
     let later = [

@@ -145,7 +145,7 @@ impl AgreementDriver {
             };
             return Ok(Some(AdminReply::Planned(report)));
         }
-        request.entries = (next.entries() != topology.entries()).then(|| next.entries().clone());
+        request.entries = change.sets_entries().then(|| next.entries().clone());
         if let (ClusterChange::Basic(Change::Force(_)), Some(forced)) = (change, next.view().history.last()) {
             planned.id = forced.id;
             self.machine.force(next, &mut self.effects);
