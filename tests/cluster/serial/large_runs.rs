@@ -210,7 +210,7 @@ fn a_script_adds_up_a_hundred_declared_keys_that_are_not_cached_in_a_small_run()
 
 #[test]
 #[ignore = "REPLICA_0_4 must name the `replica` of release 0.4.0: .ci/nightly builds one"]
-fn the_release_can_read_the_journal_and_large_runs_are_refused_until_all_members_are_upgraded() {
+fn the_release_can_read_the_journal_and_large_runs_are_refused_until_the_upgrade_is_finished() {
     let release = crate::upgrade::released("REPLICA_0_4").program;
     let mut cluster = prepare(3, &[SMALL_COMMITS]);
     let restart_with_upgraded = |cluster: &mut Cluster, upgraded: usize| {
@@ -240,6 +240,7 @@ fn the_release_can_read_the_journal_and_large_runs_are_refused_until_all_members
     assert_eq!(restart_with_upgraded(&mut cluster, 0).job_counts(), "40 0 281");
 
     let mut client = restart_with_upgraded(&mut cluster, 3);
+    cluster.await_that("the upgrade is finished", || cluster.attempt("upgrade finish --yes").code == 0);
     cluster.await_that("the jobs are moved", || client.eval(MOVE_DUE_JOBS) == "1");
     assert_eq!(client.job_counts(), "0 39 0");
 }
