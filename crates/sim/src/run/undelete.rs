@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use quorate_checker::history::Outcome;
 use quorate_serial::is_journal_key;
 use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, PartitionId, Record, Timestamp};
 use quorate_wire::internal::{JournalState, PROTOCOL_UNDELETE};
@@ -123,8 +124,8 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
         .map(|(op, _)| &op.key)
         .collect();
     let missing = ops().find_map(|(op, recorded)| {
-        let version =
-            recorded.answers.first().filter(|answer| answer.at < since_start)?.outcome.written_version()?;
+        let answer = recorded.answers.first().filter(|answer| answer.at < since_start)?;
+        let Outcome::Written { version, .. } = answer.outcome else { return None };
         let is_promised =
             op.intent != Intent::Truncate && matches!(op.level, Consistency::Quorum | Consistency::All);
         let first_attempt = op.retry_of.map_or(recorded, |first| &cx.recorder.history.ops()[first]);
