@@ -89,3 +89,19 @@ fn a_restore_keeps_a_quota_that_was_exceeded_and_nothing_is_loaded_beyond_one() 
     let ran = cluster.attempt("import @keys.jsonl -k copy --timeout 1m");
     assert!(ran.code != 0 && ran.stderr.matches("the quota keys_max").count() == 1, "{ran:?}");
 }
+
+#[test]
+fn a_quota_in_the_configuration_begins_when_the_upgrade_is_finished() {
+    let mut cluster = Cluster::prepare(&Spec { nodes: 1, n: 1, keyspace: "keys_max = 0", ..Spec::default() });
+    cluster.edit_config(|text| text.replace("[cluster]", "[cluster]\nprotocol_max = 8"));
+    cluster.start_all();
+    cluster.await_members(&[1]);
+    cluster.terminate(1);
+    cluster.edit_config(|text| text.replace("keys_max = 0", "keys_max = 5"));
+    cluster.assert_refused(1, 2, "change `protocol_max`");
+    cluster.edit_config(|text| text.replace("protocol_max = 8", ""));
+    cluster.start_all();
+    cluster.await_log(1, "needs a finished upgrade");
+    cluster.run("upgrade finish --yes");
+    await_used(&cluster, "default", 0);
+}

@@ -5,7 +5,7 @@ use quorate_types::{Mono, NodeId, mutant};
 use quorate_wire::ChangeRefusedKind::Conflict;
 use quorate_wire::{
     Change, ChangeRefused, ClusterChange, GoalChange, KeyspaceEdit, KeyspaceSpec, MemberState, NodeSettings,
-    Step,
+    PROTOCOL_QUOTAS, Step,
 };
 
 use super::AgreementDriver;
@@ -18,6 +18,8 @@ use crate::replica::LocalReplica;
 #[derive(Debug)]
 pub(super) struct Automatic {
     edits: Vec<KeyspaceSpec>,
+    /// Those that were refused with a quota, and are tried again when the upgrade is finished.
+    after_upgrade: Vec<KeyspaceSpec>,
     /// What was planned since the change of this epoch; `None`: it was refused.
     planned: (u64, Vec<(ClusterChange, Option<GoalChange>)>),
     pub(super) last_stand_in: Option<LastStandIn>,
@@ -26,7 +28,13 @@ pub(super) struct Automatic {
 
 impl Automatic {
     pub(super) fn new(edits: Vec<KeyspaceSpec>) -> Automatic {
-        Automatic { edits, planned: (0, Vec::new()), last_stand_in: None, conversion: Reports::default() }
+        Automatic {
+            edits,
+            after_upgrade: Vec::new(),
+            planned: (0, Vec::new()),
+            last_stand_in: None,
+            conversion: Reports::default(),
+        }
     }
 
     pub(super) fn has_edits(&self) -> bool {
@@ -106,6 +114,10 @@ impl AgreementDriver {
         if let Some(step) = self.conversion_step(cx) {
             return Some(step);
         }
+        let allows_quotas = self.active.floor() >= PROTOCOL_QUOTAS;
+        if allows_quotas {
+            self.automatic.edits.append(&mut self.automatic.after_upgrade);
+        }
         while let Some(spec) = self.automatic.edits.last().cloned() {
             match self.change_for(&spec) {
                 Ok(None) => self.machine.on_configured(&spec, &mut self.effects),
@@ -113,6 +125,7 @@ impl AgreementDriver {
                     if let Some(step) = self.step_for(cx, replica, change) {
                         return Some(step);
                     }
+                    self.automatic.after_upgrade.extend((spec.has_quota() && !allows_quotas).then_some(spec));
                 }
                 Err(why) => cx.out.changes_refused.push(why),
             }
