@@ -42,15 +42,19 @@ struct Waiting {
 }
 
 impl Undelete {
-    /// Passes an operator's request on, after the snapshots if it drops a keyspace.
+    /// Passes an operator's request on, after the snapshots if it drops a keyspace. A drop that `refuse` answers gets none.
     pub(crate) fn on_admin(
         cx: &mut Context,
         replica: &LocalReplica,
         origin: Origin,
         admin: Box<Admin>,
         deadline: Mono,
+        refuse: impl FnOnce(&mut Context, &Admin) -> bool,
     ) {
         let keyspace = dropped_by(cx, &admin).filter(|keyspace| replica.marks.wants_snapshots(cx, *keyspace));
+        if keyspace.is_some() && refuse(cx, &admin) {
+            return;
+        }
         let deleter = Deleter::Admin(origin, admin, deadline);
         let Some(keyspace) = keyspace else { return cx.emit(Outcome::MayDelete(Box::new(deleter))) };
         let plan = Box::new(PlannedDeletion::new(cx.now, keyspace, deleter, deadline));

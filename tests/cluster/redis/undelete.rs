@@ -78,7 +78,9 @@ fn frequent_flushes_and_empty_keyspaces_leave_no_snapshots_and_vacuum_erases_the
 #[test]
 fn a_shorter_window_applies_to_the_snapshots_that_exist() {
     let cluster = start(1, PATIENT);
-    Client::at(&cluster, 1).check("SET k v; FLUSHDB", "+OK; +OK");
+    Client::at(&cluster, 1).check("SET k v; FLUSHDB; SET k v", "+OK; +OK; +OK");
+    // A refused drop adds no snapshot.
+    assert!(cluster.attempt("keyspace drop default --yes").stderr.contains("only keyspace"));
     assert_eq!(directories(&cluster), 1);
     cluster.edit_config(|text| text + "\n[checkpoint]\nundelete_window = \"1ms\"\n");
     cluster.reload(1);

@@ -52,6 +52,30 @@ impl AdminRequests {
 }
 
 impl Cluster {
+    /// Answers `admin` if its change is the next one, and is refused. Returns whether it has answered.
+    pub(crate) fn refuse_at_once(
+        &self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        origin: Origin,
+        admin: &Admin,
+    ) -> bool {
+        let (Some(agreement), Some(change)) = (&self.agreement, admin.change()) else { return false };
+        let topology = &agreement.active;
+        let is_next = topology.is_founded()
+            && agreement.requests.0.is_empty()
+            && topology == agreement.machine.topology();
+        if !is_next {
+            return false;
+        }
+        let checked = agreement
+            .check_reachable(cx.peers, &change)
+            .and_then(|()| plan(cx, replica, topology, admin.id().unwrap_or(0), &change));
+        let Err(why) = checked else { return false };
+        respond(cx, origin, AdminReply::Refused(why));
+        true
+    }
+
     pub(crate) fn on_admin(
         &mut self,
         counters: &mut NodeCounters,
@@ -84,8 +108,7 @@ impl AgreementDriver {
                 self.requests.0.push(request);
                 continue;
             };
-            let (origin, body) = (request.origin, ResponseBody::Admin(Box::new(reply)));
-            cx.report.send_response(origin, Response { number: origin.number, body, receipt: None }, cx.out);
+            respond(cx, request.origin, reply);
         }
         let AdminRequest { planned: Some(planned), entries, .. } = self.requests.0.first()? else {
             return None;
@@ -236,6 +259,11 @@ impl AgreementDriver {
             votes_reachable: self.reachable_votes(cx.peers) as u32,
         }
     }
+}
+
+fn respond(cx: &mut Context, origin: Origin, reply: AdminReply) {
+    let body = ResponseBody::Admin(Box::new(reply));
+    cx.report.send_response(origin, Response { number: origin.number, body, receipt: None }, cx.out);
 }
 
 pub(super) fn plan(

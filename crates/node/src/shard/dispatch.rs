@@ -9,6 +9,7 @@ use quorate_types::{NodeId, Now, Refusal, crash_point, mutant, rarely};
 use quorate_wire::{PeerMessage, Promise};
 
 use super::Shard;
+use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::deletion::Deleter;
 use crate::effects::Effects;
@@ -87,7 +88,9 @@ impl Shard {
             }
             Outcome::RoundAbandoned(key) => self.requests.start_empty_round(cx, key),
             Outcome::Admin(origin, admin, deadline) => {
-                Undelete::on_admin(cx, &self.replica, origin, admin, deadline);
+                let refuse =
+                    |cx: &mut Context, it: &_| self.cluster.refuse_at_once(cx, &self.replica, origin, it);
+                Undelete::on_admin(cx, &self.replica, origin, admin, deadline, refuse);
             }
             Outcome::PauseForDrop(origin, plan) => self.serial.pause_for_drop(cx, origin, plan),
             Outcome::WillDelete(plan) => self.undelete.begin(cx, self.replica.store(), *plan),

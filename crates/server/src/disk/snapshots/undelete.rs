@@ -160,8 +160,15 @@ fn is_replaced(one: &KeptSnapshot, all: &[KeptSnapshot]) -> bool {
             .is_some_and(|largest| largest.deletion.mark != one.deletion.mark)
 }
 
+/// Further attempts at the same keys go first, so that a client which repeats a failing deletion displaces no other one.
 fn is_surplus(one: &KeptSnapshot, all: &[KeptSnapshot]) -> bool {
-    all.iter().filter(|other| size(other) > size(one)).count() >= KEPT_MAX
+    let is_largest_attempt = |one: &KeptSnapshot| {
+        let Deletion { keyspace, mark, .. } = &one.deletion;
+        !all.iter()
+            .any(|it| it.deletion.mark == *mark && it.deletion.keyspace == *keyspace && size(it) > size(one))
+    };
+    let rank = |it| (is_largest_attempt(it), size(it));
+    all.len() > KEPT_MAX && all.iter().filter(|other| rank(other) > rank(one)).count() >= KEPT_MAX
 }
 
 #[cfg(test)]
@@ -172,12 +179,14 @@ mod tests {
     use super::*;
 
     /// The sizes of those that `rule` deletes, of snapshots in the order of their marks. Their clock runs backwards.
+    /// All those of the keyspace `repeated` have one mark.
     fn deleted(
         all: impl IntoIterator<Item = (&'static str, u64)>,
         rule: fn(&KeptSnapshot, &[KeptSnapshot]) -> bool,
     ) -> Vec<u64> {
         let kept = |(number, (keyspace, keys)): (u64, (&str, u64))| {
-            let (keyspace, mark, at) = (keyspace.to_owned(), Timestamp(number), Timestamp(100 - number));
+            let mark = Timestamp(if keyspace == "repeated" { 0 } else { number });
+            let (keyspace, at) = (keyspace.to_owned(), Timestamp(100 - number));
             let (id, journal) = ((NodeId(1), number), JournalState::Absent);
             let deletion = Deletion { keyspace, mark, newest: mark, at, id, keys, is_drop: false, journal };
             KeptSnapshot { name: String::new(), deletion, created_ms: at.0, client: None }
@@ -195,5 +204,7 @@ mod tests {
     #[test]
     fn a_node_keeps_its_32_largest_snapshots() {
         assert_eq!(deleted((1..=34).rev().map(|keys| ("a", keys)), is_surplus), [2, 1]);
+        let attempts = (10..42).map(|keys| ("repeated", keys));
+        assert_eq!(deleted(attempts.chain([("a", 1)]), is_surplus), [10]);
     }
 }
