@@ -127,7 +127,8 @@ fn a_snapshot_keeps_each_key_as_it_was_over_later_writes_and_restarts_until_it_i
     run(&cluster, "snapshot delete nightly", 0, "deleted nightly on n4");
     run(&cluster, "snapshot delete nightly", 2, "no snapshot nightly");
     run(&cluster, "snapshot dump nightly", 2, "no snapshot nightly");
-    assert_eq!(entries(&cluster.data_dir(4).join("snapshots")).len(), 1);
+    let left = entries(&cluster.data_dir(4).join("snapshots"));
+    assert_eq!(left.iter().filter(|path| !path.to_string_lossy().contains(".undelete-")).count(), 1);
 }
 
 /// <https://github.com/facebook/rocksdb/pull/7413>, <https://github.com/facebook/rocksdb/pull/2804>

@@ -59,7 +59,7 @@ pub fn run(args: &security::User, global: &Global, here: &Path) -> Result<Answer
                 return Err(failure.into());
             }
             Err(_) => {
-                warning = "WARN  no node has said whether it has auth.shared, so only the file was used\n"
+                warning = "WARN  no node has said whether it has auth.shared, so only the file was used\n";
             }
             Ok((_, None)) => {}
         }

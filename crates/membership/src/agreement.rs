@@ -303,7 +303,7 @@ impl Agreement {
             TopologyMessage::Decided { .. } => {}
             TopologyMessage::Whole(view) => self.on_whole(peer, disk, (*view, TopologyEntries::default()))?,
             TopologyMessage::WholeWithEntries(view, entries) => {
-                self.on_whole(peer, disk, (*view, entries))?
+                self.on_whole(peer, disk, (*view, entries))?;
             }
         }
         Ok(())

@@ -126,6 +126,7 @@ impl sealed::Body for PeerMessage {
         self.kind()
     }
 
+    #[expect(clippy::too_many_lines, reason = "a table with one arm for each message")]
     fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
         match self {
             Self::Ping { number, wall_ms } | Self::Pong { number, wall_ms } => out.put(&(number, wall_ms)),

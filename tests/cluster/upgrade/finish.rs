@@ -24,7 +24,7 @@ fn start(spec: &Spec, launch: &Launch) -> Cluster {
         *cluster.launch(k) = launch.clone();
     }
     cluster.start_all();
-    cluster.await_members(&Vec::from_iter(1..=spec.nodes));
+    cluster.await_members(&(1..=spec.nodes).collect::<Vec<_>>());
     cluster
 }
 
@@ -194,7 +194,7 @@ fn up_back_and_up(old: &Launch, kinds: &[[&str; 4]]) {
         cluster.run(&format!("keyspace create {name} {flags} --wait"));
     }
     let (load, new) = (&Load { writes_between: 40, ..Load::new(&cluster) }, Launch::default());
-    let addrs = &Vec::from_iter((1..=NODES).map(|k| cluster.listener(k, 7379)));
+    let addrs = &(1..=NODES).map(|k| cluster.listener(k, 7379)).collect::<Vec<_>>();
     let counts: Vec<_> = kinds.iter().map(|_| AtomicUsize::new(0)).collect();
     let await_all_kinds = |cluster: &Cluster| {
         for count in &counts {

@@ -181,7 +181,7 @@ fn replace(state: &NodeState, new: Policy, cause: &str) -> Result<(), StartError
     security.audit.set_output(output);
     // The cluster may have changed a user while the files were read, so its users are taken over under the lock.
     security.policy.send_modify(|old| {
-        *old = Arc::new(new.with_cluster_users(old.sources.cluster.clone(), &old.sources))
+        *old = Arc::new(new.with_cluster_users(old.sources.cluster.clone(), &old.sources));
     });
     state.send_to_all(|| ShardMessage::PolicyChanged);
     state.counters.reloads.increment();

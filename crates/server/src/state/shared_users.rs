@@ -28,7 +28,9 @@ impl NodeState {
     pub(crate) fn listed_users(&self) -> Option<UserRecords> {
         let policy = self.security.policy();
         let mut users = policy.users.records();
-        users.values_mut().for_each(|user| user.secrets.fill(HashBytes::default()));
+        for user in users.values_mut() {
+            user.secrets.fill(HashBytes::default());
+        }
         policy.config.shares_users().then_some(users)
     }
 

@@ -379,7 +379,7 @@ impl ShardLoop {
                     self.respond_with(origin, ResponseBody::Datacenters(Box::new(self.state.datacenters())));
                 }
                 RequestBody::Users => {
-                    self.respond_with(origin, ResponseBody::Users(self.state.listed_users()))
+                    self.respond_with(origin, ResponseBody::Users(self.state.listed_users()));
                 }
                 RequestBody::Repair { start } => {
                     self.state.request_repair_view(RepairRequester { origin, start });

@@ -168,7 +168,7 @@ impl ShardLoop {
     fn send_to_client(&mut self, origin: Origin, mut response: Response) {
         match &response.body {
             ResponseBody::Executed(_) | ResponseBody::Changed(_) => {
-                count_limits(&response.body, &self.state.counters)
+                count_limits(&response.body, &self.state.counters);
             }
             ResponseBody::Refused(reason)
             | ResponseBody::Write(quorate_types::WriteOutcome::Rejected { reason }) => {

@@ -20,7 +20,7 @@ pub(super) fn answer(state: &NodeState, client: &NativeClient, reply: &AdminRepl
     } else if topology.entries().is_empty() {
         return None;
     } else if policy.requires_tls() && !policy.is_node(&client.caller) {
-        // Any other caller could also link as a peer, and get the entries there.
+        // Without required TLS, which users need beyond loopback, any caller could get the entries by linking as a peer.
         "joining without the certificate of a node".to_owned()
     } else {
         let (cluster, entries) = ((**report).clone(), topology.entries().clone());
