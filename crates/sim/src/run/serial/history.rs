@@ -26,7 +26,7 @@ use crate::plan::SerialExpect;
 /// The limit of J5 within one data centre.
 pub(super) const WAKE_WITHIN: Duration = Duration::from_secs(2);
 /// The search gives up after it has tried so many writes.
-const STEPS_MAX: usize = 200_000;
+const STEPS_MAX: usize = 500_000;
 /// How long after its end a write with an unknown outcome is looked for in commits. Each search that fails is repeated with the
 /// next time, because most such writes run at once or never, and the number of choices grows fast with this time.
 const DELAYS: [Duration; 3] = [Duration::from_millis(100), Duration::from_secs(2), Duration::MAX];
