@@ -133,8 +133,8 @@ pub fn same_client_info(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
         words.filter_map(|word| word.split_once('=')).map(|(k, v)| (k.to_owned(), v.to_owned())).collect()
     };
     let (our_fields, their_fields) = (fields(ours), fields(theirs));
-    let of_7_2 = ["lib-name", "lib-ver"];
-    let known = |name: &String| their_fields.contains_key(name) || of_7_2.contains(&name.as_str());
+    let of_newer_redis = ["lib-name", "lib-ver", "tot-net-in", "tot-net-out", "tot-cmds"];
+    let known = |name: &String| their_fields.contains_key(name) || of_newer_redis.contains(&name.as_str());
     same_type(&Command::of(&[]), ours, theirs)
         && our_fields.keys().all(known)
         && ["name", "db"].iter().all(|name| our_fields.get(*name) == their_fields.get(*name))

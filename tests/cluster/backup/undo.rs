@@ -198,5 +198,6 @@ fn a_snapshot_is_read_from_all_nodes_and_every_reader_says_what_it_lacks() {
 
     cluster.kill(4);
     run(&cluster, "restore --snapshot all --into test", 0, "100 keys written");
+    cluster.start_all();
     cluster.assert_keys(1);
 }
