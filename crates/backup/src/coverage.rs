@@ -93,10 +93,11 @@ impl Gap {
         let topology = &sources[0].borrow().saved.topology;
         let sources = sources.iter().map(Borrow::<Source>::borrow);
         let copied: BTreeMap<_, _> = sources.map(|one| (one.snapshot.identity.node, &one.saved)).collect();
-        let (skipped, absent): (Vec<NodeId>, Vec<String>) = (topology.members().iter())
+        let (skipped, mut absent): (Vec<NodeId>, Vec<String>) = (topology.members().iter())
             .filter(|member| has_data(topology, member.node) && !copied.contains_key(&member.node))
             .map(|member| (member.node, member.name.clone()))
             .unzip();
+        absent.sort();
         let mut gaps = Vec::new();
         for keyspace in topology.keyspaces().filter(|keyspace| is_selected(keyspace.spec().id)) {
             let (mut missing, mut incomplete) = (0, 0);

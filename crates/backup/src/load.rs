@@ -114,7 +114,8 @@ impl<'a> Load<'a> {
 
     /// Writes the keys if a dry run passes. After any other error, some keys may be written.
     ///
-    /// `archive` is where they are read, unless they come from the nodes. A cluster that has replaced the one of these backups may then continue them.
+    /// `archive` is where they are read, unless they come from the nodes. A cluster that has replaced the one of these backups
+    /// may then continue them.
     pub async fn write(self, archive: Option<&Archive>) -> Result<LoadReport, Error> {
         self.check()?;
         let written = Box::pin(self.loader.write(&self.survey)).await?;

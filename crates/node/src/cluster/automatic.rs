@@ -5,7 +5,7 @@ use quorate_types::{Mono, NodeId, mutant};
 use quorate_wire::ChangeRefusedKind::Conflict;
 use quorate_wire::{
     Change, ChangeRefused, ClusterChange, GoalChange, KeyspaceEdit, KeyspaceSpec, MemberState, NodeSettings,
-    PROTOCOL_QUOTAS, Step,
+    Step,
 };
 
 use super::AgreementDriver;
@@ -13,6 +13,7 @@ use super::admin::{check_ordered_index_fits, plan};
 use super::conversion::{Reports, converts};
 use super::stand_ins::LastStandIn;
 use crate::context::Context;
+use crate::peers::protocol::{Feature, Protocol};
 use crate::replica::LocalReplica;
 
 #[derive(Debug)]
@@ -114,7 +115,7 @@ impl AgreementDriver {
         if let Some(step) = self.conversion_step(cx) {
             return Some(step);
         }
-        let allows_quotas = self.active.floor() >= PROTOCOL_QUOTAS;
+        let allows_quotas = Protocol(self.active.floor()).has(Feature::Entries);
         if allows_quotas {
             self.automatic.edits.append(&mut self.automatic.after_upgrade);
         }
