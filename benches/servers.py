@@ -60,9 +60,9 @@ def encode(command: Command) -> bytes:
     return b"*%d\r\n" % len(words) + b"".join([b"$%d\r\n%s\r\n" % (len(word), word) for word in words])
 
 
-def fetch(port: int, path: str) -> str:
+def fetch(port: int, path: str, method: str = "GET") -> str:
     with closing(HTTPConnection(HOST, port, TIMEOUT_SECONDS)) as connection:
-        connection.request("GET", path)
+        connection.request(method, path)
         if (response := connection.getresponse()).status != 200:
             raise Failure(f"{path} has the status {response.status}")
         return response.read().decode()
@@ -199,12 +199,12 @@ class Quorate(Server):
         self.config = self.folder / "cluster.toml"
         self.kvctl, self.replica = [binaries / "kvctl", "--config", self.config], [*launcher, binaries / "replica"]
         self.ports = [self.port, *(free_port() for _ in range(1, nodes))]
-        self.node_ports, self.http_ports = ([free_port() for _ in range(nodes)] for _ in range(2))
+        self.node_ports, self.http_ports, self.admin_ports = ([free_port() for _ in range(nodes)] for _ in range(3))
         self.nodes: dict[int, subprocess.Popen[bytes]] = {}
         text = '[cluster]\nname = "bench"\n[wal]\nsync = "always"\n'
         for node, (own, redis, http) in enumerate(zip(self.node_ports, self.ports, self.http_ports)):
             text += f'[[node]]\nid = "n{node}"\ndata_dir = "n{node}"\naddr = "{HOST}:{own}"\n'
-            text += f'resp_addr = "{HOST}:{redis}"\nhttp_addr = "{HOST}:{http}"\n'
+            text += f'resp_addr = "{HOST}:{redis}"\nhttp_addr = "{HOST}:{http}"\nadmin_addr = "{HOST}:{self.admin_ports[node]}"\n'
         text += f'[[keyspace]]\nname = "default"\nn = {min(nodes, 3)}\nread = "QUORUM"\nwrite = "QUORUM"\n{settings}\n'
         self.config.write_text(text)
         for node in range(nodes):
