@@ -11,7 +11,7 @@ use super::key::Key;
 /// A verb about the files of nodes.
 #[derive(Subcommand, Debug)]
 pub enum StorageVerb {
-    /// Shows the memory and disk of a node: index, cache, runs, checkpoints, scrub
+    /// Shows the memory and disk of a node: index, cache, data files, checkpoints, scrub
     Info {
         /// The node
         node: String,
@@ -198,7 +198,7 @@ pub struct Backup {
     /// Keep the newest N backups there, up to 1000, and remove the others once the new one is complete [default: as last time, else 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub keep: Option<u16>,
-    /// In S3, read all runs back, and upload damaged ones again; a directory is always verified
+    /// In S3, read all data files back, and upload damaged ones again; a directory is always verified
     #[arg(long)]
     pub verify: bool,
     /// Continue the backups of an earlier cluster of this name, whose last one is set aside

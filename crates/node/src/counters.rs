@@ -112,15 +112,15 @@ counters! {
     watch_passes,
     /// Commits of serial keyspaces that this node made as their runner.
     serial_commits,
-    /// Runs in serial keyspaces that were discarded because another node had committed.
+    /// Executions in serial keyspaces that were discarded because another node had committed.
     serial_conflicts,
-    /// Runs in serial keyspaces that were repeated in part, because a key that was not cached turned out to exist.
+    /// Executions in serial keyspaces that were repeated in part, because a key that was not cached turned out to exist.
     serial_reruns,
-    /// Requests in serial keyspaces that this node ran alone and on another thread, because they exceeded a limit of small runs.
+    /// Requests in serial keyspaces that this node ran alone and on another thread, because they exceeded the usual limits.
     serial_large_runs,
-    /// Parts of large runs that this node committed as their runner.
+    /// Parts of large requests that this node committed as their runner.
     serial_parts_committed,
-    /// Parts of committed large runs whose writes are lost, because the disks of a majority of their replicas were lost.
+    /// Parts of committed large requests whose writes are lost, because the disks of a majority of their replicas were lost.
     serial_parts_lost,
     /// Requests that this node ran, and that failed because a page of a collection is missing or invalid.
     serial_pages_missing,

@@ -122,7 +122,7 @@ pub enum DiskError {
     },
     /// The runs are sorted for another cluster. Nothing was changed.
     #[error(
-        "the runs in {dir} are sorted by the hash seed {found:016x}, this cluster has {expected:016x}: they belong to a \
+        "the data files in {dir} are sorted by the hash seed {found:016x}, this cluster has {expected:016x}: they belong to a \
          cluster of another name; nothing was changed"
     )]
     OtherSeed {

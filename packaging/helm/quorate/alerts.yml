@@ -184,7 +184,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: A run on the node's disk is damaged, and is not yet written again."
+          summary: "{{ $labels.instance }}: A data file on the node's disk is damaged, and is not yet written again."
           action: "Keep the other replicas running until the node has repaired it, and check the disk. The log line shows the file."
       - alert: QuorateCheckpointsFail
         expr: "increase(quorate_checkpoints_failed_total[15m]) > 0"
@@ -440,15 +440,15 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: Runs can't be merged, so the space of overwritten and deleted values is not freed."
-          action: "A merge needs as much free disk space as the run that it writes. The log line shows the reason."
+          summary: "{{ $labels.instance }}: Data files can't be merged, so the space of overwritten and deleted values is not freed."
+          action: "A merge needs as much free disk space as the data file that it writes. The log line shows the reason."
       - alert: QuorateDamageFound
         expr: "increase(quorate_store_damage_found_total[1h]) > 0"
         for: 0m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: A run on disk was corrupt or could not be read; the node repairs it from other replicas."
+          summary: "{{ $labels.instance }}: A data file was corrupt or could not be read; the node repairs it from other replicas."
           action: "The log line shows the file and the partition. Check the disk."
       - alert: QuorateErasureFails
         expr: "quorate_erasure_failing == 1"

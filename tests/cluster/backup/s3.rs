@@ -256,9 +256,9 @@ fn a_damaged_object_is_never_restored_and_a_later_backup_replaces_it() {
     setup.run(VERIFY, 12, ".run is corrupt at byte");
     setup.run("restore --from s3://backups/db --data-dir @/new", 12, "no data was changed");
     assert_eq!(super::entries(&setup.cluster.file("new")), [setup.cluster.file("new/lock")]);
-    setup.run(&format!("{backup} --verify"), 0, "copied 1 run again");
+    setup.run(&format!("{backup} --verify"), 0, "copied 1 data file again");
     server.put(&key, b"");
-    setup.run(&backup, 0, "copied 1 run again");
+    setup.run(&backup, 0, "copied 1 data file again");
     server.call("DELETE", &key, &[], b"");
     setup.run(VERIFY, 12, ".run is missing");
     setup.run(&backup, 0, "");

@@ -76,7 +76,7 @@ fn new_formats_wait_for_the_finish_which_needs_every_member_upgraded_but_not_run
     cluster.run("incr visits");
     cluster.kill_all();
     cluster.spawn_together(&[1, 2]);
-    await_output(&cluster, "upgrade", "n3…down…0.4.0…can go back to their previous release…large runs");
+    await_output(&cluster, "upgrade", "n3…down…0.4.0…can go back to their previous release…large requests");
     await_output(&cluster, "upgrade finish --yes", "start or upgrade n3");
     cluster.start_all();
     await_output(&cluster, "upgrade finish", "add --yes");

@@ -19,8 +19,7 @@ use crate::output::table::{Side, Table};
 use crate::output::text::{bytes, count, counted, elapsed, micros, time};
 
 /// The advice for damage on a node that can't be left out.
-const AFTER_REPAIR: &str =
-    "a backup of the current data in a few minutes: the node writes a damaged run again if its disk has room";
+const AFTER_REPAIR: &str = "a backup of the current data in a few minutes: the node rewrites a damaged data file if its disk has room";
 const MAY_BE_PUBLISHED: &str =
     "`kvctl backup list` shows whether the new backup is complete; all that it lists are intact";
 
@@ -30,7 +29,7 @@ pub(super) fn backup(copied: &Copied, to: &Path, args: &Backup) -> Result<Answer
     let next = NextBackup::begin(to).map_err(failed("backup", "nothing was written"))?;
     let state = match next.previous() {
         Some(created) => format!("no new backup; that of {created} is unchanged"),
-        None => "no backup was made; runs that were copied are kept for the next attempt".to_owned(),
+        None => "no backup was made; files that were copied are kept for the next attempt".to_owned(),
     };
     let if_down = if args.skip_down { IfDown::Skip } else { IfDown::Fail };
     let mut coverage = Coverage::connect(links, args.skip.clone(), if_down).map_err(|error| {
@@ -80,7 +79,7 @@ fn render(report: &BackupReport, skipped: &[String], us: u64) -> Answer {
     let BackupReport { number, summary, copied, lost_values: lost, warnings } = report;
     let mut table = Table::new(&[
         ("NODE", Side::Left),
-        ("RUNS", Side::Right),
+        ("FILES", Side::Right),
         ("SIZE", Side::Right),
         ("COPIED", Side::Right),
     ]);
@@ -111,7 +110,7 @@ fn render(report: &BackupReport, skipped: &[String], us: u64) -> Answer {
     if replaced > 0 {
         lines.push(format!(
             "kvctl: copied {} again that had become damaged in the backup; check its disk\n",
-            counted(replaced, "run")
+            counted(replaced, "data file")
         ));
     }
     if !skipped.is_empty() {

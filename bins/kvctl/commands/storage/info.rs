@@ -57,7 +57,7 @@ fn render(node: &str, numbers: &BTreeMap<String, u64>) -> Answer {
         format!(
             "disk        {} in {}, {} × live data; log {}; {} B written per byte; {}",
             size("run_bytes"),
-            counted(number("runs"), "run"),
+            counted(number("runs"), "data file"),
             shown(space),
             size("log_bytes"),
             shown(written),
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(
             answer.text,
             "memory      812.0 MiB of 1.0 GiB: index 610.0 MiB, changed 21.0 MiB, cache 181.0 MiB; hit rate 94.1 %\n\
-             disk        13.0 GiB in 14 runs, 1.3 × live data; log 3.0 MiB; 5.1 B written per byte; 1 snapshot\n\
+             disk        13.0 GiB in 14 data files, 1.3 × live data; log 3.0 MiB; 5.1 B written per byte; 1 snapshot\n\
              checkpoint  400.0ms ago, took 18.0ms; scrub 61 %, no damage\n"
         );
         assert_eq!((&answer.json["hit_rate"], &answer.json["runs"]), (&json!(0.941), &json!(14)));

@@ -93,7 +93,7 @@ fn render(verb: &str, rows: &[OnNode], result: &str, last_line: &str) -> Answer 
         ("CREATED", l),
         ("LSN", r),
         ("RECORDS", r),
-        ("RUNS", r),
+        ("FILES", r),
         ("SIZE", r),
     ]);
     for (node, one) in rows {

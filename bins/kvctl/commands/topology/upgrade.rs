@@ -16,7 +16,7 @@ use crate::output::table::{Side, Table};
 const STORED: [(u16, &str); 2] = [
     (
         PROTOCOL_SET_ASIDE,
-        "smaller counters, large runs, purges without a member, notifications by CONFIG SET",
+        "smaller counters, large requests, purges without a member, notifications by CONFIG SET",
     ),
     (PROTOCOL_MAX, "shared users, quotas"),
 ];

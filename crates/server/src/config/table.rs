@@ -207,7 +207,7 @@ section! {
         /// How all nodes compress its values in memory. More values fit, and reading them takes more processor time.
         memory_compression: quorate_types::Compression = quorate_types::Compression::None; [private]
         /// Makes the keyspace a cache, which evicts the keys that were written longest ago when one copy of its keys and values
-        /// is larger than this. With "0B" it keeps every key. A keyspace is a cache from its creation on, or never.
+        /// is larger than this. With "0B" it keeps every key. Only a new keyspace can become a cache, and it stays one.
         cache_bytes_max: ByteSize = ByteSize(0); [private]
         /// Its quota: writes that add data are refused once one copy of its keys and values has this size. "0B" is no quota.
         bytes_max: ByteSize = ByteSize(0); [private]
@@ -520,13 +520,13 @@ section! {
 }
 
 section! {
-    /// Checkpoints write what has changed to sorted files, the runs, after which the log is truncated.
+    /// Checkpoints write what has changed to sorted data files, after which the log is truncated.
     pub struct CheckpointConfig = checkpoint {
         /// Time between two checkpoints, if anything has changed. Many changes trigger one earlier.
         checkpoint_interval: Duration = millis(500), millis(100) => secs(86_400); [reloadable]
-        /// Bytes of runs that a merge or the scrub reads in one step.
+        /// Bytes of data files that a merge or the scrub reads in one step.
         checkpoint_slice_bytes: ByteSize = kib(256), kib(4) => mib(64); [reloadable]
-        /// Time within which every run is read and checked again, and deleted values are erased from the disk.
+        /// Time within which every data file is read and checked again, and deleted values are erased from the disk.
         scrub_interval: Duration = secs(7 * 86_400), secs(1) => secs(3_650 * 86_400); [private, reloadable]
         /// How long `kvctl undelete` can bring back a keyspace that was truncated or dropped. A value above a quarter of
         /// scrub_interval is lowered to that. "0s" keeps nothing.

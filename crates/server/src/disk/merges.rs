@@ -93,7 +93,7 @@ impl MergeThread {
             CompactorEvent::MergeFailed(failure) => {
                 self.state.counters.merges_failed.increment();
                 self.report_failure(
-                    "a merge failed: the runs are unchanged, and it is tried again",
+                    "a merge failed: the data files are unchanged, and it is tried again",
                     &failure,
                 );
             }
@@ -136,7 +136,7 @@ impl MergeThread {
             damage,
             keyspace,
             partition = bucket.map(|bucket| bucket.partition.0),
-            "a run is damaged: none of these bytes are used, lost values are copied from other replicas, and the run \
+            "a data file is damaged: none of these bytes are used, lost values are copied from other replicas, and the file \
              is written again. Check the disk"
         );
     }

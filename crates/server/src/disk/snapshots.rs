@@ -266,7 +266,7 @@ impl Snapshots {
         let verified = verified.map_err(|failure| of_disk(&failure)).inspect_err(|failure| {
             error!(name, %failure, "snapshot can't be restored");
         });
-        verified?.ok_or_else(|| Invalid.because(format!("snapshot {name} has no run {run}")))
+        verified?.ok_or_else(|| Invalid.because(format!("snapshot {name} has no file {run}")))
     }
 
     /// Makes the node repair a damaged run that it still uses. Until the next scrub, no backup would succeed otherwise.

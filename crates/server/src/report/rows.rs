@@ -301,17 +301,17 @@ metrics! {
     Store Gauge "quorate_store_partitions_loading" = Found(|s| bare(s.storage.partitions_loading)),
         "Partitions that are not loaded yet after the start. A request for one waits until it is.";
     Store Gauge "quorate_store_runs" = Found(|s| bare(s.storage.runs)),
-        "Runs on disk.";
+        "Data files on disk.";
     Store Gauge "quorate_store_runs_bytes" = Found(|s| bare(s.storage.run_bytes)),
-        "Bytes of the runs.";
+        "Bytes of the data files.";
     Store Counter "quorate_store_written_bytes" = Found(|s| bare(s.storage.bytes_written)),
-        "Bytes written to the log and to runs.";
+        "Bytes written to the log and to data files.";
     Store Gauge "quorate_store_scrubbed_percent" = Found(|s| bare(s.storage.scrub_percent)),
-        "Share of the runs' bytes that were written or checked within `scrub_interval`.";
+        "Share of the data files' bytes that were written or checked within `scrub_interval`.";
     Store Counter "quorate_store_damage_found" = Found(|s| bare(s.storage.damage_found)),
         "Places in files that were corrupt or could not be read.";
     Store Gauge "quorate_store_damaged" = Found(|s| bare(u64::from(s.storage.has_damage))),
-        "1 until all damaged runs are written again.";
+        "1 until all damaged data files are written again.";
     Store Gauge "quorate_store_lost_values" = Found(|s| bare(s.storage.lost_values)),
         "Values that can't be read from disk, and that no other replica has supplied yet.";
     Store Gauge "quorate_partitions_behind" = Found(|s| bare(s.figure(Figure::PartitionsBehind))),

@@ -35,7 +35,7 @@ pub(super) fn submit(state: &Arc<NodeState>, shard: usize, run: LargeRun) {
 fn start(state: &Arc<NodeState>) -> Sender<QueuedRun> {
     let ((queue, tasks), node) = (channel(), Arc::downgrade(state));
     if let Err(error) = state.spawn("executor", move || serve(&node, &tasks)) {
-        warn!(%error, "no thread for a large run: its shard waits meanwhile; raise the limit on threads");
+        warn!(%error, "no thread for a large request: its shard waits meanwhile; raise the limit on threads");
     }
     queue
 }

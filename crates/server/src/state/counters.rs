@@ -109,9 +109,9 @@ quorate_types::counters! {
     hint_logs_damaged,
     /// Checkpoints published.
     checkpoints_published,
-    /// Merges of runs that have ended.
+    /// Merges of data files that have ended.
     merges_published,
-    /// Merges that failed or found no room on the disk; the runs are unchanged.
+    /// Merges that failed or found no room on the disk; the data files are unchanged.
     merges_failed,
     /// Checkpoints that failed; the log was kept.
     checkpoints_failed,

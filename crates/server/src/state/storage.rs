@@ -87,7 +87,7 @@ pub(crate) struct StorageReport {
     pub(crate) log_bytes: u64,
     /// The bytes of the records that were appended to the log.
     pub(crate) bytes_accepted: u64,
-    /// The bytes that were written to the log and to runs.
+    /// The bytes that were written to the log and to data files.
     pub(crate) bytes_written: u64,
     /// The share of the runs that was written or verified within `scrub_interval`.
     pub(crate) scrub_percent: u64,

@@ -90,7 +90,7 @@ pub(super) const REASONS: &[Reason] = &[
         severity: Severity::Degraded,
         fails_readiness: false,
         alert: Alert::warning("QuorateRunsDamaged", "15m"),
-        meaning: "A run on the node's disk is damaged, and is not yet written again.",
+        meaning: "A data file on the node's disk is damaged, and is not yet written again.",
         action: "Keep the other replicas running until the node has repaired it, and check the disk. The log line shows the file.",
         check: Check::Node(runs_damaged),
     },
@@ -120,7 +120,7 @@ pub(super) const REASONS: &[Reason] = &[
 fn runs_damaged(node: &NodeStatus) -> Option<String> {
     nonzero(node, Figure::Damaged).filter(|_| nonzero(node, Figure::LostValues).is_none())?;
     Some(format!(
-        "{} has a damaged run that is not yet repaired: keep the other nodes running, and check its disk",
+        "{} has a damaged data file that is not yet repaired: keep the other nodes running, and check its disk",
         node.name
     ))
 }

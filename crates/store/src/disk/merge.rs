@@ -156,7 +156,7 @@ impl Merger {
         };
         let Some(mut merge) = self.merges.pop() else { return Ok(MergeStep::Idle) };
         self.make_room(&*io, &dir, &merge.inputs, merge.margin_bytes)
-            .map_err(DiskError::io("merge runs in", &dir))?;
+            .map_err(DiskError::io("merge files in", &dir))?;
         if !merge.advance(bytes_max)? {
             self.merges.push(merge);
             return Ok(MergeStep::Continued);
@@ -288,7 +288,7 @@ impl Merger {
         least
             .map_or(Ok(()), |least| self.make_room_for(checkpoints, least))
             .map(|()| None)
-            .map_err(DiskError::io("merge runs in", runs_dir(dir)))
+            .map_err(DiskError::io("merge files in", runs_dir(dir)))
     }
 
     fn new_merge(&self, checkpoints: &Checkpoints, (inputs, bytes): Due) -> Result<Merge, DiskError> {
