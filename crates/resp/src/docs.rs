@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::time::Duration;
 
 use quorate_commands::Group;
 
@@ -57,20 +56,10 @@ const DIFFERENT: [&str; 20] = [
 
 fn page() -> String {
     let limits = Limits::default();
-    let seconds = |time: Duration| format!("{} s", time.as_secs());
     [
-        ("arguments_max", count(&limits.arguments_max)),
-        ("command_bytes_max", size(limits.command_bytes_max as usize)),
         ("inline_bytes_max", size(limits.inline_bytes_max as usize)),
         ("unauthenticated_arguments_max", count(&UNAUTHENTICATED_ARGUMENTS_MAX)),
         ("unauthenticated_argument_bytes_max", size(UNAUTHENTICATED_ARGUMENT_BYTES_MAX as usize)),
-        ("pipeline_max", count(&limits.pipeline_max)),
-        ("reads_max", count(&limits.reads_max)),
-        ("output_pause_bytes", size(limits.output_pause_bytes)),
-        ("pipeline_bytes_max", size(limits.pipeline_bytes_max)),
-        ("commands_bytes_max", size(limits.commands_bytes_max)),
-        ("command_timeout", seconds(limits.command_timeout)),
-        ("write_timeout", seconds(limits.write_timeout)),
         ("output_bytes_max", size(limits.output_bytes_max)),
         ("scan_count_max", count(&quorate_commands::SCAN_COUNT_MAX)),
         ("keys_listed_max", count(&crate::scan::KEYS_LISTED_MAX)),
