@@ -89,7 +89,8 @@ impl Staging {
         if self.open.count > 0 && (crowded || self.open.count >= COUNT_MAX / 2) {
             self.start_frame();
         }
-        self.open.bytes.reserve(bytes);
+        // Without room for the padding, a frame of one large record would be copied to a buffer of twice its size.
+        self.open.bytes.reserve(bytes + FRAME_ALIGN as usize);
         Mark { bytes: self.open.bytes.len(), count: self.open.count }
     }
 
