@@ -77,6 +77,8 @@ enum Phase {
     Executing(u64, Box<Run>, Vec<(u64, Accessed)>),
     Executed(Box<Run>, Box<Attempt>),
     Flushing(FlushStep, Box<Run>),
+    /// The commit waits for the puts of earlier writes, at most until this time.
+    Storing(Mono, Box<Run>),
     Committing(u64, Box<Run>),
 }
 
@@ -210,6 +212,7 @@ impl Runner {
             Phase::Idle | Phase::Resting(_) => self.begin(cx, out),
             Phase::ReadingKeys(run) => self.continue_reads(cx, run, out),
             Phase::Flushing(step, run) => self.continue_flush(cx, step, run, out),
+            Phase::Storing(_, run) => self.confirm_after_puts(cx, run, out),
             Phase::Executed(mut run, attempt) => {
                 self.inbox.progress = now;
                 let wanted = run.on_executed(cx, *attempt);
@@ -228,7 +231,9 @@ impl Runner {
             Phase::Idle => (self.upkeep_at(now).filter(|at| *at > now.mono), None),
             Phase::Resting(until) => (Some(*until), None),
             Phase::Full | Phase::ReadingJournal(_, None) => (None, None),
-            Phase::Flushing(FlushStep::Puts { until, .. }, run) => (Some(*until), Some(run)),
+            Phase::Flushing(FlushStep::Puts { until, .. }, run) | Phase::Storing(until, run) => {
+                (Some(*until), Some(run))
+            }
             Phase::ReadingJournal(_, Some(run))
             | Phase::ReadingKeys(run)
             | Phase::Executing(_, run, _)
@@ -269,6 +274,7 @@ impl Runner {
             | Phase::Executing(_, run, _)
             | Phase::Executed(run, _)
             | Phase::Flushing(_, run)
+            | Phase::Storing(_, run)
             | Phase::Committing(_, run) => &mut run.batches[..],
             _ => &mut [],
         };
@@ -291,7 +297,8 @@ impl Runner {
     }
 
     fn poll_puts(&mut self, now: Mono, out: &mut Vec<RunnerEffect>) {
-        let committing = matches!(self.phase, Phase::Committing(..)).then_some(&self.view.uncommitted);
+        let committing = matches!(self.phase, Phase::Storing(..) | Phase::Committing(..))
+            .then_some(&self.view.uncommitted);
         let Some(end) =
             self.puts.poll(now, (&self.view, self.journal.mark(), committing), &mut self.tickets, out)
         else {

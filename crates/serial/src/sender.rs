@@ -227,10 +227,24 @@ impl<Ticket> Sender<Ticket> {
     fn finish(
         &mut self,
         now: Mono,
-        flight: Flight<Ticket>,
+        mut flight: Flight<Ticket>,
         results: Vec<WorkResult>,
         out: &mut Vec<SenderEffect<Ticket>>,
     ) {
+        // Most batches have no blocking command, so their requests need not pass through the peeks and the waiters.
+        let is_final = |result: &WorkResult| matches!(result, WorkResult::Executed(_));
+        let is_plain = |request: &Request<Ticket>| request.wait.is_none() && request.replaced.is_none();
+        if results.len() == flight.requests.len()
+            && results.iter().all(is_final)
+            && flight.requests.iter().all(is_plain)
+        {
+            out.reserve(results.len());
+            return flight
+                .requests
+                .iter_mut()
+                .zip(results)
+                .for_each(|(request, result)| request.answer(result, out));
+        }
         let (ended, rest) = self.waiters.peeks.resolve(flight.requests, results);
         // What has not run returns to the front to keep its order.
         let has_abandoned = rest.iter().any(Request::is_abandoned);

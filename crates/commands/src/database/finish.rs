@@ -17,7 +17,7 @@ use crate::usage::Usage;
 /// changing back and forth.
 const FLAT_PAGES_MAX: usize = 4;
 /// With pages of at least [`USUAL_PAGE_BYTES_MIN`], a collection stays one value at least up to this size. Clients can see the
-/// difference, for example in the order of a hash. Smaller pages are for tests, which need trees of few elements.
+/// difference, for example in the order of a hash. Smaller pages give that up, so that a change writes less.
 const FLAT_BYTES_MIN: usize = 8 << 10;
 const USUAL_PAGE_BYTES_MIN: usize = 1 << 10;
 /// What a script may add on a full node if it begins by draining. A worker pops a job and notes it as reserved in one script.

@@ -58,7 +58,19 @@ impl Runner {
         if run.purpose == Purpose::Flush && cx.wants_snapshots {
             return self.begin_flush(cx, run, out);
         }
-        self.confirm(cx, run, out);
+        self.confirm_after_puts(cx, run, out);
+    }
+
+    /// Confirms `run`, unless its commit would repeat large writes that will soon be stored.
+    pub(super) fn confirm_after_puts(&mut self, cx: &Context, run: Box<Run>, out: &mut Vec<RunnerEffect>) {
+        let may_wait = run.stamp.is_some() && run.purpose == Purpose::Requests;
+        match may_wait.then(|| self.puts.awaited_until(cx.now.mono, &self.view)).flatten() {
+            Some(until) => {
+                self.puts.begin_with_commit();
+                self.phase = Phase::Storing(until, run);
+            }
+            None => self.confirm(cx, run, out),
+        }
     }
 
     /// Commits `run`, or reads the journal again if it has no timestamp.

@@ -3,6 +3,9 @@
 //! A pass sends the newest state of each key that the journal had when it began. So a busy key is put once for several commits,
 //! and the end of a pass shows that all earlier writes are stored. A pass that nobody waits for leaves out the keys which the
 //! commit under way writes again, such as the last page of a busy queue.
+//!
+//! A pass usually shares the sync of the next commit, which therefore repeats its writes. If those are large, the commit waits for the
+//! pass instead. That is as safe as any delay of a commit, since the commit is conditional.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,6 +28,10 @@ const DELAY: Duration = Duration::from_millis(20);
 /// How many passes in a row may leave out keys. Watches see only what is put.
 const SKIPS_MAX: u32 = 16;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Repeating fewer bytes in a commit costs less than a sync for their puts alone.
+const AWAITED_BYTES_MIN: usize = 256 << 10;
+/// How long a commit may wait for each byte that it would repeat. With slower syncs or long links, repeating is faster.
+const WAIT_PER_BYTE: Duration = Duration::from_nanos(20);
 
 /// A batch with its results, which wait for the end of a pass.
 type Held = (Arrived, Vec<WorkResult>);
@@ -51,6 +58,8 @@ fn hash_of(ticket: u64) -> u64 {
 
 #[derive(Debug)]
 struct Pass {
+    /// When it began, unless it has no keys.
+    began: Option<Mono>,
     unsent: VecDeque<Bytes>,
     sent: HashTable<Sent>,
     failure: Option<WorkResult>,
@@ -66,6 +75,8 @@ pub(super) struct Puts {
     skips_left: u32,
     /// No pass begins earlier, because the last one has failed.
     retry_at: Mono,
+    /// How long the last pass with keys has taken; for ever if it has failed.
+    last_took: Duration,
     held: Vec<Held>,
     /// A put up to this timestamp has failed, and may be below a seal.
     sealed: Option<Timestamp>,
@@ -77,9 +88,18 @@ impl Puts {
         self.due.get_or_insert(now + DELAY);
     }
 
-    /// A commit has been sent, whose sync the puts can share.
+    /// A commit has been sent, whose sync the puts can share, or it waits for them.
     pub(super) fn begin_with_commit(&mut self) {
         self.due = Some(Mono(0));
+    }
+
+    /// Until when the commit of the current run should wait for puts, if at all.
+    pub(super) fn awaited_until(&self, now: Mono, view: &View) -> Option<Mono> {
+        let bytes = (view.unstored.bytes() >= AWAITED_BYTES_MIN).then(|| view.repeated_bytes())?;
+        let wait = WAIT_PER_BYTE * bytes as u32;
+        // The time counts from the start of the pass, so that one which hangs does not delay each further commit.
+        let until = self.pass.as_ref().and_then(|pass| pass.began).unwrap_or(now) + wait;
+        (bytes >= AWAITED_BYTES_MIN && self.last_took <= wait && now < until).then_some(until)
     }
 
     /// Something waits until all writes are stored.
@@ -136,7 +156,8 @@ impl Puts {
             let concurrent = unsent.len().min(CONCURRENT_MAX);
             out.reserve(concurrent);
             let (sent, held) = (HashTable::with_capacity(concurrent), std::mem::take(&mut self.held));
-            (self.pass, self.due) = (Some(Pass { unsent, sent, failure: None, held }), None);
+            let began = (!unsent.is_empty()).then_some(now);
+            (self.pass, self.due) = (Some(Pass { began, unsent, sent, failure: None, held }), None);
         }
         let pass = self.pass.as_mut()?;
         while pass.sent.len() < CONCURRENT_MAX
@@ -149,7 +170,7 @@ impl Puts {
                 pass.sent.insert_unique(hash_of(ticket), sent, |other| hash_of(other.ticket));
             }
         }
-        let Pass { unsent, failure, held, .. } = self.pass.take_if(|pass| pass.sent.is_empty())?;
+        let Pass { began, unsent, failure, held, .. } = self.pass.take_if(|pass| pass.sent.is_empty())?;
         assert!(unsent.is_empty(), "a pass ends before {} of its keys were put", unsent.len());
         for (batch, mut results) in held {
             // A flush during the pass has kept some of its writes from being put.
@@ -157,9 +178,10 @@ impl Puts {
             out.push(batch.reply(failure.clone().map_or(BatchReply::Ran(results), BatchReply::NotRun)));
         }
         if failure.is_none() {
+            self.last_took = began.map_or(self.last_took, |began| now.since(began));
             return Some(End::Succeeded);
         }
-        self.retry_at = now + RETRY_AFTER;
+        (self.retry_at, self.last_took) = (now + RETRY_AFTER, Duration::MAX);
         Some(End::Failed)
     }
 

@@ -331,6 +331,9 @@ impl Run {
         conditions: Conditions,
         time_us: u64,
     ) -> Attempt {
+        if let Some(attempt) = work.and_then(|work| Attempt::of_plain_get(work, view, self.wall_ms)) {
+            return attempt;
+        }
         let Times { top, written, flushed } = self.before.times;
         if let (None, Purpose::Parts(change)) = (work, &self.purpose) {
             let guessed = change.lacking(self.before.parts, view).into_iter().collect();

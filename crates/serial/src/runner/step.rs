@@ -8,20 +8,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Announcing, Code, Conditions, Cursors, Database, Environment, Error, Finished, Records, Stored,
+    Announcing, Args, Code, Conditions, Cursors, Database, Environment, Error, Finished, Records, Stored,
 };
 use quorate_types::Version;
+use quorate_types::collection::has_mark;
 use quorate_types::internal::Limit;
-use quorate_wire::{Executed, Output, Program, Work, WorkResult};
+use quorate_types::limits::RESERVED_KEY_PREFIX;
+use quorate_wire::{Executed, Instruction, Output, Program, Work, WorkResult};
 
 use super::Context;
 use super::view::View;
+use crate::access::replied;
 use crate::journal::write_bytes;
 
 /// `serial_runs_max`: how often a request may run in a small run before all its keys are known.
 pub(super) const ATTEMPTS_MAX: u32 = 64;
 /// The results of a small run must fit into a frame.
 const RESULT_BYTES_MAX: usize = 9 << 20;
+/// A string up to this size is far below the limits on reads and replies.
+const PLAIN_BYTES_MAX: usize = 1 << 20;
 
 /// An attempt of a large run that is yet to be made.
 #[derive(Debug)]
@@ -81,6 +86,21 @@ impl Attempt {
     pub(super) fn of(result: WorkResult, finished: Finished) -> Attempt {
         let written_bytes = finished.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
         Attempt { result_bytes: result.bytes(), result, finished, written_bytes, time_used: Duration::ZERO }
+    }
+
+    /// The attempt of a `GET` whose key is known to be absent, or to have a string that has not expired. It involves no guess, page,
+    /// limit or error, so it needs no [`Database`], which would cost far more than the lookup.
+    #[inline]
+    pub(super) fn of_plain_get(work: &Work, view: &View, wall_ms: u64) -> Option<Attempt> {
+        let Work::Program(program) = work else { return None };
+        let [Instruction::Command(buffer, spans)] = &program.instructions[..] else { return None };
+        let args = Args::new(buffer, 0, spans);
+        let key = (args.len() == 2 && args.at(0).eq_ignore_ascii_case(b"get")).then(|| args.at(1))?;
+        let Stored { value, expires_at_ms, .. } = view.get(key)?;
+        let is_plain = !key.starts_with(&RESERVED_KEY_PREFIX)
+            && expires_at_ms.is_none_or(|at_ms| at_ms > wall_ms)
+            && value.as_ref().is_none_or(|value| value.len() <= PLAIN_BYTES_MAX && !has_mark(value));
+        is_plain.then(|| Attempt::of(replied(value.clone().into()), Finished::default()))
     }
 
     /// An attempt that has written nothing, and whose `result` does not depend on any guess.

@@ -9,7 +9,7 @@ use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{BatchId, BatchReply, Changed, CommandResult, Output, Program, Work};
 
 use super::*;
-use crate::journal::{Journal, is_part_key};
+use crate::journal::{Journal, is_part_key, write_bytes};
 
 /// The records of a keyspace, each with one copy.
 #[derive(Default)]
@@ -17,6 +17,9 @@ struct Records {
     journal: Stored,
     others: BTreeMap<Bytes, Stored>,
     commits: u64,
+    /// The size of all journals that were committed.
+    committed_bytes: usize,
+    put_bytes: usize,
 }
 
 impl Records {
@@ -34,6 +37,7 @@ impl Records {
             Access::Read(key) => ResponseBody::Read(read(self.others.get(&key))),
             Access::Commit { value, replaces, .. } if replaces == self.journal.version => {
                 self.commits += 1;
+                self.committed_bytes += value.len();
                 let version = Some(Version::new(Timestamp(self.commits), NodeId(0)));
                 self.journal = Stored { value: Some(value), expires_at_ms: None, version };
                 ResponseBody::Changed(Box::new(Changed { is_written: true, version, ..Changed::default() }))
@@ -43,6 +47,7 @@ impl Records {
                 ..Changed::default()
             })),
             Access::Put(key, state) => {
+                self.put_bytes += write_bytes(&key, &state);
                 let (version, old) = (state.version.unwrap(), self.others.entry(key).or_default());
                 if old.version < state.version {
                     *old = state;
@@ -74,7 +79,7 @@ impl Records {
     }
 }
 
-/// A runner with its node, whose journal takes 4 KiB.
+/// A runner with its node, whose journal takes 4 KiB by default.
 struct Host {
     runner: Runner,
     node: NodeId,
@@ -85,6 +90,8 @@ struct Host {
     replies: Vec<BatchReply>,
     batches: u64,
     has_loan: bool,
+    value_bytes_max: u32,
+    page_bytes: usize,
     notifications: quorate_wire::Notifications,
     events: Vec<String>,
 }
@@ -103,6 +110,8 @@ impl Host {
             replies,
             batches: 0,
             has_loan: false,
+            value_bytes_max: 4_096,
+            page_bytes: 1_024,
             notifications: quorate_wire::Notifications::default(),
             events: Vec::new(),
         }
@@ -126,8 +135,8 @@ impl Host {
             hash_seed: 0,
             now: self.now,
             clock_skew_max_ms: 5_000,
-            value_bytes_max: 4_096,
-            page_bytes: 1_024,
+            value_bytes_max: self.value_bytes_max,
+            page_bytes: self.page_bytes,
             cache_bytes_max: 1 << 20,
             has_large_values: false,
             is_first: self.is_first,
@@ -360,4 +369,77 @@ fn a_key_that_each_commit_writes_is_put_once_in_seventeen_commits() {
     }
     stored.dedup();
     assert_eq!(stored, ["17", "34"]);
+}
+
+const LARGE_BYTES: usize = 300_000;
+
+fn set_large(key: usize) -> String {
+    format!("SET k{key} {}", "v".repeat(LARGE_BYTES))
+}
+
+#[test]
+fn a_large_value_is_in_one_commit_and_is_not_put_if_the_next_replaces_it() {
+    for (keys, stored) in [(10, 9), (1, 0)] {
+        let (mut records, mut host) = (Records::default(), Host { value_bytes_max: 8 << 20, ..Host::new(1) });
+        for number in 0..10 {
+            assert_eq!(host.call(&mut records, &set_large(number % keys)), replied(Reply::OK));
+        }
+        assert_eq!((records.committed_bytes / LARGE_BYTES, records.others.len()), (10, stored));
+    }
+}
+
+#[test]
+fn a_put_that_hangs_delays_only_one_commit_and_its_value_stays_in_the_journal() {
+    let (mut records, mut host) = (Records::default(), Host { value_bytes_max: 8 << 20, ..Host::new(1) });
+    host.call(&mut records, &set_large(0));
+    host.submit("SET a 1");
+    host.run_until(&mut records, |host, _| matches!(host.runner.phase, Phase::Storing(..)));
+    host.effects.clear();
+    assert_eq!(host.runner.next_timer(host.now).since(host.now.mono).as_millis(), 6);
+    host.wait(7);
+    host.run(&mut records);
+    assert_eq!(host.replies.len(), 1);
+    assert_eq!(host.call(&mut records, "SET b 1"), replied(Reply::OK));
+    assert_eq!(records.journal().writes.into_keys().collect::<Vec<_>>(), ["a", "b", "k0"]);
+}
+
+#[test]
+fn a_get_of_a_cached_key_respects_its_expiry_and_its_type() {
+    let (mut records, mut host) = (Records::default(), Host::new(1));
+    for line in ["SET plain 1", "SET live 2 PX 1001", "SET expired 3 PX 1000", "HSET hash f 4"] {
+        host.call(&mut records, line);
+    }
+    host.wait(1_000);
+    let (bulk, wrong_type) =
+        (|text: &'static str| Reply::Bulk(text.into()), quorate_commands::WRONG_TYPE.into());
+    for (key, reply) in [
+        ("plain", bulk("1")),
+        ("live", bulk("2")),
+        ("expired", Reply::Null),
+        ("absent", Reply::Null),
+        ("hash", wrong_type),
+    ] {
+        for _ in 0..2 {
+            assert_eq!(host.call(&mut records, &format!("GET {key}")), replied(reply.clone()), "{key}");
+        }
+    }
+}
+
+#[test]
+fn an_hset_among_100_fields_writes_a_busy_hash_once_any_other_three_times_and_a_tree_in_part() {
+    for (keys, page_bytes, bytes_max) in [(1, 1_024, 5_000), (4, 1_024, 12_500), (4, 512, 2_500)] {
+        let (mut records, mut host) =
+            (Records::default(), Host { value_bytes_max: 8 << 20, page_bytes, ..Host::new(1) });
+        let fields = (0..100).map(|field| format!("{field:06} {field:032}")).collect::<Vec<_>>().join(" ");
+        for key in 0..keys {
+            host.call(&mut records, &format!("HSET k{key} {fields}"));
+        }
+        (records.committed_bytes, records.put_bytes) = (0, 0);
+        for field in 0..100 {
+            let line = format!("HSET k{} {field:06} {field:x>32}", field % keys);
+            assert_eq!(host.call(&mut records, &line), replied(Reply::Integer(0)));
+        }
+        let bytes = (records.committed_bytes + records.put_bytes) / 100;
+        assert!(bytes <= bytes_max, "{bytes} bytes with {keys} keys and pages of {page_bytes}");
+    }
 }

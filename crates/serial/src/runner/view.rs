@@ -179,6 +179,11 @@ impl View {
         self.unstored.except(Some(&self.uncommitted)).chain(self.uncommitted.iter())
     }
 
+    /// The size of the earlier writes that the commit of the current run would repeat.
+    pub(super) fn repeated_bytes(&self) -> usize {
+        self.unstored.except(Some(&self.uncommitted)).map(|(key, state)| write_bytes(key, state)).sum()
+    }
+
     pub(super) fn commit(&mut self) {
         let committed = std::mem::take(&mut self.uncommitted);
         if self.unstored.is_empty() {
