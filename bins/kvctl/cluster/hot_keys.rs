@@ -17,7 +17,17 @@ type Failures = Vec<(String, ReportError)>;
 
 /// The sum of the reports of the nodes in `view` that answer `within` that time.
 pub async fn gather(session: &Session, view: &RingView, within: Duration) -> (HotKeys, Failures) {
-    let (replies, failures) = ask_all(session, view, &StorageRequest::HotKeys, within).await;
+    gather_for(session, view, &StorageRequest::HotKeys, within).await
+}
+
+/// The same for another `request` that is answered with keys.
+pub async fn gather_for(
+    session: &Session,
+    view: &RingView,
+    request: &StorageRequest,
+    within: Duration,
+) -> (HotKeys, Failures) {
+    let (replies, failures) = ask_all(session, view, request, within).await;
     let keys = |(_, reply)| if let StorageReply::HotKeys(keys) = reply { Some(keys) } else { None };
     (HotKeys::merged(replies.into_iter().filter_map(keys)), failures)
 }

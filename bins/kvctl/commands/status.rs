@@ -1,5 +1,7 @@
 //! `status`: the health of the cluster on one screen.
 
+mod large_collections;
+
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -47,10 +49,19 @@ async fn watch(session: &Session, args: &Status, screen: &mut Screen<'_>) -> End
 }
 
 async fn current(session: &Session, args: &Status, terminal: Option<Terminal>) -> Answer {
-    match gather(session, "status").await {
-        Ok(cluster) => render(&cluster, args, terminal),
-        Err(answer) => answer,
+    let cluster = match gather(session, "status").await {
+        Ok(cluster) => cluster,
+        Err(answer) => return answer,
+    };
+    let mut answer = render(&cluster, args, terminal);
+    let (lines, objects): (String, Vec<_>) =
+        large_collections::notes(session, &cluster).await.into_iter().unzip();
+    if !objects.is_empty() {
+        answer.text += &terminal.map(|terminal| painted(&lines, terminal)).unwrap_or(lines);
+        answer.json["large_collections"] = objects.into();
+        answer.raw = answer.text.clone().into_bytes().into();
     }
+    answer
 }
 
 /// Colours the health and the first word of each line.
@@ -162,7 +173,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
 
 fn totals_text(cluster: &ClusterStatus) -> String {
     let statuses = || cluster.statuses.iter().flatten();
-    let copies: u64 = statuses().flat_map(|status| &status.keyspaces).map(|keyspace| keyspace.keys).sum();
+    let copies: u64 = statuses().flat_map(quorate_status::visible_keys).sum();
     let hints: u64 = statuses().flat_map(|status| &status.hints).map(|hint| hint.durable).sum();
     let clients = match statuses().filter_map(|status| Figure::RespConnections.of(status)).sum() {
         0 => String::new(),

@@ -63,7 +63,7 @@ impl<'a> Action<'a> {
             StorageRequest::LostKeys { .. } => ("lost list", Rights::OBSERVE.with(Rights::READ), None),
             // The answer has only the keys that the user may read.
             StorageRequest::Clients => ("clients", Rights::OBSERVE, None),
-            StorageRequest::HotKeys => ("hot-keys", Rights::OBSERVE, None),
+            StorageRequest::HotKeys | StorageRequest::LargeCollections => ("hot-keys", Rights::OBSERVE, None),
             StorageRequest::GiveUp(_) => ("lost give-up", Rights::OPERATE, None),
             StorageRequest::Erase { .. } => ("vacuum", Rights::OPERATE, None),
             // Only a user who can make a backup may silence the alert about its age.

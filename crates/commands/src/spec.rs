@@ -103,6 +103,8 @@ pub enum Flag {
     Since06,
     /// It is refused without `resp.cluster`.
     NeedsCluster,
+    /// It often writes nothing, but unlike a pop it replies with a number. So a pipeline may join it with other writes.
+    Counts,
 }
 
 /// Which arguments are keys.

@@ -20,7 +20,7 @@
 //! (*confirming*). A replica may have promised first and then acknowledged a higher put; a round that built on a later put
 //! with a lower version would let the earlier one win.
 //!
-//! A change with a condition begins by reading, unless the local copy meets the condition.
+//! A change with a condition begins by reading (`round/reading.rs`), unless the local copy meets the condition.
 //!
 //! Three forms are shorter. If this node and any other replica are a quorum, one message carries both phases
 //! (`round/combined.rs`). If this node has the only copy, there is no first phase ([`direct`]). A commit of a serial keyspace
@@ -47,7 +47,7 @@ use std::time::Duration;
 
 use hashbrown::HashTable;
 use quorate_types::{BucketId, KeyspaceId, NodeId, Now, Refusal, Token, Version};
-use quorate_wire::Promise;
+use quorate_wire::{Promise, ReadDigest};
 
 use self::direct::{DirectChanges, has_only_copy};
 use self::round::{Deferral, Phases, Rounds, Step};
@@ -163,6 +163,19 @@ impl Changes {
             self.step(context, live, slot, |rounds, step| rounds.on_reply(step, from, result));
         } else {
             self.direct.on_reply(context, phase, result.map(drop));
+        }
+    }
+
+    pub(crate) fn on_digest(
+        &mut self,
+        context: &mut Context,
+        live: &dyn Liveness,
+        phase: Slot,
+        from: NodeId,
+        digest: ReadDigest,
+    ) {
+        if let Some(&slot) = self.phases.handles.get(phase) {
+            self.step(context, live, slot, |rounds, step| rounds.on_digest(step, from, digest));
         }
     }
 

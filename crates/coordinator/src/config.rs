@@ -39,6 +39,8 @@ pub struct CoordinatorConfig {
     pub digest_above_bytes: u32,
     /// The largest value that a change may make.
     pub value_bytes_max: u32,
+    /// The size from which a change leaves a [`LargeWrite`](crate::LargeWrite). A driver that sets it must take those in each tick.
+    pub value_bytes_warn: usize,
     /// How long a change can be sent again with its id. Replicas keep chains for longer.
     pub repeat_within: Duration,
     /// Hedging of slow reads.
@@ -72,6 +74,7 @@ impl CoordinatorConfig {
             node,
             keyspaces: BTreeMap::new(),
             value_bytes_max: quorate_types::limits::VALUE_BYTES_MAX as u32,
+            value_bytes_warn: usize::MAX,
             repeat_within: Duration::from_secs(10),
             digest_above_bytes: 4096,
             hedge: HedgePolicy::default(),
@@ -91,7 +94,7 @@ impl CoordinatorConfig {
     pub fn set_limits(&mut self, new: &CoordinatorConfig) {
         (self.requests_max, self.request_bytes_max) = (new.requests_max, new.request_bytes_max);
         (self.digest_above_bytes, self.hedge) = (new.digest_above_bytes, new.hedge);
-        self.slow_after = new.slow_after;
+        (self.slow_after, self.value_bytes_warn) = (new.slow_after, new.value_bytes_warn);
     }
 
     /// Whether a request with this `tag` is slow if it is answered `now`.

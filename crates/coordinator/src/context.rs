@@ -20,7 +20,7 @@ use crate::effect::Effect;
 use crate::handover::Handover;
 use crate::head::{Head, Owner};
 use crate::latency::Latencies;
-use crate::limits::{DiskTakes, HedgeBudget};
+use crate::limits::{DiskTakes, HedgeBudget, LargeWrite};
 use crate::load::Load;
 use crate::replicas::{ReplicaMask, Replicas};
 use crate::request::Liveness;
@@ -52,6 +52,7 @@ pub(crate) struct Shared {
     pub(crate) handovers: VecDeque<Handover>,
     pub(crate) programs: Environment,
     pub(crate) disk_takes: DiskTakes,
+    pub(crate) large_writes: Vec<LargeWrite>,
     pub(crate) encode_chain: EncodeChain,
 }
 
@@ -74,7 +75,7 @@ impl Shared {
         replicas.members_where(|node| self.is_alive(live, node))
     }
 
-    /// `node` refused a read because it is incomplete. Other partitions of it may be complete, so it is asked last
+    /// `node` is incomplete, or has not sent a value in time. It may serve other reads, so it is asked last
     /// instead of never.
     pub(crate) fn ask_last(&mut self, now: Mono, node: NodeId) {
         self.behind.insert(node, now + ASKED_LAST_FOR);

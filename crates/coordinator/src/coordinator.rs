@@ -10,7 +10,7 @@ use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::{
-    BucketId, CausalContext, Consistency, KeyspaceId, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
+    BucketId, CausalContext, Consistency, KeyspaceId, Mono, NodeId, Now, ReadOutcome, Refusal,
     TruncationMark, Version, WriteOutcome, mutant,
 };
 use quorate_wire::internal::ResponseBody;
@@ -117,6 +117,7 @@ impl Coordinator {
             handovers: VecDeque::new(),
             programs: Environment::default(),
             disk_takes: DiskTakes::AllValues,
+            large_writes: Vec::new(),
             encode_chain: quorate_wire::Chain::encode,
         };
         Coordinator {
@@ -426,9 +427,9 @@ impl Coordinator {
                     ReadResult::Record(record) => Ok(ChainedRecord { record, chain: None }),
                     ReadResult::Chained(held) => Ok(*held),
                     ReadResult::Refused(why) => Err(why),
-                    // Only the confirmation of a base asks for digests, and it needs only their versions.
                     ReadResult::Digest(digest) => {
-                        Ok(ChainedRecord { record: Some(Record::tombstone(digest.newest())), chain: None })
+                        self.changes.on_digest(&mut context, live, slot, reply.from, digest);
+                        return self.hand_over(now, live, out);
                     }
                     ReadResult::Purged(_) => return,
                 };

@@ -175,7 +175,7 @@ pub use counters::Counters;
 pub use effect::{IfBehind, PageAsk, RangeRead, RoundAsk};
 pub use head::{Delegator, Head, KeyId, Origin, Owner, RunnerTicket};
 pub use keyless::KeylessProgram;
-pub use limits::DiskTakes;
+pub use limits::{DiskTakes, LargeWrite};
 pub use load::{Charge, Load};
 pub use quorate_commands::{Environment, Interpreter};
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};

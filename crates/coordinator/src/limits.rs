@@ -5,6 +5,16 @@ use quorate_types::internal::Limit;
 
 use crate::config::HedgePolicy;
 
+/// A change has written a value of at least [`value_bytes_warn`](crate::CoordinatorConfig::value_bytes_warn).
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LargeWrite {
+    /// The key and the size of its value.
+    pub key: quorate_wire::LargeKey,
+    /// Whether the value is a collection, which a serial keyspace would store in pages.
+    pub is_collection: bool,
+}
+
 /// Which values the disk of a node has room for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

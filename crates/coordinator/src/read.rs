@@ -29,7 +29,7 @@ use crate::slab::{Slab, Slot};
 pub(crate) mod direct;
 mod hedge;
 mod merged;
-mod progress;
+pub(crate) mod progress;
 mod repair;
 mod session;
 mod task;

@@ -472,6 +472,7 @@ impl Connection {
     fn execute(&mut self, effects: &mut Effects) {
         if !self.input.is_empty() || self.context.eof || self.context.follow_up.is_some() {
             self.start_commands(effects);
+            self.pipeline.join_unsent(&self.context, effects);
             self.pipeline.release_arguments();
         }
         self.pipeline.add_causal_contexts(&self.context, effects);

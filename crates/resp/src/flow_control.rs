@@ -13,6 +13,7 @@
 
 use crate::Limits;
 use crate::key_request::KeyRequest;
+use crate::operation::Operation;
 
 /// Bytes of values in concurrent writes of one client: far below `limits.request_bytes_max`, which all clients share.
 const WRITING_BYTES_MAX: usize = 8 << 20;
@@ -27,6 +28,9 @@ pub(crate) struct FlowControl {
     reads: usize,
     /// The read window.
     window: usize,
+    /// Whether a change or a program has filled the window. Later commands then wait until a quarter of it is free: if they started
+    /// one by one, no write could be [joined](crate::join) with the next.
+    is_filled_by_write: bool,
     /// Bytes of buffered replies.
     buffered: usize,
     /// Bytes of values in concurrent writes.
@@ -46,6 +50,7 @@ impl FlowControl {
         FlowControl {
             reads: 0,
             window,
+            is_filled_by_write: false,
             buffered: 0,
             writing: 0,
             writes: 0,
@@ -84,7 +89,8 @@ impl FlowControl {
 
     /// Whether another command can be started, apart from the limit for buffered replies.
     pub(crate) fn admits_command(&self) -> bool {
-        self.barriers == 0 && self.admits_read() && self.admits_write()
+        let kept_free = if self.is_filled_by_write { self.window / 4 } else { 0 };
+        self.barriers == 0 && self.reads + kept_free < self.window && self.admits_write()
     }
 
     #[expect(clippy::inline_always, reason = "the callers know the operation")]
@@ -94,6 +100,8 @@ impl FlowControl {
         self.reads += usize::from(request.reads());
         self.writes += usize::from(!request.reads());
         self.writing += request.sent_bytes as usize;
+        self.is_filled_by_write =
+            matches!(request.operation, Operation::Change(_) | Operation::Program) && !self.admits_read();
     }
 
     /// The operation has finished; its value is buffered.

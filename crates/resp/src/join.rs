@@ -3,18 +3,21 @@
 //! | requests | are sent as |
 //! |---|---|
 //! | puts at one level | the last of them, which overwrites the others at once |
-//! | changes | one change with all their commands |
-//! | single commands that write a collection | one program |
+//! | changes, and expiries after them | one change with all their commands |
+//! | single commands that write a collection, and expiries after them | one program |
+//!
+//! A put and an unconditional expiry may need no majority. So such an expiry neither follows a put nor is the first part.
 //!
 //! The joined request is atomic, so its parts take effect in order, and all or none of them. If it is certain that none did,
 //! each part is sent alone: the reason may concern only one of them.
 
+use quorate_commands::{Args, Flag, find, instruction};
 use quorate_types::WriteOutcome;
 use quorate_types::collection::has_mark;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
-    Changed, Command, CommandError, CommandResult, Executed, ExpiryRequest, Instruction, Output, Program,
-    Writes,
+    Changed, Command, CommandError, CommandResult, Executed, ExpiryCondition, ExpiryRequest, Instruction,
+    Output, Program, Reply, Writes,
 };
 
 /// The most bytes of commands in a joined change or program.
@@ -47,9 +50,11 @@ fn added_bytes(part: &RequestBody) -> Option<usize> {
             Some(Command::memory_of(commands))
         }
         RequestBody::Program { key: Some(_), program, .. } => {
-            let is_command = matches!(program.instructions[..], [Instruction::Command(..)]);
-            (is_command && program.writes == Writes::Usually).then(|| program.bytes())
+            let [Instruction::Command(buffer, spans)] = &program.instructions[..] else { return None };
+            let counts = || find(Args::new(buffer, 0, spans).at(0)).is_some_and(|it| it.has(Flag::Counts));
+            (program.writes == Writes::Usually || counts()).then(|| program.bytes())
         }
+        RequestBody::Expire { version: None, .. } => Some(0),
         _ => None,
     }
 }
@@ -70,10 +75,43 @@ fn append(joined: &mut RequestBody, part: &RequestBody) -> bool {
             if needs(program) == needs(next) && program.instructions.len() < Command::PER_CHANGE_MAX =>
         {
             program.instructions.extend_from_slice(&next.instructions);
+            program.writes = program.writes.max(next.writes);
+        }
+        (RequestBody::Change { commands, .. }, RequestBody::Expire { expiry, .. })
+            if commands.len() < Command::PER_CHANGE_MAX =>
+        {
+            commands.push(Command::Expire(*expiry));
+        }
+        (RequestBody::Program { program, .. }, _) if program.instructions.len() < Command::PER_CHANGE_MAX => {
+            let Some(expiry) = expiry_instruction(part) else { return false };
+            program.instructions.push(expiry);
         }
         _ => return false,
     }
     true
+}
+
+/// The command that has the effect of `part`, if that only sets an expiry. Its reply is always 0 or 1.
+fn expiry_instruction(part: &RequestBody) -> Option<Instruction> {
+    let (expiry, option) = match part {
+        RequestBody::Expire { expiry, .. } => (*expiry, ""),
+        RequestBody::Change { commands, .. } => match commands[..] {
+            [Command::ExpireIf(expiry, ExpiryCondition::Absent)] => (expiry, "NX"),
+            [Command::ExpireIf(expiry, ExpiryCondition::Exists)] => (expiry, "XX"),
+            [Command::ExpireIf(expiry, ExpiryCondition::Later)] => (expiry, "GT"),
+            [Command::ExpireIf(expiry, ExpiryCondition::Earlier)] => (expiry, "LT"),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    let (name, ms) = match expiry {
+        // A longer time could overflow when the program runs, although it did not when the command arrived.
+        ExpiryRequest::TtlMs(ms) if ms < 1 << 62 => ("PEXPIRE", ms.to_string()),
+        ExpiryRequest::AtMs(ms) => ("PEXPIREAT", ms.to_string()),
+        _ => return None,
+    };
+    let words = [name.as_bytes(), &part.key()?[..], ms.as_bytes(), option.as_bytes()];
+    Some(instruction(&words[..if option.is_empty() { 3 } else { 4 }]))
 }
 
 /// The response to each of the `parts` of a joined request, or `None` if nothing was written and they must be sent alone.
@@ -93,7 +131,7 @@ pub(crate) fn split<'a>(
         ResponseBody::Changed(mut changed) if !has_failed_entirely(&changed) => {
             let mut results = std::mem::take(&mut changed.results).into_iter();
             let response_to = |part: &RequestBody| {
-                let count = if let RequestBody::Change { commands, .. } = part { commands.len() } else { 0 };
+                let count = if let RequestBody::Change { commands, .. } = part { commands.len() } else { 1 };
                 ResponseBody::Changed(Box::new(Changed {
                     results: results.by_ref().take(count).collect(),
                     ..*changed
@@ -105,11 +143,20 @@ pub(crate) fn split<'a>(
             let Executed { output: Output::Finished { replies, .. }, is_written, version } = *executed else {
                 return None;
             };
-            let response_with = |reply| {
+            let response_with = |(reply, part): (Reply, &RequestBody)| {
+                if !matches!(part, RequestBody::Program { .. }) {
+                    let is_written = reply == Reply::Integer(1);
+                    let results = vec![if is_written { CommandResult::Done } else { CommandResult::Unmet }];
+                    return ResponseBody::Changed(Box::new(Changed {
+                        results,
+                        is_written,
+                        ..Changed::default()
+                    }));
+                }
                 let output = Output::Finished { replies: vec![reply], publications: Vec::new() };
                 ResponseBody::Executed(Box::new(Executed { output, is_written, version }))
             };
-            Some(replies.into_iter().map(response_with).collect())
+            Some(replies.into_iter().zip(parts).map(response_with).collect())
         }
         _ => None,
     }

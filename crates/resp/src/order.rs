@@ -49,18 +49,22 @@ struct Queue {
 }
 
 impl Queue {
+    /// Joins the first requests, if at least two fit together. They begin with `unsent`, which the caller must then queue.
+    fn join(&mut self, unsent: Option<&Request>, mut may_join: impl FnMut(u64) -> bool) -> Option<Request> {
+        let requests = unsent.into_iter().chain(self.requests.iter().map(|(_, request)| request));
+        let first = requests.clone().next().filter(|_| self.alone == 0 && self.joined == 0)?;
+        let parts = requests.take_while(|part| !part.want_receipt && may_join(part.number));
+        let (body, count) = join(parts.map(|part| &part.body))?;
+        self.joined = count;
+        Some(Request { number: first.number + JOINED as u64, body, ..*first })
+    }
+
     /// The next request to send.
-    fn start_next(&mut self, mut may_join: impl FnMut(u64) -> bool) -> Option<Request> {
-        let requests = self.requests.iter().map(|(_, request)| request);
-        let parts =
-            requests.take_while(|part| self.alone == 0 && !part.want_receipt && may_join(part.number));
-        if let Some((body, count)) = join(parts.map(|part| &part.body)) {
-            self.joined = count;
-            let first = &self.requests[0].1;
-            return Some(Request { number: first.number + JOINED as u64, body, ..*first });
-        }
-        self.alone = self.alone.saturating_sub(1);
-        self.requests.pop_front().map(|(_, request)| request)
+    fn start_next(&mut self, may_join: impl FnMut(u64) -> bool) -> Option<Request> {
+        self.join(None, may_join).or_else(|| {
+            self.alone = self.alone.saturating_sub(1);
+            self.requests.pop_front().map(|(_, request)| request)
+        })
     }
 }
 
@@ -75,6 +79,8 @@ pub(crate) struct KeyOrder {
     busy: HashTable<Busy>,
     /// The number of a read in progress, and that of a read which shares it. The read window bounds the length.
     shared: VecDeque<(u64, u64)>,
+    /// Whether a write was queued since the owner has last reset this.
+    pub(crate) has_queued_write: bool,
 }
 
 impl KeyOrder {
@@ -101,7 +107,22 @@ impl KeyOrder {
             }
             mutant!(redis::ReadsOverlap => { busy.operations += 1; return unsent.push(request) });
         }
+        self.has_queued_write |= mode == Mode::Write;
         busy.queue.get_or_insert_default().requests.push_back((mode, request));
+    }
+
+    /// Adds the writes that wait for `token` to its request in progress, which is still `unsent`.
+    pub(crate) fn join_unsent(
+        &mut self,
+        token: u64,
+        may_join: impl FnMut(u64) -> bool,
+        unsent: &mut Request,
+    ) {
+        if let Some(Busy { queue: Some(queue), .. }) = self.busy.find_mut(token, |busy| busy.token == token)
+            && let Some(joined) = queue.join(Some(unsent), may_join)
+        {
+            queue.requests.push_front((Mode::Write, std::mem::replace(unsent, joined)));
+        }
     }
 
     /// An operation has finished. Appends the next request to `unsent`, if that can be sent now. `may_join` tells whether the

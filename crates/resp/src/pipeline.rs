@@ -437,9 +437,22 @@ impl Pipeline {
     /// Starts the requests that have waited for one which has finished.
     #[inline]
     fn release_key(&mut self, token: u64, context: &Context, effects: &mut Effects) {
-        let may_join =
-            |number| self.pending.key_request(number).is_some_and(|one| one.may_join(&context.settings));
-        self.order.release(token, may_join, &mut effects.asks);
+        self.order.release(token, may_join(&mut self.pending, context), &mut effects.asks);
+    }
+
+    /// Lets each change and program in `effects` take along the writes of its key that have arrived with it.
+    #[inline]
+    pub(crate) fn join_unsent(&mut self, context: &Context, effects: &mut Effects) {
+        if !std::mem::take(&mut self.order.has_queued_write) {
+            return;
+        }
+        for request in &mut effects.asks {
+            if matches!(request.body, RequestBody::Change { .. } | RequestBody::Program { .. })
+                && let Some(token) = self.pending.key_request(request.number).map(|one| one.token)
+            {
+                self.order.join_unsent(token, may_join(&mut self.pending, context), request);
+            }
+        }
     }
 
     /// Gives the requests in `effects` what the session has seen of their keys.
@@ -451,6 +464,11 @@ impl Pipeline {
             }
         }
     }
+}
+
+/// Tells whether the request with a given number may be joined with others.
+fn may_join(pending: &mut Pending, context: &Context) -> impl FnMut(u64) -> bool {
+    |number| pending.key_request(number).is_some_and(|one| one.may_join(&context.settings, context.policy))
 }
 
 /// The reply of a program, if it has one that is no error, and publishes nothing.

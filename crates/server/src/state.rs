@@ -18,6 +18,7 @@ pub(crate) mod floor;
 mod gossip_watch;
 pub(crate) mod heartbeats;
 pub(crate) mod hot_keys;
+mod large_collections;
 mod lineages;
 pub(crate) mod log_limiter;
 pub(crate) mod memory_budget;
@@ -111,6 +112,7 @@ pub(crate) struct NodeState {
     pub(crate) info: NodeInfo,
     pub(crate) storage: Storage,
     pub(crate) value_limit: ValueLimit,
+    pub(crate) large_collections: large_collections::LargeCollections,
     pub(crate) client_limits: ClientLimits,
     pub(crate) client_traffic: client_traffic::ClientTraffic,
     pub(crate) peer_health: PeerHealth,
@@ -166,6 +168,7 @@ impl NodeState {
         };
         let storage = Storage::new(&info.config, info.wal.clone(), shards);
         let state = NodeState {
+            large_collections: large_collections::LargeCollections::default(),
             value_limit: ValueLimit::new(info.config.own_value_limit(storage.budget.bytes())),
             client_limits: ClientLimits::new(&info.config),
             storage,

@@ -8,8 +8,8 @@ use std::fmt;
 
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
-    aside, backlog, cache, conversion, datacenters, erasure, load, programs, ranges, redis, returns, serial,
-    watches,
+    aside, backlog, cache, conversion, datacenters, digests, erasure, load, programs, ranges, redis, returns,
+    serial, watches,
 };
 use quorate_wal::mutants as log;
 
@@ -72,6 +72,7 @@ const LISTS: &[List] = &[
     list!(conversion, "conversion", true),
     list!(ranges, "ordered", true),
     list!(returns, "returns", true),
+    list!(digests, "atomic,faults", true),
 ];
 
 /// The features that bugs need in place of those of their list. A word stands for all bugs whose names contain it, and the first

@@ -34,7 +34,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "backlog-far-datacenter", "backlog-finished-jobs", "backlog-full-and-dead", "backlog-idle-workers",
     "backlog-one-full-disk", "backlog-oversized", "backlog-parts", "backlog-parts-crashes", "backlog-parts-rivals",
     "backlog-short-timeouts", "backlog-slow-script", "backlog-stalled-runner", "backlog-unused-keys",
-    "cache-evicts", "cap-two-nodes", "capacity-vnodes", "classic-four-two", "clock-diamond",
+    "cache-evicts", "cap-two-nodes", "capacity-vnodes", "classic-four-two", "clock-diamond", "condition-on-a-stale-copy",
     "convert-after-a-crash", "convert-late-hints", "convert-open-promise", "create-replicates",
     "dc-add", "dc-cut", "dc-empty-disks", "dc-force", "dc-forward-hint", "dc-hints-full", "dc-home",
     "dc-lock", "dc-refused-write", "dc-remove", "dc-replace-after", "dc-slow-hints", "dc-slow-replica",

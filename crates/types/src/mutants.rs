@@ -377,6 +377,14 @@ pub mod changes {
     }
 }
 
+/// Bugs in the read with which a change begins.
+pub mod digests {
+    mutants! {
+        #[non_exhaustive]
+        DifferingDigestCounts: "a replica counts as a holder of the record that was read although its digest differs",
+    }
+}
+
 /// Bugs in watches.
 pub mod watches {
     mutants! {

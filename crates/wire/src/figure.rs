@@ -122,6 +122,9 @@ quorate_types::labels! {
     PagesMissing = "pages_missing:",
     ListenerKeyspaceMissing = "listener_keyspace_missing:",
 
+    // By the number of a keyspace
+    LargeCollectionBytes = "large_collection_bytes:",
+
     // By setting and keyspace, with a colon between them
     SerialRefusals = "serial_refusals:",
     QuotaUsed = "quota_used:",

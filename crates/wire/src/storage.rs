@@ -71,6 +71,8 @@ pub enum StorageRequest {
     Clients,
     /// The snapshots that were taken before truncations and drops. Only for nodes whose report has `undelete_window_ms`.
     Deletions,
+    /// The collections that have outgrown ordinary keyspaces. Only for nodes whose status has `large_collection_bytes`.
+    LargeCollections,
 }
 
 /// The answer to a [`StorageRequest`].
@@ -95,7 +97,7 @@ pub enum StorageReply {
     Failed(StorageFailure),
     /// To `LostKeys`: a page, which is empty at the end. To `GiveUp`: the keys that were deleted.
     LostKeys(Vec<LostKey>),
-    /// To `HotKeys`.
+    /// To `HotKeys` and `LargeCollections`.
     HotKeys(HotKeys),
     /// To `Erase`, while the erasure has not ended.
     Erasing {

@@ -73,3 +73,36 @@ fn short_connections_of_all_protocols_and_nodes_are_listed_with_their_users_and_
     let ran = cluster.run(&format!("clients --interval 100ms --timeout 1m {AS_ADMIN}"));
     assert!(ran.stderr.contains("No figures from n2"), "{ran:?}");
 }
+
+#[test]
+fn the_status_names_a_large_collection_to_its_readers_until_the_keyspace_is_serial() {
+    let mut cluster = secured(2, &format!("{TLS}{USERS}"));
+    cluster.add_user("monitor --observe");
+    cluster.start_all();
+    let mut redis = Connection::to(&cluster.at(REDIS), Some(&Tls::of(&cluster, None)));
+    redis.redis(&format!("AUTH admin {}", cluster.secret("admin"))).unwrap();
+    assert_eq!(redis.redis("SETBIT bitmap 4000000 1").unwrap(), ":0");
+    for length in [":1", ":2", ":3"] {
+        assert_eq!(redis.redis(&format!("RPUSH private {}", "v".repeat(30_000))).unwrap(), length);
+    }
+    let status = |flags: &str| cluster.attempt(&format!("status --exit-code {flags}"));
+    cluster.await_that("a healthy status that names the list", || {
+        let ran = status(AS_ADMIN);
+        ran.code == 0 && ran.stdout.contains("NOTE  keyspace default: the collection private has grown to 8")
+    });
+    cluster.await_that("its size without its name", || {
+        let ran = status("-o json --user monitor --secret-file @monitor.secret");
+        assert!(!ran.stdout.contains("private"), "{ran:?}");
+        ran.json()["large_collections"][0]["bytes"].as_u64() > Some(90_000)
+    });
+    cluster.await_that("a count of the bitmap and the list, and a line in the log", || {
+        let log = std::fs::read_to_string(cluster.log(1)).unwrap();
+        cluster.status(1).is_some_and(|status| status.counters.contains(&("values_large".to_owned(), 2)))
+            && log.lines().any(|line| line.contains("private") && line.contains("use a serial keyspace"))
+    });
+    cluster.run(&format!("keyspace alter default --serial --timeout 1m {AS_ADMIN}"));
+    cluster.await_that("a status without the note", || {
+        let ran = status(AS_ADMIN);
+        ran.code == 0 && !ran.stdout.contains("has grown")
+    });
+}

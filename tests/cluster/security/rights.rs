@@ -250,6 +250,7 @@ fn every_message_needs_its_right() {
         (StorageRequest::List, OBSERVE),
         (StorageRequest::Deletions, OBSERVE),
         (StorageRequest::HotKeys, OBSERVE),
+        (StorageRequest::LargeCollections, OBSERVE),
         (StorageRequest::Clients, OBSERVE),
         (StorageRequest::Create { name: Some(name()) }, OPERATE),
         (StorageRequest::Verify { name: name(), run: 0 }, OPERATE),

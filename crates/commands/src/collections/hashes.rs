@@ -21,7 +21,7 @@ use crate::state::KeyState;
 use crate::statement::{Parse, Parsed, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "hdel" -3 Write READ_WRITE ONE Hash [Drains] "2.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Hash));
+    "hdel" -3 Write READ_WRITE ONE Hash [Counts, Drains] "2.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Hash));
         "HDEL key field [field ...]"
         "Removes fields, and returns how many of them existed.";
     "hexists" 3 Read READ ONE Hash "2.0.0" |args, _| read(args, |args, key| field(args, key).map(presence));
@@ -66,7 +66,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "hsetex" -6 Write READ_WRITE ONE Hash [Since06] "8.0.0" |args, _| set_with_options(args);
         "HSETEX key [FNX | FXX] [KEEPTTL] FIELDS numfields field value [field value ...]"
         "Sets fields, with FNX only if none exists and with FXX only if all do, and returns 1 if it did. An expiry is refused.";
-    "hsetnx" 4 Write READ_WRITE ONE Hash "2.0.0" |args, _| removal(args, set_if_absent);
+    "hsetnx" 4 Write READ_WRITE ONE Hash [Counts] "2.0.0" |args, _| removal(args, set_if_absent);
         "HSETNX key field value"
         "Sets a field that does not exist, and returns 1 if it did.";
     "hstrlen" 3 Read READ ONE Hash "3.2.0" |args, _| read(args, value_length);

@@ -33,13 +33,13 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "lpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Front));
         "LPUSH key element [element ...]"
         "Adds elements at the front, and returns the new length.";
-    "lpushx" -3 Write READ_WRITE ONE List "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Front));
+    "lpushx" -3 Write READ_WRITE ONE List [Counts] "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Front));
         "LPUSHX key element [element ...]"
         "LPUSH, if the list exists.";
     "lrange" 4 Read READ ONE List "1.0.0" |args, _| read(args, range);
         "LRANGE key start stop"
         "Returns the elements between two indexes.";
-    "lrem" 4 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| removal(args, remove);
+    "lrem" 4 Write READ_WRITE ONE List [Counts, Drains] "1.0.0" |args, _| removal(args, remove);
         "LREM key count element"
         "Removes the first occurrences of an element, the last with a negative count, or all with 0. Returns how many.";
     "lset" 4 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, set);
@@ -54,7 +54,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "rpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Back));
         "RPUSH key element [element ...]"
         "Adds elements at the end, and returns the new length.";
-    "rpushx" -3 Write READ_WRITE ONE List "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Back));
+    "rpushx" -3 Write READ_WRITE ONE List [Counts] "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Back));
         "RPUSHX key element [element ...]"
         "RPUSH, if the list exists.";
 };

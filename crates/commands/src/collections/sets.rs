@@ -40,7 +40,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "srandmember" -2 Read READ ONE Set "1.0.0" |args, _| read(args, |args, key| random::members(args, key, Set));
         "SRANDMEMBER key [count]"
         "Returns random members. With a negative count they may repeat.";
-    "srem" -3 Write READ_WRITE ONE Set [Drains] "1.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Set));
+    "srem" -3 Write READ_WRITE ONE Set [Counts, Drains] "1.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Set));
         "SREM key member [member ...]"
         "Removes members, and returns how many of them existed.";
     "sscan" -3 Read READ ONE Set "2.8.0" |args, _| read(args, |args, key| scan::matching(args, key, Set));

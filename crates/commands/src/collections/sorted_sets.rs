@@ -61,18 +61,18 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "zrank" -3 Read READ ONE SortedSet "2.0.0" |args, _| read(args, |args, key| rank(args, key, Front));
         "ZRANK key member [WITHSCORE]"
         "Returns the position of a member, counted from the lowest.";
-    "zrem" -3 Write READ_WRITE ONE SortedSet [Drains] "1.2.0" |args, _| removal(args, |args, key| remove_members(args, key, SortedSet));
+    "zrem" -3 Write READ_WRITE ONE SortedSet [Counts, Drains] "1.2.0" |args, _| removal(args, |args, key| remove_members(args, key, SortedSet));
         "ZREM key member [member ...]"
         "Removes members, and returns how many of them existed.";
-    "zremrangebylex" 4 Write READ_WRITE ONE SortedSet [Drains] "2.8.9"
+    "zremrangebylex" 4 Write READ_WRITE ONE SortedSet [Counts, Drains] "2.8.9"
         |args, _| removal(args, |args, key| ranges::remove(args, key, By::Member));
         "ZREMRANGEBYLEX key min max"
         "Removes the members between two strings, and returns how many. All scores must be equal.";
-    "zremrangebyrank" 4 Write READ_WRITE ONE SortedSet [Drains] "2.0.0"
+    "zremrangebyrank" 4 Write READ_WRITE ONE SortedSet [Counts, Drains] "2.0.0"
         |args, _| removal(args, |args, key| ranges::remove(args, key, By::Rank));
         "ZREMRANGEBYRANK key start stop"
         "Removes the members between two ranks, and returns how many.";
-    "zremrangebyscore" 4 Write READ_WRITE ONE SortedSet [Drains] "1.2.0"
+    "zremrangebyscore" 4 Write READ_WRITE ONE SortedSet [Counts, Drains] "1.2.0"
         |args, _| removal(args, |args, key| ranges::remove(args, key, By::Score));
         "ZREMRANGEBYSCORE key min max"
         "Removes the members between two scores, and returns how many.";

@@ -91,11 +91,12 @@ impl DirectChanges {
         } else {
             ChainedRecord::default()
         };
+        let value = accept.record.as_ref().and_then(|record| record.value.as_ref());
+        waiter.report_if_large(context, value);
         if matches!(waiter.change.kind, ChangeKind::SentOnce) {
             // The next request reuses their memory while it is still in the processor's cache.
             waiter.change.work = Work::Nothing;
         }
-        let value = accept.record.as_ref().and_then(|record| record.value.as_ref());
         context.load().add_bytes(&mut waiter.charge, value.map_or(0, Bytes::len) as u64);
         context.wake(deadline, slot);
         let key = waiter.change.head.key.clone();

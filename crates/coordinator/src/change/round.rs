@@ -4,6 +4,7 @@ mod batch;
 mod combined;
 mod deferral;
 mod prepared;
+mod reading;
 mod retry;
 mod timing;
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant};
-use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal};
+use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal, ReadDigest};
 
 pub(super) use self::deferral::Deferral;
 use self::prepared::Prepared;
@@ -96,6 +97,9 @@ pub(super) struct Rounds {
     waiting_draft: Option<Box<Draft>>,
     /// The replicas that hold exactly that record.
     holders: ReplicaMask,
+    /// While reading: the only replica that was asked for a large value, and the digests that match no record yet.
+    source: Option<u8>,
+    digests: Vec<(u8, ReadDigest)>,
     /// The highest version that a replica reported.
     above: Option<Version>,
     /// The last ballot with which a record was proposed.
@@ -131,6 +135,8 @@ impl Rounds {
             newest: Promise::default(),
             waiting_draft: None,
             holders: ReplicaMask::NONE,
+            source: None,
+            digests: Vec::new(),
             above: None,
             proposed: None,
             next: None,
@@ -194,7 +200,7 @@ impl Rounds {
             return;
         }
         if self.batch.iter().all(Waiter::may_only_read) {
-            self.read(step, Phase::Reading, FullIf::Always);
+            self.begin_reading(step);
         } else {
             self.stamp(step);
         }
@@ -242,7 +248,8 @@ impl Rounds {
         handle
     }
 
-    fn read(&mut self, step: &mut Step, phase: Phase, full: FullIf) {
+    fn read(&mut self, step: &mut Step, phase: Phase, full: FullIf, source: Option<u8>) {
+        (self.source, self.digests) = (source, Vec::new());
         let handle = self.ask(step, phase, self.plan.alive, self.silence_max(step));
         step.context.out.extend(self.plan.alive.iter().map(|member| Effect::Read {
             to: self.tracker.node(member),
@@ -250,7 +257,7 @@ impl Rounds {
             keyspace: self.plan.bucket.keyspace,
             key: self.key.clone(),
             token: self.token,
-            full,
+            full: if Some(member) == source { FullIf::Always } else { full },
             if_behind: IfBehind::Refuse,
             deadline: self.answers_deadline(),
         }));
@@ -399,9 +406,7 @@ impl Rounds {
             Phase::Waiting | Phase::Stamping | Phase::StampingNext(_) => {}
             Phase::PreparingLocally(ballot) => self.proceed_locally(step, ballot),
             Phase::Combined(ballot) => self.proceed_combined(step, ballot),
-            Phase::Reading if self.plan.quorum.is_met_by(self.holders) => self.judge(step),
-            // The copies differ, so only a round can make sure that a majority holds what the answer rests on.
-            Phase::Reading if self.tracker.is_met() && self.tracker.waiting.is_empty() => self.stamp(step),
+            Phase::Reading if self.tracker.is_met() => self.proceed_reading(step),
             Phase::Preparing(ballot) if self.tracker.is_met() => self.accept(step, ballot),
             Phase::Confirming(ballot) if self.tracker.is_met() => {
                 let proposed = std::mem::take(&mut self.newest.held);
@@ -409,7 +414,7 @@ impl Rounds {
             }
             Phase::Accepting if self.tracker.is_met() => self.decide(step),
             _ if !self.tracker.can_be_met() => self.retry(step),
-            _ if self.is_outbid() || self.tracker.is_met() => self.wait_briefly(step),
+            _ if self.is_outbid() => self.wait_briefly(step),
             _ => {}
         }
     }
@@ -498,7 +503,7 @@ impl Rounds {
         if is_confirmed {
             return self.propose(step, ballot, Some(proposed));
         }
-        self.read(step, Phase::Confirming(ballot), FullIf::UpTo(0));
+        self.read(step, Phase::Confirming(ballot), FullIf::UpTo(0), None);
         self.newest.held = proposed;
     }
 
@@ -512,6 +517,7 @@ impl Rounds {
         let leaves_hints = self.plan.policy.hinted_handoff
             && (self.value_bytes() <= HINT_BYTES_MAX || self.batch.iter().any(is_put));
         if let Some(record) = &self.newest.held.record {
+            self.batch.iter().for_each(|waiter| waiter.report_if_large(step.context, record.value.as_ref()));
             let (keyspace, token) = (self.plan.bucket.keyspace, self.token);
             let decided = || KeyedRecord { keyspace, token, key: self.key.clone(), record: record.clone() };
             self.tracker.forward(step.context, decided);

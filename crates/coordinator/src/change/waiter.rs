@@ -3,15 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_commands::Environment;
+use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant, prefetch};
 use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Changed, Command, CommandResult, Executed, Output, Writes};
+use quorate_wire::{Changed, Command, CommandResult, Condition, Executed, KeyName, LargeKey, Output, Writes};
 
 use crate::answer::{NotServed, ReadEnd};
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::Context;
 use crate::handover::{Handover, RoundEnd};
+use crate::head::Owner;
+use crate::limits::LargeWrite;
 use crate::load::Charge;
 use crate::request::WriteHandle;
 use crate::slab::Slot;
@@ -146,6 +150,32 @@ impl Waiter {
             Work::Nothing | Work::Confirm(_) => self.change.kind == ChangeKind::Read,
         };
         self.id.is_none() && !self.was_proposed() && may_write_nothing && self.far_write().is_none()
+    }
+
+    /// Whether digests can't answer it, because they have no chain. Only a chain has the earlier versions of a value, and a
+    /// replica that got its record from a hint lacks it. A read comes here only after it has found differing copies.
+    pub(super) fn needs_all_chains(&self) -> bool {
+        use Condition::Version;
+        let has_version = |it: &Command| {
+            matches!(it, Command::Set { condition: Version(_), .. } | Command::Delete(Version(_)))
+        };
+        self.change.kind == ChangeKind::Read
+            || self.change.commands().iter().any(has_version)
+            || self.change.program().is_some_and(|program| program.watch.is_some())
+    }
+
+    /// Reports that it has written a large `value`, unless its request has one, which was counted on arrival.
+    #[inline]
+    pub(super) fn report_if_large(&self, context: &mut Context, value: Option<&Bytes>) {
+        let head = &self.change.head;
+        if let Some(value) = value.filter(|value| value.len() >= context.shared.config.value_bytes_warn)
+            && self.result.as_ref().is_some_and(|changed| changed.is_written)
+            && !matches!(head.owner, Owner::Runner(_))
+            && !self.change.commands().iter().any(|command| matches!(command, Command::Set { .. }))
+        {
+            let key = LargeKey::new(KeyName::new(head.keyspace, &head.key), value.len() as u64, None);
+            context.shared.large_writes.push(LargeWrite { key, is_collection: has_mark(value) });
+        }
     }
 
     /// How long its program must wait for time to run.

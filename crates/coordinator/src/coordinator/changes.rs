@@ -16,7 +16,7 @@ use crate::effect::Effect;
 use crate::handover::{Handover, RoundEnd};
 use crate::head::KeyId;
 use crate::keyless::KeylessProgram;
-use crate::limits::DiskTakes;
+use crate::limits::{DiskTakes, LargeWrite};
 use crate::request::{Liveness, ProposeReply, ReadHandle};
 
 /// How long a round that nobody waits for may take, besides its round trips. The node counts it as running for as long.
@@ -106,6 +106,11 @@ impl Coordinator {
     /// See [`CoordinatorConfig::set_limits`].
     pub fn set_limits(&mut self, new: &CoordinatorConfig) {
         self.shared.config.set_limits(new);
+    }
+
+    /// Removes and returns the large writes since the last call.
+    pub fn take_large_writes(&mut self) -> Vec<LargeWrite> {
+        std::mem::take(&mut self.shared.large_writes)
     }
 
     /// Sets how large a change may make a value.

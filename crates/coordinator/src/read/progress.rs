@@ -65,7 +65,7 @@ impl Progress {
 
 /// 0 for this node, else the binary magnitude of its p99. Unmeasured replicas are tried early unless their pings are slow, and
 /// incomplete and silent ones last.
-pub(super) fn distance(context: &Context, live: &dyn Liveness, node: NodeId) -> u32 {
+pub(crate) fn distance(context: &Context, live: &dyn Liveness, node: NodeId) -> u32 {
     if context.shared.is_asked_last(context.now.mono, node) {
         return u32::MAX;
     }

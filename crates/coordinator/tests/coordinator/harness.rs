@@ -438,6 +438,7 @@ impl Harness {
             ResponseBody::Read(outcome) => read_words(outcome),
             ResponseBody::Page(outcome) => page_words(outcome),
             ResponseBody::Refused(reason) => format!("refused: {reason}"),
+            ResponseBody::Changed(changed) => format!("{:?}", changed.results),
             ResponseBody::Explain(_) => "explained".to_owned(),
             other => panic!("the coordinator does not answer {other:?}"),
         }

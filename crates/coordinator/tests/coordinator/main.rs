@@ -2,6 +2,7 @@
 //!
 //! `harness` drives one coordinator message by message. The simulator runs several together, in random orders.
 
+mod conditions;
 mod conflicts;
 mod datacenters;
 mod disks;

@@ -1,7 +1,7 @@
 //! Checks the changes of clients, such as a compare-and-set, and passes them to the coordinator.
 
 use quorate_coordinator::{
-    BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeyId, KeylessProgram, OnlyCopy, Owner,
+    BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeyId, KeylessProgram, LargeWrite, OnlyCopy, Owner,
 };
 use quorate_serial::Flag;
 use quorate_store::disk::SpaceLevel;
@@ -21,6 +21,10 @@ impl Requests {
     pub(crate) fn choose_chain_encoding(&mut self, cx: &Context, replica: &LocalReplica) {
         let is_compact = replica.store().embeds_votes() && cx.all_members_have(Feature::CompactVotes);
         self.coordinator.set_chain_encoding(if is_compact { Chain::encode_compact } else { Chain::encode });
+    }
+
+    pub(crate) fn take_large_writes(&mut self) -> Vec<LargeWrite> {
+        self.coordinator.take_large_writes()
     }
 
     /// Checks the commands of a client or a peer. `None`: they are a duplicate, which its session has dealt with.
@@ -89,7 +93,7 @@ impl Requests {
         Ok(())
     }
 
-    /// Checks that there is room for a program. It comes from a Redis connection, so it is never a duplicate.
+    /// Checks that there is room for a program. No client sends one again, so it is never a duplicate.
     pub(super) fn admit_program(
         &mut self,
         cx: &mut Context,

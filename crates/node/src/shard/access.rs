@@ -171,6 +171,11 @@ impl Shard {
         &self.shared.counters
     }
 
+    /// Removes and returns the large values that changes have written since the last call.
+    pub fn take_large_writes(&mut self) -> Vec<quorate_coordinator::LargeWrite> {
+        self.requests.take_large_writes()
+    }
+
     /// How often each limit was reached.
     pub fn limit_hits(&self) -> Hits {
         self.shared.counters.hits.plus(&self.requests.coordinator().counters().hits)

@@ -3,8 +3,8 @@
 use quorate_commands::{KeyState, Reply, WRONG_TYPE};
 use quorate_types::collection::has_mark;
 use quorate_types::{ReadOutcome, WriteOutcome};
-use quorate_wire::Output;
 use quorate_wire::internal::ResponseBody;
+use quorate_wire::{CommandResult, Output};
 
 use super::KeyRequest;
 use crate::change::{Change, undecided};
@@ -109,6 +109,9 @@ impl KeyRequest {
                 w.status("OK");
             }
             Operation::CountReplicas { .. } => w.count(self.acked().unwrap_or(0).into()),
+            Operation::Expire if self.is_decided() => {
+                w.integer(i64::from(self.results() == [CommandResult::Done]));
+            }
             Operation::Expire | Operation::Persist { .. } => w.integer(i64::from(self.acked().is_some())),
             Operation::PutMeta | Operation::GetMeta | Operation::Explain => self.reply_kv(about, w),
         }

@@ -108,6 +108,9 @@ impl Snapshots {
                 self.note_backup(created_ms);
                 Ok(StorageReply::Done)
             }
+            StorageRequest::LargeCollections => Ok(StorageReply::HotKeys(
+                self.state.large_collections.report(self.state.clock.mono(), &self.state.info.topology()),
+            )),
             StorageRequest::Deletions => Ok(StorageReply::Deletions(self.kept.lock().clone())),
             StorageRequest::Erase { number } => self
                 .delete_kept("vacuum", |_, _| number.is_none())

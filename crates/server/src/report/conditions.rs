@@ -54,6 +54,10 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         }
     }
     figures.extend(missing_keyspaces(state));
+    let large = state.large_collections.report(now, &state.info.topology()).largest;
+    figures.extend(
+        large.iter().map(|key| LabelledFigure::LargeCollectionBytes.entry(key.name.keyspace.0, key.bytes)),
+    );
     figures.extend(state.refill_figures());
     figures.extend(state.info.data_dir.floor.figures(&state.info.topology()));
     for (peer, known) in state.info.data_dir.protocols.all() {

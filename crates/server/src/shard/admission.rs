@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_auth::{Action, Subject};
+use quorate_coordinator::LargeWrite;
 use quorate_types::internal::Limit;
 use quorate_types::{Mono, Refusal, key_to_text};
 use quorate_wire::internal::{Request, RequestBody, ResponseBody};
@@ -59,6 +60,17 @@ impl Admission {
         if value_bytes >= self.value_bytes_warn {
             counters.hits.add(Limit::ValueBytesWarn);
             self.log_large(now, key, value_bytes);
+        }
+    }
+
+    /// Counts and logs a value whose size was not known when its request arrived.
+    #[cold]
+    pub(crate) fn on_large_write(&mut self, now: Mono, write: LargeWrite, state: &NodeState) {
+        state.counters.hits.add(Limit::ValueBytesWarn);
+        if write.is_collection {
+            state.large_collections.on_write(now, write.key, &state.info.topology());
+        } else {
+            self.log_large(now, &write.key.name.start, write.key.bytes as usize);
         }
     }
 

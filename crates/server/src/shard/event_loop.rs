@@ -169,6 +169,9 @@ impl ShardLoop {
             now = self.update_clock();
         }
         self.state.peer_health.set_clock_ahead(self.index, self.shard.clock_ahead_ms(now));
+        for write in self.shard.take_large_writes() {
+            self.admission.on_large_write(now.mono, write, &self.state);
+        }
         self.report_limit_hits();
         self.report_drained();
     }

@@ -19,6 +19,7 @@ pub(crate) fn shard_config(
     let Config { limits, reads, liveness, clock, hints, repair, log, private, .. } = all;
     let mut coordinator = CoordinatorConfig::new(identity.node);
     coordinator.digest_above_bytes = reads.digest_above.0 as u32;
+    coordinator.value_bytes_warn = limits.value_bytes_warn.0 as usize;
     coordinator.hedge.extra_percent_max = reads.hedge_percent_max;
     coordinator.requests_max = limits.requests_max.div_ceil(shards);
     coordinator.request_bytes_max = limits.request_bytes_max.0 / shards as u64;

@@ -23,6 +23,7 @@ const BUGS: &[(&str, &str)] = &[
     ("aside-slow-repair", "PullSurvivesEpoch"),
     ("aside-status", "OutdatedCounts"),
     ("clock-back-over-a-restart", "ClockGoesBack"),
+    ("condition-on-a-stale-copy", "DifferingDigestCounts"),
     ("dc-add", "EmptySetIsMet"),
     ("dc-add", "LocalOfOldSetOnly"),
     ("cache-evicts", "DroppedWithoutMark"),

@@ -409,7 +409,7 @@ impl TestClient {
         key: Option<Bytes>,
         run: impl FnOnce(&mut KeyState) -> ResponseBody,
     ) -> ResponseBody {
-        let record = key.as_ref().and_then(|key| self.records.get(key));
+        let record = key.as_ref().and_then(|key| self.records.get(key)).filter(|it| !it.is_expired(WALL_MS));
         let mut state = KeyState {
             value: record.and_then(|record| record.value.clone()),
             expires_at_ms: record.and_then(|record| record.expiry.at_ms),

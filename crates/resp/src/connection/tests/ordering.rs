@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_types::ReadOutcome;
+use quorate_types::{KeyspacePolicy, Level, ReadOutcome};
 use quorate_wire::internal::ResponseBody;
 
 use super::node::{Failure, TestClient};
@@ -119,7 +119,7 @@ fn writes_that_wait_for_one_key_are_sent_as_one_request() {
     {
         let mut client = TestClient::new();
         assert_eq!(client.call(&[command; 4].join("\r\n")), replies);
-        assert_eq!(client.asked, 2, "{command}");
+        assert_eq!(client.asked, if command == "SET k v" { 2 } else { 1 }, "{command}");
     }
 }
 
@@ -141,7 +141,92 @@ fn joined_commands_that_fail_together_are_sent_alone() {
     assert_eq!(client.asked, 5);
 }
 
+fn client_at(read_level: Level, write_level: Level) -> TestClient {
+    let mut client = TestClient::new();
+    client.connection.set_policy(Some(KeyspacePolicy {
+        read_level,
+        write_level,
+        ..KeyspacePolicy::default()
+    }));
+    client
+}
+
+fn quorum_client() -> TestClient {
+    client_at(Level::Quorum, Level::Quorum)
+}
+
+#[test]
+fn a_write_takes_along_the_removals_and_expiries_of_its_packet() {
+    for (commands, replies, requests) in [
+        ("HSET k f v; EXPIRE k 9", ":1 :1", 1),
+        ("HSET k f v; EXPIRE k 9 NX; EXPIRE k 5 GT", ":1 :1 :0", 1),
+        ("INCR k; PEXPIRE k -1; EXPIRE k 9; INCR k", ":1 :1 :0 :1", 1),
+        ("LPUSH k a b; LTRIM k 0 0", ":2 +OK", 1),
+        ("ZREMRANGEBYSCORE k 0 1; ZADD k 2 m; EXPIRE k 9", ":0 :1 :1", 1),
+        ("SADD k m; SREM k m; EXPIRE k 9", ":1 :1 :0", 1),
+        ("SADD a m; SADD b m; EXPIRE a 9; EXPIRE b 9", ":1 :1 :1 :1", 2),
+        ("SET k v; EXPIRE k 9", "+OK :1", 2),
+        ("EXPIRE k 9; INCR k", ":0 :1", 2),
+        ("LPUSH k a; LPOP k", ":1 $1 a", 2),
+    ] {
+        let mut client = quorum_client();
+        let output = client.call(&commands.replace("; ", "\r\n")).replace("\r\n", " ");
+        assert_eq!((output.trim_end(), client.asked), (replies, requests), "{commands}");
+    }
+}
+
+#[test]
+fn a_pipeline_that_exceeds_the_read_window_still_joins_most_expiries() {
+    let mut client = quorum_client();
+    let pairs: Vec<_> = (0..1_000).map(|key| format!("HSET k{key} f v\r\nEXPIRE k{key} 9")).collect();
+    assert_eq!(client.call(&pairs.join("\r\n")), ":1\r\n".repeat(2_000));
+    assert!(client.asked < 1_100, "{}", client.asked);
+}
+
+#[test]
+fn an_expiry_whose_level_exceeds_a_majority_is_sent_alone() {
+    use Level::{All, One};
+    for (read, write, requests) in [(One, One, 1), (One, All, 2), (All, One, 2)] {
+        let mut client = client_at(read, write);
+        assert_eq!(client.call("INCR k\r\nEXPIRE k 9"), ":1\r\n:1\r\n");
+        assert_eq!(client.asked, requests, "{read:?}, {write:?}");
+    }
+}
+
+#[test]
+fn a_joined_expiry_shares_an_unknown_outcome_but_not_a_refusal() {
+    for (failure, second, requests) in
+        [(Failure::Indeterminate, "-WRITETIMEOUT ", 1), (Failure::Unavailable, ":0", 3)]
+    {
+        let mut client = quorum_client();
+        client.fail_writes(failure);
+        let replies = client.call("HSET k f v\r\nEXPIRE k 9");
+        assert!(replies.starts_with('-') && replies.lines().nth(1).unwrap().starts_with(second), "{replies}");
+        assert_eq!(client.asked, requests);
+    }
+}
+
+/// Writes of all types, of which many fail, empty the key or end its life.
+const WRITES: &str = "HSET k f v; HSETNX k f w; HINCRBY k f 1; HDEL k f; SADD k m; SREM k m; RPUSH k a b; LPUSHX k a; LREM k 0 a; \
+    LTRIM k 1 0; LSET k 9 a; LPOP k; ZADD k 1 m; ZADD k x m; ZREM k m; ZREMRANGEBYSCORE k 0 1; ZREMRANGEBYRANK k x 1; PFADD k a; \
+    INCR k; APPEND k x; SET k 1 NX; SET k 2; GETBIT k 2; SETRANGE k 1048576 x; DEL k; PERSIST k; EXPIRE k 50; EXPIRE k 0; \
+    EXPIRE k -1; PEXPIRE k 7; EXPIREAT k 1; EXPIREAT k -1 LT; PEXPIREAT k 9223372036854775807; PEXPIRE k 9000000000000000000; \
+    EXPIRE k 60 NX; EXPIRE k 40 XX; EXPIRE k 55 GT; EXPIRE k 45 LT; EXPIRE k 30 XX LT; EXPIRE k x";
+
 proptest! {
+    #[test]
+    fn joined_writes_have_the_replies_and_the_effect_of_single_ones(
+        packets in prop::collection::vec(prop::collection::vec(prop::sample::select(WRITES.split("; ").collect::<Vec<_>>()), 2..7), 6),
+    ) {
+        let state = "PEXPIRETIME k\r\nGET k\r\nHGETALL k\r\nSMEMBERS k\r\nLRANGE k 0 -1\r\nZRANGE k 0 -1 WITHSCORES";
+        let (mut joined, mut single) = (quorum_client(), quorum_client());
+        for packet in packets {
+            let expected: String = packet.iter().map(|command| single.call(command)).collect();
+            prop_assert_eq!(joined.call(&packet.join("\r\n")), expected);
+            prop_assert_eq!(joined.call(state), single.call(state));
+        }
+    }
+
     /// Whatever the order of the answers, each connection sees its own writes, in order.
     #[test]
     fn replies_are_those_of_a_map_that_is_asked_one_by_one(

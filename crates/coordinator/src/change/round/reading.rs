@@ -1,0 +1,67 @@
+//! The read with which a round begins if its requests may write nothing.
+//!
+//! Only the nearest replica, the *source*, sends a large value. The others send digests, and count as holders if theirs is that of
+//! the record. So the answer still rests on a record that a majority holds. If a digest shows a value that the source does not
+//! send, all replicas are read in full. A round would serve too, but it needs room on their disks.
+
+use quorate_types::{NodeId, Record, mutant};
+use quorate_wire::{ChainedRecord, FullIf, Promise, ReadDigest};
+
+use super::{Phase, Rounds, Step};
+use crate::change::waiter::Waiter;
+use crate::read::progress::distance;
+use crate::replicas::ReplicaMask;
+
+impl Rounds {
+    pub(super) fn begin_reading(&mut self, step: &mut Step) {
+        if self.batch.iter().any(Waiter::needs_all_chains) {
+            return self.read(step, Phase::Reading, FullIf::Always, None);
+        }
+        let of_member =
+            |member: &u8| distance(step.context, step.live, self.plan.quorum.replicas.node(*member));
+        let source = self.plan.alive.iter().min_by_key(of_member);
+        self.read(step, Phase::Reading, FullIf::UpTo(step.context.shared.config.digest_above_bytes), source);
+    }
+
+    pub(in crate::change) fn on_digest(&mut self, step: &mut Step, from: NodeId, digest: ReadDigest) {
+        if matches!(self.phase, Phase::Confirming(_)) {
+            // The confirmation of a base needs only versions.
+            let held = ChainedRecord { record: Some(Record::tombstone(digest.newest())), chain: None };
+            self.on_reply(step, from, Ok(Promise { held, ..Promise::default() }));
+        } else if self.phase == Phase::Reading
+            && let Some(member) = self.tracker.receive(step.context, from)
+        {
+            self.tracker.on_answer(step.context, member, None);
+            self.above = self.above.max(Some(digest.newest()));
+            self.digests.push((member, digest));
+            self.proceed(step);
+        }
+    }
+
+    /// Continues once a majority has answered.
+    pub(super) fn proceed_reading(&mut self, step: &mut Step) {
+        let own = self.newest.held.record.as_ref().filter(|_| !self.digests.is_empty()).map(ReadDigest::of);
+        let equal = self.digests.extract_if(.., |(_, digest)| {
+            mutant!(digests::DifferingDigestCounts => return true);
+            Some(*digest) == own
+        });
+        self.holders = self.holders.or(equal.map(|(member, _)| member).collect::<ReplicaMask>());
+        let lacks_value =
+            self.digests.iter().any(|(_, digest)| own.is_none_or(|own| digest.newest() >= own.newest()));
+        match self.source.filter(|_| lacks_value) {
+            _ if self.plan.quorum.is_met_by(self.holders) => self.judge(step),
+            Some(source) if self.tracker.waiting.contains(source) => {
+                self.wait(step, self.round_max(step) / 2)
+            }
+            Some(source) => {
+                if !self.tracker.answered.contains(source) {
+                    step.context.shared.ask_last(step.context.now.mono, self.tracker.node(source));
+                }
+                self.read(step, Phase::Reading, FullIf::Always, None);
+            }
+            // The copies differ, so only a round can make sure that a majority holds what the answer rests on.
+            None if self.tracker.waiting.is_empty() => self.stamp(step),
+            None => self.wait_briefly(step),
+        }
+    }
+}
