@@ -42,7 +42,7 @@ impl<'a> Members<'a> {
     /// Where `member` is among the [`elements`](Members::elements).
     pub(crate) fn position(&self, member: &[u8]) -> Option<usize> {
         if self.positions.is_empty() {
-            return self.elements.iter().position(|element| element.member == member);
+            return self.elements.iter().position(|element| element.has_member(member));
         }
         let hash = xxh3_64_with_seed(member, self.seed);
         self.positions.find(hash, |at| self.elements[*at].member == member).copied()
@@ -55,7 +55,11 @@ impl<'a> Members<'a> {
     #[inline]
     pub(crate) fn contains(&self, member: &[u8]) -> bool {
         // Most commands name one member, and ask this for every element.
-        if let [only] = &self.elements[..] { only.member == member } else { self.position(member).is_some() }
+        if let [only] = &self.elements[..] {
+            only.has_member(member)
+        } else {
+            self.position(member).is_some()
+        }
     }
 
     pub(crate) fn elements(&self) -> &[Element<'a>] {

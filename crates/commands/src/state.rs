@@ -43,7 +43,7 @@ pub struct KeyState {
     pub value_bytes_max: u32,
     /// Whether a value was refused for its size, which aborts the program.
     pub is_oversized: bool,
-    /// Whether the value is known to be a valid collection, so that the next command need not validate it.
+    /// Whether the next command need not validate a collection, because that is done or the command is a plain read.
     pub is_validated: bool,
     /// The seed of [`KeyState::random`].
     pub seed: u64,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate_auth::{Principal, Rights, Subject};
+use quorate_commands::ReadCache;
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::internal::Request;
@@ -186,6 +187,8 @@ pub struct Effects {
     pub counts: Counts,
     /// The calls of each command. Pass them to [`CommandTotals::take_from`](crate::CommandTotals::take_from) before a status is made.
     pub commands: CommandStats,
+    /// What reads of large collections leave for the next ones. The driver [sweeps](ReadCache::sweep) it.
+    pub read_cache: ReadCache,
 }
 
 impl Effects {

@@ -99,8 +99,11 @@ impl Bucket {
         };
         let Some(slot) = slice.table.find_mut(table_hash(hashed.token), is_key) else {
             let new = Held { chain, ..Held::new(incoming.record, incoming.residency, incoming.checkpoint) };
-            changes.put(*keyspace, hashed, new);
-            self.insert(hashed, new, shared);
+            let slot = self.insert(hashed, new, shared);
+            match shared.records.large(slot).filter(|_| shared.compressor.is_shared(new)) {
+                Some(large) => changes.share(shared.keyspace, hashed, &large.bytes),
+                None => changes.put(shared.keyspace, hashed, new),
+            }
             return Ok((Merge::Changed, None));
         };
         let ((_, held), held_len, mut owned) = (Held::unpack(stored), stored.len(), None);
@@ -118,35 +121,42 @@ impl Bucket {
             changes.put_cold(*keyspace, hashed, new);
             stub = new.stub();
             new = Held { chain, ..new.with(&stub, Residency::Cold) };
-        } else {
+        } else if !compressor.is_shared(new) {
             changes.replace(*keyspace, hashed, new, held.checkpoint);
         }
         let mut compressed = Vec::new();
         let mut new = compressor.stored(new, &mut compressed);
         if held.residency == new.residency || (held.is_cached() && new.is_cached()) {
-            new.heat = held.heat;
+            new.heat = held.heat_at(records, *slot);
         }
         let mut change = Summary { len: 0, ..Summary::of(new, 0) };
+        let mut hash = None;
         if *keeps_digests {
+            hash = new.value_hash();
             let key_digest = KeyDigest::of(hashed.key);
-            change.digest.subtract(summand(key_digest, held));
-            change.digest.add(summand(key_digest, new));
+            change.digest.subtract(summand(key_digest, held, held.value_hash_at(records, *slot)));
+            change.digest.add(summand(key_digest, new, hash));
         }
         slice.summary.add(change);
         if let Some(total) = total {
             total.add(change);
         }
         counts.replace(hashed.key, held, new);
-        if new.len(hashed.key) == held_len && new.pool() == slot.pool() {
+        if new.len(hashed.key) == held_len && new.pool() == slot.pool() && !slot.is_large() {
             new.write(records.get_mut(*slot), hashed.key);
             slot.set_note(due::note_of(new.record));
             return Ok((Merge::Changed, None));
         }
-        Ok((Merge::Changed, Some(std::mem::replace(slot, new.insert(records, hashed.key)))))
+        let unused = std::mem::replace(slot, new.insert(records, hashed.key));
+        if let Some(large) = records.large(*slot).filter(|_| compressor.is_shared(new)) {
+            large.keep_hash(hash);
+            changes.share(*keyspace, hashed, &large.bytes);
+        }
+        Ok((Merge::Changed, Some(unused)))
     }
 
     /// Adds the record of a key that has none.
-    pub fn insert(&mut self, hashed: HashedKey<'_>, new: Held<'_>, shared: &mut Shared<'_>) {
+    pub fn insert(&mut self, hashed: HashedKey<'_>, new: Held<'_>, shared: &mut Shared<'_>) -> Slot {
         if self.slices.is_full(1, shared) {
             self.slices.split_next(shared);
         }
@@ -164,6 +174,7 @@ impl Bucket {
             total.add(added);
         }
         shared.counts.add(hashed.key, new);
+        slot
     }
 
     /// Makes room for so many more records.
@@ -374,7 +385,10 @@ fn merged<'a>(
     if merged.merge(incoming) == Merge::Unchanged {
         return Ok(None);
     }
-    if merged.value.map(<[u8]>::as_ptr) == incoming.value.map(<[u8]>::as_ptr) {
+    // A write of only the expiry repeats the value, and comparing that is cheaper than copying it.
+    if merged.value.map(<[u8]>::as_ptr) == incoming.value.map(<[u8]>::as_ptr)
+        || merged.value == incoming.value
+    {
         return Ok(Some(RecordRef { version: merged.version, value: incoming.value, expiry: merged.expiry }));
     }
     Ok(Some(owned.insert(merged.to_record()).view()))

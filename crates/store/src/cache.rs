@@ -244,7 +244,7 @@ impl Store {
             if id.0 != cache.hand.0 {
                 cache.hand = (id.0, Position::default());
             }
-            let Some(stored) = keyspace.records.next_cached(&mut cache.hand.1) else {
+            let Some(slot) = keyspace.records.next_cached(&mut cache.hand.1) else {
                 match id.0.checked_add(1) {
                     Some(next) => cache.hand = (next, Position::default()),
                     None => cache.end_round(),
@@ -252,11 +252,12 @@ impl Store {
                 continue;
             };
             cache.prefetched = cache.prefetched.saturating_sub(1);
+            let (heat, stored) = (held::heat_of(keyspace.records.get_mut(slot)), keyspace.records.get(slot));
             if held::checkpoint_of(stored) > published {
                 continue;
             }
-            if let Some(heat) = cache.pass(held::heat_of(stored), stored.len()) {
-                held::set_heat(stored, heat);
+            if let Some(heat) = cache.pass(heat, stored.len()) {
+                held::set_heat(keyspace.records.get_mut(slot), heat);
                 continue;
             }
             let heat = cache.on_evicted(stored.len(), cache_bytes);

@@ -3,8 +3,10 @@
 //! A change appends the key's new state to a buffer. A checkpoint takes the whole buffer, so it has the shard's exact state
 //! at that moment, and sorts it in its own thread.
 //!
+//! A large record is not copied into the buffer, but shared with the slab.
+//!
 //! From there, a value takes these steps:
-//! 1. The checkpoint, by default twice a second, writes it into a run and truncates the log (`disk/checkpoints.rs`).
+//! 1. The checkpoint, by default twice a second under load, writes it into a run and truncates the log (`disk/checkpoints.rs`).
 //! 2. The value may now be evicted from memory (`cache.rs`). Its key, versions and hash stay, and a later write updates them in
 //!    place (`unpublished.rs`).
 //! 3. A read of an evicted value waits until a reader thread has fetched it, and then starts again (`fetch.rs`).
@@ -19,6 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_types::{
     BucketId, KeyspaceId, PartitionId, Timestamp, Token, TruncationMark, crash_point, mutant, prefetch,
     prefetch_after,
@@ -26,8 +29,8 @@ use quorate_types::{
 
 use crate::bucket::HashedKey;
 use crate::disk::KeyspaceSummary;
-use crate::entry::{self, Entry};
-use crate::held::Held;
+use crate::entry::{self, Entry, Kind};
+use crate::held::{self, Held};
 use crate::memory::Store;
 use crate::unpublished::ColdEntries;
 
@@ -36,6 +39,38 @@ const REPEAT: u128 = 1;
 /// Sorted entries are scattered over the buffer. So many bytes of each are prefetched, so many entries before it is read.
 const PREFETCHED_BYTES: usize = 160;
 const PREFETCH_DISTANCE: usize = 16;
+/// A shard with fewer bytes of changes has a light load: their checkpoint would mostly write the metadata of files.
+const LIGHT_BYTES_MAX: usize = 256 << 10;
+
+/// What one or several shards have for the next checkpoint.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PendingChanges {
+    pub(crate) exist: bool,
+    /// Whether they are many, or something waits for that checkpoint.
+    pub(crate) are_urgent: bool,
+}
+
+impl PendingChanges {
+    /// Those of the shard that has `store`.
+    #[inline]
+    pub fn of(store: &Store) -> PendingChanges {
+        let changes = &store.changes;
+        let is_awaited = changes.is_watched || changes.is_needed || !changes.floors.is_empty();
+        PendingChanges {
+            exist: !changes.is_empty(),
+            are_urgent: is_awaited || changes.bytes() >= LIGHT_BYTES_MAX,
+        }
+    }
+}
+
+impl std::iter::Sum for PendingChanges {
+    fn sum<I: Iterator<Item = Self>>(shards: I) -> Self {
+        shards.fold(Self::default(), |a, b| Self {
+            exist: a.exist || b.exist,
+            are_urgent: a.are_urgent || b.are_urgent,
+        })
+    }
+}
 
 /// The changes of one shard between two checkpoints: see [`Store::take_changes`].
 #[derive(Debug, Default)]
@@ -47,6 +82,7 @@ pub struct Changes {
     /// The same afterwards, when the store may still read them.
     taken: Arc<Vec<u8>>,
     cold: ColdEntries,
+    shared: SharedRecords,
     /// For each entry: keyspace u32, token u64, the complement of its offset u31, so that they sort newest first, and [`REPEAT`].
     places: Vec<u128>,
     /// After sorting, where the places of each bucket begin.
@@ -63,20 +99,32 @@ pub struct Changes {
     pub(crate) raises_format: bool,
     /// Whether their checkpoint is needed even if no record changes.
     pub(crate) is_needed: bool,
+    /// Whether a watch has been open at any time since the last checkpoint.
+    is_watched: bool,
+}
+
+/// The changes that share their records with the slab.
+#[derive(Debug, Default)]
+struct SharedRecords {
+    /// The newest one of each token, with its offset among the entries. It gets its place when the changes are taken.
+    newest: BTreeMap<(KeyspaceId, Token), (usize, Bytes)>,
+    /// Their size, including those that were replaced: the log has them all, and the limit of the changes bounds its replay too.
+    bytes: usize,
 }
 
 impl Changes {
     /// How long their memory should be kept without writes. Getting it back costs a tenth of a write's time.
     pub const KEPT_FOR: Duration = Duration::from_secs(3);
 
-    /// The memory that these changes take, in bytes.
+    /// The memory that these changes take at most, in bytes.
     pub fn bytes(&self) -> usize {
-        self.bytes.len() + self.taken.len() + size_of_val(&self.places[..]) + self.cold.bytes()
+        let entries = self.bytes.len() + self.taken.len();
+        entries + size_of_val(&self.places[..]) + self.cold.bytes() + self.shared.bytes
     }
 
     /// Whether no record has changed, and nothing else needs a checkpoint.
     pub fn is_empty(&self) -> bool {
-        self.places.is_empty() && self.floors.is_empty() && !self.is_needed
+        self.places.is_empty() && self.shared.bytes == 0 && self.floors.is_empty() && !self.is_needed
     }
 
     /// False in a store that keeps everything in memory.
@@ -112,6 +160,20 @@ impl Changes {
         self.put(keyspace, hashed, held);
     }
 
+    /// [`Changes::put`] without a copy, for a cached record as the slab has `stored` it.
+    #[inline(never)]
+    pub(crate) fn share(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>, stored: &Bytes) {
+        let (SharedRecords { newest, bytes }, id) = (&mut self.shared, (keyspace, hashed.token));
+        if newest.get(&id).is_some_and(|(_, other)| held::key_of(other) != hashed.key) {
+            self.put(keyspace, hashed, Held::unpack(stored).1);
+        } else if self.checkpoint > 0 {
+            newest.insert(id, (self.bytes.len(), stored.clone()));
+            *bytes += stored.len();
+            // One unused byte gives it an offset of its own, which orders it among the other entries and the floors.
+            self.bytes.push(0);
+        }
+    }
+
     pub(crate) fn cold_value(&self, keyspace: KeyspaceId, hashed: HashedKey<'_>) -> Option<&[u8]> {
         self.cold.value(&self.bytes, keyspace, hashed)
     }
@@ -137,10 +199,7 @@ impl Changes {
     #[inline]
     fn push(&mut self, keyspace: KeyspaceId, token: Token, write: impl FnOnce(&mut Vec<u8>)) {
         if self.is_recording() {
-            let offset =
-                u32::try_from(self.bytes.len() << 1).expect("writes wait long before 2 GiB have changed");
-            let order = u128::from(!offset) & !REPEAT;
-            self.places.push(u128::from(keyspace.0) << 96 | u128::from(token.0) << 32 | order);
+            self.places.push(place_of(keyspace, token, self.bytes.len()));
             write(&mut self.bytes);
             prefetch_after(&self.bytes[..]);
             prefetch_after(&self.places[..]);
@@ -194,11 +253,9 @@ impl Changes {
             if offset(place) < floor.unwrap_or(0) {
                 continue;
             }
-            let (kind, key, bytes) =
-                Entry::split(&mut &self.taken[offset(place)..]).expect("this store wrote it");
-            let hashed = HashedKey { token: Token((place >> 32) as u64), key };
-            if entries.last().is_none_or(|newer| newer.hashed != hashed) {
-                entries.push(Entry { hashed, kind, bytes, checkpoint: self.checkpoint });
+            let entry = self.entry_at(bucket.keyspace, Token((place >> 32) as u64), offset(place));
+            if entries.last().is_none_or(|newer| newer.hashed != entry.hashed) {
+                entries.push(entry);
             }
         }
         // The entries can be out of order only if two keys have the same token.
@@ -209,6 +266,28 @@ impl Changes {
         mutant!(FloorForgotten => return false);
         floor.is_some()
     }
+
+    #[inline]
+    fn entry_at(&self, keyspace: KeyspaceId, token: Token, offset: usize) -> Entry<'_> {
+        if let Some((_, stored)) = self.shared.newest.get(&(keyspace, token)).filter(|(at, _)| *at == offset)
+        {
+            let hashed = HashedKey { token, key: held::key_of(stored) };
+            return Entry {
+                hashed,
+                kind: Kind::Value,
+                body: held::packed_of(stored),
+                checkpoint: self.checkpoint,
+            };
+        }
+        let (kind, key, bytes) = Entry::split(&mut &self.taken[offset..]).expect("this store wrote it");
+        Entry::new(HashedKey { token, key }, kind, bytes, self.checkpoint)
+    }
+}
+
+#[inline]
+fn place_of(keyspace: KeyspaceId, token: Token, offset: usize) -> u128 {
+    let offset = u32::try_from(offset << 1).expect("writes wait long before 2 GiB have changed");
+    u128::from(keyspace.0) << 96 | u128::from(token.0) << 32 | (u128::from(!offset) & !REPEAT)
 }
 
 fn bucket_of(place: u128) -> BucketId {
@@ -231,13 +310,19 @@ impl Store {
         spare.bytes = Arc::into_inner(std::mem::take(&mut spare.taken)).unwrap_or_default();
         spare.bytes.clear();
         spare.cold = self.changes.cold.successor();
+        spare.shared = SharedRecords::default();
         spare.places.clear();
         spare.floors.clear();
+        spare.is_watched = false;
         let hiding = self.keyspaces.keys().filter(|id| self.has_hidden_votes(**id));
         let hidden_votes: BTreeMap<_, _> = hiding.map(|&id| (id, self.votes_separated_through(id))).collect();
         // Merges can drop the rest of these truncations only after a further checkpoint.
         (spare.raises_format, spare.is_needed) = (self.changes.raises_format, !hidden_votes.is_empty());
         let mut changes = std::mem::replace(&mut self.changes, spare);
+        let shared = changes.shared.newest.iter();
+        changes
+            .places
+            .extend(shared.map(|(&(keyspace, token), (offset, _))| place_of(keyspace, token, *offset)));
         changes.taken = Arc::new(std::mem::take(&mut changes.bytes));
         self.unpublished.add(changes.checkpoint, &changes.taken, std::mem::take(&mut changes.cold));
         let summaries = self.stats().map(|(id, totals)| {
@@ -259,10 +344,17 @@ impl Store {
         &self.changes
     }
 
+    /// Keeps the next checkpoint from being deferred, because the cursor of a watch advances only with it.
+    #[doc(hidden)]
+    pub fn note_watch(&mut self) {
+        self.changes.is_watched = true;
+    }
+
     /// Frees the buffer of changes if it is empty.
     pub fn trim(&mut self) {
         if self.changes.is_empty() {
-            self.changes = Changes { checkpoint: self.changes.checkpoint, ..Changes::default() };
+            let Changes { checkpoint, is_watched, .. } = self.changes;
+            self.changes = Changes { checkpoint, is_watched, ..Changes::default() };
         }
     }
 }

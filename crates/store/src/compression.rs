@@ -50,6 +50,12 @@ impl Compressor {
         }
     }
 
+    /// Whether the slab will have the record as a checkpoint needs it, in an allocation that both can share.
+    #[inline]
+    pub fn is_shared(&self, held: Held<'_>) -> bool {
+        held.large_value().is_some() && held.residency == Residency::Cached && !self.is_on
+    }
+
     /// Writes the compressed value to `buffer`, and returns whether it is worth keeping.
     fn compress(&mut self, held: Held<'_>, buffer: &mut Vec<u8>) -> bool {
         let value = held.record.value.unwrap_or_default();

@@ -40,13 +40,30 @@ pub(crate) struct Entry<'a> {
     /// Empty for [`Kind::Marks`], which thus comes first.
     pub hashed: HashedKey<'a>,
     pub kind: Kind,
-    /// The whole encoded entry.
-    pub bytes: &'a [u8],
+    /// What follows its length and kind.
+    pub body: &'a [u8],
     /// The last checkpoint of its run.
     pub checkpoint: u64,
 }
 
 impl<'a> Entry<'a> {
+    /// The entry with the `bytes` that [`Entry::split`] has returned.
+    #[inline]
+    pub fn new(hashed: HashedKey<'a>, kind: Kind, bytes: &'a [u8], checkpoint: u64) -> Entry<'a> {
+        Entry { hashed, kind, body: &bytes[HEAD_BYTES..], checkpoint }
+    }
+
+    /// The bytes that [`Entry::write`] appends.
+    pub fn len(&self) -> usize {
+        HEAD_BYTES + self.body.len()
+    }
+
+    #[inline]
+    pub fn write(self, out: &mut Vec<u8>) {
+        write_head(out, self.kind, self.body.len());
+        out.extend_from_slice(self.body);
+    }
+
     /// Takes the first entry off `rest`, and returns its kind, key and bytes.
     #[inline]
     pub fn split(rest: &mut &'a [u8]) -> Result<(Kind, &'a [u8], &'a [u8]), Damage> {
@@ -81,7 +98,7 @@ impl<'a> Entry<'a> {
         if token.partition() != partition {
             return Err(Damage::NotTheOne);
         }
-        Ok(Entry { hashed: HashedKey { token, key }, kind, bytes, checkpoint })
+        Ok(Entry::new(HashedKey { token, key }, kind, bytes, checkpoint))
     }
 
     /// Its record, if it has one.
@@ -92,23 +109,23 @@ impl<'a> Entry<'a> {
             Kind::Cold | Kind::Lost => Residency::Cold,
             Kind::Removed | Kind::Marks => return None,
         };
-        let (_, record, chain) = packed::unpack(&self.bytes[HEAD_BYTES..]);
+        let (_, record, chain) = packed::unpack(self.body);
         Some(Held { chain, ..Held::new(record, residency, self.checkpoint) })
     }
 
     /// The seal and the purge mark of a [`Kind::Marks`].
     pub fn marks(self) -> Option<(Timestamp, Timestamp)> {
-        let at = |offset| Timestamp(read_u64(&self.bytes[HEAD_BYTES + offset..]));
+        let at = |offset| Timestamp(read_u64(&self.body[offset..]));
         (self.kind == Kind::Marks).then(|| (at(0), at(8)))
     }
 
     /// Appends it as an index has it: without a value that can be evicted.
     pub fn write_to_index(self, out: &mut Vec<u8>) {
         if self.kind != Kind::Value {
-            return out.extend_from_slice(self.bytes);
+            return self.write(out);
         }
-        let value = packed::value_of(&self.bytes[HEAD_BYTES..]);
-        let head = &self.bytes[HEAD_BYTES..self.bytes.len() - value.len()];
+        let value = packed::value_of(self.body);
+        let head = &self.body[..self.body.len() - value.len()];
         write_head(out, Kind::Cold, head.len() + STUB_BYTES);
         out.extend_from_slice(head);
         out.extend_from_slice(&stub_of(value_hash(value), value.len()));
@@ -175,7 +192,7 @@ mod tests {
         fn any_bytes_are_parsed_or_refused(kind in 0u32..8, body in prop::collection::vec(0u8..20, 0..60)) {
             let bytes = [&((body.len() as u32) << KIND_BITS | kind).to_le_bytes()[..], &body].concat();
             if let Ok((kind, key, all)) = Entry::split(&mut &bytes[..]) {
-                let entry = Entry { hashed: HashedKey { token: Token(0), key }, kind, bytes: all, checkpoint: 1 };
+                let entry = Entry::new(HashedKey { token: Token(0), key }, kind, all, 1);
                 let mut index = Vec::new();
                 entry.write_to_index(&mut index);
                 prop_assert_eq!(Entry::split(&mut &index[..]).unwrap().1, key);
@@ -190,7 +207,7 @@ mod tests {
         let entries = keys.iter().zip(0..).map(|(&(token, key), checkpoint)| Entry {
             hashed: HashedKey { token: Token(token), key },
             kind: Kind::Removed,
-            bytes: &[],
+            body: &[],
             checkpoint,
         });
         let mut entries = entries.collect();

@@ -270,6 +270,11 @@ impl Store {
             records.evict(hashed, Heat::default());
         }
         let (slot, stored) = records.buckets[bucket].find(hashed, &records.records).unzip();
+        if let Some(slot) = slot.filter(|slot| slot.is_large()) {
+            let record = records.read_large(slot)?;
+            self.cache.hits += 1;
+            return Some(Some(record));
+        }
         let Some(held) = records.visible(stored) else { return Some(None) };
         let record = records.compressor.record(held)?;
         self.cache.hits += 1;

@@ -15,7 +15,7 @@ use quorate_types::{Expiry, Merge, RecordKind, RecordRef, Timestamp, TruncationM
 
 use crate::cache::Heat;
 use crate::digest::KeyDigest;
-use crate::slab::{Pool, Slab, Slot};
+use crate::slab::{Pool, SMALL_BYTES_MAX, Slab, Slot};
 use crate::{due, packed};
 
 const HEAD_BYTES: usize = 6;
@@ -228,7 +228,7 @@ impl<'a> Held<'a> {
         HEAD_BYTES + packed::len(key, self.record) + packed::chain_len(self.chain)
     }
 
-    pub(crate) fn write(self, mut out: &mut [u8], key: &[u8]) {
+    pub(crate) fn write(self, mut out: impl BufMut, key: &[u8]) {
         out.put_u8(self.residency as u8 | self.heat.0 << 2);
         out.put_slice(&self.checkpoint.to_le_bytes()[..HEAD_BYTES - 1]);
         packed::write_with_chain(&mut out, key, self.record, self.chain);
@@ -240,9 +240,39 @@ impl<'a> Held<'a> {
 
     /// Stores it in `slab`; the slot's note is that of a new record.
     pub(crate) fn insert(self, slab: &mut Slab, key: &[u8]) -> Slot {
-        let mut slot = slab.insert(self.pool(), self.len(key), |out| self.write(out, key));
+        let mut slot = match self.len(key) {
+            len @ ..=SMALL_BYTES_MAX => slab.insert(self.pool(), len, |out| self.write(out, key)),
+            _ => slab.insert_large(self.pool(), self.to_vec(key)),
+        };
         slot.set_note(due::note_of(self.record));
         slot
+    }
+
+    #[inline(never)]
+    fn to_vec(self, key: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.len(key));
+        self.write(&mut bytes, key);
+        bytes
+    }
+
+    /// Its value, if that is plain and so long that readers [share](crate::sharing) it.
+    #[inline]
+    pub(crate) fn large_value(self) -> Option<&'a [u8]> {
+        self.record.value.filter(|value| value.len() > SMALL_BYTES_MAX && !self.has_stub())
+    }
+
+    /// [`Held::value_hash`] of this record at `slot`, without reading a large value again.
+    #[inline]
+    pub(crate) fn value_hash_at(self, slab: &Slab, slot: Slot) -> Option<u64> {
+        slab.large(slot)
+            .and_then(|large| Some(large.hash_of(self.large_value()?)))
+            .or_else(|| self.value_hash())
+    }
+
+    /// The current heat of this record at `slot`. The bytes of a large one have only the heat with which it was stored.
+    #[inline]
+    pub(crate) fn heat_at(self, slab: &Slab, slot: Slot) -> Heat {
+        slab.large(slot).map_or(self.heat, |large| heat_of(&[large.state]))
     }
 }
 
@@ -264,6 +294,11 @@ pub(crate) fn stub_of(hash: u64, bytes: usize) -> [u8; STUB_BYTES] {
 #[inline]
 pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
     packed::key_of(&bytes[HEAD_BYTES..])
+}
+
+/// The packed record in `bytes` that [`Held::write`] wrote.
+pub(crate) fn packed_of(bytes: &[u8]) -> &[u8] {
+    &bytes[HEAD_BYTES..]
 }
 
 #[inline]

@@ -176,7 +176,8 @@ impl Keyspace {
     ) -> Option<()> {
         let bucket = self.bucket_of(hashed.token.partition());
         let (from, stored) = self.buckets[bucket].find(hashed, &self.records)?;
-        let (old, mut compressed) = (Held::unpack(stored).1, Vec::new());
+        let (mut old, mut compressed) = (Held::unpack(stored).1, Vec::new());
+        old.heat = old.heat_at(&self.records, from);
         // The chain is copied because the slab changes below. Without a chain, that allocates nothing.
         let (changed, chain) = (change(old)?, old.chain.to_vec());
         let new = self.compressor.stored(Held { chain: &chain, ..changed }, &mut compressed);

@@ -116,6 +116,7 @@ mod prefetch;
 mod purge;
 mod range_page;
 mod scan;
+mod sharing;
 mod slab;
 #[cfg(test)]
 mod testing;
@@ -141,6 +142,7 @@ pub use scan::ScanBudget;
 /// What only other crates of Quorate need. It may change with any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::changes::PendingChanges;
     pub use crate::disk::erasure::{ErasureStep, RunErasure};
     pub use crate::disk::protocols::{KnownPeer, publish_protocols, read_protocols};
     pub use crate::disk::small_files::SmallFile;

@@ -354,12 +354,17 @@ impl Store {
         prefetch::records(&prefetch::tables(lookups));
     }
 
-    /// `key`'s record, even if it is a tombstone or expired; one allocation, for the value.
+    /// `key`'s record, even if it is a tombstone or expired. A small value is copied, and a large one is shared.
     ///
     /// A value on disk is [`Access::Pending`] and is not fetched: [`Store::get`] does that.
     #[inline]
     pub fn read(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<Record>> {
         let Some(held) = self.held(keyspace, token, key) else { return Access::Ready(None) };
+        if let Some(value) = held.large_value()
+            && let Some(large) = self.owner_of(value, keyspace, HashedKey { token, key })
+        {
+            return Access::Ready(Some(large.share(held)));
+        }
         self.record_of(keyspace, held).map_or(Access::Pending(NO_FETCH), |record| Access::Ready(Some(record)))
     }
 

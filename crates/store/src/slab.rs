@@ -9,8 +9,10 @@
 //! - values that can be evicted have a [`Pool`] of their own, so that eviction does not pass over the index;
 //! - a slot is valid until its record is removed or moved.
 
+mod large;
 mod size_class;
 
+pub(crate) use large::Large;
 use size_class::SizeClass;
 
 /// Up to this size, that of most cold records, each length has a size class.
@@ -18,7 +20,7 @@ const EXACT_BYTES_MAX: usize = 96;
 /// Larger slots are multiples of this, bytes.
 const STEP_BYTES: usize = 8;
 /// Records up to this size share chunks; a larger one has an allocation of its own.
-const SHARED_BYTES_MAX: usize = 2040;
+pub(crate) const SMALL_BYTES_MAX: usize = 2040;
 /// The last page of a size class takes memory however little of it is used.
 const PAGE_BYTES: usize = 4_096;
 
@@ -31,7 +33,7 @@ pub(crate) struct Slot {
     len: [u8; 2],
 }
 
-/// Bits of a length up to [`SHARED_BYTES_MAX`].
+/// Bits of a length up to [`SMALL_BYTES_MAX`].
 const LEN_BITS: u32 = 11;
 
 const POOL_BIT: u32 = 31;
@@ -49,8 +51,7 @@ impl Slot {
     fn new(pool: Pool, index: usize, len: usize) -> Slot {
         assert!(index < 1 << POOL_BIT, "{index} records of one size in one keyspace of a shard");
         let index = index as u32 | (pool as u32) << POOL_BIT;
-        let len = if len <= SHARED_BYTES_MAX { len as u16 } else { 0 };
-        Slot { index: index.to_le_bytes(), len: len.to_le_bytes() }
+        Slot { index: index.to_le_bytes(), len: (len as u16).to_le_bytes() }
     }
 
     /// The slot's index within its size class.
@@ -60,6 +61,12 @@ impl Slot {
 
     pub fn pool(self) -> Pool {
         if u32::from_le_bytes(self.index) >> POOL_BIT == 0 { Pool::Index } else { Pool::Cache }
+    }
+
+    /// Whether its record has an allocation of its own.
+    #[inline]
+    pub fn is_large(self) -> bool {
+        self.shared_len() == 0
     }
 
     fn shared_len(self) -> usize {
@@ -98,7 +105,7 @@ struct Classes {
     shared: Vec<SizeClass>,
     /// The number of those that have records.
     in_use: usize,
-    large: Vec<Box<[u8]>>,
+    large: Vec<Large>,
     /// The total size of the slots in use.
     bytes: usize,
 }
@@ -107,7 +114,7 @@ impl Classes {
     /// Adds the size classes up to `last`.
     #[cold]
     fn extend_to(&mut self, last: usize) {
-        let sizes = (0..EXACT_BYTES_MAX).chain((EXACT_BYTES_MAX..=SHARED_BYTES_MAX).step_by(STEP_BYTES));
+        let sizes = (0..EXACT_BYTES_MAX).chain((EXACT_BYTES_MAX..=SMALL_BYTES_MAX).step_by(STEP_BYTES));
         self.shared.reserve_exact(last + 1 - self.shared.len());
         self.shared.extend(sizes.take(last + 1).skip(self.shared.len()).map(SizeClass::new));
     }
@@ -121,26 +128,31 @@ pub(crate) struct Position {
 }
 
 impl Slab {
-    /// Keeps `len` bytes, one at least, which `write` fills.
+    /// Keeps `len` bytes, from one to [`SMALL_BYTES_MAX`], which `write` fills.
     pub fn insert(&mut self, pool: Pool, len: usize, write: impl FnOnce(&mut [u8])) -> Slot {
-        debug_assert!(len > 0, "a record has a head");
+        debug_assert!((1..=SMALL_BYTES_MAX).contains(&len), "a small record of {len} bytes");
         let classes = &mut self.0[pool as usize];
-        let index = if len <= SHARED_BYTES_MAX {
-            if class_of(len) >= classes.shared.len() {
-                classes.extend_to(class_of(len));
-            }
-            let class = &mut classes.shared[class_of(len)];
-            classes.in_use += usize::from(class.len == 0);
-            classes.bytes += class.slot_bytes;
-            class.push(|slot| write(&mut slot[..len]))
-        } else {
-            let mut bytes = vec![0; len].into_boxed_slice();
-            write(&mut bytes);
-            classes.bytes += len;
-            classes.large.push(bytes);
-            classes.large.len() - 1
-        };
-        Slot::new(pool, index, len)
+        if class_of(len) >= classes.shared.len() {
+            classes.extend_to(class_of(len));
+        }
+        let class = &mut classes.shared[class_of(len)];
+        classes.in_use += usize::from(class.len == 0);
+        classes.bytes += class.slot_bytes;
+        Slot::new(pool, class.push(|slot| write(&mut slot[..len])), len)
+    }
+
+    /// Keeps a record of more than [`SMALL_BYTES_MAX`].
+    pub fn insert_large(&mut self, pool: Pool, bytes: Vec<u8>) -> Slot {
+        let (classes, large) = (&mut self.0[pool as usize], Large::new(bytes));
+        classes.bytes += large.memory_bytes();
+        classes.large.push(large);
+        Slot::new(pool, classes.large.len() - 1, 0)
+    }
+
+    /// The record at `slot`, if it has an allocation of its own.
+    #[inline]
+    pub fn large(&self, slot: Slot) -> Option<&Large> {
+        slot.is_large().then(|| &self.0[slot.pool() as usize].large[slot.index()])
     }
 
     #[expect(clippy::inline_always, reason = "each lookup and write of a record calls it")]
@@ -148,16 +160,17 @@ impl Slab {
     pub fn get(&self, slot: Slot) -> &[u8] {
         let classes = &self.0[slot.pool() as usize];
         match slot.class() {
-            0 => &classes.large[slot.index()],
+            0 => &classes.large[slot.index()].bytes,
             class => &classes.shared[class].slot(slot.index())[..slot.shared_len()],
         }
     }
 
+    /// The part of a record that may change: all of a small one, and the [first byte](Large::state) of a large one.
     #[inline]
     pub fn get_mut(&mut self, slot: Slot) -> &mut [u8] {
         let classes = &mut self.0[slot.pool() as usize];
         match slot.class() {
-            0 => &mut classes.large[slot.index()],
+            0 => std::slice::from_mut(&mut classes.large[slot.index()].state),
             class => &mut classes.shared[class].slot_mut(slot.index())[..slot.shared_len()],
         }
     }
@@ -167,8 +180,8 @@ impl Slab {
         let (classes, to) = (&mut self.0[slot.pool() as usize], slot.index());
         let (from, bytes) = match slot.class() {
             0 => {
-                classes.bytes -= classes.large.swap_remove(to).len();
-                (classes.large.len(), classes.large.get(to).map_or(&[][..], |record| record))
+                classes.bytes -= classes.large.swap_remove(to).memory_bytes();
+                (classes.large.len(), classes.large.get(to).map_or(&[][..], |record| &record.bytes))
             }
             class => {
                 classes.in_use -= usize::from(classes.shared[class].len == 1);
@@ -190,9 +203,9 @@ impl Slab {
         self.0.iter().map(|classes| size_of_val(&classes.shared[..]) + classes.in_use * PAGE_BYTES).sum()
     }
 
-    /// The next record of [`Pool::Cache`], possibly followed by padding; `None` after the last.
-    pub fn next_cached(&mut self, position: &mut Position) -> Option<&mut [u8]> {
-        let Classes { shared, large, .. } = &mut self.0[Pool::Cache as usize];
+    /// The slot of the next record of [`Pool::Cache`], including its padding; `None` after the last.
+    pub fn next_cached(&self, position: &mut Position) -> Option<Slot> {
+        let Classes { shared, large, .. } = &self.0[Pool::Cache as usize];
         while position.index
             >= if position.class == 0 { large.len() } else { shared.get(position.class)?.len }
         {
@@ -200,7 +213,7 @@ impl Slab {
         }
         let Position { class, index } = *position;
         position.index += 1;
-        Some(if class == 0 { &mut large[index] } else { shared[class].slot_mut(index) })
+        Some(Slot::new(Pool::Cache, index, if class == 0 { 0 } else { shared[class].slot_bytes }))
     }
 
     /// The next records of [`Pool::Cache`] that have one size.
@@ -216,7 +229,8 @@ impl Slab {
     fn records(&self, pool: Pool, class: usize, from: usize) -> impl DoubleEndedIterator<Item = &[u8]> {
         let Classes { shared, large, .. } = &self.0[pool as usize];
         let len = if class == 0 { large.len() } else { shared[class].len };
-        (from..len).map(move |index| if class == 0 { &large[index] } else { shared[class].slot(index) })
+        (from..len)
+            .map(move |index| if class == 0 { &large[index].bytes[..] } else { shared[class].slot(index) })
     }
 }
 
@@ -252,17 +266,20 @@ mod tests {
     use super::*;
 
     fn insert(slab: &mut Slab, bytes: &[u8]) -> Slot {
+        if bytes.len() > SMALL_BYTES_MAX {
+            return slab.insert_large(Pool::Cache, bytes.to_vec());
+        }
         slab.insert(Pool::Cache, bytes.len(), |out| out.copy_from_slice(bytes))
     }
 
     #[test]
     fn a_slot_takes_six_bytes() {
         assert_eq!(size_of::<Slot>(), 6);
-        let slot = Slot::new(Pool::Cache, i32::MAX as usize, SHARED_BYTES_MAX);
-        assert_eq!((slot.index(), slot.shared_len()), (i32::MAX as usize, SHARED_BYTES_MAX));
+        let slot = Slot::new(Pool::Cache, i32::MAX as usize, SMALL_BYTES_MAX);
+        assert_eq!((slot.index(), slot.shared_len()), (i32::MAX as usize, SMALL_BYTES_MAX));
         let mut noted = slot;
         noted.set_note(31);
-        assert_eq!((noted.note(), noted.index(), noted.shared_len()), (31, slot.index(), SHARED_BYTES_MAX));
+        assert_eq!((noted.note(), noted.index(), noted.shared_len()), (31, slot.index(), SMALL_BYTES_MAX));
         noted.set_note(0);
         assert_eq!(noted, slot);
     }

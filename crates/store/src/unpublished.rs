@@ -60,7 +60,7 @@ impl ColdEntries {
         places.find_map(|place| {
             let (kind, key, bytes) =
                 Entry::split(&mut &buffer[place.offset as usize..]).expect("this store wrote it");
-            let entry = Entry { hashed: HashedKey { token: hashed.token, key }, kind, bytes, checkpoint: 0 };
+            let entry = Entry::new(HashedKey { token: hashed.token, key }, kind, bytes, 0);
             (place.keyspace == keyspace && key == hashed.key).then_some(entry)?.held()?.record.value
         })
     }

@@ -157,9 +157,21 @@ impl<'a> Element<'a> {
         Element { member, value: &[], score }
     }
 
+    /// Whether `member` is its member.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_member(&self, member: &[u8]) -> bool {
+        // Members often have one length and one prefix. Comparing their ends first spares a search most calls of `memcmp`.
+        self.member.last_chunk::<4>() == member.last_chunk() && self.member == member
+    }
+
     /// The order of sets and sorted sets: by score, and then by member.
     #[inline]
     pub fn order(&self, other: &Element<'_>) -> Ordering {
+        // Searches and validation nearly always end here.
+        if self.score < other.score {
+            return Ordering::Less;
+        }
         // Adding zero turns -0 into 0, so that the two are equal.
         (self.score + 0.0).total_cmp(&(other.score + 0.0)).then_with(|| self.member.cmp(other.member))
     }
@@ -177,6 +189,18 @@ impl<'a> Collection<'a> {
     /// A collection without elements, which stands for an absent key.
     pub fn empty(kind: Kind) -> Collection<'a> {
         Collection { kind, len: 0, bytes: &[] }
+    }
+
+    /// The `len` elements whose [`encoded`](Collection::encoded) form is `bytes`.
+    #[doc(hidden)]
+    pub fn from_encoded(kind: Kind, len: usize, bytes: &'a [u8]) -> Collection<'a> {
+        Collection { kind, len, bytes }
+    }
+
+    /// Its elements without a header.
+    #[doc(hidden)]
+    pub fn encoded(&self) -> &'a [u8] {
+        self.bytes
     }
 
     /// The collection in `value`, or `None` if it is a string.

@@ -1,7 +1,7 @@
-//! A collection that is one value, while commands run on it: a sequence of chunks that are each encoded like a whole collection.
+//! A collection that is one value, while commands run on it: a sequence of chunks of encoded elements.
 //!
-//! The first command sees the value as one chunk, and takes a few passes over it. Before each later write, and after several
-//! reads, large chunks are split, so that a write copies only the chunks that it changes.
+//! The first commands see the value as one chunk, and each takes a few passes over it. Before each later command, large chunks
+//! are split, so that a write copies only the chunks that it changes, and a read scans only those that it needs.
 //!
 //! A position is found by adding up the lengths of the chunks,
 //! a score or a member of a set by binary search, and a field or a member of a sorted set through an [`Index`].
@@ -23,8 +23,10 @@ use smallvec::{SmallVec, smallvec};
 use self::index::Index;
 use crate::spec::Access;
 
-/// A split copies the whole collection, which does not pay for fewer reads than this.
+/// A split visits the whole collection, which does not pay for fewer reads than this.
 const READS_WITHOUT_SPLIT: u8 = 8;
+/// A write without a split costs about as much as this many reads.
+const READS_PER_WRITE: u8 = 3;
 /// About what a chunk takes besides its elements: its slot, its header and its spare capacity.
 const CHUNK_OVERHEAD_BYTES: usize = 224;
 
@@ -35,17 +37,24 @@ type ChunkIds = SmallVec<[ChunkId; 4]>;
 #[derive(Clone, Debug, Default)]
 struct Chunk {
     len: usize,
-    /// A valid collection, or nothing if there are no elements.
+    /// A collection, a part of the elements of one, or nothing if there are no elements.
     value: Bytes,
+    /// The bytes of `value` before its elements; 0 in a part.
+    header_bytes: usize,
 }
 
 impl Chunk {
+    /// The chunk with a whole collection of `len` elements.
+    fn new(len: usize, value: Bytes) -> Chunk {
+        Chunk { len, value, header_bytes: header_bytes(len) }
+    }
+
     fn elements(&self, kind: Kind) -> Collection<'_> {
-        Collection::parse_header(&self.value).ok().flatten().unwrap_or(Collection::empty(kind))
+        Collection::from_encoded(kind, self.len, &self.value[self.header_bytes..])
     }
 
     fn element_bytes(&self) -> usize {
-        self.value.len() - header_bytes(self.len)
+        self.value.len() - self.header_bytes
     }
 }
 
@@ -63,7 +72,7 @@ pub struct Flat {
     /// The chunks that [`Flat::split_large`] must look at.
     large: ChunkIds,
     index: Index,
-    /// The reads that [`Flat::prepare_for`] has let pass without a split.
+    /// The reads that [`Flat::prepare_for`] has let pass without a split, and their equivalent in writes.
     reads: u8,
     /// Whether it was written since [`Flat::take_is_written`].
     is_written: bool,
@@ -74,7 +83,7 @@ pub struct Flat {
 impl Flat {
     /// The `len` elements in `value`, which is a valid collection of `kind`, or empty.
     pub(crate) fn new(kind: Kind, len: usize, value: Bytes, seed: u64) -> Flat {
-        let chunk = Chunk { len, value };
+        let chunk = Chunk::new(len, value);
         Flat {
             kind,
             len,
@@ -98,7 +107,7 @@ impl Flat {
         self.len
     }
 
-    /// Whether [`Flat::encode`] has to copy the elements.
+    /// Whether it has several chunks.
     pub(crate) fn is_split(&self) -> bool {
         self.order.len() > 1
     }
@@ -114,10 +123,10 @@ impl Flat {
         copied + self.slots.len() * CHUNK_OVERHEAD_BYTES + self.index.memory_bytes()
     }
 
-    /// Splits large chunks before a command, unless it is one of the first reads.
+    /// Splits large chunks before a command, unless it is one of the first.
     pub(crate) fn prepare_for(&mut self, access: Access) {
-        if access != Access::Write && self.reads < READS_WITHOUT_SPLIT {
-            self.reads += 1;
+        if self.reads < READS_WITHOUT_SPLIT {
+            self.reads += if access == Access::Write { READS_PER_WRITE } else { 1 };
         } else {
             self.split_large();
         }
@@ -125,8 +134,9 @@ impl Flat {
 
     /// The collection as one value, or `None` if it is empty.
     pub(crate) fn encode(&self) -> Option<Bytes> {
-        if !self.is_split() {
-            return (self.len > 0).then(|| self.slots[self.order[0] as usize].value.clone());
+        let first = &self.slots[self.order[0] as usize];
+        if !self.is_split() && first.header_bytes > 0 {
+            return Some(first.value.clone());
         }
         let mut whole = Builder::with_capacity(self.kind, self.element_bytes);
         for id in &self.order {
@@ -146,7 +156,7 @@ impl Flat {
     }
 
     pub(crate) fn find(&self, member: &[u8]) -> Option<Element<'_>> {
-        let find_in = |id: &ChunkId| self.chunk(*id).iter().find(|element| element.member == member);
+        let find_in = |id: &ChunkId| self.chunk(*id).iter().find(|element| element.has_member(member));
         self.holders([member]).iter().find_map(find_in)
     }
 
@@ -154,7 +164,7 @@ impl Flat {
     pub(crate) fn rank(&self, member: &[u8]) -> Option<(usize, Element<'_>)> {
         self.holders([member]).into_iter().find_map(|id| {
             let mut elements = self.chunk(id).iter().enumerate();
-            let (offset, element) = elements.find(|(_, element)| element.member == member)?;
+            let (offset, element) = elements.find(|(_, element)| element.has_member(member))?;
             Some((self.start_of(self.place_of(id)) + offset, element))
         })
     }

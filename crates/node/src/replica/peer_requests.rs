@@ -257,9 +257,7 @@ impl LocalReplica {
                 except.push((at as u8, Some(ReadResult::Refused(why))));
             } else if self.reader().must_wait(cx, keyspace) || !self.store().is_loaded(partition) {
                 except.push((at as u8, None));
-            } else if self.store().held(keyspace, token, key).map_or(0, |held| held.digest(key) as u64)
-                != digest
-            {
+            } else if self.store().held_digest(keyspace, token, key).unwrap_or(0) as u64 != digest {
                 mutant!(reads::DifferenceIgnored => continue);
                 except.push((at as u8, self.own_result(cx, keyspace, token, key)));
             }

@@ -197,9 +197,29 @@ impl Reader<'_> {
         Err(Refusal::overloaded(Limit::DiskReads))
     }
 
+    /// [`ReadResult::of`], with the hash that the store keeps for a large value.
+    #[inline]
+    fn whole_or_digest(&self, read: &LocalRead, record: Option<Record>) -> ReadResult {
+        match (record, read.full) {
+            (Some(Record { version, value: Some(value), expiry }), FullIf::UpTo(max))
+                if value.len() > max as usize =>
+            {
+                let hash = self.store.hash_of(read.keyspace, read.token, &read.key, &value);
+                ReadResult::Digest(ReadDigest {
+                    version,
+                    expiry,
+                    value_bytes: value.len() as u32,
+                    tombstone: false,
+                    hash,
+                })
+            }
+            (record, _) => ReadResult::Record(record),
+        }
+    }
+
     fn result_of(&self, read: &LocalRead, record: Option<Record>) -> ReadResult {
         let held =
-            match self.with_chain(read.keyspace, read.token, &read.key, ReadResult::of(record, read.full)) {
+            match self.with_chain(read.keyspace, read.token, &read.key, self.whole_or_digest(read, record)) {
                 ReadResult::Record(record) if read.full == FullIf::Session => {
                     ChainedRecord { record, chain: None }
                 }
@@ -231,6 +251,10 @@ impl Reader<'_> {
     #[inline]
     pub(super) fn must_wait(&self, cx: &Context, keyspace: KeyspaceId) -> bool {
         self.marks.is_missed(keyspace) || must_hold_reads(cx)
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        self.store
     }
 
     pub(crate) fn prefetch(&self, keys: impl Iterator<Item = (KeyspaceId, Token)> + Clone) {

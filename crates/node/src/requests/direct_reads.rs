@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use quorate_coordinator::{Charge, DirectReader, Head, ReadHandle, ReadReply};
-use quorate_store::record_digest;
+use quorate_store::Store;
 use quorate_types::{KeyspaceId, Mono, NodeId, Record, RecordKind, Refusal, rarely};
 use quorate_wire::{ConfirmReads, PeerMessage, ReadResult, UnconfirmedRead};
 
@@ -88,12 +88,13 @@ impl OpenBatch {
     }
 
     #[inline]
-    fn add(&mut self, coordinator: &mut DirectReader, read: Head, own: ReadResult) {
+    fn add(&mut self, coordinator: &mut DirectReader, store: &Store, read: Head, own: ReadResult) {
         let record = own.record();
         let bytes =
             (read.key.len() + record.and_then(|it| it.value.as_ref()).map_or(0, bytes::Bytes::len)) as u64;
         coordinator.hold(&mut self.batch.charge, bytes);
-        let digest = record.map_or(0, |record| record_digest(&read.key, record.view()) as u64);
+        let digest = record
+            .map_or(0, |record| store.digest_of(read.keyspace, read.token, &read.key, record.view()) as u64);
         ConfirmReads::append(&mut self.entries, &read.key, digest);
         self.batch.due = self.batch.due.min(read.deadline);
         self.batch.reads.push((read, own));
@@ -147,7 +148,7 @@ impl Requests {
                             open.len() - 1
                         });
                         let own = reader.with_chain(keyspace, token, &read.key, ReadResult::Record(record));
-                        open[at].add(&mut coordinator, read, own);
+                        open[at].add(&mut coordinator, reader.store(), read, own);
                         continue;
                     }
                 }

@@ -8,7 +8,7 @@ use quorate_wire::{CommandResult, Output};
 
 use super::KeyRequest;
 use crate::change::{Change, undecided};
-use crate::effects::Counts;
+use crate::effects::Effects;
 use crate::encode::Writer;
 use crate::operation::Operation;
 use crate::settings::ServerInfo;
@@ -58,7 +58,7 @@ impl KeyRequest {
         about: &ServerInfo,
         wall_ms: u64,
         seed: u64,
-        counts: &mut Counts,
+        Effects { counts, read_cache, .. }: &mut Effects,
         w: &mut Writer<'_>,
     ) {
         if let Some(mut error) = self.error() {
@@ -75,14 +75,14 @@ impl KeyRequest {
             }
             Operation::Get | Operation::GetEx { .. } => w.bulk_or_null(value.map(|value| &value[..])),
             Operation::Read(read) => {
-                let reply = read.reply(&KeyState {
+                let key = KeyState {
                     value: record.map(|_| value.cloned().unwrap_or_default()),
                     expires_at_ms: record.and_then(|record| record.expiry.at_ms),
                     wall_ms,
                     seed,
                     ..KeyState::default()
-                });
-                w.reply(&reply.unwrap_or_else(|error| {
+                };
+                w.reply(&read_cache.reply(read, self.token, key).unwrap_or_else(|error| {
                     counts.errors += 1;
                     counts.add_limit(error.limit);
                     error.into()

@@ -123,7 +123,7 @@ impl Replies<'_> {
             Work::One(request) => {
                 self.last.replies += 1;
                 let seed = now.mono.0 ^ self.last.replies.rotate_left(32);
-                request.reply(&settings.about, now.wall_ms, seed, &mut effects.counts, w);
+                request.reply(&settings.about, now.wall_ms, seed, effects, w);
             }
             Work::MultiKey(command) => command.reply(settings.limits.output_bytes_max, w),
             Work::Scan(scan) => scan.reply(w),

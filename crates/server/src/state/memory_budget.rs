@@ -131,6 +131,11 @@ impl MemoryBudget {
         usize::try_from(self.bytes() / 32 / busy.max(1)).unwrap_or(usize::MAX)
     }
 
+    /// The size of each shard's indexes of large collections, including the values that they share with the store.
+    pub(crate) fn read_cache_bytes_max(&self) -> usize {
+        usize::try_from(self.bytes() / 32 / self.shards).unwrap_or(usize::MAX)
+    }
+
     /// The limits of each shard during a large run, before which `other_bytes` were not in a store. The cache alone gives up
     /// the `run_bytes`, so that a run does not cause the refusal of new keys.
     pub(crate) fn limits_while_lent(&self, other_bytes: u64, run_bytes: u64) -> MemoryLimits {

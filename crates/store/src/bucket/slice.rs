@@ -298,7 +298,7 @@ impl Shared<'_> {
     /// A record's contribution to the digest of its slice; 0 for a vote.
     #[inline]
     pub(super) fn summand(&self, key: &[u8], held: Held<'_>) -> u128 {
-        if self.keeps_digests { summand(KeyDigest::of(key), held) } else { 0 }
+        if self.keeps_digests { summand(KeyDigest::of(key), held, held.value_hash()) } else { 0 }
     }
 
     /// The hash of a slot's key, by which a table moves it.
@@ -315,7 +315,7 @@ pub(super) fn table_hash(token: Token) -> u64 {
 }
 
 #[inline]
-pub(super) fn summand(key: KeyDigest, held: Held<'_>) -> u128 {
+pub(super) fn summand(key: KeyDigest, held: Held<'_>, value_hash: Option<u64>) -> u128 {
     mutant!(DigestSkipsTombstones if held.record.value.is_none() => return 0);
-    key.with(held.record, held.value_hash())
+    key.with(held.record, value_hash)
 }

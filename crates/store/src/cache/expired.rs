@@ -84,11 +84,11 @@ impl Store {
             }
             let id = search.next_keyspace(self.keyspaces.range(KeyspaceId(search.hand.0)..));
             let Some(keyspace) = id.and_then(|id| self.keyspaces.get_mut(&id)) else { continue };
-            let Some(stored) = keyspace.records.next_cached(&mut search.hand.1) else {
+            let Some(slot) = keyspace.records.next_cached(&mut search.hand.1) else {
                 search.move_to(search.hand.0.checked_add(1));
                 continue;
             };
-            let (found, held) = Held::unpack(stored);
+            let (found, held) = Held::unpack(keyspace.records.get(slot));
             if held.checkpoint <= published && held.expiry().at_ms.is_some_and(|at| at <= cache.wall_ms) {
                 expired = expired.saturating_sub(held.record.value.map_or(0, <[u8]>::len) as u64);
                 found.clone_into(&mut key);

@@ -148,8 +148,8 @@ struct Progress {
 }
 
 impl Progress {
-    fn pass(&mut self, entry_bytes: &[u8]) {
-        (self.offset, self.passed) = (self.offset + entry_bytes.len(), self.passed + 1);
+    fn pass(&mut self, entry_bytes: usize) {
+        (self.offset, self.passed) = (self.offset + entry_bytes, self.passed + 1);
     }
 }
 
@@ -260,7 +260,7 @@ impl Cursor {
             if last.is_some_and(|last| entry.hashed > last) {
                 break;
             }
-            progress.pass(entry.bytes);
+            progress.pass(entry.len());
             out.push(entry);
         }
         Ok(())
@@ -279,7 +279,7 @@ impl Cursor {
                 self.progress.token = Some(entry.hashed.token);
                 return Ok(entry.hashed == key && wanted(&entry));
             }
-            self.progress.pass(entry.bytes);
+            self.progress.pass(entry.len());
         }
     }
 }

@@ -319,7 +319,7 @@ impl Merge {
         while let Some(mut bucket) = self.bucket.take().or_else(|| Some(survivors.open(buckets.next()?))) {
             let id = bucket.id;
             survivors.visit_piece(&mut bucket, |entry, fate| {
-                bytes += entry.bytes.len() as u64;
+                bytes += entry.len() as u64;
                 if fate == Fate::Kept { writer.add_entry(id, entry) } else { Ok(()) }
             })?;
             if survivors.is_done() {

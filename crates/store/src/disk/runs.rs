@@ -260,7 +260,7 @@ impl OpenBlock<'_> {
         let (kind, _, bytes) =
             std::iter::from_fn(|| Entry::split(&mut rest).ok()).find(|it| it.1 == hashed.key)?;
         self.passed = self.entries.len() - rest.len();
-        Entry { hashed, kind, bytes, checkpoint: 0 }
+        Entry::new(hashed, kind, bytes, 0)
             .held()?
             .resident()?
             .value

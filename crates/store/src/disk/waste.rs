@@ -75,7 +75,7 @@ fn sample(runs: &Runs, truncations: &Truncations, at: usize, round: usize) -> Re
     let mut survivors = Survivors::of_index(runs, truncations, at);
     for section in sections.iter().skip(round % step).step_by(step) {
         survivors.visit_bucket(section.bucket, |entry, fate| {
-            let bytes = (entry.bytes.len() + entry.held().map_or(0, Held::value_bytes)) as u64;
+            let bytes = (entry.len() + entry.held().map_or(0, Held::value_bytes)) as u64;
             share.all += bytes;
             share.live += if fate == Fate::Kept { bytes } else { 0 };
         })?;

@@ -76,9 +76,9 @@ impl LoadedPiece {
     fn new(keyspace: KeyspaceId, mut entries: Vec<Entry<'_>>) -> LoadedPiece {
         entries.retain(|entry| entry.kind != Kind::Removed);
         mutant!(TombstonesNotInCheckpoint => entries.retain(|entry| entry.held().is_none_or(|held| !held.is_tombstone())));
-        let mut bytes = Vec::with_capacity(entries.iter().map(|entry| entry.bytes.len()).sum());
+        let mut bytes = Vec::with_capacity(entries.iter().map(Entry::len).sum());
         for entry in &entries {
-            bytes.extend_from_slice(entry.bytes);
+            entry.write(&mut bytes);
         }
         let places = entries.iter().map(|entry| (entry.hashed.token, entry.checkpoint)).collect();
         LoadedPiece { keyspace, bytes, places }
@@ -88,7 +88,7 @@ impl LoadedPiece {
         let mut rest = &self.bytes[..];
         self.places.iter().map(move |&(token, checkpoint)| {
             let (kind, key, bytes) = Entry::split(&mut rest).expect("it was parsed when it was read");
-            Entry { hashed: HashedKey { token, key }, kind, bytes, checkpoint }
+            Entry::new(HashedKey { token, key }, kind, bytes, checkpoint)
         })
     }
 }

@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn the_multiplication_finds_the_chunk_that_a_division_would() {
-        for class in (1..=crate::slab::SHARED_BYTES_MAX).map(SizeClass::new) {
+        for class in (1..=crate::slab::SMALL_BYTES_MAX).map(SizeClass::new) {
             let per_chunk = class.slots_per_chunk as usize;
             let last = u32::MAX as usize / per_chunk * per_chunk;
             for index in [0, 1, per_chunk - 1, per_chunk, per_chunk + 1, last - 1, last, u32::MAX as usize] {

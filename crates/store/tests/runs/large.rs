@@ -7,7 +7,7 @@ use quorate_store::disk::{MergeStep, Merger, Scrub};
 use quorate_store::internal::{Bounds, ListedValues};
 use quorate_store::log::PartitionMark;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{PageStart, PartitionId, Record};
+use quorate_types::{PageStart, PartitionId, Record, TruncationMark};
 
 use crate::node::*;
 
@@ -178,4 +178,30 @@ fn a_start_reads_few_partitions_at_a_time_and_the_requested_ones_first() {
     assert_eq!(first_reads(0, usize::MAX), 4);
     assert_eq!(first_reads(100, usize::MAX), 16);
     assert_eq!(first_reads(100, 1_000), 1, "one index is more than its part of this memory");
+}
+
+#[test]
+fn the_runs_have_whatever_has_become_of_a_busy_large_value() {
+    let write = |record| Write::Record(KEYSPACE, b"k".into(), record);
+    let through = version(5).timestamp;
+    let purge = Write::Purge(PartitionMark { keyspace: KEYSPACE, partition: partition(b"k"), through });
+    let endings = [
+        vec![],
+        vec![write(value_of(b"k", 4, 20))],
+        vec![write(Record::tombstone(version(4))), purge],
+        vec![Write::Truncation(KEYSPACE, TruncationMark(through))],
+        vec![Write::Drop(bucket(b"k"))],
+        vec![Write::Drop(bucket(b"k")), write(value_of(b"k", 2, VALUE_BYTES))],
+    ];
+    for compressed in [&[][..], &[KEYSPACE]] {
+        for ending in &endings {
+            let (mut node, mut oracle) = Node::new(1);
+            node.stores[0].set_compressed(compressed);
+            let busy = [1, 2, 3].map(|ms| write(Record::put(version(ms), vec![ms as u8; VALUE_BYTES], None)));
+            busy.iter().chain(ending).for_each(|write| node.write(&mut oracle, write));
+            node.checkpoint();
+            node.restart(1);
+            assert_eq!(node.get(KEYSPACE, b"k"), Ok(oracle.read(KEYSPACE, b"k")));
+        }
+    }
 }

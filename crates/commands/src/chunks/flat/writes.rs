@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use quorate_types::collection::{Builder, Collection, Element};
 use smallvec::SmallVec;
 
@@ -167,7 +168,15 @@ impl Flat {
             }
             let (place, chunk) = (self.place_of(id), std::mem::take(&mut self.slots[id as usize]));
             let mut rest = chunk.elements(self.kind);
-            self.slots[id as usize] = copy(take_chunk(&mut rest));
+            // Parts may share the value of the key, which is kept anyway. Sharing a later chunk would keep memory that is not counted.
+            let is_value = self.slots.len() == 1;
+            let chunk_of = |part: Collection<'_>| {
+                let bytes = part.encoded();
+                let value =
+                    if is_value { chunk.value.slice_ref(bytes) } else { Bytes::copy_from_slice(bytes) };
+                Chunk { len: part.len(), value, header_bytes: 0 }
+            };
+            self.slots[id as usize] = chunk_of(take_chunk(&mut rest));
             let mut ids = ChunkIds::new();
             while !rest.is_empty() {
                 let part = take_chunk(&mut rest);
@@ -175,7 +184,7 @@ impl Flat {
                     self.slots.push(Chunk::default());
                     self.slots.len() as ChunkId - 1
                 });
-                self.slots[new as usize] = copy(part);
+                self.slots[new as usize] = chunk_of(part);
                 self.index.relocate(part, id, Some(new));
                 ids.push(new);
             }
@@ -193,7 +202,7 @@ impl Flat {
         if !new.is_changed {
             return;
         }
-        let new = Chunk { len: new.builder.count(), value: new.builder.finish().unwrap_or_default() };
+        let new = Chunk::new(new.builder.count(), new.builder.finish().unwrap_or_default());
         self.len = self.len - chunk.len + new.len;
         self.element_bytes = self.element_bytes - chunk.element_bytes() + new.element_bytes();
         if new.len == 0 {
@@ -221,15 +230,11 @@ impl Flat {
 /// Takes elements for one chunk from the front of `rest`, and at least one.
 fn take_chunk<'a>(rest: &mut Collection<'a>) -> Collection<'a> {
     let mut bytes = 0;
-    rest.take_while(|element| {
+    let part = rest.take_while(|element| {
         let is_first = bytes == 0;
         bytes += ELEMENT_BYTES + element.member.len() + element.value.len();
         is_first || bytes <= CHUNK_BYTES
-    })
-}
-
-fn copy(elements: Collection<'_>) -> Chunk {
-    let mut builder = Builder::replacing(elements);
-    builder.append(elements);
-    Chunk { len: elements.len(), value: builder.finish().unwrap_or_default() }
+    });
+    // A plain read has not validated the elements. If the next one is invalid, all that are left become the last chunk.
+    if part.is_empty() { std::mem::replace(rest, Collection::empty(part.kind())) } else { part }
 }

@@ -156,6 +156,7 @@ impl ShardLoop {
 
     fn on_heartbeat(&mut self, now: Now) {
         self.key_sample.on_second(now.mono);
+        self.redis.sweep_read_cache();
         if self.index == 0 {
             self.share_health(now);
         }

@@ -163,6 +163,11 @@ impl RedisConnections {
         self.state.redis_clients.command_totals.take_from(&mut self.effects.commands);
     }
 
+    /// Drops the indexes of collections that are no longer read.
+    pub(crate) fn sweep_read_cache(&mut self) {
+        self.effects.read_cache.sweep(self.state.storage.budget.read_cache_bytes_max());
+    }
+
     /// Whether something is left for the next tick.
     pub(crate) fn has_work(&self) -> bool {
         !self.requests.is_empty()

@@ -24,12 +24,8 @@ fn write(sim: &SimIo, sections: &[(BucketId, bool, &[u8])]) -> Run {
     writer.compressor = block::Compressor::new(256);
     for &(bucket, is_floor, mut rest) in sections {
         let token = Token(bucket.partition.first_token().0 | 9 << 20);
-        let entries = std::iter::from_fn(|| Entry::split(&mut rest).ok()).map(|(kind, key, bytes)| Entry {
-            hashed: HashedKey { token, key },
-            kind,
-            bytes,
-            checkpoint: 4,
-        });
+        let entries = std::iter::from_fn(|| Entry::split(&mut rest).ok())
+            .map(|(kind, key, bytes)| Entry::new(HashedKey { token, key }, kind, bytes, 4));
         writer.add(bucket, is_floor, &entries.collect::<Vec<_>>()).unwrap();
     }
     writer.finish().unwrap().unwrap()

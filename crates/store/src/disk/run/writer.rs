@@ -112,10 +112,10 @@ impl RunWriter {
     pub fn add_entry(&mut self, bucket: BucketId, entry: Entry<'_>) -> Result<(), DiskError> {
         if self.open.index.is_empty() {
             self.open.block_bytes_max = if rarely!("checkpoint.small_slice") { 0 } else { BLOCK_BYTES };
-        } else if self.open.block.len() + entry.bytes.len() > self.open.block_bytes_max {
+        } else if self.open.block.len() + entry.len() > self.open.block_bytes_max {
             self.write_block(bucket)?;
         }
-        self.open.block.extend_from_slice(entry.bytes);
+        entry.write(&mut self.open.block);
         self.open.last_bits = token_bits(entry.hashed.token);
         entry.write_to_index(&mut self.open.index);
         self.file.entries += 1;
