@@ -9,8 +9,9 @@ use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_wal::StdIo;
 use quorate_wal::testkit::SplitMix;
 
-/// The least memory, and a scrub each second.
-const SMALL: &str = "[limits]\nmemory_bytes_max = \"32MiB\"\n\n[checkpoint]\nscrub_interval = \"2s\"\n";
+/// The least memory, no deferred checkpoints, and a scrub each second.
+const SMALL: &str = "[limits]\nmemory_bytes_max = \"32MiB\"\n\n\
+                     [checkpoint]\ncheckpoint_interval = \"500ms\"\nscrub_interval = \"2s\"\n";
 
 fn start(nodes: usize) -> Cluster {
     let cluster = Cluster::start(&Spec { nodes, n: nodes, shards: 2, more: SMALL, ..Spec::default() });
@@ -110,6 +111,7 @@ fn values_are_compressed_unless_their_keyspace_says_no() {
         cluster.edit_config(|text| {
             text.replace("n = 1\n", &format!("n = 1\ncompression = \"{compression}\"\n"))
         });
+        cluster.set_variable(1, "KV__CHECKPOINT__CHECKPOINT_INTERVAL", "100ms");
         cluster.start_all();
         cluster.put(1, "k", &"the same words ".repeat(10_000), Level::One).unwrap();
         await_checkpoint(&cluster, 1);

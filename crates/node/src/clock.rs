@@ -31,6 +31,8 @@ use crate::config::ClockConfig;
 const JUMP_MS: u64 = 32;
 /// After a jump, the clock continues within so many milliseconds.
 const SKIP_MS: u64 = 4;
+/// A clock stays in use for at least the time of so many syncs. On a slow disk, a write could miss its deadline if it waited for two.
+const IN_USE_SYNCS: u32 = 20;
 
 /// The clock of one shard.
 #[derive(Debug)]
@@ -68,6 +70,7 @@ impl Clock {
 
     /// Marks the clock as in use.
     pub(crate) fn begin(&mut self, now: Mono) {
+        self.wanted |= self.used.is_none();
         self.used.get_or_insert(now);
     }
 
@@ -109,6 +112,8 @@ impl Clock {
             let _ = self.hlc.observe(after_jump(stamp, now), now.wall_ms);
         }
         self.used = Some(now.mono);
+        // The clock may be idle again when a ceiling in flight is durable.
+        self.wanted |= stamp >= self.ceiling();
         let warn = u64::try_from(self.config.skew_warn.as_millis()).unwrap_or(u64::MAX);
         let far = stamp.wall_ms() > now.wall_ms.saturating_add(warn);
         Ok(if far { Ahead::Far } else { Ahead::Little })
@@ -126,7 +131,8 @@ impl Clock {
 
     /// The ceiling to append to the log now as record `sequence`, if one is needed.
     pub(crate) fn ceiling_to_log(&mut self, now: Now, sequence: u64) -> Option<Timestamp> {
-        let idle = self.used.is_none_or(|used| now.mono.since(used) > self.config.idle_after);
+        let is_long = |pause| pause > self.config.idle_after && pause > IN_USE_SYNCS * self.flight.1;
+        let idle = self.used.is_none_or(|used| is_long(now.mono.since(used)));
         if self.pending.is_some() {
             self.flight.1 = now.mono.since(self.flight.0);
             return None;
@@ -237,6 +243,19 @@ mod tests {
         assert!(stamps.ceiling_to_log(now(60_000), 3).is_some());
         stamps.on_logged(3);
         stamps.issue(now(60_000)).unwrap();
+    }
+
+    #[test]
+    fn a_lone_write_logs_no_second_ceiling_unless_the_disk_is_slow_or_the_first_is_too_low() {
+        for (sync_ms, followed_ms, logs_another) in [(5, 0, false), (100, 0, true), (5, 3_000, true)] {
+            let mut clock = stamps(Timestamp(0));
+            clock.config = clock.config.with_early_idling();
+            clock.ceiling_to_log(now(0), 1).unwrap();
+            clock.observe(now(0), Timestamp::from_parts(100_000 + followed_ms, 0)).unwrap();
+            assert_eq!(clock.ceiling_to_log(now(sync_ms), 2), None);
+            clock.on_logged(1);
+            assert_eq!((450..2_000).any(|ms| clock.ceiling_to_log(now(ms), 2).is_some()), logs_another);
+        }
     }
 
     #[test]

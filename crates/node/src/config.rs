@@ -103,6 +103,16 @@ pub struct ClockConfig {
     pub idle_after: Duration,
 }
 
+impl ClockConfig {
+    /// Makes the clock idle before the ceiling of a lone write is renewed, which is due after half of `ahead`. Otherwise each shard
+    /// syncs that often between rare writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_early_idling(self) -> ClockConfig {
+        ClockConfig { idle_after: self.ahead * 2 / 5, ..self }
+    }
+}
+
 impl Default for ClockConfig {
     fn default() -> Self {
         ClockConfig {

@@ -68,6 +68,8 @@ pub use table::{
 use address::{Address, Host};
 use section::{Found, InvalidValue};
 
+const LIGHT_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The former name of [`ProblemKind`].
 #[deprecated(note = "renamed to `ProblemKind`")]
 pub type Wrong = ProblemKind;
@@ -237,6 +239,14 @@ impl Config {
     /// `checkpoint.scrub_interval`: within which every run is read again.
     pub fn scrub_interval(&self) -> Duration {
         self.private.checkpoint.scrub_interval
+    }
+
+    /// The time between two checkpoints under a light load, if they may be deferred.
+    pub(crate) fn light_checkpoint_interval(&self) -> Option<Duration> {
+        // If the log is never synced, a later checkpoint would let a power loss take more writes.
+        let may_defer = !self.is_set("checkpoint.checkpoint_interval") && self.wal.sync != SyncPolicy::Os;
+        // The first cursor of a watch is as old as the last checkpoint, and becomes invalid with the purge of a later deletion.
+        may_defer.then(|| LIGHT_CHECKPOINT_INTERVAL.min(self.purge_delay() / 4))
     }
 
     /// Whether the values of a keyspace are compressed on disk.

@@ -21,6 +21,7 @@ fn context(state: &NodeState) -> DiskContext<'_> {
     let config = &state.security.policy().config;
     let settings = DiskSettings {
         checkpoint_interval: Some(config.checkpoint.checkpoint_interval),
+        light_checkpoint_interval: config.light_checkpoint_interval(),
         wal_bytes_max: config.wal.wal_bytes_max.0,
         step_bytes: config.checkpoint.checkpoint_slice_bytes.0,
         scrub_interval: Some(config.scrub_interval()),

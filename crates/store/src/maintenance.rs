@@ -53,6 +53,8 @@ impl DiskContext<'_> {
 pub struct DiskSettings {
     /// The time between two checkpoints.
     pub checkpoint_interval: Option<Duration>,
+    /// The same while the changes are few and nothing waits for them; `None`: a light load makes no difference.
+    pub light_checkpoint_interval: Option<Duration>,
     /// A larger log triggers a checkpoint.
     pub wal_bytes_max: u64,
     /// About how much one step of a merge, the scrub or an erasure reads.

@@ -206,6 +206,7 @@ impl Streams {
     #[inline]
     pub(super) fn poll(&mut self, cx: &mut Context, store: &mut Store) {
         if !self.by_id.is_empty() {
+            store.note_watch();
             self.wake_changed(cx, store);
             self.answer_due(cx, store);
         }

@@ -50,6 +50,10 @@ impl Started<'_> {
         while let Some(next) = self.with_one_more(&config, wanted, &mut left) {
             config = next;
         }
+        // Whether a key is set can matter even if its value is the default, as with `checkpoint_interval`.
+        let follows = |path: &String| is_reloadable(path) && !left.contains_key(path);
+        config.origins.retain(|path, _| !follows(path));
+        config.origins.extend(wanted.origins.clone().into_iter().filter(|(path, _)| follows(path)));
         let applied =
             differing(current, &config).into_iter().map(|(path, value)| format!("{path} = {value}"));
         let mut needs_restart: Vec<_> = left.into_keys().filter(|path| self.is_read_at_start(path)).collect();
@@ -141,6 +145,17 @@ mod tests {
         assert_eq!(planned("", replies), ["", "limits.value_bytes_max, resp.output_bytes_max"]);
         let bodies = "[http]\nbody_bytes_max = \"1MiB\"\nbodies_bytes_max = \"1MiB\"";
         assert_eq!([planned("", bodies)[1].as_str(), &planned(bodies, "")[1]], ["", ""]);
+    }
+
+    #[test]
+    fn checkpoints_are_deferred_only_while_their_interval_is_not_set() {
+        let (unset, set) = (config(""), config("[checkpoint]\ncheckpoint_interval = \"500ms\""));
+        let started = Started { node: "n1", config: &unset, value_bytes_max: |_| 1 };
+        let reloaded = |old, new| started.plan(old, new).config.light_checkpoint_interval();
+        assert_eq!([reloaded(&unset, &set), reloaded(&set, &unset)], [None, Some(Duration::from_secs(5))]);
+        assert_eq!(config("[wal]\nsync = \"os\"").light_checkpoint_interval(), None);
+        let quick_purges = config("[repair]\npurge_delay = \"16s\"");
+        assert_eq!(quick_purges.light_checkpoint_interval(), Some(Duration::from_secs(4)));
     }
 
     #[test]

@@ -497,6 +497,7 @@ section! {
         /// A node whose clock is ahead of most nodes' clocks by more than this refuses writes.
         clock_skew_max: Duration = secs(5), millis(1) => secs(3600);
         /// How far ahead the node reserves timestamps on disk, so that it never issues one twice after a restart.
+        /// Unless this is set, it stops reserving soon after a write, and a write after a pause waits for one more sync.
         clock_ahead: Duration = secs(1), millis(10) => secs(60);
     }
 }
@@ -523,6 +524,7 @@ section! {
     /// Checkpoints write what has changed to sorted data files, after which the log is truncated.
     pub struct CheckpointConfig = checkpoint {
         /// Time between two checkpoints, if anything has changed. Many changes trigger one earlier.
+        /// Unless this is set, a few changes that no watch waits for stay in the log for up to 5 s.
         checkpoint_interval: Duration = millis(500), millis(100) => secs(86_400); [reloadable]
         /// Bytes of data files that a merge or the scrub reads in one step.
         checkpoint_slice_bytes: ByteSize = kib(256), kib(4) => mib(64); [reloadable]

@@ -166,7 +166,7 @@ impl Writer {
         let state = Arc::clone(&self.state);
         loop {
             let cx = context(&state);
-            match self.checkpointer.step(&cx, &self.checkpoints, || state.storage.has_changes()) {
+            match self.checkpointer.step(&cx, &self.checkpoints, state.storage.pending_changes()) {
                 CheckpointStep::Idle { until } => return Ok(until.since(cx.now.mono)),
                 CheckpointStep::Collect => self.collect()?,
                 CheckpointStep::Published { begun, follows_failure } => {

@@ -29,6 +29,9 @@ pub(crate) fn shard_config(
     config.clock.skew_max = clock.clock_skew_max;
     config.clock.skew_warn = clock.clock_skew_warn;
     config.clock.ahead = clock.clock_ahead;
+    if !all.is_set("clock.clock_ahead") {
+        config.clock = config.clock.with_early_idling();
+    }
     config.limits.value_bytes_max = own_value_limit(all).bytes;
     config.limits.record_bytes_max = all.record_bytes_max();
     config.limits.serial_page_bytes = private.limits.serial_page_bytes.0 as usize;

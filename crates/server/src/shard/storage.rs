@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_node::internal::{Effects, Shard};
+use quorate_store::internal::PendingChanges;
 use quorate_types::Mono;
 use tracing::error;
 
@@ -30,7 +31,7 @@ pub(crate) struct StoreDriver {
     checkpoints: CheckpointRequests,
     /// With so many bytes of changes a checkpoint is requested; `None`: it was.
     early_checkpoint_at: Option<usize>,
-    has_changes: bool,
+    pending: PendingChanges,
     /// A keyspace that becomes ordered later does not count, because then all nodes index at once.
     is_indexing_since_start: bool,
     measure_due: Mono,
@@ -48,7 +49,7 @@ impl StoreDriver {
             readers,
             checkpoints,
             early_checkpoint_at,
-            has_changes: false,
+            pending: PendingChanges::default(),
             is_indexing_since_start: true,
             measure_due: Mono(0),
             lent_bytes: 0,
@@ -128,7 +129,8 @@ impl StoreDriver {
             state.wake_all();
         }
         let (store, changes) = (shard.store(), shard.store().changes());
-        if self.has_changes == changes.is_empty() || (self.is_indexing_since_start && !is_indexing(shard)) {
+        if self.pending != PendingChanges::of(store) || (self.is_indexing_since_start && !is_indexing(shard))
+        {
             self.report(state, index, shard);
         }
         if self
@@ -158,7 +160,7 @@ impl StoreDriver {
     /// Updates this shard's part of the node's figures.
     pub(crate) fn report(&mut self, state: &NodeState, index: usize, shard: &Shard) {
         let store = shard.store();
-        self.has_changes = !store.changes().is_empty();
+        self.pending = PendingChanges::of(store);
         self.is_indexing_since_start = self.is_indexing_since_start && is_indexing(shard);
         let storage = ShardStorage {
             memory: store.memory(),
@@ -166,7 +168,7 @@ impl StoreDriver {
             is_indexing_since_start: self.is_indexing_since_start,
             fullness: shard.fullness(),
             log_wait: shard.log_wait(),
-            has_changes: self.has_changes,
+            pending: self.pending,
             partitions_loading: store.partitions_loading(),
             lost_values: store.lost_values().len(),
             large_value_bytes: store.large_value_bytes() as usize,

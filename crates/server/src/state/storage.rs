@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_node::{Fullness, LogWait};
 use quorate_store::MemoryUse;
 use quorate_store::disk::Checkpoints;
-use quorate_store::internal::Erasures;
+use quorate_store::internal::{Erasures, PendingChanges};
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wal::Wal;
 use quorate_wire::SnapshotSummary;
@@ -42,7 +42,7 @@ pub(crate) struct ShardStorage {
     pub(crate) is_indexing_since_start: bool,
     pub(crate) fullness: Fullness,
     pub(crate) log_wait: LogWait,
-    pub(crate) has_changes: bool,
+    pub(crate) pending: PendingChanges,
     pub(crate) partitions_loading: usize,
     pub(crate) lost_values: usize,
     pub(crate) large_value_bytes: usize,
@@ -170,9 +170,9 @@ impl Storage {
         self.sum(|it| it.large_value_bytes).max(if are_all_small { 0 } else { VALUE_BYTES_DEFAULT as u64 })
     }
 
-    /// Whether a shard has changes that no checkpoint has taken.
-    pub(crate) fn has_changes(&self) -> bool {
-        self.shards.iter().any(|shard| shard.lock().has_changes)
+    /// The changes that no checkpoint has taken.
+    pub(crate) fn pending_changes(&self) -> PendingChanges {
+        self.shards.iter().map(|shard| shard.lock().pending).sum()
     }
 
     pub(crate) fn set_runs(&self, checkpoints: &Checkpoints) {

@@ -28,6 +28,7 @@ impl SharedDisk {
         let (storage, tuning) = (host.storage, host.tuning());
         let settings = DiskSettings {
             checkpoint_interval: storage.checkpoint_interval_ms.map(Duration::from_millis),
+            light_checkpoint_interval: storage.light_checkpoint_interval_ms.map(Duration::from_millis),
             wal_bytes_max: LOG_SEGMENTS_MAX * tuning.wal_segment_bytes,
             step_bytes: 4 * tuning.slice_bytes as u64,
             scrub_interval: storage.scrub_interval_ms.map(Duration::from_millis),

@@ -115,6 +115,9 @@ impl Start<'_> {
             config.limits.serial_page_bytes = bytes;
         }
         config.limits.snapshots_per_minute_max = if storage.undelete { usize::MAX } else { 0 };
+        if storage.light_checkpoint_interval_ms.is_some() {
+            config.clock = config.clock.with_early_idling();
+        }
         let config = setup.map(|setup| setup.shard_config(&config)).unwrap_or(config);
         ShardConfig { membership: membership.config(storage), ..config }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_node::internal::{Event, Shard, SnapshotOrder};
 use quorate_store::Fetch;
 use quorate_store::disk::{Checkpoints, Scrub, lock_checkpoints};
-use quorate_store::internal::{CheckpointStep, Checkpointer, Compactor, CompactorEvent};
+use quorate_store::internal::{CheckpointStep, Checkpointer, Compactor, CompactorEvent, PendingChanges};
 use quorate_types::Mono;
 
 use super::disk_threads::{SharedDisk, Wakeup};
@@ -88,8 +88,7 @@ impl RunFiles {
         for _ in 0..=u8::from(self.checkpointer.is_busy()) {
             self.checkpointer.request();
             while self.checkpointer.is_busy() {
-                let step =
-                    self.checkpointer.step(&disk.context(host), &self.checkpoints, || has_changes(shards));
+                let step = self.checkpointer.step(&disk.context(host), &self.checkpoints, pending(shards));
                 assert!(
                     !matches!(step, CheckpointStep::Failed { .. }),
                     "a checkpoint is not written: {step:?}"
@@ -115,7 +114,7 @@ impl RunFiles {
             self.checkpointer.request();
         }
         let cx = disk.context(host);
-        let step = || self.checkpointer.step(&cx, &self.checkpoints, || has_changes(shards));
+        let step = || self.checkpointer.step(&cx, &self.checkpoints, pending(shards));
         let Some(step) = host.on_disk(step) else { return };
         self.carry_out(host, &step, shards, log);
         if !self.checkpointer.is_busy() {
@@ -218,8 +217,8 @@ impl RunFiles {
     }
 }
 
-fn has_changes(shards: &[Shard]) -> bool {
-    shards.iter().any(|shard| !shard.store().changes().is_empty())
+fn pending(shards: &[Shard]) -> PendingChanges {
+    shards.iter().map(|shard| PendingChanges::of(shard.store())).sum()
 }
 
 /// The time that a step takes.

@@ -10,6 +10,10 @@ pub struct Storage {
     /// `checkpoint_interval`; `None`: only checkpoints that are planned or needed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checkpoint_interval_ms: Option<u64>,
+    /// The same under a light load, as on a node whose `checkpoint_interval` is not set; `None`: no checkpoint is deferred.
+    /// From the next start on, clocks also become idle as early as on a node whose `clock_ahead` is not set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub light_checkpoint_interval_ms: Option<u64>,
     /// `scrub_interval`, as far as it concerns the scrub; `None`: there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scrub_interval_ms: Option<u64>,
@@ -53,6 +57,7 @@ impl Default for Storage {
     fn default() -> Storage {
         Storage {
             checkpoint_interval_ms: None,
+            light_checkpoint_interval_ms: None,
             scrub_interval_ms: None,
             erasure_interval_ms: None,
             memory_bytes_max: None,

@@ -143,6 +143,7 @@ stages! {
     "one lost disk" [] keep_a_majority_of_disks,
     "distance of a serial keyspace" [Serial Datacenters] call!(serial::distance),
     "deadlines and levels" [] call!(ordinary::reconcile),
+    "deferred checkpoints" [] call!(storage::deferred_checkpoints),
 }
 
 impl Plan {

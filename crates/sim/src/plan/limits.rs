@@ -101,6 +101,7 @@ const LIMITS: &[Limit] = &[
     ("record_ns", 1, MILLION),
     ("moves_max", 1, MILLION),
     ("checkpoint_interval_ms", 1, MS),
+    ("light_checkpoint_interval_ms", 1, MS),
     ("scrub_interval_ms", 2, MS),
     ("erasure_interval_ms", 2, MS),
     ("changes_bytes_max", 1, 1 << 30),

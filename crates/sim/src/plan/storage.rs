@@ -90,6 +90,13 @@ pub(super) fn checkpoints(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
+/// A third of the plans with regular checkpoints defer them, as a node does by default. With more, too few values would be cold.
+pub(super) fn deferred_checkpoints(draw: &mut Stream, plan: &mut Plan) {
+    if plan.storage.checkpoint_interval_ms.is_some() && draw.one_in(3) {
+        plan.storage.light_checkpoint_interval_ms = Some(5_000.min(plan.cluster.tuning.purge_delay_ms / 4));
+    }
+}
+
 /// All keys fall into a few partitions, which then have many slices, and each record that a step examines takes time.
 pub(super) fn few_partitions(draw: &mut Stream, plan: &mut Plan) {
     (plan.partitions, plan.capacity.record_ns) = (Some(pick(draw, &[1, 2, 8])), Some(1_000));

@@ -4,7 +4,8 @@
 //! - a slow disk slows down the checkpoint, not the shards, until their changes reach a limit;
 //! - a failed checkpoint leaves the last one and the whole log in place, and is tried again. If the disk is full, writes are refused
 //!   until it succeeds;
-//! - without changes, nothing is written.
+//! - without changes, nothing is written;
+//! - a light load defers only those checkpoints that time alone would trigger. Its changes are in the log meanwhile.
 //!
 //! The order of the writes, which makes every crash safe, is in [`Checkpoints`].
 
@@ -15,7 +16,7 @@ use quorate_types::Mono;
 
 use super::DiskContext;
 use super::erasures::ErasureTask;
-use crate::changes::Changes;
+use crate::changes::{Changes, PendingChanges};
 use crate::disk::{Checkpoints, SpaceLevel, lock_checkpoints};
 use crate::error::DiskError;
 
@@ -69,6 +70,9 @@ pub struct Checkpointer {
     begun: Mono,
     written: Mono,
     is_hurried: bool,
+    /// Whether the last checkpoint had a light load. Otherwise the next one is not deferred: after a burst it frees the buffers, and
+    /// after a start, watches may need it for their first cursor.
+    was_light: bool,
     /// Whether an erasure waits for the attempt in progress.
     is_for_erasure: bool,
     /// The error of the last attempt, if it failed. Its changes are kept, and are written before any others.
@@ -86,6 +90,7 @@ impl Checkpointer {
             begun: now,
             written: now,
             is_hurried: false,
+            was_light: false,
             is_for_erasure: false,
             failure: None,
             spares: Vec::new(),
@@ -120,20 +125,30 @@ impl Checkpointer {
         self.spares.pop().unwrap_or_default()
     }
 
-    /// Takes the next step. `has_changes` says whether any shard has some.
+    /// Takes the next step. `pending` is the sum of all shards.
     pub fn step(
         &mut self,
         cx: &DiskContext<'_>,
         checkpoints: &Mutex<Checkpoints>,
-        has_changes: impl FnOnce() -> bool,
+        pending: PendingChanges,
     ) -> CheckpointStep {
         if self.stage == Stage::Collecting {
             let has_all = lock_checkpoints(checkpoints).added() == self.shards;
             return if has_all { self.write(cx, checkpoints) } else { CheckpointStep::Collect };
         }
         self.is_for_erasure = cx.erasures.lock().task == ErasureTask::Checkpoint;
-        if self.stage == Stage::Idle && !self.is_for_erasure && !self.is_due(cx, checkpoints) {
-            return self.idle(cx);
+        let has_changes =
+            pending.exist || cx.wal.committed_lsn() > lock_checkpoints(checkpoints).manifest().replay_point;
+        // A damaged run is replaced only after a checkpoint.
+        let is_light = !pending.are_urgent && !lock_checkpoints(checkpoints).runs().has_damage();
+        let deferral =
+            cx.settings.light_checkpoint_interval.filter(|_| has_changes && is_light && self.was_light);
+        if (!has_changes || deferral.is_some()) && cx.now.mono.since(self.written) >= Changes::KEPT_FOR {
+            self.spares.clear();
+        }
+        let interval = cx.settings.checkpoint_interval.max(deferral);
+        if self.stage == Stage::Idle && !self.is_for_erasure && !self.is_due(cx, checkpoints, interval) {
+            return self.idle(cx, interval);
         }
         self.begun = cx.now.mono;
         if self.failure.is_some() {
@@ -141,30 +156,32 @@ impl Checkpointer {
             return self.write(cx, checkpoints);
         }
         self.is_hurried = false;
-        if has_changes() || cx.wal.committed_lsn() > lock_checkpoints(checkpoints).manifest().replay_point {
-            self.stage = Stage::Collecting;
+        if has_changes {
+            (self.stage, self.was_light) = (Stage::Collecting, is_light);
             return CheckpointStep::Collect;
         }
-        if cx.now.mono.since(self.written) >= Changes::KEPT_FOR {
-            self.spares.clear();
-        }
         self.end(cx, Ok(()));
-        self.idle(cx)
+        self.idle(cx, interval)
     }
 
-    fn idle(&self, cx: &DiskContext<'_>) -> CheckpointStep {
+    fn idle(&self, cx: &DiskContext<'_>, interval: Option<Duration>) -> CheckpointStep {
         let since = cx.now.mono.since(self.begun);
-        let left = cx.settings.checkpoint_interval.and_then(|interval| interval.checked_sub(since));
+        let left = interval.and_then(|interval| interval.checked_sub(since));
         let wait = left.filter(|left| !left.is_zero()).map_or(CHECK_EVERY, |left| left.min(CHECK_EVERY));
         CheckpointStep::Idle { until: cx.now.mono + wait }
     }
 
-    fn is_due(&self, cx: &DiskContext<'_>, checkpoints: &Mutex<Checkpoints>) -> bool {
+    fn is_due(
+        &self,
+        cx: &DiskContext<'_>,
+        checkpoints: &Mutex<Checkpoints>,
+        interval: Option<Duration>,
+    ) -> bool {
         let since = cx.now.mono.since(self.begun);
         if self.failure.is_some() {
             return since >= RETRY_AFTER && cx.wal.stopped().is_none();
         }
-        let is_time = cx.settings.checkpoint_interval.is_some_and(|interval| since >= interval);
+        let is_time = interval.is_some_and(|interval| since >= interval);
         let is_large = || cx.wal.stats().retained_bytes > cx.settings.wal_bytes_max;
         let has_few_runs = || lock_checkpoints(checkpoints).catalog().runs.len() < RUNS_MAX;
         (self.is_hurried || is_time) && has_few_runs()

@@ -121,9 +121,11 @@ impl Compactor {
         if std::mem::replace(&mut self.was_urgent, is_urgent) != is_urgent {
             self.unsampled_since.get_or_insert(now);
         }
-        let quiet =
-            if rarely!("merge.impatient") { SAMPLE_WHEN_QUIET } else { now.since(self.last_checkpoint) };
-        let wait = if quiet >= SAMPLE_WHEN_QUIET || is_urgent { CHECK_EVERY } else { SAMPLE_WHEN_BUSY };
+        // Otherwise a light load would cause a sample after each of its checkpoints.
+        let quiet_min =
+            SAMPLE_WHEN_QUIET.max(cx.settings.light_checkpoint_interval.unwrap_or_default() + CHECK_EVERY);
+        let quiet = if rarely!("merge.impatient") { quiet_min } else { now.since(self.last_checkpoint) };
+        let wait = if quiet >= quiet_min || is_urgent { CHECK_EVERY } else { SAMPLE_WHEN_BUSY };
         if self.unsampled_since.take_if(|since| now >= *since + wait).is_some() {
             self.merger.find_waste(checkpoints);
         }

@@ -92,6 +92,35 @@ fn open(cluster: &Cluster) -> (usize, u64) {
     (served.sum(), all.map(|shard| shard.status(cluster.now(0)).watch_streams).sum())
 }
 
+#[test]
+fn a_light_load_defers_checkpoints_unless_a_watch_is_open() {
+    let (mut cluster, mut storage) = (cluster(|_| ()), quorate_sim::cluster::Storage::default());
+    (storage.checkpoint_interval_ms, storage.light_checkpoint_interval_ms) = (Some(500), Some(5_000));
+    cluster.sim.set_storage(storage);
+    let node = cluster.replicas("k")[0];
+    let published = |cluster: &Cluster| cluster.shards(node).next().unwrap().store().published_checkpoint();
+    let checkpoints_of = |cluster: &mut Cluster, writes: usize| {
+        let before = published(cluster);
+        for _ in 0..writes {
+            put(cluster, "k", "v");
+            cluster.run(SECOND);
+        }
+        published(cluster) - before
+    };
+    assert_eq!(checkpoints_of(&mut cluster, 2), 1, "the first one is not deferred");
+    assert_eq!(checkpoints_of(&mut cluster, 10), 2);
+    let deferred = published(&cluster);
+    Client::synced(&mut cluster, 1);
+    cluster.run_until(SECOND / 2, |cluster| published(cluster) > deferred);
+    assert!(checkpoints_of(&mut cluster, 3) >= 3);
+    cluster.run_until(120 * SECOND, |cluster| open(cluster) == (0, 0));
+    checkpoints_of(&mut cluster, 3);
+    assert_eq!(checkpoints_of(&mut cluster, 5), 1);
+    let deferred = published(&cluster);
+    (0..120).for_each(|i| put(&mut cluster, &format!("k{i}"), &"v".repeat(10_000)));
+    cluster.run_until(SECOND / 2, |cluster| published(cluster) > deferred);
+}
+
 /// Deletes a key, and waits until no replica has its tombstone.
 fn purge(cluster: &mut Cluster, key: &str) {
     cluster.delete(1, key, Level::All);
