@@ -123,6 +123,7 @@ impl Options {
     }
 
     /// Bytes of each new segment: a multiple of 8, at least [`SEGMENT_BYTES_MIN`]. Existing ones keep theirs.
+    /// The first ones after opening may be smaller: 4, 8 and 16 MiB with the default.
     #[must_use]
     pub fn segment_bytes(self, bytes: u64) -> Self {
         Self { segment_bytes: bytes, ..self }

@@ -31,9 +31,8 @@ use crate::spent::Spent;
 use crate::task::{fill_zero, fix_size};
 use crate::{Error, LogId, Lsn, Options};
 
-/// Size of the segment that recovery creates, unless it must hold more: zeroing 64 MiB would delay opening by a second. The
-/// next segment has the full size.
-const FIRST_BYTES: u64 = 4 << 20;
+/// Size of the segment that recovery creates, unless it must hold more: zeroing 64 MiB would delay opening by a second.
+pub(crate) const FIRST_BYTES: u64 = 4 << 20;
 
 /// How the log had ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -27,8 +27,8 @@ pub struct SegmentTask(pub(crate) TaskKind);
 
 #[derive(Debug)]
 pub(crate) enum TaskKind {
-    /// Make segment `index`, from the free file `from` if there is one.
-    Prepare { index: u64, from: Option<u64>, blank: Blank, size: SegmentSize },
+    /// Make segment `index`, from the free file `from` if there is one. A new file gets at most `new_bytes_max`.
+    Prepare { index: u64, from: Option<u64>, blank: Blank, size: SegmentSize, new_bytes_max: u64 },
     /// Take the oldest segment out of the log.
     Retire { index: u64, disposal: Disposal },
 }
@@ -90,9 +90,15 @@ impl SegmentTask {
     /// Runs the task; blocks on the disk.
     pub fn run(&self, io: &dyn Io, dir: &Path) -> TaskResult {
         TaskResult(match self.0 {
-            TaskKind::Prepare { index, from, blank, size } => {
-                prepare(io, dir, index, (from, blank), size.with_free(io.free_bytes(dir)))
-                    .unwrap_or_else(TaskOutcome::Failed)
+            TaskKind::Prepare { index, from, blank, size, new_bytes_max } => {
+                let mut bytes = size.with_free(io.free_bytes(dir));
+                let bytes_of =
+                    |spare| io.open(&FileRole::Free(spare).path(dir), OpenMode::Read).ok()?.len().ok();
+                // A spare of the right size needs no zeros, so it is cheaper than a small new file.
+                if bytes > new_bytes_max && from.and_then(bytes_of) != Some(bytes) {
+                    bytes = new_bytes_max;
+                }
+                prepare(io, dir, index, (from, blank), bytes).unwrap_or_else(TaskOutcome::Failed)
             }
             TaskKind::Retire { index, disposal } => match retire(io, dir, index, disposal) {
                 Ok(()) => TaskOutcome::Retired,

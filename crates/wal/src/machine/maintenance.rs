@@ -5,6 +5,7 @@
 
 use super::{InFlight, Machine, segment_bytes_for};
 use crate::Lsn;
+use crate::recovery::FIRST_BYTES;
 use crate::task::{Blank, Disposal, SegmentTask, TaskKind, TaskOutcome, TaskResult};
 
 impl Machine {
@@ -35,10 +36,15 @@ impl Machine {
             return None;
         }
         let (index, mut size) = (self.active.header.index + 1, self.limits.segment_size);
-        size.least = size.least.max(self.staging.oldest_frame_bytes().map_or(0, segment_bytes_for));
+        let needed = self.staging.oldest_frame_bytes().map_or(0, segment_bytes_for);
+        size.least = size.least.max(needed);
+        // Syncs wait while zeros are written, so the segments grow with what the log has taken since it was opened. Small ones can't
+        // be reused, so they stop doubling at a quarter of the full size.
+        let doubled = self.active.header.segment_bytes.max(FIRST_BYTES).saturating_mul(2);
+        let new_bytes_max = if (needed..=size.most / 4).contains(&doubled) { doubled } else { size.most };
         let from = self.free.pop();
         let blank = if from.is_some_and(|from| from < self.clean_from) { Blank::Whole } else { Blank::Start };
-        Some(self.begin_task(TaskKind::Prepare { index, from, blank, size }))
+        Some(self.begin_task(TaskKind::Prepare { index, from, blank, size, new_bytes_max }))
     }
 
     /// Gives up the spare segments, whose files the caller removes.

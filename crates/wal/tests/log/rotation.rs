@@ -1,7 +1,7 @@
 //! Rotation and recycling, with a power cut at every point.
 
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{CorruptionProof, Error, Io as _, Lsn, Wal};
+use quorate_wal::{CorruptionProof, Error, Io as _, Lsn, Maintenance, OpenMode, Options, StdIo, Wal};
 
 use crate::{append, new_log, open, options, records, segment, shared};
 
@@ -29,6 +29,39 @@ fn a_log_begins_with_a_small_segment_and_continues_with_whole_ones() {
     disk.kill();
     let (_wal, recovery) = Wal::open(&options, shared(&disk)).unwrap();
     assert_eq!((recovery.last_lsn(), bytes(3)), (last, 4 << 20));
+}
+
+#[test]
+fn large_segments_grow_in_steps_unless_a_record_needs_more_or_a_spare_exists() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options::new(dir.path())
+        .segment_bytes(32 << 20)
+        .staged_bytes_max(32 << 20)
+        .maintenance(Maintenance::Inline);
+    let mib = |index| {
+        let path = dir.path().join(std::path::Path::new(&segment(index)).file_name().unwrap());
+        StdIo.open(&path, OpenMode::Read).unwrap().len().unwrap() >> 20
+    };
+    let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
+    append(&wal, &vec![3; 2 << 20]);
+    assert_eq!([mib(1), mib(2)], [4, 8]);
+    append(&wal, &vec![3; 3 << 20]);
+    assert_eq!([mib(2), mib(3)], [8, 32]);
+    drop(wal);
+
+    let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
+    append(&wal, &vec![3; 2 << 20]);
+    assert_eq!([mib(3), mib(4)], [4, 8]);
+    append(&wal, &vec![3; 8 << 20]);
+    assert_eq!(mib(4), 32, "it is prepared again");
+    drop(wal);
+
+    let (wal, recovery) = Wal::open(&options.spare_segments_max(8), StdIo::shared()).unwrap();
+    assert_eq!(recovery.last_lsn(), Lsn::new(4));
+    drop(recovery);
+    wal.checkpoint(Lsn::new(4));
+    append(&wal, &vec![3; 3 << 20]);
+    assert_eq!(mib(6), 32);
 }
 
 #[test]
