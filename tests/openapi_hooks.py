@@ -68,6 +68,8 @@ def before_call(ctx, case, kwargs):
         case.query["key"] += "-count"  # Other keys have values that are no integers.
     if case.path.startswith("/api/v1/scan") and "from" in case.query and "to" in case.query:
         case.query["from"], case.query["to"] = sorted((case.query["from"], case.query["to"]), key=str)
+    if case.path == "/api/v1/commands":
+        case.body = [["SADD", "members", ascii(case.body)[:100]], ["SMEMBERS", "members"]]
     if case.path == "/api/v1/delete-prefix":
         case.query["confirm"] = case.query.get("prefix")
     if case.path == "/api/v1/admin/keyspace" and case.query.get("do") != "drop":

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
+import axe from "axe-core";
 import { chromium } from "playwright-core";
 
 /** @typedef {import("playwright-core").Page} Page */
@@ -117,4 +118,30 @@ export async function screenshot(page, name) {
   const path = `${process.env.SCREENSHOTS}/${name}.png`;
   await page.screenshot({ path, fullPage: true });
   return path;
+}
+
+/** Runs axe and takes screenshots. @param {Page} page @param {string} name */
+export async function checkAppearance(page, name) {
+  await page.evaluate(axe.source);
+  for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
+    await page.emulateMedia({ colorScheme });
+    await screenshot(page, `${name}-${colorScheme}`);
+    /** @type {axe.Result[]} */
+    const violations = await page.evaluate("axe.run({ resultTypes: ['violations'] }).then((it) => it.violations)");
+    assert.deepEqual(
+      violations.flatMap(({ nodes }) => nodes.map((node) => `${node.html} ${node.failureSummary}`)),
+      [],
+    );
+  }
+  await page.setViewportSize({ width: 390, height: 800 });
+  await screenshot(page, `${name}-narrow`);
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+}
+
+/** @param {Page} page @param {string} selector */
+export async function tabTo(page, selector, key = "Tab") {
+  for (let presses = 0; !(await page.locator(`${selector}:focus`).count()); presses++) {
+    assert.ok(presses < 40, `${key} does not reach ${selector}`);
+    await page.keyboard.press(key);
+  }
 }

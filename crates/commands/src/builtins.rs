@@ -4,7 +4,7 @@
 
 use quorate_auth::Rights;
 
-use crate::spec::Flag::{FindsKeys, FromTools, InScripts, SerialPrograms, Since05};
+use crate::spec::Flag::{FindsKeys, FromTools, InScripts, SerialPrograms, Since05, Since06};
 use crate::spec::{Access, Flag, Keys};
 
 /// What the host does for a built-in command.
@@ -13,6 +13,7 @@ pub(crate) enum Action {
     /// It is a [`Question`](crate::Question).
     Ask,
     CountKeys,
+    Expect,
     Flush,
     ListKeys,
     LoadRecord,
@@ -63,6 +64,7 @@ const BUILTINS: &[Builtin] = builtins! {
     "flushdb" Write Rights::WRITE, NONE [InScripts, SerialPrograms, FindsKeys, Since05], Flush;
     "info" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
     "keys" Read Rights::READ, NONE [InScripts, SerialPrograms, FindsKeys], ListKeys;
+    "kv.expect" Read Rights::READ, ONE [FromTools, Since06], Expect;
     // It can write the pages of any collection.
     "kv.load" Write Rights::WRITE.with(Rights::OPERATE), ONE [FromTools, SerialPrograms], LoadRecord;
     "kv.slice" Read Rights::READ, ONE [FromTools, SerialPrograms], Slice;

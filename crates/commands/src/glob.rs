@@ -9,6 +9,8 @@ use crate::error::{Code, Error};
 
 /// `match_steps_max`. Without it, a long pattern could be tried at each byte of each long key or member.
 pub const STEPS_MAX: usize = 1 << 25;
+/// Each byte of a key adds this many steps to `match_steps_max`, so that a plain pattern works for any number of keys.
+pub const STEPS_PER_KEY_BYTE: usize = 8;
 /// The reply to a pattern that takes too long to match.
 pub const PATTERN_TOO_SLOW: Error = Error::fixed(
     Code::Unsupported,

@@ -19,7 +19,7 @@ use crate::state::KeyState;
 use crate::statement::{Context, Parse};
 use crate::table::{call_on_empty_key, command_of, find, run, unknown_command};
 use crate::usage::RESULT_BYTES_MAX;
-use crate::{questions, used_keys};
+use crate::{one_key, questions, used_keys};
 
 /// The limit `script_bytes_max`. It bounds the time and the memory of the compiler.
 pub const SCRIPT_BYTES_MAX: usize = 64 << 10;
@@ -62,6 +62,8 @@ pub struct Host<'a> {
     pub time_used: Duration,
     /// See [`Interpreter::publish_returns_0`].
     pub(crate) publish_returns_0: bool,
+    /// Whether a command that fails aborts the program, as it does from a `KV.EXPECT` on.
+    pub(crate) aborts_on_error: bool,
     program: &'a Program,
     scope: Scope<'a>,
     /// Whether the current script was called by `EVAL_RO` or `EVALSHA_RO`.
@@ -85,6 +87,7 @@ impl<'a> Host<'a> {
         Host {
             time_used: Duration::ZERO,
             publish_returns_0: false,
+            aborts_on_error: false,
             program,
             scope,
             is_read_only: false,
@@ -219,6 +222,7 @@ impl<'a> Host<'a> {
 
     fn run_builtin(&mut self, action: Action, args: &Args<'_>) -> Result<Reply, Error> {
         let result = match (action, &mut self.scope) {
+            (Action::Expect, _) => return one_key::expect(self, args),
             (Action::Time, _) => return self.time(args),
             (Action::Publish, _) => return self.publish(ChannelKind::Plain, args),
             (Action::PublishSharded, _) => return self.publish(ChannelKind::Sharded, args),

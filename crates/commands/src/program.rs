@@ -179,6 +179,11 @@ fn run_instructions(
                 .run_script(script, environment.interpreter.as_deref_mut().ok_or(NO_INTERPRETER)?)
                 .or_else(Error::catch)?,
         };
+        if host.aborts_on_error
+            && let Reply::Error(text) = reply
+        {
+            return Err(Error::from_text(&text).unwrap_or_else(|| Error::new(Code::Err, text)).aborting());
+        }
         host.end_instruction();
         let bytes = reply.bytes();
         if let Some(database) = host.database() {

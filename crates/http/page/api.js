@@ -9,7 +9,7 @@ const TIMEOUT_MS = 30_000;
 export class RequestError extends Error {
   /**
    * @param {string} message
-   * @param {{status?: number, outcome?: string, version?: string, expires_at_ms?: number}} problem the server's problem document, if there is one
+   * @param {{status?: number, needs_range?: boolean, outcome?: string, version?: string, expires_at_ms?: number}} problem the server's problem document, if there is one
    */
   constructor(message, problem = {}) {
     super(message);

@@ -7,8 +7,8 @@ const ESCAPED = /(?! )[\p{C}\p{Z}]|^ | $|\\(?=x[\da-fA-F]{2})/gu;
 /** @param {string} text */
 export const utf8 = (text) => new TextEncoder().encode(text);
 
-/** One character for each byte. @param {Bytes} bytes */
-const latin1 = (bytes) => Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
+/** One character for each byte. @param {Uint8Array} bytes */
+export const latin1 = (bytes) => Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
 
 /** Each byte as `prefix` and two hexadecimal digits. @param {Iterable<number>} bytes @param {string} prefix */
 export const hex = (bytes, prefix) => Array.from(bytes, (byte) => prefix + byte.toString(16).padStart(2, "0")).join("");

@@ -36,16 +36,16 @@ windows.addEventListener("message", ({ data }) => {
   else newerWindows.delete(data.windowId);
   if (newerWindows.size < WINDOWS_MAX) return;
   connection.abort();
-  current?.onPaused("other windows of this browser are live; press List to continue here");
+  current?.onPaused("other windows of this browser are live; press Search to continue here");
 });
 
-/** Reports changes to `follower`, instead of any earlier one, while the tab is visible. @param {Follower} follower */
+/** Reports changes to `follower`, instead of any earlier one, while the tab is visible. @param {Follower} [follower] */
 export async function follow(follower) {
   connection.abort();
   [current, connection] = [follower, new AbortController()];
   newerWindows.clear();
-  windows.postMessage({ windowId, isWatching: !document.hidden });
-  if (document.hidden) return follower.onPaused("the tab was hidden");
+  windows.postMessage({ windowId, isWatching: follower && !document.hidden });
+  if (!follower || document.hidden) return follower?.onPaused("the tab was hidden");
   const { signal } = connection;
   while (!signal.aborted) {
     const error = await watch(follower, signal).catch((error) => error);

@@ -89,6 +89,17 @@ export function onButton(id, action) {
   });
 }
 
+/** Lets the arrow keys, Home and End move between the buttons in an element. @param {string} id */
+export function enableArrowKeys(id) {
+  byId(id).addEventListener("keydown", (event) => {
+    const buttons = [...byId(id).querySelectorAll("button")];
+    const at = buttons.findIndex((button) => button.matches(":focus"));
+    const next = buttons[{ ArrowUp: at - 1, ArrowDown: at + 1, Home: 0, End: buttons.length - 1 }[event.key] ?? -1];
+    if (next) event.preventDefault();
+    next?.focus();
+  });
+}
+
 /** @param {Tone} tone @param {string} text */
 export const badge = (tone, text) => element("span", { class: `badge ${tone}` }, text);
 

@@ -2,20 +2,19 @@
 
 import { byId, field, render } from "./dom.js";
 import { dateTime, ttlText } from "./format.js";
-import { formatsOf, parseCollection, preview, toBytes, toText } from "./values.js";
+import { formatsOf, preview, toBytes, toText } from "./values.js";
 
 /** @typedef {import("./values.js").ValueFormat} ValueFormat */
 /** The parameters of a put. @typedef {{ttl?: string, "expires-at-ms"?: string}} Expiry */
 
 /** A text area with more than this reacts slowly. */
-const EDITABLE_BYTES_MAX = 128 * 1024;
+export const EDITABLE_BYTES_MAX = 128 * 1024;
 export const PREVIEW_LENGTH = 4096;
-const ROWS_MAX = 14;
+const ROWS_MAX = 20;
 const FORMAT_NOTES = {
   text: "",
   json: "If you edit the JSON, it is stored without indentation.",
   bytes: "\\xFF stands for one byte.",
-  collection: "Put replaces the whole collection. To write a string, press Clear first.",
 };
 
 /** The value that was read, and the text that shows it. @type {{bytes: Bytes, text: string, formats: string[]} | undefined} */
@@ -42,14 +41,23 @@ export function enableEditor() {
     refresh();
   });
   byId("clear").addEventListener("click", clear);
-  for (const id of ["value", "ttl"]) {
-    byId(id).addEventListener("keydown", (event) => {
-      if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
-      if (field(id).value.includes("\n") && !event.ctrlKey && !event.metaKey) return;
-      event.preventDefault();
-      byId("put").click();
-    });
-  }
+  for (const id of ["value", "ttl"]) clickOnEnter(field(id), "put");
+}
+
+/** In a text of several lines, that takes Ctrl+Enter. @param {HTMLElement & {value: string}} input @param {string} button */
+export function clickOnEnter(input, button) {
+  input.addEventListener("keydown", (event) => {
+    if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
+    if (input.value.includes("\n") && !event.ctrlKey && !event.metaKey) return;
+    event.preventDefault();
+    byId(button).click();
+  });
+}
+
+/** @param {HTMLElement & {value: string}} input */
+export function fitRows(input) {
+  const rows = Math.max(input.value.split("\n", ROWS_MAX).length, Math.ceil(input.value.length / 60));
+  input.setAttribute("rows", `${Math.min(rows, ROWS_MAX)}`);
 }
 
 /** Counts the time to live down. @param {number} serverMs */
@@ -59,9 +67,9 @@ export function updateEditor(serverMs) {
   refresh();
 }
 
-/** @param {Value} value @param {string | null} expiry wall milliseconds */
-export function openValue({ bytes, collection }, expiry) {
-  showValue(bytes, collection && "collection");
+/** @param {Bytes} bytes @param {string | null} expiry wall milliseconds */
+export function openValue(bytes, expiry) {
+  showValue(bytes);
   showExpiry(expiry);
   refresh();
 }
@@ -78,20 +86,19 @@ export function editorContent() {
   if (hasExpired()) throw new Error("The value has expired. Enter a new time to live, or empty that field.");
   const bytes = unedited()?.bytes ?? toBytes(field("value").value, chosenFormat());
   return {
-    value: chosenFormat() === "collection" ? { bytes, collection: parseCollection(bytes) } : { bytes },
+    value: { bytes },
     expiry: expiresAtMs === null ? { ttl: field("ttl").value.trim() } : { "expires-at-ms": expiresAtMs },
   };
 }
 
-const clear = () => openValue({ bytes: new Uint8Array() }, null);
+const clear = () => openValue(new Uint8Array(), null);
 
 /** @param {Bytes} bytes @param {ValueFormat} [format] */
 function showValue(bytes, format) {
-  const [input, formats] = [field("value"), format === "collection" ? [format] : formatsOf(bytes)];
+  const [input, formats] = [field("value"), formatsOf(bytes)];
   field("format").value = format ?? formats[0];
   input.readOnly = bytes.length > EDITABLE_BYTES_MAX;
-  // In another format, Put would replace the collection by a string of its JSON.
-  field("format").disabled = input.readOnly || format === "collection";
+  field("format").disabled = input.readOnly;
   input.value = input.readOnly ? preview(bytes, PREVIEW_LENGTH) : toText(bytes, chosenFormat());
   opened = bytes.length ? { bytes, text: input.value, formats } : undefined;
 }
@@ -103,12 +110,11 @@ function showExpiry(expiry) {
 }
 
 function refresh() {
-  const { value, readOnly } = field("value");
+  const { readOnly } = field("value");
   const formats = unedited()?.formats;
   for (const option of byId("format").querySelectorAll("option"))
     option.disabled = formats !== undefined && !formats.includes(option.value);
-  const rows = Math.max(value.split("\n", ROWS_MAX).length, Math.ceil(value.length / 100));
-  byId("value").setAttribute("rows", `${Math.min(rows, ROWS_MAX)}`);
+  fitRows(field("value"));
   const notes = [
     expiresAtMs !== null && !hasExpired() && `Put keeps the expiry of ${dateTime(Number(expiresAtMs))}.`,
     readOnly ? "The value is too large to edit here; Put writes all of it." : FORMAT_NOTES[chosenFormat()],

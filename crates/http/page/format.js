@@ -45,7 +45,7 @@ export const percent = (value) => `${Math.floor(value)} %`;
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
 
 /** @param {number} number @param {string} noun */
-export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+export const plural = (number, noun) => `${count(number)} ${number === 1 ? noun : `${noun.replace(/ry$/, "rie")}s`}`;
 
 /** A time in a recording. @param {number} ms */
 export const seconds = (ms) => `${(ms / 1000).toFixed(4)} s`;

@@ -1,8 +1,9 @@
 // Draws the busiest and the largest keys. They are requested only while their panel is open, because each request makes all nodes search.
 
 import { AccessError, requestJson } from "./api.js";
+import { browserAddress } from "./browser.js";
 import { escapeBytes, fromBase64, utf8 } from "./bytes.js";
-import { byId, dataTable, element, field, onButton, render } from "./dom.js";
+import { byId, dataTable, element, render } from "./dom.js";
 import { messageOf, plural, rounded, shorten, size } from "./format.js";
 
 const REFRESH_MS = 5000;
@@ -24,12 +25,6 @@ export function enableHotKeys(may) {
   panel.hidden = !may.keys;
   panel.addEventListener("toggle", refresh);
   setInterval(refresh, REFRESH_MS);
-  onButton("hot-keys-tables", ({ keyspace = "", key = "" }) => {
-    field("keyspace").value = keyspace;
-    field("key").value = key;
-    byId("get").click();
-    byId("key").focus();
-  });
 }
 
 /** @param {HotKeys} report */
@@ -69,6 +64,5 @@ function draw(report) {
 function keyCell({ keyspace, key = "", key64, key_truncated }) {
   const name = escapeBytes(key64 ? fromBase64(key64) : utf8(key));
   if (key_truncated) return element("span", { title: `${name}…` }, shorten(name, 48));
-  const attributes = { type: "button", class: "plain", title: name, "data-keyspace": keyspace, "data-key": name };
-  return element("button", attributes, shorten(name, 48));
+  return element("a", { title: name, href: browserAddress({ keyspace, key: name }) }, shorten(name, 48));
 }

@@ -2,12 +2,13 @@
 
 import { RequestError, request } from "./api.js";
 import { escapeBytes, textOf, toBase64Url, unescapeBytes } from "./bytes.js";
+import { run } from "./collections.js";
 import { confirmed } from "./dialog.js";
 import { badge, byId, element, field, onButton, render } from "./dom.js";
 import { closeValue, editorContent, enableEditor, openValue, PREVIEW_LENGTH, updateEditor } from "./editor.js";
+import { closeElements, enableElements, openElements } from "./elements.js";
 import { messageOf, shorten, size } from "./format.js";
-import { enableListing, updateListedKey, updateListing } from "./listing.js";
-import { rangeAnswer } from "./ranges.js";
+import { updateListedKey, updateListing } from "./listing.js";
 import { decodeValue, preview } from "./values.js";
 
 /**
@@ -32,69 +33,99 @@ let isEdited = false;
 const downloadUrls = [];
 /** The last key that was read in a keyspace with siblings: a write of it replaces those that were shown. */
 let seen = { place: "", context: "" };
+/** @type {string[]} */
+let readOnlyKeyspaces = [];
+/** @type {import("./selection.js").Select} */
+let select;
 
 /** @param {LiveView} view */
-export function updateKeyForm({ may, keyspaces, details, at_ms, demo }) {
-  const preferred = demo?.keyspace ?? "default";
+export function updateKeyForm({ may, read_only = [], keyspaces, details, at_ms, demo }) {
+  const input = field("keyspace");
+  const chosen = input.children.length
+    ? input.value
+    : (demo?.keyspace ?? (keyspaces.find(({ name }) => name === "default") ?? keyspaces[0])?.name);
   updateEditor(at_ms);
   updateListing(at_ms, details);
   byId("keys").hidden = !may.keys;
-  byId("keyspace-field").hidden = keyspaces.length === 1;
   render(
     "keyspace",
-    keyspaces.map(({ name }) => element("option", { "data-id": name, selected: name === preferred && "" }, name)),
+    keyspaces.map(({ name }) => element("option", { "data-id": name }, name)),
   );
+  // If the chosen keyspace does not exist, none is selected, so that no write goes to another one.
+  if (input.value !== chosen) input.value = chosen;
+  readOnlyKeyspaces = read_only;
+  showPermission();
 }
 
-/** @param {import("./selection.js").Select} select */
-export function enableKeys(select) {
-  const list = enableListing((keyspace, name) => {
-    field("keyspace").value = keyspace;
-    field("key").value = name;
-    byId("get").click();
-  });
-  onButton("prefixes", ({ prefix = "" }) => {
-    field("key").value = prefix;
-    byId("list").click();
-  });
+const showPermission = () =>
+  byId("main").classList.toggle("read-only", readOnlyKeyspaces.includes(field("keyspace").value));
+
+/** Removes what was read, because another key or keyspace was chosen. */
+export function closeKey() {
+  onEdited();
+  closeValue();
+  closeElements("string");
+  showPermission();
+  select();
+}
+
+function onEdited() {
+  isEdited = true;
+  // The answer is about the earlier input. One that is awaited or unknown still needs attention.
+  if (!["waiting", "unknown"].includes(byId("answer").firstChild?.textContent ?? "")) render("answer");
+}
+
+/** @param {typeof select} selectKey @param {(name: string) => void} onOpened */
+export function enableKeys(selectKey, onOpened) {
+  select = selectKey;
   enableEditor();
+  enableElements();
   byId("key-form").hidden = false;
   byId("key-form").addEventListener("submit", async (event) => {
     event.preventDefault();
     const method = event.submitter?.id.toUpperCase() ?? "GET";
     const [keyspace, level, key] = [field("keyspace").value, field("level").value, unescapeBytes(field("key").value)];
-    if (method === "LIST") return list({ keyspace, level, prefix: key });
+    if (!field("keyspace").reportValidity()) return;
+    onOpened(escapeBytes(key));
     const consequence = `The key is deleted from the keyspace ${keyspace}, on all replicas.`;
     if (method === "DELETE" && !(await confirmed({ verb: "Delete", subject: shorten(escapeBytes(key)), consequence })))
       return;
     try {
-      send({ method, keyspace, key, level, ...(method === "PUT" && editorContent()) }, select);
+      const operation = { method, keyspace, key, level, ...(method === "PUT" && editorContent()) };
+      if (method === "PUT" && field("key-type").value !== "string") setExpiry(operation);
+      else send(operation);
     } catch (error) {
       render("answer", badge("bad", "not sent"), ` ${messageOf(error)}`);
     }
   });
-  byId("key-form").addEventListener("input", () => {
-    isEdited = true;
-    // The answer is about the earlier input. One that is awaited or unknown still needs attention.
-    if (!["waiting", "unknown"].includes(byId("answer").firstChild?.textContent ?? "")) render("answer");
-  });
-  onButton("answer", (start) => {
-    if (start.offset) return showRange(latest, start);
+  byId("key-form").addEventListener("input", onEdited);
+  byId("key").addEventListener("input", () => closeElements());
+  onButton("answer", () => {
     byId("key").focus();
-    send(latest, select);
+    send(latest);
   });
 }
 
-/** @param {Operation} operation @param {{offset?: string, from?: string}} start */
-async function showRange(operation, start) {
-  const answer = await rangeAnswer(operation.keyspace, operation.key, start).catch((error) =>
-    failure(operation, undefined, messageOf(error)),
+/** Changes only the expiry of a collection. @param {Operation} operation */
+function setExpiry(operation) {
+  const { keyspace, key, level, expiry } = operation;
+  const method = expiry?.ttl === "" ? "DELETE" : "PUT";
+  request("expiry", { keyspace, level, key64: toBase64Url(key), ...expiry }, { method }).then(
+    (response) => render("answer", response.ok ? badge("good", "written") : badge("muted", "not found")),
+    (error) => render("answer", failure(operation, error.problem.outcome, messageOf(error))),
   );
-  if (latest === operation) render("answer", answer);
 }
 
-/** @param {Operation} operation @param {import("./selection.js").Select} select */
-async function send(operation, select) {
+/** Opens a stream, or a collection that is too large for a get. @param {Operation} operation */
+async function openLarge(operation) {
+  const { keyspace, key } = operation;
+  const [[expiresAtMs]] = await Promise.all([run(operation, ["PEXPIRETIME"]), openElements(keyspace, key)]);
+  if (latest === operation && !isEdited) openValue(new Uint8Array(), expiresAtMs < 0 ? null : `${expiresAtMs}`);
+  return [badge("good", "found")];
+}
+
+/** @param {Operation} operation */
+async function send(operation) {
   const { method, keyspace, key, level, value, expiry, version } = operation;
   const query = {
     keyspace,
@@ -113,11 +144,11 @@ async function send(operation, select) {
   try {
     const response = await request("store", query, {
       method,
-      body: value?.collection ? `{"encoding":"collection","value":${textOf(value.bytes)}}` : value?.bytes,
+      body: value?.bytes,
       headers: {
         // A string comes as bytes, and a collection as JSON.
         accept: `${BINARY}, ${JSON_TYPE};q=0.5`,
-        "content-type": value?.collection ? JSON_TYPE : BINARY,
+        "content-type": BINARY,
         ...(replaces && { "x-kv-context": seen.context }),
       },
     });
@@ -128,19 +159,22 @@ async function send(operation, select) {
     if (latest !== operation) return;
     if (replaces || response.headers.has("x-kv-siblings"))
       seen = { place, context: response.headers.get("x-kv-context") ?? "" };
+    const [{ bytes, collection } = {}] = values;
+    if (!collection && !isEdited) closeElements(bytes && "string");
     if (method === "GET" && !isEdited) {
-      if (values.length) openValue(values[0], expiresAtMs);
+      if (bytes) openValue(collection ? new Uint8Array() : bytes, expiresAtMs);
       else closeValue();
+      if (collection) await openElements(keyspace, key, collection);
     }
     render("answer", success(method, response.headers, values));
   } catch (error) {
     const problem = error instanceof RequestError ? error.problem : {};
     operation.version ??= problem.version;
     if (problem.expires_at_ms && expiry?.ttl) operation.expiry = { "expires-at-ms": `${problem.expires_at_ms}` };
-    if (method === "GET" && messageOf(error).includes("/api/v1/range")) {
-      if (latest === operation && !isEdited) closeValue();
-      await showRange(operation, {});
-    } else if (latest === operation) render("answer", failure(operation, problem.outcome, messageOf(error)));
+    const failed = (/** @type {unknown} */ why) => failure(operation, problem.outcome, messageOf(why));
+    if (latest !== operation) return;
+    const answer = problem.needs_range ? !isEdited && (await openLarge(operation).catch(failed)) : failed(error);
+    if (latest === operation) render("answer", answer);
   }
   if (latest === operation) select(keyspace, key);
 }

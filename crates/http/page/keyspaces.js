@@ -1,20 +1,25 @@
 // Draws the keyspaces with their size and settings.
 
-import { badge, bar, dataTable } from "./dom.js";
+import { browserAddress } from "./browser.js";
+import { badge, bar, dataTable, element } from "./dom.js";
 import { byName, count, duration, plural, size } from "./format.js";
 
-/** @param {View} view */
-export function keyspacesTable({ keyspaces, details, nodes }) {
+/** @param {View & Partial<LiveView>} view */
+export function keyspacesTable({ keyspaces, details, nodes, may }) {
   const detailsByName = new Map(details?.keyspaces.map((keyspace) => [keyspace.name, keyspace]));
   const rows = keyspaces.map((keyspace) => ({ ...keyspace, ...detailsByName.get(keyspace.name) }));
-  const isEstimate = details?.moves.length || nodes.some((node) => node.keys === null);
+  const isEstimate = details?.moves.length || nodes.some((node) => node.visible_keys === null);
   /** @param {import("./format.js").Format} format @param {number | null | undefined} value */
   const figure = (format, value) => details && (isEstimate && value != null ? "≈ " : "") + format(value);
   return dataTable(
     rows.sort((a, b) => byName(a.name, b.name)),
     [
-      ["Keyspace", "", ({ name }) => name],
-      ["Keys", "number keys", ({ keys }) => figure(count, keys)],
+      [
+        "Keyspace",
+        "",
+        ({ name }) => (may?.keys ? element("a", { href: browserAddress({ keyspace: name }) }, name) : name),
+      ],
+      ["Keys", "number keys", ({ visible_keys }) => figure(count, visible_keys)],
       ["Size", "number size", ({ bytes }) => figure(size, bytes)],
       ["Quota", "number gauge quota", ({ quotas }) => !!quotas?.length && quotas.flatMap(quotaGauge)],
       ["Cache size", "number", ({ cache }) => cache && size(cache.bytes_max)],

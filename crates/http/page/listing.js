@@ -1,19 +1,21 @@
-// Lists keys by prefix, and keeps the list current. A scan may compare all keys, so each page is requested by the user.
+// Lists keys by pattern, and keeps the list current. A scan may compare all keys, so each page is requested by the user.
 // The pages are scanned after a watch is in place, and its events are applied on top of them, so no change is missed.
 
 import { request } from "./api.js";
-import { compareBytes, escapeBytes } from "./bytes.js";
+import { compareBytes } from "./bytes.js";
 import { follow } from "./changes.js";
-import { badge, byId, element, onButton, render } from "./dom.js";
+import { badge, element, enableArrowKeys, onButton, render } from "./dom.js";
 import { byName, messageOf, plural, shorten } from "./format.js";
+import { parsePattern, patternOf } from "./pattern.js";
 import { prefixButtons } from "./prefixes.js";
-import { decodeRow, drawRows, rowOf } from "./rows.js";
+import { decodeRow, rowOf, rowsTable } from "./rows.js";
 
-/** @typedef {{keyspace: string, level: string, prefix: Bytes}} Scan */
+/** @typedef {{keyspace: string, level: string, match: Bytes, type: string, from: Bytes, to: Bytes, reverse: string}} Scan */
 /** @typedef {import("./rows.js").Row} Row */
 /**
  * @typedef {object} Listing
  * @property {Scan} scan
+ * @property {ReturnType<typeof parsePattern>} pattern
  * @property {Map<string, Row>} rows by name
  * @property {number} pages how many the user has asked for
  * @property {string} [cursor] where the next page begins
@@ -36,30 +38,41 @@ let nowMs = 0;
 let isDrawScheduled = false;
 /** @type {string[]} */
 let orderedKeyspaces = [];
+/** The key in the editor. @type {string | undefined} */
+let openName;
 
-/**
- * Returns the function that starts a listing.
- * @param {(keyspace: string, name: string) => void} open called with the key that is clicked
- * @returns {(scan: Scan) => void}
- */
-export function enableListing(open) {
-  onButton("key-list", ({ name }) => {
-    if (!shown) return;
-    if (name === undefined) showMore(shown);
-    else open(shown.scan.keyspace, name);
-  });
-  return startListing;
+/** @param {string} keyspace */
+export const isOrdered = (keyspace) => orderedKeyspaces.includes(keyspace);
+/** @param {Scan} scan @returns {(a: Row, b: Row) => number} */
+const orderOf = ({ keyspace, reverse }) =>
+  isOrdered(keyspace) ? (a, b) => compareBytes(a.key, b.key) * (reverse ? -1 : 1) : (a, b) => byName(a.name, b.name);
+
+export function enableListing() {
+  onButton("list-status", () => shown && showMore(shown));
+  for (const id of ["list-rows", "element-rows"]) enableArrowKeys(id);
+}
+
+/** @param {string} [name] */
+export function markListedKey(name) {
+  openName = name;
+  draw();
+}
+
+export function stopListing() {
+  shown = undefined;
+  follow();
 }
 
 /** @param {Scan} scan */
-function startListing(scan) {
+export function startListing(scan) {
+  const pattern = parsePattern(scan.match);
   /** @type {Listing} */
-  const listing = { scan, rows: new Map(), pages: 1, isAwaited: true, pause: "waiting for the server" };
+  const listing = { scan, pattern, rows: new Map(), pages: 1, isAwaited: true, pause: "waiting for the server" };
   const scanAnyway = setTimeout(() => load(listing), WATCH_WAIT_MS);
   shown = listing;
   draw();
   follow({
-    keys: { keyspace: scan.keyspace, prefix: scan.prefix },
+    keys: { keyspace: scan.keyspace, prefix: pattern.prefix },
     onSynced() {
       clearTimeout(scanAnyway);
       listing.pause = undefined;
@@ -89,7 +102,7 @@ function showMore(listing) {
 async function load(listing, cursor) {
   const changes = new Map();
   listing.changesDuringScan = changes;
-  const found = await scanPages(listing.scan, cursor ? 1 : listing.pages, cursor).catch(messageOf);
+  const found = await scanPages(listing, cursor ? 1 : listing.pages, cursor).catch(messageOf);
   if (listing.changesDuringScan !== changes) return;
   [listing.changesDuringScan, listing.isAwaited] = [undefined, false];
   if (typeof found === "string") {
@@ -103,18 +116,23 @@ async function load(listing, cursor) {
   draw();
 }
 
-/** @param {Scan} scan @param {number} pages @param {string} [start] the cursor of the first page */
-async function scanPages(scan, pages, start) {
+/** @param {Listing} listing @param {number} pages @param {string} [start] the cursor of the first page */
+async function scanPages(listing, pages, start) {
+  const [{ scan, pattern }, changes] = [listing, listing.changesDuringScan];
+  const query = { ...scan, prefix: pattern.prefix, match: pattern.isPrefix ? "" : scan.match };
   const rows = [];
   let cursor = start;
-  for (let page = 0; page < pages && (page === 0 || cursor); page++) {
-    const response = await request("scan", { ...scan, limit: `${PAGE_KEYS}`, cursor });
+  // An answer may have few keys or none, although there are more. The search goes on until it finds one, or is replaced.
+  for (let page = 0; page < pages && shown === listing && listing.changesDuringScan === changes; ) {
+    const response = await request("scan", { ...query, limit: `${PAGE_KEYS}`, cursor });
     const lines = (await response.text())
       .trimEnd()
       .split("\n")
       .map((line) => JSON.parse(line));
     cursor = lines.pop().next ?? undefined;
     rows.push(...lines.map(decodeRow));
+    if (!cursor) break;
+    if (lines.length) page += 1;
   }
   return { rows, cursor };
 }
@@ -123,19 +141,25 @@ async function scanPages(scan, pages, start) {
 function applyChange(listing, row) {
   const { rows, pages, changesDuringScan } = listing;
   changesDuringScan?.set(row.name, row);
-  if (!row.values) rows.delete(row.name);
+  if (!row.values || !isSelected(listing, row)) rows.delete(row.name);
   else if (rows.has(row.name)) rows.set(row.name, row);
-  else if (orderedKeyspaces.includes(listing.scan.keyspace)) addInOrder(listing, row);
+  else if (isOrdered(listing.scan.keyspace)) addInOrder(listing, row);
   else if (rows.size < pages * PAGE_KEYS) rows.set(row.name, row);
   else listing.hasOmitted = true;
   if (!isDrawScheduled) setTimeout(draw, DRAW_DELAY_MS);
   isDrawScheduled = true;
 }
 
+/** @param {Listing} listing @param {Row} row */
+function isSelected({ scan: { type, from, to }, pattern }, row) {
+  const isInRange = compareBytes(row.key, from) >= 0 && (!to.length || compareBytes(row.key, to) <= 0);
+  return isInRange && (!type || type === row.type) && pattern.matches(row.key);
+}
+
 /** Adds a new key so that the list remains the beginning of the range, without gaps. @param {Listing} listing @param {Row} row */
 function addInOrder(listing, row) {
   const { rows, pages, cursor, hasOmitted } = listing;
-  const last = [...rows.values()].reduce((a, b) => (compareBytes(a.key, b.key) > 0 ? a : b), row);
+  const last = [...rows.values()].reduce((a, b) => (orderOf(listing.scan)(a, b) > 0 ? a : b), row);
   rows.set(row.name, row);
   if (rows.size <= pages * PAGE_KEYS && !(last === row && (cursor || hasOmitted))) return;
   rows.delete(last.name);
@@ -146,11 +170,10 @@ function addInOrder(listing, row) {
 function draw() {
   isDrawScheduled = false;
   if (!shown) return;
-  const { scan, rows, cursor, hasOmitted, isAwaited, failure, pause } = shown;
-  const [prefix, hasMore] = [shorten(escapeBytes(scan.prefix)), Boolean(cursor || hasOmitted)];
-  const found = plural(rows.size, "key") + (prefix && ` with the prefix ${prefix}`) + (hasMore ? " so far" : "");
+  const { scan, pattern, rows, cursor, hasOmitted, isAwaited, failure, pause } = shown;
+  const hasMore = Boolean(cursor || hasOmitted);
+  const found = plural(rows.size, "key") + (hasMore ? " so far" : "");
   const liveness = pause ? [badge("warn", "not live"), ` ${pause}`] : badge("good", "live");
-  byId("key-list").hidden = false;
   render(
     "list-status",
     element("span", { class: failure ? "bad" : "muted" }, isAwaited ? "Scanning…" : (failure ?? found), " "),
@@ -158,10 +181,11 @@ function draw() {
     !isAwaited && !failure && liveness,
   );
   const keys = Array.from(rows.values(), ({ key }) => key);
-  render("prefixes", prefixButtons(scan.prefix, keys));
-  const isOrdered = orderedKeyspaces.includes(scan.keyspace);
-  const sorted = [...rows.values()].sort((a, b) => (isOrdered ? compareBytes(a.key, b.key) : byName(a.name, b.name)));
-  drawRows(sorted, nowMs);
+  render("prefixes", prefixButtons(pattern.prefix, keys));
+  const wider = `*${patternOf(pattern.prefix)}`;
+  const advice = pattern.isLiteral && element("button", { "data-match": wider }, `Search for ${shorten(wider)}`);
+  const none = !isAwaited && !failure && element("p", { class: "empty" }, "No key was found. ", advice);
+  render("list-rows", rows.size ? rowsTable([...rows.values()].sort(orderOf(scan)), nowMs, openName) : none);
 }
 
 /** Counts the times to live down, and notes which keyspaces are ordered. @param {number} serverMs @param {View["details"]} details */
@@ -172,10 +196,9 @@ export function updateListing(serverMs, details) {
 }
 
 /**
- * Shows what was just read or written, if the key is listed. A live list may already have something newer.
+ * Shows what was just read or written. A live list may already have something newer.
  * @param {string} keyspace @param {Bytes} key @param {Value[]} values none if it is deleted @param {number} [expiresAtMs]
  */
 export function updateListedKey(keyspace, key, values, expiresAtMs) {
-  if (shown?.pause && shown.scan.keyspace === keyspace && shown.rows.has(escapeBytes(key)))
-    applyChange(shown, rowOf(key, values, expiresAtMs));
+  if (shown?.pause && shown.scan.keyspace === keyspace) applyChange(shown, rowOf(key, values, expiresAtMs));
 }

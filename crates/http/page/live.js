@@ -1,6 +1,7 @@
 // Asks for the view of a running cluster once a second, and keeps its history.
 
 import { AccessError, poll, requestJson } from "./api.js";
+import { enableBrowser, rememberKey } from "./browser.js";
 import { enableDemo } from "./demo.js";
 import { byId, render } from "./dom.js";
 import { draw, drawKey } from "./draw.js";
@@ -45,9 +46,10 @@ export function watchCluster(first) {
       copies = selected;
       if (view) drawKey(view, table, copies);
     }),
+    rememberKey,
   );
   updateKeyForm(first);
-  if (first.demo?.keyspace) byId("list").click();
+  if (first.may.keys) enableBrowser();
 }
 
 async function update() {

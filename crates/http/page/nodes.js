@@ -44,7 +44,7 @@ export function nodesTable(view) {
       ["Address", "muted", (node) => view.nodes.every(({ actions }) => !actions.length) && node.addr],
       ["Zone", "muted", (node) => node.zone],
       ["Since", "number", (node) => duration(node.since_ms)],
-      ["Keys", "number keys", (node) => count(node.keys)],
+      ["Keys", "number keys", (node) => count(node.visible_keys)],
       ["Size", "number", (node) => node.bytes !== undefined && size(node.bytes)],
       ["Memory", "number gauge", ({ id }) => view.details && memoryCell(resourcesOf(view, id))],
       ["Disk free", "number gauge", ({ id }) => view.details && diskCell(resourcesOf(view, id))],

@@ -171,7 +171,7 @@ export class Playback {
       state,
       serves_peers: state === "up",
       why,
-      keys,
+      visible_keys: keys,
       since_ms: this.atMs - changedMs,
       hints: this.#nodes.reduce((sum, holder) => sum + holder.peers[index].hints, 0),
       actions: [],

@@ -3,6 +3,7 @@
 import { escapeBytes, utf8 } from "./bytes.js";
 import { element } from "./dom.js";
 import { byName, count, shorten } from "./format.js";
+import { patternOf } from "./pattern.js";
 
 const SEPARATORS = utf8(":/");
 /** Only the longer prefixes with the most keys are shown, and only the nearest shorter ones. */
@@ -19,7 +20,7 @@ export function prefixButtons(prefix, keys) {
   const below = longerPrefixes(prefix, keys).map(({ bytes, keys }) =>
     button(bytes, bytes.subarray(prefix.length), "longer", element("small", {}, count(keys))),
   );
-  const all = element("button", { type: "button", class: "plain", "data-prefix": "" }, "All keys");
+  const all = element("button", { type: "button", class: "plain", "data-match": "" }, "All keys");
   return path.length || below.length ? [all, ...path, ...below] : [];
 }
 
@@ -41,5 +42,5 @@ function longerPrefixes(prefix, keys) {
 /** @param {Bytes} prefix @param {Bytes} part the end of it that is shown @param {string} style @param {Child} [note] */
 function button(prefix, part, style, note) {
   const label = element("code", {}, shorten(escapeBytes(part), LABEL_LENGTH_MAX));
-  return element("button", { type: "button", class: style, "data-prefix": escapeBytes(prefix) }, label, note);
+  return element("button", { type: "button", class: style, "data-match": patternOf(prefix) }, label, note);
 }

@@ -1,9 +1,10 @@
 // The rows of the list of keys. A row keeps only the beginning of its value.
 
 import { escapeBytes, fromBase64, utf8 } from "./bytes.js";
-import { badge, dataTable, element, render } from "./dom.js";
+import { TYPES } from "./collections.js";
+import { badge, dataTable, element } from "./dom.js";
 import { duration, plural, shorten, size } from "./format.js";
-import { decodeValue, preview } from "./values.js";
+import { decodeValue, partsOf, preview } from "./values.js";
 
 /** @typedef {ReturnType<typeof rowOf>} Row */
 
@@ -28,43 +29,49 @@ export const rowOf = (key, values, expiresAtMs) => ({
 
 /** @param {Value} value */
 function summaryOf({ bytes, collection }) {
-  if (!collection) return { type: "", beginning: preview(bytes, VALUE_LENGTH_MAX), extent: size(bytes.length) };
-  const { type, elements, length } = collection;
-  if (!elements) return { type, beginning: "", extent: length ? plural(length, "element") : size(undefined) };
-  const beginning = preview(utf8(JSON.stringify(elements)), VALUE_LENGTH_MAX);
-  return { type, beginning, extent: plural(elements.length, "element") };
+  if (!collection) return { type: "string", beginning: preview(bytes, VALUE_LENGTH_MAX), extent: size(bytes.length) };
+  const { type, elements, length = elements?.length } = collection;
+  const first = elements?.slice(0, 10).map((one) =>
+    partsOf(one)
+      .map((part) => preview(part, 40))
+      .join(": "),
+  );
+  return {
+    type,
+    beginning: first?.join(", ") ?? "",
+    extent: length ? plural(length, TYPES[type].noun) : size(undefined),
+  };
 }
 
-/** @param {Row[]} rows @param {number} nowMs the server's time */
-export function drawRows(rows, nowMs) {
-  const table = dataTable(
+/** @param {Row[]} rows @param {number} nowMs the server's time @param {string} [openName] */
+export function rowsTable(rows, nowMs, openName) {
+  // Tab stops at one row, and the arrow keys reach the others.
+  const stop = rows.find(({ name }) => name === openName) ?? rows[0];
+  /** @param {Row} row */
+  const keyCell = ({ name }) => {
+    const state = { tabindex: name !== stop.name && -1, "aria-current": name === openName && "true" };
+    return element("button", { type: "button", class: "plain", "data-name": name, ...state }, shorten(name));
+  };
+  return dataTable(
     rows,
     [
-      [
-        "Key",
-        "key",
-        ({ name }) => element("button", { type: "button", class: "plain", "data-name": name }, shorten(name)),
-      ],
-      ["Value", "value", valueCell],
+      ["Key", "key", keyCell],
+      ["Type", "type", ({ type }) => badge(type === "string" ? "muted" : "accent", type)],
+      ["Value", "value optional", valueCell],
       ["Size", "number", ({ extent }) => extent],
-      ["Time to live", "number ttl", (row) => timeToLive(row, nowMs)],
+      ["Expires in", "number ttl", (row) => timeToLive(row, nowMs)],
     ],
     ({ name }) => ({ "data-id": name }),
   );
-  render("list-rows", rows.length > 0 && table);
 }
 
 /** @param {Row} row */
-function valueCell({ values, type, beginning }) {
-  return [
-    values > 1 && badge("warn", `${values} siblings`),
-    type && badge("muted", type),
-    element("code", {}, beginning),
-  ];
+function valueCell({ values, beginning }) {
+  return [values > 1 && badge("warn", `${values} siblings`), element("code", {}, beginning)];
 }
 
 /** @param {Row} row @param {number} nowMs */
 function timeToLive({ expiresAtMs }, nowMs) {
-  if (!expiresAtMs) return element("span", { class: "muted" }, "none");
+  if (!expiresAtMs) return undefined;
   return expiresAtMs > nowMs ? duration(expiresAtMs - nowMs) : badge("muted", "expired");
 }

@@ -4,11 +4,11 @@ import { AccessError, poll, requestJson } from "./api.js";
 import { escapeBytes, toBase64Url } from "./bytes.js";
 import { messageOf } from "./format.js";
 
-/** @typedef {(keyspace: string, key: Bytes) => void} Select */
+/** @typedef {(keyspace?: string, key?: Bytes) => void} Select */
 
 /**
- * Returns the function that selects a key.
- * @param {(copies: KeyCopies) => void} show
+ * Returns the function that selects a key, or none.
+ * @param {(copies?: KeyCopies) => void} show
  * @returns {Select}
  */
 export function watchSelection(show) {
@@ -26,7 +26,8 @@ export function watchSelection(show) {
     if (asked === selected) show({ ...copies, name: escapeBytes(asked.key) });
   });
   return (keyspace, key) => {
-    selected = { keyspace, key };
+    selected = keyspace && key ? { keyspace, key } : undefined;
+    if (!selected) show();
     refresh();
   };
 }

@@ -38,6 +38,7 @@ interface LiveView extends View {
   draining: boolean;
   /** Empty if the request had a cursor. */
   history: HistoryPoint[];
+  read_only?: string[];
   may: { keys: boolean; fault: boolean; fault_ms_max: number | null };
 }
 
@@ -91,7 +92,7 @@ interface NodeView {
   actions: FaultAction[];
   generation: number | null;
   uptime_ms: number | null;
-  keys: number | null;
+  visible_keys: number | null;
   requests: number[] | null;
   latency: number[] | null;
   repairs: number[] | null;
@@ -138,7 +139,7 @@ interface Resources {
 
 interface KeyspaceDetails {
   name: string;
-  keys: number | null;
+  visible_keys: number | null;
   bytes: number | null;
   settings: KeyspaceSettings | null;
   runner?: string | null;
@@ -159,10 +160,13 @@ interface KeyspaceSettings {
 /** A value in a JSON answer. */
 type JsonValue = { value: string; encoding?: "base64" } | { value: Collection; encoding: "collection" };
 
+type BytesJson = string | { base64: string };
+type ElementJson = BytesJson | BytesJson[];
+
 interface Collection {
   type: string;
   /** A scan or a watch shows a large collection with its length and no elements, and a stream with neither. */
-  elements?: unknown[];
+  elements?: ElementJson[];
   length?: number;
 }
 

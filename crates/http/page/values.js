@@ -3,7 +3,7 @@
 
 import { escapeBytes, fromBase64, textOf, unescapeBytes, utf8 } from "./bytes.js";
 
-/** @typedef {"text" | "json" | "bytes" | "collection"} ValueFormat */
+/** @typedef {"text" | "json" | "bytes"} ValueFormat */
 
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s"{}[\],:]+/g;
 /** Without a limit, the formatted text would grow with the square of the depth. */
@@ -13,21 +13,13 @@ const NOT_EDITABLE = /(?![\t\n])\p{Cc}/u;
 
 /** @param {JsonValue} json @returns {Value} */
 export function decodeValue({ value, encoding }) {
-  if (encoding === "collection") return { bytes: utf8(collectionText(value)), collection: value };
+  if (encoding === "collection") return { bytes: utf8(JSON.stringify(value)), collection: value };
   return { bytes: encoding ? fromBase64(value) : utf8(value) };
 }
 
-/** One line for each element. The server sends no numbers in a collection, so none is rounded. @param {Collection} collection */
-const collectionText = ({ type, elements = [] }) =>
-  `{"type": "${type}", "elements": [\n${elements.map((one) => `  ${JSON.stringify(one)}`).join(",\n")}\n]}`;
-
-/** Throws if the bytes do not have the form of a collection; the server checks the elements. @param {Bytes} bytes @returns {Collection} */
-export function parseCollection(bytes) {
-  const text = textOf(bytes) ?? "";
-  const parsed = isJson(text) && JSON.parse(text);
-  if (Array.isArray(parsed?.elements)) return parsed;
-  throw new Error('A collection must be JSON with "type" and "elements". To write a string, press Clear first.');
-}
+/** The bytes of each part of an element. @param {ElementJson} json */
+export const partsOf = (json) =>
+  [json].flat().map((part) => (typeof part === "string" ? utf8(part) : fromBase64(part.base64)));
 
 /** The formats that can show a value without loss, the most suitable first. @param {Bytes} bytes @returns {ValueFormat[]} */
 export function formatsOf(bytes) {
@@ -48,7 +40,7 @@ export function toText(bytes, format) {
 /** Throws if the text is not valid in this format. @param {string} text @param {ValueFormat} format */
 export function toBytes(text, format) {
   if (format === "bytes") return unescapeBytes(text);
-  if (format === "text" || format === "collection") return utf8(text);
+  if (format === "text") return utf8(text);
   if (!isJson(text)) throw new Error("The value is not valid JSON. Correct it, or choose the format Text.");
   return utf8(tokensOf(text).join(""));
 }

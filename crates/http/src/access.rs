@@ -150,6 +150,11 @@ pub(crate) fn may_read(verb: &str, keyspace: KeyspaceId) -> bool {
     })
 }
 
+/// Whether the user lacks the permission to write in `keyspace`.
+pub(crate) fn is_read_only(keyspace: KeyspaceId) -> bool {
+    USER.with(|user| user.as_ref().is_some_and(|user| !user.rights(Some(keyspace)).contains(Rights::WRITE)))
+}
+
 /// `Basic`, or `Bearer NAME.SECRET`. An invalid header is the login of nobody.
 fn login(headers: &HeaderMap) -> Option<Login> {
     let header = headers.get(header::AUTHORIZATION)?;

@@ -19,7 +19,7 @@ use crate::frontend::{Frontend, Role, Shared};
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::view_cache::Snapshot;
-use crate::{demo, history, reply};
+use crate::{access, demo, history, reply};
 
 /// The version of the view's format.
 pub(crate) const SCHEMA: u32 = 1;
@@ -43,6 +43,8 @@ pub(crate) async fn view(State(frontend): Shared, request: Request) -> Result<Re
     let (has_keys, faults) = (!frontend.is_for_admin(), frontend.faults.as_ref());
     let fault_ms_max = faults.and_then(|faults| faults.duration_max()).map(|max| max.as_millis() as u64);
     let history = if after.is_empty() { frontend.history.borrow().points() } else { Vec::new() };
+    let read_only =
+        snapshot.cluster.view.keyspaces.iter().filter(|keyspace| access::is_read_only(keyspace.id));
     let rest = json!({
         "schema": SCHEMA,
         "latency_bounds_us": LATENCY_BOUNDS_US,
@@ -51,6 +53,7 @@ pub(crate) async fn view(State(frontend): Shared, request: Request) -> Result<Re
         "history": history,
         "demo": frontend.demo.as_deref().map(demo::state),
         "draining": feed.is_closed(),
+        "read_only": read_only.map(|keyspace| &keyspace.name).collect::<Vec<_>>(),
         "may": { "keys": has_keys, "fault": faults.is_some(), "fault_ms_max": fault_ms_max },
     });
     Ok(reply::json(StatusCode::OK, &Body { view: &snapshot.view, details: &snapshot.details, rest }))

@@ -34,6 +34,7 @@ mod access;
 mod admin;
 mod batch;
 mod body;
+mod commands;
 mod condition;
 mod connection;
 mod context;

@@ -20,9 +20,11 @@ macro_rules! files {
 /// The files in `page/`, by name.
 const FILES: &[(&str, &[u8])] = files![
     "api.js",
+    "browser.js",
     "bytes.js",
     "changes.js",
     "charts.js",
+    "collections.js",
     "copies.js",
     "datacenters.js",
     "demo.js",
@@ -30,6 +32,8 @@ const FILES: &[(&str, &[u8])] = files![
     "dom.js",
     "draw.js",
     "editor.js",
+    "elementform.js",
+    "elements.js",
     "events.js",
     "faults.js",
     "format.js",
@@ -43,6 +47,7 @@ const FILES: &[(&str, &[u8])] = files![
     "live.js",
     "main.js",
     "nodes.js",
+    "pattern.js",
     "placement.js",
     "playback.js",
     "player.js",

@@ -37,10 +37,23 @@ pub(crate) const SET_EXPIRY: &[&str] =
 pub(crate) const REMOVE_EXPIRY: &[&str] = &["key", "key64", "level", "deadline", "keyspace", "version"];
 pub(crate) const RANGE: &[&str] =
     &["key", "key64", "offset", "limit", "from", "to", "reverse", "deadline", "keyspace"];
-pub(crate) const SCAN: &[&str] =
-    &["prefix", "from", "to", "reverse", "limit", "cursor", "keys-only", "level", "deadline", "keyspace"];
+pub(crate) const SCAN: &[&str] = &[
+    "prefix",
+    "match",
+    "type",
+    "from",
+    "to",
+    "reverse",
+    "limit",
+    "cursor",
+    "keys-only",
+    "level",
+    "deadline",
+    "keyspace",
+];
 pub(crate) const WATCH: &[&str] =
     &["key", "key64", "prefix", "keyspace", "from", "cursor", "keys-only", "expiry"];
+pub(crate) const COMMANDS: &[&str] = &["deadline", "keyspace"];
 pub(crate) const BATCH: &[&str] = &["level", "deadline", "keyspace"];
 pub(crate) const TRUNCATE: &[&str] = &["keyspace", "force", "level", "deadline", "version"];
 pub(crate) const DELETE_PREFIX: &[&str] =

@@ -4,21 +4,20 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use quorate_commands::{Selection, Slice};
-use quorate_types::{Refusal, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_types::Refusal;
+use quorate_wire::internal::RequestBody;
 use quorate_wire::{KeyspaceSpec, Program};
 
-use crate::frontend::{RequestOptions, Shared};
+use crate::frontend::Shared;
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::{access, outcome, reply};
+use crate::{access, commands, outcome, reply};
 
 /// `GET`: 200 with the type, the length and the elements, or 404.
 pub(crate) async fn range(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     let params = Params::parse(request.uri().query(), params::RANGE)?;
     let (keyspace, key, selection) =
         (params.keyspace(&frontend)?, params.required_key()?, selection(&params)?);
-    let options = RequestOptions::without_receipt(params.deadline_ms()?);
     let program = Box::new(Program { instructions: vec![selection.command(&key)], ..Program::default() });
     // With its key, the program needs the permission to read.
     let body = RequestBody::Program { keyspace, key: Some(key), program };
@@ -27,14 +26,7 @@ pub(crate) async fn range(State(frontend): Shared, request: Request) -> Result<R
         let what = "a range needs a serial keyspace; get the whole value, or run `kvctl keyspace alter NAME --serial`".to_owned();
         return Err(outcome::refused(&Refusal::Unsupported { what }));
     }
-    let pending = frontend.submit(body, options)?;
-    let executed = match pending.reply().await.map_err(|_| outcome::read_lost())?.body {
-        ResponseBody::Executed(executed) => executed,
-        ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, .. }) => {
-            return Err(outcome::timed_out(acked, required));
-        }
-        other => return Err(outcome::failure(&other)),
-    };
+    let executed = commands::execute(&frontend, &params, body).await?;
     if let Some(error) = executed.errors().next() {
         return Err(Problem::bad("bad-range", error.split_once(' ').map_or(&**error, |(_, why)| why)));
     }

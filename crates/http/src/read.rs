@@ -74,7 +74,8 @@ impl KeyRead {
             ResponseBody::Refused(why) | ResponseBody::Read(ReadOutcome::Rejected { reason: why })
                 if why.cause() == Cause::NeedsRanges =>
             {
-                return Err(outcome::refused(&why).with_advice("Over HTTP, GET /api/v1/range reads a range"));
+                let problem = outcome::refused(&why).with("needs_range", true);
+                return Err(problem.with_advice("Over HTTP, GET /api/v1/range reads a range"));
             }
             body => {
                 let read = outcome::read(body)

@@ -20,8 +20,8 @@ use crate::node::Counter;
 use crate::problem::{Problem, no_route};
 use crate::trace::{self, RequestTrace, TRACEPARENT};
 use crate::{
-    admin, batch, body, dashboard, delete_prefix, events, expiry, fault, head, health, hot_keys, increment,
-    page, range, repair, reply, scan, snapshots, store, topology, truncate, views, watch,
+    admin, batch, body, commands, dashboard, delete_prefix, events, expiry, fault, head, health, hot_keys,
+    increment, page, range, repair, reply, scan, snapshots, store, topology, truncate, views, watch,
 };
 
 /// The OpenAPI document; a test compares it with [`table`].
@@ -68,6 +68,8 @@ fn key_routes() -> Routes {
         ("/api/v1/store/", Login, store()),
         ("/api/v1/store/{*key}", Login, store()),
         ("/api/v1/range", Login, get(range::range)),
+        ("/api/v1/commands", Login, post(commands::commands)),
+        ("/api/v1/expiry", Login, put(expiry::set).delete(expiry::remove)),
         ("/api/v1/scan", Login, get(scan::scan)),
         ("/api/v1/watch", Login, get(watch::stream::watch)),
         ("/api/v1/explain", Login, get(views::explain)),
@@ -89,7 +91,6 @@ fn node_routes() -> Routes {
 fn client_routes() -> Routes {
     vec![
         ("/api/v1/increment", Login, post(increment::increment)),
-        ("/api/v1/expiry", Login, put(expiry::set).delete(expiry::remove)),
         ("/api/v1/scan.json", Login, get(scan::scan_json)),
         ("/api/v1/batch", Login, post(batch::batch)),
         ("/api/v1/delete-prefix", Login, post(delete_prefix::delete_prefix)),

@@ -7,6 +7,7 @@
 //! - a scan that continues from cursors, at any node, returns each record once that exists all the time.
 
 mod direction;
+mod filter;
 
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::Instant;
 
+use self::filter::Filter;
 use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::key::{self, BASE64URL};
 use crate::params::{self, Params};
@@ -56,6 +58,8 @@ pub(crate) struct Cursor {
 struct Scan<'a> {
     frontend: &'a Frontend,
     scanner: Scanner<Problem>,
+    filter: Filter<'a>,
+    is_keys_only: bool,
     direction: Direction,
     deadline_ms: u32,
     left: u64,
@@ -159,20 +163,25 @@ pub(crate) fn position(params: &Params, order: &ScanOrder) -> Result<Option<Scan
 }
 
 impl<'a> Scan<'a> {
-    fn new(frontend: &'a Frontend, params: &Params) -> Result<Scan<'a>, Problem> {
+    fn new(frontend: &'a Frontend, params: &'a Params) -> Result<Scan<'a>, Problem> {
         let limit = params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
         if !(1..=LIMIT_MAX).contains(&limit) {
             return Err(params::bad("limit", &format!("{limit} must be from 1 to {LIMIT_MAX}")));
         }
+        let (filter, is_keys_only) = (Filter::of(params)?, params.flag("keys-only")?);
+        let records = filter.records_to_read(limit);
         let mut query =
-            ScanQuery::new(params.keyspace(frontend)?, level(params)?, limit.min(PAGE_LIMIT) as u32);
+            ScanQuery::new(params.keyspace(frontend)?, level(params)?, records.min(PAGE_LIMIT) as u32);
         query.prefix = Bytes::copy_from_slice(params.bytes("prefix").unwrap_or_default());
-        query.content = if params.flag("keys-only")? { ScanContent::Keys } else { ScanContent::Records };
-        query.pages_ahead = limit.div_ceil(PAGE_LIMIT) as usize;
+        query.content =
+            if is_keys_only && filter.type_name.is_none() { ScanContent::Keys } else { ScanContent::Records };
+        query.pages_ahead = records.div_ceil(PAGE_LIMIT) as usize;
         let order = requested_order(params)?.unwrap_or_else(|| default_order(frontend, query.keyspace));
         let from = position(params, &order)?;
         Ok(Scan {
             frontend,
+            filter,
+            is_keys_only,
             direction: order.direction(),
             scanner: Scanner::resume(query, order, from),
             deadline_ms: params.deadline_ms()?,
@@ -184,7 +193,7 @@ impl<'a> Scan<'a> {
 
     /// Sends the next requests, as far as `requests_max` allows. Fails only if none is in flight.
     fn send_requests(&mut self) -> Result<(), Problem> {
-        self.scanner.want(self.left as usize);
+        self.scanner.want(self.filter.records_to_read(self.left) as usize);
         while let Some((ticket, body)) = self.scanner.next_request() {
             match self.frontend.submit(body, RequestOptions::without_receipt(self.deadline_ms)) {
                 Ok(request) => self.pending.push(Box::pin(async move { (ticket, request.reply().await) })),
@@ -217,14 +226,16 @@ impl<'a> Scan<'a> {
 
     /// Adds the records of `page`, as far as the limit allows; returns where the scan continues, if it does.
     async fn take(&mut self, page: ScannedPage) -> Result<Option<Cursor>, Problem> {
-        let is_keys_only = self.scanner.query.content == ScanContent::Keys;
-        let has_siblings = !is_keys_only
+        let has_siblings = !self.is_keys_only
             && !page.entries.is_empty()
             && self.frontend.has_siblings(self.scanner.query.keyspace);
         for (taken, (key, record)) in (1..).zip(&page.entries) {
+            if !self.filter.accepts(self.frontend, key, record)? {
+                continue;
+            }
             if has_siblings {
                 self.push_siblings(key).await?;
-            } else if is_keys_only {
+            } else if self.is_keys_only {
                 self.push(&Line { value: None, ..Line::of(key, record) });
             } else {
                 self.push(&Line::of(key, record));

@@ -42,8 +42,6 @@ pub(crate) const KEYS_LISTED_MAX: usize = 100_000;
 const FOUND_BYTES_MAX: usize = 64 << 20;
 /// `RANDOMKEY` chooses among this many keys or more. The first key alone would be as likely as the gap before it is long.
 const RANDOM_CHOICES: usize = 16;
-/// Each byte of a key adds this many steps to `match_steps_max`, so that a plain pattern works for any number of keys.
-const MATCH_STEPS_PER_BYTE: usize = 8;
 
 /// One call of `SCAN`.
 #[derive(Debug)]
@@ -330,7 +328,7 @@ impl Scan {
     fn add(&mut self, key: &[u8], record: &Record) -> Option<()> {
         self.seen += 1;
         self.expiring += u64::from(record.expiry.at_ms.is_some());
-        self.match_steps += MATCH_STEPS_PER_BYTE * key.len();
+        self.match_steps += glob::STEPS_PER_KEY_BYTE * key.len();
         let pattern = self.wanted.pattern.as_ref();
         let value = record.value.as_deref().unwrap_or_default();
         let has_type = self.wanted.type_name.as_ref().is_none_or(|wanted| wanted == type_name(value));

@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::admin_json;
 use crate::cluster::ClusterStatus;
+use crate::keys::visible_keys;
 use crate::moves::is_settled;
 
 /// The figures of a node's status that are passed on under their own names.
@@ -73,10 +74,14 @@ fn node(status: &NodeStatus) -> Value {
 
 /// Keys and bytes count each key once. If nodes are missing, they are extrapolated from the partitions of the others.
 fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
-    let mut totals: BTreeMap<KeyspaceId, (u64, u64)> = BTreeMap::new();
-    for keyspace in cluster.statuses.iter().flatten().flat_map(|status| &status.keyspaces) {
-        let (keys, bytes) = totals.entry(keyspace.id).or_default();
+    let mut totals: BTreeMap<KeyspaceId, [u64; 3]> = BTreeMap::new();
+    let statuses = cluster.statuses.iter().flatten();
+    for (keyspace, visible_here) in
+        statuses.flat_map(|status| status.keyspaces.iter().zip(visible_keys(status)))
+    {
+        let [keys, visible, bytes] = totals.entry(keyspace.id).or_default();
         *keys += keyspace.keys;
+        *visible += visible_here;
         *bytes += keyspace.bytes;
     }
     let settings = cluster.topology.iter().flat_map(|topology| admin_json::keyspaces(topology.view()));
@@ -86,10 +91,11 @@ fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
     let describe = |keyspace @ RingKeyspace { id, name, n, .. }: &RingKeyspace| {
         let layout = (*n, cluster.placement(keyspace).map(|placement| placement.entry.layout));
         let copies = *copies_by_layout.entry(layout).or_insert_with(|| CopiesReported::of(cluster, keyspace));
-        let (keys, bytes) = totals.get(id).copied().unwrap_or_default();
+        let [keys, visible, bytes] = totals.get(id).copied().unwrap_or_default();
         json!({
             "name": name,
             "keys": copies.once(keys),
+            "visible_keys": copies.once(visible),
             "bytes": copies.once(bytes),
             "settings": settings.remove(name),
             "cache": cluster.cache(keyspace),

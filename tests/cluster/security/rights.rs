@@ -86,6 +86,8 @@ const ROUTES: &[(&str, &str, &str)] = &[
     ("GET /api/v1/scan.json?limit=1", "", READ),
     ("GET /api/v1/explain?key=k", "", READ),
     ("GET /api/v1/range?key=k", "", READ),
+    ("POST /api/v1/commands", r#"[["HGET","h","f"]]"#, READ),
+    ("POST /api/v1/commands", r#"[["HLEN","h"],["HDEL","h","f"]]"#, BOTH),
     ("POST /api/v1/batch", "{\"op\":\"get\",\"key\":\"k\"}\n", READ),
     ("POST /api/v1/batch", "{\"op\":\"put\",\"key\":\"k\",\"value\":\"v\"}\n", WRITE),
     ("POST /api/v1/delete-prefix?prefix=k&dry-run=true", "", READ),

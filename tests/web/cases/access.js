@@ -3,29 +3,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import http from "node:http";
-import axe from "axe-core";
-import { fault, open, put, screenshot, shows, showsState, submit } from "../browser.js";
+import { checkAppearance, fault, open, put, shows, showsState, submit, tabTo } from "../browser.js";
 import { demo, kvctl, replica } from "../processes.js";
-
-/** @typedef {import("../browser.js").Page} Page */
-
-/** Runs axe and takes screenshots. @param {Page} page @param {string} name */
-async function checkAppearance(page, name) {
-  await page.evaluate(axe.source);
-  for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
-    await page.emulateMedia({ colorScheme });
-    await screenshot(page, `${name}-${colorScheme}`);
-    /** @type {axe.Result[]} */
-    const violations = await page.evaluate("axe.run({ resultTypes: ['violations'] }).then((it) => it.violations)");
-    assert.deepEqual(
-      violations.flatMap(({ nodes }) => nodes.map((node) => `${node.html} ${node.failureSummary}`)),
-      [],
-    );
-  }
-  await page.setViewportSize({ width: 390, height: 800 });
-  await screenshot(page, `${name}-narrow`);
-  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
-}
 
 export async function the_page_is_accessible_in_light_and_dark_and_fits_390_pixels() {
   const { url } = await demo();
@@ -36,9 +15,7 @@ export async function the_page_is_accessible_in_light_and_dark_and_fits_390_pixe
   await showsState(page, "n3", "down");
   await put(page, "hello", "world");
   await submit(page, "get", /^found/);
-  await page.click("#list");
   await page.click("[data-open=n1]");
-  await shows(page, "#list-status", /^(?!Scanning)/);
   await shows(page, "#repair", /for n3/);
   assert.equal(await page.locator("script:not([src])").count(), 0);
   await checkAppearance(page, "live");
@@ -47,14 +24,6 @@ export async function the_page_is_accessible_in_light_and_dark_and_fits_390_pixe
   const recording = await open(await kvctl("sim", "run", "tour", "--watch"));
   await recording.fill("#time", "6400");
   await checkAppearance(recording, "recording");
-}
-
-/** @param {Page} page @param {string} selector */
-async function tabTo(page, selector, key = "Tab") {
-  for (let presses = 0; !(await page.locator(`${selector}:focus`).count()); presses++) {
-    assert.ok(presses < 40, `${key} does not reach ${selector}`);
-    await page.keyboard.press(key);
-  }
 }
 
 export async function the_keyboard_suffices_and_updates_keep_focus_and_selection() {

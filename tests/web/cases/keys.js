@@ -22,11 +22,12 @@ const stored = (url, key) =>
 
 /** Lists all pages. @param {import("../browser.js").Page} page @param {string} prefix */
 async function list(page, prefix) {
-  await page.fill("#key", prefix);
+  await page.click("#show-keys");
+  await page.fill("#match", `${prefix}*`);
   await eventually(async () => {
-    await page.click((await page.isVisible("#key-list p button")) ? "#key-list p button" : "#list");
-    await shows(page, "#key-list p", /^(?!Scanning)/);
-    assert.match(await text(page, "#key-list p"), /^\d+ key(?!.*More)/);
+    await page.click((await page.isVisible("#list-status button")) ? "#list-status button" : "#list");
+    await shows(page, "#list-status", /^(?!Scanning)/);
+    assert.match(await text(page, "#list-status"), /^\d+ key(?!.*More)/);
   });
   return page.locator("#key-list tbody th").allTextContents();
 }
@@ -38,8 +39,8 @@ export async function markup_in_keys_and_values_is_shown_as_text() {
   await submit(page, "get", /^found/);
   await shows(page, "#copies code", markup);
   assert.deepEqual(await list(page, "<img"), [markup]);
-  await shows(page, "#key-list code", markup);
-  await page.click("#key-list button");
+  await shows(page, "#list-rows code", markup);
+  await page.click("#list-rows button");
   await page.click("#delete");
   await shows(page, "#question", `Delete ${markup}?`);
   assert.equal(await page.locator("main img, dialog img").count(), 0);
@@ -127,7 +128,7 @@ export async function keys_are_listed_with_value_and_time_to_live_and_put_keeps_
   const { expiry } = await stored(url, "session");
   const page = await open(url);
   await list(page, "");
-  await shows(page, "#key-list td", "ann|3 B|30 d|bob|3 B|none");
+  await shows(page, "#key-list td", "string|ann|3 B|30 d|string|bob|3 B|");
   await page.click("[data-name=session]");
   await showsValue(page, "ann");
   assert.equal(await page.inputValue("#ttl"), "30d");
@@ -138,13 +139,13 @@ export async function keys_are_listed_with_value_and_time_to_live_and_put_keeps_
   await page.click("[data-name=user]");
   await showsValue(page, "bob");
   await put(page, "user", "bobby");
-  await shows(page, "#key-list td", "anna|4 B|20 d|bobby|5 B|none");
+  await shows(page, "#key-list td", "string|anna|4 B|20 d|string|bobby|5 B|");
 
   await page.click("[data-name=session]");
   await showsValue(page, "anna");
   const view = await (await fetch(`${url}api/v1/view`)).json();
   await page.route("**/api/v1/view*", (route) => route.fulfill({ json: { ...view, at_ms: Number(expiry) } }));
-  await shows(page, "#key-list td.ttl", "expired|none");
+  await shows(page, "#key-list td.ttl", "expired|");
   await page.click("#put");
   await shows(page, "#answer", /^not sent The value has expired/);
   await page.fill("#ttl", "");
@@ -166,33 +167,4 @@ export async function all_siblings_are_shown_and_a_put_replaces_them() {
   await page.click("#clear");
   await submit(page, "get", /^found/);
   await showsValue(page, "ab");
-}
-
-export async function a_collection_is_shown_and_stays_a_collection_until_the_editor_is_cleared() {
-  const { url } = await replica();
-  const page = await open(url);
-  const value = { type: "zset", elements: [[{ base64: "/w==" }, "inf"]] };
-  const read = async () => (await (await fetch(`${url}api/v1/store/k`)).json()).value;
-  await page.selectOption("#format", "collection");
-  await put(page, "k", JSON.stringify(value));
-  await page.click("#clear");
-  await list(page, "k");
-  await shows(page, "#key-list tbody tr", /zset.*"inf".*1 element/s);
-  await submit(page, "get", /^found/);
-  await showsValue(page, '{"type": "zset", "elements": [\n  [{"base64":"/w=="},"inf"]\n]}');
-  await submit(page, "put", /^written/);
-  assert.deepEqual(await read(), value);
-
-  await page.fill("#value", "text");
-  assert.ok(await page.isDisabled("#format"));
-  await page.click("#put");
-  await shows(page, "#answer", /^not sent.*Clear/);
-  await put(page, "k", '{"type": "list", "elements": [66110734225681139]}');
-  assert.deepEqual(await read(), { type: "list", elements: ["66110734225681139"] });
-
-  await page.click("#clear");
-  await put(page, "k", JSON.stringify(value));
-  await submit(page, "get", /^found/);
-  await submit(page, "put", /^written/);
-  assert.equal(await read(), JSON.stringify(value));
 }

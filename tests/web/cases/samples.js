@@ -11,13 +11,14 @@ const hasHistory = (url) =>
 export async function the_demo_opens_with_keys_to_browse_a_load_to_stop_and_charts_of_the_time_before() {
   const { url, n1, type } = await demo({ BROWSER: "/bin/true" }, "--open");
   const page = await open(url);
+  await shows(page, "#keyspaces tbody :is(th, .keys)", "default|0|queues|4|sample|146");
+  await page.click("#show-keys");
   await shows(page, "#list-status", "146 keys live");
-  await shows(page, "#keyspaces tbody :is(th, .keys)", "default|0|sample|146");
   await shows(page, "#prefixes button", "All keys|flag:4|order:30|product:12|session:100");
-  await page.click('[data-prefix="order:"]');
+  await page.click('[data-match="order:*"]');
   await shows(page, "#prefixes button", "All keys|order:|eu:15|us:15");
-  await page.click('[data-prefix="order:us:"]');
-  await shows(page, "#list-status", "15 keys with the prefix order:us: live");
+  await page.click('[data-match="order:us:*"]');
+  await shows(page, "#list-status", "15 keys live");
   await page.click('[data-name="order:us:1002"]');
   const explained = () => command(`--endpoints ${new URL(n1).hostname}:7381 explain -k sample order:us:1002`);
   await eventually(async () =>
@@ -28,17 +29,18 @@ export async function the_demo_opens_with_keys_to_browse_a_load_to_stop_and_char
         ?.join("|"),
     ),
   );
-  await page.click('[data-prefix=""]');
-  await page.click('[data-prefix="product:"]');
+  await page.click('[data-match=""]');
+  await page.click('[data-match="product:*"]');
   await shows(page, "#list-rows [data-name]", /^product:1\|product:10\|product:11\|product:12\|product:2\|/);
-  await page.click('[data-prefix=""]');
+  await page.click('[data-match=""]');
   await shows(page, "#list-status", "146 keys live");
+  await page.click("#show-cluster");
   await shows(page, "[data-figure=requests]", /^[1-9]/);
   command(`--endpoints ${new URL(n1).hostname}:7381 keyspace alter sample --keys-max 1000 --bytes-max 1GiB`);
   await shows(page, "#keyspaces tbody .quota", /0 % of 1\S* GiB\s*14 % of 1,000 keys/);
   await page.click("#hot-keys summary");
   await shows(page, "#busiest-keys tbody td", /^sample\|[\d.]+ %/);
-  await shows(page, "#largest-keys tbody td", /^sample\|\d+ B/);
+  await shows(page, "#largest-keys tbody td", /sample\|\d+ B/);
   await screenshot(page, "samples");
 
   // A page that gets no second view can have rates only from the history.

@@ -1,7 +1,7 @@
 // TLS and users.
 
 import assert from "node:assert/strict";
-import { browser, open, put, restartBrowser, screenshot, shows, showsState, submit } from "../browser.js";
+import { browser, open, restartBrowser, screenshot, shows, showsState, submit } from "../browser.js";
 import { securedReplica, trustOptions } from "../processes.js";
 
 /** @param {string} url */
@@ -27,7 +27,9 @@ export async function with_tls_and_users_the_page_needs_observe_and_explains_den
   await showsState(page, "n1", "up");
   await page.click("[data-open=n1]");
   await shows(page, ".card[data-id=Certificate] strong", /^Expires in [\d,]+ d$/);
-  await put(page, "hello", "world", /^rejected .*viewer lacks write in keyspace default/);
+  assert.equal(await page.isVisible("#put"), false);
+  await page.fill("#key", "hello");
+  await submit(page, "get", /^rejected .*viewer lacks read in keyspace default/);
   await shows(page, "#copies", /unknown: .*viewer lacks read in keyspace default/);
   await screenshot(page, "denied");
   await page.selectOption("#keyspace", "cache");
@@ -36,7 +38,7 @@ export async function with_tls_and_users_the_page_needs_observe_and_explains_den
 
   removeUser("viewer");
   await shows(page, "#notice", "Access denied: the login is not valid. Nothing is updated until you reload the page.");
-  await submit(page, "put", /^rejected the login is not valid/);
+  await submit(page, "get", /^rejected the login is not valid/);
   await screenshot(page, "logged-out");
 
   // Polling ends: each request would be a failed login in the audit log.

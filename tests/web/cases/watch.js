@@ -35,7 +35,7 @@ export async function the_list_of_an_ordered_keyspace_has_its_first_keys_without
   const pairs = numbered("k", 250);
   await write(url, ...pairs);
   const [page, keys] = [await open(url), pairs.map(([key]) => key).sort()];
-  await page.click("#list");
+  await page.click("#show-keys");
   await shows(page, "#list-rows tbody th", keys.slice(0, 200).join("|"));
   await write(url, ["k0"], ["z", "last"], ["A", "new"], ["B", "new"]);
   await shows(page, "#list-rows tbody th", ["A", "B", ...keys.slice(1, 199)].join("|"));
@@ -47,9 +47,11 @@ export async function the_list_follows_changes_within_its_limits_and_keeps_focus
   const { url, config } = await replica();
   await write(url, ...numbered("app/m", 30));
   const page = await open(await kvctl("--config", config, "dashboard"));
-  await page.fill("#key", "app/");
-  await page.click("#list");
-  await shows(page, "#list-status", "30 keys with the prefix app/ live");
+  await page.click("#show-keys");
+  await page.fill("#match", "app/*");
+  await page.keyboard.press("Enter");
+  await shows(page, "#list-status", "30 keys live");
+  await page.setViewportSize({ width: 1280, height: 500 });
   await page.focus('[data-name="app/m20"]');
   const focused = page.locator("#list-rows :focus");
   const offset = () =>
@@ -65,13 +67,13 @@ export async function the_list_follows_changes_within_its_limits_and_keeps_focus
   await closesWatch(page, () => setHidden(page, true));
   await write(url, ["app/m20"]);
   await setHidden(page, false);
-  await shows(page, "#list-status", "33 keys with the prefix app/ live");
+  await shows(page, "#list-status", "33 keys live");
   assert.equal(await focused.count(), 1);
 
   await write(url, ...numbered("app/z", 190));
-  await shows(page, "#list-status", /^200 keys .* so far More/);
+  await shows(page, "#list-status", /^200 keys so far More/);
   await page.click("#list-status button");
-  await shows(page, "#list-status", "223 keys with the prefix app/ live");
+  await shows(page, "#list-status", "223 keys live");
 
   // With this clock, all events arrive within one second.
   await page.evaluate("performance.now = () => 0");
@@ -88,7 +90,7 @@ export async function the_list_and_an_event_source_continue_after_a_restart_of_t
   const { url, child } = await replica();
   await write(url, ["a", "1"], ["b", "1"]);
   const page = await open(url);
-  await page.click("#list");
+  await page.click("#show-keys");
   const mirror = await page.evaluateHandle(() => {
     const [source, values] = [new EventSource("api/v1/watch"), new Map()];
     source.addEventListener("put", ({ data }) => values.set(JSON.parse(data).key, JSON.parse(data).value));

@@ -28,7 +28,7 @@ const ORDERS: [(&str, SortKey); 5] = [
     ("NODE", |_, _| 0),
     ("REQ/S", |_, rates| rates.requests_per_second as u64),
     ("P99", |_, rates| rates.p99_us.unwrap_or(0)),
-    ("KEYS", |node, _| node.keys.unwrap_or(0)),
+    ("KEYS", |node, _| node.visible_keys.unwrap_or(0)),
     ("HINTS", |node, _| node.hints),
 ];
 
@@ -169,7 +169,7 @@ impl Sample {
         });
         for &(node, rates) in &nodes {
             let rest = [
-                cell(node.keys, short),
+                cell(node.visible_keys, short),
                 cell(node.sync_us.map(u64::from), elapsed),
                 short(node.hints),
                 cell(node.since_ms, age),

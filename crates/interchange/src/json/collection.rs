@@ -87,22 +87,25 @@ impl Serialize for JsonElements<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let all = self.elements.iter();
         match self.kind {
-            Some(Kind::Hash) => serializer.collect_seq(all.map(|one| (Text(one.member), Text(one.value)))),
-            Some(Kind::SortedSet) => {
-                serializer.collect_seq(all.map(|one| (Text(one.member), score_text(one.score))))
+            Some(Kind::Hash) => {
+                serializer.collect_seq(all.map(|one| (JsonBytes(one.member), JsonBytes(one.value))))
             }
-            Some(Kind::Set | Kind::List) => serializer.collect_seq(all.map(|one| Text(one.member))),
+            Some(Kind::SortedSet) => {
+                serializer.collect_seq(all.map(|one| (JsonBytes(one.member), score_text(one.score))))
+            }
+            Some(Kind::Set | Kind::List) => serializer.collect_seq(all.map(|one| JsonBytes(one.member))),
             None => serializer.collect_seq(
-                all.map(|row| stream::decode(row.member).into_iter().map(Text).collect::<Vec<_>>()),
+                all.map(|row| stream::decode(row.member).into_iter().map(JsonBytes).collect::<Vec<_>>()),
             ),
         }
     }
 }
 
 /// A string if the bytes are printable, and otherwise `{"base64":…}`.
-struct Text<'a>(&'a [u8]);
+#[derive(Debug)]
+pub struct JsonBytes<'a>(pub &'a [u8]);
 
-impl Serialize for Text<'_> {
+impl Serialize for JsonBytes<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_printable = |c: char| !c.is_control() || matches!(c, '\t' | '\n' | '\r');
         match str::from_utf8(self.0) {
@@ -240,7 +243,7 @@ fn push(elements: &mut Elements, json: &RawValue) -> Result<(), String> {
 }
 
 /// A number stands for its text as it was written.
-fn bytes(json: &RawValue) -> Result<Vec<u8>, String> {
+pub fn bytes(json: &RawValue) -> Result<Vec<u8>, String> {
     match json.get().as_bytes() {
         [b'"', ..] => parse(json.get()).map(String::into_bytes),
         [b'{', ..] => parse::<Object<'_>>(json.get())?.unwrapped(),

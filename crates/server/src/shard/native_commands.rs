@@ -1,23 +1,25 @@
-//! Checks the Redis commands that `kvctl` sends to a serial keyspace over the native port, and makes them one transaction.
+//! Checks the Redis commands that `kvctl` sends over the native port, and makes them one transaction.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use quorate_auth::{Action, Rights, Subject};
-use quorate_commands::{Args, Builtin, Flag, find, transaction_start, used_keys};
+use quorate_commands::{Args, Builtin, Flag, find, prepare_for_one_key, transaction_start, used_keys};
 use quorate_types::{KeyspaceId, Refusal};
 use quorate_wire::{Instruction, Program, Writes};
 
 use crate::inbox::new_connection::NativeClient;
 use crate::state::NodeState;
 
-/// Gives `program` the permissions that its commands need, if the user of `client` has them.
+/// Gives `program` the permissions that its commands need, if the user of `client` has them. Outside a serial keyspace they
+/// must have one key, which is returned.
 #[cold]
 pub(crate) fn admit(
     state: &NodeState,
     client: &NativeClient,
     keyspace: KeyspaceId,
     program: &mut Program,
-) -> Result<(), Refusal> {
+) -> Result<Option<Bytes>, Refusal> {
     let unsupported = |what: &str| Refusal::Unsupported { what: what.to_owned() };
     let commands: Option<Vec<_>> = program.instructions.iter().map(name_and_rights).collect();
     let commands = commands.ok_or_else(|| unsupported("an unknown Redis command"))?;
@@ -45,7 +47,7 @@ pub(crate) fn admit(
     let topology = state.info.topology();
     let spec = topology.keyspace(keyspace).ok_or(Refusal::UnknownKeyspace)?.spec();
     if !spec.is_serial() {
-        return Err(spec.refusal_unless_serial("this"));
+        return prepare_for_one_key(program).map(Some).map_err(|_| spec.refusal_unless_serial("this"));
     }
     program.may_write = needs.contains(Rights::WRITE);
     program.writes = if program.may_write { Writes::Usually } else { Writes::Never };
@@ -53,7 +55,7 @@ pub(crate) fn admit(
     if !matches!(commands[..], [("multi", _), ..]) {
         program.instructions.insert(0, transaction_start(std::iter::empty()));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// The keys that get a line in the audit log, each with the name of a command on it and the rights that this uses.

@@ -281,8 +281,8 @@ impl ShardLoop {
             let origin =
                 Origin { connection: connection.0, session, number: request.number, tag: Tag::default() };
             let admitted = match &mut request.body {
-                RequestBody::Program { keyspace, program, .. } => {
-                    native_commands::admit(&self.state, client, *keyspace, program)
+                RequestBody::Program { keyspace, key, program } => {
+                    native_commands::admit(&self.state, client, *keyspace, program).map(|only| *key = only)
                 }
                 body => authorize(&self.state, client, body),
             };

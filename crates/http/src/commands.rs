@@ -1,0 +1,138 @@
+//! `POST /api/v1/commands`: Redis commands on one key, as one transaction. The dashboard changes single elements with it.
+
+use std::fmt;
+
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use quorate_commands::{Code, Error, instruction, prepare_for_one_key};
+use quorate_interchange::json::{JsonBytes, parse_bytes};
+use quorate_types::WriteOutcome;
+use quorate_types::decode_text;
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Executed, Output, Program, Reply};
+use serde::de::{Error as _, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::condition::refuse_conditions;
+use crate::frontend::{Frontend, RequestOptions, Shared};
+use crate::params::{self, Params};
+use crate::problem::Problem;
+use crate::{body, json_request, outcome, reply};
+
+/// The most commands of a request, and the most words of each. A parsed word takes many times the memory of its JSON.
+const ITEMS_MAX: usize = 128;
+
+/// 200 with the reply to each command.
+pub(crate) async fn commands(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
+    let params = Params::parse(request.uri().query(), params::COMMANDS)?;
+    refuse_conditions(request.headers())?;
+    let keyspace = params.keyspace(&frontend)?;
+    let buffered = body::read(&frontend, request.into_body()).await?;
+    let mut program = parse(&buffered.bytes).map_err(|why| {
+        json_request::bad(r#"an array of commands, such as [["HSET","key","field","value"]]"#, &why)
+    })?;
+    let key = prepare_for_one_key(&mut program)
+        .map_err(|error| Problem::bad("bad-command", format!("{}; nothing was done", error.reason)))?;
+    let executed =
+        execute(&frontend, &params, RequestBody::Program { keyspace, key: Some(key), program }).await?;
+    if let Output::Aborted(text) = &executed.output {
+        return Err(match Error::from_text(text).map(|error| error.code) {
+            Some(Code::ExecAbort) => {
+                Problem::rejected(StatusCode::PRECONDITION_FAILED, "unexpected-content", text)
+            }
+            Some(Code::TryAgain) => {
+                Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "refused", text).retry_soon()
+            }
+            _ => Problem::rejected(StatusCode::CONFLICT, "aborted", text),
+        });
+    }
+    let response = reply::json(StatusCode::OK, &executed.replies().iter().map(JsonReply).collect::<Vec<_>>());
+    // A refusal would say that nothing was changed.
+    if executed.is_written { Ok(response) } else { body::count_until_sent(&frontend, response).await }
+}
+
+/// Runs the program in `body`. It must have its key, by which its permissions are checked.
+pub(crate) async fn execute(
+    frontend: &Frontend,
+    params: &Params,
+    body: RequestBody,
+) -> Result<Box<Executed>, Problem> {
+    let may_write = matches!(&body, RequestBody::Program { program, .. } if program.may_write);
+    let pending = frontend.submit(body, RequestOptions::without_receipt(params.deadline_ms()?))?;
+    match pending.reply().await.map_err(|lost| if may_write { lost } else { outcome::read_lost() })?.body {
+        ResponseBody::Executed(executed) => Ok(executed),
+        ResponseBody::Write(WriteOutcome::Indeterminate { .. }) if may_write => {
+            let detail = "too few replicas acknowledged in time; the write may be applied. Read the key before writing again";
+            Err(Problem::unknown("write-unacknowledged", detail).with("version", Value::Null))
+        }
+        ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, .. }) => {
+            Err(outcome::timed_out(acked, required))
+        }
+        other => Err(outcome::failure(&other)),
+    }
+}
+
+fn parse(body: &[u8]) -> Result<Box<Program>, String> {
+    let text = decode_text(body).map_err(|why| why.to_string())?;
+    let commands: ShortArray<ShortArray<&RawValue>> =
+        serde_json::from_str(&text).map_err(|why| why.to_string())?;
+    let mut program = Box::<Program>::default();
+    for words in commands.0 {
+        program
+            .instructions
+            .push(instruction(words.0.into_iter().map(parse_bytes).collect::<Result<Vec<_>, _>>()?));
+    }
+    Ok(program)
+}
+
+/// An array of 1 to [`ITEMS_MAX`] items.
+struct ShortArray<T>(Vec<T>);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for ShortArray<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(ShortArray(Vec::new()))
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for ShortArray<T> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "an array of 1 to {ITEMS_MAX} items")
+    }
+
+    fn visit_seq<S: SeqAccess<'de>>(mut self, mut array: S) -> Result<Self, S::Error> {
+        while self.0.len() <= ITEMS_MAX
+            && let Some(item) = array.next_element()?
+        {
+            self.0.push(item);
+        }
+        match self.0.len() {
+            1..=ITEMS_MAX => Ok(self),
+            length => Err(S::Error::invalid_length(length, &self)),
+        }
+    }
+}
+
+/// A reply as JSON. A map is an array of pairs, because its names need not be text.
+struct JsonReply<'a>(&'a Reply);
+
+impl Serialize for JsonReply<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Reply::Null | Reply::NullArray => serializer.serialize_none(),
+            Reply::Boolean(value) => value.serialize(serializer),
+            Reply::Integer(value) => value.serialize(serializer),
+            Reply::Status(text) => text.serialize(serializer),
+            Reply::Error(text) => serializer.collect_map([("error", text)]),
+            Reply::Bulk(bytes) | Reply::Double(bytes) => JsonBytes(bytes).serialize(serializer),
+            Reply::Array(items) | Reply::Set(items) => serializer.collect_seq(items.iter().map(JsonReply)),
+            Reply::Map(pairs) | Reply::Pairs(pairs) => {
+                serializer.collect_seq(pairs.iter().map(|(name, value)| [name, value].map(JsonReply)))
+            }
+        }
+    }
+}
