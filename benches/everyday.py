@@ -12,9 +12,10 @@ import re
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from hashlib import sha1
+from pathlib import Path
 from statistics import geometric_mean
 
 from bursts import Bursts, Options, in_turn, print_table, run, with_ratios
@@ -26,6 +27,8 @@ COUNT_REQUEST = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call
 COUNT_REQUEST_SHA = sha1(COUNT_REQUEST.encode()).hexdigest()
 # A server is idle if it takes less than this share of a core for this long.
 IDLE_SHARE, IDLE_SECONDS = 0.05, 0.04
+# A node begins its last merges within this time after a checkpoint.
+MERGE_DELAY_SECONDS = 1.2
 
 
 @dataclass
@@ -140,7 +143,7 @@ def start(options: Options, stack: ExitStack) -> list[Server]:
 
 
 def finish_writes(server: Server) -> None:
-    """Returns when the server has done the work that it has deferred."""
+    """Returns when the server has written its checkpoint or rewritten its log, and is idle."""
 
     def is_idle() -> bool:
         before = server.processor_seconds()
@@ -153,6 +156,19 @@ def finish_writes(server: Server) -> None:
     else:
         wait_for("the rewrite of Redis' log", lambda: b"aof_rewrite_in_progress:0" in server.call("INFO", "persistence"))
     server.wait_until("the background work", is_idle, every=0)
+
+
+def merge_seconds(server: Server) -> float:
+    """The processor time of the threads that merge. They also work while other servers have their turn."""
+    seconds = []
+    for thread in (thread for process in server.processes for thread in Path(f"/proc/{process.pid}/task").iterdir()):
+        # Another thread may end meanwhile.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if (thread / "comm").read_text().endswith("-merge\n"):
+                seconds.append(int((thread / "schedstat").read_text().split()[0]) / 1e9)
+    if isinstance(server, Quorate) and not seconds:
+        raise Failure(f"the time of the merges of {server.name} is unknown")
+    return sum(seconds)
 
 
 def log_bytes(server: Server) -> float:
@@ -195,18 +211,24 @@ def measure(options: Options, family: Family, size: int) -> Iterator[tuple[str, 
         for name, label in labels.items():
             print(label, file=sys.stderr)
             operation, costs = (family.reads | family.writes)[name], {server.name: Cost() for server in servers}
+            merged = {server: merge_seconds(server) for server in servers}
             for server in in_turn(options, servers):
                 cost = costs[server.name]
                 cost.log_bytes -= log_bytes(server)
-                cost.processor_seconds -= server.processor_seconds()
+                cost.processor_seconds -= server.processor_seconds() - merge_seconds(server)
                 end = time.monotonic() + options.seconds
                 while time.monotonic() < end:
                     send(clients[server], [operation(key) for key in random.choices(keys[server], k=options.clients)])
                     cost.requests += options.clients
                 if name in family.writes:
                     finish_writes(server)
-                cost.processor_seconds += server.processor_seconds()
+                cost.processor_seconds += server.processor_seconds() - merge_seconds(server)
                 cost.log_bytes += log_bytes(server)
+            if name in family.writes:
+                time.sleep(MERGE_DELAY_SECONDS)
+                for server in servers:
+                    finish_writes(server)
+                    costs[server.name].processor_seconds += merge_seconds(server) - merged[server]
             yield label, costs
 
 
@@ -231,5 +253,32 @@ def loads(options: Options, _: ExitStack) -> None:
         print_table("Geometric mean, as a multiple of that of the earlier build", list(KINDS), [ratios])
 
 
+def syncs(options: Options, stack: ExitStack) -> None:
+    """syncs of each node for one SET a second (a minute; needs strace)"""
+    builds = [("", options.binaries), (", earlier", options.earlier)]
+    shapes = [("ordinary", 1, ""), ("ordinary, 3 nodes", 3, ""), ("serial", 1, KINDS["serial"])]
+    servers = [Quorate(stack, name + suffix, path, nodes, more) for name, nodes, more in shapes for suffix, path in builds if path]
+    for server in servers:
+        for node, process in server.nodes.items():
+            server.start("strace", "-qq", "-f", "-e", "trace=fsync,fdatasync", "-p", process.pid, log=f"trace{node}")
+
+    def counts(server: Quorate) -> list[int]:
+        return [(server.folder / f"trace{node}").read_text().count("sync(") for node in server.nodes]
+
+    def rates(seconds: int) -> list[str]:
+        before = {server: counts(server) for server in servers}
+        for second in range(seconds):
+            for server in servers:
+                server.call("SET", f"key:{second}", value(100))
+            time.sleep(1)
+        return [", ".join(f"{(new - old) / seconds:.1f}" for new, old in zip(counts(it), before[it])) for it in servers]
+
+    rates(5)
+    if not all(all(counts(server)) for server in servers):
+        raise Failure("strace has seen no sync; it may lack the permission to attach to a process")
+    rows = zip((server.name for server in servers), rates(60))
+    print_table("Syncs for each SET, at one a second", ["", "of each node; the first has the client"], rows)
+
+
 if __name__ == "__main__":
-    run(__doc__, [loads], earlier=None, only=[], nodes=1, clients=20, rounds=2, seconds=0.45)
+    run(__doc__, [loads, syncs], 1, earlier=None, only=[], nodes=1, clients=20, rounds=2, seconds=0.4)
