@@ -1,7 +1,8 @@
 //! Rotation and recycling, with a power cut at every point.
 
+use quorate_wal::io::OpenMode;
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{CorruptionProof, Error, Io as _, Lsn, Maintenance, OpenMode, Options, StdIo, Wal};
+use quorate_wal::{CorruptionProof, Error, Io as _, Lsn, Maintenance, Options, StdIo, Wal};
 
 use crate::{append, new_log, open, options, records, segment, shared};
 
@@ -51,17 +52,16 @@ fn large_segments_grow_in_steps_unless_a_record_needs_more_or_a_spare_exists() {
 
     let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
     append(&wal, &vec![3; 2 << 20]);
-    assert_eq!([mib(3), mib(4)], [4, 8]);
-    append(&wal, &vec![3; 8 << 20]);
-    assert_eq!(mib(4), 32, "it is prepared again");
+    assert_eq!([mib(3), mib(4)], [4, 32], "the segment that was prepared is a spare");
     drop(wal);
 
-    let (wal, recovery) = Wal::open(&options.spare_segments_max(8), StdIo::shared()).unwrap();
-    assert_eq!(recovery.last_lsn(), Lsn::new(4));
-    drop(recovery);
-    wal.checkpoint(Lsn::new(4));
-    append(&wal, &vec![3; 3 << 20]);
-    assert_eq!(mib(6), 32);
+    StdIo.list(dir.path()).unwrap().iter().try_for_each(|name| StdIo.remove(&dir.path().join(name))).unwrap();
+    let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
+    append(&wal, &vec![3; 2 << 20]);
+    append(&wal, &vec![3; 8 << 20]);
+    assert_eq!(mib(2), 32, "it is prepared again");
+    drop(wal);
+    assert_eq!(Wal::open(&options, StdIo::shared()).unwrap().1.last_lsn(), Lsn::new(2));
 }
 
 #[test]
