@@ -169,7 +169,7 @@ pub enum Verb {
     /// Runs a cluster inside this process, with a shell to try it, kill nodes and watch it recover
     #[command(alias = "playground")]
     Demo(Demo),
-    /// Opens a shell on a running cluster, with history and completion
+    /// Opens a shell on a running cluster, for these commands and those of Redis
     #[command(
         after_help = "Lines from a file or pipe are all run; the exit code is that of the first one that failed."
     )]
@@ -177,6 +177,9 @@ pub enum Verb {
         /// The keyspace of lines that name none
         #[arg(short, long, value_name = "NAME")]
         keyspace: Option<String>,
+        /// Send Redis commands to this address [default: the resp_addr of a node]
+        #[arg(long, value_name = "HOST:PORT")]
+        resp_addr: Option<String>,
     },
     #[command(flatten)]
     Request(Request),

@@ -4,5 +4,6 @@ pub mod cluster_status;
 mod connecting;
 pub mod endpoints;
 pub mod hot_keys;
+pub mod redis;
 pub mod repair_status;
 pub mod session;

@@ -57,7 +57,9 @@ pub fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
         Verb::Wal(verb) => wal::run(verb, screen),
         Verb::Sim(verb) => sim::run(verb, screen),
         Verb::Demo(args) => demo::run(args, &cli.global, screen),
-        Verb::Shell { keyspace } => shell::run(keyspace.as_deref(), &cli.global, here, screen),
+        Verb::Shell { keyspace, resp_addr } => {
+            shell::run(keyspace.as_deref(), resp_addr.as_deref(), &cli.global, here, screen)
+        }
         Verb::Dashboard(args) => dashboard::run(args, &cli.global, here, screen),
         Verb::Top(args) => top::run(args, &cli.global, here, screen),
         Verb::Check(args) => Ok(screen.show(&check::run(args)?)?),

@@ -9,6 +9,7 @@ pub mod files;
 pub mod problem;
 pub mod progress;
 pub mod receipt;
+pub mod reply;
 pub mod table;
 pub mod terminal;
 pub mod text;

@@ -3,7 +3,7 @@
 use std::{fmt, io};
 
 use anyhow::anyhow;
-use quorate_server::config::{ConfigError, NodeUnknown};
+use quorate_server::config::{Config, ConfigError, NodeConfig, NodeUnknown, Origin};
 use quorate_server::logs::LogError;
 use quorate_server::{JoinError, StartError};
 
@@ -13,7 +13,7 @@ pub(crate) struct Failure {
     pub(crate) code: u8,
     error: anyhow::Error,
     state: &'static str,
-    remedy: &'static str,
+    remedy: String,
 }
 
 const CONFIG: u8 = 2;
@@ -23,7 +23,7 @@ const DAMAGED: u8 = 12;
 const BUG: u8 = 70;
 
 const NOTHING_STARTED: &str = "nothing was started, no data was touched";
-const UNCHANGED: &str = "nothing was started, the data directory is unchanged";
+const UNCHANGED: &str = "nothing was started, no data was changed";
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -33,11 +33,11 @@ impl fmt::Display for Failure {
 
 impl Failure {
     pub(crate) fn config(error: ConfigError) -> Failure {
-        Failure { code: CONFIG, remedy: error.remedy(), error: error.into(), state: NOTHING_STARTED }
+        Failure { code: CONFIG, remedy: error.remedy().into(), error: error.into(), state: NOTHING_STARTED }
     }
 
     pub(crate) fn usage(error: String, remedy: &'static str) -> Failure {
-        Failure { code: CONFIG, error: anyhow!(error), state: NOTHING_STARTED, remedy }
+        Failure { code: CONFIG, error: anyhow!(error), state: NOTHING_STARTED, remedy: remedy.into() }
     }
 
     pub(crate) fn config_missing() -> Failure {
@@ -64,18 +64,48 @@ impl Failure {
             code: CONFIG,
             error: anyhow!(error).context("log.filter"),
             state: NOTHING_STARTED,
-            remedy: "correct log.filter; `replica --check-config` shows where the configuration is",
+            remedy: "correct log.filter; `replica --check-config` shows where the configuration is".into(),
         }
+    }
+
+    /// As [`Failure::start`]. For an address that can't be used, the remedy names the place from which `node` has it.
+    pub(crate) fn start_of(
+        error: StartError,
+        config: &Config,
+        node: &NodeConfig,
+        listen: Option<&str>,
+    ) -> Failure {
+        let (StartError::AddressTaken { addr } | StartError::Listen { addr, .. }) = &error else {
+            return Failure::start(error);
+        };
+        // The host may be that of `listen_host`.
+        let same_port = config
+            .addresses_of(node)
+            .into_iter()
+            .filter(|(_, own)| own.rsplit(':').next() == addr.rsplit(':').next());
+        let (key, own) = same_port.max_by_key(|(_, own)| own == addr).unwrap_or(("addr", addr));
+        let is_of_host = matches!(error, StartError::Listen { .. }) && own != addr;
+        let path =
+            if is_of_host { "server.listen_host".to_owned() } else { format!("node.{}.{key}", node.id) };
+        let place = match (config.origin(&path), config.file()) {
+            _ if listen == Some(addr) => "with --listen".to_owned(),
+            (Origin::Env(name), _) => format!("with {name}"),
+            (Origin::File { .. }, Some(file)) => format!("as {path} in {}", file.display()),
+            _ => format!("with --{}", key.replace('_', "-")),
+        };
+        let behind_nat = if key == "addr" && listen.is_none() { "; behind NAT, use --listen" } else { "" };
+        let failure = Failure::start(error);
+        Failure { remedy: format!("{} {place}{behind_nat}", failure.remedy), ..failure }
     }
 
     pub(crate) fn start(error: StartError) -> Failure {
         let (code, state, remedy) = match error {
             StartError::NoSuchNode { .. } => (CONFIG, NOTHING_STARTED, "choose one of those with --node"),
             StartError::AddressTaken { .. } => {
-                (ADDRESS, UNCHANGED, "stop the other process, or change addr (or --listen)")
+                (ADDRESS, UNCHANGED, "stop the other process, or set another port")
             }
             StartError::Listen { .. } => {
-                (ADDRESS, UNCHANGED, "use an address of this machine in addr (or --listen)")
+                (ADDRESS, UNCHANGED, "set an address of this machine, with a port that this user may open,")
             }
             StartError::PasswordFile { .. } => (
                 CONFIG,
@@ -117,7 +147,7 @@ impl Failure {
             ),
             _ => (BUG, "the data directory is unchanged", "start it again; if the error stays, report it"),
         };
-        Failure { code, error: error.into(), state, remedy }
+        Failure { code, error: error.into(), state, remedy: remedy.into() }
     }
 
     fn disk(error: quorate_server::DiskError) -> Failure {
@@ -140,7 +170,12 @@ impl Failure {
             ),
             _ => (DAMAGED, "as above; `kvctl wal verify` on the directory shows what can be read"),
         };
-        Failure { code, error: error.into(), state: "nothing was started, nothing was overwritten", remedy }
+        Failure {
+            code,
+            error: error.into(),
+            state: "nothing was started, nothing was overwritten",
+            remedy: remedy.into(),
+        }
     }
 
     pub(crate) fn while_running(why: String) -> Failure {
@@ -148,7 +183,8 @@ impl Failure {
             code: DAMAGED,
             error: anyhow!(why),
             state: "acknowledged writes are on disk; writes in progress may or may not be",
-            remedy: "check disk space and disk errors, then start the node again: it recovers from its log",
+            remedy: "check disk space and disk errors, then start the node again: it recovers from its log"
+                .into(),
         }
     }
 }

@@ -188,7 +188,8 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
         give_back: allocator::RELEASE_MEMORY,
         ..StartOptions::default()
     };
-    let node = node.id.clone();
+    let failed = |error| Failure::start_of(error, &config, node, args.listen.as_deref());
+    let (node, config) = (node.id.clone(), config.clone());
     let config = if args.flags.bootstrap { config.with_bootstrap() } else { config };
     let config = config.with_kept_zone(args.keep_zone.as_deref());
     let notes = args.single().map(|_| single::notes_on_other_keys(&data_dir));
@@ -200,7 +201,7 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
             ready::line(replica)
         });
     };
-    match process.on_reload(ready::report_reload).run(start, ready, Some(&read)).map_err(Failure::start)? {
+    match process.on_reload(ready::report_reload).run(start, ready, Some(&read)).map_err(failed)? {
         Ended::AsAsked(_) => Ok(ExitCode::SUCCESS),
         Ended::AtOnce => Ok(ExitCode::from(130)),
         Ended::Failed(why) => Err(Failure::while_running(why)),

@@ -3,6 +3,7 @@
 // clippy's `allow-unwrap-in-tests` does not cover the plain functions of a test crate.
 #![allow(clippy::unwrap_used)]
 
+mod advice;
 mod completions;
 mod dashboard;
 mod demo;
@@ -11,6 +12,7 @@ mod offline;
 mod pty;
 mod questions;
 mod readme;
+mod redis_shell;
 mod setup;
 mod shell;
 mod sim;

@@ -36,7 +36,8 @@ const FOREIGN_VERBS: [(&[&str], &str); 15] = [
 
 /// Our command line for a verb that another store has.
 pub fn instead_of(verb: &str) -> Option<&'static str> {
-    FOREIGN_VERBS.iter().find(|(verbs, _)| verbs.contains(&verb)).map(|(_, ours)| *ours)
+    let ours = FOREIGN_VERBS.iter().find(|(verbs, _)| verbs.contains(&verb)).map(|(_, ours)| *ours);
+    ours.or(quorate_resp::internal::is_command(verb).then_some("shell"))
 }
 
 /// `root` with its verbs listed in groups, and examples in the help of each.
@@ -129,6 +130,40 @@ mod tests {
         for line in EXAMPLES.split("\n\n").flat_map(|group| group.lines().skip(1)) {
             assert_parses(&format!("kvctl {line}"));
         }
+    }
+
+    /// Placeholders stand for values, and a sentence may supply the arguments, so only the verbs and flags are checked.
+    #[test]
+    fn every_command_that_a_message_names_has_its_verbs_and_flags() {
+        use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
+        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+        let (mut paths, mut lines) =
+            (vec![root.join("bins"), root.join("crates")], std::collections::BTreeSet::new());
+        while let Some(path) = paths.pop() {
+            if path.is_dir() && !path.ends_with("target") {
+                paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                let text = std::fs::read_to_string(&path).unwrap();
+                let code = text
+                    .lines()
+                    .take_while(|line| *line != "mod tests {")
+                    .filter(|line| !line.trim().starts_with("//"));
+                let code: String = code.map(|line| line.trim_start().trim_end_matches('\\')).collect();
+                let named = code
+                    .split("`kvctl ")
+                    .skip(1)
+                    .filter_map(|rest| rest.split(['`', '{', '<', '>', '|', '"']).next());
+                lines.extend(named.map(|line| format!("kvctl {line}")));
+            }
+        }
+        assert!(lines.len() > 50, "{lines:?}");
+        let mut grammar = crate::cli::grammar();
+        lines.retain(|line| {
+            grammar
+                .try_get_matches_from_mut(line.split_whitespace())
+                .is_err_and(|error| matches!(error.kind(), InvalidSubcommand | UnknownArgument))
+        });
+        assert_eq!(Vec::from_iter(lines), ["kvctl help COMMAND"]);
     }
 
     #[test]

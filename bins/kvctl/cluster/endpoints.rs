@@ -5,9 +5,9 @@ use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 
 use quorate_client::{Credentials, TlsFileError};
-use quorate_server::config::{Config, Origin, TlsMode, default_file};
+use quorate_server::config::{Config, Origin, RespListeners, TlsMode, default_file};
 use quorate_server::read_secret;
-use quorate_types::ClusterId;
+use quorate_types::{ClusterId, NodeId};
 
 use crate::cli::Global;
 use crate::cli::security::CredentialArgs;
@@ -29,6 +29,8 @@ pub struct Endpoints {
     /// Where the addresses came from, such as `--endpoints` or `cluster.toml`. Error texts name it.
     pub source: String,
     pub credentials: Credentials,
+    /// The listeners for Redis clients that the configuration names.
+    pub redis: Vec<(NodeId, RespListeners)>,
     /// Whether they come from the sample configuration, which was only found in the working directory.
     is_sample: bool,
 }
@@ -55,7 +57,7 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
     if named().next().is_some() {
         let addrs = named().map(with_port).collect();
         let (source, credentials) = ("--endpoints or KV_ENDPOINTS".to_owned(), credentials(global, None)?);
-        return Ok(Endpoints { addrs, cluster: None, source, credentials, is_sample: false });
+        return Ok(Endpoints { addrs, cluster: None, source, credentials, redis: vec![], is_sample: false });
     }
     let file = config_file(global, here);
     let Some(file) = file else {
@@ -65,6 +67,7 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
             cluster: None,
             source,
             credentials: credentials(global, None)?,
+            redis: vec![],
             is_sample: false,
         });
     };
@@ -81,6 +84,7 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
         cluster: is_named.then(|| (config.cluster_id(), config.cluster.name.clone())),
         source: file.display().to_string(),
         credentials: credentials(global, Some(&config))?,
+        redis: config.nodes.iter().map(|node| (node.number(), node.resp_addr.clone())).collect(),
         is_sample: global.config.is_none()
             && config.cluster.name == SAMPLE_CLUSTER
             && config.nodes.first().is_some_and(|node| node.addr == DEFAULT_ENDPOINT),

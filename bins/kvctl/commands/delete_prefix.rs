@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::cli::Del;
 use crate::cli::key::{Key, quoted_key, to_text};
 use crate::cluster::session::{Session, rejected};
+use crate::commands::scan::pattern_note;
 use crate::output::answer::{Abort, Answer, Ended, Screen};
 use crate::output::confirm::confirm;
 use crate::output::exit::Exit;
@@ -176,10 +177,7 @@ impl Job<'_> {
         let fields = json!({
             "verb": "del", "keyspace": self.keyspace, "result": result, "matched": keys, "deleted": deleted, "unknown": 0,
         });
-        let is_pattern = keys == 0 && self.prefix.contains(&b'*');
-        let note =
-            if is_pattern { "kvctl: a prefix is not a pattern, so * matches only itself\n" } else { "" };
-        Answer::new(Exit::Ok, text, fields).with_note(note)
+        Answer::new(Exit::Ok, text, fields).with_note(pattern_note(self.prefix, keys))
     }
 
     /// The answer after a `failure`, or else after an interrupt. It has the state of the whole deletion, not that of one request.

@@ -78,7 +78,11 @@ fn serve(
     if let Some(is_on) = &cluster.load {
         // With a client of its own, the load does not delay the requests of the shell.
         let client = background.handle.block_on(session.another_client(|_| {}))?;
-        match background.handle.block_on(samples::write(&client)) {
+        let written = background.handle.block_on(async {
+            samples::write(&client).await.map_err(io::Error::other)?;
+            samples::write_queues(cluster.redis_addrs().first().map_or("", String::as_str), &session).await
+        });
+        match written {
             Ok(()) => {
                 let text = format!("sample keys were written to keyspace {}", samples::KEYSPACE);
                 cluster.log(EventKind::Node, text);
@@ -149,6 +153,10 @@ fn print_banner(
     if cluster.load.is_some() {
         let keyspace = samples::KEYSPACE;
         writeln!(screen.out, "sample keys     scan -k {keyspace}; `load off` stops the light load on them")?;
+        writeln!(
+            screen.out,
+            "sample jobs     SELECT 1, then LRANGE jobs:waiting 0 -1 or ZRANGE leaderboard 0 -1"
+        )?;
     }
     // Commands to paste. With fewer than three nodes none may fail.
     let fault = match session

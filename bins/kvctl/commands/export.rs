@@ -20,6 +20,7 @@ use tempfile::NamedTempFile;
 use crate::cli::interchange::{Export, FileFormat, is_gzip};
 use crate::cli::key::quoted_key;
 use crate::cluster::session::{Session, rejected};
+use crate::commands::scan::pattern_note;
 use crate::output::answer::{Abort, Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
@@ -66,6 +67,9 @@ pub async fn export(session: &Session, args: &Export, screen: &mut Screen<'_>) -
     let (exporter, is_piped) = (Exporter { session, args, format }, args.file == Path::new("-"));
     let written = if is_piped { exporter.write(screen.out).await } else { exporter.replace_file().await };
     let answer = match written {
+        Ok(exported @ Exported { keys: 0, changed: None }) => {
+            exported.answer().with_note(pattern_note(&args.prefix.0, 0))
+        }
         Ok(exported) => exported.answer(),
         Err(Abort::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
             files::refused(&error.to_string(), "--format jsonl")

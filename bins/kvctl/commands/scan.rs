@@ -64,11 +64,18 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
     if walk.has_missed_index() {
         writeln!(screen.err, "kvctl: these keys are in no order, because the nodes are still indexing them")?;
     }
-    write!(screen.err, "{}", listing.go_on_text())?;
+    write!(screen.err, "{}{}", listing.go_on_text(), pattern_note(&args.prefix.0, listing.listed))?;
     if listing.is_full() && listing.next.is_some() {
         writeln!(screen.err, "kvctl: --all lists every key; `kvctl export FILE` saves them in a file")?;
     }
     Ok(Exit::Ok)
+}
+
+/// The note for a `prefix` that looks like a pattern of Redis, if it has matched no key.
+pub fn pattern_note(prefix: &[u8], matched: u64) -> &'static str {
+    let note =
+        "kvctl: a prefix is not a pattern, so * matches only itself; give only the text before the *\n";
+    if matched == 0 && prefix.contains(&b'*') { note } else { "" }
 }
 
 fn direction(args: &Scan) -> Direction {

@@ -1,9 +1,11 @@
-//! The shell of `kvctl shell` and `kvctl demo`: the verbs of `kvctl`, with or without its name. The demo adds faults.
+//! The shell of `kvctl shell` and `kvctl demo`: the verbs of `kvctl`, with or without its name, and Redis commands.
+//! The demo adds faults.
 //!
 //! Invariant: every verb acts on the shell's cluster, unless its line has `--endpoints` or `--config`.
 
 mod lines;
 mod process;
+mod redis;
 pub mod signals;
 pub mod words;
 
@@ -16,9 +18,11 @@ use std::sync::Arc;
 use clap::error::ErrorKind;
 use clap::{FromArgMatches as _, Subcommand as _};
 use quorate_http::DemoControls as _;
+use quorate_resp::internal::{is_command, split_line};
 use serde_json::json;
 
 use self::lines::{Lines, Typed};
+use self::redis::Redis;
 use self::signals::{Background, CtrlC};
 use crate::cli::{self, Cli, CommandLine, Del, Global, Request, Verb};
 use crate::cluster::session::Session;
@@ -37,6 +41,7 @@ const HELP: &str = "  get KEY      put KEY VALUE [--ttl 30s]      del KEY...    
   ttl KEY      expire KEY 7d      watch KEY      watch --prefix P
   explain KEY  where it lives, what each replica has
   status  nodes  ring  hints  repair  top  topology  keyspace  upgrade  gossip
+  SET a 1      any Redis command; use capitals if kvctl has a verb of that name
   help VERB    what it takes; `kvctl --help`: all verbs; Tab completes
   quit         ends the shell
 ";
@@ -73,12 +78,20 @@ impl Kind {
 }
 
 /// `kvctl shell`: connects to the cluster that `global` names, and runs lines on it.
-pub fn run(keyspace: Option<&str>, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
+pub fn run(
+    keyspace: Option<&str>,
+    resp_addr: Option<&str>,
+    global: &Global,
+    here: &Path,
+    screen: &mut Screen<'_>,
+) -> Ended {
     let background = Background::start(Kind::CLUSTER, None)?;
     let ended =
         background.handle.block_on(Session::open(global, here)).map_err(Into::into).and_then(|session| {
             keyspace.into_iter().try_for_each(|name| session.check_keyspace(name))?;
-            let shell = Shell { keyspace, ..Shell::open(None, session, global, &background)? };
+            let mut shell = Shell::open(None, session, global, &background)?;
+            shell.redis.keyspace = keyspace.map(str::to_owned);
+            shell.redis.addrs.extend(resp_addr.map(str::to_owned));
             if let Some(view) = shell.session.view.as_ref().filter(|_| shell.lines.are_typed()) {
                 writeln!(
                     screen.err,
@@ -99,8 +112,7 @@ pub struct Shell<'a> {
     session: Session,
     /// The flags that `session` was opened with.
     global: &'a Global,
-    /// The keyspace of lines that name none.
-    keyspace: Option<&'a str>,
+    redis: Redis,
     background: &'a Background,
     lines: Lines,
     has_ended: bool,
@@ -115,7 +127,16 @@ impl<'a> Shell<'a> {
     ) -> io::Result<Shell<'a>> {
         let kind = if demo.is_some() { Kind::DEMO } else { Kind::CLUSTER };
         let lines = Lines::open(kind.history_file)?;
-        Ok(Shell { kind, demo, session, global, keyspace: None, background, lines, has_ended: false })
+        Ok(Shell {
+            kind,
+            demo,
+            session,
+            global,
+            redis: Redis::default(),
+            background,
+            lines,
+            has_ended: false,
+        })
     }
 
     /// Runs lines until `quit` or the end of input. A script for a real cluster exits as its first line that failed.
@@ -126,7 +147,7 @@ impl<'a> Shell<'a> {
             // Ctrl-C after a line is sent ends its command; earlier ones are ignored.
             self.background.forget_interrupts();
             self.on_ctrl_c(if is_dumb() { CtrlC::Advises } else { CtrlC::EndsCommand });
-            let text = match self.lines.next(self.kind.prompt).map_err(|error| unreadable(&error))? {
+            let text = match self.lines.next(&self.prompt()).map_err(|error| unreadable(&error))? {
                 Typed::Line(text) => text,
                 Typed::CtrlC => {
                     writeln!(screen.err, "{}", self.kind.exit_hint)?;
@@ -137,7 +158,8 @@ impl<'a> Shell<'a> {
             self.on_ctrl_c(CtrlC::EndsCommand);
             // Pasted text arrives as one line.
             for line in words::lines(&text) {
-                let exit = self.run_line(line.strip_prefix(self.kind.prompt).unwrap_or(line), screen)?;
+                let bare = line.strip_prefix(&self.prompt()).or(line.strip_prefix(self.kind.prompt));
+                let exit = self.run_line(bare.unwrap_or(line), screen)?;
                 first_failure = first_failure.or((exit != Exit::Ok).then_some(exit));
                 screen.out.flush()?;
                 if self.has_ended {
@@ -147,6 +169,13 @@ impl<'a> Shell<'a> {
         }
         self.on_ctrl_c(CtrlC::EndsShell);
         Ok(first_failure.filter(|_| self.demo.is_none() && !self.lines.are_typed()).unwrap_or(Exit::Ok))
+    }
+
+    fn prompt(&self) -> String {
+        let keyspace =
+            self.redis.keyspace.as_ref().filter(|name| *name != "default").map(|name| format!("[{name}]"));
+        let transaction = if self.redis.is_in_multi { "(TX)" } else { "" };
+        self.kind.prompt.replace('>', &format!("{}{transaction}>", keyspace.unwrap_or_default()))
     }
 
     /// The grammar of `kvctl`, and the verbs that only the shell has.
@@ -186,6 +215,15 @@ impl<'a> Shell<'a> {
         if line.trim().is_empty() || line.trim_start().starts_with('#') {
             return Ok(Exit::Ok);
         }
+        let name = words::first(line);
+        if name.eq_ignore_ascii_case("quit") {
+            self.has_ended = true;
+            return Ok(Exit::Ok);
+        }
+        // After MULTI, a verb such as `set` must not write at once.
+        if is_command(name) && (self.redis.is_in_multi || self.grammar().find_subcommand(name).is_none()) {
+            return self.redis_command(line, screen);
+        }
         let mut words = match words::split(line) {
             Ok(words) => words,
             Err(why) => return refuse(&why, screen),
@@ -204,12 +242,36 @@ impl<'a> Shell<'a> {
             return Ok(Exit::Ok);
         }
         let words = ["kvctl".to_owned()].into_iter().chain(words).map(OsString::from).collect();
-        match CommandLine::parse(self.grammar(), words, self.keyspace) {
-            Ok(line) => self.run_parsed(&line, screen),
-            Err(error) => {
-                explained(&error, screen)?;
-                Ok(Exit::of_code(error.exit_code()))
-            }
+        let parsed = CommandLine::parse(self.grammar(), words, self.redis.keyspace.as_deref());
+        let exit = match &parsed {
+            Ok(line) => self.run_parsed(line, screen)?,
+            Err(error) => explained(error, screen).map(|()| Exit::of_code(error.exit_code()))?,
+        };
+        // `info memory` parses, with the section as the name of a node.
+        if exit == Exit::Usage && is_command(name) && (parsed.is_err() || name == "info") {
+            let capitals = name.to_uppercase();
+            writeln!(screen.err, "  note:  `{name}` is a verb of kvctl; the Redis command is {capitals}")?;
+        }
+        Ok(exit)
+    }
+
+    fn redis_command(&mut self, line: &str, screen: &mut Screen<'_>) -> io::Result<Exit> {
+        let Some(command) = split_line(line) else {
+            return refuse("a quote is not closed, or no blank follows it; nothing was sent", screen);
+        };
+        if let Some(cluster) = self.demo {
+            self.redis.addrs = cluster.redis_addrs();
+        }
+        self.session.timeout = self.global.timeout;
+        let ended = self.background.unless_interrupted(self.redis.run(&command, &self.session, screen));
+        // SELECT may have created its keyspace.
+        if self.redis.keyspace.as_ref().is_some_and(|name| self.session.check_keyspace(name).is_err()) {
+            self.refresh();
+        }
+        match ended {
+            Some(ended) => screen.finish(ended),
+            None => writeln!(screen.err, "\ninterrupted: if it writes, the write may survive")
+                .map(|()| Exit::Interrupted),
         }
     }
 

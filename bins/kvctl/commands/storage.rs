@@ -23,7 +23,6 @@ use crate::cli::Cli;
 use crate::cli::storage::{BackupVerb, BackupsVerb, LostVerb, Nodes, PauseArgs, SnapshotVerb, StorageVerb};
 use crate::cluster::session::{Session, rejected, runtime};
 use crate::output::answer::{Abort, Answer, Ended, Screen};
-use crate::output::problem::Problem;
 use crate::output::text::Names;
 
 /// Runs `verb`.
@@ -143,5 +142,5 @@ fn connect_on(
 
 /// Makes the answer of `verb` for an error; `state` says what became of the data.
 fn failed<'a>(verb: &'a str, state: &'a str) -> impl Fn(Error) -> Answer + Copy + 'a {
-    move |error| Problem::from(error).answer(verb, state)
+    move |error| advice::problem_of(verb, error).answer(verb, state)
 }

@@ -42,6 +42,9 @@ async fn output_closed() -> io::Result<()> {
 async fn follow(session: &Session, args: &Watch, screen: &mut Screen<'_>) -> Ended {
     let (keyspace, coordinator) = (args.keyspace.clone(), args.coordinator.clone());
     let options = session.options(&RequestArgs { coordinator, keyspace, ..RequestArgs::default() }, None)?;
+    if let Some(prefix) = &args.prefix {
+        write!(screen.err, "{}", super::scan::pattern_note(&prefix.0, 0))?;
+    }
     let mut watch = session.client.watch(watch_options(args)?, &options);
     loop {
         let next = if let Some(next) = watch.next().now_or_never() {

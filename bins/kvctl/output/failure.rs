@@ -6,7 +6,7 @@ use quorate_client::{Attempt, ChangeRefusedKind, ClientError, DataState, Failure
 use quorate_transport::TransportError;
 use quorate_types::internal::Cause;
 use quorate_types::{Consistency, NodeId, Receipt, Refusal};
-use quorate_wire::HandshakeRefusal;
+use quorate_wire::{HandshakeRefusal, WireError};
 use serde_json::{Value, json};
 
 use crate::cli::key::quoted_key;
@@ -278,6 +278,16 @@ fn connection_advice(attempt: &Attempt) -> Option<&'static str> {
             "check --ca and --client-cert, and that the node has TLS on; `kvctl cert show` lists hosts and expiry dates of certificates",
         ),
         TransportError::HandshakeRefused { refusal, .. } => credentials_advice(refusal),
+        TransportError::Wire { source: WireError::NotQuorate { first } } => Some(match first.as_slice() {
+            [b'-', ..] => {
+                "--endpoints with the node's addr, usually port 7381; this port is for Redis clients"
+            }
+            [b'H', b'T', ..] => "--endpoints with the node's addr, usually port 7381; this port is for HTTP",
+            _ => "--endpoints with the node's addr, usually port 7381; another program has this port",
+        }),
+        TransportError::Address { addr, .. } if addr.contains("://") => {
+            Some("--endpoints HOST:PORT with the node's addr, usually port 7381; a URL is not accepted")
+        }
         _ => None,
     }
 }

@@ -53,9 +53,15 @@ impl Credentials {
 
     /// TCP with their TLS.
     pub fn transport(&self) -> Arc<dyn Transport> {
-        let tls = self.authority.as_ref().map(|authority| ClientTls::new(authority, self.identity.as_ref()));
-        let tls = if self.is_tls_optional { tls.map(ClientTls::optional) } else { tls };
+        let tls = self.tls();
         Arc::new(TlsTransport::new(Tcp::default(), move || tls.clone()))
+    }
+
+    /// Their settings for TLS, if they use it.
+    #[doc(hidden)]
+    pub fn tls(&self) -> Option<ClientTls> {
+        let tls = self.authority.as_ref().map(|authority| ClientTls::new(authority, self.identity.as_ref()));
+        if self.is_tls_optional { tls.map(ClientTls::optional) } else { tls }
     }
 
     /// Their user and secret.

@@ -31,6 +31,9 @@ use crate::limits::CurrentLimits;
 use crate::problem::Problem;
 use crate::write_timeout::WriteTimeout;
 
+/// What a Redis client gets, which could not read a problem document.
+const WRONG_PORT: &str = "-ERR this port is for HTTP; Redis clients need the node's resp_addr\r\n";
+
 const IDLE: u8 = 0;
 const RESPONDING: u8 = 1;
 const SENT: u8 = 2;
@@ -110,6 +113,7 @@ pub(crate) struct ErrorRewriter<S> {
     head_bytes_max: usize,
     /// What is left to send of the response that replaces hyper's.
     replacement: Option<Bytes>,
+    first_byte: Option<u8>,
 }
 
 impl<S: AsyncWrite + Unpin> ErrorRewriter<S> {
@@ -120,13 +124,21 @@ impl<S: AsyncWrite + Unpin> ErrorRewriter<S> {
         limits: &CurrentLimits,
     ) -> ErrorRewriter<S> {
         let stream = WriteTimeout::new(stream, limits.write_timeout.get());
-        ErrorRewriter { stream, state, counters, head_bytes_max: limits.head_bytes_max(), replacement: None }
+        ErrorRewriter {
+            stream,
+            state,
+            counters,
+            head_bytes_max: limits.head_bytes_max(),
+            replacement: None,
+            first_byte: None,
+        }
     }
 
     /// Whether `bytes` are an error response of hyper, which is replaced.
     fn is_replaced(&mut self, bytes: &[u8]) -> bool {
         if self.replacement.is_none() && self.state.is_idle() {
-            self.replacement = with_problem(bytes, self.head_bytes_max);
+            self.replacement = with_problem(bytes, self.head_bytes_max)
+                .map(|response| if self.first_byte == Some(b'*') { WRONG_PORT.into() } else { response });
         }
         self.replacement.is_some()
     }
@@ -177,6 +189,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ErrorRewriter<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream.inner).poll_read(context, buffer);
+        self.first_byte = self.first_byte.or(buffer.filled().get(before).copied());
         self.counters.add(Traffic::BytesIn, buffer.filled().len() - before);
         read
     }

@@ -219,12 +219,7 @@ impl<R: BufRead, W: Write> Server<R, W> {
     }
 
     fn send(&mut self, command: &[&[u8]]) -> io::Result<()> {
-        write!(self.commands, "*{}\r\n", command.len())?;
-        command.iter().try_for_each(|word| {
-            write!(self.commands, "${}\r\n", word.len())?;
-            self.commands.write_all(word)?;
-            self.commands.write_all(b"\r\n")
-        })
+        write_command(&mut self.commands, command)
     }
 
     fn array(&mut self) -> io::Result<u64> {
@@ -285,6 +280,16 @@ impl<R: BufRead, W: Write> Server<R, W> {
             _ => return Err(unexpected(&Reply::Null)),
         })
     }
+}
+
+/// Writes `command` as an array of strings.
+pub fn write_command(out: &mut impl Write, command: &[impl AsRef<[u8]>]) -> io::Result<()> {
+    write!(out, "*{}\r\n", command.len())?;
+    command.iter().map(AsRef::as_ref).try_for_each(|word| {
+        write!(out, "${}\r\n", word.len())?;
+        out.write_all(word)?;
+        out.write_all(b"\r\n")
+    })
 }
 
 /// How many of the first of `wanted` are requested together: at least one.

@@ -523,9 +523,14 @@ impl Connection {
                     self.command(&args, Value::Present, effects);
                 }
                 Err(error) => {
-                    effects.counts.garbled += 1;
+                    if error == crate::ProtocolError::Http {
+                        effects.counts.cross_protocol += 1;
+                        effects.cross_protocol = true;
+                    } else {
+                        effects.counts.garbled += 1;
+                    }
                     self.context.muted = false;
-                    self.error(&format!("ERR Protocol error: {error}"), effects);
+                    self.fail(effects, |w| error.write(w));
                     self.closing = Closing::ProtocolError;
                 }
             }
@@ -595,12 +600,16 @@ impl Connection {
 
     /// Replies with an error, which aborts an open transaction.
     fn error(&mut self, text: &str, effects: &mut Effects) {
+        self.fail(effects, |w| w.error(text));
+    }
+
+    fn fail(&mut self, effects: &mut Effects, reply: impl FnOnce(&mut crate::Writer<'_>)) {
         if let Some(open) = &mut self.context.session.transaction {
             open.abort(None);
         }
         effects.counts.errors += 1;
         self.context.counters.add(Traffic::Errors, 1);
-        self.pipeline.reply(&self.context, |w| w.error(text));
+        self.pipeline.reply(&self.context, reply);
     }
 }
 

@@ -30,10 +30,16 @@ use quorate_commands::{Args, Flag, Group, Keys, err, wrong_arity};
 use crate::call::{Call, Command, Handled, Verb};
 use crate::encode::Proto;
 use crate::login::NO_AUTH;
-use crate::unsupported::refusal;
+use crate::unsupported::{UNSUPPORTED, is_among, refusal};
 
 /// Bytes of an unknown command that its error quotes.
 const QUOTED_BYTES_MAX: usize = 128;
+
+/// Whether a node runs the command `name`, or refuses it with a reason.
+pub fn is_command(name: &str) -> bool {
+    table::command(name.as_bytes()).is_some()
+        || UNSUPPORTED.iter().any(|row| row.parent.is_empty() && is_among(row.names, name.as_bytes()))
+}
 
 pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let name = args.at(0);

@@ -122,6 +122,7 @@ impl View<'_> {
             ("redis_version", REDIS_VERSION.to_owned()),
             ("server_name", "quorate".to_owned()),
             ("kv_version", self.about.version.clone()),
+            ("kv_selected", self.about.keyspace.clone()),
             ("redis_mode", self.mode.to_owned()),
             ("os", std::env::consts::OS.to_owned()),
             ("arch_bits", usize::BITS.to_string()),

@@ -139,7 +139,9 @@ pub type About = ServerInfo;
 pub mod internal {
     pub use crate::connection::Connection;
     pub use crate::effects::Effects;
+    pub use crate::handlers::is_command;
     pub use crate::notifications::is_notification;
+    pub use crate::parse::split_line;
     pub use crate::sentinel::{
         Observation, OtherSentinel, Ranking, SentinelAccess, SentinelConnection, SentinelStep, SentinelView,
     };

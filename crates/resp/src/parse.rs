@@ -22,9 +22,11 @@ mod skipped;
 use quorate_commands::{Span, has_payload, integer};
 use thiserror::Error;
 
+use crate::encode::Writer;
 use crate::limits::{AuthState, Limits};
 
 pub(crate) use inline::InlineCommand;
+pub use inline::split_line;
 pub(crate) use skipped::Skipped;
 
 /// Longest line with a count or a length.
@@ -94,6 +96,20 @@ pub enum ProtocolError {
     /// Unbalanced quotes in an inline command.
     #[error("unbalanced quotes in request")]
     Quotes,
+    /// The first line of an HTTP request.
+    #[error("this port is for Redis clients; HTTP clients need the node's http_addr")]
+    Http,
+}
+
+impl ProtocolError {
+    /// Writes the last reply of the connection, in a protocol that its client can read.
+    pub(crate) fn write(&self, w: &mut Writer<'_>) {
+        if *self == ProtocolError::Http {
+            w.encoded(format!("HTTP/1.0 400 Bad Request\r\n\r\n{self}\n").as_bytes());
+        } else {
+            w.error(&format!("ERR Protocol error: {self}"));
+        }
+    }
 }
 
 /// The result of a parser step.

@@ -66,14 +66,29 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     Refused {
         parent: "",
         names: "move swapdb",
-        why: "keys are distributed over all nodes. Use SCAN to iterate over them, and UNLINK to delete them",
+        why: "each database is a separate keyspace. Move a key with DUMP, SELECT, RESTORE and DEL",
     },
     Refused {
         parent: "",
-        names: "asking bgrewriteaof bgsave debug failover lastsave migrate monitor psync replconf replicaof save \
-            shutdown slaveof sync trimslots",
-        why: "nodes are administered by kvctl",
+        names: "bgrewriteaof bgsave lastsave save",
+        why: "writes are logged as they happen. `kvctl backup --to DIR` makes a backup",
     },
+    Refused {
+        parent: "",
+        names: "debug monitor",
+        why: "use `kvctl hot-keys` for the traffic, `kvctl watch --prefix TEXT` for changes, and `kvctl explain KEY` for one key",
+    },
+    Refused {
+        parent: "",
+        names: "migrate psync replconf replicaof slaveof sync",
+        why: "copy keys with `kvctl export FILE` and `kvctl import FILE`, which also takes a redis:// URL",
+    },
+    Refused {
+        parent: "",
+        names: "asking failover trimslots",
+        why: "every node serves every key. `kvctl topology` manages the nodes",
+    },
+    Refused { parent: "", names: "shutdown", why: "send the node SIGTERM, or use `systemctl stop quorate`" },
     Refused {
         parent: "",
         names: "hotkeys",
@@ -93,7 +108,7 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     Refused {
         parent: "acl",
         names: "deluser dryrun genpass load log save setuser",
-        why: "users are in the file of [auth] users_file on each node. Use `kvctl user`; refusals are in the audit log",
+        why: "use `kvctl user` to change users; refusals are in the audit log",
     },
     Refused {
         parent: "acl cat",
@@ -112,7 +127,7 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
             flushslots forget getkeysinslot links meet migration myshardid replicas replicate reset saveconfig \
             set-config-epoch setslot slaves slot-stats syncslots",
         why: "slots only distribute clients over the nodes and do not place keys. Use SCAN to iterate over keys, \
-            KV.EXPLAIN for the replicas of a key, and kvctl to manage nodes",
+            KV.EXPLAIN for the replicas of a key, and `kvctl topology` to manage nodes",
     },
     Refused { parent: "command", names: "getkeysandflags", why: "use COMMAND GETKEYS and COMMAND INFO" },
     Refused {

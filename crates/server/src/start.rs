@@ -208,10 +208,12 @@ impl Replica {
         let mut attempts = StartRetry::new();
         let EarlyListeners { listeners, security, recovering } =
             EarlyListeners::open(config, &setup, &mut attempts)?;
+        // A start that can't listen must not fill a new directory: the next one may have another name or cluster.
+        let is_new = || matches!(disk::Identity::read(&**io, &setup.data_dir), Ok(None));
         let (Membership { cluster_name, initial, report }, listeners) =
             match join::known(config, &setup, &**io)? {
-                Some(known) => (known, listeners),
-                None => listeners
+                Some(known) if listeners.is_ok() || !is_new() => (known, listeners),
+                _ => listeners
                     .and_then(|bound| Ok((join::join(config, &setup, &**io, &security)?, Ok(bound))))?,
             };
         security.set_cluster(&cluster_name)?;

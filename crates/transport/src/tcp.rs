@@ -91,6 +91,21 @@ impl Tcp {
         addr: &str,
         tls: Option<&ClientTls>,
     ) -> Result<Connection, TransportError> {
+        Ok(self.connection(self.dial_stream(addr, tls).await?, addr.to_owned()))
+    }
+
+    /// Dials `addr` for any protocol. If `tls` is optional and its handshake fails, it dials again without TLS.
+    #[doc(hidden)]
+    pub async fn dial_stream(&self, addr: &str, tls: Option<&ClientTls>) -> Result<Stream, TransportError> {
+        match self.dial_once(addr, tls).await {
+            Err(TransportError::Tls { .. }) if tls.is_some_and(|tls| tls.is_optional) => {
+                self.dial_once(addr, None).await
+            }
+            dialled => dialled,
+        }
+    }
+
+    async fn dial_once(&self, addr: &str, tls: Option<&ClientTls>) -> Result<Stream, TransportError> {
         let targets = resolve(addr).await?;
         let after = self.options.dial_timeout;
         let timed_out = |_| TransportError::DialTimeout { addr: addr.to_owned(), after };
@@ -100,14 +115,10 @@ impl Tcp {
             .map_err(timed_out)?
             .map_err(|source| cannot_connect(addr, source))?;
         self.prepare(&stream)?;
-        let stream = match tls {
-            Some(tls) => {
-                let after = after.saturating_add(2 * began.elapsed());
-                timeout(after, tls.connect(addr, stream)).await.map_err(timed_out)??
-            }
-            None => Stream::Plain(stream),
-        };
-        Ok(self.connection(stream, addr.to_owned()))
+        let Some(tls) = tls else { return Ok(Stream::Plain(stream)) };
+        timeout(after.saturating_add(2 * began.elapsed()), tls.connect(addr, stream))
+            .await
+            .map_err(timed_out)?
     }
 }
 

@@ -66,13 +66,13 @@ impl Cluster {
         check_serial(&file, args)?;
         if args.serial {
             let table = keyspace_table("default", args.node_count(), &args.datacenters());
-            // A serial keyspace has no home.
-            let lines = table.lines().filter(|line| !line.starts_with("home"));
-            text = text.replace(&table, &lines.chain(["serial = true\n"]).collect::<Vec<_>>().join("\n"));
+            text = text.replace(&table, &made_serial(&table));
         }
         if args.has_samples() {
             text += &keyspace_table(samples::KEYSPACE, args.node_count(), &args.datacenters());
             text += "ordered = true\n";
+            text += &made_serial(&keyspace_table(samples::QUEUES, args.node_count(), &args.datacenters()));
+            text.extend(["\n[resp]\ndatabases = \"", samples::QUEUES, "\"\n"]);
         }
         let founders = Group::start(&file, &text, addresses)?;
         let config = founders.nodes.config().clone();
@@ -198,6 +198,12 @@ impl Cluster {
         for group in groups.iter_mut() {
             group.nodes.shut_down();
         }
+    }
+
+    /// The Redis addresses of the founders that have no fault.
+    pub fn redis_addrs(&self) -> Vec<String> {
+        let sound = self.config.nodes.iter().filter(|node| self.fault(&node.id) == Ok(None));
+        sound.flat_map(|node| &node.resp_addr.0).map(|listener| listener.addr.clone()).collect()
     }
 
     /// The names of all nodes.
@@ -344,6 +350,12 @@ fn keyspace_table(name: &str, count: u8, datacenters: &[(&str, u8)]) -> String {
         [] => format!("\n[[keyspace]]\nname = {name:?}\nn = {}\n", count.min(3)),
         _ => format!("\n{}name = {name:?}\n", keyspace_in(datacenters)),
     }
+}
+
+/// The `table` of a keyspace, changed to a serial one, which has no home.
+fn made_serial(table: &str) -> String {
+    let lines = table.lines().filter(|line| !line.starts_with("home"));
+    lines.chain(["serial = true\n"]).collect::<Vec<_>>().join("\n")
 }
 
 /// The flag that starts a demo with these nodes.

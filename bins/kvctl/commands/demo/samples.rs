@@ -8,7 +8,25 @@ use quorate_client::{Client, ClientError, Options};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::cluster::redis::Connection;
+use crate::cluster::session::Session;
+
 pub const KEYSPACE: &str = "sample";
+/// The serial keyspace, which is database 1 of Redis clients.
+pub const QUEUES: &str = "queues";
+
+const QUEUE_COMMANDS: &str = r#"SELECT 1
+MULTI
+RPUSH jobs:waiting {"task":"invoice","order":1021} {"task":"pack","order":1022} {"task":"pack","order":1023}
+RPUSH jobs:waiting {"task":"email","order":1024} {"task":"ship","order":1025}
+HSET jobs:stats completed 20 failed 1 retried 3
+XADD jobs:events * task invoice order 1018 state completed
+XADD jobs:events * task email order 1019 state failed
+XADD jobs:events * task ship order 1020 state completed
+XGROUP CREATE jobs:events workers 0
+XREADGROUP GROUP workers worker-1 COUNT 1 STREAMS jobs:events >
+ZADD leaderboard 9420 ada 8870 grace 8150 linus 7990 barbara 7310 ken 6480 margaret 5920 edsger 4100 leslie
+EXEC"#;
 
 const FLAGS: [(&str, &str); 4] =
     [("dark-mode", "on"), ("free-shipping", "off"), ("new-checkout", "25%"), ("search", "on")];
@@ -37,6 +55,15 @@ pub async fn write(client: &Client) -> Result<(), ClientError> {
         async move { client.put(key, value, &options).await.map(drop) }
     });
     puts.collect::<JoinSet<_>>().join_all().await.into_iter().collect()
+}
+
+/// Writes the jobs and the leaderboard through the Redis port at `addr`.
+pub async fn write_queues(addr: &str, session: &Session) -> std::io::Result<()> {
+    let mut connection = Connection::open(addr, session).await?;
+    for line in QUEUE_COMMANDS.lines() {
+        connection.require(&line.split(' ').collect::<Vec<_>>()).await?;
+    }
+    Ok(())
 }
 
 /// Reads products and renews sessions whenever `is_on` is true. It ends when the switch is dropped.

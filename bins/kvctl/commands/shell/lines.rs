@@ -70,7 +70,9 @@ impl Lines {
 
     pub fn next(&mut self, prompt: &str) -> io::Result<Typed> {
         let typed = self.read(prompt)?;
-        if let (Lines::Terminal { editor, history }, Typed::Line(line)) = (self, &typed) {
+        if let (Lines::Terminal { editor, history }, Typed::Line(line)) = (self, &typed)
+            && !line.lines().any(super::words::has_secret)
+        {
             // History is a convenience: nothing depends on it. It is written at once, as a signal may end the shell.
             let _ = editor.add_history_entry(line);
             let _ = history.as_ref().map(|file| editor.append_history(file));

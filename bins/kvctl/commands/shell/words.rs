@@ -3,6 +3,23 @@
 //! A backslash takes away the meaning of a blank or quote after it, in double quotes of a quote or backslash. Elsewhere it
 //! stays, unlike in other shells, so that keys can be typed as they are shown: `get \xac\xed`.
 
+use quorate_resp::internal::{is_command, split_line};
+
+/// The first word of `line`, without quotes.
+pub fn first(line: &str) -> &str {
+    line.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\''])
+}
+
+/// Whether `line` is a Redis command that may have a password.
+pub fn has_secret(line: &str) -> bool {
+    let line = line.to_lowercase();
+    match first(&line) {
+        "auth" | "acl" | "migrate" => true,
+        "hello" | "config" => line.contains("auth") || line.contains("pass"),
+        _ => false,
+    }
+}
+
 /// The words of `line`; `Err`: a quote is not closed.
 pub fn split(line: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
@@ -43,8 +60,10 @@ pub fn is_kvctl(word: &str) -> bool {
 pub fn lines(text: &str) -> Vec<&str> {
     let (mut lines, mut start) = (Vec::new(), 0);
     for (end, _) in text.match_indices('\n').chain([(text.len(), "")]) {
-        if end == text.len() || split(&text[start..end]).is_ok() {
-            lines.push(&text[start..end]);
+        let line = &text[start..end];
+        if end == text.len() || split(line).is_ok() || (is_command(first(line)) && split_line(line).is_some())
+        {
+            lines.push(line);
             start = (end + 1).min(text.len());
         }
     }

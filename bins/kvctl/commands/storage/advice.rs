@@ -21,6 +21,32 @@ impl From<Error> for Problem {
     }
 }
 
+/// `error` with advice that `verb` can follow.
+pub(super) fn problem_of(verb: &str, error: Error) -> Problem {
+    let own = without_skip(&error).filter(|_| matches!(verb, "restore" | "undelete"));
+    let problem = Problem::from(error);
+    Problem { advice: own.map_or(problem.advice, str::to_owned), ..problem }
+}
+
+/// The advice of `restore` and `undelete`, where that of other verbs is `--skip`, which these lack.
+fn without_skip(error: &Error) -> Option<&'static str> {
+    match error {
+        Error::Node { failure: StorageFailure { kind: StorageFailureKind::Damaged, .. }, .. } => {
+            Some("an earlier snapshot, or a backup: `kvctl restore --from DIR --into CLUSTER`")
+        }
+        Error::Node { failure: StorageFailure { kind: StorageFailureKind::Unavailable, .. }, .. }
+        | Error::NoReply { .. }
+        | Error::UnexpectedReply { .. }
+        | Error::Disconnected { .. }
+        | Error::Unavailable(Unavailable::Unreachable { .. }) => {
+            Some("`kvctl status` and the node's log, then again")
+        }
+        Error::Batch { cause, .. } => without_skip(cause),
+        Error::Several(errors) => without_skip(&errors[0]),
+        _ => None,
+    }
+}
+
 fn of_error(error: &Error) -> (Exit, String) {
     match error {
         Error::Refused(refused) => (Exit::Usage, of_refused(refused)),
@@ -154,5 +180,19 @@ fn of_files(files: &Files) -> &str {
         Files::IndexNotReturned { .. } => "check its server or disk, then again",
         Files::Temporary(_) => "set TMPDIR to a directory that has room for those of one keyspace",
         Files::Bucket { advice, .. } => advice,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_verb_that_has_skip_advises_it() {
+        for kind in [StorageFailureKind::Damaged, StorageFailureKind::Unavailable] {
+            let error = Error::Node { node: "n1".into(), failure: kind.because("a test") };
+            let advises = |verb| problem_of(verb, error.clone()).advice.contains("--skip");
+            assert_eq!(["backup", "restore", "undelete"].map(advises), [true, false, false]);
+        }
     }
 }

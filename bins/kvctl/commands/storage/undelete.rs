@@ -43,7 +43,7 @@ pub fn run(args: &Undelete, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> 
         let at = args.at.as_ref().map_or_else(String::new, |at| format!(" at {at:?}"));
         let advice = "`kvctl undelete` lists what is kept, and `kvctl restore --into` reads a backup";
         let mut problem = Problem::refused(format!("found no deletion of keyspace {keyspace:?}{at}"), advice);
-        if let Some(unanswered) = error.map(Problem::from) {
+        if let Some(unanswered) = error.map(|error| super::advice::problem_of(VERB, error)) {
             problem = Problem { errors: [problem.errors, unanswered.errors].concat(), ..unanswered };
         }
         return Err(problem.answer(VERB, UNCHANGED).into());

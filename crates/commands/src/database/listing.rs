@@ -68,7 +68,7 @@ impl Database {
     pub(crate) fn flush(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         check_flush(args)?;
         if self.run.records.is_protected() {
-            return Err(unsupported("flushing a protected keyspace", "use `kvctl truncate --force`"));
+            return Err(unsupported("flushing a protected keyspace", "use `kvctl truncate NAME --force`"));
         }
         for name in self.load_matching(b"*", "Send FLUSHDB on its own")? {
             self.key(&name)?.write(None, ExpiryRequest::Never);

@@ -120,7 +120,13 @@ pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         };
     };
     call.effects.counts.refused += 1;
-    let advice = "a node takes its settings from its config file";
+    let advice = match &*args.text(other).to_lowercase() {
+        "maxmemory" | "maxmemory-policy" => {
+            "only a cache evicts keys. Create one with `kvctl keyspace create NAME --cache-bytes-max SIZE`"
+        }
+        "requirepass" => "set password_file in [resp] of the config file, and send the node SIGHUP",
+        _ => "a node takes its settings from its config file. `kvctl config print-default` describes them",
+    };
     Err(unsupported(&format!("CONFIG SET {:.64}", args.text(other)), advice))
 }
 

@@ -26,12 +26,23 @@ pub(super) fn line(input: &[u8], limits: &Limits, auth: AuthState) -> Result<Ste
         };
     };
     let text = input[..end].strip_suffix(b"\r").unwrap_or(&input[..end]);
+    if text.ends_with(b" HTTP/1.1")
+        && ["GET /", "HEAD /", "PUT /", "DELETE /"].iter().any(|start| text.starts_with(start.as_bytes()))
+    {
+        return Err(ProtocolError::Http);
+    }
     let command = split(text)?;
     if command.spans.len() > limits.arguments_max as usize {
         return Err(super::too_many(limits.arguments_max, auth));
     }
     let bytes = end + 1;
     if command.spans.is_empty() { Ok(Step::Empty { bytes }) } else { Ok(Step::Inline { command, bytes }) }
+}
+
+/// The arguments of a line with the quoting of `redis-cli`; `None` if its quotes are unbalanced.
+pub fn split_line(line: &str) -> Option<Vec<Bytes>> {
+    let InlineCommand { frame, spans } = split(line.as_bytes()).ok()?;
+    Some(spans.iter().map(|(from, to)| frame.slice(*from as usize..*to as usize)).collect())
 }
 
 fn split(line: &[u8]) -> Result<InlineCommand, ProtocolError> {

@@ -140,7 +140,7 @@ impl SentinelConnection {
                 | ProtocolError::LineTooLong { .. },
             ) => Ok(self.too_large()),
             Err(error) => {
-                self.writer().error(&format!("ERR Protocol error: {error}"));
+                error.write(&mut self.writer());
                 Ok(SentinelStep::Garbled)
             }
         };

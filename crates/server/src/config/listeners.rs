@@ -25,7 +25,8 @@ pub struct RespListeners(pub Vec<RespListener>);
 
 impl RespListener {
     /// Where cluster clients reach this listener of `node`: if it listens on all addresses, at the host of `node_addr`.
-    pub(crate) fn endpoint(&self, node: NodeId, node_addr: &str) -> Option<ClusterEndpoint> {
+    #[doc(hidden)]
+    pub fn endpoint(&self, node: NodeId, node_addr: &str) -> Option<ClusterEndpoint> {
         let Address { host, port } = Address::of(&self.addr)?;
         let host = if host.is_unspecified() { Address::of(node_addr)?.host } else { host };
         Some(ClusterEndpoint { node, host: host.to_string(), port })

@@ -47,7 +47,8 @@ impl Config {
     }
 
     /// The addresses at which `node` listens, each with its key.
-    pub(crate) fn addresses_of<'a>(&'a self, node: &'a NodeConfig) -> Vec<(&'static str, &'a str)> {
+    #[doc(hidden)]
+    pub fn addresses_of<'a>(&'a self, node: &'a NodeConfig) -> Vec<(&'static str, &'a str)> {
         let sentinel = self.sentinel_addr(&node.id).map(|addr| ("sentinel_addr", addr));
         node.addresses().into_iter().chain(sentinel).collect()
     }

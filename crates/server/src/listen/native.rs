@@ -336,9 +336,27 @@ pub(crate) async fn secure(
     addr: SocketAddr,
 ) -> Option<(Connection, Caller)> {
     security.tcp.prepare(&stream).ok()?;
-    tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut [0])).await.ok()?.ok()?;
+    let mut first = [0; 4];
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await.ok()?.ok()?;
+    if let Some(reply) = wrong_port_reply(first) {
+        // The handshake then fails on the same bytes, which closes and counts the connection.
+        let _ = stream.try_write(reply.as_bytes());
+    }
     let (stream, caller) = security.accept(stream, addr, Protocol::Tcp).await?;
     Some((security.tcp.connection(stream, addr.to_string()), caller))
+}
+
+/// The error for a client of another protocol, by its `first` bytes.
+fn wrong_port_reply(first: [u8; 4]) -> Option<&'static str> {
+    match &first {
+        [b'*', ..] => {
+            Some("-ERR this port is for kvctl and nodes; Redis clients need the node's resp_addr\r\n")
+        }
+        b"GET " | b"HEAD" | b"PUT " | b"POST" | b"DELE" => Some(
+            "HTTP/1.0 400 Bad Request\r\n\r\nthis port is for kvctl and nodes; HTTP clients need the node's http_addr\n",
+        ),
+        _ => None,
+    }
 }
 
 /// Callers of release 0.1.0 can't decode the refusal, and can't correct its cause without an upgrade.

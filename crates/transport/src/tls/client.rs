@@ -17,7 +17,7 @@ use crate::{Connection, Listener, Tcp, Transport, TransportError};
 #[derive(Clone, Debug)]
 pub struct ClientTls {
     config: Arc<ClientConfig>,
-    is_optional: bool,
+    pub(crate) is_optional: bool,
     names: Option<Arc<RequiredNames>>,
 }
 
@@ -83,13 +83,7 @@ impl<F: Fn() -> Option<ClientTls> + Send + Sync> TlsTransport<F> {
 #[async_trait]
 impl<F: Fn() -> Option<ClientTls> + Send + Sync> Transport for TlsTransport<F> {
     async fn dial(&self, addr: &str) -> Result<Connection, TransportError> {
-        let tls = (self.current)();
-        match self.tcp.dial_with(addr, tls.as_ref()).await {
-            Err(TransportError::Tls { .. }) if tls.is_some_and(|tls| tls.is_optional) => {
-                self.tcp.dial(addr).await
-            }
-            dialled => dialled,
-        }
+        self.tcp.dial_with(addr, (self.current)().as_ref()).await
     }
 
     async fn look_up(&self, addr: &str) -> Result<(), TransportError> {

@@ -135,7 +135,7 @@ fn acl_shows_users_without_hashes_and_info_hides_what_needs_observe() {
         client.call("ACL GETUSER nobody\r\nACL CAT observe"),
         "$-1\r\n*3\r\n$11\r\nclient|list\r\n$11\r\nslowlog|get\r\n$11\r\nslowlog|len\r\n"
     );
-    assert!(client.call("ACL SETUSER u on").contains("users are in the file of [auth] users_file"));
+    assert!(client.call("ACL SETUSER u on").contains("use `kvctl user` to change users"));
     assert!(client.call("INFO").contains("# Keyspace"));
     set_rights(&mut client, "");
     let info = client.call("INFO");

@@ -345,7 +345,7 @@ impl RedisConnections {
             let peer_addr = client.machine.client_info().peer.addr;
             warn!(
                 peer_addr,
-                "closed: a Redis client sent POST or Host:, possibly a web page in a browser (cross-protocol attack)"
+                "closed: a Redis client sent an HTTP request, possibly a web page in a browser (cross-protocol attack)"
             );
         }
         if !client.update_reading(&self.state.counters) {
