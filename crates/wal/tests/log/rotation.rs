@@ -58,7 +58,7 @@ fn large_segments_grow_in_steps_unless_a_record_needs_more_or_a_spare_exists() {
     StdIo.list(dir.path()).unwrap().iter().try_for_each(|name| StdIo.remove(&dir.path().join(name))).unwrap();
     let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
     append(&wal, &vec![3; 2 << 20]);
-    append(&wal, &vec![3; 8 << 20]);
+    append(&wal, &vec![3; (8 << 20) - 16]);
     assert_eq!(mib(2), 32, "it is prepared again");
     drop(wal);
     assert_eq!(Wal::open(&options, StdIo::shared()).unwrap().1.last_lsn(), Lsn::new(2));
