@@ -222,7 +222,10 @@ impl<'a> Host<'a> {
 
     fn run_builtin(&mut self, action: Action, args: &Args<'_>) -> Result<Reply, Error> {
         let result = match (action, &mut self.scope) {
-            (Action::Expect, _) => return one_key::expect(self, args),
+            (Action::Expect, _) => {
+                self.aborts_on_error = true;
+                return one_key::compare(args, self.run_command(&one_key::expected_read(args)?.args())?);
+            }
             (Action::Time, _) => return self.time(args),
             (Action::Publish, _) => return self.publish(ChannelKind::Plain, args),
             (Action::PublishSharded, _) => return self.publish(ChannelKind::Sharded, args),

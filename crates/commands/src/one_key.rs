@@ -16,7 +16,6 @@ use quorate_wire::{Instruction, Program, Reply, Writes};
 use crate::args::{Args, OwnedArgs, wrong_arity};
 use crate::err;
 use crate::error::{Code, Error};
-use crate::host::Host;
 use crate::spec::{Access, Flag, Keys};
 use crate::statement::Context;
 use crate::table::command_of;
@@ -55,7 +54,7 @@ pub fn prepare_for_one_key(program: &mut Program) -> Result<Bytes, Error> {
 }
 
 /// The command within `KV.EXPECT`. It may only read the named key, because permissions and the audit log go by that.
-fn expected_read(args: &Args<'_>) -> Result<OwnedArgs, Error> {
+pub(crate) fn expected_read(args: &Args<'_>) -> Result<OwnedArgs, Error> {
     if args.len() < 4 {
         return Err(wrong_arity("kv.expect"));
     }
@@ -67,10 +66,9 @@ fn expected_read(args: &Args<'_>) -> Result<OwnedArgs, Error> {
     Ok(read)
 }
 
-/// Runs `KV.EXPECT`.
-pub(crate) fn expect(host: &mut Host<'_>, args: &Args<'_>) -> Result<Reply, Error> {
-    host.aborts_on_error = true;
-    let is_expected = match host.run_command(&expected_read(args)?.args())? {
+/// The result of `KV.EXPECT`, whose read has returned `reply`.
+pub(crate) fn compare(args: &Args<'_>, reply: Reply) -> Result<Reply, Error> {
+    let is_expected = match reply {
         Reply::Null => args.at(2).is_empty(),
         Reply::Bulk(text) | Reply::Double(text) => text == args.at(2),
         Reply::Status(text) => text.as_bytes() == args.at(2),

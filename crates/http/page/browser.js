@@ -4,7 +4,7 @@
 import { unescapeBytes } from "./bytes.js";
 import { byId, field, onButton } from "./dom.js";
 import { closeKey } from "./keys.js";
-import { enableListing, isOrdered, markListedKey, startListing, stopListing } from "./listing.js";
+import { enableListing, markListedKey, settingsOf, startListing, stopListing } from "./listing.js";
 
 const PATH = "#/keys?";
 /** The ids of the fields that select keys, which are also their names in the address. */
@@ -90,7 +90,7 @@ function followAddress() {
     const [match, from, to] = ["match", "from", "to"].map((id) => unescapeBytes(field(id).value));
     // No scan is linearizable.
     const level = field("level").value.replace("LINEARIZABLE", "QUORUM");
-    byId("range").hidden = !isOrdered(keyspace) && !state.from && !state.to && !state.reverse;
+    byId("range").hidden = !settingsOf(keyspace)?.ordered && !state.from && !state.to && !state.reverse;
     startListing({ keyspace, level, match, from, to, type: field("type").value, reverse: field("reverse").value });
   }
   if (key === before.key && keyspace === before.keyspace) return;

@@ -59,7 +59,6 @@ function showType(type) {
   Object.assign(field("key-type"), { value: type, disabled: !!shown });
   byId("keys").dataset.content = type === "string" ? type : shown ? "collection" : "new";
   render("put", type === "string" ? "Put" : "Set expiry");
-  render("add", `Add ${TYPES[type]?.noun}`);
   field("find").placeholder = { list: "Index", stream: "ID" }[type] ?? `Exact ${TYPES[type]?.noun}`;
   field("find").value = position?.start.find ?? "";
 }

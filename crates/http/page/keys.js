@@ -8,7 +8,8 @@ import { badge, byId, element, field, onButton, render } from "./dom.js";
 import { closeValue, editorContent, enableEditor, openValue, PREVIEW_LENGTH, updateEditor } from "./editor.js";
 import { closeElements, enableElements, openElements } from "./elements.js";
 import { messageOf, shorten, size } from "./format.js";
-import { updateListedKey, updateListing } from "./listing.js";
+import { settingsOf, updateListedKey, updateListing } from "./listing.js";
+import { hasPages } from "./ranges.js";
 import { decodeValue, preview } from "./values.js";
 
 /**
@@ -116,12 +117,20 @@ function setExpiry(operation) {
   );
 }
 
-/** Opens a stream, or a collection that is too large for a get. @param {Operation} operation */
+/** Opens a stream, or a large collection. @param {Operation} operation */
 async function openLarge(operation) {
   const { keyspace, key } = operation;
-  const [[expiresAtMs]] = await Promise.all([run(operation, ["PEXPIRETIME"]), openElements(keyspace, key)]);
-  if (latest === operation && !isEdited) openValue(new Uint8Array(), expiresAtMs < 0 ? null : `${expiresAtMs}`);
-  return [badge("good", "found")];
+  if (latest !== operation) return;
+  if (isEdited) return render("answer");
+  select(keyspace, key);
+  try {
+    const [[expiresAtMs]] = await Promise.all([run(operation, ["PEXPIRETIME"]), openElements(keyspace, key)]);
+    if (latest !== operation) return;
+    if (!isEdited) openValue(new Uint8Array(), expiresAtMs < 0 ? null : `${expiresAtMs}`);
+    render("answer", badge("good", "found"));
+  } catch (error) {
+    if (latest === operation) render("answer", failure(operation, undefined, messageOf(error)));
+  }
 }
 
 /** @param {Operation} operation */
@@ -142,6 +151,8 @@ async function send(operation) {
   for (const url of downloadUrls.splice(0)) URL.revokeObjectURL(url);
   render("answer", badge("muted", "waiting"));
   try {
+    if (method === "GET" && settingsOf(keyspace)?.serial && (await hasPages(keyspace, query.key64)))
+      return openLarge(operation);
     const response = await request("store", query, {
       method,
       body: value?.bytes,
@@ -171,10 +182,8 @@ async function send(operation) {
     const problem = error instanceof RequestError ? error.problem : {};
     operation.version ??= problem.version;
     if (problem.expires_at_ms && expiry?.ttl) operation.expiry = { "expires-at-ms": `${problem.expires_at_ms}` };
-    const failed = (/** @type {unknown} */ why) => failure(operation, problem.outcome, messageOf(why));
-    if (latest !== operation) return;
-    const answer = problem.needs_range ? !isEdited && (await openLarge(operation).catch(failed)) : failed(error);
-    if (latest === operation) render("answer", answer);
+    if (problem.needs_range) return openLarge(operation);
+    if (latest === operation) render("answer", failure(operation, problem.outcome, messageOf(error)));
   }
   if (latest === operation) select(keyspace, key);
 }

@@ -36,16 +36,18 @@ let shown;
 /** The server's time. */
 let nowMs = 0;
 let isDrawScheduled = false;
-/** @type {string[]} */
-let orderedKeyspaces = [];
+/** @type {KeyspaceDetails[]} */
+let keyspaces = [];
 /** The key in the editor. @type {string | undefined} */
 let openName;
 
 /** @param {string} keyspace */
-export const isOrdered = (keyspace) => orderedKeyspaces.includes(keyspace);
+export const settingsOf = (keyspace) => keyspaces.find(({ name }) => name === keyspace)?.settings;
 /** @param {Scan} scan @returns {(a: Row, b: Row) => number} */
 const orderOf = ({ keyspace, reverse }) =>
-  isOrdered(keyspace) ? (a, b) => compareBytes(a.key, b.key) * (reverse ? -1 : 1) : (a, b) => byName(a.name, b.name);
+  settingsOf(keyspace)?.ordered
+    ? (a, b) => compareBytes(a.key, b.key) * (reverse ? -1 : 1)
+    : (a, b) => byName(a.name, b.name);
 
 export function enableListing() {
   onButton("list-status", () => shown && showMore(shown));
@@ -143,7 +145,7 @@ function applyChange(listing, row) {
   changesDuringScan?.set(row.name, row);
   if (!row.values || !isSelected(listing, row)) rows.delete(row.name);
   else if (rows.has(row.name)) rows.set(row.name, row);
-  else if (isOrdered(listing.scan.keyspace)) addInOrder(listing, row);
+  else if (settingsOf(listing.scan.keyspace)?.ordered) addInOrder(listing, row);
   else if (rows.size < pages * PAGE_KEYS) rows.set(row.name, row);
   else listing.hasOmitted = true;
   if (!isDrawScheduled) setTimeout(draw, DRAW_DELAY_MS);
@@ -188,10 +190,10 @@ function draw() {
   render("list-rows", rows.size ? rowsTable([...rows.values()].sort(orderOf(scan)), nowMs, openName) : none);
 }
 
-/** Counts the times to live down, and notes which keyspaces are ordered. @param {number} serverMs @param {View["details"]} details */
+/** Counts the times to live down, and notes the settings of the keyspaces. @param {number} serverMs @param {View["details"]} details */
 export function updateListing(serverMs, details) {
   nowMs = serverMs;
-  if (details) orderedKeyspaces = details.keyspaces.filter(({ settings }) => settings?.ordered).map(({ name }) => name);
+  if (details) keyspaces = details.keyspaces;
   if (shown && [...shown.rows.values()].some((row) => row.expiresAtMs)) draw();
 }
 

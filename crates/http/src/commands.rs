@@ -35,7 +35,7 @@ pub(crate) async fn commands(State(frontend): Shared, request: Request) -> Resul
         json_request::bad(r#"an array of commands, such as [["HSET","key","field","value"]]"#, &why)
     })?;
     let key = prepare_for_one_key(&mut program)
-        .map_err(|error| Problem::bad("bad-command", format!("{}; nothing was done", error.reason)))?;
+        .map_err(|error| Problem::bad("bad-command", error.reason.to_string()))?;
     let executed =
         execute(&frontend, &params, RequestBody::Program { keyspace, key: Some(key), program }).await?;
     if let Output::Aborted(text) = &executed.output {

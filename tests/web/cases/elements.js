@@ -130,8 +130,7 @@ export async function in_a_serial_keyspace_one_element_changes_and_no_write_of_o
 export async function large_collections_have_pages_and_each_counts_as_one_key() {
   const { url, config, run } = await node("jobs");
   const length = Number(process.env.WEB_ELEMENTS ?? 500);
-  // Together they are too large for a get.
-  const name = (/** @type {number} */ at) => `${at}`.padStart(7, "0").padEnd(1_200_000 / length, ".");
+  const name = (/** @type {number} */ at) => `${at}`.padStart(20, "0");
   const page = await open(`${url}#/keys?keyspace=jobs`);
   for (const [key, add] of Object.entries({ list: "RPUSH", set: "SADD", hash: "HSET", zset: "ZADD" })) {
     const words = (/** @type {number} */ at) => ({ hash: [name(at), "v"], zset: [at, name(at)] })[key] ?? [name(at)];
