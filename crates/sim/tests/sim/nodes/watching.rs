@@ -92,6 +92,7 @@ fn open(cluster: &Cluster) -> (usize, u64) {
     (served.sum(), all.map(|shard| shard.status(cluster.now(0)).watch_streams).sum())
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_light_load_defers_checkpoints_unless_a_watch_is_open() {
     let (mut cluster, mut storage) = (cluster(|_| ()), quorate_sim::cluster::Storage::default());
