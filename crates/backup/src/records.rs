@@ -10,7 +10,7 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use quorate_store::DiskError;
-use quorate_store::disk::snapshot::{Stored, for_each_selected, is_damage};
+use quorate_store::disk::snapshot::{Stored, for_each_selected};
 use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{BucketId, KeyspaceId, Record, Sibling, Token, TruncationMark, Version, key_to_text};
@@ -182,10 +182,10 @@ impl Records {
         while stream.batch.len() == 0 {
             match stream.batches.recv().map_err(|_| Error::ReaderEnded)? {
                 Batch::Records(records) => stream.batch = records.into_iter(),
-                Batch::Unreadable(bucket, why) if is_damage(&why) || is_bad_sector(&why) => {
-                    self.damage.add(&stream.node, bucket, why.into());
-                }
-                Batch::Unreadable(_, why) => return Err(why.into()),
+                Batch::Unreadable(bucket, why) => match (is_bad_sector(&why), Error::from(why)) {
+                    (false, error) if !error.is_damage() => return Err(error),
+                    (_, error) => self.damage.add(&stream.node, bucket, error),
+                },
                 Batch::End => break,
             }
         }

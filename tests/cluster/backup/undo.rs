@@ -196,6 +196,11 @@ fn a_snapshot_is_read_from_all_nodes_and_every_reader_says_what_it_lacks() {
         "left out: without the data of",
     );
 
+    // https://github.com/elastic/elasticsearch/issues/9433
+    std::fs::remove_file(super::largest_run(&cluster.data_dir(4).join("snapshots/all"))).unwrap();
+    let rescued = run(&cluster, "restore --snapshot all --into test --as intact", 0, "100 keys written");
+    assert!(rescued.stderr.contains("the intact copies are used"), "{rescued:?}");
+
     cluster.kill(4);
     run(&cluster, "restore --snapshot all --into test", 0, "100 keys written");
     cluster.start_all();
