@@ -80,7 +80,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "old-disk-does-not-revive", "one-way-link", "ours-all-listed-nodes-start-empty",
     "ours-background-repair-of-a-change", "ours-handover-page-is-too-large",
     "ours-blocked-client-leaves-an-empty-node", "ours-blocked-client-leaves-while-loading", "ours-far-runner-gets-a-rival",
-    "ours-journal-ahead-of-the-clocks", "ours-keyspace-repeats-a-mark",
+    "ours-expiry-from-a-clock-ahead", "ours-journal-ahead-of-the-clocks", "ours-keyspace-repeats-a-mark",
     "ours-truncation-overtakes-waiting-writes", "ours-write-overtaken-during-a-conversion",
     "ours-cache-after-a-clock-ahead", "ours-cache-after-a-high-ceiling",
     "ours-cancelled-move-drops-a-write", "ours-ceiling-outrun", "ours-delivered-hints-come-back",

@@ -129,8 +129,10 @@ pub(super) fn has_hidden_faults(cx: &Context<'_>) -> bool {
 fn check_availability(cx: &mut Context<'_>, id: usize, took: Duration, first_change: Mono) {
     let (op, begun) = (cx.recorder.ops[id].clone(), cx.recorder.history.ops()[id].begun);
     cx.count("local request checked");
-    let time_max = local_time_max(cx) * if op.writes() { write_slowdown(cx) } else { 1 };
-    if !cx.recorder.succeeded(id) || (took > time_max && begun + took < first_change) {
+    // With this limit a node stores one write for each checkpoint, so writes queue however near their replicas are.
+    let may_queue = op.writes() && cx.plan.storage.changes_bytes_max == Some(1);
+    let is_slow = took > local_time_max(cx) && !may_queue && begun + took < first_change;
+    if !cx.recorder.succeeded(id) || is_slow {
         let (Op { level, by, .. }, outcome) = (&op, cx.recorder.outcome(id));
         let what = format!(
             "#{id} at {level} needs only the data centre of n{by}, but ends after {took:?} as {outcome:?} (G2)"

@@ -26,7 +26,7 @@ use crate::run::Run;
 use crate::run::context::Context;
 use crate::run::datacenters::{time_of_first, write_slowdown};
 
-/// Longer than all expiries and errors of clocks in random plans.
+/// Longer than all expiries in random plans.
 const DRAINED_WITHIN: Duration = Duration::from_mins(1);
 /// More commands than a worker of a random plan sends, one after the other.
 const DRAINING_COMMANDS: u32 = 400;
@@ -168,7 +168,11 @@ fn leftover(cx: &Context<'_>) -> Option<String> {
             "the journal still has {writes} writes and {parts} parts after {DRAINED_WITHIN:?} (J4)"
         ));
     }
+    // A key whose expiry was set while most clocks were far ahead is not due before that time has really come.
+    let ahead_ms = cx.plan.faults().map(|(_, fault)| fault.clock_error_ms(cx.plan.run_ms)).sum::<u64>();
+    let (now_ms, soon_ms) = (cx.cluster.now().wall_ms, DRAINED_WITHIN.as_millis() as u64 / 2);
     match Records::of_cluster(cx).check_pages() {
+        Ok(Some(due_ms)) if (now_ms + soon_ms..now_ms + ahead_ms).contains(&due_ms) => None,
         Ok(due) => due.map(|_| format!("pages are still to be freed after {DRAINED_WITHIN:?} (J4)")),
         Err(why) => Some(format!("after the faults, {why} (J3)")),
     }
