@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_types::KeyspaceId;
 use quorate_types::collection::Collection;
 use quorate_wire::Reply;
 
@@ -25,20 +26,31 @@ use crate::statement::Read;
 const ELEMENTS_MIN: usize = 256;
 /// The most that an element takes in an index.
 const INDEX_ELEMENT_BYTES: usize = 24;
+/// A value is kept only after this many reads at one address. One that is decompressed or comes from a peer is a new copy each
+/// time, which has the same address only by chance.
+const READS_WITHOUT_VALUE: u8 = 4;
+/// An entry in a map whose nodes are half full.
+const ENTRY_BYTES: usize = 2 * size_of::<(KeyId, Entry)>();
 /// An entry is dropped by this many calls of [`ReadCache::sweep`] without a read.
 const IDLE_SWEEPS_MAX: u8 = 3;
+
+/// The keyspace and the token of a key.
+type KeyId = (KeyspaceId, u64);
 
 /// The large collections that the clients of one shard have read lately. It keeps none before its first [sweep](ReadCache::sweep).
 #[derive(Debug, Default)]
 pub struct ReadCache {
-    /// By the token of the key, so that a new value replaces the old one.
-    entries: BTreeMap<u64, Entry>,
+    /// By key, so that a new value replaces the old one.
+    entries: BTreeMap<KeyId, Entry>,
     free_bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Entry {
-    value: Bytes,
+    /// The address and the length of the value.
+    place: (usize, usize),
+    reads: u8,
+    value: Option<Bytes>,
     flat: Option<Flat>,
     /// The most that it takes. That includes the value, which the store may drop at any time.
     bytes: usize,
@@ -46,10 +58,10 @@ struct Entry {
 }
 
 impl ReadCache {
-    /// The reply to `read` on `key`, whose name has this `token`.
-    pub fn reply(&mut self, read: &Read, token: u64, mut key: KeyState) -> Result<Reply, Error> {
+    /// The reply to `read` on `key`, whose keyspace and token are `id`.
+    pub fn reply(&mut self, read: &Read, id: KeyId, mut key: KeyState) -> Result<Reply, Error> {
         key.is_validated = true;
-        let Some(entry) = key.value.as_ref().and_then(|value| self.entry(token, value)) else {
+        let Some(entry) = key.value.as_ref().and_then(|value| self.entry(id, value)) else {
             return read.reply(&key);
         };
         if let Some(flat) = entry.flat.take() {
@@ -63,21 +75,27 @@ impl ReadCache {
         reply
     }
 
-    /// The entry of `value`, if that is a large collection and there is room for it.
-    fn entry(&mut self, token: u64, value: &Bytes) -> Option<&mut Entry> {
+    /// The entry of `value`, if that is a large collection which is read repeatedly, and there is room for it.
+    fn entry(&mut self, id: KeyId, value: &Bytes) -> Option<&mut Entry> {
         let len = Collection::parse_header(value).ok()?.filter(|found| found.len() >= ELEMENTS_MIN)?.len();
-        if !self
-            .entries
-            .get(&token)
-            .is_some_and(|entry| std::ptr::eq::<[u8]>(entry.value.as_ref(), value.as_ref()))
-        {
-            self.free_bytes += self.entries.remove(&token).map_or(0, |old| old.bytes);
+        let place = (value.as_ptr().addr(), value.len());
+        if self.entries.get(&id).is_none_or(|entry| entry.place != place) {
+            self.free_bytes += self.entries.remove(&id).map_or(0, |old| old.bytes);
+            self.free_bytes = self.free_bytes.checked_sub(ENTRY_BYTES)?;
+            self.entries.insert(id, Entry { place, bytes: ENTRY_BYTES, ..Entry::default() });
+        }
+        let entry = self.entries.get_mut(&id)?;
+        if entry.reads < READS_WITHOUT_VALUE {
+            entry.reads += 1;
+            return None;
+        }
+        if entry.value.is_none() {
             // The list of the chunks takes up to half as much as the value.
             let bytes = value.len() + value.len() / 2 + len * INDEX_ELEMENT_BYTES;
             self.free_bytes = self.free_bytes.checked_sub(bytes)?;
-            self.entries.insert(token, Entry { value: value.clone(), flat: None, bytes, idle_sweeps: 0 });
+            (entry.value, entry.bytes) = (Some(value.clone()), ENTRY_BYTES + bytes);
         }
-        self.entries.get_mut(&token)
+        Some(entry)
     }
 
     /// Drops the entries that are no longer read, and limits the others to `bytes_max`. Call it about once a second.

@@ -168,7 +168,8 @@ impl Bucket {
         }
         let slot = new.insert(shared.records, hashed.key);
         slice.table.insert_unique(table_hash(hashed.token), slot, shared.hasher());
-        let added = Summary::of(new, shared.summand(hashed.key, new));
+        let digest = || summand(KeyDigest::of(hashed.key), new, new.value_hash_at(shared.records, slot));
+        let added = Summary::of(new, if shared.keeps_digests { digest() } else { 0 });
         slice.summary.add(added);
         if let Some(total) = total {
             total.add(added);

@@ -57,12 +57,9 @@ impl Store {
     /// The [`Held::digest`] of `key`'s record, at the same cost.
     #[doc(hidden)]
     #[inline]
-    pub fn held_digest(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<u128> {
-        let held = self.held(keyspace, token, key)?;
-        Some(
-            held.resident()
-                .map_or_else(|| held.digest(key), |record| self.digest_of(keyspace, token, key, record)),
-        )
+    pub fn held_digest(&self, keyspace: KeyspaceId, token: Token, key: &[u8], held: Held<'_>) -> u128 {
+        held.resident()
+            .map_or_else(|| held.digest(key), |record| self.digest_of(keyspace, token, key, record))
     }
 
     /// The record of a key, if its value has the address and the length of `value`.
@@ -105,7 +102,8 @@ mod tests {
             let both = [store.get_cached(ID, token, b"k"), store.read(ID, token, b"k").ready()];
             let [first, second] = both.map(|record| record.flatten().unwrap());
             assert!(std::ptr::eq(first.view().value.unwrap(), second.view().value.unwrap()));
-            assert_eq!(store.held_digest(ID, token, b"k"), Some(record_digest(b"k", first.view())));
+            let held = store.held(ID, token, b"k").unwrap();
+            assert_eq!(store.held_digest(ID, token, b"k", held), record_digest(b"k", first.view()));
             assert_eq!(store.digest(ID, token.partition()), store.recomputed_digest(ID, token.partition()));
             read.push(first);
         }

@@ -7,6 +7,7 @@ use quorate_types::collection::{Element, Kind, TYPE_BYTES, check, encode};
 use super::*;
 use crate::{COMMANDS, Context, Group, OwnedArgs, Statement, call, find};
 
+const ID: KeyId = (KeyspaceId(1), 7);
 /// Arguments that are tried with each command. `M` is a member, `N` a number and `I` an index.
 const ARGUMENTS: &str = "k;k k;1 k;2 k k;1 k WITHSCORES;2 k k WITHSCORES;k M;k M M;k M M M;k I;k I I;k N N;k 0 -1;k I I WITHSCORES;\
     k N N LIMIT 2 5;k N N BYSCORE REV;k - +;k + -;k - + LIMIT 3;k M WITHSCORE;k M RANK -1 COUNT 0;k I WITHVALUES;k I WITHSCORES;\
@@ -63,26 +64,34 @@ fn reads_through_chunks_give_the_replies_of_scans_also_after_a_write_of_the_same
     let (random, mut cache) = (KeyState::default(), cache_of(1 << 20));
     for value in Kind::ALL.into_iter().flat_map(|kind| [100..400, 150..450].map(|it| collection(kind, it))) {
         for (words, read) in reads(&random, 450) {
-            let reply = cache.reply(&read, 7, key(&value)).unwrap_or_else(Reply::from);
+            let reply = cache.reply(&read, ID, key(&value)).unwrap_or_else(Reply::from);
             assert_eq!(reply, call(&words.args(), &mut key(&value)), "{words:?}");
         }
-        assert!(cache.entries[&7].flat.as_ref().unwrap().is_split());
+        assert!(cache.entries[&ID].flat.as_ref().unwrap().is_split());
     }
 }
 
 #[test]
 fn values_are_kept_only_within_the_limit_and_while_they_are_read() {
-    let (mut cache, read) = (cache_of(20_000), parse(&["SCARD", "k"].into_iter().collect()).unwrap());
+    let (mut cache, read) = (cache_of(22_000), parse(&["SCARD", "k"].into_iter().collect()).unwrap());
     let values = [(); 3].map(|()| collection(Kind::Set, 0..300));
     let kept = || values.each_ref().map(|value| !value.is_unique());
     let read = |cache: &mut ReadCache, at: usize| {
-        assert_eq!(cache.reply(&read, at as u64, key(&values[at])).ok(), Some(Reply::Integer(300)));
+        assert_eq!(
+            cache.reply(&read, (KeyspaceId(at as u32), 7), key(&values[at])).ok(),
+            Some(Reply::Integer(300))
+        );
     };
-    (0..3).for_each(|at| read(&mut cache, at));
+    for _ in 0..=READS_WITHOUT_VALUE {
+        assert_eq!(kept(), [false; 3]);
+        (0..3).for_each(|at| read(&mut cache, at));
+    }
     assert_eq!(kept(), [true, true, false]);
     for _ in 0..IDLE_SWEEPS_MAX {
-        cache.sweep(20_000);
-        (1..3).for_each(|at| read(&mut cache, at));
+        cache.sweep(22_000);
+        for at in [1, 2].repeat(1 + usize::from(READS_WITHOUT_VALUE)) {
+            read(&mut cache, at);
+        }
     }
     assert_eq!(kept(), [false, true, true]);
     cache.sweep(0);
@@ -125,7 +134,7 @@ fn no_read_of_an_invalid_collection_panics_or_hangs() {
         for kind in Kind::ALL.repeat(2) {
             let value = damaged(&collection(kind, 0..len), &random);
             for (words, read) in &reads {
-                if cache.reply(read, 7, KeyState { seed: random.random(), ..key(&value) }).is_ok() {
+                if cache.reply(read, ID, KeyState { seed: random.random(), ..key(&value) }).is_ok() {
                     answered.insert(words.args().at(0).to_vec());
                 }
             }

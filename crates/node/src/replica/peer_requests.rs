@@ -257,7 +257,12 @@ impl LocalReplica {
                 except.push((at as u8, Some(ReadResult::Refused(why))));
             } else if self.reader().must_wait(cx, keyspace) || !self.store().is_loaded(partition) {
                 except.push((at as u8, None));
-            } else if self.store().held_digest(keyspace, token, key).unwrap_or(0) as u64 != digest {
+            } else if self
+                .store()
+                .held(keyspace, token, key)
+                .map_or(0, |held| self.store().held_digest(keyspace, token, key, held) as u64)
+                != digest
+            {
                 mutant!(reads::DifferenceIgnored => continue);
                 except.push((at as u8, self.own_result(cx, keyspace, token, key)));
             }
@@ -275,8 +280,8 @@ impl LocalReplica {
     ) -> Option<ReadResult> {
         let mut reader = self.reader();
         let full = FullIf::UpTo(cx.config.coordinator.digest_above_bytes.min(DIFFERING_BYTES_MAX));
-        let result = ReadResult::of(reader.read_cached(cx, keyspace, token, key)?, full);
-        Some(reader.with_chain(keyspace, token, key, result))
+        let record = reader.read_cached(cx, keyspace, token, key)?;
+        Some(reader.whole_or_digest(keyspace, token, key, record, full))
     }
 
     /// A peer's [`PeerMessage::Read`].

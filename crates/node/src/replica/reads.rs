@@ -197,14 +197,21 @@ impl Reader<'_> {
         Err(Refusal::overloaded(Limit::DiskReads))
     }
 
-    /// [`ReadResult::of`], with the hash that the store keeps for a large value.
+    /// A record of the store with its chain, or only its digest if `full` allows that.
     #[inline]
-    fn whole_or_digest(&self, read: &LocalRead, record: Option<Record>) -> ReadResult {
-        match (record, read.full) {
+    pub(super) fn whole_or_digest(
+        &self,
+        keyspace: KeyspaceId,
+        token: Token,
+        key: &[u8],
+        record: Option<Record>,
+        full: FullIf,
+    ) -> ReadResult {
+        match (record, full) {
             (Some(Record { version, value: Some(value), expiry }), FullIf::UpTo(max))
                 if value.len() > max as usize =>
             {
-                let hash = self.store.hash_of(read.keyspace, read.token, &read.key, &value);
+                let hash = self.store.hash_of(keyspace, token, key, &value);
                 ReadResult::Digest(ReadDigest {
                     version,
                     expiry,
@@ -213,19 +220,18 @@ impl Reader<'_> {
                     hash,
                 })
             }
-            (record, _) => ReadResult::Record(record),
+            (record, _) => self.with_chain(keyspace, token, key, ReadResult::Record(record)),
         }
     }
 
     fn result_of(&self, read: &LocalRead, record: Option<Record>) -> ReadResult {
-        let held =
-            match self.with_chain(read.keyspace, read.token, &read.key, self.whole_or_digest(read, record)) {
-                ReadResult::Record(record) if read.full == FullIf::Session => {
-                    ChainedRecord { record, chain: None }
-                }
-                ReadResult::Chained(held) if read.full == FullIf::Session => *held,
-                result => return result,
-            };
+        let held = match self.whole_or_digest(read.keyspace, read.token, &read.key, record, read.full) {
+            ReadResult::Record(record) if read.full == FullIf::Session => {
+                ChainedRecord { record, chain: None }
+            }
+            ReadResult::Chained(held) if read.full == FullIf::Session => *held,
+            result => return result,
+        };
         ReadResult::Purged(Box::new((held, self.store.purged(read.keyspace, read.token.partition()))))
     }
 

@@ -82,11 +82,13 @@ impl KeyRequest {
                     seed,
                     ..KeyState::default()
                 };
-                w.reply(&read_cache.reply(read, self.token, key).unwrap_or_else(|error| {
-                    counts.errors += 1;
-                    counts.add_limit(error.limit);
-                    error.into()
-                }));
+                w.reply(&read_cache.reply(read, (self.options.keyspace, self.token), key).unwrap_or_else(
+                    |error| {
+                        counts.errors += 1;
+                        counts.add_limit(error.limit);
+                        error.into()
+                    },
+                ));
             }
             Operation::Exists | Operation::Del(_) => w.integer(self.count()),
             Operation::Change(change) => change.reply(self.results(), w),

@@ -149,7 +149,7 @@ impl Replica for ShardReplica<'_> {
         let is_of_one_write = record.version() == record.expiry().version;
         Some(HeldRecord {
             newest: record.newest().timestamp,
-            digest: record.digest(key) as u64,
+            digest: self.store.held_digest(bucket.keyspace, token, key, record) as u64,
             is_of_one_write,
         })
     }

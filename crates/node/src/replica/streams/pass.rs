@@ -225,8 +225,9 @@ impl<'a> Pass<'a> {
             mutant!(watches::CursorIsTimestamp if held.newest().timestamp.0 <= since.checkpoint => return);
             mutant!(watches::ExpiryChangeDropped if held.newest() != held.version() => return);
         }
+        let digest_of = |held| self.store.held_digest(self.request.keyspace, self.token(&key), &key, held);
         let (digest, value_bytes) =
-            held.map_or((0, 0), |held| (held.digest(&key) as u64, held.value_bytes() as u32));
+            held.map_or((0, 0), |held| (digest_of(held) as u64, held.value_bytes() as u32));
         page.keys.push(ChangedKey { key, digest, value_bytes });
     }
 
