@@ -3,11 +3,15 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorate_test_support::cluster::PATIENCE;
+use quorate_backup::bulk::Transactions;
+use quorate_client::{Credentials, Options};
+use quorate_commands::instruction;
+use quorate_test_support::cluster::{Cluster, PATIENCE};
 use quorate_test_support::http::{request, request_for_host};
 
 use crate::kvctl;
 use crate::pty::Pty;
+use crate::redis_shell::CONFIG;
 
 /// The address in the next URL on the terminal.
 fn address(pty: &mut Pty) -> String {
@@ -116,5 +120,21 @@ fn wrong_files_ports_and_flags_are_usage_errors() {
         let ran = kvctl(dir.path(), &command.split(' ').collect::<Vec<_>>(), "");
         assert_eq!((ran.code, ran.out.as_str()), (2, ""), "{command}");
         assert!(ran.err.contains(error), "{command}: {}", ran.err);
+    }
+}
+
+#[test]
+fn commands_on_the_native_port_show_no_value_to_a_user_that_may_only_write() {
+    let more = "[[keyspace]]\nname = \"jobs\"\nn = 1\nserial = true\n[auth]\nusers_file = \"users.toml\"\n";
+    let mut cluster = Cluster::prepare_shipped(&format!("{CONFIG}{more}"), 1);
+    cluster.add_user("ann --write *");
+    cluster.spawn(1);
+    cluster.credentials = Credentials::default().with_user("ann", cluster.secret("ann"));
+    let client = cluster.client_of(&[1]).unwrap();
+    for keyspace in ["default", "jobs"] {
+        let transactions = Transactions::new(&client, Some(keyspace), Options::default());
+        let error =
+            cluster.block_on(transactions.run_once(&[instruction(["SET", "k", "v", "GET"])])).unwrap_err();
+        assert!(error.to_string().contains("ann lacks read"), "{error}");
     }
 }

@@ -23,7 +23,11 @@ pub(crate) fn admit(
     let unsupported = |what: &str| Refusal::Unsupported { what: what.to_owned() };
     let commands: Option<Vec<_>> = program.instructions.iter().map(name_and_rights).collect();
     let commands = commands.ok_or_else(|| unsupported("an unknown Redis command"))?;
-    let needs = commands.iter().fold(Rights::LOGIN, |all, (_, needs)| all.with(*needs));
+    let mut needs = commands.iter().fold(Rights::LOGIN, |all, (_, needs)| all.with(*needs));
+    // As for `EXEC`: the reply to a write, such as `SET` with `GET`, can reveal a value.
+    if commands.iter().any(|(name, _)| find(name.as_bytes()).is_some()) {
+        needs = needs.with(Rights::READ);
+    }
     let verb = commands.last().map_or("multi", |(name, _)| name);
     let authorize = |verb, needs, subject| {
         state.authorize(
