@@ -1,5 +1,8 @@
 //! Redis commands in `kvctl shell` and in the demo.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpListener;
+
 use quorate_test_support::cluster::Cluster;
 
 use crate::pty::Pty;
@@ -80,6 +83,27 @@ fn commands_have_the_tls_and_the_user_of_the_shell() {
     for flags in [login, &format!("{without_file} --resp-addr {}", cluster.at(7379))] {
         let ran = shell(&cluster, flags, script);
         assert!(ran.out.starts_with("\"ann\"\n(nil)\n(error) NOPERM"), "{}{}", ran.out, ran.err);
+    }
+}
+
+#[test]
+fn a_redis_outside_the_cluster_gets_no_secret() {
+    let mut cluster = Cluster::prepare_shipped(&format!("{CONFIG}[auth]\nusers_file = \"users.toml\"\n"), 1);
+    cluster.add_user("ann --read *");
+    cluster.spawn(1);
+    for replies in ["$8\r\nrun_id:0\r\n", "-NOAUTH log in\r\n-ERR unknown command\r\n"] {
+        let redis = TcpListener::bind("127.0.0.1:0").unwrap();
+        let flags =
+            format!("--user ann --secret-file ann.secret --resp-addr {}", redis.local_addr().unwrap());
+        let received = std::thread::spawn(move || {
+            let (mut stream, mut text) = (redis.accept().unwrap().0, String::new());
+            stream.write_all(replies.as_bytes()).unwrap();
+            stream.read_to_string(&mut text).unwrap();
+            text
+        });
+        let ran = shell(&cluster, &flags, "AUTH typed");
+        assert!(ran.err.contains("does not serve the keys of this cluster"), "{}", ran.err);
+        assert!(!received.join().unwrap().contains("AUTH"));
     }
 }
 

@@ -41,6 +41,7 @@ pub async fn addresses(session: &Session) -> Vec<String> {
 pub struct Connection(BufReader<Stream>);
 
 impl Connection {
+    /// Checks the server before it sends the secret: seen from here, a node's loopback address may belong to any Redis.
     pub async fn open(addr: &str, session: &Session) -> io::Result<Connection> {
         let credentials = &session.endpoints.credentials;
         let stream =
@@ -50,10 +51,28 @@ impl Connection {
             Stream::Tls(_) => true,
         };
         let mut connection = Connection(BufReader::new(stream));
+        connection.info(session).await?;
         if let Some(login) = credentials.login().filter(|_| is_confidential) {
             connection.require(&[b"AUTH", login.user.as_bytes(), &login.secret]).await?;
         }
         Ok(connection)
+    }
+
+    /// The text of `INFO`; `None` before a required login. It fails for a server outside the session's cluster.
+    pub async fn info(&mut self, session: &Session) -> io::Result<Option<String>> {
+        let reply = self.call(&["INFO", "server", "kv"]).await?;
+        let text = String::from_utf8_lossy(&reply.raw()).into_owned();
+        let cluster =
+            session.view.as_ref().map(|view| format!("{:016x}", view.cluster.0)).unwrap_or_default();
+        match reply.error_code() {
+            // Redis rejects a command that it does not know before it asks for a login.
+            Some("NOAUTH") if self.call(&["KV.EXPLAIN"]).await?.error_code() == Some("NOAUTH") => Ok(None),
+            None if text.contains(&format!("\nrun_id:{cluster}")) && text.contains("\nkv_version:") => {
+                Ok(Some(text))
+            }
+            None | Some("NOAUTH") => Err(io::Error::other("it does not serve the keys of this cluster")),
+            Some(_) => Err(io::Error::other(text)),
+        }
     }
 
     /// Whether the node is known to have closed the connection.

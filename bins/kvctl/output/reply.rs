@@ -14,6 +14,11 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// The first word of an error.
+    pub fn error_code(&self) -> Option<&str> {
+        if let Reply::Error(why) = self { why.split(' ').next() } else { None }
+    }
+
     /// The form for a terminal, without the last line end.
     pub fn text(&self) -> String {
         match self {

@@ -155,19 +155,10 @@ impl Redis {
     }
 }
 
-/// The selected keyspace; `None` before a required login. It fails for a server outside the session's cluster: seen from here,
-/// a node's loopback address may belong to any Redis.
+/// The selected keyspace; `None` before a required login.
 async fn keyspace_of(connection: &mut Connection, session: &Session) -> io::Result<Option<String>> {
-    let info = match connection.call(&["INFO", "server", "kv"]).await? {
-        Reply::Error(why) if why.split(' ').next() == Some("NOAUTH") => return Ok(None),
-        Reply::Error(why) => return Err(io::Error::other(why)),
-        info => String::from_utf8_lossy(&info.raw()).into_owned(),
-    };
+    let Some(info) = connection.info(session).await? else { return Ok(None) };
     let field = |name| info.lines().find_map(|line| line.strip_prefix(name));
-    let cluster = session.view.as_ref().map(|view| format!("{:016x}", view.cluster.0)).unwrap_or_default();
-    if !field("run_id:").is_some_and(|id| id.starts_with(&cluster)) {
-        return Err(io::Error::other("it does not serve the keys of this cluster"));
-    }
     // Release 0.5.0 has only the second field.
     let keyspace = field("kv_selected:").or(field("kv_keyspace:"));
     let too_old =
@@ -180,8 +171,7 @@ async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) ->
 }
 
 fn show(reply: &Reply, screen: &mut Screen<'_>) -> io::Result<Exit> {
-    let code = if let Reply::Error(why) = reply { why.split(' ').next() } else { None };
-    let exit = code.map_or(Exit::Ok, |code| match code {
+    let exit = reply.error_code().map_or(Exit::Ok, |code| match code {
         "WRITETIMEOUT" | "READTIMEOUT" | "NORESULT" => Exit::Unknown,
         "NOREPLICAS" | "TRYAGAIN" | "LOADING" | "MISCONF" => Exit::Unavailable,
         "PARTIAL" => Exit::Partial,
