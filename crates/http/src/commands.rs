@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use quorate_commands::{Code, Error, instruction, prepare_for_one_key};
 use quorate_interchange::json::{JsonBytes, parse_bytes};
-use quorate_types::WriteOutcome;
-use quorate_types::decode_text;
+use quorate_types::internal::Limit;
+use quorate_types::{WriteOutcome, decode_text};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Executed, Output, Program, Reply};
 use serde::de::{Error as _, SeqAccess, Visitor};
@@ -18,11 +18,13 @@ use serde_json::value::RawValue;
 
 use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, RequestOptions, Shared};
+use crate::node::Counter;
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::{body, json_request, outcome, reply};
 
-/// The most commands of a request, and the most words of each. A parsed word takes many times the memory of its JSON.
+/// `transaction_size_max` of this route: the most commands, and the most words of each.
+/// A parsed word takes many times the memory of its JSON.
 const ITEMS_MAX: usize = 128;
 
 /// 200 with the reply to each command.
@@ -31,9 +33,7 @@ pub(crate) async fn commands(State(frontend): Shared, request: Request) -> Resul
     refuse_conditions(request.headers())?;
     let keyspace = params.keyspace(&frontend)?;
     let buffered = body::read(&frontend, request.into_body()).await?;
-    let mut program = parse(&buffered.bytes).map_err(|why| {
-        json_request::bad(r#"an array of commands, such as [["HSET","key","field","value"]]"#, &why)
-    })?;
+    let mut program = parse(&frontend, &buffered.bytes)?;
     let key = prepare_for_one_key(&mut program)
         .map_err(|error| Problem::bad("bad-command", error.reason.to_string()))?;
     let executed =
@@ -75,20 +75,32 @@ pub(crate) async fn execute(
     }
 }
 
-fn parse(body: &[u8]) -> Result<Box<Program>, String> {
-    let text = decode_text(body).map_err(|why| why.to_string())?;
-    let commands: ShortArray<ShortArray<&RawValue>> =
-        serde_json::from_str(&text).map_err(|why| why.to_string())?;
+fn parse(frontend: &Frontend, body: &[u8]) -> Result<Box<Program>, Problem> {
+    let bad = |why: String| {
+        json_request::bad(r#"an array of commands, such as [["HSET","key","field","value"]]"#, &why)
+    };
+    let text = decode_text(body).map_err(|why| bad(why.to_string()))?;
+    let ShortArray::<ShortArray<&RawValue>>(commands) =
+        serde_json::from_str(&text).map_err(|why| bad(why.to_string()))?;
+    if commands.len() > ITEMS_MAX || commands.iter().any(|words| words.0.len() > ITEMS_MAX) {
+        let limit = Limit::TransactionSize;
+        frontend.count(Counter::Hit(limit));
+        let detail = format!(
+            "over HTTP, a transaction has at most {ITEMS_MAX} commands of {ITEMS_MAX} words each ({limit}); nothing was \
+             done. Split it, or send it to the Redis port"
+        );
+        return Err(Problem::rejected(StatusCode::PAYLOAD_TOO_LARGE, "body-too-large", detail)
+            .with("limit", limit.name()));
+    }
     let mut program = Box::<Program>::default();
-    for words in commands.0 {
-        program
-            .instructions
-            .push(instruction(words.0.into_iter().map(parse_bytes).collect::<Result<Vec<_>, _>>()?));
+    for words in commands {
+        let words: Result<Vec<_>, _> = words.0.into_iter().map(parse_bytes).collect();
+        program.instructions.push(instruction(words.map_err(bad)?));
     }
     Ok(program)
 }
 
-/// An array of 1 to [`ITEMS_MAX`] items.
+/// An array that is not empty. Of its items beyond [`ITEMS_MAX`], only the first is kept.
 struct ShortArray<T>(Vec<T>);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for ShortArray<T> {
@@ -105,15 +117,12 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ShortArray<T> {
     }
 
     fn visit_seq<S: SeqAccess<'de>>(mut self, mut array: S) -> Result<Self, S::Error> {
-        while self.0.len() <= ITEMS_MAX
-            && let Some(item) = array.next_element()?
-        {
-            self.0.push(item);
+        while let Some(item) = array.next_element()? {
+            if self.0.len() <= ITEMS_MAX {
+                self.0.push(item);
+            }
         }
-        match self.0.len() {
-            1..=ITEMS_MAX => Ok(self),
-            length => Err(S::Error::invalid_length(length, &self)),
-        }
+        if self.0.is_empty() { Err(S::Error::invalid_length(0, &self)) } else { Ok(self) }
     }
 }
 

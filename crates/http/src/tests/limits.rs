@@ -204,3 +204,13 @@ async fn requests_above_the_limit_are_refused_and_those_in_progress_are_answered
     let reply = Reply::parse(&rest);
     assert_eq!((reply.status, reply.header("connection")), (201, Some("close")));
 }
+
+#[tokio::test(start_paused = true)]
+async fn too_many_commands_or_words_are_refused_by_a_counted_limit() {
+    let server = TestServer::new();
+    for commands in [vec![vec!["GET", "k"]; 129], vec![vec!["DEL"; 129]], vec![vec!["DEL"; 200]; 200]] {
+        let reply = server.send("POST /api/v1/commands", "", serde_json::to_vec(&commands).unwrap()).await;
+        assert!(reply.status == 413 && reply.text().contains("transaction_size_max"), "{}", reply.text());
+    }
+    assert_eq!(server.node.counted(Counter::Hit(Limit::TransactionSize)), 3);
+}
