@@ -230,6 +230,9 @@ fn io_remedy(error: &io::Error) -> &'static str {
         io::ErrorKind::PermissionDenied => {
             "let this user read and write the directory and its files: `chown -R`, or fsGroup in Kubernetes"
         }
+        io::ErrorKind::NotADirectory => {
+            "a part of the path is a file: move that file, or use another --data-dir"
+        }
         _ => "check that this user can read and write the directory, and that the disk has space",
     }
 }

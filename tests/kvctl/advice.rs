@@ -42,6 +42,15 @@ fn a_busy_port_names_the_place_of_its_setting_and_creates_no_data() {
 }
 
 #[test]
+fn a_file_in_the_place_of_the_data_directory_is_named_as_the_cause() {
+    let mut cluster = Cluster::prepare_shipped(CONFIG, 1);
+    cluster.write("data", "");
+    cluster.assert_refused(1, 11, "move that file");
+    std::fs::rename(cluster.file("data"), cluster.file("moved")).unwrap();
+    cluster.spawn(1);
+}
+
+#[test]
 fn a_start_that_lacks_a_file_or_has_a_typo_succeeds_with_what_it_names() {
     type Remedy = fn(&Cluster);
     let cases: [(&str, &str, Remedy); 5] = [
@@ -49,7 +58,7 @@ fn a_start_that_lacks_a_file_or_has_a_typo_succeeds_with_what_it_names() {
         ("[auth]\nusers_file = \"users.toml\"", "`kvctl user add`", |it| it.add_user("ann --observe")),
         ("[resp]\npassword_file = \"pw\"", "into the first line", |it| it.write("pw", "a long secret\n")),
         ("[audit]\nfile = \"logs/audit\"", "create its directory", |it| {
-            std::fs::create_dir(it.file("logs")).unwrap()
+            std::fs::create_dir(it.file("logs")).unwrap();
         }),
         ("[resp]\ndatabase = \"a\"", "databases", |it| {
             it.edit_config(|text| text.replace("database", "databases"))
@@ -99,6 +108,7 @@ fn the_kvctl_commands_in_the_refusals_of_redis_commands_succeed() {
     let cluster = Cluster::start_config(CONFIG, 1);
     cluster.run("put k v");
     cluster.run("keyspace create jobs");
+    cluster.run("keyspace create kept --protect");
     for (command, name, then) in [
         ("SAVE", "", "PING"),
         ("MONITOR", "", "PING"),
@@ -106,6 +116,7 @@ fn the_kvctl_commands_in_the_refusals_of_redis_commands_succeed() {
         ("FAILOVER", "", "PING"),
         ("CONFIG SET hz 1", "", "PING"),
         ("CONFIG SET maxmemory 1gb", "cache", "SELECT cache"),
+        ("SELECT kept\nFLUSHDB", "kept --yes", "PING"),
         ("SELECT carts", "", "SELECT carts"),
         ("SELECT jobs\nXADD s * a 1", "jobs", "SELECT jobs\nXADD s * a 1"),
     ] {

@@ -137,7 +137,7 @@ fn not_found(key: &[u8], expired: Option<Version>, receipt: Option<&Receipt>, na
     });
     match expired {
         Some(version) => format!(
-            "kvctl: key {} not found: its value of version {} has expired\n",
+            "kvctl: key {} not found: it has expired or, in a serial keyspace, was deleted; version {}\n",
             quoted_key(key),
             names.version(version)
         ),
@@ -329,7 +329,7 @@ mod tests {
         );
         assert_eq!(
             shown(&expired, Format::Table).1,
-            "kvctl: key \"k\" not found: its value of version 2026-11-20T07:41:03.112Z/0 00000001 has expired\n"
+            "kvctl: key \"k\" not found: it has expired or, in a serial keyspace, was deleted; version 2026-11-20T07:41:03.112Z/0 00000001\n"
         );
         let results = [&empty, &deleted, &missing].map(|answer| answer.json["result"].clone());
         assert_eq!(results, [json!("found"), json!("deleted"), json!("not_found")]);

@@ -21,6 +21,7 @@ let shown;
 
 export function enableElements() {
   byId("key-type").addEventListener("change", () => closeElements(field("key-type").value));
+  byId("score-order").addEventListener("change", () => turnTo({}));
   byId("find-form").addEventListener("submit", (event) => {
     event.preventDefault();
     turnTo({ find: field("find").value });
@@ -58,6 +59,7 @@ export function closeElements(type = shown ? "string" : field("key-type").value)
 function showType(type) {
   Object.assign(field("key-type"), { value: type, disabled: !!shown });
   byId("keys").dataset.content = type === "string" ? type : shown ? "collection" : "new";
+  byId("score-order").hidden = shown?.type !== "zset";
   render("put", type === "string" ? "Put" : "Set expiry");
   field("find").placeholder = { list: "Index", stream: "ID" }[type] ?? `Exact ${TYPES[type]?.noun}`;
   field("find").value = position?.start.find ?? "";
@@ -75,6 +77,7 @@ async function turnTo(start) {
 /** @param {Position} wanted */
 async function load(wanted) {
   position = wanted;
+  wanted.source.isDescending = !!field("score-order").value;
   const page = await readPage(wanted.source, wanted.start).catch((error) => {
     // Otherwise each later get would fail in the same way.
     wanted.start = {};

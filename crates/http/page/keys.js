@@ -177,7 +177,7 @@ async function send(operation) {
       else closeValue();
       if (collection) await openElements(keyspace, key, collection);
     }
-    render("answer", success(method, response.headers, values));
+    render("answer", success(operation, response.headers, values));
   } catch (error) {
     const problem = error instanceof RequestError ? error.problem : {};
     operation.version ??= problem.version;
@@ -196,12 +196,14 @@ function valuesOf(headers, body) {
   return (json.siblings ?? [json]).map(decodeValue);
 }
 
-/** @param {string} method @param {Headers} headers @param {Value[]} values */
-function success(method, headers, values) {
+/** @param {Operation} operation @param {Headers} headers @param {Value[]} values */
+function success({ method, keyspace }, headers, values) {
   const [replicas, absent] = [headers.get("x-kv-replicas")?.replace("/", " of "), headers.get("x-kv-absent")];
   const datacenters = headers.get("x-kv-datacenters")?.replaceAll("=", ": ").replaceAll("/", " of ");
   const receipt = replicas && ` Answered after ${replicas} replicas${datacenters ? ` (${datacenters})` : ""}.`;
-  if (absent) return [badge("muted", "not found"), ` (${absent})`, receipt];
+  // A serial keyspace reports a deleted key as expired.
+  const why = absent === "expired" && settingsOf(keyspace)?.serial ? "deleted or expired" : absent;
+  if (why) return [badge("muted", "not found"), ` (${why})`, receipt];
   if (method !== "GET") return [badge("good", method === "PUT" ? "written" : "deleted"), receipt];
   if (values.length === 1) return [badge("good", "found"), receipt, " ", downloadLink(values[0])];
   const siblings = values.flatMap((value) => [

@@ -6,7 +6,7 @@ import { run } from "./collections.js";
 import { partsOf } from "./values.js";
 
 /** Where a page begins: after `offset` elements, at an id of a stream, or at what the user searches for. @typedef {{offset?: number, from?: string, to?: string, reverse?: string, find?: string}} Start */
-/** @typedef {import("./collections.js").Target & {whole?: Collection}} Source */
+/** @typedef {import("./collections.js").Target & {whole?: Collection, isDescending?: boolean}} Source */
 /** `links` has the first, previous, next and last page. @typedef {{type: string, length: number, offset?: number, rows: Bytes[][], links: (Start | false)[]}} Page */
 
 const PAGE_ELEMENTS = 50;
@@ -20,7 +20,7 @@ export async function hasPages(keyspace, key64) {
 /** @param {Source} source @param {Start} start @returns {Promise<Page>} */
 export async function readPage(source, start, limit = PAGE_ELEMENTS) {
   if (start.find) return findPage(source, start.find);
-  const { keyspace, key, whole } = source;
+  const { keyspace, key, whole, isDescending } = source;
   const { offset = 0, from, to, reverse } = start;
   // Only one more entry shows whether a stream continues.
   const query = { keyspace, key64: toBase64Url(key), offset: `${offset}`, limit: `${limit + 1}`, from, to, reverse };
@@ -32,6 +32,8 @@ export async function readPage(source, start, limit = PAGE_ELEMENTS) {
       });
   // The elements may be too large for one answer.
   if (!range) return readPage(source, start, Math.ceil(limit / 10));
+  if (isDescending && range.type === "zset")
+    [range.elements] = await run(source, ["ZREVRANGE", offset, offset + limit - 1, "WITHSCORES"]);
   const { type = source.type, length = 0, elements = [] } = range;
   const rows = elements.slice(0, limit).map(partsOf);
   if (type === "stream") return { type, length, ...streamPage(rows, start, elements.length > limit) };
@@ -59,7 +61,8 @@ async function findPage(source, text) {
     if (!/^\s*\d[\d,]*\s*$/.test(text)) throw new Error("an index is a number from 0 on");
     return readPage(source, { offset: Number(text.replaceAll(",", "")) });
   }
-  const [read, count] = { hash: ["HGET", "HLEN"], set: ["SISMEMBER", "SCARD"] }[type] ?? ["ZRANK", "ZCARD"];
+  const rank = source.isDescending ? "ZREVRANK" : "ZRANK";
+  const [read, count] = { hash: ["HGET", "HLEN"], set: ["SISMEMBER", "SCARD"] }[type] ?? [rank, "ZCARD"];
   const [found, length] = await run(source, [read, name], [count]);
   if (type === "zset" && found !== null) return readPage(source, { offset: found });
   const rows = found === null || found === 0 ? [] : [type === "hash" ? [name, ...partsOf(found)] : [name]];

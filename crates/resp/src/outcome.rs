@@ -91,8 +91,10 @@ fn refused(refusal: &Refusal) -> String {
         | Cause::Unsupported
         | Cause::TooLate
         | Cause::NeedsRanges
-        | Cause::NotOrdered
-        | Cause::Protected => format!("UNSUPPORTED {refusal}: nothing was changed"),
+        | Cause::NotOrdered => format!("UNSUPPORTED {refusal}: nothing was changed"),
+        Cause::Protected => {
+            format!("UNSUPPORTED {refusal} (`kvctl truncate NAME --force`): nothing was changed")
+        }
         // Their texts end with the state of the data.
         Cause::NewestUnknown | Cause::CoordinatorClock => format!("TRYAGAIN {refusal}"),
         Cause::NotUpgraded

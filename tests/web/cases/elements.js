@@ -114,7 +114,7 @@ async function changeElements(page, run) {
   await edit(page, 0, { 1: "0.1" });
   await shows(page, CELLS, "ann|0.1");
   await edit(page, 0, {}, "#remove");
-  await shows(page, "#answer", /^not found/);
+  await shows(page, "#answer", /^not found \(deleted/);
 }
 
 export async function through_kvctl_one_element_changes_and_no_write_of_others_is_lost() {
@@ -157,6 +157,25 @@ export async function large_collections_have_pages_and_each_counts_as_one_key() 
   assert.match(command(`--config ${config} status`), / 4 copies of keys/);
   const { keys, visible_keys } = JSON.parse(command(`--config ${config} nodes -o json`)).nodes[0];
   assert.deepEqual([keys > 4, visible_keys], [true, 4]);
+}
+
+export async function a_leaderboard_can_begin_with_its_highest_score() {
+  const { url, run } = await node("jobs");
+  await run("ZADD few 1 b 2 a");
+  await run(...Array.from({ length: 60 }, (_, at) => `ZADD many ${at} m${at}`));
+  await run(...Array.from({ length: 60 }, (_, at) => `RPUSH queue ${at}`));
+  const page = await open(`${url}#/keys?keyspace=jobs&key=few`);
+  await page.selectOption("#score-order", "highest first");
+  await shows(page, CELLS, "a|2|b|1");
+  await checkAppearance(page, "leaderboard");
+  await page.goto(`${url}#/keys?keyspace=jobs&key=many`);
+  await shows(page, CELLS, /^m59\|59\|/);
+  await press(page, "Next");
+  await shows(page, CELLS, /^m9\|9\|/);
+  await find(page, "m1");
+  await shows(page, CELLS, "m1|1|m0|0");
+  await page.goto(`${url}#/keys?keyspace=jobs&key=queue`);
+  await shows(page, CELLS, /^0\|1\|/);
 }
 
 export async function a_stream_shows_its_groups_and_works_by_keyboard_and_on_a_phone() {
