@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hashbrown::HashTable;
-use quorate_types::{Mono, Timestamp, Version, WriteOutcome, mutant};
+use quorate_types::{Mono, Timestamp, Version, WriteOutcome, mutant, rarely};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{BatchReply, WorkResult};
 
@@ -95,6 +95,9 @@ impl Puts {
 
     /// Until when the commit of the current run should wait for puts, if at all.
     pub(super) fn awaited_until(&self, now: Mono, view: &View) -> Option<Mono> {
+        if rarely!("serial.commit_waits") {
+            return Some(now + WAIT_PER_BYTE * AWAITED_BYTES_MIN as u32);
+        }
         let bytes = (view.unstored.bytes() >= AWAITED_BYTES_MIN).then(|| view.repeated_bytes())?;
         let wait = WAIT_PER_BYTE * bytes as u32;
         // The time counts from the start of the pass, so that one which hangs does not delay each further commit.
