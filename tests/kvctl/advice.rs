@@ -61,7 +61,7 @@ fn a_start_that_lacks_a_file_or_has_a_typo_succeeds_with_what_it_names() {
             std::fs::create_dir(it.file("logs")).unwrap();
         }),
         ("[resp]\ndatabase = \"a\"", "databases", |it| {
-            it.edit_config(|text| text.replace("database", "databases"))
+            it.edit_config(|text| text.replace("database", "databases"));
         }),
     ];
     for (section, advice, remedy) in cases {

@@ -57,6 +57,7 @@ enum Scope<'a> {
 
 /// Everything that a running program can reach.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct Host<'a> {
     /// The time that the scripts of this program have taken. The interpreter adds to it, so that they share one limit.
     pub time_used: Duration,

@@ -12,8 +12,8 @@
 //! each part is sent alone: the reason may concern only one of them.
 
 use quorate_commands::{Args, Flag, find, instruction};
-use quorate_types::WriteOutcome;
 use quorate_types::collection::has_mark;
+use quorate_types::{Refusal, WriteOutcome};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
     Changed, Command, CommandError, CommandResult, Executed, ExpiryCondition, ExpiryRequest, Instruction,
@@ -114,7 +114,7 @@ fn expiry_instruction(part: &RequestBody) -> Option<Instruction> {
     Some(instruction(&words[..if option.is_empty() { 3 } else { 4 }]))
 }
 
-/// The response to each of the `parts` of a joined request, or `None` if nothing was written and they must be sent alone.
+/// The responses to the first `parts` of a joined request, or to all. Those without one have written nothing, and must be sent alone.
 pub(crate) fn split<'a>(
     response: ResponseBody,
     parts: impl ExactSizeIterator<Item = &'a RequestBody>,
@@ -127,6 +127,10 @@ pub(crate) fn split<'a>(
             let mut responses = vec![ResponseBody::Write(unknown); parts.len() - 1];
             responses.push(response);
             Some(responses)
+        }
+        // The first part has used up its time, whereas that of the others begins only after it.
+        ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::NewestUnknown { .. } }) => {
+            Some(vec![response])
         }
         ResponseBody::Changed(mut changed) if !has_failed_entirely(&changed) => {
             let mut results = std::mem::take(&mut changed.results).into_iter();

@@ -167,19 +167,17 @@ impl KeyOrder {
         self.shared.remove(at).map(|(_, read)| read)
     }
 
-    /// A joined request is answered. Returns the number and the response of each part, or none if they stay queued.
+    /// A joined request is answered. Returns the number and the response of each part that does not stay queued.
     pub(crate) fn split(&mut self, token: u64, response: ResponseBody) -> Vec<(u64, ResponseBody)> {
         let Some(Busy { queue: Some(queue), .. }) = self.busy.find_mut(token, |busy| busy.token == token)
         else {
             return Vec::new();
         };
         let count = std::mem::take(&mut queue.joined);
-        let Some(responses) = split(response, queue.requests.range(..count).map(|(_, part)| &part.body))
-        else {
-            queue.alone = count;
-            return Vec::new();
-        };
-        queue.requests.drain(..count).map(|(_, part)| part.number).zip(responses).collect()
+        let responses =
+            split(response, queue.requests.range(..count).map(|(_, part)| &part.body)).unwrap_or_default();
+        queue.alone = count - responses.len();
+        queue.requests.drain(..responses.len()).map(|(_, part)| part.number).zip(responses).collect()
     }
 }
 

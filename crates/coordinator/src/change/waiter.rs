@@ -168,10 +168,15 @@ impl Waiter {
     #[inline]
     pub(super) fn report_if_large(&self, context: &mut Context, value: Option<&Bytes>) {
         let head = &self.change.head;
-        if let Some(value) = value.filter(|value| value.len() >= context.shared.config.value_bytes_warn)
+        let is_large = |value: &Bytes| value.len() >= context.shared.config.value_bytes_warn;
+        if let Some(value) = value.filter(|value| is_large(value))
             && self.result.as_ref().is_some_and(|changed| changed.is_written)
             && !matches!(head.owner, Owner::Runner(_))
-            && !self.change.commands().iter().any(|command| matches!(command, Command::Set { .. }))
+            && !self
+                .change
+                .commands()
+                .iter()
+                .any(|it| matches!(it, Command::Set { value, .. } if is_large(value)))
         {
             let key = LargeKey::new(KeyName::new(head.keyspace, &head.key), value.len() as u64, None);
             context.shared.large_writes.push(LargeWrite { key, is_collection: has_mark(value) });

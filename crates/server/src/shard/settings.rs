@@ -31,6 +31,9 @@ pub(crate) fn shard_config(
     config.clock.ahead = clock.clock_ahead;
     if !all.is_set("clock.clock_ahead") {
         config.clock = config.clock.with_early_idling();
+        // Each burst of writes after a pause then waits for a ceiling, and must not be refused for that.
+        config.limits.clock_parked_max =
+            config.limits.clock_parked_max.max(limits.requests_max.div_ceil(shards));
     }
     config.limits.value_bytes_max = own_value_limit(all).bytes;
     config.limits.record_bytes_max = all.record_bytes_max();

@@ -13,9 +13,11 @@ use crate::mutex::Mutex;
 /// How long a collection is reported after its last large write, and the least time between two log lines for a keyspace.
 const REPORTED_FOR: Duration = Duration::from_mins(5);
 
-/// Each key has the time of its last large write, and that of the last log line.
+/// A key with the time of its last large write, and that of the last log line.
+type Reported = (LargeKey, Mono, Option<Mono>);
+
 #[derive(Debug, Default)]
-pub(crate) struct LargeCollections(Mutex<BTreeMap<KeyspaceId, (LargeKey, Mono, Option<Mono>)>>);
+pub(crate) struct LargeCollections(Mutex<BTreeMap<KeyspaceId, Reported>>);
 
 impl LargeCollections {
     pub(crate) fn on_write(&self, now: Mono, new: LargeKey, topology: &Topology) {

@@ -4,6 +4,8 @@
 //! the record. So the answer still rests on a record that a majority holds. If a digest shows a value that the source does not
 //! send, all replicas are read in full. A round would serve too, but it needs room on their disks.
 
+use std::time::Duration;
+
 use quorate_types::{NodeId, Record, mutant};
 use quorate_wire::{ChainedRecord, FullIf, Promise, ReadDigest};
 
@@ -11,6 +13,9 @@ use super::{Phase, Rounds, Step};
 use crate::change::waiter::Waiter;
 use crate::read::progress::distance;
 use crate::replicas::ReplicaMask;
+
+/// The source gets this much more time for each byte of its value, which is enough at 400 Mbit/s.
+const TIME_PER_BYTE: Duration = Duration::from_nanos(20);
 
 impl Rounds {
     pub(super) fn begin_reading(&mut self, step: &mut Step) {
@@ -51,7 +56,8 @@ impl Rounds {
         match self.source.filter(|_| lacks_value) {
             _ if self.plan.quorum.is_met_by(self.holders) => self.judge(step),
             Some(source) if self.tracker.waiting.contains(source) => {
-                self.wait(step, self.round_max(step) / 2)
+                let bytes = self.digests.iter().map(|(_, digest)| digest.value_bytes).max().unwrap_or(0);
+                self.wait(step, self.round_max(step) / 2 + TIME_PER_BYTE * bytes);
             }
             Some(source) => {
                 if !self.tracker.answered.contains(source) {

@@ -29,6 +29,7 @@ const WALL_MS: u64 = 1_700_000_000_000;
 /// How writes fail.
 #[derive(Clone, Copy, Debug)]
 pub enum Failure {
+    TimedOut,
     Unavailable,
     UnavailableFor(&'static str),
     Indeterminate,
@@ -474,6 +475,9 @@ impl TestClient {
                 required: 2,
                 version: Some(version),
                 expires_at_ms: None,
+            },
+            Some(Failure::TimedOut) => WriteOutcome::Rejected {
+                reason: quorate_types::Refusal::NewestUnknown { answered: 1, required: 2 },
             },
             Some(Failure::Unavailable) => WriteOutcome::Unavailable { required: 2, alive: 1 },
             Some(Failure::UnavailableFor(one)) if key == one => {

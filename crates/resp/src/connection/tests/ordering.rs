@@ -195,9 +195,11 @@ fn an_expiry_whose_level_exceeds_a_majority_is_sent_alone() {
 
 #[test]
 fn a_joined_expiry_shares_an_unknown_outcome_but_not_a_refusal() {
-    for (failure, second, requests) in
-        [(Failure::Indeterminate, "-WRITETIMEOUT ", 1), (Failure::Unavailable, ":0", 3)]
-    {
+    for (failure, second, requests) in [
+        (Failure::Indeterminate, "-WRITETIMEOUT ", 1),
+        (Failure::Unavailable, ":0", 3),
+        (Failure::TimedOut, ":0", 2),
+    ] {
         let mut client = quorum_client();
         client.fail_writes(failure);
         let replies = client.call("HSET k f v\r\nEXPIRE k 9");
