@@ -38,6 +38,8 @@ pub enum ErasureStep {
     Continued,
     /// It waits for other work, such as a merge.
     Waiting,
+    /// It can go on only after a further checkpoint.
+    NeedsCheckpoint,
     /// The erasure is complete.
     Done,
 }
@@ -82,7 +84,7 @@ impl RunErasure {
             .iter()
             .any(|(id, then)| truncations.get(id).is_some_and(|now| now.with_votes < then.mark))
         {
-            return Ok(ErasureStep::Waiting);
+            return Ok(ErasureStep::NeedsCheckpoint);
         }
         let at = runs.all.partition_point(|run| run.file.last <= self.clean_through);
         let Some(run) = runs.all.get(at).filter(|run| run.file.first <= self.through) else {

@@ -77,13 +77,18 @@ impl Eraser {
             Stage::Idle => self.begin(cx),
             Stage::Hints { since } => self.erase_hints(cx, since),
             Stage::Log { through } => self.erase_log(cx, through, checkpoints),
-            Stage::Runs(ref mut runs) => {
-                runs.step(merger, checkpoints, cx.settings.step_bytes).map_err(Into::into)
-            }
+            Stage::Runs(ref mut runs) => match is_task_done(cx) {
+                Ok(true) => runs.step(merger, checkpoints, cx.settings.step_bytes).map_err(Into::into),
+                unfinished => unfinished.map(|_| ErasureStep::Waiting),
+            },
         };
         match step {
             Ok(ErasureStep::Continued) => return Some(Duration::ZERO),
             Ok(ErasureStep::Waiting) => return Some(POLL_EVERY),
+            Ok(ErasureStep::NeedsCheckpoint) => {
+                cx.erasures.lock().task = ErasureTask::Checkpoint;
+                return Some(POLL_EVERY);
+            }
             Ok(ErasureStep::Done) => self.end(cx, None, events),
             Err(failure) => self.end(cx, Some(failure.to_string()), events),
         }
@@ -144,8 +149,9 @@ impl Eraser {
         });
         if replay_point < through {
             // One may not be enough, because the replay point stays behind while partitions are loaded.
-            cx.erasures.lock().task = ErasureTask::Checkpoint;
-        } else if cx.wal.finish_erasure()? {
+            return Ok(ErasureStep::NeedsCheckpoint);
+        }
+        if cx.wal.finish_erasure()? {
             crash_point!("erasure.log_erased");
             mutant!(erasure::RunsNotErased => return Ok(ErasureStep::Done));
             self.stage = Stage::Runs(RunErasure::new(&lock_checkpoints(checkpoints)));

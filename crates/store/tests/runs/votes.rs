@@ -105,7 +105,10 @@ fn truncated_records_stay_in_the_runs_until_their_votes_are_in_a_checkpoint() {
     truncate(&mut node, &mut oracle);
     node.checkpoint();
     let mut erasure = RunErasure::new(&lock_checkpoints(&node.checkpoints));
-    assert_eq!(erasure.step(&mut node.merger, &node.checkpoints, u64::MAX).unwrap(), ErasureStep::Waiting);
+    assert_eq!(
+        erasure.step(&mut node.merger, &node.checkpoints, u64::MAX).unwrap(),
+        ErasureStep::NeedsCheckpoint
+    );
     node.merge().unwrap();
     node.restart(1);
     node.merge().unwrap();
