@@ -340,4 +340,11 @@ fn keep_a_majority_of_disks(_: &mut Stream, plan: &mut Plan, features: Features)
         Action::Fault(fault) => fault.damaged_node().is_none_or(|node| Some(node) == victim),
         action => victim.is_some() || !action.gives_up_members(),
     });
+    // Nobody can notice that a disk lacks only its last 250 ms (docs/internals/rare-cases.md), and it would then count for a majority.
+    let is_save = |step: &&Step| matches!(step.act, Action::Fault(Fault::SaveDisk { .. }));
+    let saves: Vec<_> = plan.steps.iter().filter(is_save).map(|step| step.at_ms..=step.at_ms + 250).collect();
+    plan.steps.retain(|step| {
+        !matches!(step.act, Action::Fault(Fault::OldDisk { .. }))
+            || saves.iter().all(|save| !save.contains(&step.at_ms))
+    });
 }

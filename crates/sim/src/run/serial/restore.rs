@@ -43,8 +43,14 @@ pub(super) fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
         .run_until("the copies are complete", CATCH_UP_MAX, is_complete)
         .map_err(|late| late.to_string())?;
     for &k in &members {
-        if call(cluster, k, &Program::read_all())? != before {
-            return Err(format!("n{k} reads other values than before the backup"));
+        let after = call(cluster, k, &Program::read_all())?;
+        if after != before {
+            let first = Program::read_all()
+                .commands
+                .into_iter()
+                .zip(before.iter().zip(&after))
+                .find(|(_, (a, b))| a != b);
+            return Err(format!("n{k} reads other values than before the backup: {first:?}"));
         }
     }
 
