@@ -206,3 +206,23 @@ fn a_snapshot_is_read_from_all_nodes_and_every_reader_says_what_it_lacks() {
     cluster.start_all();
     cluster.assert_keys(1);
 }
+
+#[all_tests::only("long")]
+#[test]
+fn a_backup_right_after_a_crash_has_the_writes_that_were_only_in_the_log() {
+    let mut cluster = Cluster::start(&Spec { more: "[checkpoint]\ncheckpoint_interval = \"1h\"\n", ..one() });
+    cluster.await_members(&[1]);
+    let import = |prefix: &str, keys: usize| {
+        let line = |i| json!({ "key": format!("{prefix}{i}"), "value": "v" }).to_string();
+        cluster.write("in.jsonl", &(0..keys).map(line).collect::<Vec<_>>().join("\n"));
+        run(&cluster, "import @/in.jsonl --timeout 30s", 0, "records imported");
+    };
+    // A node with fewer keys loads them all before it serves.
+    import("early", 51_000);
+    run(&cluster, "snapshot create early", 0, "");
+    import("q:", 200);
+    cluster.kill(1);
+    cluster.spawn(1);
+    cluster.await_that("the backup succeeds", || cluster.attempt("backup --to @b").code == 0);
+    assert_eq!(queues(&cluster, "--from @/b").len(), 200);
+}

@@ -10,6 +10,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
 
 use quorate_membership::Saved;
 use quorate_store::DiskError;
@@ -35,6 +36,8 @@ use crate::state::{client_traffic, hot_keys};
 const SNAPSHOTS_MAX: usize = 256;
 /// How often a snapshot is attempted while the topology changes.
 const ATTEMPTS: usize = 3;
+/// How long a snapshot waits for a node that has just started.
+const LOADING_MAX: Duration = Duration::from_mins(10);
 /// How the names of temporary snapshots begin.
 const TEMPORARY: &str = ".backup-";
 /// The file in the data directory that has the time of the last complete backup.
@@ -203,6 +206,7 @@ impl Snapshots {
     }
 
     fn create(&self, name: Option<String>) -> Result<SnapshotSummary, StorageFailure> {
+        self.await_loading()?;
         let _changing = self.changing.lock();
         let name = match name {
             Some(name) => self.check_new(name)?,
@@ -218,6 +222,18 @@ impl Snapshots {
             Err(failure) => warn!(name, %failure, "snapshot failed; the data is unchanged"),
         }
         Ok(summary(name, &created?))
+    }
+
+    /// Until a partition is loaded, its last writes before a crash are only in the log, which a snapshot does not have.
+    fn await_loading(&self) -> Result<(), StorageFailure> {
+        let begun = Instant::now();
+        while self.state.storage.report().partitions_loading > 0 {
+            if self.state.run_state.is_stopped() || begun.elapsed() > LOADING_MAX {
+                return Err(Unavailable.because("the node has not loaded all its data yet; try again later"));
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
     }
 
     fn check_new(&self, name: String) -> Result<String, StorageFailure> {

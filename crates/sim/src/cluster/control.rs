@@ -328,8 +328,10 @@ impl Cluster {
         self.in_process(k, |process, host| process.give_up(host, lost)).expect("the replica runs")
     }
 
-    /// Takes a snapshot of replica `k`, which must run.
+    /// Takes a snapshot of replica `k`, which must run. Like a server, it first waits until all partitions are loaded.
     pub(crate) fn back_up(&mut self, k: usize) -> Result<(), DiskError> {
+        self.run_until("the replica is loaded", Duration::from_mins(10), |it| !it.is_loading(k))
+            .expect("the faults have ended");
         self.checkpoint(k);
         backups::back_up(&self.replicas[k], self.now_at(k).wall_ms)
     }
