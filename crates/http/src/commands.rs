@@ -89,8 +89,7 @@ fn parse(frontend: &Frontend, body: &[u8]) -> Result<Box<Program>, Problem> {
             "over HTTP, a transaction has at most {ITEMS_MAX} commands of {ITEMS_MAX} words each ({limit}); nothing was \
              done. Split it, or send it to the Redis port"
         );
-        return Err(Problem::rejected(StatusCode::PAYLOAD_TOO_LARGE, "body-too-large", detail)
-            .with("limit", limit.name()));
+        return Err(Problem::bad("bad-command", detail).with("limit", limit.name()));
     }
     let mut program = Box::<Program>::default();
     for words in commands {

@@ -8,6 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_commands::{Flag, find};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -20,8 +21,6 @@ use crate::output::reply::Reply;
 
 /// The least wait for the reply to a command that does not block. The node has shorter deadlines of its own.
 const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
-/// How the names of commands begin that may wait without limit.
-const BLOCKING: [&str; 5] = ["bl", "br", "bz", "wait", "xread"];
 
 #[derive(Default)]
 pub struct Redis {
@@ -63,7 +62,8 @@ impl Redis {
             Problem::new(Exit::Unknown, format!("{addr}: {error}"), "read the key; the shell connects again")
                 .answer("redis", "unknown: a write may survive")
         };
-        let blocks = BLOCKING.iter().any(|start| name.starts_with(start));
+        let blocks = matches!(&*name, "wait" | "waitaof")
+            || find(name.as_bytes()).is_some_and(|it| it.has(Flag::Blocks));
         let patience = if blocks { Duration::MAX } else { REPLY_TIMEOUT.max(session.timeout) };
         let mut reply = within(patience, connection.call(command)).await.map_err(lost)?;
         for count in 1.. {

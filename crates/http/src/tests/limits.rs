@@ -210,7 +210,7 @@ async fn too_many_commands_or_words_are_refused_by_a_counted_limit() {
     let server = TestServer::new();
     for commands in [vec![vec!["GET", "k"]; 129], vec![vec!["DEL"; 129]], vec![vec!["DEL"; 200]; 200]] {
         let reply = server.send("POST /api/v1/commands", "", serde_json::to_vec(&commands).unwrap()).await;
-        assert!(reply.status == 413 && reply.text().contains("transaction_size_max"), "{}", reply.text());
+        assert!(reply.status == 400 && reply.text().contains("transaction_size_max"), "{}", reply.text());
     }
     assert_eq!(server.node.counted(Counter::Hit(Limit::TransactionSize)), 3);
 }

@@ -22,7 +22,8 @@ pub(crate) struct LargeCollections(Mutex<BTreeMap<KeyspaceId, Reported>>);
 impl LargeCollections {
     pub(crate) fn on_write(&self, now: Mono, new: LargeKey, topology: &Topology) {
         let mut all = self.0.lock();
-        let (known, written, logged) = all.entry(new.name.keyspace).or_insert((new.clone(), now, None));
+        let (known, written, logged) =
+            all.entry(new.name.keyspace).or_insert_with(|| (new.clone(), now, None));
         if logged.is_none_or(|at| now.since(at) >= REPORTED_FOR) {
             *logged = Some(now);
             let keyspace = topology.keyspace(new.name.keyspace).map(|it| it.spec().name.as_str());

@@ -92,11 +92,6 @@ pub(super) fn time_of_first(cx: &Context<'_>, wanted: impl Fn(&Action) -> bool) 
     first.map_or(Mono(u64::MAX), |step| Mono(0) + Duration::from_millis(step.at_ms))
 }
 
-/// How many times longer a write may take. With the smallest `changes_bytes_max`, it waits for the current checkpoint and the next.
-pub(super) fn write_slowdown(cx: &Context<'_>) -> u32 {
-    if cx.plan.storage.changes_bytes_max == Some(1) { 3 } else { 1 }
-}
-
 pub(super) fn local_time_max(cx: &Context<'_>) -> Duration {
     let tuning = &cx.plan.cluster.tuning;
     LOCAL_DELAY

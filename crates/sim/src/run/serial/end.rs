@@ -24,7 +24,7 @@ use crate::plan::{Action, COMMAND_ROUND_TRIPS, SerialKind};
 use crate::rules::{Excuse, Rule};
 use crate::run::Run;
 use crate::run::context::Context;
-use crate::run::datacenters::{time_of_first, write_slowdown};
+use crate::run::datacenters::time_of_first;
 
 /// Longer than all expiries in random plans.
 const DRAINED_WITHIN: Duration = Duration::from_mins(1);
@@ -70,7 +70,9 @@ impl Run<'_> {
 
     /// J7.
     fn wait_for_workers(&mut self) {
-        let within = write_slowdown(&self.cx) * DRAINED_WITHIN + DRAINING_COMMANDS * far_time(&self.cx);
+        // With the smallest `changes_bytes_max`, a write waits for the current checkpoint and the next.
+        let slowdown = if self.cx.plan.storage.changes_bytes_max == Some(1) { 3 } else { 1 };
+        let within = slowdown * DRAINED_WITHIN + DRAINING_COMMANDS * far_time(&self.cx);
         let until = self.cx.now() + within;
         while !self.serial.workers.have_ended() && self.cx.now() < until {
             self.run_for(Duration::from_millis(200));
