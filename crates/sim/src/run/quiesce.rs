@@ -53,14 +53,18 @@ impl Run<'_> {
                 cx.plan.faults().any(|(_, it)| matches!(it, Fault::OldDisk { node, .. } if node == k));
             cx.topologies().is_left_out(*k, own) || has_old_disk && old.is_some() && own.lineage() == old
         };
-        for k in cx.running().filter(is_left_out).collect::<Vec<_>>() {
-            self.replace_disk(k);
+        let left_out: Vec<usize> = cx.running().filter(is_left_out).collect();
+        if !left_out.is_empty() {
+            // One that kept running would pass the old lineage on to one that was emptied before it.
+            self.replace_disks(&left_out);
         }
     }
 
-    fn replace_disk(&mut self, k: usize) {
-        self.processes.kill(&mut self.cx, k, Restart::default());
-        self.processes.disks.wipe(&mut self.cx, k);
+    fn replace_disks(&mut self, nodes: &[usize]) {
+        for &k in nodes {
+            self.processes.kill(&mut self.cx, k, Restart::default());
+            self.processes.disks.wipe(&mut self.cx, k);
+        }
         self.run_for(REPLACE_AFTER);
     }
 
@@ -87,7 +91,7 @@ impl Run<'_> {
             let waited = self.cx.now().since(begun);
             if let Some(k) = unsound.find(|k| waited >= REPLACE_AFTER && is_beyond_repair(&self.cx, *k)) {
                 self.cx.count("value lost on all replicas, disk wiped");
-                self.replace_disk(k);
+                self.replace_disks(&[k]);
                 begun = self.cx.now();
             } else if waited >= REPAIR_MAX {
                 let lost = self.cx.cluster.replica(first).lost_values();
