@@ -25,8 +25,12 @@ async function list(page, prefix) {
   await page.click("#show-keys");
   await page.fill("#match", `${prefix}*`);
   await eventually(async () => {
-    await page.click((await page.isVisible("#list-status button")) ? "#list-status button" : "#list");
+    await page.click("#list");
     await shows(page, "#list-status", /^(?!Scanning)/);
+    while (await page.isVisible("#list-status button")) {
+      await page.click("#list-status button");
+      await shows(page, "#list-status", /^(?!Scanning)/);
+    }
     assert.match(await text(page, "#list-status"), /^\d+ key(?!.*More)/);
   });
   return page.locator("#key-list tbody th").allTextContents();
