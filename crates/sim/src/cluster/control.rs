@@ -434,11 +434,12 @@ impl Cluster {
 
     /// Replica `k`, which is down, gets an empty disk.
     pub fn wipe_disk(&mut self, k: usize) {
-        self.restore_disk(k, &DiskImage(Vec::new()));
+        self.replicas[k].replace_disk(&DiskImage(Vec::new()));
     }
 
     /// Replaces the data on the disk of replica `k`, which is down.
     pub fn restore_disk(&mut self, k: usize, image: &DiskImage) {
+        self.invariants.on_old_disk(k);
         self.replicas[k].replace_disk(image);
     }
 

@@ -230,6 +230,10 @@ impl Invariants {
         self.observed.topologies.forget(k);
     }
 
+    pub fn on_old_disk(&mut self, k: usize) {
+        self.observed.topologies.on_old_disk(k);
+    }
+
     pub fn on_started(&mut self, now: Mono, replicas: &Replicas, k: usize) {
         if !self.have_ended {
             self.check_topology(now, replicas, k, replicas[k].shards()[0].active_topology());

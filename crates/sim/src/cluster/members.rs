@@ -83,12 +83,14 @@ pub(crate) struct Topologies {
     active: BTreeMap<usize, (u64, ActiveTopology)>,
     /// The epochs that no disk has any more. They may be decided again.
     erased: BTreeSet<u64>,
+    /// The nodes that have returned with an older copy of their disk.
+    old_disks: BTreeSet<usize>,
 }
 
 impl Topologies {
     pub fn new(first: Topology) -> Topologies {
         let by_epoch = BTreeMap::from([(first.epoch(), Arc::new(first))]);
-        Topologies { by_epoch, active: BTreeMap::new(), erased: BTreeSet::new() }
+        Topologies { by_epoch, active: BTreeMap::new(), erased: BTreeSet::new(), old_disks: BTreeSet::new() }
     }
 
     pub fn by_epoch(&self) -> &BTreeMap<u64, Arc<Topology>> {
@@ -138,12 +140,18 @@ impl Topologies {
         })
     }
 
-    /// Whether all voters have lost their disks and begun a new lineage without node `k`, which had no vote yet.
+    /// Whether all voters have lost their disks and begun a new lineage without node `k`, which had no vote yet, or has since
+    /// returned with a disk from before that.
     ///
     /// `own` is the topology with which it runs. `active` lacks that if the node has lost a part of its disk since it started.
     pub fn is_left_out(&self, k: usize, own: &Topology) -> bool {
         let (newest, old) = (self.newest(), self.newest().restored_from());
-        old.is_some() && newest.disk_of(node_id(k)).is_none() && own.lineage() == old
+        let is_explained = newest.disk_of(node_id(k)).is_none() || self.old_disks.contains(&k);
+        old.is_some() && is_explained && own.lineage() == old
+    }
+
+    pub fn on_old_disk(&mut self, k: usize) {
+        self.old_disks.insert(k);
     }
 
     /// Node `k` lost its disk.

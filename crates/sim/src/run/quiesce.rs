@@ -11,7 +11,7 @@ use super::context::Context;
 use super::relays::Relays;
 use crate::cluster::node_id;
 use crate::observe::RunEvent;
-use crate::plan::{Fault, Restart};
+use crate::plan::Restart;
 
 /// Longest virtual time until all hints are delivered. With the smallest limits that plans have, a page has three
 /// hints, and four pages are sent each second.
@@ -46,13 +46,8 @@ impl Run<'_> {
     /// Does what the reason `other-lineage` tells the operator to do.
     fn empty_nodes_left_out(&mut self) {
         let cx = &self.cx;
-        let is_left_out = |k: &usize| {
-            let (own, old) =
-                (&cx.cluster.active_topology(*k).topology, cx.topologies().newest().restored_from());
-            let has_old_disk =
-                cx.plan.faults().any(|(_, it)| matches!(it, Fault::OldDisk { node, .. } if node == k));
-            cx.topologies().is_left_out(*k, own) || has_old_disk && old.is_some() && own.lineage() == old
-        };
+        let is_left_out =
+            |k: &usize| cx.topologies().is_left_out(*k, &cx.cluster.active_topology(*k).topology);
         let left_out: Vec<usize> = cx.running().filter(is_left_out).collect();
         if !left_out.is_empty() {
             // One that kept running would pass the old lineage on to one that was emptied before it.
