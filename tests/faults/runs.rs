@@ -1,5 +1,6 @@
 //! A disk that fills while runs are written.
 
+use std::path::Path;
 use std::sync::LazyLock;
 
 use libtest_mimic::Failed;
@@ -11,11 +12,13 @@ use quorate_wal::testkit::SplitMix;
 
 use crate::cases::{Outcome, passed, skip_unless};
 use crate::disk::{Mount, probe_tmpfs};
-use crate::disks::fill;
+use crate::disks::{fill, says_full};
 use crate::folder::Folder;
 use crate::settings::Settings;
 
 const VALUE_BYTES: usize = 100 << 10;
+/// How often the disk is filled to make a checkpoint fail.
+const ATTEMPTS: usize = 20;
 
 /// Each value is compressed on its own, so all can have the same random text.
 pub fn value(number: usize) -> String {
@@ -38,7 +41,6 @@ pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(
     let mount = Mount::tmpfs(&folder.path().join("small"), 256 << 20)?;
     cluster.launch(1).arguments = vec!["--data-dir".into(), data.clone().into()];
     cluster.start_all();
-    let count = |cluster: &Cluster, name| cluster.counter(1, name).unwrap_or_default();
     let is_merging = || {
         let Ok(Some((manifest, catalog))) = Catalog::read(&*StdIo::shared(), &data) else { return false };
         let names =
@@ -69,13 +71,7 @@ pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(
             std::fs::remove_file(&ballast)?;
         }
     }
-    // The failed merge has freed some space.
-    cluster.await_that("a checkpoint fails, and writes are refused", || {
-        let _ = fill(&ballast.with_extension(count(&cluster, "requests").to_string()));
-        write(&cluster);
-        count(&cluster, "checkpoints_failed") > 0
-            && cluster.status(1).is_some_and(|it| it.wal.failed.is_some())
-    });
+    fail_a_checkpoint(&cluster, &ballast, &mut write)?;
     write(&cluster);
     assert!(refusal.contains("disk is full"), "{refusal}");
     let assert_all = |cluster: &Cluster| {
@@ -87,16 +83,55 @@ pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(
         }
     };
     assert_all(&cluster);
-    for file in std::fs::read_dir(folder.path().join("small"))?.flatten().filter(|file| file.path() != data) {
-        std::fs::remove_file(file.path())?;
-    }
     let merges = count(&cluster, "merges_published");
+    remove_ballast(&ballast)?;
     cluster.await_that("writes return", || cluster.put(1, "again", "v", Level::One).is_ok());
-    cluster.await_that("merges return", || count(&cluster, "merges_published") > merges);
+    cluster.await_that("merges return", || {
+        cluster.put(1, "again", &value(0), Level::One).is_ok() && count(&cluster, "merges_published") > merges
+    });
     cluster.kill(1);
     cluster.spawn(1);
     assert_all(&cluster);
     drop((cluster, mount));
     folder.done()?;
     passed(format!("{written} values of {VALUE_BYTES} bytes, read while the disk was full and after a kill"))
+}
+
+fn count(cluster: &Cluster, name: &str) -> u64 {
+    cluster.counter(1, name).unwrap_or_default()
+}
+
+/// Takes all space that the node frees, until a checkpoint has failed and writes are refused.
+fn fail_a_checkpoint(
+    cluster: &Cluster,
+    ballast: &Path,
+    mut write: impl FnMut(&Cluster),
+) -> Result<(), Failed> {
+    let has_failed = || count(cluster, "checkpoints_failed") > 0;
+    let is_all_in_runs = || cluster.status(1).is_some_and(|it| it.wal.replay_lsn == it.wal.appended_lsn);
+    let mut files = 0;
+    for _ in 0..ATTEMPTS {
+        cluster.await_that("writes are refused, and the last checkpoint has ended", || {
+            files += 1;
+            cluster.signal(1, "STOP");
+            let _ = std::fs::remove_file(ballast.with_file_name("data").join("reserve"));
+            let _ = fill(&ballast.with_extension(files.to_string()));
+            cluster.signal(1, "CONT");
+            write(cluster);
+            says_full(cluster, 1) && (has_failed() || is_all_in_runs())
+        });
+        if has_failed() {
+            return Ok(());
+        }
+        // The node has refused writes in time, so there is nothing for a further checkpoint to write.
+        remove_ballast(ballast)?;
+        cluster.await_that("the disk has space", || !says_full(cluster, 1));
+        write(cluster);
+    }
+    Err(format!("no checkpoint has failed in {ATTEMPTS} attempts").into())
+}
+
+fn remove_ballast(ballast: &Path) -> std::io::Result<()> {
+    let files = std::fs::read_dir(ballast.parent().unwrap())?.flatten().map(|file| file.path());
+    files.filter(|file| file.file_stem() == ballast.file_stem()).try_for_each(std::fs::remove_file)
 }
