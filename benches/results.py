@@ -7,6 +7,7 @@ A page is saved after each section. A section that fails stays as it was, the ot
 
 import argparse
 import os
+import platform
 import re
 import shlex
 import signal
@@ -40,11 +41,17 @@ def tables_of(command: str, folders: dict[str, Path]) -> str:
     return re.sub(r"\n## \w+\n", "", output)
 
 
+def processor() -> str:
+    """Sections can be measured on different machines, so each names its own."""
+    models = re.findall(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.M)
+    return f"{os.cpu_count()} cores of {models[0] if models else platform.machine()}"
+
+
 def measure(path: Path, name: str, folders: dict[str, Path]) -> None:
     tables = "".join(tables_of(command, folders) for command in sections(path.read_text())[name]["commands"].splitlines())
     page = path.read_text()
     start, end = sections(page)[name].span("output")
-    path.write_text(f"{page[:start]}\n{tables.strip()}\n{page[end:]}")
+    path.write_text(f"{page[:start]}\nMeasured on {processor()}.\n\n{tables.strip()}\n{page[end:]}")
     print(tables)
 
 
