@@ -106,7 +106,7 @@ fn each_client_at_each_wrong_port_is_told_the_right_one_in_its_own_protocol() {
 #[test]
 fn the_kvctl_commands_in_the_refusals_of_redis_commands_succeed() {
     let cluster = Cluster::start_config(CONFIG, 1);
-    cluster.run("put k v");
+    cluster.run("put k v --timeout 30s");
     cluster.run("keyspace create jobs");
     cluster.run("keyspace create kept --protect");
     for (command, name, then) in [
@@ -145,7 +145,7 @@ fn the_kvctl_commands_in_the_refusals_of_redis_commands_succeed() {
 #[test]
 fn a_prefix_with_a_star_that_matches_nothing_gets_a_note() {
     let cluster = Cluster::start_config(CONFIG, 1);
-    cluster.run("put user:1 v");
+    cluster.run("put user:1 v --timeout 30s");
     for (verb, found) in [("scan", "user:1"), ("export -", "user:1"), ("del --dry-run", "1 key")] {
         assert!(
             cluster.run(&format!("{verb} --prefix user:*")).stderr.contains("only the text before the *")

@@ -78,8 +78,8 @@ function configure(sections = "") {
 }
 
 /** A cluster of one `replica` process. A second call starts the same node again. */
-export async function replica() {
-  const config = configure();
+export async function replica(sections = "") {
+  const config = configure(sections);
   const { child } = await start(REPLICA, ["--config", config], /ready on/);
   return { child, config, url: `http://${host}:7380/`, admin: `http://${host}:7382/` };
 }

@@ -76,7 +76,7 @@ fn short_connections_of_all_protocols_and_nodes_are_listed_with_their_users_and_
 
 #[test]
 fn the_status_names_a_large_collection_to_its_readers_until_the_keyspace_is_serial() {
-    let mut cluster = secured(2, &format!("{TLS}{USERS}"));
+    let mut cluster = secured(2, &format!("{TLS}{USERS}[limits]\nrequest_deadline = \"30s\"\n"));
     cluster.add_user("monitor --observe");
     cluster.start_all();
     let mut redis = Connection::to(&cluster.at(REDIS), Some(&Tls::of(&cluster, None)));

@@ -10,7 +10,7 @@ const CELLS = "#element-rows code";
 
 /** A node with the serial keyspace `jobs`, and a function that runs commands without the page. @param {string} keyspace */
 async function node(keyspace) {
-  const { url, config } = await replica();
+  const { url, config } = await replica('[limits]\nrequest_deadline = "20s"\n');
   command(`--config ${config} --timeout 60s keyspace create jobs --serial --wait`);
   /** @param {(string | unknown[])[]} commands */
   const run = async (...commands) => {

@@ -37,7 +37,10 @@ export async function the_list_of_an_ordered_keyspace_has_its_first_keys_without
   const [page, keys] = [await open(url), pairs.map(([key]) => key).sort()];
   await page.click("#show-keys");
   await shows(page, "#list-rows tbody th", keys.slice(0, 200).join("|"));
-  await write(url, ["k0"], ["z", "last"], ["A", "new"], ["B", "new"]);
+  // Events of different keys have no order, and a row that was pushed out does not return.
+  await write(url, ["k0"]);
+  await shows(page, "#list-rows tbody th", /^k1\|/);
+  await write(url, ["z", "last"], ["A", "new"], ["B", "new"]);
   await shows(page, "#list-rows tbody th", ["A", "B", ...keys.slice(1, 199)].join("|"));
   await page.click("#list-status button");
   await shows(page, "#list-rows tbody th", ["A", "B", ...keys.slice(1), "z"].join("|"));
