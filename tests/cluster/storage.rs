@@ -44,9 +44,7 @@ fn assert_all(cluster: &Cluster, keys: usize, bytes: usize, level: Level) {
 }
 
 fn await_checkpoint(cluster: &Cluster, k: usize) {
-    cluster.await_that("a checkpoint has the whole log", || {
-        cluster.status(k).is_some_and(|status| status.wal.replay_lsn == status.wal.appended_lsn)
-    });
+    cluster.await_that("a checkpoint has the whole log", || cluster.is_checkpointed(k));
 }
 
 fn catalog(cluster: &Cluster, k: usize) -> Catalog {

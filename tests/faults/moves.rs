@@ -76,9 +76,7 @@ fn write_values(cluster: &Cluster) -> Result<(), Failed> {
         cluster.block_on(client.put(number.to_string(), value.clone(), &Options::default()))?;
     }
     for k in cluster.running() {
-        cluster.await_that("a checkpoint has the whole log", || {
-            cluster.status(k).is_some_and(|status| status.wal.replay_lsn == status.wal.appended_lsn)
-        });
+        cluster.await_that("a checkpoint has the whole log", || cluster.is_checkpointed(k));
     }
     Ok(())
 }

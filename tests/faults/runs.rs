@@ -108,7 +108,6 @@ fn fail_a_checkpoint(
     mut write: impl FnMut(&Cluster),
 ) -> Result<(), Failed> {
     let has_failed = || count(cluster, "checkpoints_failed") > 0;
-    let is_all_in_runs = || cluster.status(1).is_some_and(|it| it.wal.replay_lsn == it.wal.appended_lsn);
     let mut files = 0;
     for _ in 0..ATTEMPTS {
         cluster.await_that("writes are refused, and the last checkpoint has ended", || {
@@ -118,7 +117,7 @@ fn fail_a_checkpoint(
             let _ = fill(&ballast.with_extension(files.to_string()));
             cluster.signal(1, "CONT");
             write(cluster);
-            says_full(cluster, 1) && (has_failed() || is_all_in_runs())
+            says_full(cluster, 1) && (has_failed() || cluster.is_checkpointed(1))
         });
         if has_failed() {
             return Ok(());

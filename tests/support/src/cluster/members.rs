@@ -97,6 +97,11 @@ impl Cluster {
         self.status(k)?.counters.into_iter().find(|(counter, _)| counter == name).map(|(_, value)| value)
     }
 
+    /// Whether a checkpoint has the whole log of node `k`.
+    pub fn is_checkpointed(&self, k: usize) -> bool {
+        self.status(k).is_some_and(|status| status.wal.replay_lsn == status.wal.appended_lsn)
+    }
+
     /// Waits until exactly these replicas are members, see each other, and have their copies and no others.
     pub fn await_members(&self, ks: &[usize]) {
         let mut expected: Vec<_> = ks.iter().map(|k| node_id(*k)).collect();
