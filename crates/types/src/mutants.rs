@@ -480,6 +480,30 @@ pub mod returns {
     }
 }
 
+/// Bugs by which an old disk counts as a complete copy.
+pub mod old_disks {
+    mutants! {
+        #[non_exhaustive]
+        MarkOfOldDiskDropped: "peers forget the mark of a registered disk as soon as its node announces another one",
+        MarkOutgrown: "a mark is compared only with the end of the log at the latest start",
+        ReplacedDiskTrusted: "a disk that a later topology has replaced serves until that topology is saved",
+        OldDiskBackedUp: "an old disk takes snapshots before it has caught up",
+        OldValueRead: "a read of all replicas returns a purged value that only an old disk has",
+        OldValueScanned: "a scan does the same",
+        OldValueInRange: "a range does the same",
+        ForkUnexplained: "the lineage of a node that keeps newer data does not show which one it has left",
+    }
+}
+
+/// Bugs by which `replace_after` weakens a majority.
+pub mod majorities {
+    mutants! {
+        #[non_exhaustive]
+        MajorityGivenUp: "members are given up although they are a majority of some replicas",
+        AbsentNotAwaited: "a new disk catches up without a replica that `replace_after` has given up",
+    }
+}
+
 /// Bugs in the answers of a returning member that has pulled from only one replica.
 pub mod one_source {
     mutants! {
