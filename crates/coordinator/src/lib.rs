@@ -150,6 +150,7 @@ mod load;
 pub mod machine;
 mod page;
 mod plan;
+mod purged;
 mod query;
 mod quorum;
 mod range;

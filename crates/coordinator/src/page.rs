@@ -10,7 +10,7 @@
 //!
 //! Source: CASSANDRA-8933 (short reads).
 
-use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, Refusal};
+use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, Refusal, mutant};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{Entries, PageOutcome, PageResult, ScanContent};
 
@@ -23,6 +23,7 @@ use crate::head::Owner;
 use crate::latency::SILENT_AFTER_MIN;
 use crate::load::Charge;
 use crate::plan::{Plan, PlanRequest, plan};
+use crate::purged::ConfirmedKeys;
 use crate::replicas::{PerReplica, ReplicaMask};
 use crate::request::{ClientPage, Liveness, PageHandle, PageReply};
 use crate::slab::{Slab, Slot};
@@ -41,7 +42,8 @@ pub(crate) struct PageTask {
     /// What the owner wants of each record. The replicas may be asked for more.
     content: ScanContent,
     level: Consistency,
-    pages: Vec<ReplicaPage>,
+    /// Each with the replica that has sent it.
+    pages: Vec<(u8, ReplicaPage)>,
     further: Further,
     charge: Charge,
     asked_at: PerReplica<Mono>,
@@ -347,13 +349,13 @@ impl PageTask {
         let bytes: u64 = entries.iter().chain(further.iter().flatten()).map(entry_bytes).sum();
         self.tracker.on_answer(context, member, None);
         context.load().add_bytes(&mut self.charge, bytes);
-        self.pages.push(ReplicaPage { entries, done });
+        self.pages.push((member, ReplicaPage { entries, done }));
         self.further.on_answer(from, further);
     }
 
     /// Asks the nodes that the further partitions still need, once the page has met its level.
     fn ask_for_further(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
-        if self.further.has_asked_others() || self.pages.iter().any(|page| !page.done) {
+        if self.further.has_asked_others() || self.pages.iter().any(|(_, page)| !page.done) {
             return;
         }
         let answered = self.tracker.quorum.replicas.nodes_of(self.tracker.answered);
@@ -390,12 +392,21 @@ impl PageTask {
             is_serial: is_serial(context, self.ask.keyspace),
             content: self.content,
         };
-        let (mut entries, next) =
-            merge(context.shared.topology.ring(), std::mem::take(&mut self.pages), &bounds);
+        let mut confirmed = self.tracker.complete_beside_incomplete().map(|complete| {
+            let pages = self.pages.iter().filter(|(member, _)| complete.contains(*member));
+            ConfirmedKeys::of(pages.map(|(_, page)| &page.entries))
+        });
+        mutant!(old_disks::OldValueScanned => confirmed = None);
+        let pages = std::mem::take(&mut self.pages).into_iter().map(|(_, page)| page).collect();
+        let (mut entries, next) = merge(context.shared.topology.ring(), pages, &bounds);
         // Replicas of older releases ignore the prefix.
         let prefix = self.ask.scope.as_ref().map_or(&[][..], |scope| &scope.prefix);
         let keep_matching = |entries: &mut Entries| entries.retain(|(key, _)| key.starts_with(prefix));
         keep_matching(&mut entries);
+        if confirmed.is_some_and(|confirmed| !confirmed.doubtful(context, &entries).is_empty()) {
+            self.tracker.discard_incomplete();
+            return self.failed();
+        }
         if next.is_some() || self.further.offered().is_empty() {
             return PageOutcome::Page { entries, next };
         }

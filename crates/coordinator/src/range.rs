@@ -271,6 +271,7 @@ impl Ranges {
     /// Every partition has its level.
     fn finish(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
         let Some(Attempt { request, sources, .. }) = self.attempts.get_mut(slot) else { return };
+        let confirmed = sources.screen_incomplete();
         let (page, pages) = (&request.page, sources.take_pages());
         // A replica that has missed a truncation still returns what the others omit.
         let marks = pages.iter().map(|page| page.mark);
@@ -292,6 +293,17 @@ impl Ranges {
                 self.restart(context, live, slot);
             }
             Ok((entries, mut next)) => {
+                let doubtful = confirmed.map(|it| it.doubtful(context, &entries)).unwrap_or_default();
+                let shortage = doubtful.into_iter().find_map(|key| {
+                    let topology = &context.shared.topology;
+                    let replicas =
+                        topology.keyspace(page.keyspace)?.replicas(topology.ring().token(key).partition());
+                    let (required, alive) = (replicas.len() as u8, sources.complete_among(replicas) as u8);
+                    (alive > 0).then_some(PageOutcome::Unavailable { required, alive })
+                });
+                if let Some(outcome) = shortage {
+                    return self.answer(context, slot, outcome, None);
+                }
                 if let Stage::LargeValue(last) = &request.stage {
                     next.get_or_insert_with(|| last.clone());
                 }

@@ -34,6 +34,8 @@ pub(crate) struct Tracker {
     pub(crate) silent: ReplicaMask,
     /// Refused because their copies are incomplete.
     pub(crate) behind: ReplicaMask,
+    /// Were asked again after such a refusal, to answer all the same.
+    pub(crate) incomplete: ReplicaMask,
     /// Refused because of the topology; they are asked again.
     pub(crate) outdated: ReplicaMask,
     pub(crate) hinted: ReplicaMask,
@@ -62,6 +64,7 @@ impl Tracker {
             answered: ReplicaMask::NONE,
             silent: ReplicaMask::NONE,
             behind: ReplicaMask::NONE,
+            incomplete: ReplicaMask::NONE,
             outdated: ReplicaMask::NONE,
             hinted: ReplicaMask::NONE,
             refusals: Vec::new(),
@@ -315,8 +318,20 @@ impl Tracker {
         // Each replica that is asked again answers whether it is complete or not, so only all of them together count.
         self.quorum.require_all();
         self.refusals.retain(|(_, reason)| *reason != Refusal::CatchingUp);
-        self.behind = ReplicaMask::NONE;
+        self.incomplete = self.incomplete.or(std::mem::take(&mut self.behind));
         Some(remaining)
+    }
+
+    /// The complete replicas that have answered, if there are both those and incomplete ones.
+    #[inline]
+    pub(crate) fn complete_beside_incomplete(&self) -> Option<ReplicaMask> {
+        Some(self.answered.without(self.incomplete))
+            .filter(|complete| !self.incomplete.is_empty() && !complete.is_empty())
+    }
+
+    /// Counts the incomplete replicas as if they had refused again.
+    pub(crate) fn discard_incomplete(&mut self) {
+        (self.answered, self.behind) = (self.answered.without(self.incomplete), self.incomplete);
     }
 
     /// Forgets answers and hints before a write is sent again, by `plan`.

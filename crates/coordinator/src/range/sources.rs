@@ -13,6 +13,7 @@ use crate::context::Context;
 use crate::effect::IfBehind;
 use crate::latency::SILENT_AFTER_MIN;
 use crate::page::distance;
+use crate::purged::ConfirmedKeys;
 use crate::quorum::Quorum;
 use crate::replicas::{PerReplica, ReplicaMask, Replicas};
 use crate::request::Liveness;
@@ -37,6 +38,10 @@ struct Source {
 }
 
 impl Source {
+    fn is_incomplete(&self) -> bool {
+        matches!(self.state, State::Answered(Completeness::Incomplete, _))
+    }
+
     fn is_open(&self) -> bool {
         matches!(self.state, State::Awaited | State::Silent)
     }
@@ -191,6 +196,31 @@ impl Sources {
             }
         }
         check_at
+    }
+
+    /// Drops the pages of incomplete nodes if the level is met without them. Otherwise returns the keys that the other nodes have.
+    pub(super) fn screen_incomplete(&mut self) -> Option<ConfirmedKeys> {
+        mutant!(old_disks::OldValueInRange => return None);
+        if !self.by_node.values().any(Source::is_incomplete) {
+            return None;
+        }
+        if self.cover.quorums.iter().all(|quorum| quorum.is_met_by(self.counted(quorum))) {
+            self.by_node
+                .values_mut()
+                .filter(|source| source.is_incomplete())
+                .for_each(|source| source.pages.clear());
+            return None;
+        }
+        let complete = self.by_node.values().filter(|source| !source.is_incomplete());
+        Some(ConfirmedKeys::of(complete.flat_map(|source| &source.pages).map(|page| &page.entries)))
+    }
+
+    /// How many of `replicas` have answered with complete copies.
+    pub(super) fn complete_among(&self, replicas: &[NodeId]) -> usize {
+        let sources = replicas.iter().filter_map(|node| self.by_node.get(node));
+        sources
+            .filter(|source| matches!(source.state, State::Answered(..)) && !source.is_incomplete())
+            .count()
     }
 
     /// Takes the pages of the nodes that have answered.

@@ -19,6 +19,7 @@ use crate::handover::Handover;
 use crate::head::{Head, KeyId};
 use crate::load::Charge;
 use crate::plan::Plan;
+use crate::purged::may_be_purged;
 use crate::replicas::ReplicaMask;
 use crate::request::{Liveness, ReadHandle};
 use crate::slab::Slot;
@@ -282,6 +283,10 @@ impl ReadTask {
         {
             return;
         }
+        if self.is_newest_doubtful(context) {
+            self.tracker.discard_incomplete();
+            return self.give_up(context);
+        }
         let mut behind = self.stale();
         // A watch may have asked more than a majority, and the others usually get the record a moment later.
         if self.reporters.is_some() && self.tracker.quorum.is_met_by(self.tracker.answered.without(behind)) {
@@ -304,6 +309,15 @@ impl ReadTask {
                 self.phase = Phase::Over;
             }
         }
+    }
+
+    /// Whether only incomplete replicas have the newest value, and the others [may have purged it](crate::purged).
+    fn is_newest_doubtful(&mut self, context: &Context) -> bool {
+        mutant!(old_disks::OldValueRead => return false);
+        self.tracker
+            .complete_beside_incomplete()
+            .is_some_and(|complete| self.merged.behind(complete) == complete)
+            && self.merged.newest().is_some_and(|record| may_be_purged(context, record))
     }
 
     /// The replicas to repair. A session may have asked other data centres too, but their replicas are not repaired from here.
