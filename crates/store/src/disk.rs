@@ -29,6 +29,7 @@ mod envelope;
 pub(crate) mod erasure;
 mod identity;
 pub(crate) mod legacy;
+pub(crate) mod log_ends;
 mod manifest;
 mod merge;
 pub(crate) mod protocols;

@@ -144,6 +144,7 @@ pub use scan::ScanBudget;
 pub mod internal {
     pub use crate::changes::PendingChanges;
     pub use crate::disk::erasure::{ErasureStep, RunErasure};
+    pub use crate::disk::log_ends::LogEnds;
     pub use crate::disk::protocols::{KnownPeer, publish_protocols, read_protocols};
     pub use crate::disk::small_files::SmallFile;
     pub use crate::disk::snapshot::refill::{Refill, replaced_dirs};

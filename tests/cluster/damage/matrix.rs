@@ -9,7 +9,7 @@ use quorate_types::Level;
 
 use super::{REFILL, Way, assert_not_refilled, await_complete, largest_run, newest_segment, replaced, value};
 
-const KINDS: [&str; 13] = [
+const KINDS: [&str; 14] = [
     "identity",
     "MANIFEST",
     "topology",
@@ -18,6 +18,7 @@ const KINDS: [&str; 13] = [
     "spent log",
     "hints",
     "starts",
+    "log-ends",
     "protocols",
     "last-erasure",
     "last-backup",
@@ -74,7 +75,7 @@ fn survive(cluster: &mut Cluster, round: usize, kind: &str, way: Way) -> bool {
         "last-erasure" => cluster.change("vacuum --now"),
         _ => {}
     }
-    // Only a second start writes the file `starts`. No checkpoint may take the next writes out of the log.
+    // Only a second start writes the files `starts` and `log-ends`. No checkpoint may take the next writes out of the log.
     cluster.kill(3);
     cluster.kill(1);
     cluster.set_variable(1, "KV__CHECKPOINT__CHECKPOINT_INTERVAL", "1h");

@@ -20,6 +20,7 @@ use quorate_wal::{Io, IoFile, Lsn, Wal};
 
 use super::catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
 use super::legacy::image::Images;
+use super::log_ends::LogEnds;
 use super::manifest::Manifest;
 use super::merge::lock_checkpoints;
 use super::run::{Run, RunOptions, RunWriter};
@@ -47,6 +48,7 @@ pub struct Checkpoints {
     bytes_written: u64,
     pub(super) images: Images,
     pub(super) skipped_damage: Vec<DiskError>,
+    pub(super) log_ends: LogEnds,
     _lock: Arc<dyn LockGuard>,
 }
 
@@ -126,6 +128,7 @@ impl Checkpoints {
             bytes_written: 0,
             images: Images::default(),
             skipped_damage: Vec::new(),
+            log_ends: LogEnds::default(),
             _lock: lock,
         }
     }
@@ -134,6 +137,12 @@ impl Checkpoints {
     #[doc(hidden)]
     pub fn skipped_damage(&self) -> &[DiskError] {
         &self.skipped_damage
+    }
+
+    /// Where the log has ended at this start and at earlier ones.
+    #[doc(hidden)]
+    pub fn log_ends(&self) -> &LogEnds {
+        &self.log_ends
     }
 
     /// The current manifest.

@@ -16,6 +16,7 @@ use super::checkpoints::{Checkpoints, remove_unnamed_runs};
 use super::identity::Identity;
 use super::legacy::image::{self, parts_dir};
 use super::legacy::migration::{self, migrate};
+use super::log_ends::{LogEnds, Start};
 use super::manifest::{self, Manifest};
 use super::runs::Runs;
 use super::snapshot::refill::check_not_interrupted;
@@ -165,6 +166,15 @@ fn recover(
         format.topology().map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
     let manifest = replay.manifest(old.clone(), &recovery, wall_ms);
     let previous = old.filter(|_| matches!(format, Format::Runs(_)));
+    let log_ends = previous.as_ref().map(|old| {
+        let start = Start {
+            previous: old.generation,
+            generation: manifest.generation,
+            log_end: recovery.last_lsn().get(),
+        };
+        LogEnds::record(&*io, dir, start, &mut skipped)
+    });
+    let log_ends = log_ends.transpose()?.unwrap_or_default();
     let starts =
         previous.map(|old| Starts::begin(&*io, dir, &old, manifest.generation, &mut skipped)).transpose()?;
     let starts = Arc::new(starts.unwrap_or_default());
@@ -179,7 +189,7 @@ fn recover(
         store.starts = Arc::clone(&starts);
     }
     let mut checkpoints = Checkpoints::new(io, dir, (manifest, catalog.unwrap_or_default(), runs), lock);
-    checkpoints.skipped_damage = skipped;
+    (checkpoints.skipped_damage, checkpoints.log_ends) = (skipped, log_ends);
     checkpoints.sweep()?;
     checkpoints.unlinked = remove_unnamed_runs(&*checkpoints.io, dir, &checkpoints.catalog.runs)?;
     Ok(Opened { stores, wal, checkpoints, generation, clock_start, topology, report })

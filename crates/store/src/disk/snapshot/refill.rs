@@ -20,7 +20,8 @@ pub(super) const REPLACING: &str = "replacing";
 pub(super) const REPLACED: &str = "replaced-";
 /// The log goes first, so that nothing has moved if it is a mount point. The manifest goes last, because older releases, which
 /// don't know `replacing/`, refuse a manifest without a log.
-const MOVED: [&str; 7] = ["wal", "topology", "starts", "hints", "checkpoints", "runs", "MANIFEST"];
+const MOVED: [&str; 8] =
+    ["wal", "topology", "starts", "log-ends", "hints", "checkpoints", "runs", "MANIFEST"];
 
 /// The names of the directories in `dir` to which a restore or a refill has moved old data.
 pub fn replaced_dirs(io: &dyn Io, dir: &Path) -> Result<Vec<String>, DiskError> {

@@ -139,7 +139,7 @@ impl Restore {
         let found = names(io, dir)?;
         let has = |name: &&str| found.iter().any(|found| found == name);
         let old: Vec<&str> =
-            ["identity", "starts", REPLACING].into_iter().chain(NODE_FILES).filter(has).collect();
+            ["identity", "starts", "log-ends", REPLACING].into_iter().chain(NODE_FILES).filter(has).collect();
         if old.is_empty() {
             return Ok(None);
         }
