@@ -12,6 +12,7 @@ mod datacenters;
 mod entries;
 mod first;
 mod goal;
+mod majorities;
 mod moves;
 mod steps;
 mod validation;

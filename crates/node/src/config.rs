@@ -65,6 +65,7 @@ impl ShardConfig {
         self.repair.interval = new.repair.interval;
         self.repair.bytes_per_second = new.repair.bytes_per_second;
         self.membership.replace_after = new.membership.replace_after;
+        self.membership.replace_from_minority = new.membership.replace_from_minority;
         self.membership.set_aside = new.membership.set_aside;
         self.watches = new.watches;
     }
@@ -266,6 +267,8 @@ pub struct MembershipConfig {
     pub gossip_every: Duration,
     /// `replace_after`: the copies of a member that a majority has not heard of for this long are made again elsewhere.
     pub replace_after: Option<Duration>,
+    /// `replace_from_minority`: whether that also applies to members that are a majority of some replicas.
+    pub replace_from_minority: bool,
     /// When the other replicas go on purging without a member.
     pub set_aside: SetAsideConfig,
     /// Moves to a member that is down for this long are cancelled: until then, ALL needs it.
@@ -282,6 +285,7 @@ impl Default for MembershipConfig {
             endpoints: Endpoints::default(),
             gossip_every: Duration::from_millis(500),
             replace_after: None,
+            replace_from_minority: false,
             set_aside: SetAsideConfig::default(),
             cancel_after: Duration::from_secs(3),
             moves_max: 256,

@@ -56,6 +56,14 @@ impl Context<'_> {
             .all(|member| self.peers.links().had(member.node, feature) == Some(true))
     }
 
+    /// Whether `replace_after` has given up another one of `replicas`, which may have the last copy of what this node has lost.
+    pub(crate) fn awaits_one_of(&self, replicas: &[NodeId]) -> bool {
+        !self.config.membership.replace_from_minority
+            && replicas
+                .iter()
+                .any(|other| *other != self.config.node && self.topology.current().is_still_awaited(*other))
+    }
+
     /// Whether this node may begin to store the format of `feature`, which ends the way back to the releases that lack it.
     pub(crate) fn may_store(&self, feature: Feature) -> bool {
         Protocol(self.topology.floor()).has(feature) && self.all_members_have(feature)

@@ -252,3 +252,19 @@ fn homes_and_the_options_of_configured_keyspaces_come_back_from_the_file() {
     saved.configured.insert(spec.id, (spec.policy, spec.options));
     assert_eq!(Saved::decode(&saved.encode().unwrap(), None), Ok(saved));
 }
+
+#[test]
+fn a_majority_is_lost_among_all_copies_in_the_home_or_in_a_data_centre_with_several() {
+    for (settings, nodes, is_lost) in [
+        ("copies=eu=3,us=3 home=eu", &[1, 4][..], false),
+        ("copies=eu=3,us=3 home=eu", &[4, 5], true),
+        ("copies=eu=2,us=1 home=eu", &[1, 7], false),
+        ("copies=eu=3,us=1 home=eu", &[4], false),
+        ("copies=eu=3,us=1 home=us", &[4], true),
+        ("copies=eu=1,us=1,witness=1 home=none", &[7], false),
+        ("copies=eu=1,us=1,witness=1 home=none", &[1, 7], true),
+    ] {
+        let ids: Vec<_> = nodes.iter().copied().map(node).collect();
+        assert_eq!(regions(settings).majority_lost_with(&ids).is_some(), is_lost, "{settings} {nodes:?}");
+    }
+}

@@ -195,3 +195,15 @@ fn a_forced_change_is_the_same_through_any_node_and_lost_replicas_count_until_th
     assert_eq!(members(&forced.then("add n4 n5; settle")), "n1 n4 n5");
     assert_eq!(members(&forced.then("alter default n=1; settle")), "n1");
 }
+
+#[test]
+fn an_absent_member_counts_towards_a_lost_majority_until_its_moves_have_ended() {
+    let (five, next) = (cluster(5), [super::node(4)]);
+    let is_lost = |commands| five.then(commands).majority_lost_with(&next).is_some();
+    assert_eq!(
+        ["", "absent n5", "absent n5; step", "absent n5; settle"].map(is_lost),
+        [false, true, true, false]
+    );
+    let is_awaited = |commands| five.then(commands).is_still_awaited(super::node(5));
+    assert_eq!(["absent n5", "absent n5; remove n5 lost"].map(is_awaited), [true, false]);
+}

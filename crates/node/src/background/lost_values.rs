@@ -114,7 +114,9 @@ impl LostValueFetches {
         self.last_number = self.last_number.wrapping_add(1);
         let sent =
             PendingRead { deadline: cx.now.mono + ANSWER_WAIT, kind: ReadKind::LostValue(self.last_number) };
-        let fetch = ValueFetch { lost, version, unanswered: others.len(), are_all_older: true };
+        // An absent replica is not asked, but it may have the value.
+        let are_all_older = !cx.awaits_one_of(placement.replicas(partition));
+        let fetch = ValueFetch { lost, version, unanswered: others.len(), are_all_older };
         self.open.insert(self.last_number, fetch);
         for to in others {
             let (key, full, time_left_ms) = (key.clone(), FullIf::Always, ANSWER_WAIT.as_millis() as u32);

@@ -23,6 +23,8 @@ pub(super) struct Automatic {
     after_upgrade: Vec<KeyspaceSpec>,
     /// What was planned since the change of this epoch; `None`: it was refused.
     planned: (u64, Vec<(ClusterChange, Option<GoalChange>)>),
+    /// The missing members that could not be given up in this epoch, because a majority would be lost with them.
+    indispensable: (u64, Vec<NodeId>),
     pub(super) last_stand_in: Option<LastStandIn>,
     pub(super) conversion: Reports,
 }
@@ -33,6 +35,7 @@ impl Automatic {
             edits,
             after_upgrade: Vec::new(),
             planned: (0, Vec::new()),
+            indispensable: (0, Vec::new()),
             last_stand_in: None,
             conversion: Reports::default(),
         }
@@ -90,12 +93,12 @@ impl AgreementDriver {
         is_majority_in(None) && is_majority_in(topology.datacenter_of(node))
     }
 
-    /// This node's return, or the replacement of members that it and a majority miss.
-    fn member_changes(&self, now: Mono) -> Vec<Change> {
-        let (topology, table) = (&self.active, &self.gossip.table);
+    /// This node's return, or the replacement of a member that it and a majority miss.
+    fn member_step(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<Step> {
+        let (topology, table, now) = (&self.active, &self.gossip.table, cx.now.mono);
         if let Some(own) = topology.member(self.machine.node()).filter(|own| own.state == MemberState::Absent)
         {
-            return vec![Change::Add(vec![NodeSettings::named(&own.name)])];
+            return self.step_for(cx, replica, Change::Add(vec![NodeSettings::named(&own.name)]).into());
         }
         let missing = table
             .own()
@@ -105,7 +108,25 @@ impl AgreementDriver {
         let missing = missing
             .filter(|node| self.is_missed_by_majority(now, **node))
             .filter_map(|node| topology.member(*node));
-        missing.map(|member| Change::MarkAbsent(member.name.clone())).collect()
+        let missing: Vec<_> = missing.map(|member| (member.node, member.name.clone())).collect();
+        missing.into_iter().find_map(|(node, name)| {
+            let step = self.step_for(cx, replica, Change::MarkAbsent(name).into())?;
+            (cx.config.membership.replace_from_minority || !self.is_indispensable(node)).then_some(step)
+        })
+    }
+
+    /// Whether a majority would be lost with `node`. Unlike a plan, the answer holds for only one epoch, because each move
+    /// changes replica sets. A step is decided for the epoch in which it was proposed, or not at all.
+    fn is_indispensable(&mut self, node: NodeId) -> bool {
+        mutant!(majorities::MajorityGivenUp => return false);
+        let (epoch, known) = &mut self.automatic.indispensable;
+        if std::mem::replace(epoch, self.active.epoch()) != self.active.epoch() {
+            known.clear();
+        }
+        if !known.contains(&node) && self.active.majority_lost_with(&[node]).is_some() {
+            known.push(node);
+        }
+        known.contains(&node)
     }
 
     pub(super) fn automatic_step(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<Step> {
@@ -132,9 +153,7 @@ impl AgreementDriver {
             }
             self.automatic.edits.pop();
         }
-        self.member_changes(cx.now.mono)
-            .into_iter()
-            .find_map(|change| self.step_for(cx, replica, change.into()))
+        self.member_step(cx, replica)
             .or_else(|| self.aside_step(cx, replica))
             .or_else(|| self.stand_ins_step(cx))
     }

@@ -486,6 +486,9 @@ section! {
         /// When a majority has not heard from a member for this long, its copies are rebuilt on other nodes. "0s" means never.
         /// It takes effect only if a majority of the members set it, and also needs a majority of that member's data centre.
         replace_after: Duration = secs(0), secs(0) => secs(30 * 86_400); [private, reloadable]
+        /// Whether replace_after also gives up members that together are a majority of some replicas. Acknowledged writes can
+        /// then be lost. If those members are only cut off, both sides answer at QUORUM, and a lock can have two holders.
+        replace_from_minority: bool = false; [private, reloadable]
     }
 }
 

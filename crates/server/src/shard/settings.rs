@@ -54,6 +54,7 @@ pub(crate) fn shard_config(
     config.membership.disk_margin_bytes = 2 * all.wal.segment_bytes.0;
     config.membership.gossip_every = private.liveness.gossip_every;
     config.membership.set_aside.after = Some(private.repair.set_aside_after).filter(|after| !after.is_zero());
+    config.membership.replace_from_minority = private.liveness.replace_from_minority;
     config.membership.replace_after = Some(private.liveness.replace_after).filter(|after| !after.is_zero());
     config.watches.watch_prefixes_max = private.limits.watch_prefixes_max;
     config.watches.watch_keys_max = private.limits.watch_keys_max;

@@ -7,6 +7,7 @@
 //! Invariants:
 //! - a bucket is complete when it was pulled from *every* other replica that is not lost, and that is durable here: a write
 //!   acknowledged at ONE may be on any of them. The nearest is pulled first, so remote ones usually only send a digest;
+//! - a new disk also waits for an absent replica, until that returns or an operator declares it lost;
 //! - a bucket answers local levels once it was pulled from all other replicas of its data centre: a write that such a level must
 //!   find is on a majority of those replicas, and so on another one than the lost disk;
 //! - without a majority of the members, a new disk can't be registered, so its lost predecessor still counts for the writes that it has
@@ -307,7 +308,7 @@ impl Transfers {
                 report_if_caught_up(cx, replica, partition);
                 self.report_if_returned(cx, bucket);
             }
-            _ if !transfer.sources.is_empty() => {
+            _ if !transfer.sources.is_empty() || awaits_absent_replica(cx, bucket) => {
                 if needs_seal {
                     replica.seals.append_seal(&mut replica.storage, mark, NOBODY, cx.out);
                 }
@@ -432,6 +433,16 @@ fn roots_to_pull<'a>(cx: &Context, topology: &'a Topology) -> BTreeMap<BucketId,
         roots.extend(outdated.filter_map(|bucket| Some((bucket, topology.keyspace(bucket.keyspace)?))));
     }
     roots
+}
+
+/// Whether this node's disk is new, and only a replica that `replace_after` has given up may have some of its writes.
+fn awaits_absent_replica(cx: &Context, bucket: BucketId) -> bool {
+    mutant!(majorities::AbsentNotAwaited => return false);
+    let topology = cx.topology.current();
+    let replicas = topology.replicas(placed(topology, bucket));
+    cx.topology.active().behind.contains(bucket.partition)
+        && replicas.contains(&cx.config.node)
+        && cx.awaits_one_of(replicas)
 }
 
 fn report_if_caught_up(cx: &mut Context, replica: &LocalReplica, partition: PartitionId) {
