@@ -22,12 +22,14 @@ mod outbox;
 mod proposer;
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_types::{DiskId, NodeId, crash_point};
 use quorate_wire::internal::{Decree, TopologyEntries};
-use quorate_wire::{Ballot, DiskReport, PeerMessage, Phase, Step, TopologyMessage, TopologyView, Vote};
+use quorate_wire::{
+    Ballot, DiskMark, DiskReport, PeerMessage, Phase, Step, TopologyMessage, TopologyView, Vote,
+};
 
 pub(crate) use self::acceptor::Acceptor;
 use self::outbox::Outbox;
@@ -90,6 +92,8 @@ pub struct Agreement {
     /// The disk that was registered for this node at its start, if that is another one than it has.
     replaced_disk: Option<DiskId>,
     has_unsaved_marks: bool,
+    /// The marks of the disks that peers have announced in place of their registered ones.
+    announced: BTreeMap<NodeId, DiskMark>,
     /// Whether all voters run a release that can begin a new lineage, as far as is known.
     may_begin_lineage: bool,
     /// The founders that speak the protocol of this release, and have no data of an older one.
@@ -115,6 +119,7 @@ impl Agreement {
             node,
             replaced_disk: state.topology.disk_of(node).filter(|registered| *registered != state.disk),
             has_unsaved_marks: false,
+            announced: BTreeMap::new(),
             state,
             is_disk_proven: false,
             may_begin_lineage: true,
@@ -280,7 +285,7 @@ impl Agreement {
 
     fn on_update(&mut self, peer: NodeId, update: TopologyMessage) -> Result<(), TopologyInvalid> {
         let (ours, hash) = (self.topology().epoch(), self.topology().hash());
-        let disk = self.last_mark_of(peer).map(|mark| mark.disk);
+        let disk = self.reported_disk(peer);
         match update {
             TopologyMessage::Disks(DiskReport { epoch, hash: theirs, .. })
             | TopologyMessage::DisksAndStart(DiskReport { epoch, hash: theirs, .. }, _)
@@ -365,6 +370,9 @@ impl Agreement {
         self.state.marks.retain(|node, _| topology.member(*node).is_some());
         Arc::make_mut(&mut self.state.contacts).retain(|node, _| topology.member(*node).is_some());
         self.state.topology = Arc::new(topology);
+        for (node, mark) in std::mem::take(&mut self.announced) {
+            self.on_mark(node, mark);
+        }
         self.state.acceptor = Acceptor::default();
         (self.wanted, self.next, self.last) = (None, None, None);
         // A node whose proposal lost keeps its round, so that it wins the next epoch.

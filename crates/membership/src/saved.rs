@@ -86,8 +86,8 @@ impl Saved {
     }
 
     /// The node of this disk, and up to where its log was durable. A state of an older release has no such mark.
-    pub fn own_mark(&self) -> Option<(NodeId, u64)> {
-        self.marks.iter().find(|(_, mark)| mark.disk == self.disk).map(|(node, mark)| (*node, mark.durable))
+    pub fn own_mark(&self) -> Option<(NodeId, DiskMark)> {
+        self.marks.iter().find(|(_, mark)| mark.disk == self.disk).map(|(node, mark)| (*node, *mark))
     }
 
     /// The disk of `node` has lost what was durable. It gets the id `fresh`, has no vote until that is registered, and lacks all

@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_membership::{Agreement, Due, Effect, PartitionSet, Topology, TopologyInvalid};
-use quorate_types::{DiskId, Mono, NodeId, PartitionId, mutant};
+use quorate_types::{Mono, NodeId, PartitionId, mutant};
 use quorate_wire::internal::{Decree, DerivedFloor};
 use quorate_wire::{DiskMark, DiskReport, PeerMessage, StartReport, TopologyMessage};
 
@@ -84,6 +84,8 @@ struct LinkedPeer {
     floor: DerivedFloor,
     /// What it has reported of its disk since the first of these links came up.
     disk: PeerDisk,
+    /// How far this node's log has reached since the mark in the last report of the peer; `None` before its first report.
+    log_end: Option<u64>,
     /// The epoch and the hash of the topology in its last report.
     epoch: u64,
     topology_hash: u64,
@@ -159,15 +161,6 @@ impl AgreementDriver {
         voters.filter(|node| *node == self.machine.node() || self.linked.contains_key(node))
     }
 
-    /// The disk that a node has by its own word.
-    fn reported_disk(&self, node: NodeId) -> Option<DiskId> {
-        if node == self.machine.node() {
-            Some(self.machine.disk())
-        } else {
-            Some(self.machine.last_mark_of(node)?.disk)
-        }
-    }
-
     /// Makes `link` the one for messages to its peer, and returns that.
     fn prefer(&mut self, link: LinkId) -> Option<NodeId> {
         let (peer, linked) = self.linked.iter_mut().find(|(_, linked)| linked.links.contains(&link))?;
@@ -190,7 +183,7 @@ impl AgreementDriver {
             asks: linked.disk != PeerDisk::Accepted,
         };
         PeerMessage::Topology(Box::new(if linked.has_start_reports {
-            TopologyMessage::DisksAndStart(report, self.disk.start_report(&self.machine))
+            TopologyMessage::DisksAndStart(report, self.disk.start_report_for(&self.machine, linked.log_end))
         } else {
             TopologyMessage::Disks(report)
         }))
@@ -202,6 +195,7 @@ impl AgreementDriver {
         let Some(disks @ (report, start)) = message.disks() else { return };
         self.is_replaced |= report.recorded.is_some_and(|recorded| recorded != self.machine.disk());
         linked.disk = self.disk.on_report(&mut self.machine, peer, disks, &mut self.effects);
+        linked.log_end = Some(self.disk.log_end_since(report.reported));
         (linked.epoch, linked.topology_hash) = (report.epoch, report.hash);
         linked.floor = start.unwrap_or_default().floor;
         self.note_empty_founders();

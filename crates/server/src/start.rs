@@ -340,12 +340,14 @@ impl Starter<'_> {
             info!(node = setup.name, data_dir = %data_dir.display(), "started without data");
         }
         let saved = opened.topology.as_deref().expect("the options have a default");
-        let agreement =
-            AgreementStart::new(saved, report.last_lsn.get(), spare_id, initial.as_ref(), &configured)
-                .map_err(|source| StartError::Topology {
-                    path: disk::topology_path(&setup.data_dir),
-                    source,
-                })?;
+        let agreement = AgreementStart::new(
+            saved,
+            opened.checkpoints.log_ends().clone(),
+            spare_id,
+            initial.as_ref(),
+            &configured,
+        )
+        .map_err(|source| StartError::Topology { path: disk::topology_path(&setup.data_dir), source })?;
         crate::state::topology_log::warn_if_log_is_short(&agreement);
         Ok((opened, if config.has_keyspace_entries() { agreement } else { agreement.without_edits() }))
     }

@@ -18,7 +18,15 @@ impl Agreement {
         &self.state.behind
     }
 
-    /// The last report of `peer` about its disk.
+    /// The disk that `node` has by its own word.
+    pub fn reported_disk(&self, node: NodeId) -> Option<DiskId> {
+        if node == self.node {
+            return Some(self.disk());
+        }
+        self.announced.get(&node).or(self.state.marks.get(&node)).map(|mark| mark.disk)
+    }
+
+    /// The last report of `peer` about its registered disk, or about any disk if there was no such report.
     pub fn last_mark_of(&self, peer: NodeId) -> Option<DiskMark> {
         self.state.marks.get(&peer).copied()
     }
@@ -39,6 +47,17 @@ impl Agreement {
     /// `node`, which may be this one, reported up to where its log is durable. That stays in memory until the next save.
     pub fn on_mark(&mut self, node: NodeId, mark: DiskMark) {
         let known = self.last_mark_of(node);
+        // The peer may end before it has saved its new disk id, or get the old copy once more. Until another disk is registered, only
+        // the mark of the registered one would expose that.
+        let mut is_needed = known.is_some_and(|known| {
+            known.disk != mark.disk && Some(known.disk) == self.topology().disk_of(node)
+        });
+        mutant!(old_disks::MarkOfOldDiskDropped => is_needed = false);
+        if is_needed && node != self.node {
+            self.announced.insert(node, mark);
+            return;
+        }
+        self.announced.remove(&node);
         let is_late = known.is_some_and(|known| known.disk == mark.disk && known.durable > mark.durable);
         if known != Some(mark) && (!is_late || node == self.node) {
             self.state.marks.insert(node, mark);

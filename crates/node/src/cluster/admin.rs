@@ -244,7 +244,7 @@ impl AgreementDriver {
         let has_vote = |node: &&NodeId| {
             let registered = topology.member(**node).and_then(|member| member.disk);
             reachable.len() == topology.voters().len()
-                || registered == self.reported_disk(**node).or(registered)
+                || registered == self.machine.reported_disk(**node).or(registered)
         };
         reachable.iter().filter(has_vote).count()
     }

@@ -1,7 +1,8 @@
 //! Finds out whether this node's disk, or that of a peer, has gone back to an older state.
 //!
 //! Each node reports up to where its log is durable, and all save these *marks*. A disk has gone back if its log ended before a
-//! mark when it was opened. The peer that has such a mark is its *accuser*. Usually the disk then gets a new id, and catches up.
+//! mark at any later start, however far it has grown since. The peer that has such a mark is its *accuser*. Usually the disk then gets
+//! a new id, and catches up.
 //!
 //! That would break a serial keyspace which was written on the older state, because records of two histories make no whole
 //! collection. So an accuser that is still starting waits for an answer:
@@ -14,12 +15,14 @@
 //!
 //! Invariants:
 //! - a mark names only what was synced, so no crash accuses a sound disk;
+//! - a peer keeps its mark until the node has compared its log with it, or has another registered disk;
 //! - a node that is starting or suspended takes no data of serial keyspaces, and passes none on;
 //! - a node that has served never leaves its lineage.
 
 use std::time::Duration;
 
 use quorate_membership::{Agreement, Effect};
+use quorate_store::internal::LogEnds;
 use quorate_types::{DiskId, Generation, Mono, NodeId, mutant};
 use quorate_wire::internal::DerivedFloor;
 use quorate_wire::{DiskMark, DiskReport, StartReport};
@@ -69,8 +72,8 @@ enum Phase {
 pub(super) struct DiskCheck {
     phase: Phase,
     generation: Generation,
-    /// The last record that the log had when it was opened, and the last one that is durable now.
-    log_end: u64,
+    log_ends: LogEnds,
+    /// The last record that is durable now.
     durable: u64,
     spare: Option<DiskId>,
     pub(super) floor: DerivedFloor,
@@ -78,12 +81,11 @@ pub(super) struct DiskCheck {
 
 impl DiskCheck {
     pub(super) fn new(generation: Generation, start: &AgreementStart, machine: &mut Agreement) -> DiskCheck {
-        let (phase, log_end) = (Phase::Starting(LinkWait::First), start.log_end);
         let mut check = DiskCheck {
-            phase,
+            phase: Phase::Starting(LinkWait::First),
             generation,
-            log_end,
-            durable: log_end,
+            log_ends: start.log_ends.clone(),
+            durable: start.log_ends.latest(),
             spare: start.spare,
             floor: start.floor,
         };
@@ -109,12 +111,28 @@ impl DiskCheck {
         DiskMark { disk: machine.disk(), generation: self.generation, durable: self.durable }
     }
 
+    /// The part of the report that is the same for all peers.
     pub(super) fn start_report(&self, machine: &Agreement) -> StartReport {
         let mut report = StartReport::default();
-        (report.log_end, report.floor) = (self.log_end, self.floor);
+        report.floor = self.floor;
         report.is_starting = matches!(self.phase, Phase::Starting(_)) && machine.topology().is_founded();
         report.has_diverged = self.phase == Phase::Diverged;
         report
+    }
+
+    /// The report for a peer, with the result of [`Self::log_end_since`] for its mark. Until that mark is known, the report claims an
+    /// empty log, so that the peer keeps the mark.
+    pub(super) fn start_report_for(&self, machine: &Agreement, log_end: Option<u64>) -> StartReport {
+        let mut report = self.start_report(machine);
+        report.log_end = log_end.unwrap_or(0);
+        report.has_diverged &= log_end.is_some();
+        report
+    }
+
+    /// The last record that a sound disk can have reported in the generation of `mark`.
+    pub(super) fn log_end_since(&self, mark: Option<DiskMark>) -> u64 {
+        let earlier = mark.filter(|mark| mark.generation != self.generation);
+        earlier.map_or(self.durable, |mark| self.log_ends.lowest_after(mark.generation))
     }
 
     pub(super) fn on_log_durable(&mut self, lsn: u64) {
@@ -135,10 +153,15 @@ impl DiskCheck {
         (report, start): (&DiskReport, Option<StartReport>),
         effects: &mut Vec<Effect>,
     ) -> PeerDisk {
-        // Since this start we reported no more than is durable; before it, no more than the log had when it was opened.
-        let held =
-            |mark: DiskMark| if mark.generation == self.generation { self.durable } else { self.log_end };
-        if report.reported.is_some_and(|mark| mark.disk == machine.disk() && mark.durable > held(mark)) {
+        // The peer has registered a successor of this disk, and has no mark of it any more.
+        let mut is_replaced = report.epoch > machine.topology().epoch()
+            && report.recorded.is_some_and(|recorded| recorded != machine.disk())
+            && machine.is_registered_in(machine.topology());
+        mutant!(old_disks::ReplacedDiskTrusted => is_replaced = false);
+        let log_end = self.log_end_since(report.reported);
+        if is_replaced {
+            self.give_up_disk(machine, effects);
+        } else if report.reported.is_some_and(|mark| mark.disk == machine.disk() && mark.durable > log_end) {
             let may_leave = start.is_some_and(|start| start.is_starting);
             match self.phase {
                 Phase::Serving if may_leave => self.phase = Phase::Suspending,
@@ -154,6 +177,10 @@ impl DiskCheck {
             machine.on_mark(peer, report.own);
             return PeerDisk::Accepted;
         };
+        if start.log_end == 0 && report.asks {
+            // It has not seen the mark yet.
+            return PeerDisk::Unreported;
+        }
         // The mark stays until the peer has a new disk id, even if its log has grown beyond it by now.
         mutant!(returns::VerifiedBeforeAnswer => return PeerDisk::Accepted);
         if !self.start_report(machine).is_starting {

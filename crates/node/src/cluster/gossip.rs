@@ -141,7 +141,7 @@ impl AgreementDriver {
                 is_suspected: table.is_suspected(now, node),
                 is_linked: peers.is_alive(node),
                 has_dialled: is_own || peers.links().is_dialled_by(node),
-                disk: self.reported_disk(node).or(disk),
+                disk: self.machine.reported_disk(node).or(disk),
                 contact: if is_own { Some(self.gossip.own_contact()) } else { contact() },
             }
         };

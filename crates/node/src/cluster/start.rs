@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use quorate_membership::{LineageGuard, Saved, Topology, TopologyInvalid};
 use quorate_store::disk::FirstTopology;
+use quorate_store::internal::LogEnds;
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, mutant};
 use quorate_wire::internal::DerivedFloor;
-use quorate_wire::{KeyspaceOptions, KeyspaceSpec};
+use quorate_wire::{DiskMark, KeyspaceOptions, KeyspaceSpec};
 
 /// The state with which a node joins the agreement.
 #[derive(Clone, Debug)]
 pub struct AgreementStart {
     pub(super) saved: Saved,
-    /// The last LSN in the log when it was opened.
-    pub(super) log_end: u64,
+    pub(super) log_ends: LogEnds,
     lost_records: u64,
     /// The new id of this disk if it turns out to be an older copy; `None` if its log has shown that already.
     pub(super) spare: Option<DiskId>,
@@ -48,13 +48,13 @@ impl AgreementStart {
         FirstTopology { in_empty, beside_data }
     }
 
-    /// From the content of the file, the last LSN of the log, an unused disk id, and the configuration.
+    /// From the content of the file, the ends of the log, an unused disk id, and the configuration.
     ///
     /// # Errors
     /// `payload` was not written by a node.
     pub fn new(
         payload: &[u8],
-        log_end: u64,
+        log_ends: LogEnds,
         spare: DiskId,
         initial: Option<&Arc<Topology>>,
         configured: &[KeyspaceSpec],
@@ -63,9 +63,10 @@ impl AgreementStart {
         if !saved.topology.is_founded() {
             saved.configured = settings(configured);
         }
-        let mut beyond_log = saved.own_mark().filter(|(_, durable)| *durable > log_end);
+        let lost_since = |mark: DiskMark| mark.durable.saturating_sub(log_ends.lowest_after(mark.generation));
+        let mut beyond_log = saved.own_mark().filter(|(_, mark)| lost_since(*mark) > 0);
         mutant!(returns::OwnMarkIgnored => beyond_log = None);
-        let lost_records = beyond_log.map_or(0, |(_, durable)| durable - log_end);
+        let lost_records = beyond_log.map_or(0, |(_, mark)| lost_since(mark));
         // A mark names only what was synced, so no crash leads here. The only voter has nobody to catch up from.
         let spare = match beyond_log {
             Some((node, _)) if saved.topology.voters() != [node] => {
@@ -77,7 +78,7 @@ impl AgreementStart {
         let current = settings(configured);
         let edits = configured.iter().filter(|spec| saved.configured.get(&spec.id) != current.get(&spec.id));
         let edits = edits.cloned().collect();
-        Ok(AgreementStart { edits, saved, log_end, lost_records, spare, floor: DerivedFloor::None })
+        Ok(AgreementStart { edits, saved, log_ends, lost_records, spare, floor: DerivedFloor::None })
     }
 
     /// For a configuration without entries: removing the last one must not restore the defaults.

@@ -8,6 +8,7 @@ use quorate_node::internal::{Event, Shard};
 use quorate_node::{ActiveTopology, AgreementStart, LinkId, ShardConfig, Topology, TopologyState};
 use quorate_ring::{Member, Ring};
 use quorate_sim::manual::{Driver, Node, empty_store, link, other_end};
+use quorate_store::internal::LogEnds;
 use quorate_types::{DiskId, Generation, KeyspaceId, NodeId, Refusal, Timestamp};
 use quorate_wire::{FullIf, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, PeerMessage, ReadResult};
 
@@ -59,7 +60,8 @@ impl World {
         let config = ShardConfig::new(CoordinatorConfig::new(id), Generation(generation), 0, 1);
         let (store, spare) = (empty_store(&self.ring, &config), DiskId(1_000 + u128::from(generation)));
         let start =
-            AgreementStart::new(&self.disks[&node].1, log_end, spare, Some(&self.listed()), &[]).unwrap();
+            AgreementStart::new(&self.disks[&node].1, LogEnds::at(log_end), spare, Some(&self.listed()), &[])
+                .unwrap();
         let peers = self.driver.running();
         self.driver.start(id, Shard::with_agreement(config, &start, store, Timestamp(0)));
         for peer in peers {
