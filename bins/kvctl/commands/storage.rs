@@ -33,8 +33,11 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
             info::info(&links(&Nodes { only: vec![node.clone()], skip: Vec::new() })?[0])
         }
         StorageVerb::Snapshot(SnapshotVerb::Create(args)) => {
-            let Copied { links, pause, .. } =
+            let Copied { links, pause, left_out } =
                 connect_for_snapshots(cli, here, &args.named.nodes, &args.pause)?;
+            for (node, why) in left_out {
+                writeln!(screen.err, "kvctl: {node} is left out: {why}")?;
+            }
             snapshot::create(&links, pause.as_ref(), &args.named.name)
         }
         StorageVerb::Snapshot(SnapshotVerb::List(nodes)) => Ok(snapshot::list(&links(nodes)?)),
@@ -82,8 +85,8 @@ fn connect(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<(Vec<Arc<Link>>, Nam
 struct Copied {
     links: Vec<Arc<Link>>,
     pause: Option<Pause>,
-    /// The member that is left out because it is set aside, and would refuse.
-    aside: Option<String>,
+    /// The members that are left out because they may still have deleted keys, each with the reason.
+    left_out: Vec<(String, &'static str)>,
 }
 
 /// The same nodes, with the means to pause serial keyspaces unless `args` forbid that.
@@ -95,10 +98,16 @@ fn connect_for_snapshots(cli: &Cli, here: &Path, nodes: &Nodes, args: &PauseArgs
     let is_left_out = |name: &String| {
         nodes.only.is_empty() && links.len() > 1 && links.iter().any(|link| link.node == *name)
     };
-    let aside = aside.filter(is_left_out);
-    links.retain(|link| Some(&link.node) != aside.as_ref());
+    let mut left_out = Vec::from_iter(aside.filter(is_left_out).map(|name| (name, "it is set aside")));
+    links.retain(|link| left_out.iter().all(|(name, _)| *name != link.node));
+    if nodes.only.is_empty() {
+        let old = quorate_backup::snapshot::old_copies(&links);
+        links.retain(|link| !old.contains(&link.node));
+        left_out
+            .extend(old.into_iter().map(|name| (name, "it may have older data, and has not caught up yet")));
+    }
     let pause = (!args.no_pause).then(|| Pause::new(runtime, session.client, session.timeout)).transpose();
-    Ok(Copied { links, pause: pause.map_err(failed("connect", "nothing was changed"))?, aside })
+    Ok(Copied { links, pause: pause.map_err(failed("connect", "nothing was changed"))?, left_out })
 }
 
 fn connect_on(

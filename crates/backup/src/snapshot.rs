@@ -1,7 +1,7 @@
 //! Creates, lists, verifies and deletes the snapshots that stay on the nodes.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_wire::StorageFailureKind::{Damaged, Exists, NotFound};
 use quorate_wire::{SnapshotSummary, StorageRequest};
@@ -15,9 +15,31 @@ use crate::pause::{Inexact, Pause};
 /// attempt may hold back the writes of those.
 const PAUSES_MS: [u32; 6] = [0, 1_000, 2_000, 3_000, 5_000, 5_000];
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(300);
+/// How long a node that has just started gets to show that its data is current.
+const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
 /// A snapshot with the name of its node.
 pub type OnNode = (String, SnapshotSummary);
+
+/// The names of the nodes that may have an older copy of their data, with keys that were deleted since. If that applies to all
+/// that answer, there is no better copy, and none is named.
+#[doc(hidden)]
+pub fn old_copies(links: &[Arc<Link>]) -> Vec<String> {
+    let may_be_old =
+        |link: &Arc<Link>| Some(link.report().ok()?.contains(&("may_be_old_copy".to_owned(), 1)));
+    let begun = Instant::now();
+    loop {
+        let answers = each(links, may_be_old);
+        if !answers.contains(&Some(true)) || begun.elapsed() > CATCH_UP_MAX {
+            let old = links
+                .iter()
+                .zip(&answers)
+                .filter(|(_, answer)| **answer == Some(true) && answers.contains(&Some(false)));
+            return old.map(|(link, _)| link.node.clone()).collect();
+        }
+        std::thread::sleep(BETWEEN_ATTEMPTS);
+    }
+}
 
 /// Fails if a node has a snapshot `name`. Changes nothing.
 pub fn check_new(links: &[Arc<Link>], name: &str) -> Result<(), Error> {

@@ -30,6 +30,14 @@ pub struct ActiveTopology {
 }
 
 impl ActiveTopology {
+    /// Whether the data with which this node has started may be an older copy, with keys that the other replicas have deleted and
+    /// purged since. That holds until its peers have confirmed the disk, or it has caught up.
+    #[doc(hidden)]
+    pub fn may_be_old_copy(&self) -> bool {
+        quorate_types::mutant!(old_disks::OldDiskBackedUp => return false);
+        self.topology.is_founded() && !(self.is_disk_verified && self.behind.is_empty())
+    }
+
     /// With all partitions complete.
     pub(crate) fn fixed(topology: Arc<Topology>) -> ActiveTopology {
         ActiveTopology {

@@ -86,6 +86,15 @@ fn one_restored_node_catches_up_and_brings_back_no_purged_key() {
     cluster.spawn(3);
     assert_eq!(cluster.counter(3, "partitions_behind"), Some(4_096));
     run(&cluster, "get gone -r one --coordinator n3 --no-retry", 4, "");
+
+    // While it can't save its topology, it can't catch up either.
+    let obstacle = cluster.data_dir(3).join("topology.tmp");
+    cluster.await_that("no save is under way", || std::fs::create_dir(&obstacle).is_ok());
+    cluster.spawn_together(&[1, 2]);
+    cluster.await_peers_up(1, 2);
+    run(&cluster, "backup --to @/later", 0, "n3: it may have older data");
+    assert!(!dump(&cluster, "--from @/later").contains_key("gone"));
+    std::fs::remove_dir(obstacle).expect("removed");
     start(&mut cluster);
     assert!(copies(&cluster).all(|copy| !matches!(copy, CopyView::Present { .. })));
     assert_eq!(cluster.get(3, "gone", Level::All).expect("answered"), None);

@@ -155,7 +155,7 @@ fn of_unavailable(unavailable: &Unavailable) -> &'static str {
     match unavailable {
         Unavailable::Unreachable { .. } => NO_ANSWER,
         Unavailable::Quorum { .. } => {
-            "start the nodes that are down; to do without their writes, name them with --skip NODE"
+            "start the nodes that are down, and let them catch up; to do without their writes, name them with --skip NODE"
         }
         Unavailable::OnlySkipped { .. } => "skip fewer nodes",
         Unavailable::NotCopied { .. } => "again, with a new snapshot",

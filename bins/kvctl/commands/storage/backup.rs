@@ -39,12 +39,10 @@ pub(super) fn backup(copied: &Copied, to: &Path, args: &Backup) -> Result<Answer
         }
         problem.answer("backup", &state)
     })?;
-    // It counts as down, so the other nodes must have every write that was acknowledged at QUORUM.
-    if let Some(node) = copied.aside.clone() {
+    // They count as down, so the other nodes must have every write that was acknowledged at QUORUM.
+    for (node, why) in copied.left_out.clone() {
         coverage.skipped.push(node.clone());
-        coverage
-            .down
-            .push(Error::Node { node, failure: StorageFailureKind::Unavailable.because("it is set aside") });
+        coverage.down.push(Error::Node { node, failure: StorageFailureKind::Unavailable.because(why) });
     }
     let options = BackupOptions {
         snapshot: args.snapshot.clone(),

@@ -53,7 +53,7 @@ pub fn text(warning: &Warning) -> String {
             format!("the previous backup is the last of an earlier cluster, and is kept in {}", dir.display())
         }
         Warning::NodesDown(errors) => format!(
-            "left out {} that can't be reached ({}); the backup has every write that was acknowledged at QUORUM",
+            "left out {} ({}); the backup has every write that was acknowledged at QUORUM",
             counted(errors.len() as u64, "node"),
             errors.iter().map(Error::to_string).collect::<Vec<_>>().join("; ")
         ),

@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - only files of snapshots can be read;
-//! - a snapshot's topology was active during its whole checkpoint, so it has every copy that this topology places here.
+//! - a snapshot's topology was active during its whole checkpoint, so it has every copy that this topology places here;
+//! - an old disk takes no snapshot until it has caught up, because a restore would bring its deleted keys back.
 
 mod undelete;
 
@@ -38,6 +39,8 @@ const SNAPSHOTS_MAX: usize = 256;
 const ATTEMPTS: usize = 3;
 /// How long a snapshot waits for a node that has just started.
 const LOADING_MAX: Duration = Duration::from_mins(10);
+/// How long it waits for the check of the disk, and for an old disk to catch up.
+const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 /// How the names of temporary snapshots begin.
 const TEMPORARY: &str = ".backup-";
 /// The file in the data directory that has the time of the last complete backup.
@@ -171,6 +174,7 @@ impl Snapshots {
             damage_found
         ];
         numbers.push(("has_damage", report.has_damage.into()));
+        numbers.push(("may_be_old_copy", self.state.may_be_old_copy().into()));
         numbers.push(("last_backup_ms", self.state.storage.last_backup_ms.load(Ordering::Relaxed)));
         numbers.push(("last_erasure_ms", self.state.storage.erasures.last_ms()));
         numbers.push(("purge_delay_ms", self.state.info.config.purge_delay().as_millis() as u64));
@@ -233,6 +237,12 @@ impl Snapshots {
             }
             std::thread::sleep(Duration::from_millis(50));
         }
+        while check_not_old(&self.state).is_err()
+            && begun.elapsed() < CATCH_UP_MAX
+            && !self.state.run_state.is_stopped()
+        {
+            std::thread::sleep(Duration::from_millis(50));
+        }
         Ok(())
     }
 
@@ -252,12 +262,15 @@ impl Snapshots {
 
     /// `None`: the topology changed meanwhile.
     fn attempt(&self, name: &str) -> Result<Option<Snapshot>, StorageFailure> {
+        check_not_old(&self.state)?;
         let (files, name, (reply, result)) = (self.files.clone(), name.to_owned(), mpsc::channel());
         let begun = (wall_ms(), files.topology(self.state.identity.node)?.1);
         let state = Arc::clone(&self.state);
         self.checkpoints.after_checkpoint(move |checkpoints| {
             let written =
                 checkpoints.map_err(|why| Unavailable.because(format!("the checkpoint failed: {why}")));
+            // A node that was alone may have met its peers meanwhile.
+            let written = check_not_old(&state).and(written);
             let _ = reply
                 .send(written.and_then(|checkpoints| files.keep(&state.info, checkpoints, &name, begun)));
         });
@@ -371,6 +384,20 @@ impl Files {
             .map_err(|failure| of_disk(&failure))?;
         Ok(Some(snapshot))
     }
+}
+
+/// Refuses a disk that is old, or that the peers are still checking. A node that is alone can't know, and may have the last copy.
+fn check_not_old(state: &NodeState) -> Result<(), StorageFailure> {
+    let active = state.active_topology();
+    let mut peers = active.topology.members().iter().filter(|member| member.node != state.identity.node);
+    if state.may_be_old_copy()
+        && (!active.behind.is_empty() || peers.any(|peer| state.peer_health.is_up(peer.node)))
+    {
+        return Err(Unavailable.because(
+            "the node may have older data, with keys that were deleted since; leave it out, or wait until it has caught up",
+        ));
+    }
+    Ok(())
 }
 
 fn summary(name: String, snapshot: &Snapshot) -> SnapshotSummary {

@@ -95,6 +95,11 @@ impl NodeState {
         }
     }
 
+    /// Whether this node may have keys from before its start that the other replicas have deleted and purged.
+    pub(crate) fn may_be_old_copy(&self) -> bool {
+        !self.info.started_empty && self.active_topology().may_be_old_copy()
+    }
+
     /// Whether a damaged peer can rely on the copies of this node, and which old data this node keeps.
     pub(crate) fn refill_figures(&self) -> Vec<(String, u64)> {
         let (active, storage) = (self.active_topology(), self.storage.report());
