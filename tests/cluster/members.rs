@@ -151,6 +151,24 @@ fn replace_after_makes_the_copies_of_a_missing_node_elsewhere_until_it_returns()
     cluster.assert_keys(3);
 }
 
+#[all_tests::only("long")]
+#[test]
+fn replace_after_waits_for_a_majority_of_replicas_until_the_operator_accepts_their_loss() {
+    let more = "[liveness]\ngossip_every = \"50ms\"\nreplace_after = \"1s\"\n";
+    let mut cluster = Cluster::with_keys(&Spec { nodes: 5, more, ..Spec::default() });
+    (4..=5).for_each(|k| cluster.kill(k));
+    let lost = || Some(cluster.report(1)?.topology.members.iter().filter(|it| it.state.is_lost()).count());
+    cluster.await_eq(lost, &Some(1));
+    let command = "topology remove n4 n5 --lost";
+    cluster
+        .await_that("the status names the command", || cluster.kvctl(&["status"]).stdout.contains(command));
+    assert_eq!(lost(), Some(1));
+    let removed = cluster.run(&format!("{command} --yes"));
+    assert!(removed.stdout.contains("the lost members are a majority of some replicas"), "{removed:?}");
+    cluster.await_members(&[1, 2, 3]);
+    cluster.assert_keys(1);
+}
+
 #[test]
 fn a_sloppy_keyspace_takes_writes_without_their_replicas_and_hands_them_over() {
     let mut cluster = Cluster::prepare(&Spec::default());

@@ -11,8 +11,9 @@
 //! - a node changes its lineage only for one that has registered its new disk;
 //! - a node that is not founded yet links to one lineage only, so that it passes nothing from one to another.
 
-use quorate_types::{DiskId, NodeId};
+use quorate_types::{DiskId, NodeId, mutant};
 use quorate_wire::{HandshakeRefusal, Lineage, PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Topology;
 
@@ -41,6 +42,25 @@ impl Topology {
         older.is_founded() && self.is_founded() && self.founding() != older.founding()
     }
 
+    /// The id of the lineage that a node begins if it leaves this one. Its upper half follows from the id of this lineage, so every
+    /// node can tell from a handshake which side has gone back, also after a restart.
+    pub(crate) fn lineage_after_leaving(&self) -> u64 {
+        mutant!(old_disks::ForkUnexplained => return self.hash());
+        upper_half_after(self.lineage().unwrap_or_default()) << u32::BITS | u64::from(self.hash() as u32)
+    }
+
+    /// Whether its nodes have left the lineage `other`, because the nodes there went back to older disks.
+    #[doc(hidden)]
+    pub fn has_left(&self, other: u64) -> bool {
+        self.lineage().is_some_and(|own| own >> u32::BITS == upper_half_after(other))
+    }
+
+    /// Whether the nodes of the lineage `other` have left this one for the same reason.
+    #[doc(hidden)]
+    pub fn was_left_by(&self, other: u64) -> bool {
+        self.lineage().is_some_and(|own| other >> u32::BITS == upper_half_after(own))
+    }
+
     /// Its lineage and those before it, newest first.
     fn lineages(&self) -> impl Iterator<Item = u64> {
         self.view().lineage.split(|id| *id == RESTORED_FROM).filter_map(|ids| ids.first().copied())
@@ -50,6 +70,10 @@ impl Topology {
     pub fn disk_of(&self, node: NodeId) -> Option<DiskId> {
         self.member(node)?.disk
     }
+}
+
+fn upper_half_after(lineage: u64) -> u64 {
+    xxh3_64(&lineage.to_le_bytes()) >> u32::BITS
 }
 
 /// Decides which peers one process may link to. Both sides of a handshake ask theirs.

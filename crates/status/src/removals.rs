@@ -57,3 +57,12 @@ fn candidates(report: &ClusterReport, member: &TopologyMember) -> Vec<(String, C
     candidates.push((format!("`kvctl topology replace {name} --with NEW{lost}`"), replace.into()));
     candidates
 }
+
+/// The commands that declare the members `names` lost. If too few members would be left, each needs a new node.
+pub(crate) fn accepting_loss(topology: &Topology, names: &[String]) -> String {
+    if topology.plan(0, Change::Remove { names: names.to_vec(), is_lost: true }, Timestamp(0)).is_ok() {
+        return format!("`kvctl topology remove {} --lost`", names.join(" "));
+    }
+    let replace = |name| format!("`kvctl topology replace {name} --with NEW --lost`");
+    names.iter().map(replace).collect::<Vec<_>>().join(" and ")
+}

@@ -133,6 +133,9 @@ quorate_types::labels! {
     // By peer
     AwaitedPeer = "awaited_peer:",
     OtherLineage = "other_lineage:",
+    PeerWentBack = "peer_went_back:",
+    PeerKeptNewer = "peer_kept_newer:",
+    NotReplaced = "not_replaced:",
     ProtocolOfPeer = "protocol_of_peer:",
     RefusedProtocol = "refused_protocol:",
     ValueLimitOfPeer = "value_limit_of_peer:",

@@ -137,3 +137,45 @@ fn each_restore_of_one_backup_begins_another_lineage_and_a_running_client_follow
     }
     run(&cluster, "backup --to @/b", 0, "");
 }
+
+#[all_tests::only("long")]
+#[test]
+fn both_sides_say_which_one_went_back_to_older_disks_and_each_can_be_backed_up() {
+    let mut cluster = Cluster::with_keys(&three());
+    run(&cluster, "keyspace create jobs --serial", 0, "");
+    cluster.await_members(&[1, 2, 3]);
+    cluster.kill_all();
+    let (disk, copy) = (cluster.data_dir(1), cluster.file("copy"));
+    assert!(Command::new("cp").arg("-a").args([&disk, &copy]).status().expect("it starts").success());
+    cluster.spawn_together(&[1, 2]);
+    cluster.await_that("a later write", || cluster.put(1, "order", "paid", Level::Quorum).is_ok());
+    let saved = || std::fs::metadata(cluster.data_dir(2).join("topology")).and_then(|it| it.modified()).ok();
+    // The second save has a mark that n1 has reported after that write.
+    for _ in 0..2 {
+        let before = saved();
+        cluster.await_that("n2 saves its marks", || {
+            cluster.put(1, "more", "v", Level::Quorum).is_ok() && saved() != before
+        });
+    }
+    cluster.kill_all();
+    std::fs::remove_dir_all(&disk).and_then(|()| std::fs::rename(copy, &disk)).expect("replaced");
+    cluster.spawn_together(&[1, 3]);
+    cluster.await_that("a write on the older disks", || {
+        cluster.kvctl(&["put", "-k", "jobs", "k", "v"]).code == 0
+    });
+    cluster.spawn(2);
+    for (k, others) in [(1, "--skip n2"), (2, "--skip n1 --skip n3")] {
+        await_reason(
+            &cluster,
+            k,
+            "went back to older disks, and lacks acknowledged writes that are only on n2",
+        );
+        run(
+            &cluster,
+            &format!("--endpoints {} backup --to @/b{k} --no-pause {others}", cluster.addr(k)),
+            0,
+            "",
+        );
+        assert_eq!(dump(&cluster, &format!("--from @/b{k}")).contains_key("order"), k == 2);
+    }
+}

@@ -50,9 +50,9 @@ impl Topology {
 
     /// The same members and keyspaces in a new lineage. Nodes that have the same topology get the same result.
     ///
-    /// It names no predecessor, because clients would then follow it as they follow a restore.
+    /// Its list of lineages has no predecessor, because clients would then follow it as they follow a restore.
     pub(crate) fn separated(&self) -> Topology {
-        let id = xxh3_64(&self.hash.to_le_bytes());
+        let id = self.lineage_after_leaving();
         let (epoch, lineage, tags) = (self.epoch() + 1, vec![id], Tags { first: None, base: id });
         self.with_same_rings(TopologyView { epoch, lineage, tags, ..self.view.clone() })
     }

@@ -64,6 +64,8 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         figures.push(LabelledFigure::ProtocolOfPeer.entry(state.info.name_of(peer), known.protocol.into()));
     }
     figures.extend(state.info.lineages.older());
+    figures.extend(state.info.lineages.forks());
+    figures.extend(state.not_replaced_figures());
     let others = state.info.lineages.others();
     figures.extend(others.iter().map(|name| LabelledFigure::OtherLineage.entry(name, 1)));
     let unconfirmed = state.info.lineages.unconfirmed_voter(&state.info.topology());

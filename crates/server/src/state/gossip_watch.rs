@@ -1,9 +1,10 @@
-//! What shard 0 last saw in the gossip table: suspected members, and whether any member can connect to this node.
+//! What shard 0 last saw in the gossip table: suspected members, those that `replace_after` waits for, and whether any member can
+//! connect to this node.
 
 use std::collections::BTreeSet;
 
 use quorate_types::NodeId;
-use quorate_wire::GossipRow;
+use quorate_wire::{GossipRow, LabelledFigure, MemberState};
 use tracing::{info, warn};
 
 use crate::state::NodeState;
@@ -15,6 +16,7 @@ const UNREACHED_AFTER: u32 = 4;
 #[derive(Debug, Default)]
 pub(crate) struct GossipWatch {
     suspected: BTreeSet<NodeId>,
+    not_replaced: BTreeSet<NodeId>,
     unreached_checks: u32,
 }
 
@@ -29,7 +31,15 @@ impl NodeState {
         let unreached_checks =
             if is_unreached { self.gossip.borrow().unreached_checks.saturating_add(1) } else { 0 };
         let suspected = peers().filter(|row| row.is_suspected).map(|row| row.node).collect();
-        let before = self.gossip.send_replace(GossipWatch { suspected, unreached_checks });
+        let not_replaced = self.find_not_replaced(rows);
+        if !not_replaced.is_subset(&self.gossip.borrow().not_replaced) {
+            let peers: Vec<_> = not_replaced.iter().map(|node| self.info.name_of(*node)).collect();
+            warn!(
+                ?peers,
+                "replace_after waits, because acknowledged writes may be only on these members; see `kvctl status`"
+            );
+        }
+        let before = self.gossip.send_replace(GossipWatch { suspected, not_replaced, unreached_checks });
         for row in peers().filter(|row| row.is_suspected != before.suspected.contains(&row.node)) {
             let peer = self.info.name_of(row.node);
             if row.is_suspected {
@@ -41,6 +51,38 @@ impl NodeState {
         if let Some(advice) = self.unreached().filter(|_| unreached_checks == UNREACHED_AFTER) {
             warn!("{advice}");
         }
+    }
+
+    /// The members that have been silent for `replace_after`, if their copies can't be rebuilt without an operator.
+    fn find_not_replaced(&self, rows: &[GossipRow]) -> BTreeSet<NodeId> {
+        let (active, own) = (self.active_topology(), self.identity.node);
+        let heartbeat = rows.iter().find(|row| row.node == own).and_then(|row| row.heartbeat.as_ref());
+        let (topology, missing) = (&active.topology, heartbeat.map_or(&[][..], |it| &it.missing));
+        let absent = topology.members().iter().filter(|member| member.state == MemberState::Absent);
+        let absent: Vec<_> = absent.map(|member| member.node).filter(|node| *node != own).collect();
+        // A node that misses most voters can decide nothing, and is probably the one that is cut off.
+        if missing.len() + absent.len() == 0
+            || missing.len() + topology.votes_required() > topology.voters().len()
+            || self.security.policy().config.private.liveness.replace_from_minority
+        {
+            return BTreeSet::new();
+        }
+        let has_copies = |node: &NodeId| topology.misplaced().any(|(_, place)| place.replicas.contains(node));
+        if !missing.is_empty() && topology.majority_lost_with(missing).is_some() {
+            return absent.into_iter().filter(has_copies).chain(missing.iter().copied()).collect();
+        }
+        let has_lost_values = self.storage.report().lost_values > 0;
+        let incomplete = topology.misplaced().filter(|(id, place)| {
+            (has_lost_values || active.behind.contains(id.partition)) && place.replicas.contains(&own)
+        });
+        let sources = incomplete.flat_map(|(_, place)| place.replicas.iter().copied());
+        sources.filter(|node| *node != own && topology.is_still_awaited(*node)).collect()
+    }
+
+    /// A figure for each member that `replace_after` waits for.
+    pub(crate) fn not_replaced_figures(&self) -> Vec<(String, u64)> {
+        let figure = |node: &NodeId| LabelledFigure::NotReplaced.entry(self.info.name_of(*node), 1);
+        self.gossip.borrow().not_replaced.iter().map(figure).collect()
     }
 
     /// What to do if this node reaches members, and none reaches it.

@@ -24,6 +24,8 @@ struct Refused {
     at: Instant,
     /// Its protocol, if that is below the floor. Otherwise it is of another lineage.
     protocol: Option<u16>,
+    /// Which side has gone back to older disks, if that has separated the two.
+    fork: Option<LabelledFigure>,
 }
 
 /// This node's lineage, and the running nodes that it refuses.
@@ -71,6 +73,13 @@ impl Lineages {
         let admitted = self.guard().admit(topology, peer, theirs);
         if let Err(HandshakeRefusal::OtherLineage { .. }) = admitted {
             self.note_other(peer, theirs.map_or("", |theirs| &theirs.node_name));
+            if let Some(refused) = self.recent().get_mut(&peer) {
+                refused.fork = match theirs.and_then(|theirs| theirs.id) {
+                    Some(id) if topology.has_left(id) => Some(LabelledFigure::PeerWentBack),
+                    Some(id) if topology.was_left_by(id) => Some(LabelledFigure::PeerKeptNewer),
+                    _ => None,
+                };
+            }
         } else {
             self.recent().remove(&peer);
         }
@@ -81,7 +90,9 @@ impl Lineages {
     fn note(&self, peer: NodeId, name: &str, protocol: Option<u16>) -> Option<String> {
         let name = if is_name(name) { name.to_owned() } else { peer.to_string() };
         let mut others = self.recent();
-        let refused = Refused { name: name.clone(), at: Instant::now(), protocol };
+        // A refusal of this node's own dial does not show the lineage of the peer.
+        let fork = others.get(&peer).and_then(|earlier| earlier.fork);
+        let refused = Refused { name: name.clone(), at: Instant::now(), protocol, fork };
         (others.len() < REPORTED_MAX && others.insert(peer, refused).is_none()).then_some(name)
     }
 
@@ -91,8 +102,8 @@ impl Lineages {
             error!(
                 peer = name,
                 "a node of another lineage gets no link, and no data was exchanged: one side was founded separately, or \
-                 went back to a backup or to older disks without the other; stop the nodes whose data is not wanted, empty their data \
-                 directories, and start them with --join"
+                 went back to a backup or to older disks without the other; `kvctl status` says what each side has, and how to \
+                 choose one"
             );
         }
     }
@@ -100,6 +111,11 @@ impl Lineages {
     /// The names of the nodes of another lineage that were seen in the last seconds.
     pub(crate) fn others(&self) -> Vec<String> {
         self.recent().values().filter(|it| it.protocol.is_none()).map(|it| it.name.clone()).collect()
+    }
+
+    /// A figure for each of those nodes of which it is known which side has gone back.
+    pub(crate) fn forks(&self) -> Vec<(String, u64)> {
+        self.recent().values().filter_map(|it| Some(it.fork?.entry(&it.name, 1))).collect()
     }
 
     /// A figure for each node below the floor that was seen in the last seconds.

@@ -1,12 +1,13 @@
 //! Reasons that concern the members, their links and their clocks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_wire::{Figure, LabelledFigure, NodeStatus, PeerStatus};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::cluster::{ClusterStatus, NodeHealth, NodeSummary};
 use crate::coverage::Coverage;
+use crate::removals::accepting_loss;
 use crate::text::{age, counted};
 
 pub(super) const REASONS: &[Reason] = &[
@@ -56,6 +57,15 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Cluster(nodes_lost),
     },
     Reason {
+        name: "replacement-waits",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateReplacementWaits", "1m"),
+        meaning: "Members have been silent for replace_after, but acknowledged writes may be only on them.",
+        action: "Start them. If they are stopped for good, accept the loss with the command that `kvctl status` shows.",
+        check: Check::Cluster(replacement_waits),
+    },
+    Reason {
         name: "rings-differ",
         severity: Severity::Degraded,
         fails_readiness: false,
@@ -70,7 +80,7 @@ pub(super) const REASONS: &[Reason] = &[
         fails_readiness: false,
         alert: Alert::critical("QuorateOtherLineage", "1m"),
         meaning: "Nodes refuse each other, because some were founded separately, were left out of a restore, or have written on older disks.",
-        action: "Stop the nodes whose data is not wanted, empty their data directories, and start them with --join.",
+        action: "`kvctl status` says what each side has. Stop the nodes whose data is not wanted, empty their data directories, and start them with --join.",
         check: Check::Node(other_lineage),
     },
     Reason {
@@ -236,21 +246,45 @@ fn nodes_lost(cluster: &ClusterStatus) -> Vec<String> {
     lost.map(|line| format!("{} is declared lost: see `kvctl topology`", line.node.name)).collect()
 }
 
+fn replacement_waits(cluster: &ClusterStatus) -> Vec<String> {
+    let reported = cluster.connected().flat_map(|node| LabelledFigure::NotReplaced.all(node));
+    let names = Vec::from_iter(reported.map(|(name, _)| name.to_owned()).collect::<BTreeSet<_>>());
+    let Some(topology) = cluster.topology.as_ref().filter(|_| !names.is_empty()) else { return Vec::new() };
+    vec![format!(
+        "replace_after waits for {}, which may have the only copies of acknowledged writes; start {them}, or stop {them} for good \
+         and accept the loss with {}",
+        names.join(", "),
+        accepting_loss(topology, &names),
+        them = if names.len() == 1 { "it" } else { "them" }
+    )]
+}
+
 fn rings_differ(cluster: &ClusterStatus) -> Vec<String> {
     let text = || format!("the nodes have {} different rings", cluster.rings().len());
     cluster.has_ring_conflict().then(text).into_iter().collect()
 }
 
 fn other_lineage(node: &NodeStatus) -> Option<String> {
-    let others: Vec<&str> = LabelledFigure::OtherLineage.all(node).map(|(peer, _)| peer).collect();
-    (!others.is_empty()).then(|| {
+    let peers = |figure: LabelledFigure| {
+        let names: Vec<&str> = figure.all(node).map(|(peer, _)| peer).collect();
+        (!names.is_empty()).then(|| names.join(", "))
+    };
+    let (name, others) = (&node.name, peers(LabelledFigure::OtherLineage)?);
+    let fork = |older: &str, newer: &str| {
         format!(
-            "{} is of another lineage than {}: one side was founded separately, or restored without the other; stop the \
-             nodes whose data is not wanted, empty their data directories, and start them with --join",
-            node.name,
-            others.join(", ")
+            "the side of {older} went back to older disks, and lacks acknowledged writes that are only on {newer}; it has also \
+             taken writes since, so back up both sides first; then"
         )
-    })
+    };
+    let cause = match (peers(LabelledFigure::PeerKeptNewer), peers(LabelledFigure::PeerWentBack)) {
+        (Some(newer), _) => fork(name, &newer),
+        (None, Some(older)) => fork(&older, name),
+        (None, None) => "one side was founded separately, or restored without the other;".to_owned(),
+    };
+    Some(format!(
+        "{name} is of another lineage than {others}: {cause} stop the nodes whose data is not wanted, empty their data \
+         directories, and start them with --join"
+    ))
 }
 
 fn restore_blocked(node: &NodeStatus) -> Option<String> {
