@@ -8,8 +8,8 @@ use std::fmt;
 
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
-    aside, backlog, cache, conversion, datacenters, digests, erasure, load, programs, ranges, redis, returns,
-    serial, watches,
+    aside, backlog, cache, conversion, datacenters, digests, erasure, load, majorities, old_disks, programs,
+    ranges, redis, returns, serial, watches,
 };
 use quorate_wal::mutants as log;
 
@@ -72,6 +72,8 @@ const LISTS: &[List] = &[
     list!(conversion, "conversion", true),
     list!(ranges, "ordered", true),
     list!(returns, "returns", true),
+    list!(old_disks, "returns,repair,no-faults,no-changes", true),
+    list!(majorities, "splits,returns,no-faults,no-changes", true),
     list!(digests, "atomic,faults", true),
 ];
 
@@ -80,6 +82,9 @@ const LISTS: &[List] = &[
 const NEEDS: &[(&[&str], &str)] = &[
     (&["GuardOnlyIfConverted"], "reuse,crashes,no-lost-disks,no-corruption,no-changes"),
     (&["JournalKeyRunsAsOrdinary"], "reuse,lost-disks"),
+    (&["OldDiskBackedUp"], "restore,repair,no-faults,no-changes"),
+    (&["OldValueInRange"], "returns,repair,ordered,no-faults,no-changes"),
+    (&["ForkUnexplained"], "returns,serial,no-ordinary,no-faults,no-changes"),
     (&["MarkIgnoresRounds"], "truncations,faults,no-crashes,no-changes,no-atomic"),
     (&["NoHintFor", "HintDeleted", "FailedHint"], "faults,no-crashes,no-repair,no-changes"),
     (&["Truncation"], "truncations,crashes"),

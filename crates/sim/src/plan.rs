@@ -38,6 +38,7 @@ mod returns;
 mod reuse;
 mod serial;
 mod sessions;
+mod splits;
 mod storage;
 mod upgrades;
 mod watches;

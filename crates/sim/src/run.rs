@@ -23,6 +23,7 @@ mod expiries;
 mod faults;
 mod full_disks;
 mod full_memory;
+mod given_up;
 mod liveness;
 mod losses;
 mod operator;

@@ -50,7 +50,9 @@ impl Orders {
         let ((begun, epoch), topology) =
             (std::mem::take(&mut self.begun), &shards[0].active_topology().topology);
         for (order, shard, asked) in self.all.drain(..if epoch == topology.epoch() { begun } else { 0 }) {
-            if let Some(records) = written.and_then(|written| read(host, topology, written, &order.deletion))
+            if let Some(records) = written
+                .filter(|_| !shards[0].active_topology().may_be_old_copy())
+                .and_then(|written| read(host, topology, written, &order.deletion))
             {
                 let (deletion, node, topology) =
                     (order.deletion.clone(), host.machine.id(), Arc::clone(topology));

@@ -48,6 +48,10 @@ pub struct Storage {
     /// A member that is missed for so long is set aside, however few keys are dead; `None`: none is. It applies from the next start on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set_aside_after_ms: Option<u64>,
+    /// `replace_from_minority`. Unlike on a real node it is on unless it is given, because earlier plans rely on that. It applies from
+    /// the next start on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replace_from_minority: Option<bool>,
     /// Whether snapshots precede each truncation and drop, however many there are.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub undelete: bool,
@@ -70,6 +74,7 @@ impl Default for Storage {
             rotten_hints: None,
             execution_ms_most: None,
             set_aside_after_ms: None,
+            replace_from_minority: None,
             undelete: false,
         }
     }

@@ -8,14 +8,14 @@ use super::features::Feature::{
     Absence, Atomic, Backlog, Burst, Busy, Cache, Calm, Changes, ColdValues, Conversion, Crashes,
     Datacenters, Erasure, Faults, FewPartitions, FullDisks, FullMemory, Lasting, LazySync, Linearizable,
     Notifications, Older, Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse, RollingRestart, Serial,
-    Sessions, Truncations, Undelete, Watchers,
+    Sessions, Splits, Truncations, Undelete, Watchers,
 };
 use super::features::{Feature, Features, Forced};
 use super::{
     Action, Change, Fault, LinkConditions, Plan, SerialClients, SerialKind, Step, absences, atomic, backlogs,
     bursts, cache, changes, combinations, conversions, crash_points, datacenters, disks, inspections,
     lasting, ordered, ordinary, programs, random_faults, redis, relays, released, returns, reuse, serial,
-    sessions, storage, upgrades, watches,
+    sessions, splits, storage, upgrades, watches,
 };
 use crate::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, ReadRepairPolicy, Tuning};
 use crate::kernel::Order;
@@ -135,6 +135,7 @@ stages! {
     "lasting fault" [Lasting] lasting_fault,
     "quick purges" [Absence] call!(absences::quick_purges),
     "absence" [Absence] absence,
+    "splits" [Splits] call!(splits::cuts),
     "full memory" [FullMemory] call!(storage::full_memory),
     "older nodes" [Older] upgrades::older_nodes,
     "no changes" [Calm] |_, plan, _| plan.steps.retain(|step| !matches!(step.act, Action::Change { .. })),
@@ -159,6 +160,9 @@ impl Plan {
     pub fn draw_with(seed: u64, shape: Shape, forced: Forced) -> Plan {
         let (streams, mut plan) = (Streams::new(seed), Plan::without_steps(seed, shape));
         let features = Features::draw(&mut streams.stream("features", &[]), shape, forced);
+        if features.has(Splits) {
+            plan.cluster.nodes = shape.nodes.unwrap_or(splits::NODES);
+        }
         for (name, with, without, stage) in STAGES {
             if with.iter().all(|feature| features.has(*feature)) && !features.has_one_of(without) {
                 stage(&mut streams.stream(name, &[]), &mut plan, features);
@@ -301,13 +305,10 @@ fn remove_faults_and_small_limits(plan: &mut Plan) {
 
 fn absence(draw: &mut Stream, plan: &mut Plan, features: Features) {
     if features.has(Changes) && draw.one_in(3) {
-        plan.membership.replace_after_ms = Some(pick(draw, &[3_000, 8_000]));
+        plan.replace_after(pick(draw, &[3_000, 8_000]));
     }
     let is_disturbed = features.has_one_of(&[Faults, Changes, Datacenters, Conversion]);
     absences::absence(draw, plan, if is_disturbed { Meanwhile::FaultsOrChanges } else { Meanwhile::Nothing });
-    if plan.membership.replace_after_ms.is_some() {
-        super::changes::ask_for_majorities(plan);
-    }
 }
 
 /// A job queue alone also meets conditions in which no majority has room.

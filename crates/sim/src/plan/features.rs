@@ -8,7 +8,8 @@ use std::str::FromStr;
 use Feature::{
     Absence, Atomic, Backlog, Burst, Cache, Calm, Changes, Conversion, Corruption, Crashes, Datacenters,
     Erasure, Faults, FullDisks, FullMemory, Lasting, LazySync, Linearizable, LostDisks, Notifications, Older,
-    Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse, RollingRestart, Serial, Sessions, Truncations,
+    Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse, RollingRestart, Serial, Sessions, Splits,
+    Truncations,
 };
 
 use super::Shape;
@@ -92,6 +93,8 @@ features! {
     Returns "returns" 50 false,
     /// Snapshots precede truncations and drops, and a serial keyspace is flushed.
     Undelete "undelete" 60 false,
+    /// Several members are cut off together for longer than `replace_after`.
+    Splits "splits" 20 true,
 }
 
 /// Features that are of no use without others.
@@ -124,6 +127,7 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
         "its clients expect a majority of three nearby replicas with time to spare",
     ),
     (RollingRestart, &[Faults, Absence], "only one node may fail at a time"),
+    (Splits, &[Calm, Lasting, RollingRestart, Absence], "its clients expect at most one node to be missing"),
     (Absence, &[Burst], "purges within seconds need shorter deadlines than a burst has"),
     (Conversion, &[Serial], "the invariants follow the journal of only one keyspace"),
     (Reuse, &[Datacenters], "its keyspace names no data centres"),

@@ -23,13 +23,21 @@ pub enum ReturnKind {
     OldTopology,
     /// A member that was set aside renews deleted keys while it is cut off, and returns while another one is down.
     SetAside,
+    /// A node gets a copy of its disk from before a purge, writes while it is alone, and then crashes or gets that copy again.
+    OldDiskAgain,
+    /// One of the two replicas that have a write loses its disk, and the other is cut off for longer than `replace_after`.
+    GivenUp,
 }
 
 /// Draws one of the returns that the plan allows. Those that few plans allow are drawn more often.
 pub(super) fn one(draw: &mut Stream, plan: &mut Plan, features: Features) {
     let mut returns = vec![ReturnKind::EmptyDisk, ReturnKind::OldDisk, ReturnKind::ShortLog];
+    if features.has(Feature::Splits) {
+        returns.extend([ReturnKind::GivenUp; 2]);
+    }
     // The others need the newest protocol, and members that stay the same.
     if !features.has(Feature::Older) && plan.membership.replace_after_ms.is_none() {
+        returns.extend([ReturnKind::OldDiskAgain; 2]);
         if features.has_one_of(&[Feature::Serial, Feature::Conversion]) {
             returns.extend([ReturnKind::OldMajority; 3]);
         }

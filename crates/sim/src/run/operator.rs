@@ -11,6 +11,7 @@ use quorate_wire::{Admin, AdminReply, ChangeRefusedKind, PROTOCOL_MAX};
 
 use super::context::{Context, Sender};
 use super::datacenters::record_layout;
+use super::given_up::{counts_as_lost_disk, is_absent};
 use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
 use crate::history::{Event, NodeEventKind, PlacementEvent};
@@ -153,7 +154,14 @@ impl Operator {
         record_layout(cx, new);
         for k in cx.nodes() {
             let has_disk = old.member(node_id(k)).is_some_and(|member| member.disk.is_some());
-            if has_disk && new.is_lost(node_id(k)) && !old.is_lost(node_id(k)) {
+            cx.add(
+                "member given up by replace_after",
+                (is_absent(new, node_id(k)) && !is_absent(old, node_id(k))).into(),
+            );
+            if has_disk
+                && counts_as_lost_disk(cx, new, node_id(k))
+                && !counts_as_lost_disk(cx, old, node_id(k))
+            {
                 cx.count("member declared lost");
                 cx.record_node(k, NodeEventKind::Wipe);
             }

@@ -180,6 +180,11 @@ impl Recorder {
         op
     }
 
+    /// The operation of an answer, and what the answer says.
+    pub fn identify(&self, answer: &ClientResponse) -> Option<(usize, Outcome)> {
+        Some((*self.sent.get(&(answer.session, answer.number))?, outcome(answer.response.as_ref()?)))
+    }
+
     /// Records an answer of which the run knows more than its response says.
     pub fn complete_as(&mut self, at: Mono, op: usize, outcome: Outcome) {
         self.record(at, |at_ns| {

@@ -10,6 +10,7 @@ use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, ScanScope};
 
 use super::atomic::AtomicKeys;
 use super::context::{Context, Sender, Sent};
+use super::given_up::{may_be_answered_by_absent, without_promise};
 use super::recorder::{Key, Recorder, retry_version};
 use crate::cluster::responses::ClientResponse;
 use crate::history::{self, Outcome, Value};
@@ -93,6 +94,8 @@ pub(super) struct Requests {
     explains: BTreeMap<(u64, u64), Key>,
     /// Writes through coordinators whose log has failed.
     must_fail: BTreeSet<usize>,
+    /// The operations that only members which were given up may have answered. Their duplicates get the same answer.
+    without_promise: BTreeSet<usize>,
 }
 
 impl Requests {
@@ -180,6 +183,17 @@ impl Requests {
         if let Some(key) = self.explains.remove(&(answer.session, answer.number)) {
             check_explanation(cx, &key, answer);
             return None;
+        }
+        if let Some((op, outcome)) =
+            cx.plan.membership.replace_after_ms.and_then(|_| cx.recorder.identify(answer))
+            && !self.expected.contains_key(&op)
+            && (self.without_promise.contains(&op)
+                || cx.recorder.outcome(op).is_none() && may_be_answered_by_absent(cx, &cx.recorder.ops[op]))
+        {
+            cx.count("answer of a member that was given up");
+            self.without_promise.insert(op);
+            cx.recorder.complete_as(answer.at, op, without_promise(outcome));
+            return Some(op);
         }
         let op = cx.recorder.complete(answer)?;
         let outcome = cx.recorder.outcome(op);

@@ -54,6 +54,9 @@ fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<
             expected.push((key, values));
         }
     }
+    let deleted = put(cx, members[0], "deleted-before-the-backup")?.0;
+    delete(&mut cx.cluster, members[0], &deleted)?;
+    expected.push((deleted, Vec::new()));
     let skipped = purge_without_a_member(cx, members[0], &mut expected)?;
     let (cluster, saved) = (&mut cx.cluster, || members.iter().filter(|k| Some(**k) != skipped));
     saved().try_for_each(|k| cluster.back_up(*k)).map_err(|why| format!("the backup fails: {why}"))?;
@@ -105,8 +108,8 @@ fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<
     Ok(())
 }
 
-/// If the plan allows it, stops a member other than `by`, and deletes a key that the others then purge. Returns that member,
-/// which the backup must leave out.
+/// If the plan allows it, deletes and purges a key that a member other than `by` keeps, because it is set aside or gets an older
+/// disk. Returns that member, stopped, if the backup leaves it out.
 fn purge_without_a_member(
     cx: &mut Context<'_>,
     by: usize,
@@ -115,7 +118,8 @@ fn purge_without_a_member(
     let keyspace = cx.cluster.topology().keyspace(cx.cluster.keyspace()).expect("plans drop no keyspace");
     // A node that has joined could not start with an empty disk in the restored cluster. In a data centre, a majority may need each replica.
     let is_plain = cx.plan.membership.spares == 0 && cx.plan.datacenters.is_default();
-    if !keyspace.spec().options.purge_by_majority || keyspace.policy().n < 3 || !is_plain {
+    let is_set_aside = keyspace.spec().options.purge_by_majority;
+    if !cx.plan.has_repair() || keyspace.policy().n < 3 || !is_plain {
         return Ok(None);
     }
     let (key, _) = put(cx, by, "purged-before-the-backup")?;
@@ -127,17 +131,43 @@ fn purge_without_a_member(
     {
         return Ok(None);
     }
-    cluster.kill(others[0]);
-    let (keyspace, level) = (cluster.keyspace(), Some(Consistency::Quorum));
-    let delete = RequestBody::Delete { keyspace, key: name.clone().into(), level, version: None };
-    repeat(cluster, by, &delete, PAUSE, is_written).map_err(|why| format!("a deletion {why}"))?;
+    let (member, image) = (others[0], cluster.disk_image(others[0]));
+    if is_set_aside {
+        cluster.kill(member);
+    }
+    delete(cluster, by, &key)?;
     cluster
         .run_until("a key is purged", CATCH_UP_MAX, |cluster| {
             cluster.copy(others[1], name.as_bytes()).is_none_or(|copy| copy.version.is_of_mark())
         })
         .map_err(|late| late.to_string())?;
     expected.push((key, Vec::new()));
-    Ok(Some(others[0]))
+    if !is_set_aside {
+        // The other replicas purge at about the same time.
+        cluster.run_for(Duration::from_millis(cx.plan.cluster.tuning.repair_interval_ms));
+        cluster.end_invariants();
+        cluster.kill(member);
+        cluster.restore_disk(member, &image);
+        cluster.restart(member);
+        cluster.run_for(Duration::from_millis(pick(
+            &mut Streams::new(cx.plan.seed).stream("old disk", &[]),
+            &[0, 10, 100, 1_000],
+        )));
+        cx.count("backup beside an old disk");
+        if !cx.cluster.active_topology(member).may_be_old_copy() {
+            return Ok(None);
+        }
+        cx.cluster.kill(member);
+        // The snapshots of a backup have one epoch.
+        cx.cluster.run_for(4 * PAUSE);
+    }
+    Ok(Some(member))
+}
+
+fn delete(cluster: &mut Cluster, by: usize, key: &Key) -> Result<(), String> {
+    let (keyspace, level) = (cluster.keyspace(), Some(Consistency::Quorum));
+    let delete = RequestBody::Delete { keyspace, key: key.name.clone().into(), level, version: None };
+    repeat(cluster, by, &delete, PAUSE, is_written).map(drop).map_err(|why| format!("a deletion {why}"))
 }
 
 /// Makes the changes that a restore must undo. Returns the new node.

@@ -26,6 +26,8 @@ use crate::run::retry::{is_applied, repeat};
 const SETTLE: Duration = Duration::from_secs(3);
 /// Longest virtual time until all copies are complete, with the smallest limits that plans have.
 const CATCH_UP_MAX: Duration = Duration::from_mins(5);
+/// A node can't take the writes of all keys while it is alone, and none of a serial keyspace.
+const WRITES_ALONE_MAX: usize = 400;
 /// The keyspace that becomes serial without a node.
 const MISSED: &str = "missed";
 
@@ -84,6 +86,8 @@ impl Returns<'_> {
         let event = match how {
             ReturnKind::EmptyDisk | ReturnKind::OldDisk => self.replace_disk(how),
             ReturnKind::ShortLog => self.cut_log(),
+            ReturnKind::OldDiskAgain => self.interrupt_catching_up(),
+            ReturnKind::GivenUp => self.lose_disk_beside_absent_member(),
             ReturnKind::OldMajority => self.take_majority_back(),
             ReturnKind::OldTopology => self.miss_topology(),
             ReturnKind::SetAside => self.set_aside(),
@@ -108,6 +112,72 @@ impl Returns<'_> {
         }
         self.start(&self.members());
         Ok("disk replaced after a crash of all nodes")
+    }
+
+    fn interrupt_catching_up(&mut self) -> Result<&'static str, String> {
+        let (node, image) = (self.node, self.cluster.disk_image(self.node));
+        self.write("new", Quorum)?;
+        self.wait_for_purges();
+        let log_end = self.log_end();
+        self.cut_power_of_all();
+        self.cluster.restore_disk(node, &image);
+        self.start_cut_off();
+        if self.draw.one_in(2) {
+            // Its log outgrows the marks of its peers.
+            for number in 0..WRITES_ALONE_MAX {
+                if self.log_end() <= log_end {
+                    self.keyspaces[0].write_other_key(self.cluster, node, number);
+                }
+            }
+            self.cluster.cut_power(node);
+            self.start_cut_off();
+        }
+        let mut is_old = true;
+        for _ in 0..3 {
+            // It meets its peers, and may be unable to save what it learns from them.
+            self.cluster.stall_disk(node, pick(&mut self.draw, &[Duration::ZERO, SETTLE]));
+            self.cluster.heal_all();
+            let has_met = |cluster: &Cluster| cluster.active_topology(node).is_disk_verified;
+            if self.cluster.run_until("the disk is checked", SETTLE, has_met).is_ok()
+                && is_old
+                && self.cluster.active_topology(node).behind.is_empty()
+            {
+                return Err(format!("n{node} answers from an old disk after it has met its peers"));
+            }
+            let end = self.cluster.now().mono + pick(&mut self.draw, &[PAUSE, SETTLE / 2, SETTLE]);
+            while self.cluster.now().mono < end {
+                self.cluster.run_for(PAUSE);
+                let by = pick(&mut self.draw, &[node, self.others[0]]);
+                self.keyspaces.iter().try_for_each(|keyspace| keyspace.check_deleted(self.cluster, by))?;
+            }
+            self.cluster.cut_power(node);
+            is_old = self.draw.one_in(2);
+            if is_old {
+                self.cluster.restore_disk(node, &image);
+            }
+            self.start_cut_off();
+        }
+        self.cluster.heal_all();
+        Ok("old disk restarted before it had caught up")
+    }
+
+    fn lose_disk_beside_absent_member(&mut self) -> Result<&'static str, String> {
+        let replicas = self.keyspaces[0].replicas(self.cluster);
+        let (emptied, absent, outdated) = (replicas[0], replicas[1], replicas[2]);
+        // Only the coordinator has hints for the replica that misses the writes.
+        self.cluster.kill(outdated);
+        self.keyspaces
+            .iter_mut()
+            .try_for_each(|keyspace| keyspace.write(self.cluster, absent, "new", Quorum))?;
+        let others: Vec<usize> = self.members().into_iter().filter(|k| *k != absent).collect();
+        self.cluster.partition(&[absent], &others);
+        self.cluster.kill(emptied);
+        self.cluster.wipe_disk(emptied);
+        self.start(&others);
+        self.cluster.run_for(4 * SETTLE);
+        self.keyspaces.iter().try_for_each(|keyspace| keyspace.check_if_answered(self.cluster, outdated))?;
+        self.cluster.heal_all();
+        Ok("disk lost beside an absent member")
     }
 
     fn cut_log(&mut self) -> Result<&'static str, String> {
@@ -154,6 +224,10 @@ impl Returns<'_> {
                 self.keyspaces = newer;
             }
             return Ok("old majority caught up");
+        }
+        let [sound, old] = [self.node, by].map(|k| self.topology(k));
+        if !sound.lineage().is_some_and(|id| old.was_left_by(id) && !old.has_left(id)) {
+            return Err("the lineages do not show which side went back".to_owned());
         }
         let mut emptied = vec![self.node];
         if has_all && self.draw.one_in(2) {
@@ -225,6 +299,10 @@ impl Returns<'_> {
 
     fn members(&self) -> Vec<usize> {
         [&[self.node], &self.others[..]].concat()
+    }
+
+    fn log_end(&self) -> u64 {
+        self.cluster.replica(self.node).running().disk.wal.marks().durable.get()
     }
 
     fn topology(&self, k: usize) -> &Topology {

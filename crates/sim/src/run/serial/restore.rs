@@ -26,11 +26,15 @@ pub(super) fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
     let mut draw = Streams::new(cx.plan.seed).stream("serial restore", &[]);
     let mut write = |cluster: &mut Cluster, kind| call(cluster, by, &draw_program(&mut draw, kind, 0));
 
+    let of = |command: &str| Program::of([command.to_owned()]);
+    call(cluster, by, &of("SET before-the-backup deleted"))?;
+    call(cluster, by, &of("DEL before-the-backup"))?;
     let before = call(cluster, by, &Program::read_all())?;
-    call(cluster, by, &Program::of(["KV.SETTLE 0".to_owned()]))?;
+    call(cluster, by, &of("KV.SETTLE 0"))?;
     members.iter().try_for_each(|k| cluster.back_up(*k)).map_err(|why| format!("the backup fails: {why}"))?;
     write(cluster, SerialKind::Transactions)?;
     write(cluster, SerialKind::Flushes)?;
+    call(cluster, by, &of("SET after-the-backup undone"))?;
 
     nodes.for_each(|k| cluster.kill(k));
     members.iter().try_for_each(|k| cluster.restore_backup(*k)).map_err(|why| format!("it fails: {why}"))?;
@@ -43,6 +47,9 @@ pub(super) fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
         .run_until("the copies are complete", CATCH_UP_MAX, is_complete)
         .map_err(|late| late.to_string())?;
     for &k in &members {
+        if call(cluster, k, &of("EXISTS before-the-backup after-the-backup"))? != [Reply::Integer(0)] {
+            return Err(format!("n{k} finds a key that was deleted before the backup, or written after it"));
+        }
         let after = call(cluster, k, &Program::read_all())?;
         if after != before {
             let first = Program::read_all()
@@ -54,14 +61,14 @@ pub(super) fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
         }
     }
 
-    let put = Program { form: Form::Native, ..Program::of(["SET s0 restored".to_owned()]) };
+    let put = Program { form: Form::Native, ..of("SET s0 restored") };
     call(cluster, by, &put)?;
     cluster.run_for(PAUSE);
     for &k in &members {
         cluster.kill(k);
         cluster.restart(k);
     }
-    match &call(cluster, by, &Program::of(["GET s0".to_owned()]))?[..] {
+    match &call(cluster, by, &of("GET s0"))?[..] {
         [Reply::Bulk(value)] if value == "restored" => ranges::end::check_through(cx, &members),
         other => Err(format!("a later write is lost: {other:?}")),
     }

@@ -5,10 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::instruction;
 use quorate_serial::journal_key;
-use quorate_types::Consistency::{self, One, Quorum};
-use quorate_types::{KeyspaceId, ReadOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{ExpiryRequest, KeyspaceSpec, Program, Reply};
+use quorate_types::Consistency::{self, All, One, Quorum};
+use quorate_types::internal::{Direction, KeyRange};
+use quorate_types::{BucketId, KeyspaceId, PageStart, ReadOutcome};
+use quorate_wire::internal::{RangeRequest, RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, KeyspaceSpec, PageOutcome, Program, Reply, ScanContent, ScanScope};
 
 use crate::cluster::{Cluster, put_body};
 use crate::run::retry::{is_read, is_written, repeat};
@@ -76,6 +77,52 @@ impl Written {
         for number in 0..KEYS {
             cluster.execute(by, put_body(self.spec.id, key(number), "alone".into(), One));
         }
+    }
+
+    /// Tries to write a key that is not judged, at a node that is cut off.
+    pub fn write_other_key(&self, cluster: &mut Cluster, by: usize, number: usize) {
+        if !self.spec.is_serial() {
+            cluster
+                .execute(by, put_body(self.spec.id, format!("alone-{number}").into(), "alone".into(), One));
+        }
+    }
+
+    /// The replicas of its first key.
+    pub fn replicas(&self, cluster: &Cluster) -> Vec<usize> {
+        let bucket = BucketId { keyspace: self.spec.id, partition: cluster.partition_of(&key(0)) };
+        cluster.topology().replicas(bucket).iter().map(|node| cluster.number_of(*node)).collect()
+    }
+
+    /// Looks for the deleted keys in every way, also at the level that needs incomplete replicas. These reads may fail.
+    pub fn check_deleted(&self, cluster: &mut Cluster, by: usize) -> Result<(), String> {
+        let deleted = (0..KEYS).filter(|number| self.values[*number].is_none()).map(key);
+        for (key, level) in deleted.zip([All, Quorum].map(Some).into_iter().cycle()) {
+            let (keyspace, partition, limit) = (self.spec.id, cluster.partition_of(&key), 100);
+            let (range, scope) = (
+                KeyRange::all(Direction::Ascending).with_prefix(&key),
+                Box::new(ScanScope::new(key.clone(), Vec::new())),
+            );
+            for body in [
+                RequestBody::Scan { keyspace, partition, start: PageStart::First, limit, level, scope },
+                RequestBody::Range(Box::new(RangeRequest {
+                    keyspace,
+                    range,
+                    limit,
+                    level,
+                    content: ScanContent::Records,
+                })),
+                RequestBody::Get { keyspace, key: key.clone(), level },
+            ] {
+                let is_found = match cluster.execute(by, body.clone()) {
+                    ResponseBody::Page(PageOutcome::Page { entries, .. }) => !entries.is_empty(),
+                    answer => matches!(answer, ResponseBody::Read(ReadOutcome::Found { .. })),
+                };
+                if is_found {
+                    return Err(format!("n{by} finds a deleted key of {} by {body:?}", self.spec.name));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Gives the deleted keys a new expiry, at a node that is cut off and still has their values.

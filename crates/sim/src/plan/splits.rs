@@ -1,0 +1,65 @@
+//! The random plans in which several members are cut off for longer than `replace_after`, while clients use both sides.
+
+use quorate_types::Consistency::{self, Exactly, LocalOne, LocalQuorum, One, Quorum};
+
+use super::{Action, Fault, Plan, RequestKind, SessionRequest};
+use crate::cuts::Cut;
+use crate::random::{Stream, pick};
+
+/// The fewest nodes of which two can be cut off while the others decide.
+pub(super) const NODES: usize = 5;
+
+impl Plan {
+    /// Sets `replace_after`, with the default of real nodes that keeps majorities.
+    pub(super) fn replace_after(&mut self, ms: u64) {
+        (self.membership.replace_after_ms, self.storage.replace_from_minority) = (Some(ms), Some(false));
+    }
+
+    /// Whether a minority of the replicas, or stand-ins, may acknowledge one of its writes.
+    pub(crate) fn has_minority_writes(&self) -> bool {
+        let mut requests = self.steps.iter().filter_map(|step| step.act.request());
+        requests.any(|ask| writes(&ask.what) && at_least_majority(ask.level) != ask.level)
+            || (0..self.cluster.keyspaces.len()).any(|space| self.may_be_sloppy(space))
+    }
+}
+
+/// Two members are cut off together, or the second joins the first while or after its copies are rebuilt.
+pub(super) fn cuts(draw: &mut Stream, plan: &mut Plan) {
+    plan.replace_after(1_000);
+    plan.membership.moves_max = Some(pick(draw, &[1_024, 4_096]));
+    let (first, begin_ms) = (plan.random_node(draw), draw.below(plan.run_ms.div_ceil(10)));
+    let joined_ms = begin_ms + if draw.one_in(2) { 0 } else { draw.below(plan.run_ms.div_ceil(2)) };
+    let end_ms = plan.run_ms - draw.below(plan.run_ms.div_ceil(10));
+    for (side, from_ms, to_ms) in
+        [(vec![first], begin_ms, joined_ms), (vec![first, 1 + first % plan.cluster.nodes], joined_ms, end_ms)]
+    {
+        if from_ms < to_ms && side.len() < plan.cluster.nodes {
+            plan.add_fault(
+                from_ms,
+                Fault::Cut { ways: Cut::Sides { side }, ms: to_ms - from_ms + 1, flap_ms: 0 },
+            );
+        }
+    }
+    // With writes below a majority, an absent member counts as a lost disk, and that also excuses some stale reads of a majority.
+    if !draw.one_in(3) {
+        for step in &mut plan.steps {
+            if let Action::Ask(ask) | Action::Session(SessionRequest { ask, .. }) = &mut step.act
+                && writes(&ask.what)
+            {
+                ask.level = at_least_majority(ask.level);
+            }
+        }
+    }
+}
+
+fn writes(what: &RequestKind) -> bool {
+    !matches!(what, RequestKind::Get | RequestKind::Page { .. } | RequestKind::Explain)
+}
+
+fn at_least_majority(level: Consistency) -> Consistency {
+    match level {
+        One | Exactly(_) => Quorum,
+        LocalOne => LocalQuorum,
+        _ => level,
+    }
+}

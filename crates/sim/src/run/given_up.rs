@@ -1,0 +1,66 @@
+//! What a member that was given up excuses. By default, `replace_after` excuses nothing at a majority.
+
+use quorate_node::Topology;
+use quorate_types::{Consistency, NodeId};
+use quorate_wire::MemberState;
+
+use super::context::Context;
+use super::requests::Op;
+use crate::cluster::{counted_groups, node_id};
+use crate::history::Outcome;
+
+pub(super) fn is_absent(topology: &Topology, node: NodeId) -> bool {
+    topology.member(node).is_some_and(|member| member.state == MemberState::Absent)
+}
+
+/// Whether `node` is given up, and may have taken acknowledged writes with it.
+///
+/// docs/internals/rare-cases.md: "`--lost` and `replace_from_minority` count as the loss of a member's disk. `replace_after` alone does
+/// so only for writes below a majority."
+pub(super) fn counts_as_lost_disk(cx: &Context<'_>, topology: &Topology, node: NodeId) -> bool {
+    let has_single_copy = || {
+        let datacenter = &topology.member(node).expect("it is absent").datacenter;
+        cx.topologies()
+            .after(0)
+            .flat_map(|it| it.keyspaces())
+            .any(|it| it.spec().copies().of(datacenter) == 1)
+    };
+    let keeps_majorities = is_absent(topology, node) && cx.plan.storage.replace_from_minority == Some(false);
+    topology.is_lost(node) && (!keeps_majorities || cx.plan.has_minority_writes() || has_single_copy())
+}
+
+/// Whether `op` is below a majority, and its coordinator may have asked only members that `replace_after` has given up meanwhile.
+///
+/// docs/operations/topology.md: "It still serves requests at `ONE`: those reads can be stale, and those writes can be lost when it
+/// returns."
+/// docs/consistency.md: "Outside the home, `LOCAL_QUORUM` on a single copy promises only what `LOCAL_ONE` does."
+pub(super) fn may_be_answered_by_absent(cx: &Context<'_>, op: &Op) -> bool {
+    if cx.plan.membership.replace_after_ms.is_none() || !cx.cluster.is_up(op.by) {
+        return false;
+    }
+    let known = &cx.cluster.active_topology(op.by).topology;
+    let is_given_up = |node: &&NodeId| {
+        !known.is_lost(**node) && cx.topologies().after(known.epoch()).any(|it| it.is_lost(**node))
+    };
+    let groups = counted_groups(known, cx.bucket_of(&op.key), op.level, known.datacenter_of(node_id(op.by)));
+    groups.iter().all(|group| {
+        let required = op.level.required(group.len()).unwrap_or(group.len());
+        let is_single_copy =
+            group.len() == 1 && matches!(op.level, Consistency::LocalOne | Consistency::LocalQuorum);
+        (2 * required <= group.len() || is_single_copy)
+            && group.iter().filter(is_given_up).count() >= required
+    })
+}
+
+/// What is left of such an answer: a write may be lost, and a read shows nothing.
+pub(super) fn without_promise(outcome: Outcome) -> Outcome {
+    match outcome {
+        Outcome::Written { version, required, .. } => {
+            Outcome::Indeterminate { acked: 0, required, version: Some(version) }
+        }
+        Outcome::Found(_) | Outcome::Deleted { .. } | Outcome::NotFound { .. } | Outcome::Scanned { .. } => {
+            Outcome::TimedOut { answered: 0, required: 1 }
+        }
+        failure => failure,
+    }
+}
