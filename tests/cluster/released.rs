@@ -5,6 +5,7 @@ mod data_0_2;
 mod data_0_3;
 mod data_0_4;
 mod data_0_5;
+mod data_0_6;
 mod interfaces;
 mod replies;
 

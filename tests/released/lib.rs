@@ -109,3 +109,7 @@ mod release_0_4 { mod items; mod programs; }
 #[rustfmt::skip]
 #[path = "0.5.0"]
 mod release_0_5 { mod items; mod programs; }
+
+#[rustfmt::skip]
+#[path = "0.6.0"]
+mod release_0_6 { mod items; mod programs; }

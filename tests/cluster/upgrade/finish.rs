@@ -162,13 +162,21 @@ const KINDS: [[&str; 4]; 8] = [
 #[test]
 #[ignore = "REPLICA_0_4 must name the `replica` of release 0.4.0: .ci/nightly builds one"]
 fn release_0_4_is_upgraded_goes_back_and_is_upgraded_for_good_under_load() {
-    up_back_and_up(&released("REPLICA_0_4"), &KINDS[..6]);
+    let old = released("REPLICA_0_4");
+    assert_no_way_back(up_back_and_up(&old, &KINDS[..6]), old);
 }
 
 #[test]
 #[ignore = "REPLICA_0_5 must name the `replica` of release 0.5.0: .ci/nightly builds one"]
 fn release_0_5_is_upgraded_goes_back_and_is_upgraded_for_good_under_load() {
-    up_back_and_up(&released("REPLICA_0_5"), &KINDS);
+    let old = released("REPLICA_0_5");
+    assert_no_way_back(up_back_and_up(&old, &KINDS), old);
+}
+
+#[test]
+#[ignore = "REPLICA_0_6 must name the `replica` of release 0.6.0: .ci/nightly builds one"]
+fn release_0_6_is_upgraded_goes_back_and_is_upgraded_again_under_load() {
+    up_back_and_up(&released("REPLICA_0_6"), &KINDS);
 }
 
 /// Writes through one node after the other until the load is over. Returns the numbers that were acknowledged.
@@ -188,7 +196,7 @@ fn write_numbers(
     (0..usize::MAX).take_while(|_| !load.is_over.load(Ordering::Relaxed)).filter(is_acknowledged).collect()
 }
 
-fn up_back_and_up(old: &Launch, kinds: &[[&str; 4]]) {
+fn up_back_and_up(old: &Launch, kinds: &[[&str; 4]]) -> Cluster {
     let mut cluster = start(&Spec { shards: 2, ..Spec::default() }, old);
     for [name, flags, ..] in kinds {
         cluster.run(&format!("keyspace create {name} {flags} --wait"));
@@ -233,8 +241,12 @@ fn up_back_and_up(old: &Launch, kinds: &[[&str; 4]]) {
         }
     }
     assert_nothing_was_lost(&cluster, load);
+    cluster
+}
+
+fn assert_no_way_back(mut cluster: Cluster, old: Launch) {
     assert_eq!(cluster.terminate(NODES), Some(0));
-    *cluster.launch(NODES) = old.clone();
+    *cluster.launch(NODES) = old;
     cluster.assert_refused(NODES, 12, "release");
     std::fs::remove_dir_all(cluster.data_dir(NODES)).expect("removed");
     cluster.spawn(NODES);
