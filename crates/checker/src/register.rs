@@ -244,11 +244,12 @@ impl<'a> Register<'a> {
 
     fn find_purges(&mut self) {
         let events = &self.history.observed().nodes;
-        let clocks_moved = events.iter().any(|event| event.what == NodeEventKind::ClockMoved);
+        let clocks_moved = events.iter().find(|event| event.what == NodeEventKind::ClockMoved);
+        let clocks_moved = Mono(clocks_moved.map_or(u64::MAX, |event| event.at_ns));
         let delays = if self.quorums.n_min == 1 { 1 } else { 2 };
-        let after = if clocks_moved { Duration::ZERO } else { delays * PURGE_DELAY_MIN };
+        let earliest = |begun: Mono| clocks_moved.clamp(begun, begun + delays * PURGE_DELAY_MIN);
         let purged = |write: &&Write<'_>| write.may_remove();
-        let purge = |write: &Write<'_>| (write.begun + after, self.last_version(write));
+        let purge = |write: &Write<'_>| (earliest(write.begun), self.last_version(write));
         self.purges =
             self.writes.iter().filter(purged).map(purge).chain(self.unrequested_removals()).collect();
         self.purges.sort_unstable();

@@ -48,7 +48,7 @@ fn check_copies(findings: &mut Findings, register: &Register<'_>) {
         let before = tombstones.get(&copy.node).copied();
         if record.value.is_none() {
             findings.checked(1);
-            if before.is_none_or(|(_, version)| version < record.version) {
+            if before.is_none_or(|(_, version)| version <= record.version) {
                 tombstones.insert(copy.node, (copy.at, record.version));
             }
         } else if let Some((at, version)) = before
@@ -65,7 +65,8 @@ fn check_copies(findings: &mut Findings, register: &Register<'_>) {
 
 fn check_end(findings: &mut Findings, register: &Register<'_>, delete: Replicated) {
     let copies = register.final_copies();
-    if copies.len() < register.quorums.n() || register.losses.count() > 0 {
+    let lost_disks = register.losses.count_between(delete.begun, Mono(u64::MAX));
+    if copies.len() < register.quorums.n() || lost_disks >= delete.copies.max(1) {
         return;
     }
     let newest = copies.iter().filter_map(|copy| copy.held.as_ref()).max_by_key(|record| record.version);

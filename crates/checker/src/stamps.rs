@@ -5,7 +5,7 @@
 //! over a restart, all keys are.
 //!
 //! Not checked:
-//! - nodes that lost their disk, because the durable ceiling of their clock was on it;
+//! - a node after it has lost its disk, because the durable ceiling of its clock was on it;
 //! - versions above one from the future, which do not come from a clock. Replicas that hold the future version order
 //!   them;
 //! - truncations, whose versions name no node;
@@ -39,18 +39,16 @@ impl Stamps {
         let mut by_node: BTreeMap<NodeId, Vec<Stamp>> = BTreeMap::new();
         for write in register.writes.iter().filter(|write| !write.truncates) {
             let Some((version, answered)) = write.version else { continue };
-            if !FutureStamps::issued(version.timestamp) && !register.is_serial_at(answered) {
+            if register.all_losses.of_node(version.node, Mono(0), answered) {
+                findings.note("versions of a node are not checked after it has lost its disk");
+            } else if !FutureStamps::issued(version.timestamp) && !register.is_serial_at(answered) {
                 let stamp = Stamp { begun: write.begun, answered, version, op: write.op };
                 by_node.entry(version.node).or_default().push(stamp);
             }
         }
         for (node, stamps) in by_node {
-            if register.all_losses.of_node(node, Mono(0), Mono(u64::MAX)) {
-                findings.note("versions of nodes that lost their disk are not checked");
-            } else {
-                check_key(findings, register, &stamps);
-                self.0.entry(node).or_default().extend(stamps);
-            }
+            check_key(findings, register, &stamps);
+            self.0.entry(node).or_default().extend(stamps);
         }
     }
 
