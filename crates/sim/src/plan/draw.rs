@@ -328,8 +328,8 @@ fn keep_a_majority_of_disks(_: &mut Stream, plan: &mut Plan, features: Features)
     }
     let lowers_to_one =
         |step: &Step| matches!(step.act, Action::Change { what: Change::Alter { n: Some(1), .. }, .. });
-    let has_only_copy = features.has(Datacenters)
-        || plan.cluster.keyspaces.iter().any(|space| space.n == 1)
+    let has_only_copy = features.has(Datacenters) && plan.has_changes()
+        || plan.cluster.keyspaces.iter().any(|space| plan.datacenters.total_copies(space.n) == 1)
         || plan.steps.iter().any(lowers_to_one);
     let declared_lost = plan.steps.iter().find_map(|step| match &step.act {
         Action::Change { what, .. } if step.act.gives_up_members() => what.nodes().first().copied(),

@@ -132,7 +132,6 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
     (Conversion, &[Serial], "the invariants follow the journal of only one keyspace"),
     (Reuse, &[Datacenters], "its keyspace names no data centres"),
     (Reuse, &[Lasting], "a lasting fault is judged only while the topology stays the same"),
-    (Restore, &[Corruption], "a backup fails on damage that no node has found yet"),
     (
         Restore,
         &[FullDisks, FullMemory, Lasting],
