@@ -160,7 +160,7 @@ impl<'a> Run<'a> {
     fn new(mut cx: Context<'a>) -> Run<'a> {
         let topology = Arc::clone(cx.cluster.topology());
         record_layout(&mut cx, &topology);
-        let (atomic, operator, lags) = (AtomicKeys::new(&cx), Operator::new(topology), Lags::new(&cx));
+        let (atomic, operator, lags) = (AtomicKeys::new(&cx), Operator::new(topology), Lags::default());
         let (faults, processes, requests, programs, sessions, watchers, relays) = Default::default();
         let (expiries, caches) = (Expiries::new(&cx), Caches::new(&cx));
         Run {

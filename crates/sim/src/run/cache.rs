@@ -25,9 +25,8 @@ const MARK_AGE_MS_MIN: u64 = 900;
 /// The caches of a plan, by the indexes of their keyspaces.
 pub(super) struct Caches(BTreeMap<usize, Cache>);
 
+#[derive(Default)]
 struct Cache {
-    /// Those of E5.
-    excuses: [(Excuse, bool); 2],
     /// For the time of each request, the newest timestamp that any node had so far.
     newest: Vec<(Mono, Timestamp)>,
     /// The values that were written with an expiry.
@@ -36,12 +35,7 @@ struct Cache {
 
 impl Caches {
     pub fn new(cx: &Context<'_>) -> Caches {
-        let has_wrong_clock = cx.plan.faults().any(|(_, fault)| fault.clock_error_ms(cx.plan.run_ms) > 0);
-        let cache = |space| {
-            let excuses =
-                [(Excuse::Truncations, cx.plan.truncates(space)), (Excuse::WrongClocks, has_wrong_clock)];
-            (space, Cache { excuses, newest: Vec::new(), expiring: BTreeSet::new() })
-        };
+        let cache = |space| (space, Cache::default());
         Caches(cx.spaces().filter(|space| cx.plan.is_cache(*space)).map(cache).collect())
     }
 
@@ -105,7 +99,10 @@ impl Cache {
         let a_second_ago = self.newest.partition_point(|(then, _)| *then + Duration::from_secs(1) < cx.now());
         let is_young =
             age_ms < MARK_AGE_MS_MIN && self.newest.get(a_second_ago).is_some_and(|(_, it)| *it < mark);
-        if cx.must_judge(Rule::E5, self.excuses) && is_young {
+        let may_be_truncation = is_young && !cx.recorder.truncations(key.space, &[]).is_empty();
+        let excuses =
+            [(Excuse::Truncations, may_be_truncation), (Excuse::WrongClocks, cx.has_moved_clocks())];
+        if cx.must_judge(Rule::E5, excuses) && is_young {
             cx.fail_key(key, format!("what was written {age_ms} ms ago is evicted (E5)"));
         }
     }

@@ -9,6 +9,7 @@ use quorate_wire::internal::{Request, RequestBody};
 
 use super::Tally;
 use super::bursts::Bursts;
+use super::losses::Losses;
 use super::pairs::{Judged, OF_PLAIN_KEYS};
 use super::recorder::{Key, Recorder};
 use super::report::Violation;
@@ -146,6 +147,21 @@ impl<'a> Context<'a> {
     pub fn takes_requests(&self, k: usize) -> bool {
         let is_removed = self.cluster.topology().is_lost(node_id(k));
         self.cluster.is_up(k) && !(is_removed && self.plan.loses_datacenter_of(k))
+    }
+
+    /// Whether a fault has set any clock so far.
+    pub fn has_moved_clocks(&self) -> bool {
+        self.recorder.history.observed().nodes.iter().any(|event| event.what == NodeEventKind::ClockMoved)
+    }
+
+    /// The lost disks that may have had a copy of `key`. In a sloppy keyspace, any node may have stood in.
+    pub fn losses_of(&self, key: &Key) -> Losses {
+        let all = Losses::of_cluster(self);
+        if all.count() == 0 || self.plan.may_be_sloppy(key.space) {
+            all
+        } else {
+            Losses::of_replicas(self, key)
+        }
     }
 
     pub fn are_all_up(&self) -> bool {

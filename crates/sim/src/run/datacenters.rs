@@ -13,7 +13,6 @@ use quorate_types::{Consistency, Mono, Version};
 use quorate_wire::MemberState;
 
 use super::context::Context;
-use super::losses::Losses;
 use super::recorder::Key;
 use super::requests::{Intent, Op};
 use crate::cluster::{REPAIR_INTERVAL_MS, Tuning, node_id};
@@ -182,9 +181,8 @@ fn check_nobody_absent(cx: &mut Context<'_>) {
 }
 
 /// G4: follows each acknowledged write until every data centre with copies has logged it.
+#[derive(Default)]
 pub(super) struct Lags {
-    /// Wrong clocks make the lag wrong, and a truncation replaces writes without a record for each.
-    excuses: [(Excuse, bool); 2],
     has_failed: bool,
     missing: Vec<MissingWrite>,
 }
@@ -200,21 +198,13 @@ struct MissingWrite {
 }
 
 impl Lags {
-    pub fn new(cx: &Context<'_>) -> Lags {
-        let has_wrong_clock = cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::Clock { .. }));
-        let truncates =
-            cx.plan.requests().any(|ask| ask.what == RequestKind::Truncate && cx.stays_ordinary(ask.space));
-        let excuses = [(Excuse::WrongClocks, has_wrong_clock), (Excuse::Truncations, truncates)];
-        Lags { excuses, has_failed: false, missing: Vec::new() }
-    }
-
     /// The operation `id` was answered just now.
     pub fn on_answer(&mut self, cx: &mut Context<'_>, id: usize) {
         let Some(&Outcome::Written { version, .. }) = cx.recorder.outcome(id) else { return };
-        let ([clocks, truncations], losses) = (self.excuses, Losses::of_cluster(cx).count());
+        let key = &cx.recorder.ops[id].key;
         if cx.plan.datacenters.is_default()
-            || !cx.stays_ordinary(cx.recorder.ops[id].key.space)
-            || !cx.must_judge(Rule::G4, [clocks, truncations, (Excuse::LostDisks, losses > 0)])
+            || !cx.stays_ordinary(key.space)
+            || !cx.must_judge(Rule::G4, lag_excuses(cx, key))
         {
             return;
         }
@@ -233,10 +223,6 @@ impl Lags {
 
     /// Compares the lag that each coordinator reports with the age of its oldest missing write.
     pub fn check(&mut self, cx: &mut Context<'_>) {
-        // A write may be gone everywhere after the loss of a disk, and then no data centre is behind.
-        if self.missing.is_empty() || Losses::of_cluster(cx).count() > 0 {
-            return self.missing.clear();
-        }
         self.missing.retain(|write| write.is_missing(cx));
         let mut checked = BTreeSet::new();
         for write in self.missing.iter().filter(|it| checked.insert((it.coordinator, &it.datacenter))) {
@@ -244,7 +230,10 @@ impl Lags {
             let (lag, age) =
                 (cx.cluster.lag(*coordinator, datacenter), cx.now().since(write.acknowledged.min(cx.now())));
             cx.count("lag checked");
-            if lag + LAG_RESOLUTION < age && !std::mem::replace(&mut self.has_failed, true) {
+            if lag + LAG_RESOLUTION < age
+                && lag_excuses(cx, &write.key).iter().all(|(_, applies)| !applies)
+                && !std::mem::replace(&mut self.has_failed, true)
+            {
                 let what = format!(
                     "n{coordinator} reports a lag of {lag:?}, though {datacenter} lacks {version} since {age:?} (G4)"
                 );
@@ -254,8 +243,14 @@ impl Lags {
     }
 }
 
+/// Wrong clocks make the lag wrong. After the loss of a disk, a write may be gone everywhere, and then no data centre is behind.
+fn lag_excuses(cx: &Context<'_>, key: &Key) -> [(Excuse, bool); 2] {
+    [(Excuse::WrongClocks, cx.has_moved_clocks()), (Excuse::LostDisks, cx.losses_of(key).count() > 0)]
+}
+
 impl MissingWrite {
-    /// Whether its coordinator must still report it: that has not stopped, and no member or keyspace has changed.
+    /// Whether its coordinator must still report it: that has not stopped, no member or keyspace has changed, and no truncation has
+    /// deleted it.
     fn is_missing(&self, cx: &Context<'_>) -> bool {
         let key = (cx.plan.cluster.keyspaces[self.key.space].id(), self.key.name.clone().into());
         let lacks_it = |k: &usize| {
@@ -266,5 +261,6 @@ impl MissingWrite {
             && cx.cluster.topology().is_active(node_id(self.coordinator))
             && cx.recorder.history.observed().placements.is_empty()
             && cx.plan.datacenters.nodes_in(&self.datacenter).iter().all(lacks_it)
+            && cx.nodes().all(|k| cx.cluster.invariants().truncation(key.0, node_id(k)) < Some(self.version))
     }
 }

@@ -214,7 +214,7 @@ impl Disks {
         if report.checkpoint > 0 {
             cx.count("checkpoint recovered");
         }
-        self.check_log_end(cx, k, report.tail);
+        self.check_log_end(cx, k);
         cx.record_node(k, NodeEventKind::Start);
         cx.recorder.record_copies(&cx.cluster, k);
         self.check_recovered(cx, k);
@@ -249,15 +249,15 @@ impl Disks {
         self.wipe(cx, k);
     }
 
-    /// Checks that the log of node `k`, which has started, has everything that was durable. `tail` is how it ended.
-    fn check_log_end(&mut self, cx: &mut Context<'_>, k: usize, tail: TailState) {
+    /// Checks that the log of node `k`, which has started, has everything that was durable.
+    fn check_log_end(&mut self, cx: &mut Context<'_>, k: usize) {
         let had_stale_reads = self.stale_in_failed_start.remove(&k) || self.has_new_stale_reads(cx, k);
         let was_corrupt = self.is_visibly_corrupt(k);
         if was_corrupt {
             self.corrupt.remove(&k);
         }
         let is_short = cx.cluster.has_lost_records(k);
-        if (was_corrupt || had_stale_reads) && (matches!(tail, TailState::Torn { .. }) || is_short) {
+        if (was_corrupt || had_stale_reads) && is_short {
             // Corruption of the last batch can't be distinguished from a torn tail.
             cx.count("tail lost with a bad disk");
             self.on_loss(cx, k, NodeEventKind::OldDisk);
@@ -272,8 +272,8 @@ impl Disks {
         let Some(Stopped { incarnation, hints, contents, .. }) = self.stopped.get(&k).cloned() else {
             return;
         };
-        if incarnation + 1 != cx.cluster.incarnation(k) || had_wrong_data(cx, k) {
-            return; // it had another incarnation in between, or its disk returned wrong data
+        if incarnation + 1 != cx.cluster.incarnation(k) {
+            return; // It had another incarnation in between.
         }
         if let Some(contents) = contents {
             check_contents(cx, k, &contents);
@@ -281,7 +281,7 @@ impl Disks {
         let found = cx.cluster.durable_hints(k);
         for (target, before) in hints {
             let now = found.get(&target).copied().unwrap_or(0);
-            if now < before && !cx.cluster.may_have_lost_hints(k) {
+            if now < before && !cx.cluster.may_have_lost_hints(k) && !had_wrong_data(cx, k) {
                 cx.fail(format!(
                     "n{k} had {before} durable hints for {target}, and has {now} after its restart"
                 ));

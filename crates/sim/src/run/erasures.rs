@@ -5,6 +5,7 @@
 //! That can miss a value in a compressed block, but few blocks of these small runs are compressed.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use super::Run;
@@ -26,8 +27,7 @@ pub(super) fn check(run: &mut Run<'_>) {
     }
     let mut requested = Vec::new();
     for k in run.cx.running().collect::<Vec<_>>() {
-        let is_damaged = run.processes.disks.had_bad_reads(&run.cx, k) || run.cx.cluster.refuses_writes(k);
-        if run.cx.must_judge(Rule::Y1, [(Excuse::LostDisks, is_damaged)]) {
+        if run.cx.must_judge(Rule::Y1, [(Excuse::Faults, run.cx.cluster.refuses_writes(k))]) {
             requested.push((k, dead_values(&run.cx, k), run.cx.cluster.request_erasure(k)));
         }
     }
@@ -67,13 +67,17 @@ fn check_files(cx: &mut Context<'_>, k: usize, dead: &DeadValues) {
     let disk = cx.cluster.replica(k).machine.disk();
     let after_power_cut = disk.fork(cx.plan.seed);
     after_power_cut.cut_power();
-    let found = files(disk).chain(files(&after_power_cut)).find_map(|(path, bytes)| {
-        // In all files, a value follows its key.
-        let mut starts = (0..bytes.len()).filter(|at| bytes[*at] == b'w');
-        let key_at =
-            |at| dead.get(beginning(&bytes[at..])?).filter(|key| bytes[..at].ends_with(key.name.as_bytes()));
-        Some((starts.find_map(key_at)?, path))
-    });
+    let is_erased = |path: &Path| path.extension().is_none_or(|it| it != "damaged");
+    let found = files(disk).chain(files(&after_power_cut)).filter(|(path, _)| is_erased(path)).find_map(
+        |(path, bytes)| {
+            // In all files, a value follows its key.
+            let mut starts = (0..bytes.len()).filter(|at| bytes[*at] == b'w');
+            let key_at = |at| {
+                dead.get(beginning(&bytes[at..])?).filter(|key| bytes[..at].ends_with(key.name.as_bytes()))
+            };
+            Some((starts.find_map(key_at)?, path))
+        },
+    );
     if let Some((key, path)) = found {
         cx.fail_key(key, format!("{} of n{k} has a dead value after an erasure (Y1)", path.display()));
     }

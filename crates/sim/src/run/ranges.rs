@@ -264,7 +264,7 @@ impl Page {
     /// K1, for a page that was requested when right clocks showed `wall_ms`.
     fn check(&self, cx: &Context<'_>, wall_ms: u64) -> Result<(), &'static str> {
         let keys = || self.entries.iter().map(|(key, _)| key);
-        let are_clocks_right = cx.plan.faults().all(|(_, fault)| fault.clock_error_ms(cx.plan.run_ms) == 0);
+        let are_clocks_right = !cx.has_moved_clocks();
         let is_dead = |record: &Record| {
             record.value.is_none() || are_clocks_right && record.expiry.at_ms.is_some_and(|at| at < wall_ms)
         };

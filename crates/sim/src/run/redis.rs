@@ -13,19 +13,19 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use quorate_resp::HeldMessages;
+use quorate_types::Consistency::{All, Quorum};
 use quorate_types::{Consistency, Mono};
 use quorate_wire::{Broadcast, ChannelRequest};
 
 use self::connection::RedisConnection;
 use super::context::Context;
 use super::datacenters::{has_hidden_faults, time_of_first};
-use super::losses::Losses;
 use super::recorder::Key;
 use super::watches::read_by;
 use crate::cluster::responses::ClientResponse;
 use crate::cluster::{ReadRepairPolicy, Tuning};
 use crate::cuts::Cut;
-use crate::plan::{Action, ClientRequest, Fault, RedisClients, RequestKind};
+use crate::plan::{Action, Fault, RedisClients};
 use crate::rules::{Excuse, Rule};
 
 /// The reads of each reader in the time between two writes.
@@ -47,6 +47,7 @@ struct Group {
     unanswered: VecDeque<Option<u64>>,
     acknowledged: BTreeSet<u64>,
     readers: Vec<Reader>,
+    begun: Mono,
     ticks: u64,
     tick: Duration,
     next_tick: Option<Mono>,
@@ -95,6 +96,7 @@ impl Redis {
             unanswered: VecDeque::new(),
             acknowledged: BTreeSet::new(),
             readers: clients.readers.iter().map(reader).collect(),
+            begun: cx.now(),
             ticks: 0,
             tick: Duration::from_millis(clients.every_ms.max(1)) / READS_PER_WRITE,
             next_tick: Some(cx.now()),
@@ -140,19 +142,8 @@ impl Redis {
     }
 
     pub fn check(&self, cx: &mut Context<'_>) {
-        let truncates = |ask: &ClientRequest| ask.what == RequestKind::Truncate && ask.space == 0;
-        let truncation = time_of_first(cx, |action| action.request().is_some_and(truncates));
-        let (is_sloppy, loss) = (cx.plan.may_be_sloppy(0), Losses::of_cluster(cx).first_at());
-        // Each of these can hide or remove an acknowledged write.
-        let excuses = |at: Mono| {
-            [
-                (Excuse::Settings, is_sloppy),
-                (Excuse::LostDisks, at >= loss),
-                (Excuse::Truncations, at >= truncation),
-            ]
-        };
         for group in &self.groups {
-            group.readers.iter().for_each(|reader| group.check(cx, reader, excuses));
+            group.readers.iter().for_each(|reader| group.check(cx, reader));
         }
     }
 }
@@ -245,14 +236,27 @@ impl Group {
         }
     }
 
-    fn check(&self, cx: &mut Context<'_>, reader: &Reader, excuses: impl Fn(Mono) -> [(Excuse, bool); 3]) {
+    fn check(&self, cx: &mut Context<'_>, reader: &Reader) {
         let (from, to) = (self.writer.node, reader.connection.node);
         let is_far = cx.plan.datacenters.of(from) != cx.plan.datacenters.of(to);
         let is_monotonic = cx.plan.cluster.keyspaces[0].read_repair == ReadRepairPolicy::Blocking;
         let fresh_until = if is_far { self.ordered_until(cx, to) } else { Mono(u64::MAX) };
+        let (sloppy, lost_at) =
+            ((Excuse::Settings, cx.plan.may_be_sloppy(0)), cx.losses_of(&self.key).first_at());
+        let overlapping: &[_] = if cx.plan.datacenters.is_default() { &[Quorum, All] } else { &[All] };
+        let (truncations, begin) = (cx.recorder.truncations(0, overlapping), cx.begin);
         for &Read { at, number, announced, returned } in &reader.reads {
-            let [sloppy, loss, truncation] = excuses(at);
-            if cx.must_judge(Rule::R1, [sloppy, loss, truncation, (Excuse::Settings, !is_monotonic)]) {
+            let loss = (Excuse::LostDisks, at >= lost_at);
+            let truncation = |written: u64| {
+                let sent = self.begun + self.tick * READS_PER_WRITE * written.saturating_sub(1) as u32;
+                (
+                    Excuse::Truncations,
+                    truncations.iter().any(|it| it.begun.0 <= begin.0 + at.0 && it.may_follow(sent)),
+                )
+            };
+            if cx
+                .must_judge(Rule::R1, [sloppy, loss, truncation(returned), (Excuse::Settings, !is_monotonic)])
+            {
                 cx.count("pipelined read checked");
                 if number < returned {
                     return cx.fail_key(
@@ -262,7 +266,10 @@ impl Group {
                 }
             }
             if self.acknowledged.contains(&announced)
-                && cx.must_judge(Rule::R2, [sloppy, loss, truncation, (Excuse::Faults, at >= fresh_until)])
+                && cx.must_judge(
+                    Rule::R2,
+                    [sloppy, loss, truncation(announced), (Excuse::Faults, at >= fresh_until)],
+                )
             {
                 cx.count(if is_far {
                     "read after a far message checked"

@@ -4,7 +4,7 @@
 //! - N2: a `GET` that is sent after the reply to a `SET` returns its value, if the keyspace was created before the `SET` was sent, and is
 //!   not dropped before the `GET` is answered.
 //!
-//! N2 promises nothing in a cache, with wrong clocks unless the keyspace is serial, or once a disk is lost. Nor does it while two nodes
+//! N2 promises nothing in a cache, or once a disk is lost. Nor does it while two nodes
 //! have not heard of the creation, because they can be a majority of the replicas that the dropped keyspace had.
 //!
 //! Each key is set at most once, so the order of timestamps does not matter. It is often read before that, which puts its absence
@@ -17,12 +17,12 @@ use quorate_node::Topology;
 use quorate_types::{KeyspaceId, Mono, TruncationMark};
 
 use super::context::{Context, Sender};
-use super::datacenters::time_of_first;
+use super::losses::Losses;
 use super::redis::connection::RedisConnection;
 use crate::cluster::REUSED_KEYSPACE;
 use crate::cluster::responses::ClientResponse;
 use crate::interpreter::SPIN;
-use crate::plan::{Action, ReuseClients};
+use crate::plan::ReuseClients;
 use crate::rules::{Excuse, Rule};
 
 const CLIENT: u64 = 21;
@@ -198,14 +198,8 @@ fn check(cx: &mut Context<'_>, key: &str, written_in: Option<Creation>, reply: &
         return;
     }
     let spec = newest.keyspace(KeyspaceId::of_name(REUSED_KEYSPACE)).expect("it has this creation").spec();
-    let loses_disk = |action: &Action| {
-        action.gives_up_members() || matches!(action, Action::Fault(fault) if fault.damaged_node().is_some())
-    };
-    let excuses = [
-        (Excuse::Settings, spec.is_cache()),
-        (Excuse::WrongClocks, !spec.is_serial() && !cx.plan.has_clocks_within_skew()),
-        (Excuse::LostDisks, Mono(0) + cx.now().since(cx.begin) >= time_of_first(cx, loses_disk)),
-    ];
+    let excuses =
+        [(Excuse::Settings, spec.is_cache()), (Excuse::LostDisks, Losses::of_cluster(cx).count() > 0)];
     if cx.must_judge(Rule::N2, excuses) && is_absent {
         cx.fail(format!("GET {key} finds nothing after its SET was acknowledged (N2)"));
     }

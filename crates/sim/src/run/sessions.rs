@@ -10,7 +10,6 @@ use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::context::{Context, Sender};
-use super::losses::Losses;
 use super::pairs::OF_PLAIN_KEYS;
 use super::ranges::Page;
 use super::recorder::Key;
@@ -144,7 +143,7 @@ impl Sessions {
             !matches!(one.request.ask.what, RequestKind::Get | RequestKind::Put { ttl_ms: None, .. })
         };
         for (key, _) in self.written.iter().filter(|(key, at)| **at < page.sent && page.covers(key)) {
-            let is_safe = !cx.plan.may_be_sloppy(key.space) && Losses::of_cluster(cx).count() == 0;
+            let is_safe = !cx.plan.may_be_sloppy(key.space) && cx.losses_of(key).count() == 0;
             if !is_safe || cx.plan.truncates(key.space) || self.keys[key].iter().any(may_remove) {
                 continue;
             }
@@ -175,7 +174,7 @@ pub(super) fn circumstances(cx: &Context<'_>, key: &Key) -> Circumstances {
     let topologies = || cx.topologies().after(0);
     Circumstances {
         has_siblings: cx.plan.cluster.keyspaces[key.space].has_siblings(),
-        lost_disks: Losses::of_cluster(cx).count(),
+        lost_disks: cx.losses_of(key).count(),
         replicas: cx
             .groups_ever_counted(key, Consistency::EachQuorum, 1)
             .map(|group| group.len())

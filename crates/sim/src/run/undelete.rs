@@ -14,6 +14,7 @@ use quorate_wire::internal::{JournalState, PROTOCOL_UNDELETE};
 
 use super::context::Context;
 use super::losses::Losses;
+use super::recorder::Key;
 use super::requests::{Intent, Op};
 use super::serial::excuses_at;
 use crate::cluster::{Snapshot, counted_groups};
@@ -47,7 +48,8 @@ impl Kept {
             Rule::Y4,
             [limits, faults, (Excuse::Settings, is_older), (Excuse::Waiting, has_waited)],
         );
-        let has_lost = Losses::of_cluster(cx).first_at().0 <= ended.0 - cx.begin.0;
+        // Y2 asks for the lost disks of each key.
+        let has_lost = rule == Rule::Y3 && Losses::of_cluster(cx).first_at().0 <= ended.0 - cx.begin.0;
         let is_judged =
             cx.must_judge(rule, [(Excuse::LostDisks, has_lost), (Excuse::Faults, kept.is_none() && !is_due)]);
         is_judged.then(|| kept.unwrap_or_default())
@@ -115,14 +117,17 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
     };
     let ops =
         || cx.recorder.ops.iter().zip(cx.recorder.history.ops()).filter(|(op, _)| op.key.space == space);
-    // The tombstone or the expired value of such a key may be purged.
-    let may_vanish: BTreeSet<_> = ops()
-        .filter(|(op, it)| {
-            cx.begin.0 + it.begun.0 <= ended.0
+    // A tombstone or an expired value that is at least as new may be purged.
+    let may_vanish = |key: &Key, written| {
+        ops().any(|(op, it)| {
+            let outcome = it.answers.first().map(|answer| &answer.outcome);
+            op.key == *key
+                && cx.begin.0 + it.begun.0 <= ended.0
                 && matches!(op.intent, Intent::Delete | Intent::Put { expires: true, .. })
+                && !matches!(outcome, Some(Outcome::Written { version, .. }) if *version < written)
         })
-        .map(|(op, _)| &op.key)
-        .collect();
+    };
+    let may_be_lost = |key| cx.losses_of(key).first_at().0 <= ended.0 - cx.begin.0;
     let missing = ops().find_map(|(op, recorded)| {
         let answer = recorded.answers.first().filter(|answer| answer.at < since_start)?;
         let Outcome::Written { version, .. } = answer.outcome else { return None };
@@ -135,8 +140,9 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
         let is_kept = kept
             .records
             .get(op.key.name.as_bytes())
-            .map_or(may_vanish.contains(&op.key), |record| record.newest() >= version);
-        (is_promised && !may_be_truncated && !is_kept).then(|| (op.key.clone(), version))
+            .map_or_else(|| may_vanish(&op.key, version), |record| record.newest() >= version);
+        (is_promised && !may_be_truncated && !is_kept && !may_be_lost(&op.key))
+            .then(|| (op.key.clone(), version))
     });
     if let Some((key, version)) = missing {
         cx.fail_key(

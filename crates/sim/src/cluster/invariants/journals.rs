@@ -130,10 +130,11 @@ impl Journals {
                 };
                 let is_outdated = record.value.is_none()
                     && (self.outdated.contains(&k) || cx.topologies.values().any(is_returning));
-                if !is_flushed
-                    && !is_outdated
-                    && !self.committed.get(key).is_some_and(|states| states.contains(&state))
-                {
+                let is_committed = |states: &BTreeSet<(Version, _)>| {
+                    states.contains(&state)
+                        || is_outdated && states.iter().any(|(it, _)| *it == record.version)
+                };
+                if !is_flushed && !self.committed.get(key).is_some_and(is_committed) {
                     let (key, version) = (key.escape_ascii(), record.version);
                     cx.violated(format!("n{k} stores {version} of {key}, which was not committed (J2)"));
                 }

@@ -113,7 +113,10 @@ impl Promises {
     ) {
         let id = (k, cx.replicas[k].machine.incarnation(), (keyspace, Bytes::copy_from_slice(key)));
         let Some(&promise) = self.open.get(&id) else { return };
-        let is_truncated = cx.store_of(k, key).truncation(keyspace).is_some();
+        // What a truncation hides changes no round, and a read repair may bring its mark as a tombstone.
+        let mark = cx.store_of(k, key).truncation(keyspace);
+        let is_truncated =
+            mark.is_some_and(|mark| record.newest() <= mark.version() || record.version.is_of_mark());
         // A disk that turns out to be old must catch up, whatever it has promised before: no round would end these promises.
         // The same holds for a member that was set aside.
         let (partition, shards) = (cx.partition_of(key), cx.replicas[k].shards());

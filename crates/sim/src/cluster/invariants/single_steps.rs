@@ -114,7 +114,8 @@ impl SingleSteps {
             Base::Change(version) => (Some(version), false),
             Base::Other { versions, .. } => (versions.map(|(value, _)| value), true),
         };
-        let is_truncated = cx.store_of(k, &id.1).truncation(id.0).is_some();
+        let is_truncated =
+            cx.store_of(k, &id.1).truncation(id.0).is_some_and(|mark| version <= Some(mark.version()));
         if ballot.node == node_id(k) {
             cx.violated(format!("n{k} is the first to accept its own combined proposal {ballot}"));
         } else if self.newest_kept(cx, k, id) > version {

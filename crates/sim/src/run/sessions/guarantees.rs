@@ -129,12 +129,14 @@ fn goes_back(operation: &Operation, all: &[Operation], circumstances: &Circumsta
             && matches!(one.ending, Ending::Answered(_))
             && one.request.ask.level.required(circumstances.replicas).is_ok_and(|copies| copies > 1)
     };
+    let is_durable =
+        |one: &Operation| one.version == Some(seen) && one.may_write() && one.is_durable(circumstances);
     let is_right = if operation.may_write() {
         operation.version > Some(seen)
     } else {
         // Once its partition is purged, a session no longer waits for a write that was lost with its disks.
         operation.version >= Some(seen)
-            || circumstances.lost_disks > 0
+            || (circumstances.lost_disks > 0 && !all.iter().any(is_durable))
             || (circumstances.set_aside.contains(&seen.node) && !all.iter().any(is_replicated))
             || (operation.values.is_empty() && all.iter().any(may_be_purged))
     };

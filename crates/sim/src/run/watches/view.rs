@@ -258,8 +258,7 @@ impl View {
     /// W1: compares its values of a key with the `stored` ones. A node whose clock is ahead reports a value as expired too
     /// early, so values that expire are left out if a clock was wrong.
     pub fn check_key(&self, cx: &mut Context<'_>, key: &Key, stored: &[Sibling]) {
-        let had_wrong_clock = cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::Clock { .. }));
-        let wall_ms = if had_wrong_clock { u64::MAX } else { cx.cluster.now().wall_ms };
+        let wall_ms = if cx.has_moved_clocks() { u64::MAX } else { cx.cluster.now().wall_ms };
         let live = |values: &[Sibling]| -> Vec<Record> {
             values.iter().filter(|value| !value.is_expired(wall_ms)).map(Sibling::to_record).collect()
         };
