@@ -12,6 +12,7 @@ mod imports;
 mod links;
 mod manifests;
 mod package;
+mod quotations;
 mod released;
 mod shard;
 mod sizes;

@@ -31,6 +31,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
         let needed = register.quorums.copies_at_end(ack.required).saturating_sub(lost_disks);
         let survival = reads.survival(register, write);
         // The write of a serial keyspace may be only in its journal.
+        // docs/queues.md: "first to the keyspace's journal, which is one replicated record, and then to its own record"
         let check_copies = needed > 0 && !copies.is_empty() && !register.is_serial_at(ack.at);
         if survival == Survival::NeverRead && !check_copies {
             continue;

@@ -51,6 +51,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
 }
 
 pub(super) fn check_monotonic_reads(findings: &mut Findings, register: &Register<'_>) {
+    // docs/consistency.md: "the same, with the default `read_repair = "blocking"` and `2 R > n`"
     if register.promise.read_repair != Some(ReadRepairPolicy::Blocking) {
         findings.note("only promised with blocking read repair");
         return;

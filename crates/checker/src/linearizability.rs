@@ -56,6 +56,7 @@ impl SearchBudget {
 }
 
 pub(super) fn check(findings: &mut Findings, register: &Register<'_>, budget: &mut SearchBudget) {
+    // docs/consistency.md: "disks that keep what they have acknowledged"
     let until = register.losses.first().unwrap_or(Mono(u64::MAX));
     let writes = || register.writes.iter().filter(|write| write.may_exist && write.begun < until);
     let has_write = writes().any(|write| register.promise.is_linearizable_at(write.level));
@@ -65,6 +66,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>, budget: &m
     if until < Mono(u64::MAX) {
         findings.note("keys are checked until one of their replicas lost its disk");
     }
+    // docs/consistency.md: "Use it for all operations on a key, or for none"
     if !writes().all(|write| register.promise.is_linearizable_at(write.level)) {
         findings.note("keys that are also written at levels that don't promise it are not checked");
         return;

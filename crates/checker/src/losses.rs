@@ -17,7 +17,9 @@ impl DiskLosses {
     pub(super) fn of(history: &History) -> DiskLosses {
         let synced_later = history.header().keyspaces.iter().any(|promise| promise.sync == Sync::Later);
         let is_loss = |what| match what {
+            // docs/consistency.md: "it survives the loss of `W - 1` disks"
             NodeEventKind::Wipe | NodeEventKind::OldDisk => true,
+            // cluster.toml: "With the last two, a power loss can lose acknowledged writes."
             NodeEventKind::PowerCut => synced_later,
             _ => false,
         };

@@ -108,6 +108,9 @@ impl<'a, 'b> Replacements<'a, 'b> {
     }
 
     /// Whether no round can have missed `write` by the end of `read`.
+    ///
+    /// docs/consistency.md: "It may be erased by a compare-and-set, or by the second phase of another write."
+    /// docs/consistency.md: "The order is not guaranteed with stand-ins, while a replaced disk is still catching up"
     fn survives_rounds(&self, write: Span, read: &Read<'_>) -> bool {
         2 * write.copies > self.register.quorums.n()
             && self.register.losses.count_before(read.ended) == 0
@@ -132,6 +135,7 @@ impl<'a, 'b> Replacements<'a, 'b> {
 
     /// The last write that `read` must see, if everything is replaced that explains why it finds nothing.
     fn of_nothing(&self, read: &Read<'_>) -> Option<Span> {
+        // docs/cache.md: "Any key can vanish"
         if self.register.is_in_cache {
             return None;
         }
@@ -173,6 +177,7 @@ fn check_replaced(findings: &mut Findings, register: &Register<'_>, sources: &So
 fn check_linearizable(findings: &mut Findings, register: &Register<'_>, sources: &Sources<'_, '_>) {
     let is_majority = |copies: usize| 2 * copies > register.quorums.n();
     let writes = || register.writes.iter().filter(|write| write.may_exist);
+    // docs/consistency.md: "It may be applied twice, if no majority of the replicas answers it."
     if !writes().all(|write| is_majority(write.required)) || register.has_rounds_elsewhere() {
         return findings.note("keys with writes below a majority are not checked for linearizability");
     }
@@ -196,6 +201,7 @@ fn check_linearizable(findings: &mut Findings, register: &Register<'_>, sources:
             (Mono(0), 0)
         } else {
             let write = sources.of(read)?;
+            // docs/consistency.md: "Reads and failed conditions may see this write, then another one, and then this write again."
             ack_of(write).filter(|ack| ack.at < read.begun || Some(ack.version) == read.version)?;
             (write.begun.min(read.begun), number(write))
         };

@@ -145,6 +145,8 @@ fn check_one(findings: &mut Findings, register: &Register<'_>, writes: &mut Writ
 }
 
 /// Whether one of the exceptions explains the tombstone `seen`, which has the version of `write`.
+///
+/// docs/internals/rare-cases.md: "that value becomes a deletion with the same version"
 fn may_be_tombstone(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'_>) -> bool {
     // A mark names no node, so one truncation may end with the mark that another had at first.
     let may_have_had_it = |other: &Write<'_>| {
@@ -176,6 +178,8 @@ fn round_may_have(register: &Register<'_>, same_value: &[&Write<'_>], seen: &See
 }
 
 /// Whether `seen` may be `write` under a version that its coordinator assigned before the one that it answered.
+///
+/// docs/consistency.md: "Until it is acknowledged, readers may see it appear twice."
 fn had_earlier_version(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'_>) -> bool {
     // The writes of one round share its timestamp, and differ in the place of the node.
     let is_of_coordinator =
@@ -203,6 +207,7 @@ fn contradiction(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'_>) ->
         return Some(format!("with another value: {value}"));
     }
     let is_other = match write.written {
+        // docs/internals/rare-cases.md: "A value and its expiry have separate versions."
         _ if record.expiry_version.is_some() || register.becomes_serial() => false,
         _ if register.is_in_cache && write.versions().all(|version| version != seen.version) => false,
         Some(Outcome::Written { expires_at_ms, .. }) if *expires_at_ms != record.expires_at_ms => true,

@@ -65,6 +65,7 @@ impl Quorums {
         level.required(self.n_max).ok()?;
         match level {
             Level::All | Level::Linearizable => level.required(self.n()).ok(),
+            // docs/consistency.md: "`R + W > n` does not guarantee a fresh read there"
             _ if self.is_sloppy => Some(0),
             _ if self.n_min == self.n_max || level == Level::Quorum => level.required(self.n()).ok(),
             _ => Some(1),
@@ -72,6 +73,8 @@ impl Quorums {
     }
 
     /// How many replicas are sure to keep a version that `copies` of them have.
+    ///
+    /// docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
     pub(super) fn kept(&self, copies: usize) -> usize {
         if copies == 1 && self.may_lose_only_copy { 0 } else { copies }
     }

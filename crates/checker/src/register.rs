@@ -281,6 +281,8 @@ impl<'a> Register<'a> {
     }
 
     /// The version of `write`. If it is not acknowledged, a round may have made it under any later ballot.
+    ///
+    /// docs/consistency.md: "A write that is never acknowledged may take effect at any later time."
     fn last_version(&self, write: &Write<'_>) -> Version {
         let version = write.version().unwrap_or(UNKNOWN_VERSION);
         match self.history.ballots(self.key) {
@@ -307,17 +309,23 @@ impl<'a> Register<'a> {
     }
 
     /// Whether `version` may be the mark of an eviction.
+    ///
+    /// docs/cache.md: "Any key can vanish"
     pub(super) fn may_be_eviction(&self, version: Version) -> bool {
         self.is_in_cache && is_truncation(version)
     }
 
     /// Whether the key may have had a round that read no majority of the replicas in this scope.
+    ///
+    /// docs/internals/rare-cases.md: "a local write outside the home counts as a write below a majority"
     pub(super) fn has_rounds_elsewhere(&self) -> bool {
         !self.quorums.scope.decides_rounds()
             && self.history.ballots(self.key).is_none_or(|all| !all.is_empty())
     }
 
     /// Whether a round may have given `version` to the key.
+    ///
+    /// docs/concurrency.md: "After a failure, a key may get a new version although its value is unchanged."
     pub(super) fn may_be_ballot(&self, version: Version) -> bool {
         let is_listed = |ballots: &BTreeSet<Timestamp>| ballots.contains(&version.timestamp);
         !is_truncation(version)
@@ -333,6 +341,8 @@ impl<'a> Register<'a> {
     }
 
     /// The newest deletion, or value with an expiry, that may have been purged by `at`.
+    ///
+    /// docs/internals/rare-cases.md: "A purged key has no version, or that of the last truncation of its keyspace."
     pub(super) fn purged_by(&self, at: Mono) -> Option<Version> {
         let before = self.purges.partition_point(|(from, _)| *from <= at);
         Some(self.purges[before.checked_sub(1)?].1)
@@ -378,6 +388,7 @@ impl<'a> Register<'a> {
                 Outcome::Found(record) => (Some(record.version), Some(record), ReadKind::Get),
                 Outcome::Deleted { version } => (Some(*version), None, ReadKind::Tombstone),
                 // A serial keyspace reports a deletion like an expired value.
+                // docs/internals/rare-cases.md: "can't tell a deleted key from an expired one"
                 Outcome::NotFound { expired: Some(version) } if self.is_serial_at(answer.at) => {
                     (Some(*version), None, ReadKind::Tombstone)
                 }
@@ -413,6 +424,8 @@ impl<'a> Register<'a> {
     }
 
     /// The level that `op` has reached if `answer` is a success.
+    ///
+    /// docs/queues.md: "Every command needs a majority, even a read, whatever its consistency level."
     fn level_reached(&self, op: &Op, answer: &Answer) -> Consistency {
         let required = |level| self.quorums.required(level, answer.coordinator.or(op.coordinator));
         let is_lowered = self.is_serial_at(answer.at) && required(op.level) > required(Consistency::Quorum);

@@ -24,6 +24,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
         write.is_ok_and(|at| register.writes[at].value.is_none())
     };
     let mut deletes = acknowledged(register);
+    // docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
     deletes.retain(|known| is_delete(known.op) && (known.copies > 0 || !register.quorums.may_lose_only_copy));
     check_copies(findings, register);
     let Some(newest) = deletes.iter().copied().max_by_key(|known| known.version) else { return };
@@ -65,6 +66,7 @@ fn check_copies(findings: &mut Findings, register: &Register<'_>) {
 
 fn check_end(findings: &mut Findings, register: &Register<'_>, delete: Replicated) {
     let copies = register.final_copies();
+    // docs/consistency.md: "it survives the loss of `W - 1` disks"
     let lost_disks = register.losses.count_between(delete.begun, Mono(u64::MAX));
     if copies.len() < register.quorums.n() || lost_disks >= delete.copies.max(1) {
         return;

@@ -63,6 +63,8 @@ impl Scope {
     }
 
     /// The level that a request through `coordinator` is sure to reach here; `None`: it may reach no replica.
+    ///
+    /// docs/consistency.md: "A request asks only the replicas that its level counts."
     pub(super) fn level_of(&self, level: Consistency, coordinator: Option<NodeId>) -> Option<Level> {
         let is_reached = match self {
             Scope::Everywhere if level.is_local() => return Some(Level::One),

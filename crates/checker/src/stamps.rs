@@ -39,6 +39,9 @@ impl Stamps {
         let mut by_node: BTreeMap<NodeId, Vec<Stamp>> = BTreeMap::new();
         for write in register.writes.iter().filter(|write| !write.truncates) {
             let Some((version, answered)) = write.version else { continue };
+            // docs/internals/rare-cases.md: "A write through a node that has just lost its disk can get the version of an earlier
+            // write through that node"
+            // docs/consistency.md: "A new write of a key gets a version above the one from the future"
             if register.all_losses.of_node(version.node, Mono(0), answered) {
                 findings.note("versions of a node are not checked after it has lost its disk");
             } else if !FutureStamps::issued(version.timestamp) && !register.is_serial_at(answered) {

@@ -473,6 +473,10 @@ impl Plan {
     }
 
     /// Whether hints alone must make all copies equal: no process stops, no disk fails, no copy moves and no hint expires.
+    ///
+    /// docs/consistency.md: "if it was away for less than `hint_window`"
+    /// cluster.toml: "Further hints are dropped."
+    /// docs/internals/resources.md: "It deletes the remaining hints, whose writes arrive by repair."
     pub fn converges_by_hints(&self) -> bool {
         let tuning = &self.cluster.tuning;
         let expires_hints = |fault: &Fault| fault.clock_error_ms(self.run_ms) > tuning.hint_window_ms / 3;

@@ -59,7 +59,7 @@ macro_rules! call {
 stages! {
     "data centres" [Datacenters] |draw, plan, features| {
         datacenters::layout(draw, plan);
-        // A serial keyspace can't have a home.
+        // docs/queues.md: "With copies in several data centres, it needs `home = none`."
         plan.datacenters.home.take_if(|_| features.has_one_of(&[Serial, Conversion]));
     },
     "replicas of a lasting fault" [Lasting] call!(lasting::cluster),
@@ -322,6 +322,8 @@ fn lasting_fault(draw: &mut Stream, plan: &mut Plan, features: Features) {
 
 /// The rules of a serial keyspace and of an absence hold only while a majority keeps its disks. So with these, only one node may lose
 /// or damage its disk, and none if that could be a majority.
+///
+/// docs/queues.md: "Losing the disks of a majority of a partition's replicas can lose jobs"
 fn keep_a_majority_of_disks(_: &mut Stream, plan: &mut Plan, features: Features) {
     if !features.has_one_of(&[Serial, Conversion, Reuse, Absence]) {
         return;
@@ -341,7 +343,7 @@ fn keep_a_majority_of_disks(_: &mut Stream, plan: &mut Plan, features: Features)
         Action::Fault(fault) => fault.damaged_node().is_none_or(|node| Some(node) == victim),
         action => victim.is_some() || !action.gives_up_members(),
     });
-    // Nobody can notice that a disk lacks only its last 250 ms (docs/internals/rare-cases.md), and it would then count for a majority.
+    // docs/internals/rare-cases.md: "only a peer that saw its node go notices that, and not for the last 250 ms"
     let is_save = |step: &&Step| matches!(step.act, Action::Fault(Fault::SaveDisk { .. }));
     let saves: Vec<_> = plan.steps.iter().filter(is_save).map(|step| step.at_ms..=step.at_ms + 250).collect();
     plan.steps.retain(|step| {

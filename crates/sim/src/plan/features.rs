@@ -113,12 +113,15 @@ const WITH_REPAIR: &[Feature] = &[Absence, Conversion, Serial, Cache, Erasure, A
 const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
     (Calm, &[Faults, Lasting, RollingRestart, Absence], "nothing may fail"),
     (Calm, &[Changes, Conversion, Reuse], "the topology must stay the same"),
+    // docs/operations/upgrade.md: "Some features are refused until every member is upgraded, even a member that is down, and others
+    // are weaker meanwhile."
     (
         Older,
         &[Absence, Backlog, Conversion, Notifications, Ordered],
         "it is refused until all nodes are upgraded",
     ),
     (Older, &[Lasting], "an older node may run a serial keyspace although it is full or cut off"),
+    // cluster.toml: "With the last two, a power loss can lose acknowledged writes."
     (LazySync, &[Ordinary], "an ordinary keyspace survives a power cut only if every write is synced"),
     (Lasting, &[Faults, RollingRestart, Absence, Changes], "all other nodes must be healthy members"),
     (

@@ -49,6 +49,9 @@ impl Plan {
 }
 
 /// Some of the first members have a protocol that knows the plan's features. Those before 6 are left out: with them, a later write may lose.
+///
+/// docs/operations/upgrade.md: "Some features are refused until every member is upgraded, even a member that is down, and others are
+/// weaker meanwhile."
 pub(super) fn older_nodes(draw: &mut Stream, plan: &mut Plan, features: Features) {
     // Protocol 6 lacks the first three, and promises less for the others.
     let needs_7 = features.has_one_of(&[Serial, Cache, Reuse, Truncations, Watchers, Datacenters]);

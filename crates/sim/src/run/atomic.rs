@@ -196,18 +196,25 @@ fn majorities(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
 }
 
 /// The truncations that may have deleted the key. Stand-ins take no part in them.
+///
+/// docs/consistency.md: "A truncation counts as a delete of every key."
 pub(super) fn truncations_of(cx: &Context<'_>, key: &Key) -> Vec<Truncation> {
     use Consistency::{All, EachQuorum, Linearizable, Quorum};
     cx.recorder.truncations(key.space, &[Quorum, EachQuorum, All, Linearizable])
 }
 
 /// The levels at which reads of the key are linearizable.
+///
+/// docs/consistency.md: "the same, with the default `read_repair = "blocking"` and `2 R > n`"
 fn ordered_reads(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
     let is_blocking = cx.plan.cluster.keyspaces[key.space].read_repair == ReadRepairPolicy::Blocking;
     if is_blocking { majorities(cx, key) } else { &[Consistency::Linearizable] }
 }
 
 /// Changes survive the loss of one disk. Puts and older copies of disks are promised less.
+///
+/// docs/consistency.md: "it survives the loss of `W - 1` disks"
+/// docs/consistency.md: "at a lower level, or if stand-ins acknowledge it, the compare-and-set may miss it or erase it"
 fn must_be_linearizable(cx: &mut Context<'_>, key: &Key, known: &AtomicKey) -> bool {
     let mut puts =
         known.requests.iter().filter(|one| matches!(one.operation.action, Action::Put(_))).peekable();
@@ -221,6 +228,7 @@ impl AtomicKey {
     fn record(&mut self, index: usize, at: Mono, response: &Response) -> Option<usize> {
         let recorded = &mut self.requests[index];
         // A repeated put that is acknowledged as superseded stays indeterminate.
+        // docs/consistency.md: "It may never have been visible."
         if response.receipt.as_deref().is_some_and(Receipt::is_superseded) {
             return None;
         }
@@ -267,6 +275,8 @@ impl AtomicKey {
     }
 
     /// Whether a read or a false condition may have seen a put under another version than its acknowledgement has.
+    ///
+    /// docs/consistency.md: "Reads and failed conditions may see this write, then another one, and then this write again."
     fn may_be_early(&self, reader: &Recorded) -> bool {
         let Some((ended, answer)) = reader.operation.answer else { return false };
         let fits = |put: &Recorded| match (reader.operation.action, put.operation.action) {
@@ -311,6 +321,8 @@ impl AtomicKey {
         let is_last = |one: &Recorded| self.requests.last().is_some_and(|last| std::ptr::eq(last, one));
         let counts = |one: &&Recorded| match one.operation.action {
             Action::Get if one.operation.answer.is_none() => false,
+            // docs/internals/rare-cases.md: "may miss a key that the next read still finds, and an atomic command may still build on
+            // it"
             Action::Get if is_cache && matches!(one.operation.answer, Some((_, Answer::Value(None)))) => {
                 false
             }

@@ -37,8 +37,12 @@ const MEASURING: Duration = Duration::from_millis(500);
 const WINDOW: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(5);
 /// The cluster counts as healthy this long after the end of a fault.
+///
+/// docs/operations/overload.md: "A request that waits for unreachable replicas holds others back"
 const RECOVERY: Duration = Duration::from_secs(5);
 /// For so much longer, hints and anti-entropy may take up to three quarters of the capacity, to deliver what replicas have missed.
+///
+/// docs/operations/overload.md: "after a fault, hints and repair take a part of it until the replicas have caught up"
 const CATCHING_UP: Duration = Duration::from_secs(15);
 
 /// The bursts of a run, one after the other.
@@ -238,6 +242,9 @@ impl Running {
 
     /// Whether other clients send what the manual allows to hold it up: `KEYS` in a script, which reads all partitions, or the pause of
     /// a backup in its keyspace.
+    ///
+    /// docs/queues.md: "`KEYS` and `SCAN` in a script scan the keyspace while other commands wait."
+    /// docs/internals/rare-cases.md: "`kvctl` pauses those while the nodes take snapshots"
     fn meets_slow_commands(&self, cx: &Context<'_>) -> bool {
         let is_serial = cx.plan.serial_space() == Some(self.burst.space);
         cx.plan.has_serial_clients(&[SerialKind::Scripts])
@@ -245,6 +252,8 @@ impl Running {
     }
 
     /// Whether its keyspace has large runs that commit each of their parts in another data centre, which takes seconds.
+    ///
+    /// docs/queues.md: "runs alone while its keyspace waits"
     fn meets_distant_large_runs(&self, cx: &Context<'_>) -> bool {
         cx.plan.serial_space() == Some(self.burst.space)
             && cx.plan.has_large_runs()
@@ -279,6 +288,8 @@ impl Running {
     }
 
     /// A change of members changes the capacity too.
+    ///
+    /// docs/operations/topology.md: "Moves share the processor and the disk with requests"
     fn has_its_capacity(&self, cx: &Context<'_>) -> bool {
         5 * self.in_phase.per_second(cx.now()) >= 4 * self.capacity || cx.plan.has_changes()
     }

@@ -94,6 +94,10 @@ impl Caches {
 
 impl Cache {
     /// E5. A mark can be older than its timestamp says, because a node that restarts issues timestamps from its clock ceiling on.
+    ///
+    /// docs/internals/rare-cases.md: "After a clock was set back or a node has restarted, versions can be ahead of the clocks for a
+    /// while."
+    /// docs/consistency.md: "A truncation counts as a delete of every key."
     fn check_age(&self, cx: &mut Context<'_>, key: &Key, mark: Timestamp) {
         let age_ms = cx.cluster.now().wall_ms.saturating_sub(mark.wall_ms());
         let a_second_ago = self.newest.partition_point(|(then, _)| *then + Duration::from_secs(1) < cx.now());

@@ -184,6 +184,7 @@ impl Run<'_> {
     fn check_sessions(&mut self) {
         for key in self.sessions.names().cloned().collect::<Vec<_>>() {
             let circumstances = circumstances(&self.cx, &key);
+            // docs/concurrency.md: "fails at its deadline if none does"
             for client in self.sessions.clients(&key).into_iter().filter(|_| circumstances.lost_disks == 0) {
                 self.read_finally(&key, client, Consistency::One);
             }
@@ -305,6 +306,8 @@ impl Run<'_> {
 
     /// Restarts each running replica twice, and records what it holds before and after. Replicas with a corrupt disk
     /// are left out, because they may refuse to start.
+    ///
+    /// docs/operations/storage.md: "a corrupt or missing file that the node needs to start"
     fn restart_all(&mut self) {
         for k in self.cx.nodes() {
             if !self.cx.cluster.is_up(k)
@@ -342,6 +345,8 @@ impl Run<'_> {
 ///
 /// A proposal that is lost leaves none, and a node keeps none for itself. A node whose disk hangs refuses new requests, so it
 /// misses a write of its own only if that was already in its query phase.
+///
+/// docs/internals/rare-cases.md: "A coordinator keeps no hint for itself."
 fn may_lack_hint(cx: &Context<'_>, key: &Key) -> bool {
     let missed_own_write = |k| {
         cx.cluster.is_up(k)

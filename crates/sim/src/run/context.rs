@@ -143,7 +143,9 @@ impl<'a> Context<'a> {
     }
 
     /// Whether clients use a node. They leave a data centre that was removed as lost: if its nodes start again, they
-    /// acknowledge local writes until they hear of their removal (docs/consistency.md).
+    /// acknowledge local writes until they hear of their removal.
+    ///
+    /// docs/operations/datacenters.md: "Make sure that its nodes are stopped and will not start again"
     pub fn takes_requests(&self, k: usize) -> bool {
         let is_removed = self.cluster.topology().is_lost(node_id(k));
         self.cluster.is_up(k) && !(is_removed && self.plan.loses_datacenter_of(k))
@@ -155,6 +157,8 @@ impl<'a> Context<'a> {
     }
 
     /// The lost disks that may have had a copy of `key`. In a sloppy keyspace, any node may have stood in.
+    ///
+    /// docs/operations/failures.md: "An acknowledged write is lost if every disk that had it is emptied or replaced by an older copy."
     pub fn losses_of(&self, key: &Key) -> Losses {
         let all = Losses::of_cluster(self);
         if all.count() == 0 || self.plan.may_be_sloppy(key.space) {

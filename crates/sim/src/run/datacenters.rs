@@ -80,6 +80,7 @@ pub(super) fn check(cx: &mut Context<'_>) {
         }
     }
     check_reads_stay_local(cx);
+    // docs/operations/topology.md: "The copies of a member that is silent for that long are rebuilt on the others."
     if cx.must_judge(Rule::G5, [(Excuse::Faults, first_other_fault != Mono(u64::MAX))]) {
         check_nobody_absent(cx);
     }
@@ -99,6 +100,8 @@ pub(super) fn local_time_max(cx: &Context<'_>) -> Duration {
 }
 
 /// Whether an operation needs only replicas in the data centre of its coordinator, in every topology of the run.
+///
+/// docs/internals/rare-cases.md: "In these cases a local request needs more than its level"
 fn is_local(cx: &Context<'_>, op: &Op) -> bool {
     let near = cx.plan.datacenters.nodes_in(cx.plan.datacenters.of(op.by));
     (op.level.is_local() || matches!(op.level, Consistency::One | Consistency::Quorum))
@@ -111,6 +114,9 @@ fn is_local(cx: &Context<'_>, op: &Op) -> bool {
 
 /// Whether requests may fail without a fault in the plan: at small limits, for lack of capacity, or by rare branches
 /// that close links.
+///
+/// cluster.toml: "Maximum number of requests in progress from other coordinators."
+/// docs/operations/overload.md: "The excess requests wait before they start."
 pub(super) fn has_hidden_faults(cx: &Context<'_>) -> bool {
     let (tuning, usual) = (&cx.plan.cluster.tuning, Tuning::default());
     tuning.rare_branches
@@ -120,6 +126,8 @@ pub(super) fn has_hidden_faults(cx: &Context<'_>) -> bool {
 }
 
 /// G2. From `first_change` on, a request may wait for a new topology.
+///
+/// docs/operations/topology.md: "Moves share the processor and the disk with requests"
 fn check_availability(cx: &mut Context<'_>, id: usize, took: Duration, first_change: Mono) {
     let (op, begun) = (cx.recorder.ops[id].clone(), cx.recorder.history.ops()[id].begun);
     cx.count("local request checked");
@@ -251,6 +259,8 @@ fn lag_excuses(cx: &Context<'_>, key: &Key) -> [(Excuse, bool); 2] {
 impl MissingWrite {
     /// Whether its coordinator must still report it: that has not stopped, no member or keyspace has changed, and no truncation has
     /// deleted it.
+    ///
+    /// docs/metrics.md: "After a restart or a dropped hint, the time since all copies were identical"
     fn is_missing(&self, cx: &Context<'_>) -> bool {
         let key = (cx.plan.cluster.keyspaces[self.key.space].id(), self.key.name.clone().into());
         let lacks_it = |k: &usize| {

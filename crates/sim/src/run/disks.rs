@@ -79,6 +79,8 @@ impl Disks {
     }
 
     /// Whether `fault` may destroy the only intact disk of a voter that remembers a decided topology.
+    ///
+    /// docs/operations/failures.md: "An acknowledged write is lost if every disk that had it is emptied or replaced by an older copy."
     pub fn would_erase_epoch(&self, cx: &Context<'_>, fault: &Fault) -> bool {
         let Some(node) = fault.damaged_node() else { return false };
         cx.topologies()
@@ -140,6 +142,8 @@ impl Disks {
     }
 
     /// Runs `kvctl lost give-up` for node `k`.
+    ///
+    /// docs/operations/storage.md: "`kvctl lost give-up` deletes the remaining keys that have no other replica"
     pub fn give_up_lost_values(&mut self, cx: &mut Context<'_>, k: usize) {
         let given_up = cx.cluster.give_up_lost_values(k);
         if !given_up.is_empty() {
@@ -239,6 +243,7 @@ impl Disks {
         let is_corrupt = self.is_visibly_corrupt(k)
             || is_in_run && self.ever_rotten.contains(&k)
             || cx.is_quiescent && had_wrong_data(cx, k);
+        // docs/operations/storage.md: "a corrupt or missing file that the node needs to start"
         if !is_corrupt {
             if !cx.is_quiescent && has_planned_disk_fault(cx, k) {
                 return; // The fault may be over at the next attempt.
@@ -258,7 +263,7 @@ impl Disks {
         }
         let is_short = cx.cluster.has_lost_records(k);
         if (was_corrupt || had_stale_reads) && is_short {
-            // Corruption of the last batch can't be distinguished from a torn tail.
+            // docs/kvctl.md: "damage to its last records looks like a write that a crash interrupted"
             cx.count("tail lost with a bad disk");
             self.on_loss(cx, k, NodeEventKind::OldDisk);
         } else if is_short {
@@ -281,6 +286,7 @@ impl Disks {
         let found = cx.cluster.durable_hints(k);
         for (target, before) in hints {
             let now = found.get(&target).copied().unwrap_or(0);
+            // docs/internals/rare-cases.md: "It moves the log to `hints/NODE.damaged`"
             if now < before && !cx.cluster.may_have_lost_hints(k) && !had_wrong_data(cx, k) {
                 cx.fail(format!(
                     "n{k} had {before} durable hints for {target}, and has {now} after its restart"

@@ -27,6 +27,7 @@ pub(super) fn check(run: &mut Run<'_>) {
     }
     let mut requested = Vec::new();
     for k in run.cx.running().collect::<Vec<_>>() {
+        // docs/operations/storage.md: "If a node is down or lacks room, the command erases on the other nodes"
         if run.cx.must_judge(Rule::Y1, [(Excuse::Faults, run.cx.cluster.refuses_writes(k))]) {
             requested.push((k, dead_values(&run.cx, k), run.cx.cluster.request_erasure(k)));
         }
@@ -44,6 +45,8 @@ pub(super) fn check(run: &mut Run<'_>) {
 }
 
 /// The values that clients have sent, and that are not the copies of node `k`.
+///
+/// docs/operations/storage.md: "the copy on a replica that has missed the deletion"
 fn dead_values(cx: &Context<'_>, k: usize) -> DeadValues {
     let mut dead = DeadValues::new();
     for op in &cx.recorder.ops {
@@ -67,6 +70,7 @@ fn check_files(cx: &mut Context<'_>, k: usize, dead: &DeadValues) {
     let disk = cx.cluster.replica(k).machine.disk();
     let after_power_cut = disk.fork(cx.plan.seed);
     after_power_cut.cut_power();
+    // docs/operations/storage.md: "`wal/*.damaged` | Delete them."
     let is_erased = |path: &Path| path.extension().is_none_or(|it| it != "damaged");
     let found = files(disk).chain(files(&after_power_cut)).filter(|(path, _)| is_erased(path)).find_map(
         |(path, bytes)| {

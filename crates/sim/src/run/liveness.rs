@@ -72,6 +72,7 @@ fn overwrite(run: &mut Run<'_>, name: &Key) {
         };
         let answer = run.cx.cluster.execute(by, RequestBody::Get { keyspace, key: key.clone(), level });
         let has_value = matches!(&answer, ResponseBody::Read(ReadOutcome::Found { record }) if record.value == Some(value));
+        // docs/consistency.md: "`R + W > n` does not guarantee a fresh read there"
         if !has_value && may_be_missed < Some(version) && !run.cx.plan.may_be_sloppy(name.space) {
             let what = format!("a put through n{by} after the faults is not read (O4): {answer:?}");
             return run.cx.fail_key(name, what);
@@ -118,6 +119,8 @@ fn versions(cx: &Context<'_>, key: &Key) -> impl Iterator<Item = Option<Version>
 }
 
 /// The newest version of `key`, if a majority lacks it. A put at QUORUM need not meet such a write, and may lose to it.
+///
+/// docs/consistency.md: "it may win against later writes until repair has spread it"
 fn newest_of_a_minority(cx: &Context<'_>, key: &Key) -> Option<Version> {
     let (newest, replicas) = (versions(cx, key).max()?, cx.voters_of(key));
     let version = |k| Some(cx.cluster.copy_in(key.space, k, key.name.as_bytes())?.newest());

@@ -138,6 +138,7 @@ impl Processes {
             match event {
                 DiskEvent::HintsSetAside => cx.count("hint log set aside"),
                 DiskEvent::ValueLost => cx.count("value lost"),
+                // docs/internals/rare-cases.md: "It removes the record, as after a lost disk."
                 DiskEvent::ValueGivenUp => self.disks.on_loss(cx, k, NodeEventKind::OldDisk),
                 DiskEvent::LoadFailed(error) => {
                     cx.count("partition not loaded");

@@ -128,6 +128,7 @@ impl Programs {
             if !list.pushed.is_empty() {
                 cx.judges(key, &[Feature::Messages]);
             }
+            // docs/consistency.md: "it survives the loss of `W - 1` disks"
             if !cx.must_judge(Rule::L1, [(Excuse::LostDisks, may_lose_changes(cx, key, 1))]) {
                 continue;
             }
@@ -139,6 +140,7 @@ impl Programs {
             });
             let unknown: Vec<_> = self.unknown.values().filter(|sent| sent.key == *key).collect();
             let mut truncations = truncations_of(cx, key);
+            // docs/cache.md: "Any key can vanish"
             truncations.extend(
                 cx.plan.is_cache(key.space).then_some(Truncation { begun: cx.begin, acknowledged: None }),
             );
@@ -178,6 +180,7 @@ impl List {
             !unknown.iter().any(|sent| sent.watched.contains(element))
                 && !truncations.iter().any(|it| it.may_follow(push.start))
         });
+        // docs/consistency.md: "may be applied, now or later"
         let pops = unknown.iter().filter(|sent| sent.kind == Pop).count();
         (missing.len() > pops).then(|| {
             format!("{:?} are lost, though only {pops} pops have an unknown outcome (L1)", missing.keys())

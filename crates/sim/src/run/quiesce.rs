@@ -44,6 +44,8 @@ impl Run<'_> {
     }
 
     /// Does what the reason `other-lineage` tells the operator to do.
+    ///
+    /// docs/operations/failures.md: "Then empty their data directories"
     fn empty_nodes_left_out(&mut self) {
         let cx = &self.cx;
         let is_left_out =
@@ -133,6 +135,7 @@ impl Run<'_> {
             return;
         }
         // A round waits so long for a message that was lost while its link stayed open.
+        // docs/internals/resources.md: "What hints and anti-entropy sent into a cut is sent again after five to ten seconds."
         let answer_wait_ms = 10_000 + 12 * self.cx.plan.datacenters.round_trip().as_millis() as u64;
         let rounds_ms = 2 * tuning.repair_interval_ms + tuning.purge_delay_ms + answer_wait_ms;
         let mut begun = self.cx.now();
@@ -163,6 +166,8 @@ fn is_sound(cx: &Context<'_>, k: usize) -> bool {
 
 /// Whether node `k` has lost a value that it can neither restore nor give up. Only anti-entropy brings a newer one, and
 /// only to a member.
+///
+/// docs/operations/storage.md: "Without another replica, a value can be lost."
 fn is_beyond_repair(cx: &Context<'_>, k: usize) -> bool {
     let has_repair = cx.plan.has_repair() && !cx.cluster.topology().is_lost(node_id(k));
     cx.cluster.replica(k).lost_values().iter().any(|lost| {

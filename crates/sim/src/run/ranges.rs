@@ -133,6 +133,7 @@ impl Ranges {
         let what = format!("a page of keyspace {space} through n{by}, {query:?},");
         let Some(ResponseBody::Page(PageOutcome::Page { entries, next })) = body.cloned() else {
             let is_ordered = is_ordered(cx, space);
+            // docs/ranges.md: "They refuse ranges until it is ready."
             cx.must_judge(Rule::K1, [(Excuse::Settings, !is_ordered), (Excuse::Faults, true)]);
             cx.report(RunEvent::Text(&format!("{what} fails: {body:?}")));
             if group.clients.must_succeed {
@@ -264,6 +265,7 @@ impl Page {
     /// K1, for a page that was requested when right clocks showed `wall_ms`.
     fn check(&self, cx: &Context<'_>, wall_ms: u64) -> Result<(), &'static str> {
         let keys = || self.entries.iter().map(|(key, _)| key);
+        // docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
         let are_clocks_right = !cx.has_moved_clocks();
         let is_dead = |record: &Record| {
             record.value.is_none() || are_clocks_right && record.expiry.at_ms.is_some_and(|at| at < wall_ms)

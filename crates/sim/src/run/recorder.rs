@@ -329,6 +329,8 @@ impl Recorder {
 }
 
 /// Whether node `k` has ever given up its copy of `key`, because that has moved away or the node was set aside.
+///
+/// docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
 fn may_have_dropped(cluster: &Cluster, k: usize, key: &Key) -> bool {
     let (bucket, invariants) = (cluster.bucket_of(key.space, key.name.as_bytes()), cluster.invariants());
     let mut asides =

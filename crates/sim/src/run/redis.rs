@@ -239,14 +239,17 @@ impl Group {
     fn check(&self, cx: &mut Context<'_>, reader: &Reader) {
         let (from, to) = (self.writer.node, reader.connection.node);
         let is_far = cx.plan.datacenters.of(from) != cx.plan.datacenters.of(to);
+        // docs/consistency.md: "the same, with the default `read_repair = "blocking"` and `2 R > n`"
         let is_monotonic = cx.plan.cluster.keyspaces[0].read_repair == ReadRepairPolicy::Blocking;
         let fresh_until = if is_far { self.ordered_until(cx, to) } else { Mono(u64::MAX) };
+        // docs/consistency.md: "The order is not guaranteed with stand-ins, while a replaced disk is still catching up"
         let (sloppy, lost_at) =
             ((Excuse::Settings, cx.plan.may_be_sloppy(0)), cx.losses_of(&self.key).first_at());
         let overlapping: &[_] = if cx.plan.datacenters.is_default() { &[Quorum, All] } else { &[All] };
         let (truncations, begin) = (cx.recorder.truncations(0, overlapping), cx.begin);
         for &Read { at, number, announced, returned } in &reader.reads {
             let loss = (Excuse::LostDisks, at >= lost_at);
+            // docs/consistency.md: "A truncation counts as a delete of every key."
             let truncation = |written: u64| {
                 let sent = self.begun + self.tick * READS_PER_WRITE * written.saturating_sub(1) as u32;
                 (
@@ -285,6 +288,9 @@ impl Group {
     }
 
     /// Until when R2 holds for node `to` of another data centre. That must have copies, and its replicas must take each write.
+    ///
+    /// docs/internals/rare-cases.md: "That does not cover `FLUSHDB`, a write whose hint was dropped, one that the replicas there fail
+    /// to take"
     fn ordered_until(&self, cx: &Context<'_>, to: usize) -> Mono {
         let near = cx.plan.datacenters.nodes_in(cx.plan.datacenters.of(to));
         let mut counted = cx.groups_ever_counted(&self.key, Consistency::LocalQuorum, to).flatten();

@@ -198,6 +198,8 @@ fn check(cx: &mut Context<'_>, key: &str, written_in: Option<Creation>, reply: &
         return;
     }
     let spec = newest.keyspace(KeyspaceId::of_name(REUSED_KEYSPACE)).expect("it has this creation").spec();
+    // docs/cache.md: "Any key can vanish"
+    // docs/consistency.md: "it survives the loss of `W - 1` disks"
     let excuses =
         [(Excuse::Settings, spec.is_cache()), (Excuse::LostDisks, Losses::of_cluster(cx).count() > 0)];
     if cx.must_judge(Rule::N2, excuses) && is_absent {

@@ -143,6 +143,7 @@ impl Sessions {
             !matches!(one.request.ask.what, RequestKind::Get | RequestKind::Put { ttl_ms: None, .. })
         };
         for (key, _) in self.written.iter().filter(|(key, at)| **at < page.sent && page.covers(key)) {
+            // docs/ranges.md: "If the levels of reads and writes overlap, a range returns each key that exists throughout"
             let is_safe = !cx.plan.may_be_sloppy(key.space) && cx.losses_of(key).count() == 0;
             if !is_safe || cx.plan.truncates(key.space) || self.keys[key].iter().any(may_remove) {
                 continue;

@@ -165,6 +165,8 @@ fn is_answer(body: &ResponseBody) -> bool {
 }
 
 /// Whether a fault may last that has no planned end, and that coverage does not consider.
+///
+/// docs/internals/rare-cases.md: "A node with a full disk counts as a replica, because it answers reads."
 fn has_hidden_fault(cx: &Context<'_>) -> bool {
     let cluster = &cx.cluster;
     let has_begun = |(at_ms, fault): (u64, &Fault)| {
@@ -177,6 +179,8 @@ fn has_hidden_fault(cx: &Context<'_>) -> bool {
 }
 
 /// Whether the load or the plan's deadlines may fail a read.
+///
+/// docs/operations/overload.md: "The excess requests wait before they start."
 fn is_limited(cx: &Context<'_>) -> bool {
     let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().min(DEADLINE_MS).into());
     (cx.plan.has_bursts() && !cx.is_quiescent) || 4 * cx.plan.datacenters.round_trip() > deadline

@@ -44,11 +44,14 @@ impl Kept {
             .find_map(|deletion| Kept::merge(meant().filter(|it| it.deletion == *deletion)));
         let ([limits, faults], is_older) =
             (excuses_at(cx, ended), cx.plan.oldest_protocol() < PROTOCOL_UNDELETE);
+        // docs/operations/backup.md: "If too many nodes were down or too slow, `undelete` needs `--partial`."
+        // docs/operations/backup.md: "the copies on nodes before 0.6.0"
         let is_due = cx.must_judge(
             Rule::Y4,
             [limits, faults, (Excuse::Settings, is_older), (Excuse::Waiting, has_waited)],
         );
         // Y2 asks for the lost disks of each key.
+        // docs/queues.md: "Losing the disks of a majority of a partition's replicas can lose jobs"
         let has_lost = rule == Rule::Y3 && Losses::of_cluster(cx).first_at().0 <= ended.0 - cx.begin.0;
         let is_judged =
             cx.must_judge(rule, [(Excuse::LostDisks, has_lost), (Excuse::Faults, kept.is_none() && !is_due)]);
@@ -131,6 +134,7 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
     let missing = ops().find_map(|(op, recorded)| {
         let answer = recorded.answers.first().filter(|answer| answer.at < since_start)?;
         let Outcome::Written { version, .. } = answer.outcome else { return None };
+        // docs/operations/backup.md: "every write that was acknowledged at `QUORUM` before the deletion was sent"
         let is_promised =
             op.intent != Intent::Truncate && matches!(op.level, Consistency::Quorum | Consistency::All);
         let first_attempt = op.retry_of.map_or(recorded, |first| &cx.recorder.history.ops()[first]);

@@ -42,6 +42,8 @@ impl Purged {
     }
 
     /// Node `k` is the first to purge up to `mark`. Later ones don't count: the member may drop deletions that nobody else had.
+    ///
+    /// docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
     pub fn note_purge(&mut self, cx: &Context<'_>, (k, epoch): (usize, u64), mark: PartitionMark) {
         let bucket = BucketId { keyspace: mark.keyspace, partition: mark.partition };
         let dying = self.dying.entry((k, bucket)).or_default();
@@ -54,6 +56,8 @@ impl Purged {
     }
 
     /// A request arrives at a shard that has `epoch`.
+    ///
+    /// docs/consistency.md: "The value may be stale until a hint or repair arrives."
     pub fn note_request(&mut self, session: u64, request: &Request, epoch: u64) {
         if let RequestBody::Get { keyspace, key, .. } = &request.body
             && let Some((version, _)) = self.gone.get(&(*keyspace, key.clone())).filter(|it| it.1 <= epoch)

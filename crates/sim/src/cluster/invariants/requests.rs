@@ -99,6 +99,7 @@ impl Requests {
         }
         let partition = cx.partition_of(&key);
         let Requests { truncated, sent_in, may_be_unsynced, .. } = self;
+        // cluster.toml: "With the last two, a power loss can lose acknowledged writes."
         let logged = if *may_be_unsynced { Logged::newest_appended } else { Logged::newest_durable };
         let newest = |node: NodeId| {
             let record = logged(cx.logged, node, &(keyspace, key.clone()));
@@ -127,6 +128,7 @@ impl Requests {
             let has_level = |set: &Vec<NodeId>| {
                 level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
             };
+            // docs/consistency.md: "These stand-ins count for all levels except `ALL` and `LINEARIZABLE`"
             (keyspace.entry.was_sloppy && !matches!(level, Consistency::All | Consistency::Linearizable))
                 || [topology.datacenter_of(node_id(by.0)), datacenter]
                     .into_iter()
@@ -190,6 +192,8 @@ impl Requests {
         };
         // Whether the copy then has what a local level must find is judged by G1.
         let near = ours.within(ours.datacenter_of(node_id(at.0)), ours.replicas(bucket));
+        // docs/operations/datacenters.md: "The new one answers gets and scans at local levels once it has pulled from the other local
+        // replicas."
         let may_answer = local.is_some() && near.count() > 1;
         if theirs.epoch() < ours.epoch() && disks(theirs, bucket) != disks(ours, bucket) {
             self.outdated.insert((link, id), partition);

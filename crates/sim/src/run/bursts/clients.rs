@@ -210,6 +210,7 @@ impl Clients {
             }
             self.started.pop_front();
             // A command of a serial keyspace waits for as long as the queue before it moves.
+            // docs/internals/resources.md: "The commands of a serial keyspace wait in its own queue"
             let is_judged =
                 cx.must_judge(Rule::B4, [(Excuse::Waiting, is_serial), (Excuse::Faults, *may_pause)]);
             if is_judged && unanswered.remove(&number) && cx.has_passed() {
@@ -280,6 +281,7 @@ fn time_max(cx: &Context<'_>, burst: &Burst) -> Duration {
     let others_us = burst.started_max.unwrap_or(0) as u64 * cx.plan.capacity.event_us.unwrap_or(0);
     let limit =
         if is_change { 2 * TIME_LEFT } else { TIME_LEFT } + INBOX_WAIT_MAX + Duration::from_micros(others_us);
+    // docs/operations/overload.md: "A saturated node that is slower than its peers falls behind with their writes"
     // A quorum goes on without its slowest replica, whose inbox then fills with writes until these reach their deadline.
     let has_weaker_node = cx.running().any(|k| cx.cluster.shards(k) < cx.plan.cluster.shards);
     if has_weaker_node { limit + 2 * TIME_LEFT } else { limit }

@@ -53,6 +53,7 @@ impl Run<'_> {
         super::backups::read_before_flushes(&mut self.cx, &mut requests.operations);
         let commits = self.cx.cluster.invariants().journals().requests();
         // A large run holds up the clients that are woken meanwhile.
+        // docs/queues.md: "runs alone while its keyspace waits"
         let calm_until = if self.cx.plan.has_large_runs() { Mono(0) } else { first_fault(&self.cx) };
         match history::check(
             &requests.operations,
@@ -84,6 +85,8 @@ impl Run<'_> {
 
     /// J9, while clients are blocked at node `by`: neither their retries nor a further client that times out is committed.
     fn check_idle_waiters(&mut self, by: usize) {
+        // docs/operations/upgrade.md: "Some features are refused until every member is upgraded, even a member that is down, and
+        // others are weaker meanwhile."
         let is_older = self.cx.plan.oldest_protocol() < PROTOCOL_BACKLOGS;
         let excuses = [(Excuse::SmallLimits, has_small_links(&self.cx)), (Excuse::Settings, is_older)];
         if !self.cx.must_judge(Rule::J9, excuses) {
@@ -171,6 +174,7 @@ fn leftover(cx: &Context<'_>) -> Option<String> {
         ));
     }
     // A key whose expiry was set while most clocks were far ahead is not due before that time has really come.
+    // docs/queues.md: "Keys expire by the clock of the node that runs the keyspace"
     let ahead_ms = cx.plan.faults().map(|(_, fault)| fault.clock_error_ms(cx.plan.run_ms)).sum::<u64>();
     let (now_ms, soon_ms) = (cx.cluster.now().wall_ms, DRAINED_WITHIN.as_millis() as u64 / 2);
     match Records::of_cluster(cx).check_pages() {
@@ -193,7 +197,7 @@ pub(super) fn check_answer(
         ResponseBody::Executed(executed) if executed.output == Output::WatchFailed => {
             program.watched.is_some()
         }
-        // The manual: "`KEYS` in a script scans the whole keyspace while other commands wait."
+        // docs/queues.md: "`KEYS` and `SCAN` in a script scan the keyspace while other commands wait."
         ResponseBody::Refused(Refusal::DeadlinePassed) => {
             all.iter().any(|other| other.program.lists_keys() && other.ended > *sent)
         }
@@ -204,6 +208,8 @@ pub(super) fn check_answer(
     let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().into());
     let is_paused = *body == ResponseBody::Refused(Refusal::DeadlinePassed)
         && all.iter().any(|other| pause_after(other, sent.0) > deadline / 2);
+    // docs/queues.md: "During such a request, scans and requests from HTTP clients, `kvctl` and the Rust client can time out."
+    // docs/internals/rare-cases.md: "`kvctl` pauses those while the nodes take snapshots"
     let may_time_out = !program.uses_redis_connection()
         && (cx.plan.has_large_runs() || is_paused || 2 * far_time(cx) > deadline);
     if cx.must_judge(Rule::J5, [limits, faults, (Excuse::Waiting, may_time_out)]) && !is_expected {
@@ -233,6 +239,9 @@ fn pause_after(operation: &Operation, at: Mono) -> Duration {
 }
 
 /// Why requests may fail or be slow at the time `at`.
+///
+/// docs/queues.md: "an error such as `WRITETIMEOUT` from a node that was stalled or lacks a majority"
+/// cluster.toml: "Maximum number of requests in progress from other coordinators."
 pub(in crate::run) fn excuses_at(cx: &Context<'_>, at: Mono) -> [(Excuse, bool); 2] {
     let is_limited = cx.plan.cluster.tuning.rare_branches || has_small_links(cx);
     [(Excuse::SmallLimits, is_limited), (Excuse::Faults, at >= first_fault(cx))]

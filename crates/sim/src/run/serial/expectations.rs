@@ -15,6 +15,7 @@ pub(super) fn check(cx: &mut Context<'_>, operation: &Operation, body: &Response
     let Operation { id, by, program, sent, ended, outcome } = operation;
     let Some(expect) = program.expect else { return };
     let (space, keyspace) = cx.cluster.serial_keyspace();
+    // docs/queues.md: "Every command needs a majority"
     let has_majority = |key: &[u8]| {
         let replicas = cx.cluster.replicas_in(space, key);
         2 * replicas.iter().filter(|k| cx.cluster.is_up(**k)).count() > replicas.len()

@@ -10,6 +10,7 @@ use crate::run::context::Context;
 pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
     let Some(since) = cx.cluster.invariants().journals().has_time_since() else { return };
     let error_ms_max = cx.plan.cluster.tuning.clock_skew_max_ms / 2;
+    // docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
     let are_wrong = cx.plan.faults().any(|(_, fault)| fault.clock_error_ms(cx.plan.run_ms) > error_ms_max);
     for key in EXPIRING {
         let command = format!("LRANGE {key} 0 -1");

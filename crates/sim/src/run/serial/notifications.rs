@@ -32,6 +32,7 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
         if count("expired").max(count("expire")) > causes {
             return cx.fail(format!("{key} has got {causes} expiries, and has the events {events:?} (J11)"));
         }
+        // docs/redis.md: "is lost if the node that runs the keyspace fails at that moment"
         let [limits, faults] = excuses_at(cx, cx.now());
         let end = events.iter().try_fold(State::Absent, |state, event| next(state, event));
         if cx.must_judge(Rule::J11, [limits, faults, (Excuse::Truncations, has_flushed)])

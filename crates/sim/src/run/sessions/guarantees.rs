@@ -87,6 +87,7 @@ impl Operation {
         self.may_write() && (self.has_seen(put, all) || (deletes_all && !self.precedes(put)))
     }
 
+    // docs/consistency.md: "it survives the loss of `W - 1` disks"
     fn is_durable(&self, circumstances: &Circumstances) -> bool {
         let level = self.request.ask.level;
         let copies = if circumstances.was_sloppy && level != Consistency::All {
@@ -134,7 +135,8 @@ fn goes_back(operation: &Operation, all: &[Operation], circumstances: &Circumsta
     let is_right = if operation.may_write() {
         operation.version > Some(seen)
     } else {
-        // Once its partition is purged, a session no longer waits for a write that was lost with its disks.
+        // docs/concurrency.md: "a session stops waiting for a write that was lost with its disks, or with a member that was set aside"
+        // docs/internals/rare-cases.md: "A purged key has no version, or that of the last truncation of its keyspace."
         operation.version >= Some(seen)
             || (circumstances.lost_disks > 0 && !all.iter().any(is_durable))
             || (circumstances.set_aside.contains(&seen.node) && !all.iter().any(is_replicated))
@@ -158,6 +160,8 @@ fn wrong_siblings(read: &Operation, all: &[Operation], circumstances: &Circumsta
                 return Some(format!("returns #{}, which is truncated (S2)", put.id()));
             }
             // A retry may get a second dot. A put in progress is repeated above a truncation, which has removed what replaced it.
+            // docs/concurrency.md: "A retried put can reappear as a sibling if its first attempt has already been replaced. So can a
+            // put that is in progress during a truncation."
             let may_return = |later: &Operation| {
                 put.is_retried
                     || (!put.precedes(later)

@@ -89,6 +89,7 @@ impl View {
 
     pub fn on_other_datacenter(&mut self) {
         self.keeps_up = false;
+        // docs/watch.md: "a watch uses the replicas in the data centre of the node that serves it"
         self.highest.clear();
     }
 
@@ -201,6 +202,10 @@ impl View {
     }
 
     /// Without any of these, W3 promises that its cursor at node `by` outlasts all purges.
+    ///
+    /// docs/watch.md: "A watcher that keeps up continues"
+    /// docs/watch.md: "as long as one other replica of each key stays undisturbed"
+    /// docs/watch.md: "cursors advance only with checkpoints"
     fn excuses_for_reset(&self, cx: &Context<'_>, by: usize) -> [(Excuse, bool); 4] {
         let (plan, any_key) = (&cx.plan, Key { space: self.space, name: "any".to_owned() });
         let is_near = |k: &usize| plan.datacenters.of(*k) == plan.datacenters.of(by);
@@ -222,6 +227,9 @@ impl View {
     }
 
     /// Whether W3 promises that no change of the topology resets it at node `by`, even if all its sources change.
+    ///
+    /// docs/internals/rare-cases.md: "The watcher avoids a reset only if it is synced and stays connected, and the new replicas list
+    /// their keys within `purge_delay`"
     fn must_follow_moves(&self, cx: &Context<'_>, by: usize) -> bool {
         let plan = &cx.plan;
         self.first_synced_by == Some(by)
@@ -244,6 +252,7 @@ impl View {
                 && matches!(cx.recorder.outcome(op), Some(Outcome::Written { version, .. }) if Some(*version) == newest)
         };
         let may_be_lost = lost_disks(cx, key) > circumstances(cx, key).replicas / 2;
+        // docs/watch.md: "the promises cover only keys that are written after the first `synced`"
         let is_reported = match self.beginning {
             Beginning::Listing => has_converged || cx.plan.datacenters.is_default(),
             Beginning::Pending => false,
@@ -257,6 +266,8 @@ impl View {
 
     /// W1: compares its values of a key with the `stored` ones. A node whose clock is ahead reports a value as expired too
     /// early, so values that expire are left out if a clock was wrong.
+    ///
+    /// docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
     pub fn check_key(&self, cx: &mut Context<'_>, key: &Key, stored: &[Sibling]) {
         let wall_ms = if cx.has_moved_clocks() { u64::MAX } else { cx.cluster.now().wall_ms };
         let live = |values: &[Sibling]| -> Vec<Record> {
@@ -297,7 +308,7 @@ fn is_on_majority(cx: &Context<'_>, by: usize, key: &Key, version: Version) -> b
     let logged_key = (cx.plan.cluster.keyspaces[key.space].id(), Bytes::from(key.name.clone()));
     let has_it = |k: &&usize| {
         let (invariants, node) = (cx.cluster.invariants(), node_id(**k));
-        // The manual: "it is safe from a power loss only with `sync = "always"`".
+        // docs/watch.md: "it is safe from a power loss only with `sync = "always"`"
         let newest = if cx.plan.storage.syncs_every_write {
             invariants.logged().newest_durable(node, &logged_key)
         } else {
@@ -310,6 +321,8 @@ fn is_on_majority(cx: &Context<'_>, by: usize, key: &Key, version: Version) -> b
 }
 
 /// How many disks of the replicas of a key were lost. One that is refilled before the next fault does not count.
+///
+/// docs/watch.md: "These promises tolerate as many lost disks as reads at `QUORUM` do."
 fn lost_disks(cx: &Context<'_>, key: &Key) -> usize {
     let loses_member = cx.findings().tally.contains_key("member declared lost");
     let is_one_at_a_time = cx.plan.fails_one_replica_at_a_time() && failures_during_refills(cx) == 0;
@@ -329,6 +342,8 @@ fn may_purge(cx: &Context<'_>) -> bool {
 }
 
 /// Whether the topology is forced, all voters have lost their disks, or a disk has gone back, which no peer need have noticed.
+///
+/// docs/watch.md: "The cluster was restored, lost all its disks or had its topology forced"
 fn may_change_lineage(cx: &Context<'_>) -> bool {
     let losses = Losses::of_cluster(cx);
     cx.topologies().after(0).any(|topology| topology.voters().iter().all(|node| losses.includes(*node)))
