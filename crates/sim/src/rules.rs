@@ -156,6 +156,13 @@ impl Share {
     }
 }
 
+/// The names of the rules of which `tally` has no judged case.
+pub(crate) fn unjudged(tally: &Tally) -> Vec<&'static str> {
+    let unjudged =
+        RULES.iter().zip(COUNTERS.iter()).filter(|(_, it)| !tally.contains_key(it.judged.as_str()));
+    unjudged.map(|(&(_, rule, _), _)| rule).collect()
+}
+
 /// Describes each rule for which fewer of these `runs` count than its floor and chance explain. Three standard errors are allowed.
 pub(crate) fn missed_floors(tally: &Tally, runs: u64) -> Vec<String> {
     let describe = |(&(_, rule, floor), counters): (_, &Counters)| {

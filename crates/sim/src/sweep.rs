@@ -99,6 +99,11 @@ impl Sweep {
         pairs::all().map(|(_, name)| name).filter(|name| self.count(name) == 0).collect()
     }
 
+    /// The rules with conditions that no run has judged.
+    pub fn unjudged_rules(&self) -> Vec<&'static str> {
+        rules::unjudged(&self.sometimes)
+    }
+
     /// The rare events and the pairs of features that these runs have not had.
     pub fn missed(&self) -> Vec<&'static str> {
         self.never_fired().chain(self.unjudged_pairs()).collect()

@@ -2,13 +2,13 @@
 //!
 //! `CHAOS_SEED=17 cargo test --profile optimised --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from `CHAOS_FROM` on.
 //! `CHAOS_WITH=serial,no-faults` forces features. `CHAOS_FIRST=1` stops at the first failure, and `CHAOS_MS=100000` sets the duration of
-//! each run.
+//! each run. `CHAOS_ALL_RULES=1` adds runs until each rule with conditions is judged.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use quorate_sim::plan::{FIRST_CURRENT_SEED, Fault, Forced, Plan, Shape};
-use quorate_sim::run::run;
+use quorate_sim::run::{Report, run};
 use quorate_sim::sweep::Sweep;
 
 use crate::number;
@@ -26,24 +26,46 @@ const SHARES: [(&str, u64, &str); 3] = [
     ("change_rounds_prepared", 25, "serial_commits"),
 ];
 
+/// Features, and the rules that plans with them are likely to judge.
+const FEATURES_FOR_RULES: &[(&str, &[&str])] = &[
+    ("lasting,ordinary,serial", &["A1", "J8"]),
+    ("calm,burst", &["B1", "B2", "B3", "B4", "B5"]),
+    ("calm,datacenters,no-few-partitions", &["G2", "G3", "G4", "G5"]),
+    ("calm,notifications,no-ordinary,no-undelete", &["J5", "J10", "J11"]),
+    ("calm,serial,undelete,no-ordinary,no-older", &["J6", "Y3", "Y4"]),
+    ("calm,backlog,no-ordinary", &["J9"]),
+    ("calm,watchers,no-few-partitions", &["W1", "W2", "W3", "W4"]),
+    ("calm,cache,ordered,erasure", &["E5", "K1", "Y1"]),
+    ("calm,redis", &["H1", "H2", "R1", "R2"]),
+    ("calm,atomic,sessions,truncations,undelete,no-older", &["C2", "L1", "S3", "Y2"]),
+    ("reuse,no-faults", &["N2"]),
+];
+/// The most seeds that are tried with each of these.
+const SEEDS_FOR_A_RULE: u64 = 30;
+
+/// Runs a random plan, and prints how to repeat it if it fails.
+fn run_seed(seed: u64, forced: Option<Forced>) -> Report {
+    let shape = Shape { run_ms: number("CHAOS_MS").unwrap_or(9_000), ..Shape::default() };
+    let report = run(&forced.map_or_else(|| Plan::draw(seed, shape), |it| Plan::draw_with(seed, shape, it)));
+    if !report.passed() {
+        let with = forced.map_or(String::new(), |forced| format!(" CHAOS_WITH={forced}"));
+        let again = format!("CHAOS_SEED={seed} CHAOS_MS={}{with}", shape.run_ms);
+        eprintln!("{}again: {again} cargo test --profile optimised --test sim chaos", report.text);
+    }
+    report
+}
+
 /// Runs the seeds from `next` up to `end` that no other thread has taken.
 fn sweep_from(next: &AtomicU64, end: u64) -> Sweep {
-    let shape = Shape { run_ms: number("CHAOS_MS").unwrap_or(9_000), ..Shape::default() };
     let is_plain = !all_tests::enabled!() && number("CHAOS_SEED").or(number("CHAOS_SEEDS")).is_none();
     let forced = std::env::var("CHAOS_WITH").ok().map(|text| text.parse::<Forced>().unwrap());
     let forced = forced.or(is_plain.then(|| Forced::default().without_costly()));
     let mut sweep = Sweep::default();
     while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| *seed < end) {
-        let report =
-            run(&forced.map_or_else(|| Plan::draw(seed, shape), |it| Plan::draw_with(seed, shape, it)));
+        let report = run_seed(seed, forced);
         sweep.add(&report);
-        if !report.passed() {
-            let with = forced.map_or(String::new(), |forced| format!(" CHAOS_WITH={forced}"));
-            let again = format!("CHAOS_SEED={seed} CHAOS_MS={}{with}", shape.run_ms);
-            eprintln!("{}again: {again} cargo test --profile optimised --test sim chaos", report.text);
-            if number("CHAOS_FIRST").is_some() {
-                next.store(end, Ordering::Relaxed);
-            }
+        if !report.passed() && number("CHAOS_FIRST").is_some() {
+            next.store(end, Ordering::Relaxed);
         }
     }
     sweep
@@ -76,6 +98,26 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
             assert_everything_happens(&sweep);
         }
     }
+    if number("CHAOS_ALL_RULES").is_some() {
+        judge_remaining_rules(sweep, from + count);
+    }
+}
+
+/// Runs seeds with the features for the rules that `sweep` has not judged. No seed is fixed, because any commit may change its plan.
+fn judge_remaining_rules(mut sweep: Sweep, from: u64) {
+    for (features, rules) in FEATURES_FOR_RULES {
+        let forced = features.parse::<Forced>().unwrap().without_costly();
+        for seed in from..from + SEEDS_FOR_A_RULE {
+            let Some(rule) = sweep.unjudged_rules().into_iter().find(|rule| rules.contains(rule)) else {
+                break;
+            };
+            eprintln!("for {rule}: seed {seed} with {features}");
+            let report = run_seed(seed, Some(forced));
+            assert!(report.passed(), "seed {seed} with {forced}");
+            sweep.add(&report);
+        }
+    }
+    assert_eq!(sweep.unjudged_rules(), [""; 0], "no plan of FEATURES_FOR_RULES has judged these rules");
 }
 
 fn assert_everything_happens(sweep: &Sweep) {
