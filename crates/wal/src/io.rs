@@ -102,11 +102,14 @@ pub trait Io: Send + Sync {
         match self.list(dir) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 match self.ensure_dir(parent_of(dir).ok_or(e)?) {
-                    // The parent is unreadable; `create_dir` shows whether it is writable.
-                    Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {}
-                    ensured => ensured?,
+                    // An unreadable parent may still be writable. If it is missing, the permission to create it was denied.
+                    Err(denied) if denied.kind() == io::ErrorKind::PermissionDenied => {
+                        let cause =
+                            |e: io::Error| if e.kind() == io::ErrorKind::NotFound { denied } else { e };
+                        self.create_dir(dir).map_err(cause)?;
+                    }
+                    ensured => ensured.and_then(|()| self.create_dir(dir))?,
                 }
-                self.create_dir(dir)?;
             }
             there => drop(there?),
         }
