@@ -170,7 +170,7 @@ impl Machine {
         let last = recovery.last_lsn();
         let machine = Self {
             dir: dir.clone(),
-            limits,
+            limits: Limits { starts_small: recovery.starts_small, ..limits },
             staging: Staging::new(last.next(), limits.frame_bytes_target),
             active,
             next: None,

@@ -123,7 +123,7 @@ impl Options {
     }
 
     /// Bytes of each new segment: a multiple of 8, at least [`SEGMENT_BYTES_MIN`]. Existing ones keep theirs.
-    /// The first ones after opening may be smaller: 4, 8 and 16 MiB with the default.
+    /// The first ones after opening may be smaller: 4, 8 and 16 MiB with the default, and from 4 KiB on after several short runs.
     #[must_use]
     pub fn segment_bytes(self, bytes: u64) -> Self {
         Self { segment_bytes: bytes, ..self }
@@ -232,6 +232,7 @@ impl Options {
         }
         Ok(Limits {
             segment_size: self.segment_size(),
+            starts_small: false,
             record_bytes_max,
             staged_bytes_max: self.staged_bytes_max,
             frame_bytes_target: FRAME_BYTES_TARGET.min(self.segment_bytes / 8),
@@ -244,6 +245,8 @@ impl Options {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) segment_size: SegmentSize,
+    /// Whether recovery has sized the first segment for a short run, so that the next ones grow from there.
+    pub(crate) starts_small: bool,
     pub(crate) record_bytes_max: u64,
     pub(crate) staged_bytes_max: u64,
     pub(crate) frame_bytes_target: u64,

@@ -29,10 +29,13 @@ use crate::segment::{Begun, FileRole, Predecessor, SEGMENT_HEADER_BYTES, Segment
 use crate::space::{self, SpaceReclaimer};
 use crate::spent::Spent;
 use crate::task::{fill_zero, fix_size};
-use crate::{Error, LogId, Lsn, Options};
+use crate::{Error, LogId, Lsn, Options, SEGMENT_BYTES_MIN};
 
 /// Size of the segment that recovery creates, unless it must hold more: zeroing 64 MiB would delay opening by a second.
 pub(crate) const FIRST_BYTES: u64 = 4 << 20;
+
+/// The space that earlier runs may leave unused in their last segments before a run starts with a smaller one.
+const UNUSED_BYTES_MAX: u64 = 2 * FIRST_BYTES;
 
 /// How the log had ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +64,8 @@ pub struct Recovery {
     tail: TailState,
     copied: u64,
     skipped_damage: Option<Error>,
+    /// Whether the new segment was sized for a short run.
+    pub(crate) starts_small: bool,
 }
 
 impl Recovery {
@@ -170,7 +175,7 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
         let file = io.open(path, OpenMode::ReadWrite).map_err(Error::io("open", path))?;
         let active = Active { header: *header, file, offset: tail.end, chain_crc: tail.chain_crc };
         let spans = layout.spans(tail.end, tail.last_lsn, tail.chain_crc);
-        return Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail: tail.state(), copied: 0, skipped_damage: None }));
+        return Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail: tail.state(), copied: 0, skipped_damage: None, starts_small: false }));
     });
     let plan = match (layout.segments.last(), &tail) {
         (Some(newest), Some(tail)) if tail.is_empty(newest) => Plan::instead_of(newest),
@@ -179,8 +184,9 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
     };
     layout.segments.retain(|segment| segment.header.index < plan.index);
     let builder = SegmentBuilder { io: &**io, dir, plan: &plan, space: &options.space };
-    let (active, last_lsn) =
-        builder.build(&mut layout, options.segment_size().with_free(io.free_bytes(dir)))?;
+    let usual = options.segment_size().with_free(io.free_bytes(dir));
+    let small = plan.short_run_bytes(&layout.segments).filter(|bytes| *bytes < usual.min(FIRST_BYTES));
+    let (active, last_lsn) = builder.build(&mut layout, small.unwrap_or(usual))?;
     let path = FileRole::Segment(plan.index).path(dir);
     layout.segments.push(Segment { path, header: active.header, file_bytes: active.header.segment_bytes });
     let mut spans = layout.spans(active.offset, last_lsn, active.chain_crc);
@@ -194,7 +200,14 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
     Ok((
         active,
         layout.free,
-        Recovery { io: Arc::clone(io), spans, tail, copied, skipped_damage: spent.damage },
+        Recovery {
+            io: Arc::clone(io),
+            spans,
+            tail,
+            copied,
+            skipped_damage: spent.damage,
+            starts_small: small.is_some(),
+        },
     ))
 }
 
@@ -241,6 +254,19 @@ impl Plan {
     fn instead_of(newest: &Segment) -> Self {
         let header = &newest.header;
         Self { log_id: header.log_id, index: header.index, previous: header.previous, copy: None }
+    }
+
+    /// Twice what the last run wrote into its last segment, if several runs have left much of theirs unused. Each run begins
+    /// a segment, so the space of a program that runs briefly and often would otherwise follow its runs, not its records.
+    fn short_run_bytes(&self, segments: &[Segment]) -> Option<u64> {
+        let used = self.copy.as_ref().map_or(self.previous.end, |(_, _, end)| *end);
+        let reopened = segments.windows(2).filter(|pair| pair[1].header.begun == Begun::Recovery);
+        let ends =
+            reopened.map(|pair| (&pair[0], pair[1].header.previous.end)).chain([(segments.last()?, used)]);
+        // One restart in a large segment is no sign of short runs.
+        let unused =
+            ends.map(|(segment, end)| segment.header.segment_bytes.min(FIRST_BYTES).saturating_sub(end));
+        (unused.sum::<u64>() > UNUSED_BYTES_MAX).then(|| (2 * used).next_multiple_of(SEGMENT_BYTES_MIN))
     }
 
     fn after(io: &dyn Io, newest: &Segment, tail: &Tail) -> Result<Self, Error> {

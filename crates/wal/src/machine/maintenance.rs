@@ -4,9 +4,9 @@
 //! at most one `.seg` is without a header; segments retire oldest first, one by one.
 
 use super::{InFlight, Machine, segment_bytes_for};
-use crate::Lsn;
 use crate::recovery::FIRST_BYTES;
 use crate::task::{Blank, Disposal, SegmentTask, TaskKind, TaskOutcome, TaskResult};
+use crate::{Lsn, SEGMENT_BYTES_MIN};
 
 impl Machine {
     /// Everything up to `lsn` is safe elsewhere: whole segments below it may go.
@@ -38,13 +38,23 @@ impl Machine {
         let (index, mut size) = (self.active.header.index + 1, self.limits.segment_size);
         let needed = self.staging.oldest_frame_bytes().map_or(0, segment_bytes_for);
         size.least = size.least.max(needed);
-        // Syncs wait while zeros are written, so the segments grow with what the log has taken since it was opened. Small ones can't
-        // be reused, so they stop doubling at a quarter of the full size.
-        let doubled = self.active.header.segment_bytes.max(FIRST_BYTES).saturating_mul(2);
-        let new_bytes_max = if (needed..=size.most / 4).contains(&doubled) { doubled } else { size.most };
+        let new_bytes_max = self.new_bytes_max(needed);
         let from = self.free.pop();
         let blank = if from.is_some_and(|from| from < self.clean_from) { Blank::Whole } else { Blank::Start };
         Some(self.begin_task(TaskKind::Prepare { index, from, blank, size, new_bytes_max }))
+    }
+
+    /// The size of a new file for the next segment, which needs at least `needed` bytes. Syncs wait while zeros are written,
+    /// so the segments grow with what the log has taken since it was opened.
+    fn new_bytes_max(&self, needed: u64) -> u64 {
+        let (active, most) = (self.active.header.segment_bytes, self.limits.segment_size.most);
+        let small = (4 * active).max(2 * needed).next_multiple_of(SEGMENT_BYTES_MIN);
+        if self.limits.starts_small && small <= FIRST_BYTES {
+            return small;
+        }
+        // Small segments can't be reused, so they stop doubling at a quarter of the full size.
+        let doubled = active.max(FIRST_BYTES).saturating_mul(2);
+        if (needed..=most / 4).contains(&doubled) { doubled } else { most }
     }
 
     /// Gives up the spare segments, whose files the caller removes.
