@@ -156,18 +156,41 @@ impl Shared {
 
     /// Does all tasks that are due.
     pub(crate) fn run_due_tasks(self: &Arc<Self>) {
-        let mut state = self.state();
-        while !state.threads.closing {
-            let Some(task) = state.machine.take_task() else { return };
-            self.after_task(self.run_task(state, &task));
-            // A failed retirement is reported through `on_poison` instead.
-            if let TaskKind::Retire { index, .. } = task.0
-                && self.state().machine.stopped().is_none()
-            {
-                self.call_hooks(|hooks| hooks.on_recycle(index));
-            }
-            state = self.state();
+        while self.run_due_task(self.state()) {}
+    }
+
+    /// Does the next task that is due; `false` if there is none.
+    fn run_due_task(self: &Arc<Self>, mut state: Guard<'_>) -> bool {
+        let Some(task) = state.machine.take_task() else { return false };
+        self.after_task(self.run_task(state, &task));
+        // A failed retirement is reported through `on_poison` instead.
+        if let TaskKind::Retire { index, .. } = task.0
+            && self.state().machine.stopped().is_none()
+        {
+            self.call_hooks(|hooks| hooks.on_recycle(index));
         }
+        true
+    }
+
+    /// Runs or waits for tasks until the segments that may retire now have done so.
+    pub(super) fn finish_retirements(self: &Arc<Self>) -> Result<(), Error> {
+        let mut state = self.state();
+        let first_needed = state.machine.retirable().next().max(state.machine.oldest_lsn());
+        // Segments retire one by one. Once a later checkpoint has taken one, those that this call waits for are gone.
+        while state.machine.stopped().is_none() && state.machine.oldest_lsn() <= first_needed {
+            if state.machine.task_in_flight() {
+                state = self.task_done.wait(state).unwrap_or_else(PoisonError::into_inner);
+            } else if state.machine.may_retire() {
+                self.run_due_task(state);
+                state = self.state();
+            } else {
+                break;
+            }
+        }
+        state.machine.check_running()?;
+        // The preparer was not told of tasks that became due while this thread ran one.
+        self.dispatch_tasks(state);
+        Ok(())
     }
 
     /// Unblocks writing: prepares the next segment, waits for the running task, or writes the postponed batch. A full disk

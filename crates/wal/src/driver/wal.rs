@@ -189,10 +189,23 @@ impl Wal {
     /// Everything up to `lsn` is safe elsewhere: whole segments below are recycled or removed, soon (with
     /// [`Maintenance::Inline`](crate::Maintenance::Inline): before this returns). If the disk refuses that, the log stops
     /// ([`Error::Poisoned`]): [`Wal::stopped`] says so, and every later call.
+    ///
+    /// A checkpoint is **not stored**, and frees only whole segments of durable records, never the active one. The next run
+    /// can therefore find records up to `lsn` again: store `lsn` with your state, and replay from the record after it.
+    /// [`Wal::close`] does not wait for the segments to go; [`Wal::recycle`] does.
     pub fn checkpoint(&self, lsn: Lsn) {
         let mut state = self.shared().state();
         state.machine.checkpoint(lsn);
         self.shared().dispatch_tasks(state);
+    }
+
+    /// Blocks until the segments that earlier checkpoints have freed are durably gone from the log. Pinned segments and the
+    /// active one stay. Up to [`Options::spare_segments_max`] files are kept for reuse, until [`Wal::remove_spares`].
+    ///
+    /// # Errors
+    /// [`Error::Poisoned`], [`Error::Closed`]: some segments may be left. Checkpoint again after the next open.
+    pub fn recycle(&self) -> Result<(), Error> {
+        self.shared().finish_retirements()
     }
 
     /// Keeps the records from `lsn` on, whatever is checkpointed, until the result is dropped. `name` says whose it is,
@@ -292,7 +305,7 @@ impl Wal {
     }
 
     /// Makes everything durable, says in the log that it was closed, stops the threads, releases the lock. Other
-    /// clones then get [`Error::Closed`].
+    /// clones then get [`Error::Closed`]. After a checkpoint, call [`Wal::recycle`] first, or its segments may stay.
     ///
     /// # Errors
     /// [`Error::Poisoned`], [`Error::NoRoom`]: the log is as a crash leaves it.

@@ -81,7 +81,7 @@ impl Machine {
         self.may_start_task() && (self.may_retire() || self.is_preparation_due() && self.can_prepare())
     }
 
-    fn may_retire(&self) -> bool {
+    pub(crate) fn may_retire(&self) -> bool {
         let retirable = self.retirable();
         self.kept.front().is_some_and(|kept| kept.last_lsn <= retirable)
     }

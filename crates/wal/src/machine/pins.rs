@@ -50,7 +50,7 @@ impl Machine {
     }
 
     /// Segments may retire up to here: the checkpoint, or less if a pin is lower.
-    pub(super) fn retirable(&self) -> Lsn {
+    pub(crate) fn retirable(&self) -> Lsn {
         mutant!(CheckpointIgnoresPins => return self.cut);
         self.pins().map(|pin| pin.lsn.prev()).fold(self.cut, Lsn::min)
     }
