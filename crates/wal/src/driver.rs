@@ -43,6 +43,7 @@ mod wal;
 mod watermark;
 
 pub use append::Append;
+use append::OnFullDisk;
 pub use retain::Retention;
 pub use stepped::Underway;
 pub use tail::Tail;
@@ -88,7 +89,7 @@ pub(crate) struct State {
     waiters: Waiters,
     /// The highest non-blocking request, by durability.
     requested: [Lsn; 2],
-    wakers: [BTreeMap<(Lsn, u64), Waker>; 2],
+    wakers: [BTreeMap<(Lsn, u64), (Waker, OnFullDisk)>; 2],
     /// Futures that wait for records not staged yet to be durable.
     early: BTreeSet<(Lsn, u64)>,
     last_waker_id: u64,
@@ -276,7 +277,7 @@ impl State {
             let waiting = &mut self.wakers[durability as usize];
             let later =
                 if stopped { BTreeMap::new() } else { waiting.split_off(&(marks.at(durability).next(), 0)) };
-            ready.extend(std::mem::replace(waiting, later).into_values());
+            ready.extend(std::mem::replace(waiting, later).into_values().map(|(waker, _)| waker));
         }
         ready
     }

@@ -90,7 +90,7 @@ pub enum Error {
         staged_bytes_max: u64,
     },
     /// The disk is full, and pending records need another segment. They stay in memory and are retried automatically;
-    /// durable records are not affected. Wait again, or free space.
+    /// durable records are not affected. Free space and [wait again](crate::Append#a-full-disk), but do not append them again.
     #[error(
         "the disk of the log in {dir} has no space for another segment: {source}. Records up to LSN {written} are \
          written; later ones wait in memory until there is space"

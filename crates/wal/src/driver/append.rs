@@ -14,6 +14,28 @@ use crate::{Error, Lsn};
 ///
 /// Wait for it ([`Append::wait`]: the caller leads if there is no leader) or await it on any executor: then the flusher
 /// thread does the work and the executor's thread never blocks.
+///
+/// # A full disk
+/// Both ways report [`Error::NoRoom`] for an append. Its record is **still staged**, and is written when there is space, so a
+/// second append would store it twice. To go on waiting, await [`Wal::when_durable`](crate::Wal::when_durable):
+///
+/// ```
+/// use quorate_wal::{Error, Lsn, Wal};
+///
+/// async fn store(wal: &Wal, payload: &[u8]) -> Result<Lsn, Error> {
+///     let append = wal.append(1, &[payload])?;
+///     let lsn = append.lsn();
+///     match append.await {
+///         Err(error @ Error::NoRoom { .. }) => {
+///             eprintln!("{error}");
+///             wal.when_durable(lsn).await
+///         }
+///         result => result,
+///     }
+/// }
+/// ```
+///
+/// A thread calls [`Append::wait`] again after a pause, or `wal.request_sync()` and then `wal.subscribe().wait_reached(lsn)`.
 #[must_use = "the record is staged, not yet safe: wait, await, or ask the log later"]
 pub struct Append {
     shared: Arc<Shared>,
@@ -21,11 +43,24 @@ pub struct Append {
     durability: Durability,
     /// Set while a waker may be registered.
     waker_id: Option<u64>,
+    on_full_disk: OnFullDisk,
+}
+
+/// What a future does while its record waits for disk space.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnFullDisk {
+    Fail,
+    Wait,
 }
 
 impl Append {
     pub(crate) fn new(shared: Arc<Shared>, lsn: Lsn, durability: Durability) -> Self {
-        Self { shared, lsn, durability, waker_id: None }
+        Self { shared, lsn, durability, waker_id: None, on_full_disk: OnFullDisk::Fail }
+    }
+
+    /// A future for the durability of `lsn` that goes on waiting while the disk is full.
+    pub(crate) fn until_durable(shared: Arc<Shared>, lsn: Lsn) -> Self {
+        Self { shared, lsn, durability: Durability::Durable, waker_id: None, on_full_disk: OnFullDisk::Wait }
     }
 
     /// Registers `waker`. The caller must drop the replaced one after unlocking: dropping a task's last waker drops the
@@ -36,7 +71,8 @@ impl Append {
             state.last_waker_id += 1;
             state.last_waker_id
         });
-        state.wakers[self.durability as usize].insert((self.lsn, waker_id), waker.clone())
+        let waiting = &mut state.wakers[self.durability as usize];
+        waiting.insert((self.lsn, waker_id), (waker.clone(), self.on_full_disk)).map(|(replaced, _)| replaced)
     }
 
     /// Polls without requesting a sync; returns the mark.
@@ -74,7 +110,7 @@ impl Append {
             return Ok(self.lsn);
         }
         // The record is not staged yet, so there is no batch to lead.
-        block_on(Self::new(Arc::clone(&self.shared), self.lsn, self.durability))
+        block_on(Self::until_durable(Arc::clone(&self.shared), self.lsn))
     }
 }
 
@@ -104,6 +140,9 @@ impl Future for Append {
         shared.request(&mut state, this.lsn, this.durability);
         // The request may have failed to start the flusher.
         state.machine.check_running()?;
+        if this.on_full_disk == OnFullDisk::Fail {
+            shared.check_room_for(&state, this.lsn)?;
+        }
         Poll::Pending
     }
 }

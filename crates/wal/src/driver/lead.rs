@@ -150,6 +150,11 @@ impl Shared {
         state.machine.no_room().filter(|_| self.io.monotonic() < retry_at).map_or(Ok(()), Err)
     }
 
+    /// Fails if the pending record `lsn` waits for disk space, and the next retry is not due.
+    pub(super) fn check_room_for(&self, state: &State, lsn: Lsn) -> Result<(), Error> {
+        if state.machine.is_blocked(lsn) { self.check_retry_due(state) } else { Ok(()) }
+    }
+
     /// Retries the postponed batch, if that is due.
     pub(crate) fn write_postponed(self: &Arc<Self>) -> Result<(), Error> {
         let mut state = self.state();
@@ -264,6 +269,7 @@ impl Shared {
                 drop(state);
                 return self.wait_for(lsn, durability);
             }
+            self.check_room_for(&state, lsn)?;
             state = self.wait_queued(state, lsn, durability);
         }
         Ok(())

@@ -3,11 +3,11 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use super::{Guard, Shared, State};
+use super::{Guard, OnFullDisk, Shared, State};
 use crate::machine::Machine;
 use crate::options::{Durability, Maintenance};
 use crate::sync::atomic::Ordering;
-use crate::sync::thread;
+use crate::sync::{Condvar, thread};
 use crate::task::{SegmentTask, TaskKind};
 use crate::{Error, space};
 
@@ -46,13 +46,36 @@ impl Shared {
                     let is_out_of_room = needs_segment && self.make_segment().is_err();
                     state = self.state();
                     if is_out_of_room && !state.threads.closing {
-                        let waited = self.flusher.wait_timeout(state, space::RETRY_INTERVAL);
-                        state = waited.unwrap_or_else(PoisonError::into_inner).0;
+                        state = self.report_full_disk(state);
                     }
                 }
                 _ => state = self.idle(state, tick),
             }
         }
+    }
+
+    /// Wakes the waiters that report a full disk. If no future does, waits for the next retry.
+    fn report_full_disk<'a>(&'a self, mut state: Guard<'a>) -> Guard<'a> {
+        // Threads in the group delay never lead, so they don't meet the error themselves.
+        self.queues.iter().for_each(Condvar::notify_all);
+        let State { wakers, machine, .. } = &mut *state;
+        let mut failing = Vec::new();
+        for waiting in wakers {
+            // Any other future would request a sync again, and so keep this thread busy.
+            let found = waiting
+                .extract_if(.., |(lsn, _), (_, on)| *on == OnFullDisk::Fail && machine.is_blocked(*lsn));
+            failing.extend(found.map(|(_, (waker, _))| waker));
+        }
+        if failing.is_empty() {
+            return self
+                .flusher
+                .wait_timeout(state, space::RETRY_INTERVAL)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
+        }
+        drop(state);
+        self.wake(failing);
+        self.state()
     }
 
     /// The durability that the flusher should establish now. A timer that fires during another batch stays due.

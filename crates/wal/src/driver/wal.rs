@@ -149,9 +149,9 @@ impl Wal {
 
     /// A handle that completes when `lsn` is durable. Staged records are synced at once, regardless of the policy; a future
     /// record is synced when it is staged. Fails if the log stops first. To wait without requesting a sync, use
-    /// [`Wal::subscribe`].
+    /// [`Wal::subscribe`]. Unlike that of an append, this future goes on waiting while the disk is full.
     pub fn when_durable(&self, lsn: Lsn) -> Append {
-        Append::new(Arc::clone(self.shared()), lsn, Durability::Durable)
+        Append::until_durable(Arc::clone(self.shared()), lsn)
     }
 
     /// Up to here everything survives power loss. No lock.
@@ -266,7 +266,7 @@ impl Wal {
     }
 
     /// Whether the disk has no space for the next segment, and the active one is three quarters full: reject new records if
-    /// you can. Once it is full, records wait in memory and their waiters get [`Error::NoRoom`]. No lock.
+    /// you can. Once it is full, records wait in memory and their appends report [`Error::NoRoom`]. No lock.
     pub fn is_out_of_room(&self) -> bool {
         self.shared().is_out_of_room.load(Ordering::Relaxed)
     }

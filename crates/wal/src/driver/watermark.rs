@@ -50,7 +50,7 @@ impl Watermark {
     /// # Errors
     /// As [`Watermark::changed`].
     pub fn reached(&self, lsn: Lsn) -> impl Future<Output = Result<Lsn, Error>> + Send + use<> {
-        let mut waiter = Append::new(Arc::clone(&self.shared), lsn, Durability::Durable);
+        let mut waiter = Append::until_durable(Arc::clone(&self.shared), lsn);
         poll_fn(move |context| waiter.poll_mark(context))
     }
 

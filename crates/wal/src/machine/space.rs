@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::{InFlight, Machine};
 use crate::batch::Batch;
-use crate::{Error, space};
+use crate::{Error, Lsn, space};
 
 /// A batch that hit a full copy-on-write file system. It may be partly written, and is safe to repeat.
 pub(super) struct Postponed {
@@ -28,6 +28,11 @@ impl Machine {
     pub fn is_out_of_room(&self) -> bool {
         let is_nearly_full = self.active.offset > self.active.header.segment_bytes / 4 * 3;
         self.is_postponed() || is_nearly_full && self.no_room().is_some()
+    }
+
+    /// Whether the pending record `lsn` must wait for the next segment or for a postponed batch.
+    pub(crate) fn is_blocked(&self, lsn: Lsn) -> bool {
+        self.is_postponed() || lsn > self.marks.written && !self.is_busy() && self.needs_segment()
     }
 
     /// Instead of [`Machine::completed`], for a batch whose write found no space: it is kept.
