@@ -32,6 +32,7 @@ use crate::sync::{Condvar, Mutex, MutexGuard};
 use crate::{Error, Lsn};
 
 mod append;
+mod backpressure;
 mod callbacks;
 mod erasure;
 mod lead;
@@ -93,6 +94,8 @@ pub(crate) struct State {
     /// Futures that wait for records not staged yet to be durable.
     early: BTreeSet<(Lsn, u64)>,
     last_waker_id: u64,
+    /// Appends that wait for room in the staging area, in the order of their arrival.
+    waiting_appends: BTreeMap<u64, Option<Waker>>,
     /// The flusher's timer runs.
     ticking: bool,
     /// The flusher's timer fired during another leader's batch, and waits for its end.
@@ -242,6 +245,7 @@ impl State {
             wakers: [BTreeMap::new(), BTreeMap::new()],
             early: BTreeSet::new(),
             last_waker_id: 0,
+            waiting_appends: BTreeMap::new(),
             ticking: false,
             flusher_is_due: false,
             unsynced_since: None,

@@ -79,6 +79,7 @@ pub enum Error {
     },
     /// Too many bytes wait to be written; the record was rejected. Wait for the pending ones
     /// ([`commit_to`](crate::Wal::commit_to), [`when_durable`](crate::Wal::when_durable)), then try again.
+    /// [`append_blocking`](crate::Wal::append_blocking) and [`append_async`](crate::Wal::append_async) do that for you.
     #[error(
         "the log has {staged_bytes} bytes waiting to be written, the limit is {staged_bytes_max}: the record \
          was rejected. Wait for pending writes, then try again"
@@ -168,6 +169,19 @@ pub enum Error {
         value: u64,
         /// What is allowed.
         reason: &'static str,
+    },
+    /// An append waited for room in the staging area, which a full disk keeps occupied. Unlike with [`Error::NoRoom`], the
+    /// record was rejected.
+    #[error(
+        "the disk and the staging area of the log in {dir} are full: {source}. The record was rejected. Free disk \
+         space or checkpoint, then append it again"
+    )]
+    #[non_exhaustive]
+    DiskFull {
+        /// The log's directory.
+        dir: PathBuf,
+        /// The operating system's error.
+        source: Arc<io::Error>,
     },
 }
 

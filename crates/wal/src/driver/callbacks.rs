@@ -22,7 +22,7 @@ impl Shared {
     }
 
     /// Wakes the futures.
-    pub(crate) fn wake(&self, wakers: Vec<Waker>) {
+    pub(crate) fn wake(&self, wakers: impl IntoIterator<Item = Waker>) {
         for waker in wakers {
             self.call("wake a future", || waker.wake());
         }

@@ -359,7 +359,7 @@ impl Shared {
 /// Holds the staging lock for many records.
 pub struct Stager<'a> {
     shared: &'a Arc<Shared>,
-    state: Guard<'a>,
+    pub(super) state: Guard<'a>,
 }
 
 impl Stager<'_> {
