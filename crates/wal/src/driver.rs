@@ -36,6 +36,8 @@ mod backpressure;
 mod callbacks;
 mod erasure;
 mod lead;
+mod read;
+mod read_cache;
 mod retain;
 mod stepped;
 mod tail;
@@ -45,6 +47,8 @@ mod watermark;
 
 pub use append::Append;
 use append::OnFullDisk;
+pub use read::OwnedRecord;
+use read_cache::ReadCache;
 pub use retain::Retention;
 pub use stepped::Underway;
 pub use tail::Tail;
@@ -81,6 +85,7 @@ pub(crate) struct Shared {
     /// Whether little is left of the active one, too.
     is_out_of_room: AtomicBool,
     space: SpaceReclaimer,
+    read_cache: ReadCache,
     callbacks: Mutex<Vec<OnDurable>>,
     lock: Mutex<Option<Box<dyn LockGuard>>>,
 }
@@ -186,6 +191,7 @@ impl Shared {
             is_short_of_room: AtomicBool::new(false),
             is_out_of_room: AtomicBool::new(false),
             space: options.space.clone(),
+            read_cache: ReadCache::default(),
             callbacks: Mutex::new(Vec::new()),
             lock: Mutex::new(Some(lock)),
         }

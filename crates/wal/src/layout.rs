@@ -14,8 +14,8 @@ use crate::scan::{Position, Scanner, SearchResult, Window, orphan_frame};
 use crate::segment::{BLANK_BYTES, Begun, FileRole, HeaderFault, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::{Error, Lsn};
 
-/// The least distance between two positions that the scan of the newest segment keeps.
-const POSITION_STEP_BYTES: u64 = 64 << 10;
+/// The least distance between two positions that a scan keeps.
+pub(crate) const POSITION_STEP_BYTES: u64 = 64 << 10;
 
 /// A segment with a good header.
 #[derive(Clone, Debug)]

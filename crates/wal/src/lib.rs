@@ -122,6 +122,7 @@ mod driver;
 mod frame;
 mod hold;
 mod hooks;
+mod index;
 pub mod inspect;
 pub mod io;
 mod layout;
@@ -147,7 +148,7 @@ pub mod testkit;
 pub mod typed;
 
 pub use batch::Batch;
-pub use driver::{Append, Lead, OnDurable, Retention, Stager, Tail, Underway, Wal, Watermark};
+pub use driver::{Append, Lead, OnDurable, OwnedRecord, Retention, Stager, Tail, Underway, Wal, Watermark};
 pub use error::{Corruption, CorruptionProof, Error, Foreign, MissingProof};
 pub use frame::{FrameHeader, FrameKind, Record};
 #[cfg(feature = "metrics")]

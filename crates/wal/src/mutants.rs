@@ -82,6 +82,8 @@ mutants! {
     GoesOnInTheTornSegment: "after a torn tail the log continues in the same segment: offsets and LSNs of lost frames are reused",
     CheckpointIgnoresPins: "a checkpoint recycles pinned segments",
     TailPassesDurable: "a tail delivers what is written but not yet durable",
+    BlockNotChecked: "a read by position does not compare the checksum of its block",
+    ReadPassesSegmentEnd: "a read by position takes frames after the end of a truncated segment",
 }
 
 #[cfg(feature = "mutants")]

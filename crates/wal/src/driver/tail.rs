@@ -10,10 +10,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Shared;
+use super::read_cache::header_of;
 use super::watermark::{Watermark, block_on};
 use crate::error::CorruptionProof;
 use crate::frame::{FrameKind, Record};
-use crate::layout::{corrupt, read_header};
+use crate::layout::corrupt;
 use crate::machine::SegmentRange;
 use crate::mutants::mutant;
 use crate::options::Durability;
@@ -99,6 +100,15 @@ impl Tail {
     fn advance(&mut self) -> Result<bool, Error> {
         let mut durable = self.shared.mark(Durability::Durable);
         mutant!(TailPassesDurable => durable = self.shared.mark(Durability::Written));
+        self.advance_up_to(durable)
+    }
+
+    /// As [`Tail::try_next`], but counts the records up to `written` as durable.
+    pub(super) fn next_up_to(&mut self, written: Lsn) -> Result<Option<Record<'_>>, Error> {
+        Ok(if self.advance_up_to(written)? { self.current() } else { None })
+    }
+
+    fn advance_up_to(&mut self, durable: Lsn) -> Result<bool, Error> {
         if self.next > durable {
             return Ok(false);
         }
@@ -155,12 +165,13 @@ impl Reader {
         let path = FileRole::Segment(segment.index).path(&shared.dir);
         // Opened before the header is read, so that frames of a different file fail their checksum.
         let window = Window::open(&*shared.io, &path)?.following();
-        let header = read_header(&*shared.io, &path)?
-            .0
-            .ok()
-            .filter(|header| header.index == segment.index && header.first_lsn == segment.first_lsn)
-            .ok_or_else(|| corrupt(&path, 0, next.prev(), CorruptionProof::Header))?;
-        Ok(Self { index: segment.index, last_lsn: segment.last_lsn, cursor: Cursor::new(window, &header) })
+        let mut cursor = Cursor::new(window, &header_of(shared, segment, next)?);
+        if next > segment.first_lsn {
+            let (_, start) =
+                shared.read_cache.look_up(shared, segment, (next, next), |index| index.position(next))?;
+            (cursor.scanner.offset, cursor.lsn) = (start.offset, start.last_lsn);
+        }
+        Ok(Self { index: segment.index, last_lsn: segment.last_lsn, cursor })
     }
 
     /// Goes to the next frame, which the disk acknowledged; `false` if the next segment has it.

@@ -252,6 +252,9 @@ impl Shared {
     /// Runs `task` without the lock.
     fn run_task(&self, state: Guard<'_>, task: &SegmentTask) -> Guard<'_> {
         drop(state);
+        if let TaskKind::Retire { index, .. } = task.0 {
+            self.read_cache.retire(index);
+        }
         if task.lacks_room(&*self.io, &self.dir) {
             self.space.reclaim();
         }

@@ -223,7 +223,7 @@ impl Wal {
     }
 
     /// Reads records from `from` ([`Lsn::ZERO`]: from LSN 1) as they become durable. It requests no sync, so it gets
-    /// nothing under a policy that never syncs.
+    /// nothing under a policy that never syncs. It finds its start through the index of [`Wal::read`].
     ///
     /// It pins nothing: use [`Wal::retain`] to keep unread records from being recycled.
     ///
