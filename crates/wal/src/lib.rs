@@ -62,7 +62,7 @@
 //! | a segment's first 4 KiB, and its size | the same | before it gets its name: later syncs change no metadata |
 //! | names of segments | [`Io::sync_dir`]: `fsync` of the directory | when one is made, before it is written to; after each that retires |
 //! | the log's own name | `fsync` of the directory above | at every open, even if it existed; of all above that the open had to make ([`Io::ensure_dir`]) |
-//! | what recovery reads | both | before it is read |
+//! | what recovery reads | both | before it is read. Old segments of short runs are not synced again, so run `sync` after you copy a log |
 //!
 //! Opening fails if one of these syncs fails. The rest depends on the platform:
 //! - *Write caches*: a sync is as good as the drive's flush. With a volatile cache that ignores flushes (some consumer

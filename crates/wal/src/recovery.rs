@@ -1,6 +1,6 @@
 //! Recovery: from a directory to a writable log.
 //!
-//! 1. Lock; sync every segment and the directory *before* reading, so that a power cut cannot undo what was read (redb
+//! 1. Lock; sync the segments and the directory *before* reading, so that a power cut cannot undo what was read (redb
 //!    issue 299).
 //! 2. Read all headers, check the chain, find the end of the newest segment ([`layout`](crate::layout)).
 //! 3. Start a new segment, whose header names the last record *confirmed* durable. Later intact frames are copied into it
@@ -164,7 +164,7 @@ impl Recovery {
 /// Returns the active segment, the spare files and the records. The caller holds the lock and has checked the options.
 pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Vec<u64>, Recovery), Error> {
     let dir = &*options.dir;
-    sync_segments(&**io, dir)?;
+    sync_segments(&**io, dir, options.segment_size().least.min(FIRST_BYTES))?;
     let mut spent = Spent::new(&**io, options);
     let mut layout = spent.layout()?;
     let tail = spent.tail(&layout)?;
@@ -220,12 +220,18 @@ pub(crate) fn lock_log(io: &dyn Io, dir: &Path) -> Result<Box<dyn LockGuard>, Er
 }
 
 /// Makes the segments durable before they are read.
-pub(crate) fn sync_segments(io: &dyn Io, dir: &Path) -> Result<(), Error> {
+///
+/// The log syncs a segment before it begins the next, so old ones need this only if another program has just copied them. Those
+/// below `old_bytes_min` are left out: short runs can leave thousands, and each sync flushes the drive.
+pub(crate) fn sync_segments(io: &dyn Io, dir: &Path, old_bytes_min: u64) -> Result<(), Error> {
+    /// The prepared segment, the active one, and the one that it followed.
+    const RECENT: usize = 3;
     mutant!(Unsettled => return Ok(()));
-    for role in crate::layout::names(io, dir)? {
-        if let FileRole::Segment(_) = role {
-            let path = role.path(dir);
-            let file = io.open(&path, OpenMode::Read).map_err(Error::io("open", &path))?;
+    let indices = Layout::list(io, dir)?.indices;
+    for (nth, index) in indices.iter().enumerate() {
+        let path = FileRole::Segment(*index).path(dir);
+        let file = io.open(&path, OpenMode::Read).map_err(Error::io("open", &path))?;
+        if nth + RECENT >= indices.len() || !file.len().is_ok_and(|bytes| bytes < old_bytes_min) {
             file.sync_data().map_err(Error::io("sync", &path))?;
         }
     }

@@ -41,7 +41,7 @@ impl Wal {
     /// Opens the log in the options' directory, or makes it; recovers what is there without changing it.
     ///
     /// Cost: reads the newest segment and the prepared one after it once each, and zero-fills a new one of at most 4 MiB.
-    /// It also syncs every segment and reads its header. Each run that appends leaves a segment until that is recycled.
+    /// It also reads the header of every segment. Each run that appends leaves a segment until that is recycled.
     ///
     /// # Errors
     /// [`Error::Locked`], [`Error::Corrupt`], [`Error::Missing`], [`Error::Foreign`], [`Error::Behind`], [`Error::Option`],

@@ -55,7 +55,7 @@ pub fn truncate(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
 }
 
 pub(crate) fn truncate_locked(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
-    sync_segments(io, dir)?;
+    sync_segments(io, dir, 0)?;
     let mut layout = Layout::list(io, dir)?;
     let (cut, plan) = plan_cut(io, dir, last, &mut layout)?;
     for (from, to) in &cut.aside {
