@@ -90,7 +90,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-expiry-without-its-value", "ours-flush-ahead-of-the-clocks", "ours-forwards-of-a-lost-link",
     "ours-full-replica-hides-the-lag", "ours-full-stand-in-leaves-a-hint",
     "ours-hints-behind-a-failed-page", "ours-last-disk-of-an-epoch", "ours-level-gone-during-a-write",
-    "ours-left-out-node-loses-its-tail",
+    "ours-last-push-behind-checkpoints", "ours-left-out-node-loses-its-tail",
     "ours-local-read-at-a-removed-node", "ours-lost-proposal-without-lag",
     "ours-lost-value-below-a-promise", "ours-lost-value-blocks-a-new-disk", "ours-old-disk-is-corrupt",
     "ours-missed-writes-prevent-purges", "ours-new-disk-repeats-a-version",

@@ -2,6 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+/// A lower `changes_bytes_max` is a fault: a shard may then store as few as two records in a second, so no time of a write is promised.
+/// Writes still reach this limit, and that of a real node is far higher.
+///
+/// docs/internals/resources.md: "up to a sixteenth of the budget or 64 MiB, whichever is less; above that, writes wait"
+const CHANGES_BYTES_MIN: usize = 4 << 10;
+
 /// How the replicas use memory and disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -83,6 +89,18 @@ impl Default for Storage {
 impl Storage {
     pub(crate) fn is_default(&self) -> bool {
         *self == Storage::default()
+    }
+
+    /// Whether `changes_bytes_max` is so low that writes queue for checkpoints.
+    pub(crate) fn delays_writes(&self) -> bool {
+        *self != self.without_delayed_writes()
+    }
+
+    pub(crate) fn without_delayed_writes(self) -> Storage {
+        Storage {
+            changes_bytes_max: self.changes_bytes_max.map(|bytes| bytes.max(CHANGES_BYTES_MIN)),
+            ..self
+        }
     }
 
     /// Without this, a log that finds its disk full counts as failed.

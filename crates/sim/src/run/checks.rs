@@ -247,10 +247,6 @@ impl Run<'_> {
             let put = Op::new(key.clone(), Consistency::All, Intent::Put { value, expires: false });
             let op = self.requests.send_extra(&mut self.cx, put, WRITER, by);
             self.run_for(Duration::from_secs(1));
-            // With the smallest `changes_bytes_max`, a write waits for a checkpoint.
-            if self.cx.recorder.outcome(op).is_none() && self.cx.plan.storage.changes_bytes_max.is_some() {
-                self.run_for(Duration::from_secs(3));
-            }
             if !self.cx.recorder.succeeded(op) {
                 let outcome = self.cx.recorder.outcome(op);
                 let what = format!("a write at ALL through n{by} fails after the faults: {outcome:?}");

@@ -131,8 +131,7 @@ pub(super) fn has_hidden_faults(cx: &Context<'_>) -> bool {
 fn check_availability(cx: &mut Context<'_>, id: usize, took: Duration, first_change: Mono) {
     let (op, begun) = (cx.recorder.ops[id].clone(), cx.recorder.history.ops()[id].begun);
     cx.count("local request checked");
-    // With this limit a node stores one write for each checkpoint, so writes queue however near their replicas are.
-    let may_queue = op.writes() && cx.plan.storage.changes_bytes_max == Some(1);
+    let may_queue = op.writes() && cx.plan.storage.delays_writes();
     let is_slow = took > local_time_max(cx) && !may_queue && begun + took < first_change;
     if !cx.recorder.succeeded(id) || is_slow {
         let (Op { level, by, .. }, outcome) = (&op, cx.recorder.outcome(id));

@@ -162,7 +162,7 @@ impl Faults {
             cx.cluster.clear_disk_faults(k);
             cx.cluster.set_index_bytes_max(k, None);
         }
-        let mut storage = cx.plan.storage;
+        let mut storage = cx.plan.storage.without_delayed_writes();
         storage.read_us_most = storage.read_us_most.min(READ_US_MAX);
         (storage.execution_ms_most, storage.erasure_interval_ms) = (None, None);
         cx.cluster.set_storage(storage);

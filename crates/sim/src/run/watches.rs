@@ -173,9 +173,7 @@ fn largest_value(cx: &Context<'_>) -> usize {
 
 /// W4: until the first fault or change, a write takes no longer than its syncs and ticks. With data centres, G2 says so.
 pub(super) fn check_write_times(cx: &mut Context<'_>) {
-    let storage = cx.plan.storage;
-    let is_limited =
-        storage.memory_bytes_max.or(storage.changes_bytes_max).is_some() || has_hidden_faults(cx);
+    let is_limited = cx.plan.storage.delays_writes() || has_hidden_faults(cx);
     if !cx.plan.datacenters.is_default() {
         return;
     }

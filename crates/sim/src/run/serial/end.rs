@@ -71,9 +71,7 @@ impl Run<'_> {
 
     /// J7.
     fn wait_for_workers(&mut self) {
-        // With the smallest `changes_bytes_max`, a write waits for the current checkpoint and the next.
-        let slowdown = if self.cx.plan.storage.changes_bytes_max == Some(1) { 3 } else { 1 };
-        let within = slowdown * DRAINED_WITHIN + DRAINING_COMMANDS * far_time(&self.cx);
+        let within = DRAINED_WITHIN + DRAINING_COMMANDS * far_time(&self.cx);
         let until = self.cx.now() + within;
         while !self.serial.workers.have_ended() && self.cx.now() < until {
             self.run_for(Duration::from_millis(200));
