@@ -218,7 +218,7 @@ impl Disks {
         if report.checkpoint > 0 {
             cx.count("checkpoint recovered");
         }
-        self.check_log_end(cx, k);
+        self.check_log_end(cx, k, report.tail);
         cx.record_node(k, NodeEventKind::Start);
         cx.recorder.record_copies(&cx.cluster, k);
         self.check_recovered(cx, k);
@@ -254,17 +254,20 @@ impl Disks {
         self.wipe(cx, k);
     }
 
-    /// Checks that the log of node `k`, which has started, has everything that was durable.
-    fn check_log_end(&mut self, cx: &mut Context<'_>, k: usize) {
+    /// Checks that the log of node `k`, which has started, has everything that was durable. `tail` is how it ended.
+    fn check_log_end(&mut self, cx: &mut Context<'_>, k: usize, tail: TailState) {
         let had_stale_reads = self.stale_in_failed_start.remove(&k) || self.has_new_stale_reads(cx, k);
         let was_corrupt = self.is_visibly_corrupt(k);
         if was_corrupt {
             self.corrupt.remove(&k);
         }
         let is_short = cx.cluster.has_lost_records(k);
-        if (was_corrupt || had_stale_reads) && is_short {
-            // docs/kvctl.md: "damage to its last records looks like a write that a crash interrupted"
+        let is_bad = was_corrupt || had_stale_reads;
+        if is_bad && (is_short || matches!(tail, TailState::Torn { .. })) {
             cx.count("tail lost with a bad disk");
+        }
+        if is_bad && is_short {
+            // docs/kvctl.md: "damage to its last records looks like a write that a crash interrupted"
             self.on_loss(cx, k, NodeEventKind::OldDisk);
         } else if is_short {
             cx.fail(format!("the log of n{k} ends before what was durable when it stopped"));
