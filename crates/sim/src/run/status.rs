@@ -165,8 +165,6 @@ fn is_answer(body: &ResponseBody) -> bool {
 }
 
 /// Whether a fault may last that has no planned end, and that coverage does not consider.
-///
-/// docs/internals/rare-cases.md: "A node with a full disk counts as a replica, because it answers reads."
 fn has_hidden_fault(cx: &Context<'_>) -> bool {
     let cluster = &cx.cluster;
     let has_begun = |(at_ms, fault): (u64, &Fault)| {
