@@ -122,6 +122,17 @@ fn disks_that_were_lost_after_a_read_do_not_excuse_what_it_missed() {
     assert_ne!(ruling(Invariant::Durability, &behind), Ruling::Violated);
 }
 
+#[test]
+fn a_deleted_value_may_be_back_in_the_end_only_if_all_disks_with_the_deletion_may_be_lost() {
+    let [_, written] = put(5, 2, Level::Quorum);
+    let delete = [asked(5, 2, Level::Quorum, Request::Delete { key: key() }), written];
+    let (first, end) = (put(1, 1, Level::Quorum), finals(9, 1));
+    let one_after = [&first[..], &wiped(3, 0), &delete, &wiped(7, 1), &end];
+    assert_eq!(ruling(Invariant::Resurrection, &one_after), Ruling::Violated);
+    let two_after = [&first[..], &delete, &wiped(7, 0), &wiped(8, 1), &end];
+    assert_eq!(ruling(Invariant::Resurrection, &two_after), Ruling::Holds);
+}
+
 fn placed(at_ns: u64, n: u8) -> PlacementEvent {
     PlacementEvent { at_ns, keyspace: None, n, sloppy: false }
 }
