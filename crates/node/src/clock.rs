@@ -7,7 +7,8 @@
 //!
 //! A node that has lost its disk has no ceiling. Timestamps that it reads from a clock differ from its earlier ones anyway.
 //! But if it follows a timestamp that is ahead of all clocks, it counts up from there, as it may have done before. So a clock
-//! that jumps ahead goes a little further, by a distance that depends on the time of the jump.
+//! that jumps ahead goes a little further, by a distance that depends on the time of the jump. So does one that starts at
+//! a ceiling in the future, because an older copy of the disk may start there again.
 //!
 //! Invariants:
 //! - no timestamp at or above a ceiling is issued before the ceiling is durable; a restart begins at the highest stored one;
@@ -41,6 +42,8 @@ pub(crate) struct Clock {
     /// Issues timestamps above versions that the clock must not follow.
     future: FutureStamps,
     config: ClockConfig,
+    /// The number of its shard, until the first ceiling is logged.
+    starting: Option<usize>,
     durable: Timestamp,
     /// Sequence number and value of the ceiling in flight to the log.
     pending: Option<(u64, Timestamp)>,
@@ -60,6 +63,7 @@ impl Clock {
             hlc,
             future,
             config,
+            starting: Some(shard),
             durable: start,
             pending: None,
             flight: (Mono(0), Duration::ZERO),
@@ -139,6 +143,10 @@ impl Clock {
         }
         if idle && !self.wanted {
             return None;
+        }
+        if let Some(shard) = self.starting.take().filter(|_| self.durable.wall_ms() >= now.wall_ms) {
+            self.hlc =
+                Hlc::new(shard, after_jump(self.durable, now).max(self.latest()), self.config.skew_max);
         }
         // On a slow disk, the timestamps of peers would pass each ceiling before it is durable. A restart begins at the
         // ceiling, which must therefore stay well within the skew that peers accept.
