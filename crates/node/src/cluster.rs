@@ -476,7 +476,7 @@ impl Cluster {
             _ => {}
         }
         // The topology of another history could drop keyspaces and copies.
-        if agreement.linked[&peer].disk != PeerDisk::Older {
+        if !matches!(agreement.linked[&peer].disk, PeerDisk::Unchecked | PeerDisk::Older) {
             agreement.machine.on_message(peer, message, &mut agreement.effects);
         }
     }

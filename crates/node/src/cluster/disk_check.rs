@@ -39,6 +39,8 @@ const LINKED_WITHIN: Duration = Duration::from_millis(200);
 pub(super) enum PeerDisk {
     #[default]
     Unreported,
+    /// It has yet to compare its log with the mark of this node, which is starting.
+    Unchecked,
     /// It has gone back, and this node, which is starting, waits for its answer.
     Older,
     Accepted,
@@ -121,10 +123,10 @@ impl DiskCheck {
     }
 
     /// The report for a peer, with the result of [`Self::log_end_since`] for its mark. Until that mark is known, the report claims an
-    /// empty log, so that the peer keeps the mark.
+    /// empty log, so that the peer keeps the mark. No later report does.
     pub(super) fn start_report_for(&self, machine: &Agreement, log_end: Option<u64>) -> StartReport {
         let mut report = self.start_report(machine);
-        report.log_end = log_end.unwrap_or(0);
+        report.log_end = log_end.map_or(0, |end| end.max(1));
         report.has_diverged &= log_end.is_some();
         report
     }
@@ -178,8 +180,12 @@ impl DiskCheck {
             return PeerDisk::Accepted;
         };
         if start.log_end == 0 && report.asks {
-            // It has not seen the mark yet.
-            return PeerDisk::Unreported;
+            // It has not seen the mark yet, so it is asked again.
+            return if self.start_report(machine).is_starting {
+                PeerDisk::Unchecked
+            } else {
+                PeerDisk::Unreported
+            };
         }
         // The mark stays until the peer has a new disk id, even if its log has grown beyond it by now.
         mutant!(returns::VerifiedBeforeAnswer => return PeerDisk::Accepted);
@@ -214,9 +220,8 @@ impl DiskCheck {
         if matches!(*wait, LinkWait::Until(end) if end <= cx.now.mono) {
             *wait = LinkWait::Over;
         }
-        let is_awaited = |(peer, disk)| {
-            disk == PeerDisk::Older || (disk == PeerDisk::Unreported && cx.peers.is_alive(peer))
-        };
+        let is_awaited =
+            |(peer, disk)| disk == PeerDisk::Older || (disk != PeerDisk::Accepted && cx.peers.is_alive(peer));
         let accepted =
             || linked.clone().filter(|(_, disk)| *disk == PeerDisk::Accepted).map(|(peer, _)| peer);
         let mut voters = machine.topology().voters().iter();
