@@ -161,7 +161,7 @@ impl Plan {
         let (streams, mut plan) = (Streams::new(seed), Plan::without_steps(seed, shape));
         let features = Features::draw(&mut streams.stream("features", &[]), shape, forced);
         if features.has(Splits) {
-            plan.cluster.nodes = shape.nodes.unwrap_or(splits::NODES);
+            splits::cluster(&mut plan, shape.nodes);
         }
         for (name, with, without, stage) in STAGES {
             if with.iter().all(|feature| features.has(*feature)) && !features.has_one_of(without) {

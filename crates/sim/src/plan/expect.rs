@@ -183,6 +183,8 @@ impl Condition {
 const CONSEQUENCES: &[&str] = &[
     "value lost",
     "partition not loaded",
+    "answer of a member that was given up",
+    "member given up by replace_after",
     "change applied",
     "change refused",
     "checkpoint recovered",

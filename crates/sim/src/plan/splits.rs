@@ -2,12 +2,25 @@
 
 use quorate_types::Consistency::{self, Exactly, LocalOne, LocalQuorum, One, Quorum};
 
-use super::{Action, Fault, Plan, RequestKind, SessionRequest};
+use super::{Action, Fault, Plan, RUN_MS_MAX, RequestKind, SessionRequest};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
 /// The fewest nodes of which two can be cut off while the others decide.
-pub(super) const NODES: usize = 5;
+const NODES: usize = 5;
+/// About the time until a silent member is suspected.
+const SUSPECTED_AFTER_MS: u64 = 4_000;
+
+/// Enough nodes, unless their number is given, and enough time. No member could be given up if it had an only copy.
+pub(super) fn cluster(plan: &mut Plan, nodes: Option<usize>) {
+    plan.cluster.nodes = nodes.unwrap_or(NODES);
+    plan.cluster
+        .keyspaces
+        .iter_mut()
+        .filter(|space| space.n == 1)
+        .for_each(|space| space.n = plan.cluster.nodes.min(3));
+    plan.run_ms = RUN_MS_MAX.min(plan.run_ms + SUSPECTED_AFTER_MS);
+}
 
 impl Plan {
     /// Sets `replace_after`, with the default of real nodes that keeps majorities.

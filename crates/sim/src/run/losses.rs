@@ -57,12 +57,15 @@ impl Losses {
 }
 
 /// Whether an acknowledged change of `key` may be lost, if a key with several replicas survives `emptied_max` empty disks.
+///
+/// docs/consistency.md: "it survives the loss of `W - 1` disks"
+/// docs/internals/rare-cases.md: "only a peer that saw its node go notices that, and not for the last 250 ms"
 pub(super) fn may_lose_changes(cx: &Context<'_>, key: &Key, emptied_max: usize) -> bool {
     let voters: Vec<_> = cx.groups_ever_counted(key, Consistency::Quorum, 1).collect();
     let is_replicated = voters.iter().all(|group| group.len() > 1);
     // Disks outside the home do not matter.
     let datacenters: BTreeSet<_> = voters.iter().flatten().map(|k| cx.plan.datacenters.of(*k)).collect();
     let may_vote = |node| datacenters.contains(cx.plan.datacenters.of(cx.cluster.number_of(node)));
-    let losses = Losses::of_cluster(cx).of_nodes(may_vote);
+    let losses = cx.losses_of(key).of_nodes(may_vote);
     losses.count() > emptied_max * usize::from(is_replicated) || losses.0.iter().any(|loss| loss.is_rollback)
 }

@@ -189,6 +189,8 @@ fn value(key: &str) -> String {
 }
 
 /// Checks the `reply` to a read of `key`.
+///
+/// docs/internals/rare-cases.md: "Replicas that have not heard of a drop still acknowledge writes to the dropped keyspace"
 fn check(cx: &mut Context<'_>, key: &str, written_in: Option<Creation>, reply: &str) {
     let (is_absent, newest) = (reply == "$-1", cx.cluster.topology());
     if !is_absent && reply != value(key) {

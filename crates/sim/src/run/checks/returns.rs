@@ -2,7 +2,7 @@
 //! If most nodes have written on older disks, that holds for the side which the operator keeps.
 //!
 //! Only replies are judged, and no lost disk excuses anything. The rule covers all keyspaces of the run in which a quorum is
-//! a majority of at least three replicas.
+//! a majority of at least three replicas, or of two if no replica has to be down during a write.
 
 mod client;
 
@@ -46,6 +46,13 @@ pub(super) fn check(cx: &mut Context<'_>, how: ReturnKind) {
         (Arc::clone(cx.cluster.topology()), Streams::new(cx.plan.seed).stream("return", &[]));
     let (mut others, spares): (Vec<_>, Vec<_>) =
         cx.running().partition(|k| topology.voters().contains(&node_id(*k)));
+    let replicas_min =
+        if matches!(how, ReturnKind::EmptyDisk | ReturnKind::OldDisk | ReturnKind::OldDiskAgain) {
+            2
+        } else {
+            3
+        };
+    // docs/consistency.md: "so `R + W > n` does not guarantee a fresh read there"
     let is_covered = |keyspace: &Placement<'_>| {
         let groups = counted_groups(
             &topology,
@@ -53,7 +60,7 @@ pub(super) fn check(cx: &mut Context<'_>, how: ReturnKind) {
             Quorum,
             None,
         );
-        groups.iter().all(|group| group.len() >= 3)
+        groups.iter().all(|group| group.len() >= replicas_min)
             && !keyspace.entry.was_sloppy
             && (how != ReturnKind::OldMajority || keyspace.spec().is_serial())
     };
