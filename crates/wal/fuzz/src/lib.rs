@@ -45,6 +45,11 @@ pub fn recover(bytes: &[u8]) {
         };
         let delivered = Delivered::from(&recovery);
         log::assert_agrees(verdict, &recovery, &delivered);
+        if delivered.error().is_none() {
+            delivered.assert_readable(&wal);
+        } else {
+            log::read_near_both_ends(&wal);
+        }
         log::assert_untouched(&before, &disk);
         let appended = log::append_some(&wal, recovery.last_lsn());
         wal.close().expect("a disk that works");
@@ -53,6 +58,7 @@ pub fn recover(bytes: &[u8]) {
         Delivered::from(&recovery).assert_continues(&delivered, &appended);
         // Recycles everything, then appends again.
         wal.checkpoint(recovery.last_lsn());
+        wal.recycle().expect("a disk that works");
         log::append_some(&wal, recovery.last_lsn());
     });
 }
@@ -65,7 +71,12 @@ pub fn replay(bytes: &[u8]) {
     memory::assert_bounded(image.bytes(), || {
         let disk = image.original();
         let (wal, recovery) = open(&disk).expect("a log without fault");
+        // The index is built before the change for some inputs, and after it for the others.
+        if from.get().is_multiple_of(2) {
+            log::read_near_both_ends(&wal);
+        }
         image.put_on(&disk);
+        log::read_near_both_ends(&wal);
         let Ok(plain) = recovery.replay(from) else { return };
         let plain = Delivered::all(plain, |replay| log::owned(replay.next_record()));
         let ahead = recovery.replay_ahead(from).expect("as without");

@@ -36,6 +36,21 @@ pub fn owned(record: Result<Option<Record<'_>>, Error>) -> Result<Option<Owned>,
     Ok(record?.map(|record| (record.lsn.get(), record.kind, record.payload.to_vec())))
 }
 
+fn read(wal: &Wal, lsn: u64) -> Result<Option<Owned>, Error> {
+    Ok(wal.read(Lsn::new(lsn))?.map(|record| (record.lsn.get(), record.kind, record.payload)))
+}
+
+/// A read of a record that the log must have returns that LSN or an error. A crafted header can claim any number of records.
+pub fn read_near_both_ends(wal: &Wal) {
+    let all = wal.oldest_lsn().get()..=wal.last_lsn().get();
+    for lsn in all.clone().take(8).chain(all.rev().take(8)) {
+        if let Ok(found) = read(wal, lsn) {
+            assert_eq!(found.map(|record| record.0), Some(lsn));
+        }
+    }
+    drop(wal.read_range(wal.oldest_lsn()..=wal.last_lsn(), usize::MAX));
+}
+
 /// Records, in the order in which they came, and why no more came.
 #[derive(Debug, Default)]
 pub struct Delivered {
@@ -96,6 +111,14 @@ impl Delivered {
         match &before.error {
             Some(_) => assert!(self.error.is_some() && rest.is_empty(), "rot does not go away"),
             None => assert_eq!((rest, self.error.is_none()), (appended, true)),
+        }
+    }
+
+    /// Reads by position return each of these records, whatever reads after them have found.
+    pub fn assert_readable(&self, wal: &Wal) {
+        read_near_both_ends(wal);
+        for record in self.records.iter().rev() {
+            assert_eq!(read(wal, record.0).expect("it was delivered").as_ref(), Some(record));
         }
     }
 

@@ -1,6 +1,9 @@
 //! Preparing and recycling segments, in the background or inline.
 
-use quorate_wal::{Lead, Lsn, Maintenance};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+
+use quorate_wal::{Error, Lead, Lsn, Maintenance};
 use shuttle::future;
 use shuttle::thread;
 
@@ -110,5 +113,50 @@ fn checkpoints_beside_appends_recycle_nothing_that_is_pinned_or_new() {
         let oldest = wal.oldest_lsn();
         assert!(found.first().is_none_or(|(first, _)| *first == oldest), "{oldest:?}");
         assert_eq!(found.len() as u64, 11 - oldest.get(), "no gap");
+    });
+}
+
+#[test]
+fn appends_that_wait_for_room_are_all_staged_although_one_is_cancelled() {
+    explore(|| {
+        let (disk, wal) = open(&options().segment_bytes(4096).staged_bytes_max(2000));
+        let writers = spawn_each(3, move |writer| {
+            let append = |nth| {
+                let parts = [&payload(writer, nth)[..], &BALLAST];
+                if writer == 0 {
+                    return wal.append_blocking(1, &parts).unwrap();
+                }
+                let first = pin!(wal.append_async(1, &parts)).poll(&mut Context::from_waker(Waker::noop()));
+                match first {
+                    Poll::Ready(append) => append.unwrap(),
+                    Poll::Pending => future::block_on(wal.append_async(1, &parts)).unwrap(),
+                }
+            };
+            [0, 1].map(append).iter().map(|append| append.wait().unwrap()).collect()
+        });
+        assert_all_there(&disk, 3, 2, &join_all(writers));
+    });
+}
+
+#[test]
+fn a_read_beside_recycling_and_reuse_returns_its_record_or_says_that_it_is_gone() {
+    explore(|| {
+        let (_disk, wal) = open(&options().segment_bytes(4096));
+        let append = |nth| assert!(wal.append(1, &[&payload(0, nth), &BALLAST]).unwrap().wait().is_ok());
+        (1..=5).for_each(append);
+        let reader = wal.clone();
+        let readers = spawn_each(2, move |_| {
+            for nth in 2..=5 {
+                match reader.read(Lsn::new(nth.into())) {
+                    Err(Error::Recycled { .. }) => assert!(nth < 5),
+                    found => assert_eq!(found.unwrap().unwrap().payload[..2], payload(0, nth)),
+                }
+            }
+        });
+        wal.checkpoint(Lsn::new(4));
+        wal.recycle().unwrap();
+        assert_eq!(wal.oldest_lsn(), Lsn::new(5));
+        (6..=10).for_each(append);
+        join_all(readers);
     });
 }

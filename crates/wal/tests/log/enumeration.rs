@@ -13,9 +13,12 @@ use std::sync::Arc;
 
 use quorate_wal::repair::truncate;
 use quorate_wal::testkit::{CRASH_OPERATIONS_MAX, SimIo};
-use quorate_wal::{Durability, Error, Io, Lsn, Machine, Maintenance, Opened, Options, RecoveryMode, Take};
+use quorate_wal::{
+    Durability, Error, Io, Lsn, Machine, Maintenance, Opened, Options, Recovery, RecoveryMode, Take, Wal,
+};
 
 use crate::DIR;
+use crate::short_runs::{RUNS, after_short_runs};
 use crate::tally::{Explored, number, size};
 
 /// The recovery of one state in so many is cut short, too, if `WAL_NESTED` does not say otherwise.
@@ -27,6 +30,7 @@ const NESTED_ONE_IN: u64 = 32;
 ///   `atomic`: a batch of three;
 /// - `task`: the next that is due, a preparation or a retirement; `checkpoint`: all that is durable; `mark`: an idle
 ///   watermark;
+/// - `short`, as the first step: the log has had several short runs;
 /// - `end n`: the log is ended by hand after this record.
 const HISTORIES: &[(&str, &str)] = &[
     (
@@ -51,6 +55,10 @@ const HISTORIES: &[(&str, &str)] = &[
         "ends by hand: in an older segment, and before the first record",
         "open, append 4, task, append 5, append 3, kill, end 5, open, append 2, kill, end 0, open, append 1",
     ),
+    (
+        "small segments after short runs, and their growth",
+        "short, open, append 3, task, append 6, append 2, weak, kill, open",
+    ),
 ];
 
 /// Payload bytes of every record: frames are as long as those that a tear left dead.
@@ -66,6 +74,7 @@ struct Session {
     cut: u64,
     ending_at: Option<u64>,
     records_made: u8,
+    segment_bytes: u64,
     /// The operation at which the power fails; 0: it does not.
     power_cut_at: u64,
 }
@@ -92,6 +101,7 @@ impl Session {
             cut: 0,
             ending_at: None,
             records_made: 0,
+            segment_bytes: 4096,
         }
     }
 
@@ -108,6 +118,7 @@ impl Session {
 
     fn step(&mut self, what: &str, number: u64) {
         match what {
+            "short" => self.begin_after_short_runs(),
             "open" => self.open(),
             "append" => self.append(number, Durability::Durable),
             "weak" => self.append(1, Durability::Written),
@@ -132,6 +143,14 @@ impl Session {
             "end" => self.end_after(number),
             other => panic!("no step: {other}"),
         }
+    }
+
+    fn begin_after_short_runs(&mut self) {
+        self.disk = after_short_runs();
+        self.io = Arc::new(self.disk.clone());
+        (self.appended, self.acked) = (vec![b"job".to_vec(); RUNS as usize], RUNS);
+        self.segment_bytes = 32 << 10;
+        self.arm();
     }
 
     fn kill(&mut self) {
@@ -168,9 +187,9 @@ impl Session {
     }
 
     fn open(&mut self) {
-        match Machine::open(&options(), &self.io) {
+        match Machine::open(&options().segment_bytes(self.segment_bytes), &self.io) {
             Ok(opened) => {
-                self.check(&opened);
+                self.check(&opened.recovery);
                 self.forget_behind(opened.recovery.last_lsn().get());
                 self.log = Some(opened);
             }
@@ -258,8 +277,7 @@ impl Session {
         }
     }
 
-    fn check(&self, opened: &Opened) {
-        let recovery = &opened.recovery;
+    fn check(&self, recovery: &Recovery) {
         let last = recovery.last_lsn().get();
         assert!(last >= self.acked, "lost: durable up to {}, recovered up to {last}", self.acked);
         assert!(last <= self.appended.len() as u64, "phantoms up to {last}");
@@ -301,7 +319,15 @@ impl Session {
             assert_eq!(self.acked, self.appended.len() as u64, "it goes on");
             self.kill();
         }
-        self.open();
+        self.read_by_position();
+    }
+
+    fn read_by_position(&self) {
+        let (wal, recovery) = Wal::open(&options(), Arc::clone(&self.io)).expect("it was open before");
+        self.check(&recovery);
+        let found = wal.read_range(wal.oldest_lsn()..=wal.last_lsn(), usize::MAX).expect("it was replayed");
+        let appended = &self.appended[wal.oldest_lsn().get() as usize - 1..];
+        assert!(found.iter().map(|record| &record.payload).eq(appended), "a read returns other records");
     }
 }
 

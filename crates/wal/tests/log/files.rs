@@ -237,3 +237,14 @@ fn a_directory_whose_parent_may_only_be_searched_is_made_durably() {
     let itself = io.ensure_dir(Path::new("/srv")).unwrap_err();
     assert_eq!(itself.kind(), ErrorKind::PermissionDenied);
 }
+
+#[test]
+fn a_directory_below_one_that_may_not_be_created_is_reported_as_denied() {
+    let io = intercept(&SimIo::new(1), |call| match call {
+        Call::CreateDir(dir) if dir == Path::new("/srv") => Err(ErrorKind::PermissionDenied.into()),
+        _ => Ok(()),
+    });
+    for dir in ["/srv", "/srv/n1", "/srv/n1/wal"] {
+        assert_eq!(io.ensure_dir(Path::new(dir)).unwrap_err().kind(), ErrorKind::PermissionDenied, "{dir}");
+    }
+}

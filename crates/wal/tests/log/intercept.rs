@@ -11,6 +11,7 @@ use quorate_wal::{Io, IoFile};
 
 pub enum Call<'a> {
     List(&'a Path),
+    CreateDir(&'a Path),
     SyncDir(&'a Path),
     Read,
     Sync,
@@ -50,6 +51,7 @@ impl Io for Intercepted {
         self.disk.remove(path)
     }
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        (self.before)(Call::CreateDir(dir))?;
         self.disk.create_dir(dir)
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

@@ -1,10 +1,12 @@
 //! The log from outside: its promises under crashes, damage, threads and strange bytes.
 #![expect(clippy::unwrap_used, reason = "a test that unwraps an error fails, as it should")]
 
+mod backpressure;
 mod damage;
 mod early_waiters;
 mod enumeration;
 mod erasure;
+mod examples;
 mod failed_sync;
 mod faults;
 mod files;
@@ -23,12 +25,14 @@ mod mutants;
 mod opening;
 mod oracle;
 mod panicking;
+mod reading;
 mod reading_ahead;
 mod refusals;
 mod repairing;
 mod retention;
 mod rotation;
 mod rotten;
+mod short_runs;
 mod shown;
 mod shrinking;
 mod spent;

@@ -11,7 +11,7 @@ use std::sync::Once;
 use quorate_wal::mutants::{Mutant, with};
 
 use crate::tally::Explored;
-use crate::{enumeration, matrix, oracle, rotten};
+use crate::{enumeration, matrix, oracle, reading, rotten};
 
 /// Within so many seeds a bug must be found.
 const SEEDS_MAX: u64 = 200;
@@ -24,6 +24,7 @@ struct Proof {
 }
 
 const PROOFS: &[Proof] = &[
+    Proof { name: "reads", unit: "cases", run: reads },
     Proof { name: "oracle", unit: "seeds", run: |explored| seeds(explored, |seed| drop(oracle::run(seed))) },
     Proof {
         name: "followers",
@@ -44,6 +45,13 @@ fn seeds(explored: &Explored, history: fn(u64)) {
 
 fn cases(explored: &Explored) {
     for (_, case) in matrix::CASES {
+        explored.states.set(explored.states.get() + 1);
+        case();
+    }
+}
+
+fn reads(explored: &Explored) {
+    for case in [reading::damage_a_record, reading::reuse_an_lsn] {
         explored.states.set(explored.states.get() + 1);
         case();
     }

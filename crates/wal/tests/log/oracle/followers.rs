@@ -9,6 +9,7 @@ use crate::{options, records, shared};
 
 const REQUIRED_EVENTS: &[&str] = &[
     "a tail delivered",
+    "a read by position delivered",
     "a tail waited for what was written and not durable",
     "a tail was made in the middle",
     "a tail found its records recycled",
@@ -77,7 +78,7 @@ impl World {
                 self.seen.note("the process died");
                 self.restart(SimIo::kill);
             }
-            _ => {}
+            _ => self.read_by_position(),
         }
         self.told = self.told.max(self.wal.durable_lsn().get());
         if self.wal.stopped().is_some() {
@@ -138,6 +139,16 @@ impl World {
                 Err(error) => panic!("{error}"),
             }
         }
+    }
+
+    fn read_by_position(&mut self) {
+        let (oldest, written) = (self.wal.oldest_lsn().get(), self.wal.marks().written.get());
+        let first = oldest + self.chance.below(written + 2 - oldest);
+        let last = first + self.chance.below(30);
+        let found = self.wal.read_range(Lsn::new(first)..=Lsn::new(last), usize::MAX).unwrap();
+        let appended = &self.appended[first as usize - 1..last.min(written) as usize];
+        assert!(found.iter().map(|record| &record.payload).eq(appended), "LSNs {first} to {last}");
+        self.seen.add("a read by position delivered", found.len() as u64);
     }
 
     fn follow(&mut self) {
