@@ -76,7 +76,7 @@ pub enum Maintenance {
 pub struct Options {
     pub(crate) dir: PathBuf,
     pub(crate) segment_bytes: u64,
-    shrinks_segments: bool,
+    pub(crate) shrinks_segments: bool,
     pub(crate) record_bytes_max: u64,
     pub(crate) staged_bytes_max: u64,
     pub(crate) spare_segments_max: usize,
@@ -131,7 +131,7 @@ impl Options {
 
     /// Limits each new segment to a quarter of the disk's [free space](crate::Io::free_bytes), but not below 64 KiB or the
     /// records that wait for it. The log then keeps working on a nearly full disk, and leaves room for the checkpoint that
-    /// shortens it. Default: segments have their full size.
+    /// shortens it. Short runs do not make its first segment smaller. Default: segments have their full size.
     #[must_use]
     pub fn shrink_segments(self) -> Self {
         Self { shrinks_segments: true, ..self }

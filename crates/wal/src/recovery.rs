@@ -185,7 +185,10 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
     layout.segments.retain(|segment| segment.header.index < plan.index);
     let builder = SegmentBuilder { io: &**io, dir, plan: &plan, space: &options.space };
     let usual = options.segment_size().with_free(io.free_bytes(dir));
-    let small = plan.short_run_bytes(&layout.segments).filter(|bytes| *bytes < usual.min(FIRST_BYTES));
+    // A log that must keep working on a nearly full disk needs the unused part of its segment as a reserve.
+    let small = plan
+        .short_run_bytes(&layout.segments)
+        .filter(|bytes| !options.shrinks_segments && *bytes < usual.min(FIRST_BYTES));
     let (active, last_lsn) = builder.build(&mut layout, small.unwrap_or(usual))?;
     let path = FileRole::Segment(plan.index).path(dir);
     layout.segments.push(Segment { path, header: active.header, file_bytes: active.header.segment_bytes });

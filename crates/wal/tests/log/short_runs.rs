@@ -50,6 +50,13 @@ fn a_short_run_takes_4_kib_whether_it_closes_the_log_or_not() {
 }
 
 #[test]
+fn a_log_for_nearly_full_disks_keeps_its_first_segment_as_a_reserve() {
+    let disk = after_short_runs();
+    Wal::open(&options().segment_bytes(128 << 10).shrink_segments(), shared(&disk)).unwrap();
+    assert_eq!(disk.contents(segment(RUNS + 1)).unwrap().len(), 128 << 10);
+}
+
+#[test]
 fn the_segments_of_a_longer_run_grow_with_its_records() {
     let disk = after_short_runs();
     let wal = open_large(&disk);
