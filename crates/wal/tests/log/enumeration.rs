@@ -57,7 +57,7 @@ const HISTORIES: &[(&str, &str)] = &[
     ),
     (
         "small segments after short runs, and their growth",
-        "short, open, append 3, task, append 6, append 2, weak, kill, open",
+        "short, open, append 3, task, append 4, weak, weak, append 2, weak, weak, weak, kill, open, append 1",
     ),
 ];
 
