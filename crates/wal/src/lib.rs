@@ -5,23 +5,32 @@
 //! is an error with file and offset, never a silent loss.
 //!
 //! ```
-//! use quorate_wal::{Lsn, Options, StdIo, Wal};
+//! use quorate_wal::{Options, StdIo, Wal};
 //!
 //! # let dir = tempfile::tempdir()?;
 //! # let dir = dir.path();
 //! let options = Options::new(dir).segment_bytes(1 << 20);
 //! let (wal, recovery) = Wal::open(&options, StdIo::shared())?;
-//! recovery.replay(Lsn::ZERO)?.for_each::<quorate_wal::Error>(|record| {
+//! recovery.replay(recovery.oldest_lsn())?.for_each::<quorate_wal::Error>(|record| {
 //!     println!("{} {} {:?}", record.lsn, record.kind, record.payload);
 //!     Ok(())
 //! })?;
 //! let append = wal.append(1, &[b"key", b"value"])?; // staged, one copy
 //! let lsn = append.wait()?;                          // or `append.await?`, on any executor
 //! assert!(wal.durable_lsn() >= lsn);
-//! wal.checkpoint(lsn);                               // whole segments below are recycled
+//! wal.checkpoint(lsn);                               // the records up to here are no longer needed
+//! wal.recycle()?;                                    // waits until their whole segments are gone
 //! wal.close()?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! # Checkpoints
+//! [`Wal::checkpoint`] allows the log to recycle whole segments. It is **not stored**, so the next run can find older records
+//! again. Store the LSN with your own state and replay from the record after it, as the examples `map` and `queue` do.
+//!
+//! # Ways to read
+//! [`Recovery::replay`] delivers what earlier runs have left. [`Wal::read`] and [`Wal::read_range`] fetch records by their LSN
+//! at any time, and [`Wal::tail`] follows new ones.
 //!
 //! # Ways to wait
 //! - [`Append::wait`], [`Wal::sync_to`]: blocking. The first waiter becomes the leader: it writes and syncs all staged
@@ -30,7 +39,8 @@
 //! - [`Wal::stage`], [`Wal::try_lead`], [`Wal::on_durable`]: for event loops. Stage all ready records, then sync in your
 //!   own thread, or get a callback if there is another leader. If [`Wal::recent_sync`] is high, a thread hop is cheaper
 //!   than a stalled loop: use [`Wal::request_sync`].
-//! - Beyond [`Options::staged_bytes_max`] appends fail with [`Error::Full`]: wait for the pending records, then continue.
+//! - Beyond [`Options::staged_bytes_max`] appends fail with [`Error::Full`]. [`Wal::append_blocking`] and
+//!   [`Wal::append_async`] wait for room instead.
 //! - [`Wal::tail`] reads records as they become durable, [`Wal::subscribe`] reports only the durable LSN. Both can block or
 //!   be awaited, and neither triggers a sync. [`Wal::retain`] keeps the records that a reader still needs.
 //! - [`Machine`]: no threads and no waiting; you run batches and maintenance tasks. For simulators.
@@ -51,7 +61,8 @@
 //! The next segment is prepared when the active one is a quarter full. If there is no space, appends continue, preparation
 //! is retried every second, and [`Wal::is_short_of_room`] is true: checkpoint if you can. At three quarters
 //! [`Wal::is_out_of_room`] is true too: reject new records then. Once the active segment is full, records wait in memory
-//! ([`Error::NoRoom`]). Opening needs 64 KiB of free space. On copy-on-write file systems (btrfs, ZFS) every write needs
+//! ([`Error::NoRoom`]): [go on waiting](Append#a-full-disk) for them, and do not append them again.
+//! Opening needs 64 KiB of free space. On copy-on-write file systems (btrfs, ZFS) every write needs
 //! space and may have to wait: keep a reserve file that [`Options::make_room`] can delete.
 //!
 //! # What is synced, when
