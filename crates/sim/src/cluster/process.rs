@@ -162,9 +162,8 @@ impl Process {
         let preview = is_loading.then(|| read_copy(machine.disk(), options)).transpose()?;
         let hints =
             space.retry_if_full(&opened.wal, || HintLogs::open(Arc::clone(&io), dir, spec.tuning.hints()))?;
-        let (topology, ends) =
-            (opened.topology.expect("the options have one"), opened.checkpoints.log_ends().clone());
-        let agreement = AgreementStart::new(&topology, ends, spare, Some(initial), entries);
+        let (topology, ends) = (opened.topology.expect("it is asked for"), opened.checkpoints.log_ends());
+        let agreement = AgreementStart::new(&topology, ends.clone(), spare, Some(initial), entries);
         let mut agreement = agreement.expect("its checksum is right, so a node wrote it");
         agreement.floor = start.floor(&opened.stores[0]);
         let shard = |(shard, store)| {
