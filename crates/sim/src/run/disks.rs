@@ -55,6 +55,8 @@ pub(super) struct Disks {
     saved: BTreeMap<usize, SavedDisk>,
     /// Disks with flipped bits or a misdirected write.
     corrupt: BTreeMap<usize, Corruption>,
+    /// Disks with a misdirected write since their last power cut. A start does not show whether that has done damage.
+    misdirected: BTreeSet<usize>,
     /// Disks that ever had flipped bits.
     ever_rotten: BTreeSet<usize>,
     /// Disk faults that are already taken into account.
@@ -129,6 +131,7 @@ impl Disks {
 
     pub fn wipe(&mut self, cx: &mut Context<'_>, k: usize) {
         cx.cluster.wipe_disk(k);
+        self.misdirected.remove(&k);
         self.corrupt.remove(&k);
         self.stale_in_failed_start.remove(&k);
         self.on_loss(cx, k, NodeEventKind::Wipe);
@@ -158,6 +161,9 @@ impl Disks {
         let fired = cx.cluster.fired(k);
         let known = self.known_faults.insert(k, fired).unwrap_or_default();
         if fired.writes_misdirected > known.writes_misdirected {
+            self.misdirected.insert(k);
+        }
+        if self.misdirected.contains(&k) {
             self.corrupt.entry(k).or_insert(Corruption::Cached);
         }
         if self.corrupt.contains_key(&k) {
@@ -168,6 +174,7 @@ impl Disks {
     /// After a power cut of node `k`, the page cache no longer hides corruption.
     pub fn lose_page_cache(&mut self, cx: &mut Context<'_>, k: usize) {
         self.note_faults(cx, k);
+        self.misdirected.remove(&k);
         self.corrupt.entry(k).and_modify(|corruption| *corruption = Corruption::Visible);
     }
 

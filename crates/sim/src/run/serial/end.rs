@@ -139,7 +139,8 @@ impl Run<'_> {
         if self.cx.plan.has_serial_clients(&[SerialKind::Sets, SerialKind::Streams]) {
             send(self, by, Program::read_sets_and_stream());
         }
-        self.run_for(Duration::from_secs(2) + far_time(&self.cx));
+        // The runner may take the reads of the nodes one after the other.
+        self.run_for(Duration::from_secs(2) + nodes as u32 * far_time(&self.cx));
         for Operation { id, by, program, outcome, .. } in
             ids.iter().map(|id| &self.serial.requests.operations[*id])
         {

@@ -312,7 +312,8 @@ impl<'a> Search<'a> {
 
     /// The first commit between `prefix` and the next acknowledged write that has a further request which may be `operation`.
     fn next_commit(&self, prefix: &Prefix, operation: &Operation) -> Option<(Timestamp, usize)> {
-        let from = self.commit_time(prefix.writes.checked_sub(1)).unwrap_or_default();
+        let uncertain = prefix.used.values().map(|(time, _)| *time).max();
+        let from = self.commit_time(prefix.writes.checked_sub(1)).max(uncertain).unwrap_or_default();
         let until = self.commit_time(Some(prefix.writes)).unwrap_or(Timestamp(u64::MAX));
         let mut between = self.unexplained.range((from, 0)..=(until, usize::MAX));
         let taken = |commit| prefix.used.values().filter(|it| *it == commit).count();
