@@ -30,6 +30,8 @@ const STEPS_MAX: usize = 500_000;
 /// How long after its end a write with an unknown outcome is looked for in commits. Each search that fails is repeated with the
 /// next time, because most such writes run at once or never, and the number of choices grows fast with this time.
 const DELAYS: [Duration; 3] = [Duration::from_millis(100), Duration::from_secs(2), Duration::MAX];
+/// So many of a node's last uncertain writes are looked for at any delay, because they arrive when it is no longer cut off.
+const LAST_WRITES: usize = 4;
 /// Longer commands and replies are cut in reports.
 const TEXT_BYTES_MAX: usize = 160;
 
@@ -299,7 +301,7 @@ impl<'a> Search<'a> {
         {
             return None;
         }
-        let commit = self.next_commit(prefix, operation)?;
+        let commit = self.next_commit(prefix, index)?;
         let mut next = prefix.clone();
         next.used.insert(index, commit);
         (operation.run(&mut next.model).is_ok() && next.model != prefix.model).then_some(next)
@@ -310,15 +312,23 @@ impl<'a> Search<'a> {
         Some(self.answered[*self.writes.get(place?)?].version()?.timestamp)
     }
 
-    /// The first commit between `prefix` and the next acknowledged write that has a further request which may be `operation`.
-    fn next_commit(&self, prefix: &Prefix, operation: &Operation) -> Option<(Timestamp, usize)> {
+    /// The first commit between `prefix` and the next acknowledged write that has a further request which may be the uncertain
+    /// write at `index`.
+    fn next_commit(&self, prefix: &Prefix, index: usize) -> Option<(Timestamp, usize)> {
+        let operation = self.uncertain[index].operation;
         let uncertain = prefix.used.values().map(|(time, _)| *time).max();
         let from = self.commit_time(prefix.writes.checked_sub(1)).max(uncertain).unwrap_or_default();
         let until = self.commit_time(Some(prefix.writes)).unwrap_or(Timestamp(u64::MAX));
         let mut between = self.unexplained.range((from, 0)..=(until, usize::MAX));
         let taken = |commit| prefix.used.values().filter(|it| *it == commit).count();
-        let is_in_time =
-            |logged: Mono| operation.sent.0 <= logged && logged.since(operation.ended.0) <= self.delay_max;
+        let is_among_last = |logged: Mono| {
+            let since = self.uncertain[index..].iter().take_while(|it| it.operation.sent.0 <= logged);
+            since.filter(|it| it.operation.by == operation.by).nth(LAST_WRITES).is_none()
+        };
+        let is_in_time = |logged: Mono| {
+            operation.sent.0 <= logged
+                && (logged.since(operation.ended.0) <= self.delay_max || is_among_last(logged))
+        };
         between
             .find(|(commit, (count, logged))| {
                 commit.1 == operation.by && taken(*commit) < *count && is_in_time(*logged)
