@@ -42,6 +42,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A member is declared lost, and its copies are not yet rebuilt on other nodes."
           action: "`kvctl topology` shows what the moves wait for."
+      - alert: QuorateReplacementWaits
+        expr: "quorate_health_reason{reason=\"replacement-waits\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Members have been silent for replace_after, but acknowledged writes may be only on them."
+          action: "Start them. If they are stopped for good, accept the loss with the command that `kvctl status` shows."
       - alert: QuorateRingsDiffer
         expr: "quorate_health_reason{reason=\"rings-differ\"} == 1"
         for: 5m
@@ -57,7 +65,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }}: Nodes refuse each other, because some were founded separately, were left out of a restore, or have written on older disks."
-          action: "Stop the nodes whose data is not wanted, empty their data directories, and start them with --join."
+          action: "`kvctl status` says what each side has. Stop the nodes whose data is not wanted, empty their data directories, and start them with --join."
       - alert: QuorateRestoreBlocked
         expr: "quorate_health_reason{reason=\"restore-blocked\"} == 1"
         for: 1m

@@ -113,6 +113,7 @@ liveness:
   "silent_after": {default: "2s", range: ["50ms", "10m"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "gossip_every": {default: "500ms", range: ["10ms", "1m"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "replace_after": {default: "0s", range: ["0s", "30d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
+  "replace_from_minority": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
 clock:
   "clock_skew_warn": {default: "500ms", range: ["1ms", "1h"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "clock_skew_max": {default: "5s", range: ["1ms", "1h"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
