@@ -60,9 +60,10 @@ impl NodeState {
         let (topology, missing) = (&active.topology, heartbeat.map_or(&[][..], |it| &it.missing));
         let absent = topology.members().iter().filter(|member| member.state == MemberState::Absent);
         let absent: Vec<_> = absent.map(|member| member.node).filter(|node| *node != own).collect();
-        // A node that misses most voters can decide nothing, and is probably the one that is cut off.
+        let heard = rows.iter().filter(|row| row.node == own || (row.is_linked && !row.is_suspected));
+        // A node that hears too few voters can decide nothing, and is probably the one that is cut off.
         if missing.len() + absent.len() == 0
-            || missing.len() + topology.votes_required() > topology.voters().len()
+            || heard.filter(|row| topology.voters().contains(&row.node)).count() < topology.votes_required()
             || self.security.policy().config.private.liveness.replace_from_minority
         {
             return BTreeSet::new();
