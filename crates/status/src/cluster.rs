@@ -6,7 +6,9 @@ use std::sync::Arc;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::NodeId;
-use quorate_wire::{Figure, MemberState, NodeStatus, PeerStatus, RepairView, RingNode, RingView};
+use quorate_wire::{
+    Figure, LabelledFigure, MemberState, NodeStatus, PeerStatus, RepairView, RingNode, RingView,
+};
 use serde::Serialize;
 
 use crate::fault::Fault;
@@ -115,6 +117,20 @@ impl ClusterStatus {
         lines
     }
 
+    /// What the node `name` has, if two histories keep it apart from the others. The refusal of a link can only list possible causes.
+    fn side_in_fork(&self, name: &str) -> Option<&'static str> {
+        let sides = [
+            (LabelledFigure::PeerKeptNewer, "it has writes that the others have lost"),
+            (LabelledFigure::PeerWentBack, "it went back to an older disk"),
+        ];
+        sides.into_iter().find_map(|(figure, side)| {
+            self.connected()
+                .flat_map(|status| figure.all(status))
+                .any(|(peer, _)| peer == name)
+                .then_some(side)
+        })
+    }
+
     fn line<'a>(
         &'a self,
         node: &'a RingNode,
@@ -127,6 +143,9 @@ impl ClusterStatus {
         if let Some(isolated) = isolated {
             let since_ms = isolated.peers.iter().map(|peer| peer.since_ms).min().unwrap_or(0);
             down = Some((since_ms, "it reaches no other node".to_owned()));
+        }
+        if let Some(((_, why), side)) = down.as_mut().zip(self.side_in_fork(&node.name)) {
+            side.clone_into(why);
         }
         let was_asked = self.seen_by.is_none_or(|only| only == node.node);
         let health = match status {

@@ -164,6 +164,7 @@ fn both_sides_say_which_one_went_back_to_older_disks_and_each_can_be_backed_up()
         cluster.kvctl(&["put", "-k", "jobs", "k", "v"]).code == 0
     });
     cluster.spawn(2);
+    await_reason(&cluster, 1, "(it has writes that the others have lost)");
     for (k, others) in [(1, "--skip n2"), (2, "--skip n1 --skip n3")] {
         await_reason(
             &cluster,
