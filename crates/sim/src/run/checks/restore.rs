@@ -156,6 +156,13 @@ fn purge_without_a_member(
             &[0, 10, 100, 1_000],
         )));
         cx.count("backup beside an old disk");
+        // A backup can't leave out the only copy of a key, so it fails until the member has caught up.
+        if cx.cluster.topology().keyspaces().any(|keyspace| keyspace.policy().n == 1) {
+            let has_caught_up = |cluster: &Cluster| !cluster.active_topology(member).may_be_old_copy();
+            cx.cluster
+                .run_until("an old disk has caught up", CATCH_UP_MAX, has_caught_up)
+                .map_err(|late| late.to_string())?;
+        }
         if !cx.cluster.active_topology(member).may_be_old_copy() {
             return Ok(None);
         }
