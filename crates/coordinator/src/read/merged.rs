@@ -21,6 +21,8 @@ use crate::replicas::ReplicaMask;
 pub(super) struct MergedRecord {
     newest: Option<Record>,
     up_to_date: ReplicaMask,
+    /// The replicas that have answered with a value, of whatever version.
+    with_value: ReplicaMask,
     #[cfg(feature = "mutants")]
     first: Option<Record>,
     digests: Vec<(u8, ReadDigest)>,
@@ -52,6 +54,9 @@ impl MergedRecord {
 
     /// Adds the record of `member`.
     pub(super) fn record(&mut self, member: u8, record: Option<Record>) {
+        if record.as_ref().is_some_and(|record| record.value.is_some()) {
+            self.with_value.insert(member);
+        }
         match (record, self.newest.is_some()) {
             (Some(record), true) => {
                 self.merge(&record);
@@ -77,6 +82,7 @@ impl MergedRecord {
         if tombstone {
             self.record(member, Some(Record { version, value: None, expiry }));
         } else {
+            self.with_value.insert(member);
             self.digests.push((member, digest));
         }
     }
@@ -124,6 +130,14 @@ impl MergedRecord {
     /// The members of `answered` that lack `newest`. Call it only after [`Self::winner_without_value`] returned `None`.
     pub(super) fn behind(&mut self, answered: ReplicaMask) -> ReplicaMask {
         answered.without(self.up_to_date).without(self.up_to_date_by_digest())
+    }
+
+    /// Whether the answer of one of `members` rules out that `newest` was deleted: it has that record, or a value that a deletion
+    /// would have replaced too. Call it like [`Self::behind`].
+    pub(super) fn is_confirmed_by(&mut self, members: ReplicaMask) -> bool {
+        let is_plain =
+            self.newest().is_some_and(|it| RecordKind::of(it.version, it.expiry).merges_by_version());
+        (is_plain && !self.with_value.and(members).is_empty()) || self.behind(members) != members
     }
 
     fn up_to_date_by_digest(&mut self) -> ReplicaMask {

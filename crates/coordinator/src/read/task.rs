@@ -316,7 +316,7 @@ impl ReadTask {
         mutant!(old_disks::OldValueRead => return false);
         self.tracker
             .complete_beside_incomplete()
-            .is_some_and(|complete| self.merged.behind(complete) == complete)
+            .is_some_and(|complete| !self.merged.is_confirmed_by(complete))
             && self.merged.newest().is_some_and(|record| may_be_purged(context, record))
     }
 

@@ -52,6 +52,17 @@ fn a_copy_that_is_behind_counts_only_together_with_all_others() {
 }
 
 #[test]
+fn an_old_value_that_only_a_copy_that_is_behind_has_is_not_returned() {
+    let mut harness = harness();
+    harness.get(Level::All);
+    harness.reply(0, BEHIND);
+    harness.holds_nothing(1);
+    harness.holds_nothing(2);
+    assert_eq!(harness.holds(0, &put(3, "purged")), ["unavailable: 2 of 3 alive"]);
+    assert!(harness.is_idle());
+}
+
+#[test]
 fn a_read_at_all_waits_for_the_others_before_it_asks_a_copy_that_is_behind() {
     let mut harness = harness();
     harness.get(Level::All);
