@@ -1,4 +1,8 @@
-//! Appends to the log on a real disk, each writer waiting for its own before the next.
+//! Appends to the log on a real disk, each writer waiting for its own before the next: `cargo bench -p quorate-wal`.
+//!
+//! This program has the same name as the one for the other steps of a write in Quorate, so that `--bench write_path` runs both.
+
+#![expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -6,12 +10,12 @@ use std::time::{Duration, Instant};
 use criterion::{Criterion, Throughput};
 use quorate_wal::{Options, StdIo, SyncPolicy, Wal};
 
-use super::samples::MEASURED_FOR;
-
+const MEASURED_FOR: Duration = Duration::from_secs(2);
 const PAYLOAD: usize = 256;
 const SEGMENT_BYTES: u64 = 8 << 20;
 
-pub(crate) fn benches(criterion: &mut Criterion) {
+fn main() {
+    let mut criterion = Criterion::default().configure_from_args();
     let policies = [
         ("always", SyncPolicy::Always),
         ("interval", SyncPolicy::Interval { every: Duration::from_millis(10) }),
@@ -31,6 +35,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
         }
     }
     group.finish();
+    criterion.final_summary();
 }
 
 /// How long `appends` appends take, split over `writers`.

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::internal::{Effects, Event};
 use quorate_node::{LinkId, ShardStatus};
-use quorate_sim::manual::{Driver, other_end};
 use quorate_types::{NodeId, PartitionId, ReadOutcome, SessionId, WriteOutcome};
 use quorate_wal::{Lead, Wal};
 use quorate_wire::internal::{Request, Response, ResponseBody, decode};
 use quorate_wire::{FrameWriter, PROTOCOL_MAX, PeerMessage};
 
+use super::manual::{Driver, other_end};
 use super::samples::{KEYS, keys, keyspace, put, ring, value};
 
 /// The replica that coordinates. The others have the next numbers.
