@@ -116,6 +116,12 @@ pub struct Head {
 }
 
 impl Head {
+    /// The head of a client's request at the keyspace's default level, without a receipt.
+    pub fn new(origin: Origin, keyspace: KeyspaceId, key: Bytes, token: Token, deadline: Mono) -> Head {
+        let owner = Owner::Client(origin);
+        Head { owner, keyspace, key, token, level: None, deadline, want_receipt: false }
+    }
+
     /// The origin of a request that only clients make, such as a put or a direct read.
     #[inline]
     pub fn origin(&self) -> Origin {

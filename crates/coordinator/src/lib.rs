@@ -26,6 +26,56 @@
 //! on_write_result: C has acknowledged    Answer
 //! ```
 //!
+//! This is the code for that write. `examples/cluster` in the repository adds a network, replicas and their logs.
+//!
+//! ```
+//! use std::sync::Arc;
+//! use std::time::Duration;
+//!
+//! use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
+//! use quorate_coordinator::{CoordinatorConfig, Head, KeyspacePolicy, Liveness, Origin, Tag, WriteReply, WriteResult, WriteVersion};
+//! use quorate_ring::{Member, Ring};
+//! use quorate_types::{KeyspaceId, Mono, NodeId, Now, SessionId, Timestamp, Version};
+//!
+//! struct AllUp;
+//! impl Liveness for AllUp {
+//!     fn is_alive(&self, _: NodeId) -> bool {
+//!         true
+//!     }
+//!     fn read_p99(&self, _: NodeId) -> Option<Duration> {
+//!         None
+//!     }
+//! }
+//!
+//! let nodes = [1, 2, 3].map(NodeId);
+//! let keyspace = KeyspaceId::of_name("default");
+//! let ring = Arc::new(Ring::build(7, &nodes.map(|n| Member::new(n, 1.0, None)), &[(keyspace, 3)])?);
+//! let mut config = CoordinatorConfig::new(nodes[0]);
+//! config.keyspaces.insert(keyspace, KeyspacePolicy::default());
+//! let mut coordinator = Coordinator::new(config, Arc::clone(&ring));
+//!
+//! let now = Now { mono: Mono(0), wall_ms: 1_000 };
+//! let origin = Origin { connection: 1, session: SessionId(1), number: 1, tag: Tag::default() };
+//! let head = Head::new(origin, keyspace, "k".into(), ring.token(b"k"), now.mono + Duration::from_secs(2));
+//! let version = WriteVersion::New(Version::new(Timestamp::from_parts(now.wall_ms, 0), nodes[0]));
+//! let (mut sends, mut out) = (Vec::new(), Vec::new());
+//! coordinator.start_write(now, &AllUp, ClientWrite::put(head, "v".into()), version, &mut sends);
+//! assert_eq!(sends.len(), 3);
+//!
+//! // Two acknowledgements make a quorum of three.
+//! for send in &sends[..2] {
+//!     let Effect::Write { to, handle, .. } = *send else { panic!("{send:?}") };
+//!     coordinator.on_write_result(now, &AllUp, WriteReply::new(to, handle, WriteResult::Acked), &mut out);
+//! }
+//! assert!(matches!(out.pop(), Some(Effect::Answer { .. })));
+//!
+//! // The third replica is still silent after the deadline, so it gets a hint.
+//! let Effect::Write { to: silent, .. } = sends[2] else { panic!("{sends:?}") };
+//! coordinator.on_tick(Now { mono: now.mono + Duration::from_secs(3), wall_ms: 4_000 }, &AllUp, &mut out);
+//! assert!(matches!(out[..], [Effect::Hint { target, .. }] if target == silent));
+//! # Ok::<(), quorate_ring::RingError>(())
+//! ```
+//!
 //! **Read repair** is chosen in `read/task.rs`. `ReadTask::new` takes the keyspace's policy for the level of the read. When enough
 //! replicas have answered, `ReadTask::decide` repairs before the answer, after it, or not at all. `read/repair.rs` sends the
 //! writes.
@@ -69,63 +119,6 @@
 //! compiling that were written for earlier releases. They wrap only plain reads and writes, and no node uses them. The guarantees
 //! above also hold for [`Coordinator::on_tick`], [`Coordinator::next_timer`], [`Coordinator::on_topology`], [`Effect::Answer`] and
 //! [`Effect::Stamp`].
-//!
-//! ```
-//! use std::sync::Arc;
-//! use std::time::Duration;
-//!
-//! use quorate_coordinator::{
-//!     Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, RecordPart,
-//!     Tag,
-//! };
-//! use quorate_ring::{Member, Ring};
-//! use quorate_types::{KeyspaceId, Mono, NodeId, Now, SessionId, Timestamp, Version};
-//!
-//! struct AllUp;
-//! impl Liveness for AllUp {
-//!     fn is_alive(&self, _: NodeId) -> bool {
-//!         true
-//!     }
-//!     fn read_p99(&self, _: NodeId) -> Option<Duration> {
-//!         None
-//!     }
-//! }
-//!
-//! let nodes = [1, 2, 3].map(NodeId);
-//! let keyspace = KeyspaceId::of_name("default");
-//! let ring = Arc::new(Ring::build(7, &nodes.map(|n| Member::new(n, 1.0, None)), &[(keyspace, 3)])?);
-//! let mut config = CoordinatorConfig::new(nodes[0]);
-//! config.keyspaces.insert(keyspace, KeyspacePolicy::default());
-//! let mut coordinator = Coordinator::new(config, Arc::clone(&ring));
-//!
-//! let now = Now { mono: Mono(0), wall_ms: 1_000 };
-//! let write = ClientWrite {
-//!     origin: Origin { connection: 1, session: SessionId(1), number: 1, tag: Tag::new(now.mono, 0) },
-//!     keyspace,
-//!     key: "k".into(),
-//!     token: ring.token(b"k"),
-//!     value: Some("v".into()),
-//!     version: Version::new(Timestamp::from_parts(1_000, 0), nodes[0]),
-//!     part: RecordPart::Both,
-//!     attempt: Attempt::First,
-//!     expires_at_ms: None,
-//!     level: None,
-//!     deadline: now.mono + Duration::from_secs(2),
-//!     want_receipt: false,
-//! };
-//! let mut out = Vec::new();
-//! coordinator.start_write(now, &AllUp, write, &mut out);
-//!
-//! // One send per replica; two acknowledgements make a quorum of three.
-//! let sends: Vec<_> = std::mem::take(&mut out);
-//! assert_eq!(sends.len(), 3);
-//! for effect in &sends[..2] {
-//!     let Effect::Write { to, handle, .. } = effect else { panic!() };
-//!     coordinator.on_write_acked(now, *to, *handle, &mut out);
-//! }
-//! assert!(matches!(out[..], [Effect::Answer { .. }]));
-//! # Ok::<(), quorate_ring::RingError>(())
-//! ```
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,5 @@
-//! The coordinator that a node uses, with its requests and effects. All but its name may change with any release.
+//! The coordinator that a node uses, with its requests and effects. What the examples use stays compatible, and all
+//! else may change with any release. `Effect` may gain variants and fields.
 
 pub use crate::coordinator::Coordinator;
 pub use crate::effect::Effect;

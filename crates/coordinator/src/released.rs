@@ -184,6 +184,63 @@ impl Effect {
 }
 
 /// The plain reads and writes of a [`machine::Coordinator`], with the released requests and effects.
+///
+/// ```
+/// use std::sync::Arc;
+/// use std::time::Duration;
+///
+/// use quorate_coordinator::{
+///     Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, RecordPart,
+///     Tag,
+/// };
+/// use quorate_ring::{Member, Ring};
+/// use quorate_types::{KeyspaceId, Mono, NodeId, Now, SessionId, Timestamp, Version};
+///
+/// struct AllUp;
+/// impl Liveness for AllUp {
+///     fn is_alive(&self, _: NodeId) -> bool {
+///         true
+///     }
+///     fn read_p99(&self, _: NodeId) -> Option<Duration> {
+///         None
+///     }
+/// }
+///
+/// let nodes = [1, 2, 3].map(NodeId);
+/// let keyspace = KeyspaceId::of_name("default");
+/// let ring = Arc::new(Ring::build(7, &nodes.map(|n| Member::new(n, 1.0, None)), &[(keyspace, 3)])?);
+/// let mut config = CoordinatorConfig::new(nodes[0]);
+/// config.keyspaces.insert(keyspace, KeyspacePolicy::default());
+/// let mut coordinator = Coordinator::new(config, Arc::clone(&ring));
+///
+/// let now = Now { mono: Mono(0), wall_ms: 1_000 };
+/// let write = ClientWrite {
+///     origin: Origin { connection: 1, session: SessionId(1), number: 1, tag: Tag::new(now.mono, 0) },
+///     keyspace,
+///     key: "k".into(),
+///     token: ring.token(b"k"),
+///     value: Some("v".into()),
+///     version: Version::new(Timestamp::from_parts(1_000, 0), nodes[0]),
+///     part: RecordPart::Both,
+///     attempt: Attempt::First,
+///     expires_at_ms: None,
+///     level: None,
+///     deadline: now.mono + Duration::from_secs(2),
+///     want_receipt: false,
+/// };
+/// let mut out = Vec::new();
+/// coordinator.start_write(now, &AllUp, write, &mut out);
+///
+/// // One send per replica; two acknowledgements make a quorum of three.
+/// let sends: Vec<_> = std::mem::take(&mut out);
+/// assert_eq!(sends.len(), 3);
+/// for effect in &sends[..2] {
+///     let Effect::Write { to, handle, .. } = effect else { panic!() };
+///     coordinator.on_write_acked(now, *to, *handle, &mut out);
+/// }
+/// assert!(matches!(out[..], [Effect::Answer { .. }]));
+/// # Ok::<(), quorate_ring::RingError>(())
+/// ```
 #[derive(Debug)]
 pub struct Coordinator {
     machine: machine::Coordinator,

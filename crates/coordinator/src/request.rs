@@ -164,6 +164,11 @@ pub struct ClientWrite {
 }
 
 impl ClientWrite {
+    /// A put of a value that does not expire.
+    pub fn put(head: Head, value: Bytes) -> ClientWrite {
+        ClientWrite { head, value: Some(value), part: RecordPart::Both, expires_at_ms: None }
+    }
+
     /// Bytes of key and value.
     #[inline]
     pub fn bytes(&self) -> u64 {
@@ -239,6 +244,13 @@ pub struct WriteReply {
     pub handle: WriteHandle,
     /// Its answer.
     pub result: WriteResult,
+}
+
+impl WriteReply {
+    /// The `result` of the write with `handle` at the replica `from`.
+    pub fn new(from: NodeId, handle: WriteHandle, result: WriteResult) -> WriteReply {
+        WriteReply { from, handle, result }
+    }
 }
 
 /// A replica's answer to [`Effect::Propose`](crate::machine::Effect::Propose).
