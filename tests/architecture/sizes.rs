@@ -26,7 +26,7 @@ fn lines_of_code(text: &str) -> usize {
 #[test]
 fn no_file_has_more_than_500_lines_of_code() {
     let mut files = Vec::new();
-    for folder in ["crates", "bins", "tests", "benches"] {
+    for folder in ["crates", "bins", "tests", "benches", "examples"] {
         sources(&root().join(folder), &mut files);
     }
     assert!(files.len() > 50, "only {} files found", files.len());

@@ -481,9 +481,12 @@ def shorten(code: str) -> str:
 
 
 def with_modules(file: Path) -> str:
-    """The text of `file`, and in it that of the modules that it names by their paths."""
-    declaration = r'#\[path = "(.*)"\]\n(mod \w+);'
-    return re.sub(declaration, lambda found: f"{found[2]} {{\n{(file.parent / found[1]).read_text()}}}", file.read_text())
+    """The text of `file`, and in it that of the modules that it declares."""
+
+    def module(found: re.Match[str]) -> str:
+        return f"mod {found[2]} {{\n{(file.parent / (found[1] or f'{found[2]}.rs')).read_text()}}}"
+
+    return re.sub(r'^(?:#\[path = "(.*)"\]\n)?mod (\w+);', module, file.read_text(), flags=re.M)
 
 
 def programs(release: Release, source: Path) -> Iterator[tuple[str, str]]:
@@ -498,6 +501,7 @@ def programs(release: Release, source: Path) -> Iterator[tuple[str, str]]:
                 code = re.sub(r"^( *)#( |$)", r"\1", block, flags=re.M)
                 result = " -> Result<(), impl std::fmt::Debug>" * code.rstrip().endswith("(())")
                 yield crate, code if "fn main" in code else f"fn main(){result} {{\n{code}}}"
+    yield from (("quorate_examples", with_modules(example)) for example in sorted(source.glob("examples/*/main.rs")))
 
 
 def programs_text(release: Release, source: Path, version: str, edits: list[str]) -> str:
