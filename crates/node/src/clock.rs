@@ -144,6 +144,7 @@ impl Clock {
         if idle && !self.wanted {
             return None;
         }
+        mutant!(old_disks::VersionRepeated => self.starting = None);
         if let Some(shard) = self.starting.take().filter(|_| self.durable.wall_ms() >= now.wall_ms) {
             self.hlc =
                 Hlc::new(shard, after_jump(self.durable, now).max(self.latest()), self.config.skew_max);

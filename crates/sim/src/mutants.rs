@@ -8,8 +8,8 @@ use std::fmt;
 
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
-    aside, backlog, cache, conversion, datacenters, digests, erasure, load, majorities, old_disks, programs,
-    ranges, redis, returns, serial, watches,
+    aside, backlog, cache, chains, conversion, datacenters, digests, erasure, load, majorities, old_disks,
+    programs, ranges, redis, returns, serial, watches,
 };
 use quorate_wal::mutants as log;
 
@@ -75,6 +75,7 @@ const LISTS: &[List] = &[
     list!(old_disks, "returns,repair,no-faults,no-changes", true),
     list!(majorities, "splits,returns,no-faults,no-changes", true),
     list!(digests, "atomic,faults", true),
+    list!(chains, "atomic,repair,faults", true),
 ];
 
 /// The features that bugs need in place of those of their list. A word stands for all bugs whose names contain it, and the first

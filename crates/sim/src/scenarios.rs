@@ -81,6 +81,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "monotonic-read-without-its-repair",
     "old-disk-does-not-revive", "one-way-link", "ours-all-listed-nodes-start-empty",
     "ours-background-repair-of-a-change", "ours-handover-page-is-too-large",
+    "ours-attempt-loses-its-chain", "ours-attempt-overwritten-without-its-chain", "ours-absent-member-reads-as-it-returns",
     "ours-blocked-client-leaves-an-empty-node", "ours-blocked-client-leaves-while-loading", "ours-far-runner-gets-a-rival",
     "ours-expiry-from-a-clock-ahead", "ours-journal-ahead-of-the-clocks", "ours-keyspace-repeats-a-mark",
     "ours-truncation-overtakes-waiting-writes", "ours-write-overtaken-during-a-conversion",

@@ -385,6 +385,15 @@ pub mod digests {
     }
 }
 
+/// Bugs by which a change is applied twice after its chain was purged.
+pub mod chains {
+    mutants! {
+        #[non_exhaustive]
+        AttemptAmongPutsMissed: "a coordinator does not recognise the record of its attempt once that has lost its chain",
+        OldAttemptMadeAgain: "a coordinator repeats a change although replicas may have purged the chain of its attempt",
+    }
+}
+
 /// Bugs in watches.
 pub mod watches {
     mutants! {
@@ -491,6 +500,7 @@ pub mod old_disks {
         OldValueRead: "a read of all replicas returns a purged value that only an old disk has",
         OldValueScanned: "a scan does the same",
         OldValueInRange: "a range does the same",
+        VersionRepeated: "a clock that starts twice at the same ceiling issues the same timestamps",
         ForkUnexplained: "the lineage of a node that keeps newer data does not show which one it has left",
     }
 }

@@ -9,7 +9,7 @@ use quorate_wire::{
     Chain, ChainedRecord, Changed, CommandResult, MadeChange, Output, Program, Promise, Watch,
 };
 
-use super::waiter::{Run, Waiter};
+use super::waiter::{Attempt, Run, Waiter};
 use crate::client_change::{ChangeKind, ClientChange, SentPut};
 use crate::context::{Context, EncodeChain};
 use crate::limits::DiskTakes;
@@ -155,13 +155,30 @@ impl Draft {
     }
 
     /// Looks for the request in the chain. If it was made, its program gets the output of that attempt.
+    ///
+    /// If only a minority has accepted an attempt and then purged its chain, the record looks like a put. Repair then copies it to
+    /// replicas that know of no purge. So the puts of the chain count too, and an old attempt that is not found may have been made.
     fn earlier(&self, waiter: &mut Waiter, repeatable: Timestamp) -> Earlier {
         mutant!(ChangeMadeAgain => return Earlier::NotMade);
-        let chain = &self.chain;
-        if let Some(made) = waiter.attempts.iter().find(|attempt| chain.rounds.contains(&attempt.ballot)) {
+        let is_in_chain = |attempt: &&Attempt| {
+            mutant!(chains::AttemptAmongPutsMissed => return self.chain.rounds.contains(&attempt.ballot));
+            self.chain.rounds.contains(&attempt.ballot) || self.chain.bases.listed.contains(&attempt.ballot)
+        };
+        if let Some(made) = waiter.attempts.iter().rfind(is_in_chain) {
             waiter.output.clone_from(&made.output);
             return Earlier::Made(made.changed.clone());
         }
+        mutant!(chains::OldAttemptMadeAgain => return self.earlier_by_id(waiter, repeatable));
+        let is_old = |attempt: &Attempt| attempt.changed.is_written && attempt.ballot.timestamp <= repeatable;
+        match self.earlier_by_id(waiter, repeatable) {
+            Earlier::NotMade if waiter.attempts.iter().any(is_old) => Earlier::Unknown,
+            earlier => earlier,
+        }
+    }
+
+    /// Looks for a request that another coordinator may have made, or that was first sent as a put.
+    fn earlier_by_id(&self, waiter: &Waiter, repeatable: Timestamp) -> Earlier {
+        let chain = &self.chain;
         // A put that is the record needs no chain. It lies below the purge if that was made while clocks were ahead.
         let is_record = matches!(waiter.change.kind, ChangeKind::Put(put) if !put.is_retry)
             && waiter.change.kind.id() == self.base;
