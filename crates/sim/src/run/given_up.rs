@@ -30,15 +30,17 @@ pub(super) fn counts_as_lost_disk(cx: &Context<'_>, topology: &Topology, node: N
 }
 
 /// Whether `op` is below a majority, and its coordinator may have asked only members that `replace_after` has given up meanwhile.
+/// It had the topology `at_arrival` when `op` arrived, and may have planned by that or by its present one.
 ///
 /// docs/operations/topology.md: "It still serves requests at `ONE`: those reads can be stale, and those writes can be lost when it
 /// returns."
 /// docs/consistency.md: "Outside the home, `LOCAL_QUORUM` on a single copy promises only what `LOCAL_ONE` does."
-pub(super) fn may_be_answered_by_absent(cx: &Context<'_>, op: &Op) -> bool {
-    if cx.plan.membership.replace_after_ms.is_none() || !cx.cluster.is_up(op.by) {
-        return false;
-    }
-    let known = &cx.cluster.active_topology(op.by).topology;
+pub(super) fn may_be_answered_by_absent(cx: &Context<'_>, op: &Op, at_arrival: &Topology) -> bool {
+    may_ask_only_absent(cx, op, at_arrival)
+        || cx.cluster.is_up(op.by) && may_ask_only_absent(cx, op, &cx.cluster.active_topology(op.by).topology)
+}
+
+fn may_ask_only_absent(cx: &Context<'_>, op: &Op, known: &Topology) -> bool {
     let is_given_up = |node: &&NodeId| {
         !known.is_lost(**node) && cx.topologies().after(known.epoch()).any(|it| it.is_lost(**node))
     };

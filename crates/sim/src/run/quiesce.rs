@@ -13,9 +13,10 @@ use crate::cluster::node_id;
 use crate::observe::RunEvent;
 use crate::plan::Restart;
 
-/// Longest virtual time until all hints are delivered. With the smallest limits that plans have, a page has three
-/// hints, and four pages are sent each second.
+/// Longest virtual time until all hints are delivered, unless there are so many that [`HINT_TIME_MAX`] gives more.
 const DELIVERY_MAX: Duration = Duration::from_mins(5);
+/// With the smallest limits that plans have, a page has three hints, and four pages are sent each second.
+const HINT_TIME_MAX: Duration = Duration::from_millis(84);
 /// Longest virtual time until a replica is loaded and repaired. It rewrites a few buckets a second.
 const REPAIR_MAX: Duration = Duration::from_mins(2);
 /// How long a value that no other replica has may stay unreadable before the disk is replaced.
@@ -101,14 +102,14 @@ impl Run<'_> {
     }
 
     pub(super) fn wait_for_hints(&mut self) {
-        let begun = self.cx.now();
+        let (begun, within) = (self.cx.now(), DELIVERY_MAX.max(HINT_TIME_MAX * self.cx.hints() as u32));
         let undelivered = |cx: &Context<'_>| {
             let hints = |k| (cx.cluster.durable_hints(k), cx.cluster.hints_pending(k));
             let left: Vec<_> = cx.nodes().map(|k| (k, cx.cluster.is_up(k).then(|| hints(k)))).collect();
             (!cx.are_all_up() || cx.hints() > 0)
-                .then(|| format!("hints are not delivered after {DELIVERY_MAX:?}: {left:?}"))
+                .then(|| format!("hints are not delivered after {within:?}: {left:?}"))
         };
-        if !self.wait_for(DELIVERY_MAX, 200, undelivered) {
+        if !self.wait_for(within, 200, undelivered) {
             return;
         }
         let took = self.cx.now().since(begun);

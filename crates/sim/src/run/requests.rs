@@ -1,9 +1,11 @@
 //! Requests of clients and their answers, duplicates and retries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_node::Topology;
 use quorate_types::{Consistency, PageStart, PartitionId, Version};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, ScanScope};
@@ -96,6 +98,8 @@ pub(super) struct Requests {
     must_fail: BTreeSet<usize>,
     /// The operations that only members which were given up may have answered. Their duplicates get the same answer.
     without_promise: BTreeSet<usize>,
+    /// With `replace_after`: the topology that the coordinator of each operation had when that arrived.
+    topologies: BTreeMap<usize, Arc<Topology>>,
 }
 
 impl Requests {
@@ -149,6 +153,9 @@ impl Requests {
         if must_fail {
             self.must_fail.insert(op);
         }
+        if cx.plan.membership.replace_after_ms.is_some() && cx.cluster.is_up(by) {
+            self.topologies.insert(op, Arc::clone(&cx.cluster.active_topology(by).topology));
+        }
         (op, sent)
     }
 
@@ -187,8 +194,10 @@ impl Requests {
         if let Some((op, outcome)) =
             cx.plan.membership.replace_after_ms.and_then(|_| cx.recorder.identify(answer))
             && !self.expected.contains_key(&op)
+            && let Some(at_arrival) = self.topologies.get(&op)
             && (self.without_promise.contains(&op)
-                || cx.recorder.outcome(op).is_none() && may_be_answered_by_absent(cx, &cx.recorder.ops[op]))
+                || cx.recorder.outcome(op).is_none()
+                    && may_be_answered_by_absent(cx, &cx.recorder.ops[op], at_arrival))
         {
             cx.count("answer of a member that was given up");
             self.without_promise.insert(op);

@@ -16,6 +16,7 @@ use quorate_wire::internal::RequestBody;
 use quorate_wire::{Admin, Change, ClusterChange, KeyspaceEdit};
 
 use self::client::{PAUSE, Written};
+use crate::clocks::ClockError;
 use crate::cluster::{Cluster, counted_groups, node_id};
 use crate::plan::{Plan, ReturnKind};
 use crate::random::{Stream, Streams, pick};
@@ -127,6 +128,20 @@ impl Returns<'_> {
         self.wait_for_purges();
         let log_end = self.log_end();
         self.cut_power_of_all();
+        // With its clock behind, it starts at the ceiling of this disk each time.
+        self.cluster.set_clock(node, ClockError::Step { ms: -3_600_000 });
+        let [first, second] = [(); 2].map(|()| {
+            self.cluster.restore_disk(node, &image);
+            self.start_cut_off();
+            let version =
+                (0..8).find_map(|number| self.keyspaces[0].write_other_key(self.cluster, node, number));
+            self.cluster.cut_power(node);
+            version
+        });
+        if let Some(version) = first.filter(|_| first == second) {
+            return Err(format!("n{node} gives two writes the version {version:?}"));
+        }
+        self.cluster.set_clock(node, ClockError::None);
         self.cluster.restore_disk(node, &image);
         self.start_cut_off();
         if self.draw.one_in(2) {

@@ -7,7 +7,7 @@ use quorate_commands::instruction;
 use quorate_serial::journal_key;
 use quorate_types::Consistency::{self, All, One, Quorum};
 use quorate_types::internal::{Direction, KeyRange};
-use quorate_types::{BucketId, KeyspaceId, PageStart, ReadOutcome};
+use quorate_types::{BucketId, KeyspaceId, PageStart, ReadOutcome, Version, WriteOutcome};
 use quorate_wire::internal::{RangeRequest, RequestBody, ResponseBody};
 use quorate_wire::{ExpiryRequest, KeyspaceSpec, PageOutcome, Program, Reply, ScanContent, ScanScope};
 
@@ -79,11 +79,12 @@ impl Written {
         }
     }
 
-    /// Tries to write a key that is not judged, at a node that is cut off.
-    pub fn write_other_key(&self, cluster: &mut Cluster, by: usize, number: usize) {
-        if !self.spec.is_serial() {
-            cluster
-                .execute(by, put_body(self.spec.id, format!("alone-{number}").into(), "alone".into(), One));
+    /// Tries to write a key that is not judged, at a node that is cut off. Returns its version.
+    pub fn write_other_key(&self, cluster: &mut Cluster, by: usize, number: usize) -> Option<Version> {
+        let body = put_body(self.spec.id, format!("alone-{number}").into(), "alone".into(), One);
+        match (!self.spec.is_serial()).then(|| cluster.execute(by, body))? {
+            ResponseBody::Write(WriteOutcome::Written { version, .. }) => Some(version),
+            _ => None,
         }
     }
 
