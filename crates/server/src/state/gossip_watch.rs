@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_node::Topology;
 use quorate_types::NodeId;
 use quorate_wire::{GossipRow, LabelledFigure, MemberState};
 use tracing::{info, warn};
@@ -60,10 +61,8 @@ impl NodeState {
         let (topology, missing) = (&active.topology, heartbeat.map_or(&[][..], |it| &it.missing));
         let absent = topology.members().iter().filter(|member| member.state == MemberState::Absent);
         let absent: Vec<_> = absent.map(|member| member.node).filter(|node| *node != own).collect();
-        let heard = rows.iter().filter(|row| row.node == own || (row.is_linked && !row.is_suspected));
-        // A node that hears too few voters can decide nothing, and is probably the one that is cut off.
         if missing.len() + absent.len() == 0
-            || heard.filter(|row| topology.voters().contains(&row.node)).count() < topology.votes_required()
+            || !hears_majority(topology, own, rows)
             || self.security.policy().config.private.liveness.replace_from_minority
         {
             return BTreeSet::new();
@@ -92,5 +91,51 @@ impl NodeState {
         (self.gossip.borrow().unreached_checks >= UNREACHED_AFTER).then(|| {
             format!("no member can connect to this node at {addr}; check the firewall, or restart it with the right addr")
         })
+    }
+}
+
+/// A node that hears too few voters can decide nothing, and is probably the one that is cut off.
+fn hears_majority(topology: &Topology, own: NodeId, rows: &[GossipRow]) -> bool {
+    let heard = rows.iter().filter(|row| row.node == own || (row.is_linked && !row.is_suspected));
+    heard.filter(|row| topology.voters().contains(&row.node)).count() >= topology.votes_required()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_membership::Founder;
+    use quorate_ring::Member;
+    use quorate_types::KeyspacePolicy;
+    use quorate_wire::KeyspaceSpec;
+
+    use super::*;
+
+    #[test]
+    fn the_smaller_side_of_a_cut_hears_no_majority_even_before_it_suspects_all_others() {
+        let names = ["n1", "n2", "n3", "n4", "n5"];
+        let founders = names.map(|name| Founder {
+            member: Member::new(NodeId::of_name(name), 1.0, None),
+            name: name.to_owned(),
+            addr: String::new(),
+            datacenter: "eu".to_owned(),
+        });
+        let keyspaces = vec![KeyspaceSpec::new("default", KeyspacePolicy::default())];
+        let topology = Topology::founding_of(1, &founders, keyspaces).unwrap();
+        let hears = |linked: &[&str], suspected: &[&str]| {
+            let rows = names.map(|name| GossipRow {
+                node: NodeId::of_name(name),
+                heartbeat: None,
+                silent_ms: 0,
+                phi_milli: 0,
+                is_suspected: suspected.contains(&name),
+                is_linked: linked.contains(&name),
+                has_dialled: true,
+                disk: None,
+                contact: None,
+            });
+            hears_majority(&topology, NodeId::of_name("n1"), &rows)
+        };
+        assert!(hears(&["n2", "n3"], &["n4", "n5"]));
+        assert!(!hears(&["n2"], &["n4", "n5"]));
+        assert!(!hears(&["n2", "n3"], &["n3", "n4"]));
     }
 }
