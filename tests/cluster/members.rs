@@ -155,7 +155,13 @@ fn replace_after_makes_the_copies_of_a_missing_node_elsewhere_until_it_returns()
 #[test]
 fn replace_after_waits_for_a_majority_of_replicas_until_the_operator_accepts_their_loss() {
     let more = "[liveness]\ngossip_every = \"50ms\"\nreplace_after = \"1s\"\n";
-    let mut cluster = Cluster::with_keys(&Spec { nodes: 5, more, ..Spec::default() });
+    let mut cluster = Cluster::prepare(&Spec { nodes: 5, more, ..Spec::default() });
+    let admin = cluster.at(7382);
+    cluster
+        .edit_config(|text| text.replace("id = \"n1\"", &format!("id = \"n1\"\nadmin_addr = \"{admin}\"")));
+    cluster.start_all();
+    cluster.await_members(&cluster.running());
+    cluster.write_keys();
     (4..=5).for_each(|k| cluster.kill(k));
     let lost = || Some(cluster.report(1)?.topology.members.iter().filter(|it| it.state.is_lost()).count());
     cluster.await_eq(lost, &Some(1));
@@ -163,8 +169,12 @@ fn replace_after_waits_for_a_majority_of_replicas_until_the_operator_accepts_the
     cluster
         .await_that("the status names the command", || cluster.kvctl(&["status"]).stdout.contains(command));
     assert_eq!(lost(), Some(1));
+    let warning = "the lost members are a majority of some replicas";
+    let dry_run = "POST /api/v1/admin/topology?do=remove&node=n4,n5&lost=true&dry-run=true";
+    let (_, planned) = request(&admin, dry_run);
+    assert!(planned["caveats"][0].as_str().is_some_and(|text| text.contains(warning)), "{planned}");
     let removed = cluster.run(&format!("{command} --yes"));
-    assert!(removed.stdout.contains("the lost members are a majority of some replicas"), "{removed:?}");
+    assert!(removed.stdout.contains(warning), "{removed:?}");
     cluster.await_members(&[1, 2, 3]);
     cluster.assert_keys(1);
 }

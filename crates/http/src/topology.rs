@@ -7,7 +7,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use quorate_status::{admin_json, node_settings};
+use quorate_status::{Topology, admin_json, moves, node_settings};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeRefused, ChangeRefusedKind, ClusterChange, ClusterReport, KeyspaceEdit,
@@ -147,6 +147,14 @@ async fn submit(frontend: &Frontend, params: &Params, change: ClusterChange) -> 
     // For a drop, `force` overrides the protection of the keyspace instead.
     let is_forced =
         params.flag("force")? && !matches!(change, ClusterChange::Basic(Change::DropKeyspace { .. }));
+    let caveat = lost_majority(frontend, params.deadline_ms()?, moves::declared_lost(&change)).await;
+    let answer = |result, report| {
+        let mut fields = admin_json::change(result, &report);
+        if let Some(caveat) = caveat {
+            fields["caveats"] = vec![caveat].into();
+        }
+        Ok(reply::json(StatusCode::OK, &fields))
+    };
     let admin = if is_dry_run {
         Admin::dry_run(change)
     } else {
@@ -158,12 +166,8 @@ async fn submit(frontend: &Frontend, params: &Params, change: ClusterChange) -> 
         RequestOptions::without_receipt(params.deadline_ms()?),
     )?;
     match pending.reply().await.map_or(Ok(AdminReply::Undecided), |response| admin_reply(response.body))? {
-        AdminReply::Planned(report) => {
-            Ok(reply::json(StatusCode::OK, &admin_json::change("planned", &report)))
-        }
-        AdminReply::Applied(report) => {
-            Ok(reply::json(StatusCode::OK, &admin_json::change("applied", &report)))
-        }
+        AdminReply::Planned(report) => answer("planned", report),
+        AdminReply::Applied(report) => answer("applied", report),
         AdminReply::Refused(why) => Err(refused(&why)),
         _ if is_dry_run => Err(outcome::read_lost()),
         _ => {
@@ -171,6 +175,17 @@ async fn submit(frontend: &Frontend, params: &Params, change: ClusterChange) -> 
             Err(Problem::unknown("change-undecided", detail).with("id", id))
         }
     }
+}
+
+/// The warning for declaring the members `lost`. If the topology can't be read, the change goes on without one.
+async fn lost_majority(frontend: &Frontend, deadline_ms: u32, lost: &[String]) -> Option<String> {
+    if lost.is_empty() {
+        return None;
+    }
+    let shown = frontend
+        .call(RequestBody::Admin(Box::new(Admin::Show)), RequestOptions::without_receipt(deadline_ms));
+    let AdminReply::Cluster(report) = admin_reply(shown.await.ok()?.body).ok()? else { return None };
+    moves::lost_majority(&Topology::of_view(report.topology, None).ok()?, lost)
 }
 
 fn refused(why: &ChangeRefused) -> Problem {

@@ -1,9 +1,10 @@
 //! The progress of a change of members or keyspaces, as text.
 
+use quorate_membership::Topology;
 use quorate_types::NodeId;
 use quorate_wire::{
-    ClusterReport, Figure, GossipRow, KeyspaceSpec, MemberMoves, MemberState, Moves, NodeStatus,
-    TopologyMember, TopologyView,
+    Change, ClusterChange, ClusterReport, Figure, GossipRow, KeyspaceSpec, MemberMoves, MemberState, Moves,
+    NodeStatus, TopologyMember, TopologyView,
 };
 
 use crate::reasons::storage::values_lost;
@@ -144,6 +145,27 @@ pub fn risks(moves: &Moves) -> Vec<String> {
     ];
     let kinds = kinds.into_iter().filter(|(partitions, _)| *partitions > 0);
     kinds.map(|(partitions, what)| format!("{} {what}", counted(partitions, "partition"))).collect()
+}
+
+/// The members that `change` declares lost.
+#[doc(hidden)]
+pub fn declared_lost(change: &ClusterChange) -> &[String] {
+    match change {
+        ClusterChange::Basic(Change::Remove { names, is_lost: true }) => names,
+        ClusterChange::Basic(Change::Replace { name, is_lost: true, .. }) => std::slice::from_ref(name),
+        _ => &[],
+    }
+}
+
+/// A warning if the members `names`, with those that are lost already, could go on answering as a majority.
+#[doc(hidden)]
+pub fn lost_majority(topology: &Topology, names: &[String]) -> Option<String> {
+    let nodes: Vec<_> = names.iter().map(|name| NodeId::of_name(name)).collect();
+    Some(format!(
+        "the lost members are a majority of some replicas of keyspace {}; keep them stopped, or they go on answering at QUORUM, \
+         and a lock can have two holders",
+        topology.majority_lost_with(&nodes)?.spec().name
+    ))
 }
 
 /// Why changes or moves can't go on, each with what to do.

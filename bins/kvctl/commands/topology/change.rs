@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, stdin};
 use std::time::Duration;
 
 use quorate_status::{admin_json, moves};
-use quorate_types::{KeyspaceId, NodeId};
+use quorate_types::KeyspaceId;
 use quorate_wire::{Change, ChangeReport, ClusterChange, PROTOCOL_SET_ASIDE};
 use serde_json::json;
 
@@ -120,31 +120,19 @@ impl AdminSession<'_> {
 
     /// What clients can't do or rely on after `change`.
     async fn caveats(&self, change: &ClusterChange) -> Vec<String> {
+        let lost = moves::declared_lost(change);
         match change {
             ClusterChange::AlterKeyspace { name, edit } if edit.serial == Some(true) => {
                 let general = "a keyspace stays serial for good; it needs a majority at every level, and refuses writes that bring \
                                their own version or id";
                 [vec![general.to_owned()], oversized::warnings(self.session, name).await].concat()
             }
-            ClusterChange::Basic(Change::Remove { names, is_lost: true }) => {
-                Vec::from_iter(self.lost_majority(names).await)
-            }
-            ClusterChange::Basic(Change::Replace { name, is_lost: true, .. }) => {
-                Vec::from_iter(self.lost_majority(std::slice::from_ref(name)).await)
+            _ if !lost.is_empty() => {
+                let topology = self.session.topology(&self.options(self.session.timeout)).await;
+                Vec::from_iter(topology.and_then(|topology| moves::lost_majority(&topology, lost)))
             }
             _ => Vec::new(),
         }
-    }
-
-    /// A warning if the members `names`, with those that are lost already, could go on answering as a majority.
-    async fn lost_majority(&self, names: &[String]) -> Option<String> {
-        let topology = self.session.topology(&self.options(self.session.timeout)).await?;
-        let nodes: Vec<_> = names.iter().map(|name| NodeId::of_name(name)).collect();
-        Some(format!(
-            "the lost members are a majority of some replicas of keyspace {}; keep them stopped, or they go on answering at \
-             QUORUM, and a lock can have two holders",
-            topology.majority_lost_with(&nodes)?.spec().name
-        ))
     }
 
     fn answer(&self, result: &str, text: String, report: &ChangeReport, caveats: &[String]) -> Answer {

@@ -14,6 +14,10 @@ use crate::{Node as _, reply};
 /// The answer to `query` if the node gives `reply`, and the request that the node got.
 async fn post(query: &str, reply: AdminReply) -> (Reply, Admin) {
     let (server, _) = admin::server(Err(String::new()));
+    // Before it declares members lost, it asks for the topology.
+    if query.contains("node=") && query.contains("lost=true") {
+        server.node.respond_with(ResponseBody::Admin(Box::new(AdminReply::Undecided)));
+    }
     server.node.respond_with(ResponseBody::Admin(Box::new(reply)));
     let answer = server.send(&format!("POST /api/v1/admin/{query}"), "", "").await;
     let RequestBody::Admin(admin) = server.node.last().body else { panic!("{query}") };
