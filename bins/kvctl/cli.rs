@@ -93,6 +93,7 @@ pub struct Cli {
 
 /// The global flags.
 #[derive(Args, Debug, Clone)]
+#[command(next_help_heading = "Global options")]
 pub struct Global {
     /// Nodes to connect to first, host:port, comma-separated. Else KV_ENDPOINTS, --config, KV_CONFIG, ./cluster.toml,
     /// /etc/quorate/cluster.toml, 127.0.0.1:7381

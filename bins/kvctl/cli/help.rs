@@ -55,7 +55,7 @@ pub fn with_groups_and_examples(root: Command) -> Command {
         }
     }
     template += "\n`kvctl help COMMAND` shows the options of a command, with examples.\n";
-    let _ = write!(template, "\n{header}Options:{header:#}\n{{options}}{{after-help}}");
+    let _ = write!(template, "\n{header}Global options:{header:#}\n{{options}}{{after-help}}");
     root.help_template(template).mut_subcommands(|verb| with_examples(verb, &[]))
 }
 
@@ -123,6 +123,29 @@ mod tests {
         for verb in grammar().get_subcommands().filter(|verb| !verb.is_hide_set()) {
             assert_eq!(help.matches(&format!("\n  {verb}  ")).count(), 1, "{verb} in\n{help}");
         }
+    }
+
+    fn assert_headings(parent: &Command, global: &[&str]) {
+        for verb in parent.get_subcommands() {
+            for arg in verb.get_arguments().filter(|arg| !arg.is_hide_set()) {
+                let heading = arg.get_help_heading().unwrap_or_default();
+                let is_global = arg.get_long().is_some_and(|long| global.contains(&long));
+                assert_eq!(heading.starts_with("Global options"), is_global, "{} of {verb}", arg.get_id());
+            }
+            assert_headings(verb, global);
+        }
+    }
+
+    #[test]
+    fn every_command_lists_the_global_options_apart_from_its_own() {
+        let mut root = grammar();
+        root.build();
+        let global = root.get_arguments().filter(|arg| arg.is_global_set()).filter_map(clap::Arg::get_long);
+        assert_headings(&root, &global.collect::<Vec<_>>());
+        let put = Cli::of(["kvctl", "put", "--help"]).unwrap_err().to_string();
+        let (own, global) = put.split_once("\nGlobal options:\n").unwrap();
+        assert!(own.contains("--ttl") && !own.contains("--endpoints"), "{put}");
+        assert!(global.contains("--endpoints") && !global.contains("--ttl <TIME>"), "{put}");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::{Unquoted, duration};
 
 /// The global flags for TLS and the user. A secret is never an argument: other users of the machine see those.
 #[derive(Args, Debug, Clone, Default)]
-#[command(next_help_heading = "TLS and user")]
+#[command(next_help_heading = "Global options for TLS and users")]
 pub struct CredentialArgs {
     /// Use TLS, and trust the CAs in this file [default: that of the configuration, if it has TLS]
     #[arg(long, global = true, env = "KV_CACERT", value_parser = Unquoted(PathBufValueParser::new()), value_name = "FILE")]
