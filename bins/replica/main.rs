@@ -29,7 +29,7 @@ use single::Single;
 
 /// One node of a Quorate cluster.
 #[derive(Debug, Parser)]
-#[command(name = "replica", version, about, after_help = SIGNALS_AND_EXIT_CODES)]
+#[command(name = "replica", version, about, after_help = format!("Examples:\n{EXAMPLES}\n\n{SIGNALS_AND_EXIT_CODES}"))]
 #[command(group = ArgGroup::new("alone").args(["single", "redis"]).multiple(true))]
 #[command(group = ArgGroup::new("has_addr").args(["addr", "single", "redis"]).multiple(true))]
 #[command(group = ArgGroup::new("has_resp_addr").args(["resp_addr", "single", "redis"]).multiple(true))]
@@ -123,9 +123,17 @@ enum Format {
     Json,
 }
 
+const EXAMPLES: &str = "  replica --single  # one node, without a configuration file
+  replica --redis  # one node in place of a Redis server
+  replica --config cluster.toml --node n1  # one of the nodes that the file lists
+  replica --config cluster.toml --check-config
+  replica --node n1 --addr 10.0.0.1:7381 --bootstrap  # found a cluster
+  replica --node n2 --addr 10.0.0.2:7381 --join 10.0.0.1:7381  # join it";
+
 const SIGNALS_AND_EXIT_CODES: &str = "Signals:
   TERM, INT  shut down; a second signal, a second or more later, ends the process at once
-  HUP        reload limits, timeouts, log.filter, TLS and users, and log what needs a restart; open the audit log again
+  HUP        reload limits, timeouts, log.filter, TLS and users, and log what needs a restart;
+             open the audit log again
 
 Exit codes:
   0   shut down
@@ -278,5 +286,21 @@ fn data_dir(args: &Args, config: &Config, node: &NodeConfig) -> Result<PathBuf, 
         None if !data_dir::is_default(config, node) => Ok(node.data_dir.clone()),
         None if let Some(single) = args.single() => single.default_dir(),
         None => data_dir::check_user(&node.data_dir).map(|()| node.data_dir.clone()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_help_has_examples_and_each_parses() {
+        let help = Args::command().render_help().to_string();
+        assert!(help.contains("Examples:\n  replica --single"), "{help}");
+        for line in EXAMPLES.lines() {
+            if let Err(error) = Args::try_parse_from(shlex::split(line).unwrap()) {
+                panic!("{line}: {error}");
+            }
+        }
     }
 }
