@@ -1,4 +1,6 @@
-//! The tutorial and the page that follows it, on the shipped configuration.
+//! The tutorial and the pages that follow it, on the shipped configurations.
+
+use std::path::Path;
 
 use quorate_test_support::cluster::Cluster;
 
@@ -21,4 +23,18 @@ fn every_command_of_the_tutorial_answers_as_shown() {
 fn the_commands_for_building_an_application_succeed() {
     let place = Cluster::prepare_shipped(include_str!("../../cluster.toml"), 4);
     replay_with(place, "../../docs/application.md", WITHOUT_TIMING);
+}
+
+#[test]
+fn one_of_four_replicas_catches_up_by_read_repair_alone_and_by_hints_alone() {
+    // As in a clone, `cluster.toml` describes another cluster at the same addresses.
+    let place = Cluster::prepare_shipped(include_str!("../../cluster.toml"), 4);
+    std::fs::create_dir_all(place.folder().join("docs/configs")).expect("made");
+    for file in ["docs/configs/classic-four-read-repair.toml", "docs/configs/classic-four-hints.toml"] {
+        let config =
+            std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("shipped");
+        std::fs::write(place.folder().join(file), place.addresses().translate(&config)).expect("written");
+    }
+    // Without endpoints, `kvctl` must find the nodes by the file that the page names.
+    replay_with(place, "../../docs/four-replicas.md", &format!("{WITHOUT_TIMING} KV_ENDPOINTS="));
 }

@@ -42,34 +42,45 @@ fn the_transcript_in_the_readme_is_what_a_demo_answers() {
     assert_eq!(output.status.code(), Some(0));
 }
 
-/// The shell lines of the README's part on four processes, but for the build.
-fn four_processes() -> Vec<&'static str> {
+/// Runs the shell lines below `heading` of the README, but for the build, beside the files of a clone. Returns the last line of their output.
+fn last_line_of(heading: &str) -> String {
     let readme = include_str!("../../README.md");
-    let (_, part) = readme.split_once("## Four processes").expect("the README has that part");
+    let (_, part) = readme.split_once(heading).expect("the README has that part");
     let block =
         part.split("```sh").nth(1).and_then(|rest| rest.split("```").next()).expect("a block follows");
-    block.lines().filter(|line| !line.is_empty() && !line.starts_with("cargo build")).collect()
+    let script = block.lines().filter(|line| !line.starts_with("cargo build")).collect::<Vec<_>>().join("\n");
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for directory in ["target/release", "docs/configs"] {
+        std::fs::create_dir_all(folder.path().join(directory)).expect("made");
+    }
+    for (name, path) in [("replica", env!("CARGO_BIN_EXE_replica")), ("kvctl", env!("CARGO_BIN_EXE_kvctl"))] {
+        std::os::unix::fs::symlink(path, folder.path().join("target/release").join(name)).expect("linked");
+    }
+    let addresses = Addresses::reserve();
+    for (file, config) in [
+        ("cluster.toml", include_str!("../../cluster.toml")),
+        ("docs/configs/classic-four.toml", include_str!("../../docs/configs/classic-four.toml")),
+    ] {
+        std::fs::write(folder.path().join(file), addresses.translate(config)).expect("written");
+    }
+    // The lines run as pasted. Only the timeout is longer, for a busy machine.
+    let script = format!(
+        "set -em\nexport KV_TIMEOUT=1m PATH=\"$PWD/target/release:$PATH\"\ntrap 'kill -9 $(jobs -p) 2>/dev/null' EXIT\n{script}"
+    );
+    let run =
+        Command::new("bash").args(["-c", &script]).current_dir(folder.path()).output().expect("bash runs");
+    println!("{run:?}");
+    String::from_utf8_lossy(&run.stdout).lines().last().unwrap_or_default().to_owned()
 }
 
 #[test]
 fn the_four_processes_in_the_readme_survive_the_loss_of_one() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let bin = folder.path().join("target/release");
-    std::fs::create_dir_all(&bin).expect("made");
-    for (name, path) in [("replica", env!("CARGO_BIN_EXE_replica")), ("kvctl", env!("CARGO_BIN_EXE_kvctl"))] {
-        std::os::unix::fs::symlink(path, bin.join(name)).expect("linked");
-    }
-    let addresses = Addresses::reserve();
-    let config = addresses.translate(include_str!("../../cluster.toml"));
-    std::fs::write(folder.path().join("cluster.toml"), config).expect("written");
-    // The lines run as pasted. Only the timeout is longer, for a busy machine.
-    let script = four_processes().join("\n");
-    let script =
-        format!("set -em\nexport KV_TIMEOUT=1m\ntrap 'kill -9 $(jobs -p) 2>/dev/null' EXIT\n{script}");
-    let run =
-        Command::new("bash").args(["-c", &script]).current_dir(folder.path()).output().expect("bash runs");
-    let said = String::from_utf8_lossy(&run.stdout);
-    assert_eq!(said.lines().last(), Some("world"), "{run:?}");
+    assert_eq!(last_line_of("## Four processes"), "world");
+}
+
+#[test]
+fn the_four_replicas_in_the_readme_answer_a_read_at_one() {
+    assert_eq!(last_line_of("## Four replicas"), "world");
 }
 
 /// The first block in this language of the log's README.
