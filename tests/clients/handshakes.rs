@@ -32,6 +32,9 @@ const ANY: &str = "…";
 /// Fields of `INFO` that clients look at and that never differ.
 const STABLE_FIELDS: [&str; 5] = ["redis_version", "redis_mode", "role", "loading", "cluster_enabled"];
 
+/// The line of `INFO` in a fixture that a node has only where it can read `/proc`.
+const RESIDENT_MEMORY: &str = r"used_memory_rss:*\r\n";
+
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/handshakes")
 }
@@ -53,7 +56,11 @@ fn read(name: &str) -> Result<String, Failed> {
 
 /// Replays the fixture `name` to `endpoint`: each command must get the recorded reply.
 pub fn replay(name: &str, endpoint: &str) -> Result<(), Failed> {
-    let fixture = read(name)?;
+    let mut fixture = read(name)?;
+    if fixture.contains(RESIDENT_MEMORY) && !Path::new("/proc/self/status").exists() {
+        println!("handshakes::{name}: without /proc, used_memory_rss is not demanded");
+        fixture = fixture.replace(RESIDENT_MEMORY, "");
+    }
     let mut exchanges = 0;
     let mut stream = None;
     let mut lines = fixture.lines().filter(|line| !line.starts_with('#'));
@@ -175,7 +182,8 @@ fn stable_info(text: &str) -> String {
         Some((field, _)) if !STABLE_FIELDS.contains(&field) => format!("{field}:*"),
         _ => line.to_owned(),
     };
-    text.lines().map(line).collect::<Vec<_>>().join("\r\n")
+    // The database is listed only once it has keys, which other tests write.
+    text.lines().filter(|line| !line.starts_with("db0:")).map(line).collect::<Vec<_>>().join("\r\n")
 }
 
 /// The inverse of `escape_ascii`.

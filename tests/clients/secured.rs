@@ -1,5 +1,6 @@
 //! A cluster that requires TLS and users, set up with `kvctl` as docs/operations/security.md says.
 
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -33,11 +34,17 @@ impl Secured {
     }
 
     /// Starts two nodes. The Redis listener of the second moves to another host after its certificate is made.
+    ///
+    /// On a system with only one loopback address, such as macOS, it stays. Only the tests that connect to the other host then fail.
     pub fn start_with_wrong_host() -> (Cluster, Secured) {
         let (mut cluster, secured) = Secured::prepare(2, "");
         let certified = cluster.at(7502);
         let wrong_host = certified.replace("127.0.0.1", "127.0.0.2");
-        cluster.edit_config(|text| text.replace(&certified, &wrong_host));
+        if TcpListener::bind("127.0.0.2:0").is_ok() {
+            cluster.edit_config(|text| text.replace(&certified, &wrong_host));
+        } else {
+            println!("this system lacks 127.0.0.2, which the cases tls_verification of real clients need");
+        }
         cluster.start_all();
         (cluster, Secured { wrong_host, ..secured })
     }

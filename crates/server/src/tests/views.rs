@@ -150,13 +150,12 @@ fn explain(snapshot: &Snapshot) {
 /// Some figures get their names from the fields of counters, which the compiler does not compare with the enum.
 #[test]
 fn a_node_reports_every_figure_that_does_not_depend_on_its_state_or_its_machine() {
-    let conditional = [
+    let mut conditional = vec![
         Figure::CatchUpSecondsLeft,
         Figure::UpgradeUnfinishedSeconds,
         Figure::MemoryBudgetLoweredTo,
         Figure::KeysMemoryFreeBytes,
         Figure::LastBackupAgeSeconds,
-        Figure::ProcessResidentBytes,
         Figure::DiskAvailableBytes,
         Figure::DiskFreeInodes,
         Figure::ValuesDiskFreeBytes,
@@ -166,6 +165,10 @@ fn a_node_reports_every_figure_that_does_not_depend_on_its_state_or_its_machine(
         Figure::CertificateWarningSecondsLeft,
         Figure::CaWarningSecondsLeft,
     ];
+    if !std::path::Path::new("/proc/self/status").exists() {
+        println!("without /proc, the memory of the process is not demanded");
+        conditional.extend([Figure::ProcessResidentBytes, Figure::ProcessPeakBytes]);
+    }
     let cluster = Cluster::start(1, "[[keyspace]]\nn = 1\n");
     let status = cluster.client("n1").status();
     let is_missing = |figure: &Figure| figure.of(&status).is_none() && !conditional.contains(figure);
