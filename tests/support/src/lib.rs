@@ -19,7 +19,7 @@ pub fn binary(name: &str) -> PathBuf {
     if let Some(directory) = std::env::var_os("TEST_BINARIES") {
         return Path::new(&directory).join(name);
     }
-    // Cargo puts a test into `deps`, below the directory of the binaries.
-    let test = std::env::current_exe().expect("the test has a path");
+    // Cargo puts a test into `deps`, below the directory of the binaries. The system may name it by a link.
+    let test = std::env::current_exe().and_then(std::fs::canonicalize).expect("the test has a path");
     test.parent().expect("it is in a directory").with_file_name(name)
 }

@@ -154,7 +154,8 @@ impl<'a> Installation<'a> {
 
     /// Lets `replica` check the staged files, with the user and the variables of the service.
     fn check_files(&self, stage: &Path) -> io::Result<()> {
-        let mut replica = Command::new(std::env::current_exe()?.with_file_name("replica"));
+        // Some systems name the running program by a link, beside which there may be no `replica`.
+        let mut replica = Command::new(std::env::current_exe()?.canonicalize()?.with_file_name("replica"));
         replica
             .args(["--check-config", "--config"])
             .arg(stage.join(CONFIG))
