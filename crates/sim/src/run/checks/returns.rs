@@ -154,6 +154,10 @@ impl Returns<'_> {
             self.cluster.cut_power(node);
             self.start_cut_off();
         }
+        // A node in a data centre without copies has nothing to catch up on.
+        let has_copies = self.topology(self.others[0]).keyspaces().any(|keyspace| {
+            PartitionId::all().any(|partition| keyspace.replicas(partition).contains(&node_id(node)))
+        });
         let mut is_old = true;
         for _ in 0..3 {
             // It meets its peers, and may be unable to save what it learns from them.
@@ -162,6 +166,7 @@ impl Returns<'_> {
             let has_met = |cluster: &Cluster| cluster.active_topology(node).is_disk_verified;
             if self.cluster.run_until("the disk is checked", SETTLE, has_met).is_ok()
                 && is_old
+                && has_copies
                 && self.cluster.active_topology(node).behind.is_empty()
             {
                 return Err(format!("n{node} answers from an old disk after it has met its peers"));
