@@ -14,7 +14,8 @@ use quorate_store::hints::HintLogs;
 use quorate_store::internal::{Compactor, Eraser, Erasures};
 use quorate_store::{DiskError, LostValue, MemoryLimits, Store, record_digest};
 use quorate_types::{
-    BucketId, CausalContext, ClusterId, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId, Siblings,
+    AsOf, BucketId, CausalContext, ClusterId, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId,
+    RangeCount, Siblings, Timestamp,
 };
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options};
@@ -426,12 +427,17 @@ impl Process {
     }
 
     /// The digest of what a replay must reproduce of a bucket. It may apply a truncation earlier than the shard did, and then
-    /// lacks the dots of truncated siblings.
+    /// lacks the dots of truncated siblings. A purge that came before the truncation then also drops the expiries that it has left.
     pub fn replayed_digest(&self, spec: &ClusterSpec, BucketId { keyspace, partition }: BucketId) -> u128 {
         let store = self.store_of(partition);
         let has_siblings = spec.keyspaces.iter().any(|space| space.has_siblings() && space.id() == keyspace);
-        if !has_siblings || store.truncation(keyspace).is_none() {
+        let purged = store.purged(keyspace, partition);
+        if store.truncation(keyspace).is_none() || !has_siblings && purged == Timestamp(0) {
             return store.digest(keyspace, partition).0;
+        }
+        if !has_siblings {
+            let as_of = AsOf::stamped(Timestamp(u64::MAX), purged);
+            return store.recomputed_outline(BucketId { keyspace, partition }, as_of, RangeCount::WHOLE)[0].0;
         }
         let page = store.page(keyspace, partition, PageStart::First, usize::MAX, usize::MAX).ready();
         let digests =

@@ -195,14 +195,17 @@ impl Processes {
         }
     }
 
-    /// Restarts every replica with a corrupt disk after a power cut, so that it finds the corruption.
-    pub fn restart_corrupt(&mut self, cx: &mut Context<'_>) {
+    /// Restarts every replica with a corrupt disk after a power cut, so that it finds the corruption. Returns whether there is any.
+    pub fn restart_corrupt(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut has_found = false;
         for k in cx.nodes() {
             self.disks.note_faults(cx, k);
             if self.disks.is_corrupt(k) && cx.cluster.is_up(k) {
                 let back = Restart { shards: cx.cluster.shards(k), ..Restart::default() };
                 self.cut_power(cx, k, back);
+                has_found = true;
             }
         }
+        has_found
     }
 }

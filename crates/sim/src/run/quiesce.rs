@@ -36,6 +36,10 @@ impl Run<'_> {
         // A stalled sync does not end earlier because the fault is over.
         let settled = self.cx.now() + Duration::from_secs(8);
         self.run_to(settled.max(self.cx.cluster.stalled_until() + Duration::from_secs(3)));
+        // A node that was down has started with the page cache that hides its corruption.
+        if self.processes.restart_corrupt(&mut self.cx) {
+            self.run_for(Duration::from_secs(8));
+        }
         self.empty_nodes_left_out();
         self.wait_for_sound_runs();
         self.wait_for_hints();
