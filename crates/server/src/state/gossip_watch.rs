@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_node::Topology;
 use quorate_types::NodeId;
 use quorate_wire::{GossipRow, LabelledFigure, MemberState};
 use tracing::{info, warn};
@@ -61,8 +60,9 @@ impl NodeState {
         let (topology, missing) = (&active.topology, heartbeat.map_or(&[][..], |it| &it.missing));
         let absent = topology.members().iter().filter(|member| member.state == MemberState::Absent);
         let absent: Vec<_> = absent.map(|member| member.node).filter(|node| *node != own).collect();
+        // A node that hears too few voters can decide nothing, and is probably the one that is cut off.
         if missing.len() + absent.len() == 0
-            || !hears_majority(topology, own, rows)
+            || voters_heard(topology.voters(), own, rows) < topology.votes_required()
             || self.security.policy().config.private.liveness.replace_from_minority
         {
             return BTreeSet::new();
@@ -94,48 +94,34 @@ impl NodeState {
     }
 }
 
-/// A node that hears too few voters can decide nothing, and is probably the one that is cut off.
-fn hears_majority(topology: &Topology, own: NodeId, rows: &[GossipRow]) -> bool {
+/// How many `voters` this node hears, including itself. Suspicion alone comes too late, because it takes seconds.
+fn voters_heard(voters: &[NodeId], own: NodeId, rows: &[GossipRow]) -> usize {
     let heard = rows.iter().filter(|row| row.node == own || (row.is_linked && !row.is_suspected));
-    heard.filter(|row| topology.voters().contains(&row.node)).count() >= topology.votes_required()
+    heard.filter(|row| voters.contains(&row.node)).count()
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_membership::Founder;
-    use quorate_ring::Member;
-    use quorate_types::KeyspacePolicy;
-    use quorate_wire::KeyspaceSpec;
-
     use super::*;
 
     #[test]
-    fn the_smaller_side_of_a_cut_hears_no_majority_even_before_it_suspects_all_others() {
-        let names = ["n1", "n2", "n3", "n4", "n5"];
-        let founders = names.map(|name| Founder {
-            member: Member::new(NodeId::of_name(name), 1.0, None),
-            name: name.to_owned(),
-            addr: String::new(),
-            datacenter: "eu".to_owned(),
-        });
-        let keyspaces = vec![KeyspaceSpec::new("default", KeyspacePolicy::default())];
-        let topology = Topology::founding_of(1, &founders, keyspaces).unwrap();
-        let hears = |linked: &[&str], suspected: &[&str]| {
-            let rows = names.map(|name| GossipRow {
-                node: NodeId::of_name(name),
+    fn the_smaller_side_of_a_cut_counts_no_voter_beyond_it_even_before_it_suspects_them() {
+        let heard = |linked: &[u32], suspected: &[u32]| {
+            let rows = [1, 2, 3, 4, 5, 6].map(|number| GossipRow {
+                node: NodeId(number),
                 heartbeat: None,
                 silent_ms: 0,
                 phi_milli: 0,
-                is_suspected: suspected.contains(&name),
-                is_linked: linked.contains(&name),
+                is_suspected: suspected.contains(&number),
+                is_linked: linked.contains(&number),
                 has_dialled: true,
                 disk: None,
                 contact: None,
             });
-            hears_majority(&topology, NodeId::of_name("n1"), &rows)
+            voters_heard(&[1, 2, 3, 4, 5].map(NodeId), NodeId(1), &rows)
         };
-        assert!(hears(&["n2", "n3"], &["n4", "n5"]));
-        assert!(!hears(&["n2"], &["n4", "n5"]));
-        assert!(!hears(&["n2", "n3"], &["n3", "n4"]));
+        assert_eq!(heard(&[2, 3], &[4, 5]), 3);
+        assert_eq!(heard(&[2, 6], &[4, 5]), 2);
+        assert_eq!(heard(&[2, 3], &[3, 4]), 2);
     }
 }
