@@ -8,7 +8,8 @@
 //! A node that has lost its disk has no ceiling. Timestamps that it reads from a clock differ from its earlier ones anyway.
 //! But if it follows a timestamp that is ahead of all clocks, it counts up from there, as it may have done before. So a clock
 //! that jumps ahead goes a little further, by a distance that depends on the time of the jump. So does one that starts at
-//! a ceiling in the future, because an older copy of the disk may start there again.
+//! a ceiling in the future, because an older copy of the disk may start there again. So does a timestamp above a version that
+//! the clock must not follow.
 //!
 //! Invariants:
 //! - no timestamp at or above a ceiling is issued before the ceiling is durable; a restart begins at the highest stored one;
@@ -100,8 +101,9 @@ impl Clock {
     }
 
     /// Issues a timestamp above a version that the clock must not follow; `None`: there is no larger one.
-    pub(crate) fn issue_future(&mut self, above: Timestamp) -> Option<Timestamp> {
-        self.future.issue(above)
+    pub(crate) fn issue_future(&mut self, now: Now, above: Timestamp) -> Option<Timestamp> {
+        mutant!(old_disks::VersionRepeated => return self.future.issue(above));
+        self.future.issue_at(above, now.wall_ms)
     }
 
     /// Advances the clock to a received timestamp, within the bound. Returns how far ahead that was.
@@ -294,6 +296,21 @@ mod tests {
         let issued: std::collections::BTreeSet<_> = issued.collect();
         assert_eq!(issued.len(), 20 * 50);
         assert!(issued.iter().all(|stamp| *stamp > ahead && stamp.wall_ms() <= 100_901 + SKIP_MS));
+    }
+
+    #[test]
+    fn starts_with_one_generation_do_not_repeat_each_other_above_a_version_that_is_hours_ahead() {
+        let mut issued = std::collections::BTreeSet::new();
+        for ms in 0..20 {
+            let mut clock = Clock::new(0, Generation(1), Timestamp(0), ClockConfig::default());
+            let mut last = Timestamp::from_parts(10_000_000, 8);
+            for _ in 0..3 {
+                let next = clock.issue_future(now(ms), last).unwrap();
+                assert!(next > last && next.wall_ms() <= last.wall_ms() + 4 && FutureStamps::issued(next));
+                assert!(issued.insert(next), "{next:?}");
+                last = next;
+            }
+        }
     }
 
     #[test]

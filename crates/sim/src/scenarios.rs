@@ -95,6 +95,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-local-read-at-a-removed-node", "ours-lost-proposal-without-lag",
     "ours-lost-value-below-a-promise", "ours-lost-value-blocks-a-new-disk", "ours-old-disk-is-corrupt",
     "ours-missed-writes-prevent-purges", "ours-new-disk-repeats-a-version", "ours-old-disk-repeats-a-version",
+    "ours-old-disk-repeats-a-future-version",
     "ours-old-disk-with-a-promise", "ours-parked-while-ahead", "ours-promise-ahead-of-a-purge",
     "ours-ping-from-before-a-restart", "ours-ping-over-a-long-link", "ours-pongs-held-up",
     "ours-put-below-a-seal-to-come", "ours-put-with-a-stand-in-undecided",

@@ -151,6 +151,23 @@ impl FutureStamps {
         Some(Timestamp(next))
     }
 
+    /// As [`FutureStamps::issue`], but `wall_ms` chooses among 16,384 timestamps in the four milliseconds after a new `above`.
+    ///
+    /// The generation alone is not enough: two starts from copies of one disk get the same one if the clock is behind.
+    #[doc(hidden)]
+    pub fn issue_at(&mut self, above: Timestamp, wall_ms: u64) -> Option<Timestamp> {
+        if self.last > above.0 {
+            return self.issue(above);
+        }
+        // Fibonacci hashing: times that are close to each other give results that are far apart.
+        let hash = wall_ms.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let bits = |from: u64, count: u64| (hash >> from) % (1 << count);
+        self.mark ^= bits(58, GENERATION_BITS) << (COUNT_BITS + SHARD_BITS);
+        let first = self.issue(Timestamp(above.0.checked_add(Timestamp::from_parts(bits(56, 2), 0).0)?))?;
+        self.last = first.0 | bits(50, COUNT_BITS) << SHARD_BITS;
+        Some(Timestamp(self.last))
+    }
+
     /// The newest stamp issued.
     pub fn latest(&self) -> Timestamp {
         Timestamp(self.last)

@@ -72,7 +72,7 @@ impl Stamps {
             && above > cx.clock.latest()
             && cx.clock.observe(cx.now, above).is_err()
         {
-            let issued = cx.clock.issue_future(above).map(version);
+            let issued = cx.clock.issue_future(cx.now, above).map(version);
             return issued.ok_or_else(|| cx.clock.refusal_as_behind(cx.now, above));
         }
         if !self.parked.is_empty() {

@@ -69,6 +69,7 @@ const BUGS: &[(&str, &str)] = &[
     ("ours-attempt-loses-its-chain", "AttemptAmongPutsMissed"),
     ("ours-attempt-overwritten-without-its-chain", "OldAttemptMadeAgain"),
     ("ours-old-disk-repeats-a-version", "VersionRepeated"),
+    ("ours-old-disk-repeats-a-future-version", "VersionRepeated"),
     ("ours-tombstone-purged-during-a-restore", "PurgedWhileListed"),
     ("overload-and-retries", "RetryRestamped"),
     ("range-move", "LostInMove"),
