@@ -28,7 +28,9 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
     for write in newest_first(register) {
         let (Some(version), Some(ack)) = (write.version(), write.first_ack()) else { continue };
         let lost_disks = register.losses.count_between(write.begun, Mono(u64::MAX));
-        let needed = register.quorums.copies_at_end(ack.required).saturating_sub(lost_disks);
+        let may_be_lost = ack.required == 0 && register.may_lose_only_copy(write.begun);
+        let needed = if may_be_lost { 0 } else { register.quorums.copies_at_end(ack.required) };
+        let needed = needed.saturating_sub(lost_disks);
         let survival = reads.survival(register, write);
         // The write of a serial keyspace may be only in its journal.
         // docs/queues.md: "first to the keyspace's journal, which is one replicated record, and then to its own record"

@@ -58,7 +58,7 @@ pub(super) fn check_monotonic_reads(findings: &mut Findings, register: &Register
     }
     let gets = || register.reads.iter().filter(|read| read.kind != ReadKind::Scan);
     let returned = gets().filter_map(|read| {
-        let (begun, from, copies) = (read.begun, read.ended, register.quorums.kept(read.required));
+        let (begun, from, copies) = (read.begun, read.ended, register.kept(read.required, read.begun));
         Some(Replicated { begun, from, copies, version: read.version?, op: read.op })
     });
     findings.checked(gets().count());

@@ -15,6 +15,7 @@ mod blob;
 mod error;
 #[allow(missing_docs, reason = "common fields are explained once, in the module")]
 mod event;
+mod insight;
 mod memory;
 mod outcome;
 mod promise;
@@ -30,6 +31,8 @@ pub use event::{
     HintCounts, Initial, Invoke, NetworkCounts, NodeEvent, NodeEventKind, NodeLocation, NodeName, NodeState,
     PlacementEvent, QueueDepth, Request, RequestCounts, StateTime,
 };
+#[doc(hidden)]
+pub use insight::{Insight, KeyInsight};
 pub use memory::{Answer, History, KeyName, KeyNumber, Observed, Op, OpKind, ReplicaCopy};
 pub use outcome::{Absent, Entry, Outcome, StoredRecord};
 pub use promise::{Promise, Sessions, Sync};

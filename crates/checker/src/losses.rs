@@ -2,12 +2,15 @@
 //!
 //! These are wiped disks, disks with an older state, and, where writes are acknowledged before they are synced, power
 //! cuts. From then on every earlier write counts as held by one replica less. That is too lenient where the node got
-//! its copy back, or where the history does not tell which nodes are the key's replicas, but it never causes a false
-//! positive.
+//! its copy back, or is no replica of the key. A history file does not tell, but a simulation does.
+
+use std::ops::RangeInclusive;
 
 use quorate_types::{Mono, NodeId};
 
 use crate::history::{History, NodeEventKind, Sync};
+
+const NEVER: Mono = Mono(u64::MAX);
 
 /// When each node lost its disk, in the order of time.
 #[derive(Clone, Debug)]
@@ -35,6 +38,21 @@ impl DiskLosses {
     /// Each counted so many times.
     pub(super) fn repeated(&self, times: usize) -> DiskLosses {
         DiskLosses(self.0.iter().flat_map(|loss| std::iter::repeat_n(*loss, times)).collect())
+    }
+
+    /// Those that are not repaired, and the time that each of the others took. A loss is repaired if its node has caught up while all
+    /// others were complete: it then has every write again that another replica had too.
+    ///
+    /// docs/operations/failures.md: "The node takes writes at once, and pulls each partition from all other replicas."
+    pub(super) fn without_repaired(&self, history: &History) -> (DiskLosses, Vec<RangeInclusive<Mono>>) {
+        let end = |&(at, node): &(Mono, NodeId)| history.caught_up(node, at).unwrap_or(NEVER);
+        let is_repaired = |loss: &(Mono, NodeId)| {
+            let is_apart =
+                |other: &(Mono, NodeId)| other == loss || end(other) < loss.0 || end(loss) < other.0;
+            end(loss) != NEVER && self.0.iter().all(is_apart)
+        };
+        let (repaired, lasting): (Vec<_>, Vec<_>) = self.0.iter().copied().partition(is_repaired);
+        (DiskLosses(lasting), repaired.iter().map(|loss| loss.0..=end(loss)).collect())
     }
 
     pub(super) fn first(&self) -> Option<Mono> {

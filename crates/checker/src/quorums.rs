@@ -2,8 +2,6 @@
 //!
 //! - If `n` changes, these still overlap: two majorities, and ALL with any level. They are the same as with n = 3, so the
 //!   history is checked with that.
-//! - In a keyspace that is ever sloppy, only ALL and LINEARIZABLE are sure to reach any replica.
-//! - If a majority may purge without one replica, a version that only one replica has may be lost.
 //! - With data centres, replicas are counted once for each [`Scope`].
 
 use std::ops::RangeInclusive;
@@ -21,8 +19,8 @@ pub(super) struct Quorums {
     pub(super) n_max: usize,
     /// Whether keys may have had other replicas than at the end.
     pub(super) has_moved: bool,
-    is_sloppy: bool,
-    pub(super) may_lose_only_copy: bool,
+    /// Whether it is sloppy at any time.
+    pub(super) is_sloppy: bool,
     pub(super) scope: Scope,
 }
 
@@ -42,7 +40,6 @@ impl Quorums {
             n_max: *n.end(),
             has_moved,
             is_sloppy,
-            may_lose_only_copy: history.header().keyspaces[keyspace].purge_by_majority,
             scope,
         };
         let layouts = events_of(&history.observed().datacenters, keyspace);
@@ -64,25 +61,15 @@ impl Quorums {
         let Some(level) = self.scope.level_of(level, coordinator) else { return Some(0) };
         level.required(self.n_max).ok()?;
         match level {
-            Level::All | Level::Linearizable => level.required(self.n()).ok(),
-            // docs/consistency.md: "`R + W > n` does not guarantee a fresh read there"
-            _ if self.is_sloppy => Some(0),
-            _ if self.n_min == self.n_max || level == Level::Quorum => level.required(self.n()).ok(),
+            Level::All | Level::Linearizable | Level::Quorum => level.required(self.n()).ok(),
+            _ if self.n_min == self.n_max => level.required(self.n()).ok(),
             _ => Some(1),
         }
-    }
-
-    /// How many replicas are sure to keep a version that `copies` of them have.
-    ///
-    /// docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
-    pub(super) fn kept(&self, copies: usize) -> usize {
-        if copies == 1 && self.may_lose_only_copy { 0 } else { copies }
     }
 
     /// How many replicas must hold a write at the end, if `required` of [`Quorums::n`] acknowledged it.
     pub(super) fn copies_at_end(&self, required: usize) -> usize {
         match self.scope {
-            _ if required == 0 && self.may_lose_only_copy => 0,
             Scope::Datacenter { has_copies: false, .. } => 0,
             Scope::Datacenter { .. } => required,
             // A majority of the home may be a single replica of many.

@@ -32,6 +32,7 @@ const PURGE_DELAY_MIN: Duration = Duration::from_secs(1);
 const UNKNOWN_VERSION: Version = Version { timestamp: Timestamp(u64::MAX), node: NodeId(u32::MAX) };
 
 /// The writes, reads and copies of one key, collected once for all checks.
+#[derive(Clone)]
 pub(super) struct Register<'a> {
     pub(super) key: KeyNumber,
     pub(super) history: &'a History,
@@ -61,7 +62,7 @@ pub(super) struct Ack {
 }
 
 /// A write with all its attempts.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Write<'a> {
     /// The first attempt.
     pub(super) op: usize,
@@ -165,7 +166,8 @@ fn has_nothing(copy: &ReplicaCopy) -> bool {
     copy.held.as_ref().is_none_or(|record| record.value.is_none() && is_truncation(record.version))
 }
 
-/// The registers of each key, one for each of the `quorums` of its keyspace, in the order of [`History::keys`].
+/// The registers of each key, in the order of [`History::keys`]: one for each of the `quorums` of its keyspace, and then those
+/// [after repairs](Register::after_repairs).
 pub(super) fn registers<'a>(
     history: &'a History,
     losses: &'a DiskLosses,
@@ -179,7 +181,9 @@ pub(super) fn registers<'a>(
         let (key, _) = *locations.get(from)?;
         let end = from + locations[from..].partition_point(|(other, _)| *other == key);
         let register = |quorums| Register::new(key, &locations[from..end], history, losses, quorums);
-        let registers = quorums[history.keys()[key as usize].keyspace].iter().map(register).collect();
+        let mut registers: Vec<_> =
+            quorums[history.keys()[key as usize].keyspace].iter().map(register).collect();
+        registers.extend(registers.iter().filter_map(Register::after_repairs).collect::<Vec<_>>());
         from = end;
         Some(registers)
     })
@@ -238,8 +242,55 @@ impl<'a> Register<'a> {
             && let Some(replicas) = register.replicas()
         {
             register.losses = losses.of_nodes(|node| replicas.contains(&node));
+        } else if let Some(known) = history.insight(key) {
+            register.losses = register.losses.of_nodes(|node| known.holders.contains(&node));
         }
         register
+    }
+
+    /// The same without the lost disks that were repaired, and without what these excuse: requests while they caught up, and earlier ones
+    /// that reached a single replica. `None`: there are none.
+    fn after_repairs(&self) -> Option<Register<'a>> {
+        let (losses, repairs) = self.losses.without_repaired(self.history);
+        let last = *repairs.last().filter(|_| self.quorums.n_min > 1)?.end();
+        let is_covered = |begun: Mono, ended: Mono, copies: usize| {
+            (copies > 1 || last < begun) && repairs.iter().all(|it| ended < *it.start() || *it.end() < begun)
+        };
+        let mut register = Register { losses, ..self.clone() };
+        register.reads.retain(|read| is_covered(read.begun, read.ended, read.required));
+        for write in &mut register.writes {
+            write.acks.retain(|ack| is_covered(write.begun, ack.at, ack.required));
+        }
+        Some(register)
+    }
+
+    /// How many replicas `op` is sure to have reached at `level` by its `answer`; `None` if there are too few.
+    ///
+    /// docs/consistency.md: "These stand-ins count for all levels except `ALL` and `LINEARIZABLE`"
+    fn required(&self, op: &Op, level: Consistency, answer: Option<&Answer>) -> Option<usize> {
+        let required =
+            self.quorums.required(level, answer.and_then(|it| it.coordinator).or(op.coordinator))?;
+        let may_have_stand_ins = self.history.insight(self.key).map_or(self.quorums.is_sloppy, |known| {
+            let stand_ins = known.stand_ins.as_ref();
+            stand_ins.is_some_and(|it| {
+                op.begun <= *it.end() && answer.is_none_or(|answer| *it.start() <= answer.at)
+            })
+        });
+        let is_strict = matches!(level, Consistency::All | Consistency::Linearizable);
+        Some(if may_have_stand_ins && !is_strict { 0 } else { required })
+    }
+
+    /// Whether a version may be lost that a single replica has had since the time `begun`.
+    ///
+    /// docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
+    pub(super) fn may_lose_only_copy(&self, begun: Mono) -> bool {
+        self.promise.purge_by_majority
+            && self.history.insight(self.key).is_none_or(|known| Some(begun) <= known.set_aside_until)
+    }
+
+    /// How many replicas are sure to keep a version that `copies` of them have had since the time `begun`.
+    pub(super) fn kept(&self, copies: usize, begun: Mono) -> usize {
+        if copies == 1 && self.may_lose_only_copy(begun) { 0 } else { copies }
     }
 
     fn find_purges(&mut self) {
@@ -416,9 +467,7 @@ impl<'a> Register<'a> {
         let op = &self.history.ops()[at];
         let sees_all = kind != ReadKind::Scan && self.is_serial_at(op.begun);
         let reached = if sees_all { Consistency::All } else { self.level_reached(op, answer) };
-        let Some(required) = self.quorums.required(reached, answer.coordinator.or(op.coordinator)) else {
-            return;
-        };
+        let Some(required) = self.required(op, reached, Some(answer)) else { return };
         let (begun, ended, level) = (op.begun, answer.at, op.level);
         self.reads.push(Read { op: at, begun, ended, level, required, version, purged: None, record, kind });
     }
@@ -427,29 +476,27 @@ impl<'a> Register<'a> {
     ///
     /// docs/queues.md: "Every command needs a majority, even a read, whatever its consistency level."
     fn level_reached(&self, op: &Op, answer: &Answer) -> Consistency {
-        let required = |level| self.quorums.required(level, answer.coordinator.or(op.coordinator));
+        let required = |level| self.required(op, level, Some(answer));
         let is_lowered = self.is_serial_at(answer.at) && required(op.level) > required(Consistency::Quorum);
         if is_lowered { Consistency::Quorum } else { op.level }
     }
 
     fn add_write(&mut self, at: usize, op: &'a Op) {
-        let (quorums, level) =
-            (self.quorums, op.answers.first().map_or(op.level, |it| self.level_reached(op, it)));
+        let level = op.answers.first().map_or(op.level, |it| self.level_reached(op, it));
         let known = op.retry_of.and_then(|first| self.writes.binary_search_by_key(&first, |w| w.op).ok());
         let index = known.unwrap_or_else(|| {
             self.writes.push(Write::new(at, op));
             self.writes.len() - 1
         });
+        let (of_attempt, begun) = (self.required(op, level, op.answers.first()), self.writes[index].begun);
+        for answer in &op.answers {
+            let kept = self.required(op, level, Some(answer)).map(|copies| self.kept(copies, begun));
+            self.writes[index].add_answer(answer, kept);
+        }
         let write = &mut self.writes[index];
         let refused = op.answers.iter().filter(|answer| answer.outcome.is_refusal()).count();
         write.may_exist |= refused == 0 || refused < op.answers.len() || refused <= op.duplicates as usize;
-        let required = |answer: &Answer| quorums.required(level, answer.coordinator.or(op.coordinator));
-        let of_attempt =
-            op.answers.first().map_or_else(|| self.quorums.required(op.level, op.coordinator), required);
         write.required = write.required.min(of_attempt.unwrap_or(0));
-        for answer in &op.answers {
-            write.add_answer(answer, required(answer).map(|copies| self.quorums.kept(copies)));
-        }
     }
 
     /// The copies that were read at the end, the last one of each replica.

@@ -24,8 +24,9 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
         write.is_ok_and(|at| register.writes[at].value.is_none())
     };
     let mut deletes = acknowledged(register);
-    // docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
-    deletes.retain(|known| is_delete(known.op) && (known.copies > 0 || !register.quorums.may_lose_only_copy));
+    deletes.retain(|known| {
+        is_delete(known.op) && (known.copies > 0 || !register.may_lose_only_copy(known.begun))
+    });
     check_copies(findings, register);
     let Some(newest) = deletes.iter().copied().max_by_key(|known| known.version) else { return };
     findings.checked(deletes.len());

@@ -23,7 +23,10 @@ use crate::history::{History, NodeEventKind};
 
 /// The versions that each node assigned, of all keys.
 #[derive(Default)]
-pub(super) struct Stamps(BTreeMap<NodeId, Vec<Stamp>>);
+pub(super) struct Stamps(BTreeMap<Disk, Vec<Stamp>>);
+
+/// A node, and how many disks it has lost before this one.
+type Disk = (NodeId, usize);
 
 #[derive(Clone, Copy)]
 struct Stamp {
@@ -36,28 +39,29 @@ struct Stamp {
 impl Stamps {
     /// Checks one key.
     pub(super) fn check(&mut self, findings: &mut Findings, register: &Register<'_>) {
-        let mut by_node: BTreeMap<NodeId, Vec<Stamp>> = BTreeMap::new();
+        let mut by_disk: BTreeMap<Disk, Vec<Stamp>> = BTreeMap::new();
         for write in register.writes.iter().filter(|write| !write.truncates) {
             let Some((version, answered)) = write.version else { continue };
             // docs/internals/rare-cases.md: "A write through a node that has just lost its disk can get the version of an earlier
             // write through that node"
             // docs/consistency.md: "A new write of a key gets a version above the one from the future"
-            if register.all_losses.of_node(version.node, Mono(0), answered) {
-                findings.note("versions of a node are not checked after it has lost its disk");
+            if register.all_losses.of_node(version.node, write.begun, answered) {
+                findings.note("versions of a node are not compared across the loss of its disk");
             } else if !FutureStamps::issued(version.timestamp) && !register.is_serial_at(answered) {
                 let stamp = Stamp { begun: write.begun, answered, version, op: write.op };
-                by_node.entry(version.node).or_default().push(stamp);
+                let lost = register.all_losses.of_nodes(|node| node == version.node).count_before(answered);
+                by_disk.entry((version.node, lost)).or_default().push(stamp);
             }
         }
-        for (node, stamps) in by_node {
+        for (disk, stamps) in by_disk {
             check_key(findings, register, &stamps);
-            self.0.entry(node).or_default().extend(stamps);
+            self.0.entry(disk).or_default().extend(stamps);
         }
     }
 
     /// Checks all keys over the restarts of each node.
     pub(super) fn check_restarts(self, findings: &mut Findings, history: &History) {
-        for (node, mut stamps) in self.0 {
+        for ((node, _), mut stamps) in self.0 {
             stamps.sort_by_key(|stamp| stamp.answered);
             for restart in restarts(history, node) {
                 let before = stamps.iter().take_while(|stamp| stamp.answered < restart);

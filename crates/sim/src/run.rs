@@ -42,6 +42,7 @@ mod reuse;
 mod serial;
 mod sessions;
 mod status;
+mod timeline;
 mod timer;
 mod undelete;
 mod watches;
@@ -81,6 +82,7 @@ use reuse::Reuse;
 use serial::Serial;
 use sessions::Sessions;
 use status::Probes;
+use timeline::{Span, Timeline};
 use watches::Watchers;
 
 /// How often a condition is checked.
@@ -249,6 +251,7 @@ impl<'a> Run<'a> {
                 .min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
             self.operator.record_topologies(&mut self.cx);
+            self.observe();
             self.take_answers();
             self.processes.take_crashes(&mut self.cx);
             self.cx.recorder.sample_copies(&self.cx.cluster);
@@ -267,6 +270,24 @@ impl<'a> Run<'a> {
             self.probes.advance(&mut self.cx, &self.faults);
             self.cx.report_events();
         }
+    }
+
+    /// Brings the timeline up to date.
+    fn observe(&mut self) {
+        let has_bad_disks = self.cx.plan.storage.delays_writes() && !self.cx.is_quiescent
+            || self.cx.nodes().any(|k| self.processes.disks.had_bad_reads(&self.cx, k));
+        let (cluster, Timeline { disturbances, clocks, disks, observed, .. }) =
+            (&self.cx.cluster, &mut self.cx.timeline);
+        let now = cluster.now().mono;
+        disks.observe(cluster);
+        disturbances.observe_limits(cluster, std::mem::replace(observed, now));
+        disturbances.observe_recovery(cluster, || {
+            has_bad_disks
+                || self.faults.next_timer().or(self.operator.next_timer()).is_some()
+                || !self.bursts.is_over()
+                || clocks.ahead_ms(Span::new(now, now)) > 0
+                || clocks.is_any_wrong()
+        });
     }
 
     fn run_for(&mut self, time: Duration) {

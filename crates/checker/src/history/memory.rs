@@ -8,8 +8,8 @@ use quorate_types::{Consistency, Key, Mono, NodeId, Timestamp};
 
 use super::{
     BucketDigests, Complete, CopyEvent, CopyTime, Counter, DatacentersEvent, Event, EventRejected, Header,
-    HintCounts, Initial, Invoke, Limits, NetworkCounts, NodeEvent, NodeState, Outcome, PlacementEvent,
-    Promise, QueueDepth, Request, RequestCounts, StoredRecord, Value,
+    HintCounts, Initial, Insight, Invoke, KeyInsight, Limits, NetworkCounts, NodeEvent, NodeState, Outcome,
+    PlacementEvent, Promise, QueueDepth, Request, RequestCounts, StoredRecord, Value,
 };
 
 /// Each key is checked once for each data centre, so their number is limited.
@@ -135,6 +135,7 @@ pub struct History {
     last_ns: u64,
     torn_line: Option<u64>,
     ballots: Option<BTreeMap<KeyName, BTreeSet<Timestamp>>>,
+    insight: Insight,
     /// The keyspaces that are caches; `None`: unknown.
     caches: Option<BTreeSet<usize>>,
     /// The keyspaces in which a read has found an evicted key.
@@ -191,6 +192,7 @@ impl History {
             last_ns: 0,
             torn_line: None,
             ballots: None,
+            insight: Insight::default(),
             caches: None,
             evicting: BTreeSet::new(),
         }
@@ -390,6 +392,21 @@ impl History {
     pub(crate) fn ballots(&self, key: KeyNumber) -> Option<&BTreeSet<Timestamp>> {
         static NONE: BTreeSet<Timestamp> = BTreeSet::new();
         Some(self.ballots.as_ref()?.get(&self.keys[key as usize]).unwrap_or(&NONE))
+    }
+
+    /// Without this, stand-ins and members that are set aside excuse their whole keyspace at all times, and no lost disk catches up.
+    #[doc(hidden)]
+    pub fn set_insight(&mut self, insight: Insight) {
+        self.insight = insight;
+    }
+
+    pub(crate) fn insight(&self, key: KeyNumber) -> Option<&KeyInsight> {
+        self.insight.keys.get(&self.keys[key as usize])
+    }
+
+    /// When `node` had caught up after it lost its disk `at` that time.
+    pub(crate) fn caught_up(&self, node: NodeId, at: Mono) -> Option<Mono> {
+        self.insight.caught_up.get(&(node, at)).copied()
     }
 
     /// Tells which keyspaces are caches, by their indexes in the header.

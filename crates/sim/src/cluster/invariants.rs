@@ -128,8 +128,12 @@ impl Context<'_> {
         self.replicas[k].running().store_of(self.partition_of(key))
     }
 
-    fn has_moved_from(&self, k: usize, (keyspace, key): &(KeyspaceId, Bytes)) -> bool {
-        self.logged.has_dropped(k, BucketId { keyspace: *keyspace, partition: self.partition_of(key) })
+    fn has_dropped(&self, k: usize, (keyspace, key): &(KeyspaceId, Bytes), version: Version) -> bool {
+        self.logged.has_dropped(
+            k,
+            BucketId { keyspace: *keyspace, partition: self.partition_of(key) },
+            version,
+        )
     }
 }
 
@@ -271,7 +275,7 @@ impl Invariants {
         (shard, epoch): (ShardId, u64),
         out: &Effects,
     ) {
-        self.journals.on_notifications(&out.notifications);
+        self.journals.on_notifications(now, &out.notifications);
         let may_refuse = !out.topologies_refused.is_empty()
             && self.observed.topologies.is_left_out(shard.0, replicas.topology_of(shard));
         let (k, mut cx) = (shard.0, self.observed.context(now, replicas));

@@ -61,6 +61,9 @@ pub struct Storage {
     /// Whether snapshots precede each truncation and drop, however many there are.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub undelete: bool,
+    /// Whether the fault `wipe` is left out while another node has not caught up after the loss of its disk.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub one_disk_at_a_time: bool,
 }
 
 impl Default for Storage {
@@ -82,6 +85,7 @@ impl Default for Storage {
             set_aside_after_ms: None,
             replace_from_minority: None,
             undelete: false,
+            one_disk_at_a_time: false,
         }
     }
 }

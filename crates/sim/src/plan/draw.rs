@@ -321,7 +321,7 @@ fn lasting_fault(draw: &mut Stream, plan: &mut Plan, features: Features) {
 }
 
 /// The rules of a serial keyspace and of an absence hold only while a majority keeps its disks. So with these, only one node may lose
-/// or damage its disk, and none if that could be a majority.
+/// or damage its disk, and none if that could be a majority. If disks are only emptied, any node may follow once the last has caught up.
 ///
 /// docs/queues.md: "Losing the disks of a majority of a partition's replicas can lose jobs"
 fn keep_a_majority_of_disks(_: &mut Stream, plan: &mut Plan, features: Features) {
@@ -339,7 +339,13 @@ fn keep_a_majority_of_disks(_: &mut Stream, plan: &mut Plan, features: Features)
     });
     let first = declared_lost.or_else(|| plan.faults().find_map(|(_, fault)| fault.damaged_node()));
     let victim = first.filter(|_| !has_only_copy);
+    let is_wipe = |fault: &Fault| matches!(fault, Fault::Wipe { .. });
+    let takes_turns = victim.is_some()
+        && declared_lost.is_none()
+        && plan.faults().all(|(_, fault)| fault.damaged_node() != victim || is_wipe(fault));
+    plan.storage.one_disk_at_a_time = takes_turns;
     plan.steps.retain(|step| match &step.act {
+        Action::Fault(fault) if takes_turns && is_wipe(fault) => true,
         Action::Fault(fault) => fault.damaged_node().is_none_or(|node| Some(node) == victim),
         action => victim.is_some() || !action.gives_up_members(),
     });

@@ -191,6 +191,7 @@ const CONSEQUENCES: &[&str] = &[
     "copies moved",
     "crashed at a point",
     "last disk of an epoch spared",
+    "second incomplete disk spared",
     "number of shards changed",
     "recovery interrupted",
     "request sent twice",

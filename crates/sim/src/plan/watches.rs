@@ -93,9 +93,18 @@ impl Plan {
 
     /// Whether a client asks to truncate the keyspace with this index.
     pub(crate) fn truncates(&self, space: usize) -> bool {
-        let mut requests = self.steps.iter().filter_map(|step| step.act.request());
-        requests.any(|ask| ask.space == space && ask.what == RequestKind::Truncate)
-            || self.serial_space() == Some(space) && self.has_serial_clients(&[super::SerialKind::Flushes])
+        self.first_truncation_ms(space).is_some()
+    }
+
+    /// The time of the first step that may truncate the keyspace with this index.
+    pub(crate) fn first_truncation_ms(&self, space: usize) -> Option<u64> {
+        let may_truncate = |action: &Action| match action {
+            Action::Serial(clients) => {
+                self.serial_space() == Some(space) && clients.what.contains(&super::SerialKind::Flushes)
+            }
+            _ => action.request().is_some_and(|ask| ask.space == space && ask.what == RequestKind::Truncate),
+        };
+        self.steps.iter().find(|step| may_truncate(&step.act)).map(|step| step.at_ms)
     }
 
     /// Whether its only faults are cuts between data centres, and restarts or lost disks of one replica at a time.

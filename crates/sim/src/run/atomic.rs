@@ -25,8 +25,9 @@ use quorate_wire::internal::{RequestBody, Response, ResponseBody};
 use quorate_wire::{Changed, Command, CommandResult, Condition, ExpiryRequest, SENT_ONCE};
 
 use super::context::{Context, Sender};
-use super::losses::may_lose_changes;
+use super::losses::Losses;
 use super::recorder::{Key, Truncation};
+use super::timeline::{NEVER, Span};
 use crate::cluster::put_body;
 use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
@@ -170,9 +171,10 @@ impl AtomicKeys {
             if cx.cluster.has_open_promise(key.space, key.name.as_bytes()) {
                 wrong.push("a promise stays open".to_owned());
             }
-            if must_be_linearizable(cx, key, known) {
-                let truncations = truncations_of(cx, key);
-                wrong.extend(known.interleaved().or_else(|| known.unexplained(cx, key, &truncations)));
+            let (until, truncations) = (linearizable_until(cx, key, known), truncations_of(cx, key));
+            let interleaved = known.interleaved().filter(|_| until == NEVER);
+            wrong.extend(interleaved.or_else(|| known.unexplained(cx, key, &truncations, until)));
+            if until == NEVER {
                 cx.add("key with changes and truncations checked", (!truncations.is_empty()).into());
                 let has_quorum_puts = known.requests.iter().any(Recorded::may_move);
                 cx.add("key with changes and quorum puts checked", has_quorum_puts.into());
@@ -186,12 +188,12 @@ impl AtomicKeys {
     }
 }
 
-/// The levels that are sure to reach a majority of the key's replicas.
-fn majorities(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
-    if cx.plan.may_be_sloppy(key.space) {
-        &[Consistency::All, Consistency::Linearizable]
-    } else {
-        &[Consistency::Quorum, Consistency::EachQuorum, Consistency::All, Consistency::Linearizable]
+/// Whether a request is sure to reach a majority of the key's replicas.
+fn reaches_majority(cx: &Context<'_>, key: &Key, one: &Recorded) -> bool {
+    match one.request.level {
+        Consistency::All | Consistency::Linearizable => true,
+        Consistency::Quorum | Consistency::EachQuorum => !cx.has_stand_ins(key.space, one.span()),
+        _ => false,
     }
 }
 
@@ -203,24 +205,23 @@ pub(super) fn truncations_of(cx: &Context<'_>, key: &Key) -> Vec<Truncation> {
     cx.recorder.truncations(key.space, &[Quorum, EachQuorum, All, Linearizable])
 }
 
-/// The levels at which reads of the key are linearizable.
+/// Whether a read of the key is linearizable.
 ///
 /// docs/consistency.md: "the same, with the default `read_repair = "blocking"` and `2 R > n`"
-fn ordered_reads(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
+fn is_ordered(cx: &Context<'_>, key: &Key, read: &Recorded) -> bool {
     let is_blocking = cx.plan.cluster.keyspaces[key.space].read_repair == ReadRepairPolicy::Blocking;
-    if is_blocking { majorities(cx, key) } else { &[Consistency::Linearizable] }
+    read.request.level == Consistency::Linearizable || is_blocking && reaches_majority(cx, key, read)
 }
 
-/// Changes survive the loss of one disk. Puts and older copies of disks are promised less.
+/// The time of the first put below a majority, or of the first loss that the key need not survive.
 ///
-/// docs/consistency.md: "it survives the loss of `W - 1` disks"
 /// docs/consistency.md: "at a lower level, or if stand-ins acknowledge it, the compare-and-set may miss it or erase it"
-fn must_be_linearizable(cx: &mut Context<'_>, key: &Key, known: &AtomicKey) -> bool {
-    let mut puts =
-        known.requests.iter().filter(|one| matches!(one.operation.action, Action::Put(_))).peekable();
-    let may_be_lost = may_lose_changes(cx, key, puts.peek().is_none().into());
-    let has_weak_put = puts.any(|put| !majorities(cx, key).contains(&put.request.level));
-    cx.must_judge(Rule::C2, [(Excuse::LostDisks, may_be_lost), (Excuse::Settings, has_weak_put)])
+fn linearizable_until(cx: &mut Context<'_>, key: &Key, known: &AtomicKey) -> Mono {
+    let puts = || known.requests.iter().filter(|one| matches!(one.operation.action, Action::Put(_)));
+    let lost = Losses::of_voters(cx, key).beyond_changes(&puts().map(Recorded::span).collect::<Vec<_>>());
+    let weak = puts().find(|put| !reaches_majority(cx, key, put)).map(Recorded::span);
+    cx.must_judge(Rule::C2, [(Excuse::LostDisks, lost.is_some()), (Excuse::Settings, weak.is_some())]);
+    lost.into_iter().chain(weak).map(|span| span.from).min().unwrap_or(NEVER)
 }
 
 impl AtomicKey {
@@ -313,26 +314,37 @@ impl AtomicKey {
             .then_some(Truncation { begun, acknowledged: answer.map(|(at, _)| at) })
     }
 
-    /// Checks the writes, the reads at levels that are ordered, and the last read.
-    fn unexplained(&self, cx: &Context<'_>, key: &Key, truncations: &[Truncation]) -> Option<String> {
-        let (ordered_reads, is_cache) = (ordered_reads(cx, key), cx.plan.is_cache(key.space));
+    /// Checks the writes, the reads at levels that are ordered, and the last read, as they were known at the time `until`.
+    fn unexplained(
+        &self,
+        cx: &Context<'_>,
+        key: &Key,
+        truncations: &[Truncation],
+        until: Mono,
+    ) -> Option<String> {
+        let is_cache = cx.plan.is_cache(key.space);
         let evictions = self.requests.iter().filter(|_| is_cache).filter_map(|one| self.eviction_before(one));
-        let truncations: Vec<Truncation> = truncations.iter().copied().chain(evictions).collect();
+        let truncations: Vec<Truncation> = (truncations.iter().copied().chain(evictions))
+            .filter(|it| it.begun < until)
+            .map(|it| Truncation { acknowledged: it.acknowledged.filter(|at| *at < until), ..it })
+            .collect();
         let is_last = |one: &Recorded| self.requests.last().is_some_and(|last| std::ptr::eq(last, one));
         let counts = |one: &&Recorded| match one.operation.action {
-            Action::Get if one.operation.answer.is_none() => false,
+            _ if one.operation.begun >= until => false,
+            Action::Get if one.span().to >= until => false,
             // docs/internals/rare-cases.md: "may miss a key that the next read still finds, and an atomic command may still build on
             // it"
             Action::Get if is_cache && matches!(one.operation.answer, Some((_, Answer::Value(None)))) => {
                 false
             }
-            Action::Get => {
-                is_last(one) || (ordered_reads.contains(&one.request.level) && !self.may_be_early(one))
-            }
+            Action::Get => is_last(one) || (is_ordered(cx, key, one) && !self.may_be_early(one)),
             _ => one.may_exist() && !self.may_be_early(one),
         };
-        let mut operations: Vec<Operation> =
-            self.requests.iter().filter(counts).map(|one| one.operation).collect();
+        let as_known = |one: &Recorded| Operation {
+            answer: one.operation.answer.filter(|(at, _)| *at < until),
+            ..one.operation
+        };
+        let mut operations: Vec<Operation> = self.requests.iter().filter(counts).map(as_known).collect();
         if self.requests.len() > OPERATIONS_MAX / 2
             && operations.iter().all(|one| matches!(one.action, Action::Get | Action::Increment(_)))
         {
@@ -374,6 +386,10 @@ fn miscounted(operations: &[Operation], truncations: &[Truncation]) -> Option<St
 }
 
 impl Recorded {
+    fn span(&self) -> Span {
+        Span::new(self.operation.begun, self.operation.answer.map_or(NEVER, |(at, _)| at))
+    }
+
     fn may_exist(&self) -> bool {
         matches!(self.failure, None | Some(Expect::Indeterminate))
     }

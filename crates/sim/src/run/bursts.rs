@@ -24,6 +24,7 @@ use quorate_wire::{CommandResult, Output};
 
 use self::clients::Clients;
 use super::context::Context;
+use super::timeline::{Cause, RECOVERY};
 use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
 use crate::plan::{Burst, Change, Fault, SerialKind};
@@ -36,11 +37,7 @@ const MEASURING: Duration = Duration::from_millis(500);
 /// The time over which successes are counted.
 const WINDOW: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(5);
-/// The cluster counts as healthy this long after the end of a fault.
-///
-/// docs/operations/overload.md: "A request that waits for unreachable replicas holds others back"
-const RECOVERY: Duration = Duration::from_secs(5);
-/// For so much longer, hints and anti-entropy may take up to three quarters of the capacity, to deliver what replicas have missed.
+/// For so long after the [`RECOVERY`], hints and anti-entropy may take up to three quarters of the capacity, to deliver what replicas have missed.
 ///
 /// docs/operations/overload.md: "after a fault, hints and repair take a part of it until the replicas have caught up"
 const CATCHING_UP: Duration = Duration::from_secs(15);
@@ -96,6 +93,7 @@ impl Bursts {
     }
 
     pub fn begin(&mut self, cx: &mut Context<'_>, burst: &Burst) {
+        cx.timeline.disturbances.begin(Cause::Burst, cx.cluster.now().mono);
         self.queued.push_back(burst.clone());
         self.advance(cx);
     }
@@ -104,9 +102,19 @@ impl Bursts {
         let healthy_from = match *fault {
             Fault::Checkpoint { .. } => return,
             Fault::SlowDisk { ms, sync_ms, .. } => cx.after(ms + sync_ms) + RECOVERY,
-            Fault::Cut { ms, .. } | Fault::Clog { ms, .. } | Fault::Stall { ms, .. } => {
-                cx.after(ms) + RECOVERY
+            Fault::Cut { ms, .. }
+            | Fault::Clog { ms, .. }
+            | Fault::Stall { ms, .. }
+            | Fault::Pause { ms, .. }
+            | Fault::ShortWrites { ms, .. }
+            | Fault::MemoryFull { ms, .. } => cx.after(ms) + RECOVERY,
+            // With another number of shards, the node has another capacity.
+            Fault::Kill { node, back } | Fault::CutPower { node, back }
+                if back.shards == cx.cluster.shards(node) =>
+            {
+                cx.after(back.after_ms) + RECOVERY
             }
+            // The others last, or have their effect at a time that is not known.
             _ => Mono(u64::MAX),
         };
         self.healthy_from = self.healthy_from.max(healthy_from);
@@ -327,7 +335,7 @@ impl Running {
             | ResponseBody::Write(WriteOutcome::Written { .. })
             | ResponseBody::Changed(_) => true,
             // A key that was never written reads as the tombstone of the last truncation.
-            ResponseBody::Read(ReadOutcome::Deleted { .. }) => cx.plan.truncates(self.burst.space),
+            ResponseBody::Read(ReadOutcome::Deleted { .. }) => cx.may_be_truncated(self.burst.space),
             ResponseBody::Executed(executed) => matches!(executed.output, Output::Finished { .. }),
             _ => false,
         };

@@ -11,10 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_types::{Mono, Timestamp, Version};
+use quorate_types::{Consistency, Mono, Timestamp, Version};
 
 use super::context::Context;
 use super::recorder::Key;
+use super::timeline::Span;
 use crate::cluster::CACHE_BYTES_MAX;
 use crate::history::{Outcome, StoredRecord};
 use crate::rules::{Excuse, Rule};
@@ -95,17 +96,21 @@ impl Caches {
 impl Cache {
     /// E5. A mark can be older than its timestamp says, because a node that restarts issues timestamps from its clock ceiling on.
     ///
-    /// docs/internals/rare-cases.md: "After a clock was set back or a node has restarted, versions can be ahead of the clocks for a
-    /// while."
     /// docs/consistency.md: "A truncation counts as a delete of every key."
     fn check_age(&self, cx: &mut Context<'_>, key: &Key, mark: Timestamp) {
         let age_ms = cx.cluster.now().wall_ms.saturating_sub(mark.wall_ms());
         let a_second_ago = self.newest.partition_point(|(then, _)| *then + Duration::from_secs(1) < cx.now());
         let is_young =
             age_ms < MARK_AGE_MS_MIN && self.newest.get(a_second_ago).is_some_and(|(_, it)| *it < mark);
-        let may_be_truncation = is_young && !cx.recorder.truncations(key.space, &[]).is_empty();
-        let excuses =
-            [(Excuse::Truncations, may_be_truncation), (Excuse::WrongClocks, cx.has_moved_clocks())];
+        // A node has the mark of a truncation by the time that it is acknowledged, so an earlier one is not young.
+        let recently = Span::new(Mono(cx.now().0.saturating_sub(1_000_000_000)), cx.now());
+        let levels = [Consistency::One, Consistency::Quorum, Consistency::All];
+        let may_be_truncation = is_young
+            && cx.recorder.truncations(key.space, &levels).iter().any(|it| it.may_follow(recently.from));
+        let excuses = [
+            (Excuse::Truncations, may_be_truncation),
+            (Excuse::WrongClocks, cx.timeline.clocks.error_ms(recently) > 0),
+        ];
         if cx.must_judge(Rule::E5, excuses) && is_young {
             cx.fail_key(key, format!("what was written {age_ms} ms ago is evicted (E5)"));
         }

@@ -1,7 +1,7 @@
 //! The checks at the end of a run: those of the checker, and what a history does not show: the cluster recovers from
 //! all faults.
 
-mod restore;
+pub(super) mod restore;
 mod returns;
 
 use std::time::Duration;
@@ -185,7 +185,8 @@ impl Run<'_> {
         for key in self.sessions.names().cloned().collect::<Vec<_>>() {
             let circumstances = circumstances(&self.cx, &key);
             // docs/concurrency.md: "fails at its deadline if none does"
-            for client in self.sessions.clients(&key).into_iter().filter(|_| circumstances.lost_disks == 0) {
+            for client in self.sessions.clients(&key).into_iter().filter(|_| circumstances.losses.is_empty())
+            {
                 self.read_finally(&key, client, Consistency::One);
             }
             self.read_finally(&key, u64::MAX, Consistency::All);

@@ -4,19 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
-use quorate_types::{BucketId, Consistency, Mono, Record, Timestamp};
+use quorate_types::{BucketId, Consistency, Mono, NodeId, Record, Timestamp};
 use quorate_wire::internal::{Request, RequestBody};
 
 use super::Tally;
 use super::bursts::Bursts;
-use super::losses::Losses;
+use super::losses::{LossKind, Losses};
 use super::pairs::{Judged, OF_PLAIN_KEYS};
 use super::recorder::{Key, Recorder};
 use super::report::Violation;
+use super::timeline::{Cause, Span, Timeline};
 use crate::check::check;
 use crate::cluster::responses::ClientResponse;
 use crate::cluster::{Cluster, Topologies, counted_groups, node_id};
-use crate::history::{KeyName, NodeEventKind};
+use crate::history::{Insight, KeyInsight, KeyName, NodeEventKind};
 use crate::kernel::TraceEvent;
 use crate::observe::{Observer, RunEvent};
 use crate::pairs::Feature;
@@ -27,6 +28,7 @@ pub(super) struct Context<'a> {
     pub plan: Plan,
     pub cluster: Cluster,
     pub recorder: Recorder,
+    pub timeline: Timeline,
     /// The time from which the steps of the plan count.
     pub begin: Mono,
     /// Whether the faults are over.
@@ -104,6 +106,7 @@ impl<'a> Context<'a> {
             plan,
             cluster,
             recorder,
+            timeline: Timeline::default(),
             begin,
             is_quiescent,
             observer,
@@ -151,21 +154,51 @@ impl<'a> Context<'a> {
         self.cluster.is_up(k) && !(is_removed && self.plan.loses_datacenter_of(k))
     }
 
-    /// Whether a fault has set any clock so far.
-    pub fn has_moved_clocks(&self) -> bool {
-        self.recorder.history.observed().nodes.iter().any(|event| event.what == NodeEventKind::ClockMoved)
+    /// From a time of the history until another, or until now.
+    pub fn span(&self, from: Mono, to: Option<Mono>) -> Span {
+        let of_cluster = |at: Mono| Mono(self.begin.0.saturating_add(at.0));
+        Span::new(of_cluster(from), to.map_or(self.now(), of_cluster))
+    }
+
+    /// When the keyspace with this index may have had stand-ins.
+    pub fn stand_ins(&self, space: usize) -> Option<Span> {
+        self.timeline.keyspaces.stand_ins(self.plan.cluster.keyspaces[space].id())
+    }
+
+    pub fn has_stand_ins(&self, space: usize, span: Span) -> bool {
+        self.stand_ins(space).is_some_and(|stand_ins| stand_ins.overlaps(span))
+    }
+
+    /// Whether a client may have asked to truncate the keyspace with this index by now. Unless all replicas acknowledge that, it can take
+    /// effect at any later time.
+    ///
+    /// docs/consistency.md: "A truncation counts as a delete of every key."
+    pub fn may_be_truncated(&self, space: usize) -> bool {
+        self.plan
+            .first_truncation_ms(space)
+            .is_some_and(|ms| self.begin + Duration::from_millis(ms) <= self.now())
+    }
+
+    /// Why requests may fail or be slow during `span`, if the rule allows for these `causes`.
+    pub fn excuses_during(&self, causes: &[Cause], span: Span) -> [(Excuse, bool); 2] {
+        let during = |causes| self.timeline.disturbances.during(causes, span);
+        [(Excuse::SmallLimits, during(&[Cause::Limit])), (Excuse::Faults, during(causes))]
     }
 
     /// The lost disks that may have had a copy of `key`. In a sloppy keyspace, any node may have stood in.
     ///
     /// docs/operations/failures.md: "An acknowledged write is lost if every disk that had it is emptied or replaced by an older copy."
     pub fn losses_of(&self, key: &Key) -> Losses {
-        let all = Losses::of_cluster(self);
-        if all.count() == 0 || self.plan.may_be_sloppy(key.space) {
-            all
-        } else {
-            Losses::of_replicas(self, key)
+        match self.stand_ins(key.space) {
+            Some(_) => Losses::of_cluster(self),
+            None => Losses::of_replicas(self, self.bucket_of(key)),
         }
+    }
+
+    /// The nodes that were replicas of `bucket` in any topology of the run.
+    pub fn replicas_ever(&self, bucket: BucketId) -> BTreeSet<NodeId> {
+        let topologies = self.topologies().after(0).filter(|it| it.keyspace(bucket.keyspace).is_some());
+        topologies.flat_map(|it| counted_groups(it, bucket, Consistency::All, None)).flatten().collect()
     }
 
     pub fn are_all_up(&self) -> bool {
@@ -256,7 +289,14 @@ impl<'a> Context<'a> {
     }
 
     pub fn record_node(&mut self, k: usize, what: NodeEventKind) {
+        self.timeline.disturbances.begin(Cause::Fault, self.timeline.observed);
         self.recorder.record_node(self.now(), k, what);
+    }
+
+    pub fn record_loss(&mut self, k: usize, kind: LossKind) {
+        let is_whole = matches!(kind, LossKind::Emptied | LossKind::GivenUp);
+        self.record_node(k, if is_whole { NodeEventKind::Wipe } else { NodeEventKind::OldDisk });
+        self.timeline.disks.on_loss(self.cluster.now().mono, k, kind);
     }
 
     pub fn findings(&self) -> &Findings {
@@ -341,6 +381,7 @@ impl<'a> Context<'a> {
         self.recorder.history.set_ballots(ballots.collect());
         let caches = self.spaces().filter(|space| self.plan.is_cache(*space)).collect();
         self.recorder.history.set_caches(caches);
+        self.recorder.history.set_insight(self.insight());
         let history = &self.recorder.history;
         let report = check(history);
         let name = |key: u32| {
@@ -354,6 +395,29 @@ impl<'a> Context<'a> {
         }));
         self.findings.checked = Some(report);
         self.recorder.keys.clone().iter().for_each(|key| self.judges(key, OF_PLAIN_KEYS));
+    }
+
+    /// What the checker can't learn from the history.
+    fn insight(&self) -> Insight {
+        let of_history = |at: Mono| Mono(at.0.saturating_sub(self.begin.0));
+        let mut insight = Insight::default();
+        for key in &self.recorder.keys {
+            let (bucket, mut known) = (self.bucket_of(key), KeyInsight::default());
+            known.stand_ins =
+                self.stand_ins(key.space).map(|span| of_history(span.from)..=of_history(span.to));
+            known.holders = self.replicas_ever(bucket);
+            let returns = known
+                .holders
+                .iter()
+                .map(|node| self.timeline.keyspaces.set_aside_until(bucket.keyspace, *node));
+            known.set_aside_until = returns.flatten().max().map(of_history);
+            known.holders.extend(self.nodes().map(node_id).filter(|_| known.stand_ins.is_some()));
+            insight.keys.insert(KeyName { keyspace: key.space, key: key.bytes() }, known);
+        }
+        let ended = self.timeline.disks.ended();
+        insight.caught_up =
+            ended.map(|(node, span)| ((node, of_history(span.from)), of_history(span.to))).collect();
+        insight
     }
 
     /// Reports an event of now to the observer.

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use quorate_node::Topology;
 use quorate_types::{Consistency, Mono, Version};
-use quorate_wire::MemberState;
 
 use super::context::Context;
+use super::given_up::is_absent;
 use super::recorder::Key;
 use super::requests::{Intent, Op};
-use crate::cluster::{REPAIR_INTERVAL_MS, Tuning, node_id};
-use crate::cuts::Cut;
+use super::timeline::{Cause, NEVER, Span};
+use crate::cluster::{REPAIR_INTERVAL_MS, node_id};
 use crate::history::{DatacentersEvent, Event, NodeLocation, Outcome};
-use crate::plan::{Action, Fault, RequestKind};
+use crate::plan::{Action, RequestKind};
 use crate::rules::{Excuse, Rule};
 
 /// Longer than a request takes within one data centre, apart from its syncs and ticks.
@@ -51,39 +51,29 @@ pub(super) fn check(cx: &mut Context<'_>) {
     if cx.plan.datacenters.is_default() {
         return;
     }
-    let is_fault = Action::is_disturbance;
-    let is_other_fault = |action: &Action| {
-        is_fault(action) && !matches!(action, Action::Fault(Fault::Cut { ways: Cut::Datacenter(_), .. }))
-    };
-    let first_change = time_of_first(cx, |action| matches!(action, Action::Change { .. }));
-    let (first_fault, first_other_fault) = (time_of_first(cx, is_fault), time_of_first(cx, is_other_fault));
     for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
         let recorded = &cx.recorder.history.ops()[id];
-        let (begun, Some(answer)) = (recorded.begun, recorded.answers.first().cloned()) else { continue };
+        let Some(answer) = recorded.answers.first().cloned() else { continue };
+        let span = cx.span(recorded.begun, Some(answer.at));
         if op.retry_of.is_some() || !is_local(cx, op) {
             continue;
         }
-        let small_limits = (Excuse::SmallLimits, has_hidden_faults(cx));
         if op.time_left >= local_time_max(cx)
-            && cx.must_judge(Rule::G2, [small_limits, (Excuse::Faults, answer.at >= first_other_fault)])
+            && cx.must_judge(Rule::G2, cx.excuses_during(&[Cause::Fault, Cause::Burst], span))
         {
-            check_availability(cx, id, answer.at.since(begun), first_change);
+            check_availability(cx, id, span);
         }
-        let arrived = answer.at + cx.plan.datacenters.round_trip() + local_time_max(cx);
+        let arrived = span.to + cx.plan.datacenters.round_trip() + local_time_max(cx);
+        let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, Span::new(span.from, arrived));
         if let Outcome::Written { version, .. } = answer.outcome
-            && cx.must_judge(
-                Rule::G3,
-                [small_limits, (Excuse::Faults, arrived >= first_fault.min(first_change))],
-            )
+            && cx.must_judge(Rule::G3, [limits, (Excuse::SmallLimits, may_queue(cx, op)), faults])
         {
             check_crossings(cx, op, version);
         }
     }
     check_reads_stay_local(cx);
-    // docs/operations/topology.md: "The copies of a member that is silent for that long are rebuilt on the others."
-    if cx.must_judge(Rule::G5, [(Excuse::Faults, first_other_fault != Mono(u64::MAX))]) {
-        check_nobody_absent(cx);
-    }
+    // Each absence was judged when it began.
+    cx.must_judge(Rule::G5, [(Excuse::Faults, cx.timeline.disturbances.first(Cause::Fault) != NEVER)]);
 }
 
 /// A time of the history before which no step is `wanted`.
@@ -99,6 +89,13 @@ pub(super) fn local_time_max(cx: &Context<'_>) -> Duration {
         + LOCAL_READS * Duration::from_micros(cx.plan.storage.read_us_most)
 }
 
+/// Whether the plan lets `op` wait for a processor, a link or a checkpoint, for which [`local_time_max`] leaves no time.
+///
+/// docs/operations/overload.md: "The excess requests wait before they start."
+pub(super) fn may_queue(cx: &Context<'_>, op: &Op) -> bool {
+    !cx.plan.capacity.is_unlimited() || op.writes() && cx.plan.storage.delays_writes()
+}
+
 /// Whether an operation needs only replicas in the data centre of its coordinator, in every topology of the run.
 ///
 /// docs/internals/rare-cases.md: "In these cases a local request needs more than its level"
@@ -112,27 +109,15 @@ fn is_local(cx: &Context<'_>, op: &Op) -> bool {
         && cx.groups_ever_counted(&op.key, op.level, op.by).flatten().all(|k| near.contains(&k))
 }
 
-/// Whether requests may fail without a fault in the plan: at small limits, for lack of capacity, or by rare branches
-/// that close links.
-///
-/// cluster.toml: "Maximum number of requests in progress from other coordinators."
-/// docs/operations/overload.md: "The excess requests wait before they start."
-pub(super) fn has_hidden_faults(cx: &Context<'_>) -> bool {
-    let (tuning, usual) = (&cx.plan.cluster.tuning, Tuning::default());
-    tuning.rare_branches
-        || !cx.plan.capacity.is_unlimited()
-        || tuning.peer_requests_max < usual.peer_requests_max
-        || tuning.session_numbers < usual.session_numbers
-}
-
-/// G2. From `first_change` on, a request may wait for a new topology.
+/// G2. During a change, a request may wait for a new topology.
 ///
 /// docs/operations/topology.md: "Moves share the processor and the disk with requests"
-fn check_availability(cx: &mut Context<'_>, id: usize, took: Duration, first_change: Mono) {
-    let (op, begun) = (cx.recorder.ops[id].clone(), cx.recorder.history.ops()[id].begun);
+fn check_availability(cx: &mut Context<'_>, id: usize, span: Span) {
+    let (op, took) = (cx.recorder.ops[id].clone(), span.to.since(span.from));
     cx.count("local request checked");
-    let may_queue = op.writes() && cx.plan.storage.delays_writes();
-    let is_slow = took > local_time_max(cx) && !may_queue && begun + took < first_change;
+    let is_slow = took > local_time_max(cx)
+        && !may_queue(cx, &op)
+        && !cx.timeline.disturbances.during(&[Cause::Change], span);
     if !cx.recorder.succeeded(id) || is_slow {
         let (Op { level, by, .. }, outcome) = (&op, cx.recorder.outcome(id));
         let what = format!(
@@ -177,13 +162,15 @@ fn check_crossings(cx: &mut Context<'_>, op: &Op, version: Version) {
     cx.count("crossings of a write checked");
 }
 
-/// G5.
-fn check_nobody_absent(cx: &mut Context<'_>) {
-    let members = cx.topologies().after(0).flat_map(|topology| topology.members());
-    let absent: BTreeSet<_> =
-        members.filter(|it| it.state == MemberState::Absent).map(|it| &it.name).collect();
-    if !absent.is_empty() {
-        cx.fail(format!("a cut between data centres has made {absent:?} absent (G5)"));
+/// G5, for a topology that was decided just now.
+///
+/// docs/operations/topology.md: "The copies of a member that is silent for that long are rebuilt on the others."
+pub(super) fn check_absences(cx: &mut Context<'_>, old: &Topology, new: &Topology) {
+    let absent = new.members().iter().find(|it| is_absent(new, it.node) && !is_absent(old, it.node));
+    if let Some(member) = absent.filter(|_| !cx.plan.datacenters.is_default())
+        && !cx.timeline.disturbances.during(&[Cause::Fault], Span::new(cx.timeline.observed, cx.now()))
+    {
+        cx.fail(format!("a cut between data centres has made {} absent (G5)", member.name));
     }
 }
 
@@ -199,6 +186,7 @@ struct MissingWrite {
     datacenter: String,
     key: Key,
     version: Version,
+    begun: Mono,
     acknowledged: Mono,
     coordinator: usize,
     incarnation: u64,
@@ -208,10 +196,11 @@ impl Lags {
     /// The operation `id` was answered just now.
     pub fn on_answer(&mut self, cx: &mut Context<'_>, id: usize) {
         let Some(&Outcome::Written { version, .. }) = cx.recorder.outcome(id) else { return };
-        let key = &cx.recorder.ops[id].key;
+        let (key, begun) =
+            (&cx.recorder.ops[id].key, cx.span(cx.recorder.history.ops()[id].begun, None).from);
         if cx.plan.datacenters.is_default()
             || !cx.stays_ordinary(key.space)
-            || !cx.must_judge(Rule::G4, lag_excuses(cx, key))
+            || !cx.must_judge(Rule::G4, lag_excuses(cx, key, begun))
         {
             return;
         }
@@ -221,6 +210,7 @@ impl Lags {
             datacenter: name.clone(),
             key: key.clone(),
             version,
+            begun,
             // The age of a hint is that of its version, which is ahead of the clock after a restart.
             acknowledged: cx.after(version.timestamp.wall_ms().saturating_sub(cx.cluster.now().wall_ms)),
             coordinator: *by,
@@ -238,7 +228,7 @@ impl Lags {
                 (cx.cluster.lag(*coordinator, datacenter), cx.now().since(write.acknowledged.min(cx.now())));
             cx.count("lag checked");
             if lag + LAG_RESOLUTION < age
-                && lag_excuses(cx, &write.key).iter().all(|(_, applies)| !applies)
+                && lag_excuses(cx, &write.key, write.begun).iter().all(|(_, applies)| !applies)
                 && !std::mem::replace(&mut self.has_failed, true)
             {
                 let what = format!(
@@ -251,8 +241,14 @@ impl Lags {
 }
 
 /// Wrong clocks make the lag wrong. After the loss of a disk, a write may be gone everywhere, and then no data centre is behind.
-fn lag_excuses(cx: &Context<'_>, key: &Key) -> [(Excuse, bool); 2] {
-    [(Excuse::WrongClocks, cx.has_moved_clocks()), (Excuse::LostDisks, cx.losses_of(key).count() > 0)]
+///
+/// docs/consistency.md: "it survives the loss of `W - 1` disks"
+fn lag_excuses(cx: &Context<'_>, key: &Key, begun: Mono) -> [(Excuse, bool); 2] {
+    let span = Span::new(begun, cx.now());
+    [
+        (Excuse::WrongClocks, cx.timeline.clocks.error_ms(span) > 0),
+        (Excuse::LostDisks, cx.losses_of(key).during(span)),
+    ]
 }
 
 impl MissingWrite {

@@ -18,6 +18,7 @@ use quorate_wal::TailState;
 use quorate_wal::testkit::Fired;
 
 use super::context::Context;
+use super::losses::LossKind;
 use crate::cluster::{Contents, DiskImage, is_run};
 use crate::history::NodeEventKind;
 use crate::plan::{Fault, Restart};
@@ -108,7 +109,7 @@ impl Disks {
                 if saved.is_corrupt {
                     self.corrupt.insert(*node, Corruption::Visible);
                 }
-                self.on_loss(cx, *node, NodeEventKind::OldDisk);
+                self.on_loss(cx, *node, LossKind::WentBack);
             }
             Fault::RotRuns { node, bits, place } => {
                 cx.cluster.flip_bits_of_runs(*node, *bits, *place);
@@ -134,11 +135,11 @@ impl Disks {
         self.misdirected.remove(&k);
         self.corrupt.remove(&k);
         self.stale_in_failed_start.remove(&k);
-        self.on_loss(cx, k, NodeEventKind::Wipe);
+        self.on_loss(cx, k, LossKind::Emptied);
     }
 
-    pub fn on_loss(&mut self, cx: &mut Context<'_>, k: usize, how: NodeEventKind) {
-        cx.record_node(k, how);
+    pub fn on_loss(&mut self, cx: &mut Context<'_>, k: usize, kind: LossKind) {
+        cx.record_loss(k, kind);
         cx.recorder.forget_copies(k);
         cx.cluster.on_disk_lost(k);
         self.stopped.remove(&k);
@@ -151,7 +152,7 @@ impl Disks {
         let given_up = cx.cluster.give_up_lost_values(k);
         if !given_up.is_empty() {
             cx.add("lost values given up by the operator", given_up.len() as u64);
-            self.on_loss(cx, k, NodeEventKind::OldDisk);
+            self.on_loss(cx, k, LossKind::Damaged);
             self.given_up.extend(given_up);
         }
     }
@@ -275,7 +276,7 @@ impl Disks {
         }
         if is_bad && is_short {
             // docs/kvctl.md: "damage to its last records looks like a write that a crash interrupted"
-            self.on_loss(cx, k, NodeEventKind::OldDisk);
+            self.on_loss(cx, k, LossKind::Damaged);
         } else if is_short {
             cx.fail(format!("the log of n{k} ends before what was durable when it stopped"));
         }

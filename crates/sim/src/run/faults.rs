@@ -55,6 +55,12 @@ impl Faults {
         if processes.disks.would_erase_epoch(cx, fault) {
             return cx.count("last disk of an epoch spared");
         }
+        if matches!(fault, Fault::Wipe { node, .. } if cx.timeline.disks.is_other_incomplete(*node))
+            && cx.plan.storage.one_disk_at_a_time
+        {
+            return cx.count("second incomplete disk spared");
+        }
+        cx.timeline.disturbances.on_fault(fault, cx.cluster.now().mono);
         cx.report(RunEvent::Fault(fault));
         if processes.plan_disk_fault(cx, fault) {
             return; // It is counted when it happens.
@@ -72,7 +78,7 @@ impl Faults {
             Fault::Pause { node, ms } => self.pause(cx, *node, *ms),
             Fault::Checkpoint { node } => cx.cluster.begin_checkpoint(*node),
             Fault::Clock { node, error } => {
-                cx.cluster.set_clock(*node, *error);
+                set_clock(cx, *node, *error);
                 cx.record_node(*node, NodeEventKind::ClockMoved);
             }
             Fault::Cut { ways, ms, flap_ms } => {
@@ -151,6 +157,7 @@ impl Faults {
     /// Ends all faults of links, disks and clocks, and all pauses.
     pub fn end_all(&mut self, cx: &mut Context<'_>) {
         cx.cluster.set_all_links(LinkFaults::default());
+        cx.timeline.disturbances.on_links_restored();
         for (_, end) in std::mem::take(&mut self.ends) {
             if matches!(end, FaultEnd::Pause(..)) {
                 self.end(cx, end);
@@ -158,7 +165,7 @@ impl Faults {
         }
         cx.cluster.heal_all();
         for k in cx.nodes() {
-            cx.cluster.set_clock(k, ClockError::None);
+            set_clock(cx, k, ClockError::None);
             cx.cluster.clear_disk_faults(k);
             cx.cluster.set_index_bytes_max(k, None);
         }
@@ -207,6 +214,11 @@ impl Faults {
             }
         }
     }
+}
+
+fn set_clock(cx: &mut Context<'_>, k: usize, error: ClockError) {
+    cx.cluster.set_clock(k, error);
+    cx.timeline.clocks.set(cx.cluster.now().mono, k, error);
 }
 
 fn nodes_of(links: &[(usize, usize)]) -> Vec<usize> {

@@ -15,6 +15,7 @@ use super::Run;
 use super::context::Context;
 use super::recorder::Key;
 use super::retry::is_read;
+use super::timeline::Span;
 use crate::cluster::put_body;
 
 /// Keys that are written, of those with atomic requests and of the others.
@@ -72,8 +73,10 @@ fn overwrite(run: &mut Run<'_>, name: &Key) {
         };
         let answer = run.cx.cluster.execute(by, RequestBody::Get { keyspace, key: key.clone(), level });
         let has_value = matches!(&answer, ResponseBody::Read(ReadOutcome::Found { record }) if record.value == Some(value));
-        // docs/consistency.md: "`R + W > n` does not guarantee a fresh read there"
-        if !has_value && may_be_missed < Some(version) && !run.cx.plan.may_be_sloppy(name.space) {
+        if !has_value
+            && may_be_missed < Some(version)
+            && !run.cx.has_stand_ins(name.space, Span::since(run.cx.now()))
+        {
             let what = format!("a put through n{by} after the faults is not read (O4): {answer:?}");
             return run.cx.fail_key(name, what);
         }

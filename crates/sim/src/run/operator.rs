@@ -10,11 +10,13 @@ use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Admin, AdminReply, ChangeRefusedKind, PROTOCOL_MAX};
 
 use super::context::{Context, Sender};
-use super::datacenters::record_layout;
+use super::datacenters::{check_absences, record_layout};
 use super::given_up::{counts_as_lost_disk, is_absent};
+use super::losses::LossKind;
+use super::timeline::{Cause, Span};
 use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
-use crate::history::{Event, NodeEventKind, PlacementEvent};
+use crate::history::{Event, PlacementEvent};
 use crate::observe::RunEvent;
 use crate::plan::Change;
 
@@ -52,6 +54,7 @@ impl Operator {
     }
 
     pub fn change(&mut self, cx: &mut Context<'_>, by: usize, change: &Change) {
+        cx.timeline.disturbances.begin(Cause::Change, cx.cluster.now().mono);
         self.last_id += 1;
         self.open.insert(self.last_id, (change.clone(), by, Mono(0)));
         self.request_changes(cx);
@@ -108,6 +111,9 @@ impl Operator {
     pub fn record_topologies(&mut self, cx: &mut Context<'_>) {
         for new in cx.topologies().after(self.topology.epoch()).cloned().collect::<Vec<_>>() {
             let old = std::mem::replace(&mut self.topology, Arc::clone(&new));
+            let decided = Span::new(cx.timeline.observed, cx.now());
+            cx.timeline.keyspaces.on_topology(&new, decided);
+            check_absences(cx, &old, &new);
             cx.add("copies moved", new.view().copies_moved.saturating_sub(old.view().copies_moved));
             cx.add("upgrade finished", (old.is_founded() && new.floor() > old.floor()).into());
             cx.add("member set aside", (old.aside().is_none() && new.aside().is_some()).into());
@@ -163,7 +169,7 @@ impl Operator {
                 && !counts_as_lost_disk(cx, old, node_id(k))
             {
                 cx.count("member declared lost");
-                cx.record_node(k, NodeEventKind::Wipe);
+                cx.record_loss(k, LossKind::GivenUp);
             }
         }
         if let [earlier @ .., last] = &new.view().history[..]

@@ -7,6 +7,7 @@ use quorate_types::Mono;
 
 use super::context::Context;
 use super::disks::Disks;
+use super::losses::LossKind;
 use crate::cluster::DiskEvent;
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
@@ -139,7 +140,7 @@ impl Processes {
                 DiskEvent::HintsSetAside => cx.count("hint log set aside"),
                 DiskEvent::ValueLost => cx.count("value lost"),
                 // docs/internals/rare-cases.md: "It removes the record, as after a lost disk."
-                DiskEvent::ValueGivenUp => self.disks.on_loss(cx, k, NodeEventKind::OldDisk),
+                DiskEvent::ValueGivenUp => self.disks.on_loss(cx, k, LossKind::Damaged),
                 DiskEvent::LoadFailed(error) => {
                     cx.count("partition not loaded");
                     cx.record_node(k, NodeEventKind::Crash);

@@ -19,8 +19,9 @@ use quorate_wire::{Executed, Instruction, Output, Program, Reply, Script, Watch,
 
 use super::atomic::truncations_of;
 use super::context::{Context, Sender};
-use super::losses::may_lose_changes;
+use super::losses::Losses;
 use super::recorder::{Key, Truncation};
+use super::timeline::NEVER;
 use crate::cluster::responses::ClientResponse;
 use crate::interpreter::{PUSH, PUSH_AND_ABORT};
 use crate::observe::RunEvent;
@@ -128,8 +129,8 @@ impl Programs {
             if !list.pushed.is_empty() {
                 cx.judges(key, &[Feature::Messages]);
             }
-            // docs/consistency.md: "it survives the loss of `W - 1` disks"
-            if !cx.must_judge(Rule::L1, [(Excuse::LostDisks, may_lose_changes(cx, key, 1))]) {
+            let safe_from = Losses::of_voters(cx, key).beyond_changes(&[]).map(|losses| losses.to);
+            if !cx.must_judge(Rule::L1, [(Excuse::LostDisks, safe_from == Some(NEVER))]) {
                 continue;
             }
             cx.judges(key, &[Feature::Programs]);
@@ -145,10 +146,10 @@ impl Programs {
                 cx.plan.is_cache(key.space).then_some(Truncation { begun: cx.begin, acknowledged: None }),
             );
             let wrong = match left {
-                Some(left) => list.miscounted(&left, &unknown, &truncations),
+                Some(left) => list.miscounted(&left, &unknown, &truncations, safe_from),
                 None => Some("no node can read the list after the faults".to_owned()),
             };
-            for what in list.unnoticed_changes.iter().cloned().chain(wrong) {
+            for what in list.unnoticed_changes.iter().filter(|_| safe_from.is_none()).cloned().chain(wrong) {
                 cx.fail_key(key, what);
             }
             cx.add("elements of lists checked", list.pushed.len() as u64);
@@ -157,10 +158,22 @@ impl Programs {
 }
 
 impl List {
-    fn miscounted(&self, left: &[String], unknown: &[&Sent], truncations: &[Truncation]) -> Option<String> {
+    /// If lost disks may have taken changes, only the elements that were pushed after `safe_from` are accounted for.
+    fn miscounted(
+        &self,
+        left: &[String],
+        unknown: &[&Sent],
+        truncations: &[Truncation],
+        safe_from: Option<Mono>,
+    ) -> Option<String> {
         let (mut missing, mut ids) = (self.pushed.clone(), BTreeSet::new());
+        missing.retain(|_, push| Some(push.start) > safe_from);
+        let is_safe = |element: &String| {
+            safe_from.is_none() || self.pushed.get(element).map(|push| push.start) > safe_from
+        };
         let taken = self.taken.iter().map(|(element, at)| (element, *at));
-        for (element, found_from) in taken.chain(left.iter().map(|element| (element, Mono(u64::MAX)))) {
+        let found = taken.chain(left.iter().map(|element| (element, NEVER)));
+        for (element, found_from) in found.filter(|(element, _)| is_safe(element)) {
             let id = element.split(':').next().and_then(|id| id.parse().ok());
             let may_have_pushed = |sent: &&Sent| Some(sent.request.id) == id && sent.kind != AbortedScript;
             if !ids.insert(id) {

@@ -22,6 +22,7 @@ use quorate_wire::{Entries, PageOutcome, ScanContent};
 use super::context::{Context, Sender};
 use super::recorder::Key;
 use super::requests::{Intent, Op};
+use super::timeline::Span;
 use super::timer::Timer;
 use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
@@ -266,10 +267,9 @@ impl Page {
     fn check(&self, cx: &Context<'_>, wall_ms: u64) -> Result<(), &'static str> {
         let keys = || self.entries.iter().map(|(key, _)| key);
         // docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
-        let are_clocks_right = !cx.has_moved_clocks();
-        let is_dead = |record: &Record| {
-            record.value.is_none() || are_clocks_right && record.expiry.at_ms.is_some_and(|at| at < wall_ms)
-        };
+        let wall_ms = wall_ms.saturating_sub(cx.timeline.clocks.behind_ms(Span::new(self.sent, cx.now())));
+        let is_dead =
+            |record: &Record| record.value.is_none() || record.expiry.at_ms.is_some_and(|at| at < wall_ms);
         let rules = [
             (self.entries.len() <= self.query.limit as usize, "it exceeds its limit"),
             (keys().is_sorted_by(|a, b| self.query.precedes(a, b)), "its keys are not in order"),

@@ -59,8 +59,8 @@ pub(crate) struct Recorder {
     pub keys: BTreeSet<Key>,
     /// The operation of each request, by session and number.
     sent: BTreeMap<(u64, u64), usize>,
-    /// The version of each copy when it was last recorded, by node.
-    copies: Vec<BTreeMap<Key, Version>>,
+    /// The version of each copy when it was last recorded, and the epoch then, by node.
+    copies: Vec<BTreeMap<Key, (Version, u64)>>,
     /// The copies of earlier operations have been sampled. `None`: no more samples are taken.
     sampled: Option<usize>,
     samples: u64,
@@ -244,12 +244,13 @@ impl Recorder {
         }
         let record = cluster.copy_in(key.space, k, key.name.as_bytes());
         let version = record.as_ref().map(Record::newest);
-        if version == self.copies[k].get(key).copied() {
+        let before = self.copies[k].get(key).map(|(version, _)| *version);
+        if version == before {
             return;
         }
-        let is_dropped = version < self.copies[k].get(key).copied() && may_have_dropped(cluster, k, key);
+        let is_dropped = version < before && self.may_have_dropped(cluster, k, key);
         match version {
-            Some(version) => self.copies[k].insert(key.clone(), version),
+            Some(version) => self.copies[k].insert(key.clone(), (version, cluster.topology().epoch())),
             None => self.copies[k].remove(key),
         };
         self.push_copy(
@@ -261,12 +262,22 @@ impl Recorder {
         );
     }
 
+    /// Whether node `k` may have given up the copy of `key` that was last recorded, because that has moved away or the node was set aside.
+    ///
+    /// docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
+    fn may_have_dropped(&self, cluster: &Cluster, k: usize, key: &Key) -> bool {
+        let Some(&(version, epoch)) = self.copies[k].get(key) else { return false };
+        let (bucket, invariants) = (cluster.bucket_of(key.space, key.name.as_bytes()), cluster.invariants());
+        let mut asides = invariants.topologies().after(epoch).filter_map(|it| aside_in(it, bucket.keyspace));
+        invariants.logged().has_dropped(k, bucket, version) || asides.any(|aside| aside.node() == node_id(k))
+    }
+
     /// Records the copies of all keys at all their replicas, as the final ones.
     pub fn record_final_copies(&mut self, cluster: &Cluster) {
         let keys = std::mem::take(&mut self.keys);
         for key in &keys {
             for k in cluster.replicas_in(key.space, key.name.as_bytes()) {
-                if may_have_dropped(cluster, k, key) {
+                if self.may_have_dropped(cluster, k, key) {
                     self.record_copy(cluster, k, key);
                 }
                 let record = cluster.copy_in(key.space, k, key.name.as_bytes());
@@ -326,16 +337,6 @@ impl Recorder {
     pub fn forget_copies(&mut self, k: usize) {
         self.copies[k].clear();
     }
-}
-
-/// Whether node `k` has ever given up its copy of `key`, because that has moved away or the node was set aside.
-///
-/// docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
-fn may_have_dropped(cluster: &Cluster, k: usize, key: &Key) -> bool {
-    let (bucket, invariants) = (cluster.bucket_of(key.space, key.name.as_bytes()), cluster.invariants());
-    let mut asides =
-        invariants.topologies().after(0).filter_map(|topology| aside_in(topology, bucket.keyspace));
-    invariants.logged().has_dropped(k, bucket) || asides.any(|aside| aside.node() == node_id(k))
 }
 
 fn outcome(response: &Response) -> Outcome {

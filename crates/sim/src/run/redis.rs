@@ -19,8 +19,9 @@ use quorate_wire::{Broadcast, ChannelRequest};
 
 use self::connection::RedisConnection;
 use super::context::Context;
-use super::datacenters::{has_hidden_faults, time_of_first};
+use super::datacenters::time_of_first;
 use super::recorder::Key;
+use super::timeline::{Cause, Span};
 use super::watches::read_by;
 use crate::cluster::responses::ClientResponse;
 use crate::cluster::{ReadRepairPolicy, Tuning};
@@ -242,24 +243,26 @@ impl Group {
         // docs/consistency.md: "the same, with the default `read_repair = "blocking"` and `2 R > n`"
         let is_monotonic = cx.plan.cluster.keyspaces[0].read_repair == ReadRepairPolicy::Blocking;
         let fresh_until = if is_far { self.ordered_until(cx, to) } else { Mono(u64::MAX) };
-        // docs/consistency.md: "The order is not guaranteed with stand-ins, while a replaced disk is still catching up"
-        let (sloppy, lost_at) =
-            ((Excuse::Settings, cx.plan.may_be_sloppy(0)), cx.losses_of(&self.key).first_at());
+        let (stand_ins, losses) = (cx.stand_ins(0), cx.losses_of(&self.key));
         let overlapping: &[_] = if cx.plan.datacenters.is_default() { &[Quorum, All] } else { &[All] };
         let (truncations, begin) = (cx.recorder.truncations(0, overlapping), cx.begin);
         for &Read { at, number, announced, returned } in &reader.reads {
-            let loss = (Excuse::LostDisks, at >= lost_at);
+            // docs/consistency.md: "The order is not guaranteed with stand-ins, while a replaced disk is still catching up"
             // docs/consistency.md: "A truncation counts as a delete of every key."
-            let truncation = |written: u64| {
+            let excuses = |written: u64, other| {
                 let sent = self.begun + self.tick * READS_PER_WRITE * written.saturating_sub(1) as u32;
-                (
-                    Excuse::Truncations,
-                    truncations.iter().any(|it| it.begun.0 <= begin.0 + at.0 && it.may_follow(sent)),
-                )
+                let span = Span::new(sent, Mono(begin.0 + at.0));
+                [
+                    (Excuse::Settings, stand_ins.is_some_and(|it| it.overlaps(span))),
+                    (Excuse::LostDisks, losses.during(span)),
+                    (
+                        Excuse::Truncations,
+                        truncations.iter().any(|it| it.begun <= span.to && it.may_follow(sent)),
+                    ),
+                    other,
+                ]
             };
-            if cx
-                .must_judge(Rule::R1, [sloppy, loss, truncation(returned), (Excuse::Settings, !is_monotonic)])
-            {
+            if cx.must_judge(Rule::R1, excuses(returned, (Excuse::Settings, !is_monotonic))) {
                 cx.count("pipelined read checked");
                 if number < returned {
                     return cx.fail_key(
@@ -269,10 +272,7 @@ impl Group {
                 }
             }
             if self.acknowledged.contains(&announced)
-                && cx.must_judge(
-                    Rule::R2,
-                    [sloppy, loss, truncation(announced), (Excuse::Faults, at >= fresh_until)],
-                )
+                && cx.must_judge(Rule::R2, excuses(announced, (Excuse::Faults, at >= fresh_until)))
             {
                 cx.count(if is_far {
                     "read after a far message checked"
@@ -299,14 +299,15 @@ impl Group {
             || tuning.hint_bytes_per_target_max < usual.hint_bytes_per_target_max
             || tuning.hint_window_ms < usual.hint_window_ms
             || tuning.link_outstanding_bytes_max < usual.link_outstanding_bytes_max;
-        if !counted.all(|k| near.contains(&k)) || has_hidden_faults(cx) || may_drop_hints {
+        if !counted.all(|k| near.contains(&k)) || may_drop_hints {
             return Mono(0);
         }
         let may_fail_writes = |action: &Action| match action {
             Action::Fault(Fault::Cut { ways: Cut::Datacenter(_), .. } | Fault::SlowDisk { .. }) => false,
             action => matches!(action, Action::Fault(_) | Action::Change { .. }),
         };
-        time_of_first(cx, may_fail_writes)
+        let limited = [Cause::Limit, Cause::Burst].map(|cause| cx.timeline.disturbances.first(cause));
+        time_of_first(cx, may_fail_writes).min(Mono(limited[0].min(limited[1]).0.saturating_sub(cx.begin.0)))
     }
 }
 

@@ -14,11 +14,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_node::Topology;
-use quorate_types::{KeyspaceId, Mono, TruncationMark};
+use quorate_types::{BucketId, KeyspaceId, Mono, TruncationMark};
 
 use super::context::{Context, Sender};
 use super::losses::Losses;
 use super::redis::connection::RedisConnection;
+use super::timeline::Span;
 use crate::cluster::REUSED_KEYSPACE;
 use crate::cluster::responses::ClientResponse;
 use crate::interpreter::SPIN;
@@ -52,7 +53,7 @@ pub(super) struct Reuse {
     /// Connections whose process has ended. Answers may still be on their way to them.
     closed: Vec<RedisConnection>,
     /// The writes that N2 covers and that no client has read yet.
-    unread: VecDeque<(String, Creation)>,
+    unread: VecDeque<(String, Covered)>,
     every: Duration,
     until: Option<Mono>,
 }
@@ -68,10 +69,13 @@ struct Client {
     due: Option<Mono>,
 }
 
-/// A `SET` or `GET` has its key, and the keyspace in which N2 covers the write of that key.
+/// The keyspace in which N2 covers a write, and when that was sent.
+type Covered = (Creation, Mono);
+
+/// A `SET` or `GET` has its key, and what N2 needs to know of the write of that key.
 enum Command {
-    Set(String, Option<Creation>),
-    Get(String, Option<Creation>),
+    Set(String, Option<Covered>),
+    Get(String, Option<Covered>),
     /// A script that uses up its time. Its large run competes for the node's allowance with those of the other serial keyspace.
     Spin,
 }
@@ -103,11 +107,11 @@ impl Reuse {
         for client in &mut self.clients {
             for reply in client.connection.take_replies() {
                 match client.unanswered.pop_front().expect("each reply has its command") {
-                    Command::Set(key, Some(creation)) if reply == "+OK" => {
-                        self.unread.push_back((key, creation));
+                    Command::Set(key, Some(covered)) if reply == "+OK" => {
+                        self.unread.push_back((key, covered));
                     }
-                    Command::Get(key, written_in) if !reply.starts_with('-') => {
-                        check(cx, &key, written_in, &reply);
+                    Command::Get(key, write) if !reply.starts_with('-') => {
+                        check(cx, &key, write, &reply);
                     }
                     Command::Set(..) | Command::Get(..) | Command::Spin => {}
                 }
@@ -143,9 +147,9 @@ impl Reuse {
         if !can_send {
             return;
         }
-        let set = Command::Set(key(client.connection.node, client.next_key), covered);
+        let set = Command::Set(key(client.connection.node, client.next_key), covered.zip(Some(cx.now())));
         client.next_key += 1;
-        let written = self.unread.pop_front().map(|(key, creation)| Command::Get(key, Some(creation)));
+        let written = self.unread.pop_front().map(|(key, covered)| Command::Get(key, Some(covered)));
         let spin =
             (client.next_key.is_multiple_of(SPIN_EVERY) && cx.plan.has_large_runs()).then_some(Command::Spin);
         for command in [set, Command::Get(future, None)].into_iter().chain(written).chain(spin) {
@@ -191,19 +195,24 @@ fn value(key: &str) -> String {
 /// Checks the `reply` to a read of `key`.
 ///
 /// docs/internals/rare-cases.md: "Replicas that have not heard of a drop still acknowledge writes to the dropped keyspace"
-fn check(cx: &mut Context<'_>, key: &str, written_in: Option<Creation>, reply: &str) {
+fn check(cx: &mut Context<'_>, key: &str, write: Option<Covered>, reply: &str) {
     let (is_absent, newest) = (reply == "$-1", cx.cluster.topology());
     if !is_absent && reply != value(key) {
         return cx.fail(format!("GET {key} returns {reply} (N1)"));
     }
-    if written_in.is_none() || written_in != Creation::in_topology(newest) {
+    let Some((_, sent)) = write.filter(|(creation, _)| Some(*creation) == Creation::in_topology(newest))
+    else {
         return;
-    }
+    };
     let spec = newest.keyspace(KeyspaceId::of_name(REUSED_KEYSPACE)).expect("it has this creation").spec();
+    let losses = Losses::of_replicas(
+        cx,
+        BucketId { keyspace: spec.id, partition: cx.cluster.partition_of(key.as_bytes()) },
+    );
     // docs/cache.md: "Any key can vanish"
     // docs/consistency.md: "it survives the loss of `W - 1` disks"
     let excuses =
-        [(Excuse::Settings, spec.is_cache()), (Excuse::LostDisks, Losses::of_cluster(cx).count() > 0)];
+        [(Excuse::Settings, spec.is_cache()), (Excuse::LostDisks, losses.during(Span::new(sent, cx.now())))];
     if cx.must_judge(Rule::N2, excuses) && is_absent {
         cx.fail(format!("GET {key} finds nothing after its SET was acknowledged (N2)"));
     }

@@ -20,7 +20,6 @@ use quorate_wire::internal::{RequestBody, Response, ResponseBody};
 use quorate_wire::{CommandResult, Output, PageOutcome, Reply};
 
 use self::backups::Backup;
-pub(super) use self::end::excuses_at;
 use self::history::{Moment, NEVER, Operation, Outcome};
 use self::model::describe;
 use self::workers::Workers;

@@ -5,7 +5,7 @@ mod guarantees;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, Consistency, Mono, ReadOutcome, Version, WriteOutcome};
+use quorate_types::{CausalContext, Consistency, ReadOutcome, Version, WriteOutcome};
 use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 
@@ -13,8 +13,9 @@ use super::context::{Context, Sender};
 use super::pairs::OF_PLAIN_KEYS;
 use super::ranges::Page;
 use super::recorder::Key;
+use super::timeline::Span;
+use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
-use crate::cluster::{aside_in, node_id};
 use crate::observe::RunEvent;
 use crate::pairs::Feature;
 use crate::plan::{ClientRequest, Expect, RequestKind, SessionRequest};
@@ -30,8 +31,8 @@ pub(super) struct Sessions {
     contexts: BTreeMap<(Key, u64), CausalContext>,
     /// The unanswered requests by number, each with its index in `keys`.
     sent: BTreeMap<u64, (Key, usize, RequestBody)>,
-    /// When a majority first acknowledged a put of each key.
-    written: BTreeMap<Key, Mono>,
+    /// The puts of each key that a majority of its replicas has acknowledged.
+    written: BTreeMap<Key, Vec<Span>>,
     /// Orders the beginnings and ends of operations.
     events: u64,
 }
@@ -77,7 +78,7 @@ impl Sessions {
         self.events += 1;
         let operations = self.keys.entry(name.clone()).or_default();
         let index = operations.len();
-        operations.push(Operation::new(request.clone(), self.events));
+        operations.push(Operation::new(request.clone(), self.events, cx.now()));
         if cx.takes_requests(ask.by) {
             self.send(cx, (name, index, body), ask.by, ask.time_left_ms);
         } else {
@@ -106,8 +107,11 @@ impl Sessions {
         let mut text = format!("#{id} {key}: client {client}: {what:?}: ");
         self.events += 1;
         if let Some((values, context)) = success(body) {
-            if matches!((what, level), (RequestKind::Put { .. }, Consistency::Quorum | Consistency::All)) {
-                self.written.entry(key.clone()).or_insert(cx.now());
+            operation.span.to = cx.now();
+            if matches!((what, level), (RequestKind::Put { .. }, Consistency::Quorum | Consistency::All))
+                && !cx.has_stand_ins(key.space, operation.span)
+            {
+                self.written.entry(key.clone()).or_default().push(operation.span);
             }
             if *what != RequestKind::Truncate {
                 self.contexts.entry((key, client)).or_default().merge(&context);
@@ -142,10 +146,12 @@ impl Sessions {
         let may_remove = |one: &Operation| {
             !matches!(one.request.ask.what, RequestKind::Get | RequestKind::Put { ttl_ms: None, .. })
         };
-        for (key, _) in self.written.iter().filter(|(key, at)| **at < page.sent && page.covers(key)) {
+        for (key, puts) in self.written.iter().filter(|(key, _)| page.covers(key)) {
+            let (losses, read) = (cx.losses_of(key), Span::new(page.sent, cx.now()));
             // docs/ranges.md: "If the levels of reads and writes overlap, a range returns each key that exists throughout"
-            let is_safe = !cx.plan.may_be_sloppy(key.space) && cx.losses_of(key).count() == 0;
-            if !is_safe || cx.plan.truncates(key.space) || self.keys[key].iter().any(may_remove) {
+            let is_safe =
+                puts.iter().any(|put| put.to < read.from && losses.missing_copies(*put, 2, read) == 0);
+            if !is_safe || cx.may_be_truncated(key.space) || self.keys[key].iter().any(may_remove) {
                 continue;
             }
             cx.count("key of a session in a range checked");
@@ -158,7 +164,7 @@ impl Sessions {
     /// Checks all answers for a key.
     pub fn check(&self, cx: &mut Context<'_>, key: &Key, circumstances: &Circumstances) {
         let operations = &self.keys[key];
-        if cx.must_judge(Rule::S3, [(Excuse::LostDisks, circumstances.lost_disks > 0)]) {
+        if cx.must_judge(Rule::S3, [(Excuse::LostDisks, circumstances.losses.lasting() > 0)]) {
             cx.judges(key, OF_PLAIN_KEYS);
             cx.judges(key, &[Feature::Sessions]);
             cx.judges(key, circumstances.has_siblings.then_some(Feature::Siblings).as_slice());
@@ -172,17 +178,17 @@ impl Sessions {
 
 pub(super) fn circumstances(cx: &Context<'_>, key: &Key) -> Circumstances {
     let (bucket, running) = (cx.bucket_of(key), cx.running());
-    let topologies = || cx.topologies().after(0);
+    let set_aside = |node| Some((node, cx.timeline.keyspaces.set_aside_until(bucket.keyspace, node)?));
     Circumstances {
         has_siblings: cx.plan.cluster.keyspaces[key.space].has_siblings(),
-        lost_disks: cx.losses_of(key).count(),
+        losses: cx.losses_of(key),
         replicas: cx
             .groups_ever_counted(key, Consistency::EachQuorum, 1)
             .map(|group| group.len())
             .min()
             .unwrap_or(1),
-        was_sloppy: topologies().filter_map(|it| it.keyspace(bucket.keyspace)).any(|it| it.entry.was_sloppy),
-        set_aside: topologies().filter_map(|it| Some(aside_in(it, bucket.keyspace)?.node())).collect(),
+        stand_ins: cx.stand_ins(key.space),
+        set_aside: cx.nodes().map(node_id).filter_map(set_aside).collect(),
         // A key that was never written reads as the tombstone of the last truncation.
         truncated: running.filter_map(|k| Some(cx.cluster.copy_in(key.space, k, b"\0")?.version)).max(),
     }

@@ -24,9 +24,9 @@ use super::context::{Context, Sender};
 use super::faults::Faults;
 use super::retry::is_read;
 use super::serial::reads_of_collections;
+use super::timeline::{Cause, Span};
 use crate::cluster::responses::ClientResponse;
 use crate::cluster::{Cluster, node_id};
-use crate::plan::Fault;
 use crate::rules::{Excuse, Rule};
 
 const CLIENT: u64 = 22;
@@ -167,11 +167,8 @@ fn is_answer(body: &ResponseBody) -> bool {
 /// Whether a fault may last that has no planned end, and that coverage does not consider.
 fn has_hidden_fault(cx: &Context<'_>) -> bool {
     let cluster = &cx.cluster;
-    let has_begun = |(at_ms, fault): (u64, &Fault)| {
-        matches!(fault, Fault::Weather(_) | Fault::Link { .. } | Fault::Clock { .. })
-            && cx.begin + Duration::from_millis(at_ms) <= cx.now()
-    };
-    (!cx.is_quiescent && cx.plan.faults().any(has_begun))
+    cx.timeline.disturbances.has_faulty_links()
+        || cx.timeline.clocks.is_any_wrong()
         || cluster.stalled_until() > cx.now()
         || cx.running().any(|k| cluster.refuses_writes(k) || cluster.has_damage(k))
 }
@@ -181,7 +178,8 @@ fn has_hidden_fault(cx: &Context<'_>) -> bool {
 /// docs/operations/overload.md: "The excess requests wait before they start."
 fn is_limited(cx: &Context<'_>) -> bool {
     let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().min(DEADLINE_MS).into());
-    (cx.plan.has_bursts() && !cx.is_quiescent) || 4 * cx.plan.datacenters.round_trip() > deadline
+    cx.timeline.disturbances.during(&[Cause::Burst], Span::since(cx.now()))
+        || 4 * cx.plan.datacenters.round_trip() > deadline
 }
 
 fn is_available(cluster: &Cluster, by: usize, keyspace: KeyspaceId) -> bool {

@@ -16,7 +16,7 @@ use super::context::Context;
 use super::losses::Losses;
 use super::recorder::Key;
 use super::requests::{Intent, Op};
-use super::serial::excuses_at;
+use super::timeline::{Cause, Span};
 use crate::cluster::{Snapshot, counted_groups};
 use crate::rules::{Excuse, Rule};
 
@@ -29,12 +29,12 @@ pub(super) struct Kept {
 }
 
 impl Kept {
-    /// What is kept of the deletions that `is_meant` selects, if `rule` must judge that. Their request has `ended` at that time, and
+    /// What is kept of the deletions that `is_meant` selects, if `rule` must judge that. Their request took that `span`, and
     /// `has_waited` if it may not have had the time for snapshots.
     pub fn to_judge(
         cx: &mut Context<'_>,
         rule: Rule,
-        (ended, has_waited): (Mono, bool),
+        (span, has_waited): (Span, bool),
         is_meant: impl Fn(&Snapshot) -> bool,
     ) -> Option<Kept> {
         let meant = || cx.cluster.snapshots().iter().filter(|it| is_meant(it));
@@ -43,7 +43,7 @@ impl Kept {
             .into_iter()
             .find_map(|deletion| Kept::merge(meant().filter(|it| it.deletion == *deletion)));
         let ([limits, faults], is_older) =
-            (excuses_at(cx, ended), cx.plan.oldest_protocol() < PROTOCOL_UNDELETE);
+            (cx.excuses_during(Cause::OF_PLAN, span), cx.plan.oldest_protocol() < PROTOCOL_UNDELETE);
         // docs/operations/backup.md: "If too many nodes were down or too slow, `undelete` needs `--partial`."
         // docs/operations/backup.md: "the copies on nodes before 0.6.0"
         let is_due = cx.must_judge(
@@ -52,7 +52,7 @@ impl Kept {
         );
         // Y2 asks for the lost disks of each key.
         // docs/queues.md: "Losing the disks of a majority of a partition's replicas can lose jobs"
-        let has_lost = rule == Rule::Y3 && Losses::of_cluster(cx).first_at().0 <= ended.0 - cx.begin.0;
+        let has_lost = rule == Rule::Y3 && Losses::of_cluster(cx).during(span);
         let is_judged =
             cx.must_judge(rule, [(Excuse::LostDisks, has_lost), (Excuse::Faults, kept.is_none() && !is_due)]);
         is_judged.then(|| kept.unwrap_or_default())
@@ -113,8 +113,9 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
     others.retain(|other| other.begun <= ended);
     let own = others.iter().position(|other| other.begun == sent).expect("it was not refused");
     others.remove(own);
+    let span = Span::new(sent, ended);
     let is_meant = |it: &Snapshot| it.deletion.keyspace == name && (sent..=ended).contains(&it.asked);
-    let Some(kept) = Kept::to_judge(cx, Rule::Y2, (ended, 2 * ended.since(sent) >= time_left), is_meant)
+    let Some(kept) = Kept::to_judge(cx, Rule::Y2, (span, 2 * ended.since(sent) >= time_left), is_meant)
     else {
         return;
     };
@@ -130,7 +131,10 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
                 && !matches!(outcome, Some(Outcome::Written { version, .. }) if *version < written)
         })
     };
-    let may_be_lost = |key| cx.losses_of(key).first_at().0 <= ended.0 - cx.begin.0;
+    let may_be_lost = |key, write| {
+        let losses = cx.losses_of(key);
+        losses.during(span) || losses.missing_copies(write, 2, span) > 0
+    };
     let missing = ops().find_map(|(op, recorded)| {
         let answer = recorded.answers.first().filter(|answer| answer.at < since_start)?;
         let Outcome::Written { version, .. } = answer.outcome else { return None };
@@ -145,8 +149,11 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
             .records
             .get(op.key.name.as_bytes())
             .map_or_else(|| may_vanish(&op.key, version), |record| record.newest() >= version);
-        (is_promised && !may_be_truncated && !is_kept && !may_be_lost(&op.key))
-            .then(|| (op.key.clone(), version))
+        (is_promised
+            && !may_be_truncated
+            && !is_kept
+            && !may_be_lost(&op.key, cx.span(first_attempt.begun, Some(answer.at))))
+        .then(|| (op.key.clone(), version))
     });
     if let Some((key, version)) = missing {
         cx.fail_key(

@@ -19,13 +19,14 @@ use quorate_types::{Consistency, Mono, ReadOutcome, Sibling, Siblings};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::context::Context;
-use super::datacenters::{has_hidden_faults, local_time_max, time_of_first};
+use super::datacenters::{local_time_max, may_queue};
 use super::recorder::Key;
 use super::retry::{is_read, repeat};
 use super::serial::Serial;
+use super::timeline::Cause;
 use crate::cluster::WATCH_BYTES_MAX;
 use crate::cluster::responses::ClientResponse;
-use crate::plan::{Action, RequestKind, WatchAction};
+use crate::plan::{RequestKind, WatchAction};
 use crate::rules::{Excuse, Rule};
 use client::Client;
 
@@ -171,21 +172,20 @@ fn largest_value(cx: &Context<'_>) -> usize {
         .unwrap_or(0)
 }
 
-/// W4: until the first fault or change, a write takes no longer than its syncs and ticks. With data centres, G2 says so.
+/// W4: without a fault or change, a write takes no longer than its syncs and ticks. With data centres, G2 says so.
 pub(super) fn check_write_times(cx: &mut Context<'_>) {
-    let is_limited = cx.plan.storage.delays_writes() || has_hidden_faults(cx);
     if !cx.plan.datacenters.is_default() {
         return;
     }
-    let end = time_of_first(cx, |action| action.is_disturbance() || matches!(action, Action::Change { .. }));
     for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
         let recorded = &cx.recorder.history.ops()[id];
         let due = recorded.begun + local_time_max(cx);
         let is_late = recorded.answers.first().is_none_or(|answer| answer.at > due);
+        let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, cx.span(recorded.begun, Some(due)));
         if op.writes()
             && cx.stays_ordinary(op.key.space)
             && cx.ballots(&op.key).is_none()
-            && cx.must_judge(Rule::W4, [(Excuse::SmallLimits, is_limited), (Excuse::Faults, due >= end)])
+            && cx.must_judge(Rule::W4, [limits, (Excuse::SmallLimits, may_queue(cx, op)), faults])
         {
             if is_late {
                 cx.fail_key(

@@ -47,8 +47,8 @@ pub(crate) struct Journals {
     prepared: PreparedBallots,
     /// What has happened to the parts of large runs and in prepared commits, by the names of [`crate::sometimes`].
     events: BTreeMap<&'static str, u64>,
-    /// The keyspace notifications of all runners, in their order.
-    notifications: Vec<KeyEvent>,
+    /// The keyspace notifications of all runners, in their order, each with its time.
+    notifications: Vec<(Mono, KeyEvent)>,
 }
 
 struct Proposed {
@@ -75,11 +75,12 @@ impl Journals {
         self.has_time_since
     }
 
-    pub fn on_notifications(&mut self, commits: &[KeyEvents]) {
-        self.notifications.extend(commits.iter().flat_map(|commit| &commit.events).cloned());
+    pub fn on_notifications(&mut self, now: Mono, commits: &[KeyEvents]) {
+        self.notifications
+            .extend(commits.iter().flat_map(|commit| &commit.events).map(|event| (now, event.clone())));
     }
 
-    pub fn notifications(&self) -> &[KeyEvent] {
+    pub fn notifications(&self) -> &[(Mono, KeyEvent)] {
         &self.notifications
     }
 

@@ -1,6 +1,6 @@
 //! What each node has logged: versions, values, buckets and clock ceilings, and which of them are durable.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use quorate_ring::Ring;
@@ -23,7 +23,9 @@ pub(crate) struct Logged {
     values: BTreeMap<u64, Bytes>,
     /// The buckets for which each node has logged anything, and whether they hold votes.
     buckets: BTreeMap<usize, BTreeMap<BucketId, bool>>,
-    dropped: BTreeSet<(usize, BucketId)>,
+    /// The newest version or promise that each node has logged in a bucket, and that when it last dropped the bucket.
+    newest_in: BTreeMap<(usize, BucketId), Version>,
+    dropped: BTreeMap<(usize, BucketId), Version>,
 }
 
 #[derive(Default)]
@@ -46,20 +48,28 @@ impl Logged {
         let mut note = |keyspace, partition, has_votes: bool| {
             *buckets.entry(BucketId { keyspace, partition }).or_default() |= has_votes;
         };
-        let (keyspace, key, record) = match *entry {
-            LogEntry::Mutation { keyspace, key, record } => (keyspace, key, Some(record)),
-            LogEntry::Vote { keyspace, key, record, .. } => {
+        let (keyspace, key, record, promise) = match *entry {
+            LogEntry::Mutation { keyspace, key, record } => (keyspace, key, Some(record), None),
+            LogEntry::Vote { keyspace, key, vote, record } => {
                 note(keyspace.for_votes(), ring.token(key).partition(), true);
-                (keyspace, key, record)
+                (keyspace, key, record, Some(vote.newest()))
             }
             LogEntry::Seal(mark) | LogEntry::Purge(mark) => {
                 return note(mark.keyspace, mark.partition, false);
             }
             LogEntry::ClockCeiling(ceiling) => return self.on_ceiling(shard, through, ceiling),
-            LogEntry::Drop(bucket) => return self.dropped.extend([(shard.0, bucket)]),
+            LogEntry::Drop(bucket) => {
+                let id = (shard.0, bucket);
+                return self.dropped.extend(self.newest_in.get(&id).map(|newest| (id, *newest)));
+            }
             LogEntry::Truncation { .. } => return,
         };
-        note(keyspace, ring.token(key).partition(), false);
+        let partition = ring.token(key).partition();
+        note(keyspace, partition, false);
+        if let Some(version) = promise.max(record.map(|record| record.newest())) {
+            let newest = self.newest_in.entry((shard.0, BucketId { keyspace, partition })).or_insert(version);
+            *newest = version.max(*newest);
+        }
         let Some(record) = record else { return };
         if let Some(value) = record.value {
             self.values.entry(value_hash(value)).or_insert_with(|| Bytes::copy_from_slice(value));
@@ -80,9 +90,9 @@ impl Logged {
         self.buckets.get(&k).into_iter().flatten()
     }
 
-    /// Whether node `k` has ever dropped its copy of a bucket.
-    pub fn has_dropped(&self, k: usize, bucket: BucketId) -> bool {
-        self.dropped.contains(&(k, bucket))
+    /// Whether node `k` may have dropped a record or a promise of this `version` with its copy of a bucket.
+    pub fn has_dropped(&self, k: usize, bucket: BucketId, version: Version) -> bool {
+        self.dropped.get(&(k, bucket)) >= Some(&version)
     }
 
     fn on_appended(&mut self, shard: ShardId, through: u64, key: Key, version: Version) {

@@ -67,7 +67,7 @@ impl Promises {
             let (store, token) = (cx.store_of(k, key), cx.ring.token(key));
             store.vote(*keyspace, token, key).map(KeyVote::promise) < Some(*ballot)
                 && store.sealed(keyspace.for_votes(), token.partition()) < ballot.timestamp
-                && !cx.has_moved_from(k, id)
+                && !cx.has_dropped(k, id, *ballot)
         };
         if self.answered.get(&k).into_iter().flatten().any(is_lost) {
             cx.violated(format!("n{k} has lost a promise in its restart"));
@@ -93,7 +93,7 @@ impl Promises {
             return;
         }
         open.insert(id.clone(), vote.promise());
-        if before > Some(vote.promise()) && !cx.has_moved_from(k, &id.2) {
+        if before.is_some_and(|before| before > vote.promise() && !cx.has_dropped(k, &id.2, before)) {
             cx.violated(format!("the promise of n{k} falls to {}", vote.promise()));
         } else if cx.replicas.is_behind(k, cx.partition_of(key))
             && cx.replicas[k].shards()[0].active_topology().is_disk_registered
@@ -135,7 +135,7 @@ impl Promises {
             && !is_incomplete
             && !is_truncated
             && !is_void
-            && !cx.has_moved_from(k, &id.2)
+            && !cx.has_dropped(k, &id.2, promise)
         {
             cx.violated(format!("n{k} takes the write {version} below its promise {promise}"));
         }

@@ -106,7 +106,7 @@ impl SingleSteps {
     fn newest_kept(&self, cx: &Context<'_>, k: usize, id: &KeyId) -> Option<Version> {
         let newest = *self.newest.get(&(k, id.clone()))?;
         let sealed = cx.store_of(k, &id.1).sealed(id.0, cx.partition_of(&id.1));
-        (newest.timestamp > sealed && !cx.has_moved_from(k, id)).then_some(newest)
+        (newest.timestamp > sealed && !cx.has_dropped(k, id, newest)).then_some(newest)
     }
 
     fn check_first_accept(&self, cx: &mut Context<'_>, k: usize, id: &KeyId, ballot: Version, base: Base) {

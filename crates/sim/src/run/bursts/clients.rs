@@ -15,11 +15,12 @@ use quorate_wire::{Command, SENT_ONCE};
 use super::BURST_KEYS;
 use crate::cluster::responses::ClientResponse;
 use crate::cluster::{ClientKind, put_body};
-use crate::plan::{Burst, BurstKind, Fault};
+use crate::plan::{Burst, BurstKind};
 use crate::rules::{Excuse, Rule};
 use crate::run::context::Context;
 use crate::run::programs::push_script;
 use crate::run::serial::Serial;
+use crate::run::timeline::RECOVERY;
 
 /// The client of all their requests. That of a plan has a smaller number.
 const CLIENT: u64 = u32::MAX as u64 - 1;
@@ -56,8 +57,8 @@ struct Connection {
     /// Whether it is the first of its shard, which measures the capacity.
     is_first: bool,
     incarnation: u64,
-    /// Whether the plan pauses its node, which then owes no answer in time.
-    may_pause: bool,
+    /// Until when its node owes no answer in time, because it was paused.
+    excused_until: Mono,
     unsent: u64,
     last_number: u64,
     unanswered: BTreeSet<u64>,
@@ -74,8 +75,6 @@ impl Clients {
         let mut connections = Vec::new();
         for node in cx.nodes().filter(|node| burst.by.is_empty() || burst.by.contains(node)) {
             let (shards, incarnation) = (cx.cluster.shards(node), cx.cluster.incarnation(node));
-            let may_pause =
-                cx.plan.faults().any(|(_, it)| matches!(it, Fault::Pause { node: k, .. } if *k == node));
             let of_journal = journal_shard(cx, burst, node);
             for shard in (0..shards).filter(|shard| of_journal.is_none_or(|it| it == *shard)) {
                 connections.extend((0..per_shard).map(|at| Connection {
@@ -83,7 +82,7 @@ impl Clients {
                     shard,
                     is_first: at == 0,
                     incarnation,
-                    may_pause,
+                    excused_until: Mono(0),
                     unsent: 0,
                     last_number: 0,
                     unanswered: BTreeSet::new(),
@@ -203,7 +202,7 @@ impl Clients {
         self.connections.iter_mut().for_each(|connection| connection.give_up_if_dead(cx));
         let (limit, is_serial) = (time_max(cx, burst), cx.plan.serial_space() == Some(burst.space));
         while let Some(&(at, index, number)) = self.started.front() {
-            let Connection { node, may_pause, unanswered, .. } = &mut self.connections[index];
+            let Connection { node, excused_until, unanswered, .. } = &mut self.connections[index];
             let is_unanswered = unanswered.contains(&number);
             if is_unanswered && cx.now() <= at + limit {
                 return;
@@ -211,8 +210,8 @@ impl Clients {
             self.started.pop_front();
             // A command of a serial keyspace waits for as long as the queue before it moves.
             // docs/internals/resources.md: "The commands of a serial keyspace wait in its own queue"
-            let is_judged =
-                cx.must_judge(Rule::B4, [(Excuse::Waiting, is_serial), (Excuse::Faults, *may_pause)]);
+            let is_judged = cx
+                .must_judge(Rule::B4, [(Excuse::Waiting, is_serial), (Excuse::Faults, at < *excused_until)]);
             if is_judged && unanswered.remove(&number) && cx.has_passed() {
                 cx.fail(format!("n{node} has not answered a request of a burst after {limit:?} (B4)"));
             }
@@ -240,11 +239,14 @@ impl Connection {
     }
 
     fn give_up_if_dead(&mut self, cx: &mut Context<'_>) {
+        if cx.cluster.is_paused(self.node) {
+            self.excused_until = cx.now() + RECOVERY;
+        }
         let incarnation = cx.cluster.incarnation(self.node);
         let has_stopped =
             std::mem::replace(&mut self.incarnation, incarnation) != incarnation || !self.is_usable(cx);
         let is_silent = !self.unanswered.is_empty() && cx.now().since(self.heard) > SILENCE_MAX;
-        if is_silent && !has_stopped && !self.may_pause {
+        if is_silent && !has_stopped && self.heard >= self.excused_until {
             cx.fail(format!(
                 "n{} has answered no request of a connection for {SILENCE_MAX:?} (B4)",
                 self.node

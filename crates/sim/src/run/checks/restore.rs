@@ -24,11 +24,9 @@ use crate::run::watches::{Watchers, read_by};
 const PAUSE: Duration = Duration::from_millis(500);
 /// Longest virtual time until the restored nodes have compared their copies, with the smallest limits that plans have.
 const CATCH_UP_MAX: Duration = Duration::from_mins(5);
-/// Longer than all that follows the backup. A value that expires sooner is not judged.
-const RESTORE_MS_MAX: u64 = 1_800_000;
 
 /// The values of a key, each with the time at which it expires.
-type Values = Vec<(Bytes, Option<u64>)>;
+pub(in crate::run) type Values = Vec<(Bytes, Option<u64>)>;
 
 pub(super) fn check(cx: &mut Context<'_>, watchers: &mut Watchers) {
     let failed = back_up_and_restore(cx, watchers).err();
@@ -43,17 +41,7 @@ fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<
     let is_member = |k: &usize| cx.cluster.topology().voters().contains(&node_id(*k));
     let (members, mut others): (Vec<_>, Vec<_>) = (1..=cx.plan.cluster.nodes).partition(is_member);
     let mut expected = vec![put(cx, members[0], "before-the-backup")?];
-    let asked = cx.plan.steps.iter().filter_map(|step| step.act.request());
-    let keys: BTreeSet<Key> =
-        asked.map(|ask| cx.key(ask.space, &ask.key)).chain(cx.recorder.keys.clone()).collect();
-    let end_ms = cx.cluster.now().wall_ms + RESTORE_MS_MAX;
-    for key in keys {
-        let values = read(cx, members[0], &key)?;
-        if values.iter().all(|(_, expires_at_ms)| expires_at_ms.is_none_or(|at| at > end_ms)) {
-            cx.judges(&key, &[Feature::Restores]);
-            expected.push((key, values));
-        }
-    }
+    expected.extend(read_keys(cx, members[0])?);
     let deleted = put(cx, members[0], "deleted-before-the-backup")?.0;
     delete(&mut cx.cluster, members[0], &deleted)?;
     expected.push((deleted, Vec::new()));
@@ -231,12 +219,43 @@ fn start(cluster: &mut Cluster, nodes: &[usize], draw: &mut Stream) {
     }
 }
 
-fn check_values(cx: &mut Context<'_>, members: &[usize], expected: Vec<(Key, Values)>) -> Result<(), String> {
-    for ((key, value), &by) in expected.into_iter().zip(members.iter().cycle()) {
-        let found = read(cx, by, &key)?;
-        if found != value {
+/// The values of all keys of the run that are not in a serial keyspace.
+pub(in crate::run) fn read_keys(cx: &mut Context<'_>, by: usize) -> Result<Vec<(Key, Values)>, String> {
+    let asked = cx.plan.steps.iter().filter_map(|step| step.act.request());
+    let mut keys: BTreeSet<Key> =
+        asked.map(|ask| cx.key(ask.space, &ask.key)).chain(cx.recorder.keys.clone()).collect();
+    keys.retain(|key| Some(key.space) != cx.plan.serial_space());
+    let read_key = |key| {
+        cx.judges(&key, &[Feature::Restores]);
+        read(cx, by, &key).map(|values| (key, values))
+    };
+    keys.into_iter().map(read_key).collect()
+}
+
+/// A value may be missing only if it has expired by the end of its read, or if its cache has evicted it. A full cache evicts up to half.
+///
+/// docs/cache.md: "They evict a tenth of the cache at a time, or up to half while writes come very fast."
+pub(in crate::run) fn check_values(
+    cx: &mut Context<'_>,
+    members: &[usize],
+    expected: Vec<(Key, Values)>,
+) -> Result<(), String> {
+    let (mut evicted, mut cached) = (0, 0);
+    for ((key, mut value), &by) in expected.into_iter().zip(members.iter().cycle()) {
+        let (begun_ms, found) = (cx.cluster.now().wall_ms, read(cx, by, &key)?);
+        let ended_ms = cx.cluster.now().wall_ms;
+        value.retain(|one| one.1.is_none_or(|at| at > ended_ms || at >= begun_ms && found.contains(one)));
+        let bytes =
+            value.iter().filter(|_| cx.plan.is_cache(key.space)).map(|one| one.0.len()).sum::<usize>();
+        cached += bytes;
+        if bytes > 0 && found.is_empty() {
+            evicted += bytes;
+        } else if found != value {
             return Err(format!("a read of {key} through n{by} finds {found:?} instead of {value:?}"));
         }
+    }
+    if 2 * evicted > cached {
+        return Err(format!("a cache has lost {evicted} of its {cached} bytes"));
     }
     Ok(())
 }

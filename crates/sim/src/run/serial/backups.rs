@@ -9,7 +9,6 @@ use quorate_types::Mono;
 use quorate_wire::PROTOCOL_RUNNER_PAUSES;
 
 use super::Requests;
-use super::end::excuses_at;
 use super::history::{Moment, NEVER, Operation, Outcome};
 use super::records::Records;
 use super::workload::{Program, draw_program};
@@ -18,6 +17,7 @@ use crate::random::{Stream, pick};
 use crate::rules::{Excuse, Rule};
 use crate::run::absences;
 use crate::run::context::Context;
+use crate::run::timeline::{Cause, Span};
 use crate::run::undelete::Kept;
 
 /// After a request has taken so long, its sender may have turned to a second runner, and prefers that for some seconds.
@@ -125,7 +125,7 @@ impl Backup {
                 && it.sent.0 + SLOW <= ended
                 && paused_at < ended + RIVALS_END_WITHIN
         };
-        let [limits, faults] = excuses_at(cx, cx.now());
+        let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, Span::new(self.begun.0, cx.now()));
         let has_waited = requests.operations.iter().any(was_slow);
         let is_older = cx.plan.oldest_protocol() < PROTOCOL_RUNNER_PAUSES;
         cx.now() < self.begun.0 + self.pause
@@ -160,7 +160,7 @@ pub(super) fn read_before_flushes(cx: &mut Context<'_>, operations: &mut [Operat
     let name = cx.plan.cluster.keyspaces[cx.cluster.serial_keyspace().0].name.clone();
     for flush in operations.iter_mut().filter(|it| is_on && it.program.is_flush()) {
         let Outcome::Ran(_, Some(version)) = flush.outcome else { continue };
-        let end = (flush.ended.0, 4 * flush.ended.0.since(flush.sent.0) >= deadline);
+        let end = (Span::new(flush.sent.0, flush.ended.0), 4 * flush.ended.0.since(flush.sent.0) >= deadline);
         let kept = Kept::to_judge(cx, Rule::Y3, end, |it| {
             it.deletion.keyspace == name && it.deletion.at == version.timestamp
         });

@@ -20,11 +20,11 @@ use super::records::Records;
 use super::workload::{LAST_LIST, Program};
 use super::{Serial, expiries, notifications, restore};
 use crate::pairs::Feature;
-use crate::plan::{Action, COMMAND_ROUND_TRIPS, SerialKind};
+use crate::plan::{COMMAND_ROUND_TRIPS, SerialKind};
 use crate::rules::{Excuse, Rule};
 use crate::run::Run;
 use crate::run::context::Context;
-use crate::run::datacenters::time_of_first;
+use crate::run::timeline::{Cause, Span};
 
 /// Longer than all expiries in random plans.
 const DRAINED_WITHIN: Duration = Duration::from_mins(1);
@@ -54,13 +54,10 @@ impl Run<'_> {
         let commits = self.cx.cluster.invariants().journals().requests();
         // A large run holds up the clients that are woken meanwhile.
         // docs/queues.md: "runs alone while its keyspace waits"
-        let calm_until = if self.cx.plan.has_large_runs() { Mono(0) } else { first_fault(&self.cx) };
-        match history::check(
-            &requests.operations,
-            commits,
-            &[Mono(0)..calm_until, calm_from..NEVER.0],
-            WAKE_WITHIN + far_time(&self.cx),
-        ) {
+        let gaps = self.cx.timeline.disturbances.gaps().filter(|_| !self.cx.plan.has_large_runs());
+        let calm: Vec<_> =
+            gaps.map(|gap| gap.from..gap.to).chain(std::iter::once(calm_from..NEVER.0)).collect();
+        match history::check(&requests.operations, commits, &calm, WAKE_WITHIN + far_time(&self.cx)) {
             Ok(unknown) => self.cx.add("serial write with an unknown outcome found", unknown as u64),
             Err(what) => self.cx.fail(what),
         }
@@ -86,10 +83,7 @@ impl Run<'_> {
         // docs/operations/upgrade.md: "Some features are refused until every member is upgraded, even a member that is down, and
         // others are weaker meanwhile."
         let is_older = self.cx.plan.oldest_protocol() < PROTOCOL_BACKLOGS;
-        let excuses = [(Excuse::SmallLimits, has_small_links(&self.cx)), (Excuse::Settings, is_older)];
-        if !self.cx.must_judge(Rule::J9, excuses) {
-            return;
-        }
+        let begun = self.cx.now();
         // After a node has given up a batch, its next one is committed even if it only reads.
         self.run_for(Duration::from_millis(500));
         let batches = |cx: &Context<'_>| cx.cluster.invariants().journals().requests().len();
@@ -97,7 +91,8 @@ impl Run<'_> {
         self.serial.requests.send(&mut self.cx, by, Program::of([format!("BRPOP {LAST_LIST} 0.2")]), None);
         self.run_for(Duration::from_millis(1_500));
         let committed = batches(&self.cx) - before;
-        if committed > 0 {
+        let [limits, _] = self.cx.excuses_during(&[], Span::since(begun));
+        if self.cx.must_judge(Rule::J9, [limits, (Excuse::Settings, is_older)]) && committed > 0 {
             self.cx.fail(format!("{committed} batches are committed while all clients are blocked (J9)"));
         }
     }
@@ -203,7 +198,8 @@ pub(super) fn check_answer(
         ResponseBody::Page(PageOutcome::Page { .. }) => true,
         _ => matches!(outcome, Outcome::Ran(..)) || program.is_aborted(),
     };
-    let [limits, faults] = excuses_at(cx, ended.0);
+    // docs/queues.md: "an error such as `WRITETIMEOUT` from a node that was stalled or lacks a majority"
+    let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, Span::new(sent.0, ended.0));
     let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().into());
     let is_paused = *body == ResponseBody::Refused(Refusal::DeadlinePassed)
         && all.iter().any(|other| pause_after(other, sent.0) > deadline / 2);
@@ -235,30 +231,6 @@ pub(super) fn check_answer(
 fn pause_after(operation: &Operation, at: Mono) -> Duration {
     let pause_ms = operation.program.commands[0].strip_prefix("KV.SETTLE ").and_then(|ms| ms.parse().ok());
     Duration::from_millis(pause_ms.unwrap_or(0)).saturating_sub(at.since(operation.ended.0))
-}
-
-/// Why requests may fail or be slow at the time `at`.
-///
-/// docs/queues.md: "an error such as `WRITETIMEOUT` from a node that was stalled or lacks a majority"
-/// cluster.toml: "Maximum number of requests in progress from other coordinators."
-pub(in crate::run) fn excuses_at(cx: &Context<'_>, at: Mono) -> [(Excuse, bool); 2] {
-    let is_limited = cx.plan.cluster.tuning.rare_branches || has_small_links(cx);
-    [(Excuse::SmallLimits, is_limited), (Excuse::Faults, at >= first_fault(cx))]
-}
-
-fn has_small_links(cx: &Context<'_>) -> bool {
-    cx.plan.cluster.tuning.peer_requests_max < 100
-}
-
-/// When the first fault, change or burst happens. Small limits of links count as a fault.
-fn first_fault(cx: &Context<'_>) -> Mono {
-    if has_small_links(cx) {
-        return Mono(0);
-    }
-    let is_fault = |action: &Action| {
-        action.is_disturbance() || matches!(action, Action::Change { .. } | Action::Burst(_))
-    };
-    Mono(cx.begin.0.saturating_add(time_of_first(cx, is_fault).0))
 }
 
 /// Counts what the requests have exercised.

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::history::{Moment, Operation, Outcome};
+use super::history::{Operation, Outcome};
 use super::workload::{EXPIRING, Form};
 use crate::rules::{Excuse, Rule};
 use crate::run::context::Context;
+use crate::run::timeline::Span;
 
 pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
     let Some(since) = cx.cluster.invariants().journals().has_time_since() else { return };
     let error_ms_max = cx.plan.cluster.tuning.clock_skew_max_ms / 2;
-    // docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
-    let are_wrong = cx.plan.faults().any(|(_, fault)| fault.clock_error_ms(cx.plan.run_ms) > error_ms_max);
     for key in EXPIRING {
         let command = format!("LRANGE {key} 0 -1");
         let reads: Vec<_> = operations.iter().filter_map(|it| Some((it, reply_to(it, &command)?))).collect();
@@ -20,17 +19,19 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
             .filter(|(it, reply)| *reply == "[]" && it.sent.0 >= since)
             .map(|(it, _)| *it)
             .collect();
-        let mut missed = BTreeMap::<usize, Option<Moment>>::new();
+        let mut missed = BTreeMap::<usize, Option<&Operation>>::new();
         for (read, reply) in reads {
             let Some(writer) = writer_of(reply) else { continue };
-            // When the first read ended that has missed this write although it was acknowledged before.
-            let missed_at = *missed.entry(writer).or_insert_with(|| {
+            // The first read to end that has missed this write although it was acknowledged before.
+            let miss = *missed.entry(writer).or_insert_with(|| {
                 let write = operations.get(writer).filter(|it| matches!(it.outcome, Outcome::Ran(..)))?;
-                empty.iter().filter(|it| it.sent > write.ended).map(|it| it.ended).min()
+                empty.iter().filter(|it| it.sent > write.ended).min_by_key(|it| it.ended).copied()
             });
-            if cx.must_judge(Rule::J10, [(Excuse::WrongClocks, are_wrong)])
-                && missed_at.is_some_and(|at| at < read.sent)
-            {
+            let miss = miss.filter(|miss| miss.ended < read.sent);
+            // docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
+            let are_wrong = cx.timeline.clocks.error_ms(Span::new(miss.unwrap_or(read).sent.0, read.ended.0))
+                > error_ms_max;
+            if cx.must_judge(Rule::J10, [(Excuse::WrongClocks, are_wrong)]) && miss.is_some() {
                 return cx.fail(format!("#{} finds {key} of #{writer}, which had expired (J10)", read.id));
             }
         }

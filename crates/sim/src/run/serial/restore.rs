@@ -10,6 +10,7 @@ use super::workload::{Form, Program, draw_program};
 use crate::cluster::{Cluster, node_id};
 use crate::plan::SerialKind;
 use crate::random::Streams;
+use crate::run::checks::restore::{check_values, read_keys};
 use crate::run::context::Context;
 use crate::run::ranges;
 use crate::run::retry::{is_written, repeat};
@@ -22,6 +23,7 @@ const CATCH_UP_MAX: Duration = Duration::from_mins(5);
 pub(super) fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
     let members: Vec<usize> =
         cx.nodes().filter(|k| cx.cluster.topology().voters().contains(&node_id(*k))).collect();
+    let of_other_keyspaces = read_keys(cx, members[0])?;
     let (nodes, cluster, by) = (cx.nodes(), &mut cx.cluster, members[0]);
     let mut draw = Streams::new(cx.plan.seed).stream("serial restore", &[]);
     let mut write = |cluster: &mut Cluster, kind| call(cluster, by, &draw_program(&mut draw, kind, 0));
@@ -61,6 +63,9 @@ pub(super) fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
         }
     }
 
+    check_values(cx, &members, of_other_keyspaces)?;
+
+    let cluster = &mut cx.cluster;
     let put = Program { form: Form::Native, ..of("SET s0 restored") };
     call(cluster, by, &put)?;
     cluster.run_for(PAUSE);

@@ -8,9 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{Consistency, NodeId, Version};
+use quorate_types::{Consistency, Mono, NodeId, Version};
 
 use crate::plan::{RequestKind, SessionRequest};
+use crate::run::losses::Losses;
+use crate::run::timeline::Span;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
@@ -25,6 +27,8 @@ pub(super) struct Operation {
     pub request: SessionRequest,
     begun: u64,
     pub ending: Ending,
+    /// Until its success.
+    pub span: Span,
     pub is_retried: bool,
     /// The version that it wrote, or the newest that it read.
     pub version: Option<Version>,
@@ -36,19 +40,28 @@ pub(super) struct Operation {
 /// What happened to a key's keyspace and replicas.
 pub(in crate::run) struct Circumstances {
     pub has_siblings: bool,
-    pub lost_disks: usize,
+    pub losses: Losses,
     /// The fewest that the key ever had in a data centre with copies.
     pub replicas: usize,
-    pub was_sloppy: bool,
-    /// The members that were set aside, whose writes may be lost if no other replica has them.
-    pub set_aside: BTreeSet<NodeId>,
+    pub stand_ins: Option<Span>,
+    /// The members that were set aside, and until when their writes may be lost if no other replica has them.
+    pub set_aside: BTreeMap<NodeId, Mono>,
     pub truncated: Option<Version>,
 }
 
 impl Operation {
-    pub fn new(request: SessionRequest, begun: u64) -> Operation {
+    pub fn new(request: SessionRequest, begun: u64, now: Mono) -> Operation {
         let (values, clock) = Default::default();
-        Operation { request, begun, ending: Ending::Unknown, is_retried: false, version: None, values, clock }
+        Operation {
+            request,
+            begun,
+            ending: Ending::Unknown,
+            span: Span::since(now),
+            is_retried: false,
+            version: None,
+            values,
+            clock,
+        }
     }
 
     fn id(&self) -> u64 {
@@ -87,16 +100,19 @@ impl Operation {
         self.may_write() && (self.has_seen(put, all) || (deletes_all && !self.precedes(put)))
     }
 
-    // docs/consistency.md: "it survives the loss of `W - 1` disks"
-    fn is_durable(&self, circumstances: &Circumstances) -> bool {
+    /// Whether a replica must still have this write at the time of `read`.
+    fn is_durable(&self, circumstances: &Circumstances, read: &Operation) -> bool {
         let level = self.request.ask.level;
-        let copies = if circumstances.was_sloppy && level != Consistency::All {
+        let has_stand_ins = circumstances.stand_ins.is_some_and(|it| it.overlaps(self.span));
+        let copies = if has_stand_ins && level != Consistency::All {
             Ok(1)
         } else {
             level.required(circumstances.replicas)
         };
         matches!(self.ending, Ending::Answered(_))
-            && copies.is_ok_and(|copies| copies > circumstances.lost_disks)
+            && copies.is_ok_and(|copies| {
+                copies > circumstances.losses.missing_copies(self.span, copies, read.span)
+            })
     }
 }
 
@@ -130,16 +146,21 @@ fn goes_back(operation: &Operation, all: &[Operation], circumstances: &Circumsta
             && matches!(one.ending, Ending::Answered(_))
             && one.request.ask.level.required(circumstances.replicas).is_ok_and(|copies| copies > 1)
     };
-    let is_durable =
-        |one: &Operation| one.version == Some(seen) && one.may_write() && one.is_durable(circumstances);
+    let is_durable = |one: &Operation| {
+        one.version == Some(seen) && one.may_write() && one.is_durable(circumstances, operation)
+    };
+    // Without an answer that names this version, it can be that of any write.
+    let writes = all.iter().filter(|one| one.may_write() && one.version.is_none_or(|it| it == seen));
+    let written = writes.map(|one| one.span.from).min().unwrap_or(Mono(0));
     let is_right = if operation.may_write() {
         operation.version > Some(seen)
     } else {
         // docs/concurrency.md: "a session stops waiting for a write that was lost with its disks, or with a member that was set aside"
         // docs/internals/rare-cases.md: "A purged key has no version, or that of the last truncation of its keyspace."
         operation.version >= Some(seen)
-            || (circumstances.lost_disks > 0 && !all.iter().any(is_durable))
-            || (circumstances.set_aside.contains(&seen.node) && !all.iter().any(is_replicated))
+            || (circumstances.losses.during(Span::new(written, operation.span.to))
+                && !all.iter().any(is_durable))
+            || (circumstances.set_aside.get(&seen.node) >= Some(&written) && !all.iter().any(is_replicated))
             || (operation.values.is_empty() && all.iter().any(may_be_purged))
     };
     (!is_right).then(|| format!("has {:?}, though its session had seen {seen} (S3)", operation.version))
@@ -148,10 +169,11 @@ fn goes_back(operation: &Operation, all: &[Operation], circumstances: &Circumsta
 fn wrong_siblings(read: &Operation, all: &[Operation], circumstances: &Circumstances) -> Option<String> {
     let is_last = all.last().is_some_and(|last| last.begun == read.begun);
     let must_reflect = |write: &Operation| {
-        let is_durable = write.is_durable(circumstances);
+        let is_durable = write.is_durable(circumstances, read);
+        let has_no_loss = !circumstances.losses.during(Span::new(write.span.from, read.span.to));
         read.values.contains_key(&write.id())
             || (is_last && is_durable)
-            || (read.has_seen(write, all) && (is_durable || circumstances.lost_disks == 0))
+            || (read.has_seen(write, all) && (is_durable || has_no_loss))
     };
     let writes = || all.iter().filter(|one| one.may_write() && !read.precedes(one));
     writes().filter(|put| *put.what() != RequestKind::Delete).find_map(|put| {

@@ -56,7 +56,7 @@ impl Client {
             Some(key) => WatchFilter::Key(cx.key(spec.space, key).name.into()),
             None => WatchFilter::Prefix(spec.prefix.clone().into()),
         };
-        let view = View::new(number, spec, filter.clone());
+        let view = View::new(cx.now(), number, spec, filter.clone());
         let query =
             WatchQuery { keyspace: cx.plan.cluster.keyspaces[spec.space].id(), filter, wants_values: true };
         let id = Streams::new(cx.plan.seed).number("watcher", &[number]);

@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{Consistency, Record, Sibling, Siblings, Version};
+use quorate_types::{Consistency, Mono, Record, Sibling, Siblings, Version};
 use quorate_wire::{ResetReason, WatchEvent, WatchFilter};
 
 use crate::cluster::{REPAIR_INTERVAL_MS, WATCH_BYTES_MAX, node_id};
@@ -15,11 +15,11 @@ use crate::pairs::Feature;
 use crate::plan::{Action, Change, Fault, WatchSpec};
 use crate::rules::{Excuse, Rule};
 use crate::run::context::Context;
-use crate::run::datacenters::has_hidden_faults;
 use crate::run::losses::Losses;
 use crate::run::processes::FAILURE_DURING_REFILL;
 use crate::run::recorder::Key;
 use crate::run::sessions::circumstances;
+use crate::run::timeline::{Cause, Span};
 
 /// A new source must have listed its keys within `purge_delay`. With the small pages of a simulation, that takes so many round trips.
 const ROUND_TRIPS_OF_LISTING: u64 = 25;
@@ -39,6 +39,8 @@ pub(super) struct View {
     /// The node at which it was first synced while no copies were moving.
     first_synced_by: Option<usize>,
     resets: u64,
+    /// When it began, or was last reset. No cursor of it is older.
+    since: Mono,
 }
 
 /// From when on a watcher must know all writes.
@@ -52,7 +54,7 @@ enum Beginning {
 }
 
 impl View {
-    pub fn new(number: u64, spec: &WatchSpec, filter: WatchFilter) -> View {
+    pub fn new(now: Mono, number: u64, spec: &WatchSpec, filter: WatchFilter) -> View {
         View {
             number,
             space: spec.space,
@@ -64,6 +66,7 @@ impl View {
             keeps_up: spec.delay_ms == 0,
             first_synced_by: None,
             resets: 0,
+            since: now,
         }
     }
 
@@ -106,6 +109,7 @@ impl View {
                 WatchEvent::Reset(reason) => {
                     self.check_reset(cx, by, reason);
                     self.records.clear();
+                    self.since = cx.now();
                     (self.beginning, self.is_synced, self.resets) =
                         (Beginning::Listing, false, self.resets + 1);
                 }
@@ -158,7 +162,7 @@ impl View {
         }
         if let Some(version) = version {
             let highest = self.highest.entry(key.clone()).or_insert(version);
-            let may_be_lost = Losses::of_cluster(cx).count() > 0 && lost_disks(cx, &key) > 0;
+            let may_be_lost = !Losses::of_cluster(cx).is_empty() && lost_disks(cx, &key) > 0;
             if cx.must_judge(Rule::W2, [(Excuse::LostDisks, may_be_lost)]) && version < *highest {
                 cx.fail_key(&key, format!("watcher {number} gets {version} after {highest} (W2)"));
             }
@@ -180,7 +184,7 @@ impl View {
     fn check_reset(&self, cx: &mut Context<'_>, by: usize, reason: ResetReason) {
         let (name, has_cause) = match reason {
             ResetReason::CursorTooOld => ("watcher reset by a purge", self.may_lose_cursor(cx, by)),
-            ResetReason::Truncated => ("watcher reset by a truncation", cx.plan.truncates(self.space)),
+            ResetReason::Truncated => ("watcher reset by a truncation", cx.may_be_truncated(self.space)),
             ResetReason::OtherDatacenter => (
                 "watcher reset by its data centre",
                 !cx.plan.datacenters.is_default()
@@ -197,7 +201,7 @@ impl View {
 
     /// Whether purges or lost disks may make its cursor at node `by` too old.
     pub fn may_lose_cursor(&self, cx: &Context<'_>, by: usize) -> bool {
-        (may_purge(cx) || Losses::of_cluster(cx).count() > 0)
+        (may_purge(cx) || !Losses::of_cluster(cx).is_empty())
             && self.excuses_for_reset(cx, by).iter().any(|(_, applies)| *applies)
     }
 
@@ -218,10 +222,11 @@ impl View {
             .storage
             .checkpoint_interval_ms
             .is_some_and(|ms| 4 * ms <= plan.cluster.tuning.purge_delay_ms);
+        let during = |causes| cx.timeline.disturbances.during(causes, Span::new(self.since, cx.now()));
         [
             (Excuse::Waiting, !self.keeps_up),
-            (Excuse::Faults, !plan.fails_one_replica_at_a_time()),
-            (Excuse::SmallLimits, has_hidden_faults(cx)),
+            (Excuse::Faults, !plan.fails_one_replica_at_a_time() && during(Cause::OF_PLAN)),
+            (Excuse::SmallLimits, during(&[Cause::Limit, Cause::Burst])),
             (Excuse::Settings, !has_checkpoints || !has_history),
         ]
     }
@@ -265,11 +270,11 @@ impl View {
     }
 
     /// W1: compares its values of a key with the `stored` ones. A node whose clock is ahead reports a value as expired too
-    /// early, so values that expire are left out if a clock was wrong.
+    /// early, so values are left out that such a clock may have found expired.
     ///
     /// docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
     pub fn check_key(&self, cx: &mut Context<'_>, key: &Key, stored: &[Sibling]) {
-        let wall_ms = if cx.has_moved_clocks() { u64::MAX } else { cx.cluster.now().wall_ms };
+        let wall_ms = cx.cluster.now().wall_ms + cx.timeline.clocks.ahead_ms(Span::new(self.since, cx.now()));
         let live = |values: &[Sibling]| -> Vec<Record> {
             values.iter().filter(|value| !value.is_expired(wall_ms)).map(Sibling::to_record).collect()
         };
@@ -329,7 +334,7 @@ fn lost_disks(cx: &Context<'_>, key: &Key) -> usize {
     if is_one_at_a_time && !loses_member && circumstances(cx, key).replicas > 1 {
         return 0;
     }
-    Losses::of_replicas(cx, key).count()
+    Losses::of_replicas(cx, cx.bucket_of(key)).lasting()
 }
 
 /// On a slow node, a refill takes longer than the plan leaves between its faults.
