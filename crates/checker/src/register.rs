@@ -284,8 +284,8 @@ impl<'a> Register<'a> {
     ///
     /// docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
     pub(super) fn may_lose_only_copy(&self, begun: Mono) -> bool {
-        self.promise.purge_by_majority
-            && self.history.insight(self.key).is_none_or(|known| Some(begun) <= known.set_aside_until)
+        let known = self.history.insight(self.key);
+        known.map_or(self.promise.purge_by_majority, |known| Some(begun) <= known.away_until)
     }
 
     /// How many replicas are sure to keep a version that `copies` of them have had since the time `begun`.

@@ -25,6 +25,6 @@ pub struct KeyInsight {
     pub holders: BTreeSet<NodeId>,
     /// When stand-ins may have had one.
     pub stand_ins: Option<RangeInclusive<Mono>>,
-    /// When the last of its replicas that were set aside had returned.
-    pub set_aside_until: Option<Mono>,
+    /// When the last of its replicas that were set aside or given up had returned.
+    pub away_until: Option<Mono>,
 }

@@ -406,11 +406,9 @@ impl<'a> Context<'a> {
             known.stand_ins =
                 self.stand_ins(key.space).map(|span| of_history(span.from)..=of_history(span.to));
             known.holders = self.replicas_ever(bucket);
-            let returns = known
-                .holders
-                .iter()
-                .map(|node| self.timeline.keyspaces.set_aside_until(bucket.keyspace, *node));
-            known.set_aside_until = returns.flatten().max().map(of_history);
+            let returns =
+                known.holders.iter().map(|node| self.timeline.keyspaces.away_until(bucket.keyspace, *node));
+            known.away_until = returns.flatten().max().map(of_history);
             known.holders.extend(self.nodes().map(node_id).filter(|_| known.stand_ins.is_some()));
             insight.keys.insert(KeyName { keyspace: key.space, key: key.bytes() }, known);
         }

@@ -178,7 +178,7 @@ impl Sessions {
 
 pub(super) fn circumstances(cx: &Context<'_>, key: &Key) -> Circumstances {
     let (bucket, running) = (cx.bucket_of(key), cx.running());
-    let set_aside = |node| Some((node, cx.timeline.keyspaces.set_aside_until(bucket.keyspace, node)?));
+    let set_aside = |node| Some((node, cx.timeline.keyspaces.away_until(bucket.keyspace, node)?));
     Circumstances {
         has_siblings: cx.plan.cluster.keyspaces[key.space].has_siblings(),
         losses: cx.losses_of(key),

@@ -1,4 +1,4 @@
-//! When a keyspace had stand-ins, and when a member was set aside in it.
+//! When a keyspace had stand-ins, and when a member was set aside in it or given up.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,10 @@ impl Keyspaces {
             for (_, returned) in self.returned.iter_mut().filter(|((of, _), _)| *of == id) {
                 *returned = span.to.min(*returned);
             }
-            self.returned.extend(aside_in(topology, id).map(|aside| ((id, aside.node()), NEVER)));
+            let given_up =
+                topology.members().iter().map(|member| member.node).filter(|node| topology.is_lost(*node));
+            let away = given_up.chain(aside_in(topology, id).map(|aside| aside.node()));
+            self.returned.extend(away.map(|node| ((id, node), NEVER)));
         }
     }
 
@@ -40,10 +43,11 @@ impl Keyspaces {
         self.stand_ins.get(&keyspace).copied()
     }
 
-    /// Until when a write that only `node` has may be lost. `None`: it was never set aside.
+    /// Until when a write that only `node` has may be lost. `None`: it was never set aside or given up.
     ///
     /// docs/operations/failures.md: "Writes and deletions that only the absent node has may then be lost"
-    pub fn set_aside_until(&self, keyspace: KeyspaceId, node: NodeId) -> Option<Mono> {
+    /// docs/operations/topology.md: "those reads can be stale, and those writes can be lost when it returns"
+    pub fn away_until(&self, keyspace: KeyspaceId, node: NodeId) -> Option<Mono> {
         self.returned.get(&(keyspace, node)).copied()
     }
 }
