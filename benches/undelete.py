@@ -5,7 +5,6 @@ The parts `serial` and `ordinary` have four nodes, of which one is down. They ne
 The part `suite` needs the binaries of another release in --baseline.
 """
 
-import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -60,8 +59,7 @@ def flush_and_undelete(options: Options, stack: ExitStack, database: int) -> Non
     flags = "db1 --replace"
     if database == 0:
         stop(worker)
-        flags = "default --at " + json.loads(cluster.steer("undelete -o json"))["deletions"][-1]["time"]
-        connection.call("FLUSHDB")
+        flags = "default --replace"
     began = time.monotonic()
     cluster.steer(f"undelete {flags}")
     undelete_seconds, restored = time.monotonic() - began, int(connection.call("GET", "counter"))

@@ -169,7 +169,7 @@ fn a_backup_under_load_has_only_whole_transactions_and_is_restored_with_its_page
     let dump = cluster.run("snapshot dump --from @backup").stdout;
     assert_eq!(dump.lines().filter(|line| !line.contains("\"last\":false")).count(), 2);
     let restore = "restore --from @backup --into test --replace";
-    assert_fails(&cluster, restore, 2, "kvctl truncate");
+    assert_fails(&cluster, "restore --from @backup --into test", 2, "--replace overwrites");
 
     redis(&cluster, &["DEL list count"]);
     assert!(cluster.run(restore).stdout.contains("2 keys written"));

@@ -50,7 +50,7 @@ pub struct Undelete {
     /// Keep the keys that were written since; this is the default unless the keyspace is serial
     #[arg(long, requires = "keyspace", conflicts_with = "replace")]
     pub if_absent: bool,
-    /// Overwrite the keys that were written since
+    /// Overwrite the keys that were written since; keys that the deletion did not have stay
     #[arg(long, requires = "keyspace")]
     pub replace: bool,
     /// Write what the snapshots have, even if they may lack acknowledged writes

@@ -55,7 +55,7 @@ impl<'a> Action<'a> {
     pub fn of_storage(request: &'a StorageRequest) -> Action<'a> {
         let (verb, needs, name) = match request {
             StorageRequest::Report => ("info", Rights::OBSERVE, None),
-            StorageRequest::Deletions => ("undelete", Rights::OBSERVE, None),
+            StorageRequest::Deletions | StorageRequest::AllDeletions => ("undelete", Rights::OBSERVE, None),
             StorageRequest::List => ("snapshot list", Rights::OBSERVE, None),
             StorageRequest::Create { name } => ("snapshot create", Rights::OPERATE, name.as_ref()),
             StorageRequest::Delete { name } => ("snapshot delete", Rights::OPERATE, Some(name)),

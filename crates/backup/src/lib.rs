@@ -47,6 +47,7 @@
 //! - With a `Pause`, they also have one state of each serial keyspace.
 //! - A restore replaces no data directory before all are locked and their new files are verified, and it deletes no old data.
 //! - A restore into a cluster makes the checks of a dry run first, and writes nothing unless they pass.
+//! - It deletes no key, and overwrites one only with `Existing::Replace`, even while clients write.
 //!
 //! # Not guaranteed
 //! - That the snapshots of two nodes are of the same moment. Each has what its node had acknowledged when it was taken.

@@ -119,6 +119,7 @@ impl Link {
             StorageRequest::Report
                 | StorageRequest::List
                 | StorageRequest::Deletions
+                | StorageRequest::AllDeletions
                 | StorageRequest::Read { .. }
         );
         let within = self.timeout.unwrap_or(if is_quick { REPLY_TIMEOUT } else { DISK_TIMEOUT });

@@ -50,11 +50,13 @@ pub struct LoadOptions {
     pub timeout: Duration,
 }
 
-/// What a restore does about the keys that a cluster has.
+/// What a restore does about the keys that a cluster has. Only `Replace` overwrites those that clients write while it runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Existing {
     /// It writes nothing if there are any.
     Refuse,
+    /// It writes nothing if the backup has one of them too.
+    RefuseOverlap,
     /// It overwrites those that the backup has.
     Replace,
     /// It writes only the others.
@@ -127,6 +129,7 @@ impl<'a> Load<'a> {
     fn check(&self) -> Result<(), Error> {
         let Load { loader, survey } = self;
         let mut obstacles = loader.target.problems.clone();
+        obstacles.extend(survey.overlap.if_any().map(|keys| Error::from(Refused::NewerValues { keys })));
         if !loader.args.partial {
             obstacles.extend(loader.omissions(survey).into_iter().chain(loader.shortages(survey)));
         }
@@ -138,6 +141,9 @@ impl<'a> Load<'a> {
         let (mut left_out, mut warnings) = (loader.omissions(survey), loader.target.warnings.clone());
         left_out.extend(written.refused.if_any().map(|keys| Error::from(Refused::Keys { keys })));
         left_out.extend(survey.lost.if_any().map(|keys| Error::from(Damaged::LostValues { keys })));
+        if loader.args.existing != Existing::Keep {
+            left_out.extend(written.existing.if_any().map(|keys| Error::from(Refused::NewerValues { keys })));
+        }
         if loader.args.prefix.is_some() && survey.selected == 0 {
             warnings.push(Warning::NoKeyWithPrefix);
         }
@@ -145,7 +151,7 @@ impl<'a> Load<'a> {
             summary: Summary::of(&loader.sources),
             selected: survey.selected,
             written: written.keys,
-            existing: written.existing,
+            existing: written.existing.count,
             left_out,
             warnings,
         }
@@ -165,7 +171,7 @@ struct Loader<'a> {
 #[derive(Default)]
 struct Written {
     keys: u64,
-    existing: u64,
+    existing: Examples,
     refused: Examples,
 }
 
@@ -187,7 +193,7 @@ impl Loader<'_> {
             Box::pin(self.create(id, edit, survey, &mut written)).await?;
         }
         for spec in self.keyspaces.iter().filter(|spec| self.target.copied.contains(&spec.id)) {
-            written.keys += self.copy_serial(spec, &survey.damage).await?;
+            Box::pin(self.copy_serial(spec, &survey.damage, &mut written)).await?;
         }
         self.write_keys(survey, &mut written).await?;
         for (id, quotas) in later {
@@ -225,6 +231,6 @@ fn destination(client: &Client, spec: &KeyspaceSpec, args: &LoadOptions) -> Dest
         client: client.clone(),
         options: options(args).keyspace(&spec.name),
         has_siblings: spec.policy.has_siblings(),
-        keeps_existing: args.existing == Existing::Keep,
+        keeps_existing: args.existing != Existing::Replace,
     }
 }

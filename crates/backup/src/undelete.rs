@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use quorate_store::disk::snapshot::{Stored, for_each_selected};
-use quorate_types::{KeyspaceId, NodeId, TruncationMark};
-use quorate_wire::internal::{JournalState, KeptSnapshot};
+use quorate_types::{KeyspaceId, NodeId, PARTITIONS, TruncationMark};
+use quorate_wire::internal::{Deletion, JournalState, KeptSnapshot, UnkeptDeletion};
 use quorate_wire::{StorageFailureKind, StorageReply, StorageRequest};
 
 use crate::contents::Contents;
@@ -16,57 +16,94 @@ use crate::load::is_journal;
 use crate::parallel::{each, partition};
 use crate::source::Source;
 
-/// A deletion of which some nodes have snapshots.
+/// A deletion that some nodes know of.
 #[non_exhaustive]
 pub struct Deleted {
-    /// What they know of it together.
-    pub kept: KeptSnapshot,
-    /// When the first of them deletes its snapshot, in milliseconds since 1970.
-    pub until_ms: u64,
-    /// The nodes; at least one.
-    pub links: Vec<Arc<Link>>,
+    /// What it was.
+    pub deletion: Deletion,
+    /// The user and the address of its client, if a node knows them.
+    pub client: Option<(String, String)>,
+    /// The nodes that have a snapshot, each with its name.
+    snapshots: Vec<(Arc<Link>, String)>,
+    /// When the first of them deletes its snapshot, in milliseconds since 1970; or why no node has one.
+    pub kept_until_ms: Result<u64, String>,
 }
 
 impl Deleted {
-    /// All that `links` have, by keyspace and the oldest first. The error is about the nodes that have not answered.
+    /// All that `links` know, by keyspace and the oldest first. The error is about the nodes that have not answered.
     pub fn list(links: &[Arc<Link>]) -> (Vec<Deleted>, Option<Error>) {
         let ((found, error), mut all) =
             (partition(each(links, Deleted::on_node)), BTreeMap::<_, Deleted>::new());
-        for mut one in found.into_iter().flatten() {
-            if let Some(known) = all.remove(&one.kept.deletion) {
-                // Other nodes may have got a flush of the same keyspace at that time.
-                let is_coordinator = NodeId::of_name(&one.links[0].node) == one.kept.deletion.id.0;
-                one.kept.client =
-                    one.kept.client.take_if(|_| is_coordinator).or(known.kept.client).or(one.kept.client);
-                one.until_ms = one.until_ms.min(known.until_ms);
-                one.links.splice(..0, known.links);
+        for (node, deletions) in found {
+            for mut one in deletions {
+                if let Some(known) = all.remove(&one.deletion) {
+                    // Other nodes may have got a flush of the same keyspace at that time.
+                    let is_coordinator = node == one.deletion.id.0;
+                    one.client = one.client.take_if(|_| is_coordinator).or(known.client).or(one.client);
+                    one.kept_until_ms = match (known.kept_until_ms, one.kept_until_ms) {
+                        (Ok(first), Ok(second)) => Ok(first.min(second)),
+                        (first, second) => second.or(first),
+                    };
+                    one.snapshots.splice(..0, known.snapshots);
+                }
+                all.insert(one.deletion.clone(), one);
             }
-            all.insert(one.kept.deletion.clone(), one);
         }
         (all.into_values().collect(), error)
     }
 
-    fn on_node(link: &Arc<Link>) -> Result<Vec<Deleted>, Error> {
-        let window = link.report()?.into_iter().find(|(name, _)| name == "undelete_window_ms");
-        let Some((_, window_ms)) = window else { return Ok(Vec::new()) };
-        let deleted = |kept: KeptSnapshot| Deleted {
-            until_ms: kept.created_ms.saturating_add(window_ms),
-            kept,
-            links: vec![Arc::clone(link)],
-        };
-        link.call(&StorageRequest::Deletions, |reply| match reply {
-            StorageReply::Deletions(all) => Some(all.into_iter().map(deleted).collect()),
+    fn on_node(link: &Arc<Link>) -> Result<(NodeId, Vec<Deleted>), Error> {
+        let (node, report) = (NodeId::of_name(&link.node), link.report()?);
+        let number = |wanted| report.iter().find_map(|(name, number)| (name == wanted).then_some(*number));
+        let Some(window_ms) = number("undelete_window_ms") else { return Ok((node, Vec::new())) };
+        let request =
+            number("unkept_deletions").map_or(StorageRequest::Deletions, |_| StorageRequest::AllDeletions);
+        let (kept, unkept) = link.call(&request, |reply| match reply {
+            StorageReply::Deletions(kept) => Some((kept, Vec::new())),
+            StorageReply::AllDeletions(kept, unkept) => Some((kept, unkept)),
             _ => None,
-        })
+        })?;
+        let kept = kept.into_iter().map(|KeptSnapshot { name, deletion, created_ms, client }| Deleted {
+            deletion,
+            client,
+            snapshots: vec![(Arc::clone(link), name)],
+            kept_until_ms: Ok(created_ms.saturating_add(window_ms)),
+        });
+        let unkept = unkept.into_iter().map(|UnkeptDeletion { deletion, client, why, .. }| Deleted {
+            deletion,
+            client,
+            snapshots: Vec::new(),
+            kept_until_ms: Err(why),
+        });
+        Ok((node, kept.chain(unkept).collect()))
+    }
+
+    /// The names of the nodes that have a snapshot.
+    pub fn nodes(&self) -> Vec<&str> {
+        self.snapshots.iter().map(|(link, _)| &*link.node).collect()
     }
 
     /// The keyspace as it was. A serial one is read once here, to leave out the snapshots that have later writes.
+    ///
+    /// # Panics
+    /// If no node has a snapshot.
     pub fn open(&self) -> Result<Contents, Error> {
-        Contents::of_readable(each(&self.links, |link| self.source(link)), Some(&self.kept.deletion.keyspace))
+        let sources = each(&self.snapshots, |(link, name)| self.source(link, name));
+        Contents::of_readable(sources, Some(&self.deletion.keyspace))
     }
 
-    fn source(&self, link: &Arc<Link>) -> Result<Source, Error> {
-        let (mut source, deletion) = (Source::on_node(link, &self.kept.name, None)?, &self.kept.deletion);
+    fn source(&self, link: &Arc<Link>, name: &str) -> Result<Source, Error> {
+        let (mut source, deletion) = (Source::on_node(link, name, None)?, &self.deletion);
+        let unusable = |why| Error::Node {
+            node: link.node.clone(),
+            failure: StorageFailureKind::Unavailable.because(why),
+        };
+        // Release 0.6.0 does not wait until all partitions are loaded.
+        if source.snapshot.catalog.applied.len() == PARTITIONS {
+            return Err(unusable(
+                "its snapshot was taken while it was loading its data, and may lack writes",
+            ));
+        }
         let (id, mut is_late) = (KeyspaceId::of_name(&deletion.keyspace), false);
         // The mark of the deletion before this one may still have waited for the logs of all nodes.
         for keyspace in source.snapshot.catalog.keyspaces.iter_mut().filter(|keyspace| keyspace.id == id) {
@@ -84,9 +121,7 @@ impl Deleted {
             )?;
         }
         if is_late {
-            let failure = StorageFailureKind::Unavailable
-                .because("its snapshot was taken too late, and has later writes");
-            return Err(Error::Node { node: link.node.clone(), failure });
+            return Err(unusable("its snapshot was taken too late, and has later writes"));
         }
         Ok(source)
     }

@@ -79,6 +79,8 @@ pub struct Finished {
     pub events: Vec<KeyEvent>,
     /// Whether it has written records of a backup, whose expiries `due` does not list.
     pub has_loaded: bool,
+    /// Whether it has run `FLUSHDB` or `FLUSHALL`.
+    pub has_flushed: bool,
 }
 
 /// The keys that one request has used so far.
@@ -102,6 +104,7 @@ pub struct Database {
     may_grow: bool,
     /// Whether a script has removed something before any such command.
     has_drained: bool,
+    has_flushed: bool,
     expired_ms: Cell<u64>,
 }
 
@@ -125,6 +128,7 @@ impl Database {
             loaded: BTreeMap::new(),
             may_grow: false,
             has_drained: false,
+            has_flushed: false,
             expired_ms: Cell::new(0),
         }
     }

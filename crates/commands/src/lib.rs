@@ -100,4 +100,4 @@ pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statemen
 pub use streams::is_map_of_streams;
 pub use strings::string_argument;
 pub use table::{COMMANDS, call, call_in_sequence, call_on_empty_key, find};
-pub use tree::{Cursors, check_pages, is_due_key};
+pub use tree::{Cursors, check_pages, due_key, is_due_key};

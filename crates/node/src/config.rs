@@ -58,7 +58,6 @@ impl ShardConfig {
         self.limits.peer_requests_max = new.limits.peer_requests_max;
         self.limits.hints_pending_max = new.limits.hints_pending_max;
         self.limits.serial_time_max = new.limits.serial_time_max;
-        self.limits.snapshots_per_minute_max = new.limits.snapshots_per_minute_max;
         self.liveness.silent_after = new.liveness.silent_after;
         self.handoff.window = new.handoff.window;
         self.handoff.page_bytes_max = new.handoff.page_bytes_max;
@@ -164,8 +163,8 @@ pub struct ShardLimits {
     pub serial_cache_bytes_max: usize,
     /// The size of the pieces in which a large reply travels from a runner to a sender.
     pub serial_piece_bytes: usize,
-    /// Snapshots precede a deletion unless its keyspace was truncated so often in the last minute.
-    pub snapshots_per_minute_max: usize,
+    /// Whether a truncation or a drop waits until all live nodes have noted it, and have taken their snapshots.
+    pub announces_deletions: bool,
 }
 
 impl ShardLimits {
@@ -195,7 +194,7 @@ impl Default for ShardLimits {
             serial_time_max: Duration::from_secs(10),
             serial_cache_bytes_max: 8 << 20,
             serial_piece_bytes: 256 << 10,
-            snapshots_per_minute_max: 0,
+            announces_deletions: false,
         }
     }
 }

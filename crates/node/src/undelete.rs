@@ -3,7 +3,8 @@
 //! 1. In a serial keyspace, the runner stops committing and stores the writes of its journal (`serial/runner/flush.rs`). For a drop, it
 //!    pauses as for a backup.
 //! 2. The coordinator asks every shard for its count of keys and its last mark. If none has a key, the deletion begins at once.
-//! 3. It asks every node for a snapshot. Each has all writes that its node had acknowledged before the command arrived.
+//! 3. It asks every node for a snapshot. Each has all writes that its node had acknowledged before the command arrived. A driver
+//!    that takes none, for example of a cache, notes the deletion, so that `kvctl undelete` does not mistake an earlier one for it.
 //! 4. The deletion begins when all have answered, or after half of its time. So a failed or full node can't prevent it.
 //!
 //! A snapshot that is taken after that time may show the deletion or later writes. The [`Deletion`] says how to recognise it, and it is
@@ -23,7 +24,6 @@ use crate::deletion::{Deleter, PlannedDeletion};
 use crate::event::{LinkId, SnapshotOrder};
 use crate::outcome::Outcome;
 use crate::peers::protocol::Feature;
-use crate::replica::LocalReplica;
 
 /// The deletions of this shard that wait for snapshots, by their numbers.
 #[derive(Default)]
@@ -45,13 +45,12 @@ impl Undelete {
     /// Passes an operator's request on, after the snapshots if it drops a keyspace. A drop that `refuse` answers gets none.
     pub(crate) fn on_admin(
         cx: &mut Context,
-        replica: &LocalReplica,
         origin: Origin,
         admin: Box<Admin>,
         deadline: Mono,
         refuse: impl FnOnce(&mut Context, &Admin) -> bool,
     ) {
-        let keyspace = dropped_by(cx, &admin).filter(|keyspace| replica.marks.wants_snapshots(cx, *keyspace));
+        let keyspace = dropped_by(cx, &admin).filter(|_| cx.config.limits.announces_deletions);
         if keyspace.is_some() && refuse(cx, &admin) {
             return;
         }

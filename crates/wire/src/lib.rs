@@ -212,6 +212,8 @@ pub mod internal {
     };
     pub use crate::settings::{SettingValue, Settings};
     pub use crate::topology::DerivedFloor;
-    pub use crate::undelete::{Deletion, JournalState, KeptSnapshot, KeyCount, UndeleteMessage};
+    pub use crate::undelete::{
+        Deletion, JournalState, KeptSnapshot, KeyCount, UndeleteMessage, UnkeptDeletion,
+    };
     pub use crate::users::{HashBytes, PermissionEdit, UserChange, UserEdit, UserRecord, UserRecords};
 }

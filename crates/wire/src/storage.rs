@@ -73,6 +73,8 @@ pub enum StorageRequest {
     Deletions,
     /// The collections that have outgrown ordinary keyspaces. Only for nodes whose status has `large_collection_bytes`.
     LargeCollections,
+    /// The truncations and drops with and without snapshots. Only for nodes whose report has `unkept_deletions`.
+    AllDeletions,
 }
 
 /// The answer to a [`StorageRequest`].
@@ -108,6 +110,8 @@ pub enum StorageReply {
     Clients(crate::clients::ClientsReport),
     /// To `Deletions`.
     Deletions(Vec<crate::internal::KeptSnapshot>),
+    /// To `AllDeletions`.
+    AllDeletions(Vec<crate::internal::KeptSnapshot>, Vec<crate::internal::UnkeptDeletion>),
 }
 
 /// A key whose value a node can't read from its disk. Pages are in the order of these fields.

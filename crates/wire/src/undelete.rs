@@ -85,3 +85,28 @@ impl KeptSnapshot {
         postcard::from_bytes(encoded).ok()
     }
 }
+
+/// A deletion of which one node has no snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnkeptDeletion {
+    /// The deletion.
+    pub deletion: Deletion,
+    /// When the node learned of it, in milliseconds since 1970 by its own clock.
+    pub noted_ms: u64,
+    /// As in a [`KeptSnapshot`].
+    pub client: Option<(String, String)>,
+    /// Why there is no snapshot.
+    pub why: String,
+}
+
+impl UnkeptDeletion {
+    /// The bytes of a list on disk, which are the same as in a message.
+    pub fn encode_all(all: &[UnkeptDeletion]) -> Vec<u8> {
+        postcard::to_io(all, Vec::new()).expect("a vector takes any number of bytes")
+    }
+
+    /// What [`UnkeptDeletion::encode_all`] has written, or `None` if `encoded` is invalid.
+    pub fn decode_all(encoded: &[u8]) -> Option<Vec<UnkeptDeletion>> {
+        postcard::from_bytes(encoded).ok()
+    }
+}

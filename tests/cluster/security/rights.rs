@@ -253,6 +253,7 @@ fn every_message_needs_its_right() {
         (StorageRequest::Deletions, OBSERVE),
         (StorageRequest::HotKeys, OBSERVE),
         (StorageRequest::LargeCollections, OBSERVE),
+        (StorageRequest::AllDeletions, OBSERVE),
         (StorageRequest::Clients, OBSERVE),
         (StorageRequest::Create { name: Some(name()) }, OPERATE),
         (StorageRequest::Verify { name: name(), run: 0 }, OPERATE),

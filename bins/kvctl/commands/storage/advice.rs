@@ -120,13 +120,11 @@ fn of_refused(refused: &Refused) -> String {
         Refused::LinkOrMount { .. } => "remove the link or unmount it; after the restore, move the new files there".into(),
         Refused::HasData { .. } => "--replace moves it aside".into(),
         Refused::OtherNodes { .. } => "check --into, and --endpoints or --config".into(),
-        Refused::WithoutSiblings { .. } => "drop it or change its `conflict`: all siblings but one would be lost".into(),
-        Refused::IsCache { .. } => "drop it: restored keys would be evicted".into(),
+        Refused::WithoutSiblings { .. } => "name a new keyspace with --as, or change its `conflict`: all siblings but one would be lost".into(),
+        Refused::IsCache { .. } => "name a new keyspace with --as: restored keys would be evicted".into(),
         Refused::HasKeys { .. } => "--if-absent keeps them, --replace overwrites those that the backup has, and --as names another keyspace".into(),
-        Refused::SerialHasKeys { .. } => {
-            "--if-absent restores the missing keys, --prefix with --replace overwrites some, and --as names another keyspace; \
-             to restore all of a serial keyspace, `kvctl truncate` it first".into()
-        }
+        Refused::NewerValues { .. } => "--replace overwrites them, --if-absent restores only the others, and --as names another keyspace".into(),
+        Refused::FlushedMeanwhile => "`kvctl undelete` lists the flushes and their clients".into(),
         Refused::UnfitKeys { .. } | Refused::Keys { .. } => {
             "name a new keyspace with --as while all nodes run, or raise that limit on all nodes; or --partial, which \
              restores the rest".into()

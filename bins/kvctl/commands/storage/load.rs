@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use quorate_backup::{Archive, Contents, Error, Existing, Load, LoadOptions, LoadReport, Summary, Warning};
-use quorate_wire::KeyspaceSpec;
 use serde_json::json;
 
 use super::warning::{self, notes};
@@ -23,7 +22,7 @@ const UNCHANGED: &str = "nothing was written";
 /// Writes the backup or snapshot into the cluster that `cli` names, which must be called `cluster`.
 pub fn load(args: &Restore, cluster: &str, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
     let (unchanged, keyspace) = (failed(VERB, UNCHANGED), args.keyspace.as_deref());
-    let restoration = Restoration { verb: VERB, args, cluster, archive: None };
+    let restoration = Restoration { verb: VERB, args, cluster, archive: None, by_default: Existing::Refuse };
     if let Some(name) = &args.snapshot {
         let (links, _) = connect(cli, here, &Nodes { only: Vec::new(), skip: Vec::new() })?;
         let contents = Contents::of_available(&links, name, keyspace).map_err(unchanged)?;
@@ -43,12 +42,14 @@ pub struct Restoration<'a> {
     pub cluster: &'a str,
     /// Where the snapshots are, unless they are read from the nodes.
     pub archive: Option<&'a Archive>,
+    /// What becomes of the cluster's keys if no flag says so.
+    pub by_default: Existing,
 }
 
 impl Restoration<'_> {
     /// Checks and writes `contents`. The caller keeps their links, which can't be dropped inside a runtime.
     pub fn write(&self, contents: Contents, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
-        let Restoration { verb, args, cluster, archive } = *self;
+        let Restoration { verb, args, cluster, archive, .. } = *self;
         let unchanged = failed(verb, UNCHANGED);
         let keyspaces = contents.keyspaces();
         if args.renamed.is_some() && keyspaces.len() > 1 {
@@ -56,12 +57,12 @@ impl Restoration<'_> {
             let advice = format!("--keyspace with one of {}", names.join(", "));
             return Err(Problem::refused("--as is for one keyspace", advice).answer(verb, UNCHANGED).into());
         }
-        let incomplete = if args.if_absent {
-            "some keys may be written; repeat the restore"
-        } else if args.prefix.is_none() && keyspaces.iter().any(KeyspaceSpec::is_serial) {
-            "some keys may be written; truncate the serial keyspaces, and repeat the restore with --replace"
-        } else {
-            "some keys may be written; repeat the restore with --replace"
+        let (existing, incomplete) = match (args.if_absent, args.replace) {
+            (true, _) => (Existing::Keep, "some keys may be written; repeat the command"),
+            (false, true) => (Existing::Replace, "some keys may be written; repeat the command"),
+            (false, false) => {
+                (self.by_default, "some keys may be written; repeat the command with --if-absent")
+            }
         };
         let (mut warnings, mut lacks) = (contents.warnings(), Vec::new());
         // A script may restore the snapshot of each node in turn, so the gaps of a directory stop nothing.
@@ -82,11 +83,7 @@ impl Restoration<'_> {
             cluster: cluster.to_owned(),
             prefix: args.prefix.as_ref().map(|prefix| prefix.0.clone()),
             renamed: args.renamed.clone(),
-            existing: match (args.if_absent, args.replace) {
-                (true, _) => Existing::Keep,
-                (false, true) => Existing::Replace,
-                (false, false) => Existing::Refuse,
-            },
+            existing,
             partial: args.partial,
             timeout: global.timeout,
         };

@@ -1,8 +1,9 @@
-//! `undelete`: lists the truncations and drops of which the nodes have snapshots, and restores one.
+//! `undelete`: lists the truncations and drops that the nodes know of, and restores one from its snapshots.
 
+use std::cmp::Reverse;
 use std::path::Path;
 
-use quorate_backup::Deleted;
+use quorate_backup::{Deleted, Existing};
 use quorate_wire::internal::{Deletion, JournalState};
 use serde_json::json;
 
@@ -19,6 +20,7 @@ use crate::output::text::{count, counted, time};
 
 const VERB: &str = "undelete";
 const UNCHANGED: &str = "nothing was written";
+const SOURCES: &str = "`kvctl undelete` lists what is kept, and `kvctl restore --into` reads a backup";
 /// Truncations of the same keys within this time count as one command.
 const SAME_COMMAND_MS: u64 = 2_000;
 
@@ -35,30 +37,28 @@ pub fn run(args: &Undelete, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> 
         let note: String = errors.iter().flat_map(|error| ["kvctl: not shown: ", error, "\n"]).collect();
         return Ok(screen.show(&list(&all).with_note(note))?);
     };
-    all.retain(|one| {
-        one.kept.deletion.keyspace == *keyspace
-            && args.at.as_ref().is_none_or(|at| time(one.kept.deletion.at.wall_ms()).contains(at))
-    });
-    let Some(chosen) = newest(&all) else {
+    all.retain(|one| one.deletion.keyspace == *keyspace);
+    let is_named =
+        |one: &&Deleted| args.at.as_ref().is_none_or(|at| time(one.deletion.at.wall_ms()).contains(at));
+    let Some(chosen) = newest(&all.iter().filter(is_named).collect::<Vec<_>>()) else {
         let at = args.at.as_ref().map_or_else(String::new, |at| format!(" at {at:?}"));
-        let advice = "`kvctl undelete` lists what is kept, and `kvctl restore --into` reads a backup";
-        let mut problem = Problem::refused(format!("found no deletion of keyspace {keyspace:?}{at}"), advice);
+        let mut problem =
+            Problem::refused(format!("found no deletion of keyspace {keyspace:?}{at}"), SOURCES);
         if let Some(unanswered) = error.map(|error| super::advice::problem_of(VERB, error)) {
             problem = Problem { errors: [problem.errors, unanswered.errors].concat(), ..unanswered };
         }
         return Err(problem.answer(VERB, UNCHANGED).into());
     };
-    let deletion = &chosen.kept.deletion;
-    for larger in all
-        .iter()
-        .map(|one| &one.kept.deletion)
-        .filter(|other| other.mark < deletion.mark && other.keys > deletion.keys)
-    {
-        let (at, keys) = (time(larger.at.wall_ms()), counted(larger.keys, "key"));
-        writeln!(
-            screen.err,
-            "kvctl: this is the newest deletion; `--at {at}` chooses an earlier one of {keys}"
-        )?;
+    let deletion = &chosen.deletion;
+    for earlier in all.iter().filter(|one| one.kept_until_ms.is_ok()).map(|one| &one.deletion) {
+        if earlier < deletion && !is_same_command(earlier, deletion) {
+            let (at, keys) = (time(earlier.at.wall_ms()), counted(earlier.keys, "key"));
+            writeln!(screen.err, "kvctl: `--at {at}` chooses an earlier deletion of {keys}")?;
+        }
+    }
+    if let Err(why) = &chosen.kept_until_ms {
+        let problem = format!("the deletion at {} was not kept: {why}", time(deletion.at.wall_ms()));
+        return Err(Problem::refused(problem, SOURCES).answer(VERB, UNCHANGED).into());
     }
     if deletion.journal == JournalState::Unstored && !args.partial {
         let problem = "the last writes before this deletion were not stored in time, so the snapshots may have parts of transactions";
@@ -69,8 +69,7 @@ pub fn run(args: &Undelete, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> 
     let restore = Restore {
         renamed: args.renamed.clone(),
         prefix: args.prefix.clone(),
-        // In a serial keyspace, a queue that was created since would hide the old one.
-        if_absent: args.if_absent || !args.replace && deletion.journal == JournalState::Absent,
+        if_absent: args.if_absent,
         replace: args.replace,
         partial: args.partial,
         dry_run: args.dry_run,
@@ -80,7 +79,10 @@ pub fn run(args: &Undelete, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> 
         chosen.open().map_err(failed(VERB, UNCHANGED))?,
         session.view.map(|view| view.cluster_name).unwrap_or_default(),
     );
-    Restoration { verb: VERB, args: &restore, cluster: &cluster, archive: None }.write(
+    // In a serial keyspace, a queue that was created since would hide the old one.
+    let by_default =
+        if deletion.journal == JournalState::Absent { Existing::Keep } else { Existing::RefuseOverlap };
+    Restoration { verb: VERB, args: &restore, cluster: &cluster, archive: None, by_default }.write(
         contents,
         &cli.global,
         here,
@@ -88,17 +90,28 @@ pub fn run(args: &Undelete, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> 
     )
 }
 
-/// A Redis Cluster client sends a flush to all nodes at once. The first to end makes the snapshots of the others too late.
-fn newest(all: &[Deleted]) -> Option<&Deleted> {
-    let last = &all.last()?.kept.deletion;
-    let is_same_command = |other: &Deletion| {
-        other == last
-            || other.journal == JournalState::Absent
-                && other.mark == last.mark
-                && other.id.0 != last.id.0
-                && other.at.wall_ms().abs_diff(last.at.wall_ms()) <= SAME_COMMAND_MS
+/// The last of `all`, or the best attempt of the same command.
+fn newest<'a>(all: &[&'a Deleted]) -> Option<&'a Deleted> {
+    let last = &all.last()?.deletion;
+    let rank = |one: &&Deleted| {
+        let (Deletion { journal, at, .. }, nodes) = (&one.deletion, one.nodes().len());
+        // The attempts in a serial keyspace have the same keys, and the snapshots of the first are the least likely to be late.
+        let is_stored = *journal == JournalState::Stored;
+        (is_stored && nodes > 0, nodes, is_stored.then_some(Reverse(*at)))
     };
-    all.iter().filter(|one| is_same_command(&one.kept.deletion)).max_by_key(|one| one.links.len())
+    all.iter().copied().filter(|one| is_same_command(&one.deletion, last)).max_by_key(rank)
+}
+
+/// A Redis Cluster client sends a flush to all nodes at once, and a slow flush of a serial keyspace goes to further runners. The first
+/// attempt to end makes the snapshots of the others too late.
+fn is_same_command(one: &Deletion, other: &Deletion) -> bool {
+    if one.journal != JournalState::Absent {
+        return (one.mark, one.newest) == (other.mark, other.newest);
+    }
+    one == other
+        || one.mark == other.mark
+            && one.id.0 != other.id.0
+            && one.at.wall_ms().abs_diff(other.at.wall_ms()) <= SAME_COMMAND_MS
 }
 
 fn list(all: &[Deleted]) -> Answer {
@@ -106,15 +119,14 @@ fn list(all: &[Deleted]) -> Answer {
     let mut table =
         Table::new(&columns.map(|name| (name, if name == "KEYS" { Side::Right } else { Side::Left })));
     let mut rows = Vec::new();
-    for Deleted { kept, until_ms, links, .. } in all {
-        let Deletion { keyspace, at, keys, is_drop, .. } = &kept.deletion;
-        let (action, at, until) =
-            (if *is_drop { "drop" } else { "truncate" }, time(at.wall_ms()), time(*until_ms));
-        let ((user, client), nodes) =
-            (kept.client.clone().unzip(), links.iter().map(|link| &*link.node).collect::<Vec<_>>());
+    for one in all {
+        let Deletion { keyspace, at, keys, is_drop, .. } = &one.deletion;
+        let (action, at) = (if *is_drop { "drop" } else { "truncate" }, time(at.wall_ms()));
+        let ((user, client), nodes, until) =
+            (one.client.clone().unzip(), one.nodes(), one.kept_until_ms.clone().map(time));
         rows.push(json!({
             "keyspace": keyspace, "action": action, "time": at, "keys": keys, "user": user, "client": client, "nodes": nodes,
-            "kept_until": until,
+            "kept_until": until.as_ref().ok(), "why_not_kept": until.as_ref().err(),
         }));
         let [user, client] = [user, client].map(|text| text.unwrap_or_else(|| "-".to_owned()));
         table.row([
@@ -124,11 +136,11 @@ fn list(all: &[Deleted]) -> Answer {
             count(*keys),
             user,
             client,
-            nodes.join(","),
-            until,
+            if nodes.is_empty() { "-".to_owned() } else { nodes.join(",") },
+            until.unwrap_or_else(|why| format!("not kept: {why}")),
         ]);
     }
-    let text = if all.is_empty() { "no deletions are kept\n".to_owned() } else { table.render() };
+    let text = if all.is_empty() { "no deletions are known\n".to_owned() } else { table.render() };
     Answer::new(Exit::Ok, text, json!({ "verb": VERB, "result": "listed", "deletions": rows }))
         .with_rows(rows)
 }

@@ -17,7 +17,8 @@ const VERB: &str = "vacuum";
 /// Erases on all nodes that answer, and names those that may still have deleted values.
 pub fn vacuum(links: &[Arc<Link>], args: &Vacuum, screen: &mut Screen<'_>) -> std::io::Result<Answer> {
     let started = Instant::now();
-    if let deletions @ 1.. = Deleted::list(links).0.len() as u64 {
+    let kept = Deleted::list(links).0.into_iter().filter(|one| one.kept_until_ms.is_ok());
+    if let deletions @ 1.. = kept.count() as u64 {
         writeln!(
             screen.err,
             "kvctl: this also erases what `kvctl undelete` keeps of {}",

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quorate_client::{CausalContext, ChangeRefusedKind, Client, ClientError, Conditional, Options, Record};
+use quorate_client::{
+    CausalContext, ChangeRefusedKind, Client, ClientError, Conditional, Options, Read, Record,
+};
 use quorate_interchange::{Entry, Value};
 use quorate_types::internal::Cause;
 use quorate_types::{KeyspaceId, Refusal, Token};
@@ -120,18 +122,13 @@ impl Destination {
 
     async fn write(&self, entry: &Entry) -> Result<Stored, ClientError> {
         let (mut patience, mut keeps_existing) = (Patience::default(), self.keeps_existing);
+        let mut may_be_applied = false;
         loop {
             let (key, value) = (entry.key.clone(), &entry.values[0]);
             let attempt = if self.has_siblings {
                 self.write_siblings(entry, &mut keeps_existing).await
             } else if keeps_existing {
-                self.client.create(key, value.bytes.clone(), &self.options_of(value)).await.map(|reply| {
-                    if matches!(reply.value, Conditional::Applied { .. }) {
-                        Stored::Written
-                    } else {
-                        Stored::ExistingKept
-                    }
-                })
+                self.create(key, value, may_be_applied.then_some(&value.bytes)).await
             } else {
                 self.client
                     .put(key, value.bytes.clone(), &self.options_of(value))
@@ -142,7 +139,17 @@ impl Destination {
                 Ok(stored) => return Ok(stored),
                 Err(error) => patience.wait(error).await?,
             }
+            may_be_applied = true;
         }
+    }
+
+    /// Writes a key that has no value. It counts as written too if it has `sent`, the value of an attempt whose outcome is unknown.
+    async fn create(&self, key: Bytes, value: &Value, sent: Option<&Bytes>) -> Result<Stored, ClientError> {
+        let created = self.client.create(key.clone(), value.bytes.clone(), &self.options_of(value)).await?;
+        let is_written = matches!(created.value, Conditional::Applied { .. })
+            || sent.is_some()
+                && matches!(self.client.get(key, &self.options).await?.value, Read::Found(found) if found.value.as_ref() == sent);
+        Ok(if is_written { Stored::Written } else { Stored::ExistingKept })
     }
 
     /// Siblings are written with the same context, so that they replace what the key had, but not each other.

@@ -80,9 +80,10 @@ pub enum Refused {
     IsCache { keyspace: String },
     #[error("keyspace {keyspace} has keys{}", if *.has_prefix { " with that prefix" } else { "" })]
     HasKeys { keyspace: String, has_prefix: bool },
-    /// A serial keyspace is copied as a whole only into an empty one.
-    #[error("keyspace {keyspace} has keys")]
-    SerialHasKeys { keyspace: String },
+    #[error("the cluster has newer values of {}: {keys}", counted(.keys.count, "key"))]
+    NewerValues { keys: Examples },
+    #[error("the keyspace was flushed while its keys were being written")]
+    FlushedMeanwhile,
     #[error("the cluster would refuse {}: {keys}", counted(.keys.count, "key"))]
     UnfitKeys { keys: Examples },
     #[error("the cluster refused {}: {keys}", counted(.keys.count, "key"))]

@@ -9,7 +9,7 @@ use quorate_wire::{ClusterChange, KeyspaceEdit};
 
 use super::survey::Survey;
 use super::{Loader, Written, destination, options};
-use crate::bulk::{Destination, Patience, Writes, entry_of};
+use crate::bulk::{Patience, Writes, entry_of};
 use crate::clock::wall_ms;
 use crate::damage::Damage;
 use crate::error::Error;
@@ -69,10 +69,7 @@ impl Loader<'_> {
         written: &mut Written,
     ) -> Result<(), Error> {
         let only: Vec<_> = self.keyspaces.iter().filter(|spec| spec.id == id).cloned().collect();
-        let to = Arc::new(Destination {
-            keeps_existing: false,
-            ..destination(self.client, &self.target.specs[&id], self.args)
-        });
+        let to = Arc::new(destination(self.client, &self.target.specs[&id], self.args));
         let (mut records, mut writes) =
             (Records::of(&self.sources, &only, Damage::default())?, Writes::default());
         while let Some(entry) = records.next()? {

@@ -74,7 +74,7 @@ impl Loader<'_> {
             }
             None => add(value.clone()).await.map_err(Stopped::Write),
         };
-        let rename = if self.args.existing == Existing::Keep { "RENAMENX" } else { "RENAME" };
+        let rename = if self.args.existing == Existing::Replace { "RENAME" } else { "RENAMENX" };
         let stored = match added {
             Ok(()) => upload.finish(rename, &entry.key, value.expires_at_ms).await.map_err(Stopped::Write),
             Err(stopped) => Err(stopped),
@@ -141,7 +141,7 @@ impl Loader<'_> {
         let name = &self.target.specs[&entry.keyspace].name;
         let keyspace = Transactions::new(self.client, Some(name), options(self.args));
         // This only saves the upload. Its last step decides.
-        if self.args.existing == Existing::Keep
+        if self.args.existing != Existing::Replace
             && let Ok(Output::Finished { replies, .. }) =
                 keyspace.run_once(&[instruction([b"EXISTS", &entry.key[..]])]).await
             && replies == [Reply::Integer(1)]
@@ -161,7 +161,7 @@ impl Loader<'_> {
     ) -> Result<(), Error> {
         match result {
             Ok(Stored::Written) => written.keys += 1,
-            Ok(Stored::ExistingKept) => written.existing += 1,
+            Ok(Stored::ExistingKept) => written.existing.add(name),
             Err(Failure::Cluster(error)) if !is_about_one_key(&error) => {
                 return Err(Error::Write { name, cause: Arc::new(error) });
             }

@@ -2,15 +2,18 @@
 //!
 //! The pages come first, so that no client finds a head without them. The list of pages that are due to be freed comes last, because
 //! the cluster begins to work on it at once. The journal is left out: the backup was made when its writes were in their records.
+//!
+//! Clients may write meanwhile. So each transaction watches its keys, and fails after a flush, which has deleted the pages.
 
-use quorate_client::Force;
-use quorate_commands::{instruction, is_due_key};
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_commands::{instruction, is_absent_token, is_due_key, transaction_start};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_wire::{Instruction, KeyspaceSpec};
+use quorate_wire::{Instruction, KeyspaceSpec, Output, Reply};
 
-use super::target::check_empty;
-use super::{Loader, check_no_new_damage, options};
-use crate::bulk::{Transactions, check_write, replies, write_bytes};
+use super::{Existing, Loader, Written, check_no_new_damage, options};
+use crate::bulk::{Patience, Transactions, check_write, replies, write_bytes};
 use crate::clock::wall_ms;
 use crate::damage::Damage;
 use crate::error::{Error, Refused};
@@ -25,20 +28,20 @@ const AHEAD_MS_MAX: u64 = 30_000;
 const JOURNAL_TAG: u8 = b'j';
 
 impl Loader<'_> {
-    /// Returns the number of keys written. `known` is the damage that the survey has found.
-    pub(super) async fn copy_serial(&self, spec: &KeyspaceSpec, known: &Damage) -> Result<u64, Error> {
+    /// `known` is the damage that the survey has found.
+    pub(super) async fn copy_serial(
+        &self,
+        spec: &KeyspaceSpec,
+        known: &Damage,
+        written: &mut Written,
+    ) -> Result<(), Error> {
         let name = &self.target.specs[&spec.id].name;
         let (options, only) = (options(self.args).keyspace(name), std::slice::from_ref(spec));
-        // A keyspace without keys may still be freeing pages that have the same ids as those of the backup.
-        check_empty(self.client, name, self.args).await?;
-        self.client.truncate(Force::Yes, &options).await?;
         let transactions = Transactions::new(self.client, Some(name), options);
+        let unused = tokens(&transactions, vec![format!("kvctl-probe-{}", wall_ms()).into()]).await?;
         let value_bytes_max = self.target.capacity.value_bytes_max();
-        let (mut batch, mut keys, mut due) = (
-            Batch { transactions, commands: Vec::new(), bytes: 0, value_bytes_max, first: String::new() },
-            0,
-            None,
-        );
+        let mut batch = Batch { transactions, unused, records: Vec::new(), bytes: 0, value_bytes_max };
+        let mut due = None;
         for are_internal in [true, false] {
             let mut records = Records::of(&self.sources, only, Damage::default())?;
             while let Some(entry) = records.next()? {
@@ -51,18 +54,45 @@ impl Loader<'_> {
                 }
                 if is_due_key(&entry.key) {
                     due = Some(load_command(&entry));
-                } else {
-                    keys += u64::from(!are_internal && !values.is_empty());
-                    batch.add(&entry, only).await?;
+                    continue;
                 }
+                let record = Unsent {
+                    command: load_command(&entry),
+                    name: entry.name(only),
+                    watched: (!are_internal && self.args.existing != Existing::Replace)
+                        .then(|| entry.key.clone()),
+                    is_counted: !are_internal && !values.is_empty(),
+                };
+                batch.add(record, size(&entry), written).await?;
             }
-            batch.send().await?;
+            batch.send(written).await?;
             check_no_new_damage(known, records)?;
         }
         // It is not repeated, because the list may have changed by then.
-        let output = batch.transactions.run_once(due.as_slice()).await?;
-        replies(output).map(|_| keys).map_err(refused)
+        let commands: Vec<_> = [transaction_start(batch.unused.iter())].into_iter().chain(due).collect();
+        match batch.transactions.run_once(&commands).await? {
+            Output::WatchFailed => Err(Refused::FlushedMeanwhile.into()),
+            output => replies(output).map(drop).map_err(refused),
+        }
     }
+}
+
+/// The token of each of `keys`, with which a transaction can watch it.
+pub(super) async fn tokens(
+    keyspace: &Transactions,
+    keys: Vec<Bytes>,
+) -> Result<BTreeMap<Bytes, Bytes>, Error> {
+    let watch = instruction(std::iter::once(&b"WATCH"[..]).chain(keys.iter().map(|key| &key[..])));
+    let replies = replies(keyspace.run(&[watch]).await?).map_err(refused)?;
+    let token = |reply: &Reply| if let Reply::Bulk(token) = reply { Some(token.clone()) } else { None };
+    let tokens: Vec<_> = match &replies[..] {
+        [Reply::Array(all)] => all.iter().filter_map(token).collect(),
+        _ => Vec::new(),
+    };
+    if tokens.len() != keys.len() {
+        return Err(refused("the reply to WATCH is invalid".to_owned()));
+    }
+    Ok(keys.into_iter().zip(tokens).collect())
 }
 
 /// Whether a cluster with this limit takes the record as it is.
@@ -89,40 +119,83 @@ fn refused(why: String) -> Error {
     Refused::Transaction(why).into()
 }
 
+/// A record that waits for its transaction.
+struct Unsent {
+    command: Instruction,
+    name: String,
+    /// Its key, if a value of a client must stay.
+    watched: Option<Bytes>,
+    /// Whether it is a key with a value.
+    is_counted: bool,
+}
+
 struct Batch {
     transactions: Transactions,
-    commands: Vec<Instruction>,
+    /// A key that nobody writes, with its token at the start. Only a flush changes that.
+    unused: BTreeMap<Bytes, Bytes>,
+    records: Vec<Unsent>,
     bytes: usize,
     value_bytes_max: usize,
-    /// The name of its first record.
-    first: String,
 }
 
 impl Batch {
-    async fn add(&mut self, entry: &Entry, keyspaces: &[KeyspaceSpec]) -> Result<(), Error> {
-        let bytes = self.bytes + size(entry);
-        if self.commands.len() == BATCH_RECORDS_MAX
+    async fn add(&mut self, record: Unsent, size: usize, written: &mut Written) -> Result<(), Error> {
+        let bytes = self.bytes + size;
+        if self.records.len() == BATCH_RECORDS_MAX
             || bytes > BATCH_BYTES_MAX
             || check_write(bytes, self.value_bytes_max).is_err()
         {
-            self.send().await?;
+            self.send(written).await?;
         }
-        if self.commands.is_empty() {
-            self.first = entry.name(keyspaces);
-        }
-        self.bytes += size(entry);
-        self.commands.push(load_command(entry));
+        self.bytes += size;
+        self.records.push(record);
         Ok(())
     }
 
-    async fn send(&mut self) -> Result<(), Error> {
-        if self.commands.is_empty() {
-            return Ok(());
+    async fn send(&mut self, written: &mut Written) -> Result<(), Error> {
+        let Some(first) = self.records.first().map(|record| record.name.clone()) else { return Ok(()) };
+        self.commit(written).await.map_err(|cause| Error::Batch { first, cause: Box::new(cause) })?;
+        written.keys += self.records.drain(..).filter(|record| record.is_counted).count() as u64;
+        self.bytes = 0;
+        Ok(())
+    }
+
+    /// Removes the records whose keys clients have written, and commits the others. Each conflict removes at least one.
+    async fn commit(&mut self, written: &mut Written) -> Result<(), Error> {
+        let (mut patience, mut may_be_applied, mut first) = (Patience::default(), false, None);
+        loop {
+            let watched = self.records.iter().filter_map(|record| record.watched.clone());
+            let now =
+                tokens(&self.transactions, self.unused.keys().cloned().chain(watched).collect()).await?;
+            if self.unused.iter().any(|(key, token)| now[key] != *token) {
+                return Err(Refused::FlushedMeanwhile.into());
+            }
+            let first = &*first.get_or_insert_with(|| now.clone());
+            let is_written = |record: &Unsent| {
+                record
+                    .watched
+                    .as_ref()
+                    .is_some_and(|key| !is_absent_token(&now[key]) || now[key] != first[key])
+            };
+            // Then an attempt whose outcome was unknown has written them.
+            if may_be_applied && self.records.iter().all(is_written) {
+                return Ok(());
+            }
+            for record in self.records.extract_if(.., |record| is_written(record)) {
+                written.existing.add(record.name);
+            }
+            let watched =
+                self.records.iter().filter_map(|record| now.get_key_value(record.watched.as_ref()?));
+            let mut commands = vec![transaction_start(self.unused.iter().chain(watched))];
+            commands.extend(self.records.iter().map(|record| record.command.clone()));
+            match self.transactions.run_once(&commands).await {
+                Ok(Output::WatchFailed) => {}
+                Ok(output) => return replies(output).map(drop).map_err(refused),
+                Err(error) => {
+                    may_be_applied = true;
+                    patience.wait(error).await?;
+                }
+            }
         }
-        let output = self.transactions.run(&self.commands).await.map_err(Error::from);
-        (self.commands, self.bytes) = (Vec::new(), 0);
-        output
-            .and_then(|output| replies(output).map(drop).map_err(refused))
-            .map_err(|cause| Error::Batch { first: self.first.clone(), cause: Box::new(cause) })
     }
 }

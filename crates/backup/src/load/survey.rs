@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_types::KeyspaceId;
+use quorate_types::{KeyspaceId, Token};
 
 use super::keys::Prepared;
 use super::{Loader, serial};
@@ -28,6 +28,8 @@ pub(crate) struct Survey {
     unusable: BTreeSet<(KeyspaceId, bytes::Bytes)>,
     /// The keys that are written before their new keyspace becomes serial.
     pub(crate) before_conversion: BTreeSet<(KeyspaceId, bytes::Bytes)>,
+    /// The keys that the cluster has too, if that stops the restore.
+    pub(super) overlap: Examples,
     refused: Examples,
     unreadable: Examples,
     /// The keyspaces that have a record which can't be copied as it is.
@@ -99,6 +101,9 @@ impl Loader<'_> {
         }
         let Some(prepared) = self.prepare(entry) else { return Ok(()) };
         survey.selected += 1;
+        if self.target.present.contains(&(entry.keyspace, Token::of(&entry.key, 0))) {
+            survey.overlap.add(name());
+        }
         let size = match prepared {
             Prepared::Refused(why) => Err(Stopped::Write(Failure::Rejected(why))),
             Prepared::Small(small) => Ok(small.bytes()),

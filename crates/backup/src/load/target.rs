@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_client::{Client, ClientError, ScanOptions};
-use quorate_commands::instruction;
+use quorate_commands::{due_key, instruction, is_absent_token};
 use quorate_membership::Topology;
 use quorate_status::ClusterStatus;
-use quorate_types::{ConflictPolicy, KeyspaceId, Refusal};
+use quorate_types::{ConflictPolicy, KeyspaceId, Refusal, Token};
 use quorate_wire::{
     Change, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyMember,
 };
 
+use super::serial::tokens;
 use super::{Existing, LoadOptions, destination, options, prefix};
 use crate::bulk::{Capacity, Transactions};
 use crate::error::{Error, Refused, Unavailable};
@@ -25,6 +26,8 @@ pub(crate) struct Target {
     pub(crate) specs: BTreeMap<KeyspaceId, KeyspaceSpec>,
     /// The serial keyspaces of the backup that are copied as a whole.
     pub(crate) copied: BTreeSet<KeyspaceId>,
+    /// With [`Existing::RefuseOverlap`], the hashes of its keys, each with the id that its keyspace has in the backup.
+    pub(crate) present: BTreeSet<(KeyspaceId, Token)>,
     pub(crate) warnings: Vec<Warning>,
     /// Why it can't take the keys.
     pub(crate) problems: Vec<Error>,
@@ -52,6 +55,7 @@ impl Target {
             creations: BTreeMap::new(),
             specs: BTreeMap::new(),
             copied: BTreeSet::new(),
+            present: BTreeSet::new(),
             warnings: Vec::new(),
             problems: Vec::new(),
             topology: Topology::of_view(report.topology.clone(), None).ok(),
@@ -63,10 +67,19 @@ impl Target {
             let found = existing().find(|spec| spec.name == *name);
             let mut theirs = found.unwrap_or(ours).clone();
             (theirs.id, theirs.name) = (KeyspaceId::of_name(name), name.clone());
+            let is_whole = args.prefix.is_none() && args.existing != Existing::Keep;
+            if is_whole
+                && ours.is_serial()
+                && theirs.is_serial()
+                && (found.is_none() || target.is_blank(client, &theirs, args).await)
+            {
+                target.copied.insert(ours.id);
+            }
             target.check_writes(client, ours, &theirs, args).await;
             if found.is_some() {
                 target.problems.extend(check_keeps_all(ours, &theirs).err());
-                target.problems.extend(target.check_existing(client, ours, &theirs, args).await.err());
+                let checked = target.check_existing(client, ours, &theirs, args).await;
+                target.problems.extend(checked.err());
             } else {
                 match creation(client, &mut theirs, &report.topology.members, args).await {
                     Ok(edit) => target.creations.extend([(ours.id, edit)]),
@@ -82,7 +95,18 @@ impl Target {
         Ok(target)
     }
 
-    /// Decides how `ours` is written into `theirs`, and checks the permissions for that.
+    /// Whether a serial keyspace is known to have no keys, and no pages that wait to be freed. Those could have the same ids as the
+    /// pages of the backup. A truncation would remove them, but also what a client has just written.
+    async fn is_blank(&self, client: &Client, theirs: &KeyspaceSpec, args: &LoadOptions) -> bool {
+        let keyspace = Transactions::new(client, Some(&theirs.name), options(args));
+        self.capacity.unavailable(theirs).is_none()
+            && matches!(has_keys(client, &theirs.name, args).await, Ok(false))
+            && tokens(&keyspace, vec![due_key()])
+                .await
+                .is_ok_and(|all| all.values().all(|it| is_absent_token(it)))
+    }
+
+    /// Checks the permissions for writing `ours` into `theirs`.
     async fn check_writes(
         &mut self,
         client: &Client,
@@ -93,11 +117,9 @@ impl Target {
         self.problems.extend(
             check_allowed(destination(client, theirs, args).probe(theirs.id, args.timeout).await).err(),
         );
-        let is_copied = ours.is_serial() && args.prefix.is_none() && args.existing != Existing::Keep;
         if theirs.is_serial() {
-            self.copied.extend(is_copied.then_some(ours.id));
             // These write nothing, but need the same permissions as a copy and an upload.
-            let command = if is_copied {
+            let command = if self.copied.contains(&ours.id) {
                 instruction(["KV.LOAD"])
             } else {
                 instruction(["PEXPIRETIME", "kvctl-probe"])
@@ -108,7 +130,7 @@ impl Target {
     }
 
     async fn check_existing(
-        &self,
+        &mut self,
         client: &Client,
         ours: &KeyspaceSpec,
         theirs: &KeyspaceSpec,
@@ -117,7 +139,14 @@ impl Target {
         if let Some(why) = self.capacity.unavailable(theirs) {
             Err(Unavailable::Replicas(why).into())
         } else if self.copied.contains(&ours.id) {
-            check_empty(client, &theirs.name, args).await
+            Ok(())
+        } else if args.existing == Existing::RefuseOverlap {
+            let options = options(args).keyspace(&theirs.name);
+            let mut scan = client.scan_keys(prefix(args).to_vec(), ScanOptions::default(), &options);
+            while let Some(page) = scan.next().await {
+                self.present.extend(page?.entries.iter().map(|(key, _)| (ours.id, Token::of(key, 0))));
+            }
+            Ok(())
         } else if args.existing == Existing::Refuse && has_keys(client, &theirs.name, args).await? {
             Err(Refused::HasKeys { keyspace: theirs.name.clone(), has_prefix: !prefix(args).is_empty() }
                 .into())
@@ -167,14 +196,6 @@ fn check_keeps_all(ours: &KeyspaceSpec, theirs: &KeyspaceSpec) -> Result<(), Err
     }
     if theirs.is_cache() && !ours.is_cache() {
         return Err(Refused::IsCache { keyspace: theirs.name.clone() }.into());
-    }
-    Ok(())
-}
-
-/// Refuses to copy a serial keyspace as a whole into one that has keys.
-pub(crate) async fn check_empty(client: &Client, keyspace: &str, args: &LoadOptions) -> Result<(), Error> {
-    if has_keys(client, keyspace, args).await? {
-        return Err(Refused::SerialHasKeys { keyspace: keyspace.to_owned() }.into());
     }
     Ok(())
 }

@@ -67,7 +67,7 @@ impl Database {
         (finished.guessed, finished.ahead) = (self.guessed, ahead);
         (finished.new_pages, finished.is_too_large) = (progress.new_pages, progress.is_too_large);
         (finished.blocked, finished.expired_ms) = (self.blocked, self.expired_ms.get());
-        finished.time_us = self.keyless.time_us;
+        (finished.time_us, finished.has_flushed) = (self.keyless.time_us, self.has_flushed);
         finished
     }
 

@@ -70,6 +70,7 @@ impl Database {
         if self.run.records.is_protected() {
             return Err(unsupported("flushing a protected keyspace", "use `kvctl truncate NAME --force`"));
         }
+        self.has_flushed = true;
         for name in self.load_matching(b"*", "Send FLUSHDB on its own")? {
             self.key(&name)?.write(None, ExpiryRequest::Never);
             self.count_key(&name);

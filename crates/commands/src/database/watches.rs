@@ -11,6 +11,7 @@ use quorate_wire::{Instruction, Reply};
 use super::Database;
 use crate::args::{Args, OwnedArgs};
 use crate::error::Error;
+use crate::tree::{due_key, is_due_key};
 
 /// The first instruction of a transaction that depends on these keys, each with the token that `WATCH` has returned.
 pub fn transaction_start<'a>(watched: impl Iterator<Item = (&'a Bytes, &'a Bytes)>) -> Instruction {
@@ -47,6 +48,11 @@ impl Database {
     }
 
     fn token(&mut self, name: &[u8]) -> Result<Bytes, Error> {
+        // A restore asks whether pages wait to be freed, because those of its backup may have the same ids.
+        if is_due_key(name) {
+            let (_, due) = self.load(due_key());
+            return Ok(vec![u8::from(due.value.is_some())].into());
+        }
         let flushed = self.run.conditions.flushed;
         let key = self.key(name)?;
         let mut token = vec![key.value.is_some().into()];

@@ -14,7 +14,8 @@ pub fn is_due_key(key: &[u8]) -> bool {
     key.strip_prefix(&RESERVED_KEY_PREFIX) == Some(&[DUE_TAG])
 }
 
-pub(crate) fn due_key() -> Bytes {
+/// The key of the sorted set `due`.
+pub fn due_key() -> Bytes {
     [&RESERVED_KEY_PREFIX[..], &[DUE_TAG]].concat().into()
 }
 

@@ -30,7 +30,6 @@ const SWEEP_EVERY: Duration = Duration::from_millis(1);
 pub(crate) const EVICTED_AGE_MIN: Duration = Duration::from_secs(1);
 /// A peer only checks that the time of an eviction has not run out, because nobody waits for its answer.
 const EVICTION_TIME_LEFT_MS: u32 = 1_000;
-const MINUTE: Duration = Duration::from_mins(1);
 
 /// Whether another replica had the mark first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,8 +47,6 @@ pub(crate) struct Marks {
     postponed: BTreeMap<KeyspaceId, TruncationMark>,
     /// When to free more deleted records, if any are left.
     sweep_due: Option<Mono>,
-    /// When the last few marks of each keyspace were applied, the newest first.
-    applied: BTreeMap<KeyspaceId, Vec<Mono>>,
 }
 
 impl Marks {
@@ -57,7 +54,6 @@ impl Marks {
         Marks {
             pending: BTreeMap::new(),
             postponed: BTreeMap::new(),
-            applied: BTreeMap::new(),
             sweep_due: store.is_sweeping().then_some(Mono(0)),
         }
     }
@@ -146,10 +142,6 @@ impl Marks {
             return Merge::Unchanged;
         }
         crash_point!("truncation.applied");
-        self.applied.retain(|_, times| times.first().is_some_and(|at| cx.now.mono.since(*at) < MINUTE));
-        let times = self.applied.entry(keyspace).or_default();
-        times.insert(0, cx.now.mono);
-        times.truncate(cx.config.limits.snapshots_per_minute_max);
         // An error means that the mark is too far ahead for our clock: then each write gets a timestamp above it.
         let _ = cx.clock.observe(cx.now, mark.0);
         self.sweep_due.get_or_insert(cx.now.mono);
@@ -193,13 +185,6 @@ impl Marks {
             self.append(storage, keyspace, mark, Missed::No, cx.out);
         }
         None
-    }
-
-    /// Whether snapshots precede the next deletion. They would slow down a test suite that flushes all the time.
-    pub(crate) fn wants_snapshots(&self, cx: &Context, keyspace: KeyspaceId) -> bool {
-        let recent =
-            self.applied.get(&keyspace).into_iter().flatten().filter(|at| cx.now.mono.since(**at) < MINUTE);
-        recent.count() < cx.config.limits.snapshots_per_minute_max && !cx.topology.is_cache(keyspace)
     }
 
     pub(crate) fn is_pending(&self, keyspace: KeyspaceId) -> bool {

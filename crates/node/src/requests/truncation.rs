@@ -112,7 +112,7 @@ impl Truncator<'_> {
         cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters).map_err(refused)?;
         let older = cx.peers.links().peers_without(Feature::Order).collect();
         self.truncations.queries.add(cx.now.mono, unstamped, older);
-        if replica.marks.wants_snapshots(cx, keyspace) {
+        if cx.config.limits.announces_deletions {
             let plan = PlannedDeletion::new(cx.now, keyspace, Deleter::Truncation(id), deadline);
             cx.emit(Outcome::WillDelete(Box::new(plan)));
         } else {

@@ -174,7 +174,6 @@ impl Hosted {
         let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
         let share_max = if self.activity.is_busy(now.mono) { usize::MAX } else { IDLE_CACHE_BYTES_MAX };
         let notifications = self.notifications(cx);
-        let wants_snapshots = replica.marks.wants_snapshots(cx, keyspace);
         let (environment, issue) = requests.environment_and_clock();
         self.awaits_log = false;
         let stamp = &mut |above: Timestamp| {
@@ -189,7 +188,7 @@ impl Hosted {
                 hash_seed: replica.store().config().hash_seed,
                 are_all_upgraded,
                 is_protected,
-                wants_snapshots,
+                wants_snapshots: limits.announces_deletions,
                 clock_skew_max_ms,
                 keyspace,
                 now,

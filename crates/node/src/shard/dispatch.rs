@@ -90,7 +90,7 @@ impl Shard {
             Outcome::Admin(origin, admin, deadline) => {
                 let refuse =
                     |cx: &mut Context, it: &_| self.cluster.refuse_at_once(cx, &self.replica, origin, it);
-                Undelete::on_admin(cx, &self.replica, origin, admin, deadline, refuse);
+                Undelete::on_admin(cx, origin, admin, deadline, refuse);
             }
             Outcome::PauseForDrop(origin, plan) => self.serial.pause_for_drop(cx, origin, plan),
             Outcome::WillDelete(plan) => self.undelete.begin(cx, self.replica.store(), *plan),

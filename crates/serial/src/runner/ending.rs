@@ -29,6 +29,19 @@ impl Runner {
             self.phase = Phase::Full;
             return;
         }
+        if cx.wants_snapshots && run.flushes() {
+            return self.begin_flush(cx, run, out);
+        }
+        self.stage_or_confirm(cx, run, out);
+    }
+
+    /// Goes on with a `run` that waits for no snapshots.
+    pub(super) fn stage_or_confirm(
+        &mut self,
+        cx: &mut Context,
+        mut run: Box<Run>,
+        out: &mut Vec<RunnerEffect>,
+    ) {
         if let Some(staging) = run.write_or_stage(cx, exclusive(&mut self.view)) {
             (self.staging, self.phase) = (Some(staging), Phase::Resting(cx.now.mono));
             return;
@@ -54,9 +67,6 @@ impl Runner {
                 }
                 stamp => run.stamp = stamp.ok().flatten(),
             }
-        }
-        if run.purpose == Purpose::Flush && cx.wants_snapshots {
-            return self.begin_flush(cx, run, out);
         }
         self.confirm_after_puts(cx, run, out);
     }

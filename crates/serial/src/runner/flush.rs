@@ -1,4 +1,5 @@
-//! Holds back the commit of a flush until the nodes have snapshots of the state that it deletes.
+//! Holds back the commit of a flush until the nodes have snapshots of the state that it deletes. A transaction or a script
+//! that flushes waits in the same way, and its snapshots have the state before the whole program.
 //!
 //! This runner commits nothing meanwhile. If another one does, the commit of the flush fails, and its next run asks for new snapshots.
 
@@ -37,7 +38,7 @@ impl Runner {
         }
     }
 
-    pub(super) fn begin_flush(&mut self, cx: &Context, run: Box<Run>, out: &mut Vec<RunnerEffect>) {
+    pub(super) fn begin_flush(&mut self, cx: &mut Context, run: Box<Run>, out: &mut Vec<RunnerEffect>) {
         let now = cx.now.mono;
         let wait = (run.batches[0].deadline.since(now) / 2).min(WAIT_MAX);
         self.continue_flush(
@@ -50,7 +51,7 @@ impl Runner {
 
     pub(super) fn continue_flush(
         &mut self,
-        cx: &Context,
+        cx: &mut Context,
         mut step: FlushStep,
         run: Box<Run>,
         out: &mut Vec<RunnerEffect>,
@@ -71,7 +72,7 @@ impl Runner {
             FlushStep::Snapshots(_) => {}
             FlushStep::Commit => {
                 self.inbox.progress = cx.now.mono;
-                return self.confirm(cx, run, out);
+                return self.stage_or_confirm(cx, run, out);
             }
         }
         (self.phase, self.inbox.progress) = (Phase::Flushing(step, run), ADVANCING);

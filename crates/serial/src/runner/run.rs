@@ -205,7 +205,9 @@ impl Run {
                     (request.filter(|(_, place, _)| *place == 0).map(|(at, ..)| at), self.steps.len());
                 break;
             }
-            if !view.has_room_for(step.written_bytes, self.journal_bytes_max(cx)) {
+            // The snapshots before a program's flush must have the writes of all earlier requests, so those are committed first.
+            let follows_requests = step.finished.has_flushed && !self.request_steps().is_empty();
+            if follows_requests || !view.has_room_for(step.written_bytes, self.journal_bytes_max(cx)) {
                 break;
             }
             if step.written_bytes > 0 {
@@ -485,6 +487,12 @@ impl Run {
     /// How many of its requests have failed for a page that is missing or invalid.
     pub(super) fn pages_missing(&self) -> u64 {
         self.request_steps().iter().map(|(_, step)| u64::from(step.finished.lacks_page)).sum()
+    }
+
+    /// Whether it deletes all keys, as a request of its own or inside a program.
+    pub(super) fn flushes(&self) -> bool {
+        self.purpose == Purpose::Flush
+            || self.steps().any(|step| step.finished.has_flushed && !step.finished.writes.is_empty())
     }
 
     pub(super) fn has_loaded(&self) -> bool {

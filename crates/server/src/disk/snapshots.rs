@@ -6,6 +6,7 @@
 //! - an old disk takes no snapshot until it has caught up, because a restore would bring its deleted keys back.
 
 mod undelete;
+mod unkept;
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -21,10 +22,11 @@ use quorate_types::{NodeId, is_name};
 use quorate_wal::Io;
 use quorate_wal::io::OpenMode;
 use quorate_wire::StorageFailureKind::{Damaged, Exists, Invalid, NotFound, TopologyChanging, Unavailable};
-use quorate_wire::internal::KeptSnapshot;
+use quorate_wire::internal::{KeptSnapshot, UnkeptDeletion};
 use quorate_wire::{READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageReply, StorageRequest};
 use tracing::{error, info, warn};
 
+use self::undelete::Kept;
 use crate::disk::checkpoints::CheckpointRequests;
 use crate::disk::{erasure, lost_values};
 use crate::mutex::Mutex;
@@ -57,7 +59,9 @@ pub(crate) struct Snapshots {
     /// Held while they are listed, so that an older list does not replace a newer one.
     listing: Mutex<()>,
     /// Those that were taken before deletions.
-    kept: Mutex<Vec<KeptSnapshot>>,
+    kept: Mutex<Vec<Kept>>,
+    /// The deletions without a snapshot, as they are on disk. It is locked after `kept`.
+    saved_unkept: Mutex<Vec<UnkeptDeletion>>,
 }
 
 #[derive(Clone)]
@@ -78,6 +82,7 @@ impl Snapshots {
         if let Err(failure) = &kept {
             warn!(%failure, "can't delete the temporary snapshots of an earlier start");
         }
+        let kept = kept.unwrap_or_default().into_iter().map(|one| Kept::read(&*io, &dir, one)).collect();
         let last_backup = io.read(&dir.join(LAST_BACKUP), 32).ok();
         let last_backup_ms = last_backup.and_then(|text| str::from_utf8(&text).ok()?.trim().parse().ok());
         state.storage.last_backup_ms.store(last_backup_ms.unwrap_or(0), Ordering::Relaxed);
@@ -88,8 +93,10 @@ impl Snapshots {
             temporaries: AtomicU64::new(0),
             changing: Mutex::new(()),
             listing: Mutex::new(()),
-            kept: Mutex::new(kept.unwrap_or_default()),
+            kept: Mutex::new(kept),
+            saved_unkept: Mutex::default(),
         };
+        snapshots.read_unkept();
         snapshots.update_status();
         snapshots
     }
@@ -117,9 +124,13 @@ impl Snapshots {
             StorageRequest::LargeCollections => Ok(StorageReply::HotKeys(
                 self.state.large_collections.report(self.state.clock.mono(), &self.state.info.topology()),
             )),
-            StorageRequest::Deletions => Ok(StorageReply::Deletions(self.kept.lock().clone())),
+            StorageRequest::Deletions => Ok(StorageReply::Deletions(self.deletions().0)),
+            StorageRequest::AllDeletions => {
+                let (kept, unkept) = self.deletions();
+                Ok(StorageReply::AllDeletions(kept, unkept))
+            }
             StorageRequest::Erase { number } => self
-                .delete_kept("vacuum", |_, _| number.is_none())
+                .delete_kept("`kvctl vacuum` has erased it", |_, _| number.is_none())
                 .and_then(|_| erasure::wait_for(&self.state, number)),
             StorageRequest::GiveUp(keys) => {
                 lost_values::give_up(&self.state, &self.checkpoints, keys).map(StorageReply::LostKeys)
@@ -180,6 +191,7 @@ impl Snapshots {
         numbers.push(("purge_delay_ms", self.state.info.config.purge_delay().as_millis() as u64));
         numbers.push(("undelete_window_ms", self.window_ms()));
         numbers.push(("undelete_snapshots", self.kept.lock().len() as u64));
+        numbers.push(("unkept_deletions", self.state.deletions.unkept.lock().len() as u64));
         if let Some((ago, took)) = report.last_checkpoint {
             numbers.push(("checkpoint_ago_us", ago.as_micros() as u64));
             numbers.push(("checkpoint_took_us", took.as_micros() as u64));

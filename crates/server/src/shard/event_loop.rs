@@ -78,6 +78,8 @@ pub(crate) struct ShardLoop {
     pub(crate) http_requests: HttpRequests,
     /// By connection and number.
     pub(crate) logged_requests: std::collections::BTreeMap<(u64, u64), Arc<LoggedRequest>>,
+    /// By SHA-1, so that a source is searched only once.
+    pub(crate) scripts_naming_flush: std::collections::BTreeMap<[u8; 20], bool>,
     pub(crate) cross_shard: CrossShard,
     pub(crate) admission: Admission,
     pub(crate) start_queue: StartQueue,

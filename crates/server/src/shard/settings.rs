@@ -39,7 +39,7 @@ pub(crate) fn shard_config(
     config.limits.record_bytes_max = all.record_bytes_max();
     config.limits.serial_page_bytes = private.limits.serial_page_bytes.0 as usize;
     config.limits.serial_time_max = private.limits.serial_time_max;
-    config.limits.snapshots_per_minute_max = if private.checkpoint.undelete_window.is_zero() { 0 } else { 3 };
+    config.limits.announces_deletions = true;
     config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
     config.limits.hints_pending_max = hints.hints_pending_max.div_ceil(shards) as u64;
     config.liveness.ping_every = liveness.ping_every;

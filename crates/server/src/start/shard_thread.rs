@@ -100,6 +100,7 @@ impl ShardThread {
             ),
             broadcasts: Broadcasts::new(Arc::clone(&state)),
             logged_requests: std::collections::BTreeMap::new(),
+            scripts_naming_flush: std::collections::BTreeMap::new(),
             http_requests: HttpRequests::default(),
             cross_shard: CrossShard::new(index, &state.inboxes, config.limits.requests_max),
             admission: Admission::new(config),

@@ -115,7 +115,7 @@ impl Start<'_> {
         {
             config.limits.serial_page_bytes = bytes;
         }
-        config.limits.snapshots_per_minute_max = if storage.undelete { usize::MAX } else { 0 };
+        config.limits.announces_deletions = storage.undelete;
         if storage.light_checkpoint_interval_ms.is_some() {
             config.clock = config.clock.with_early_idling();
         }

@@ -6,6 +6,7 @@
 //! snapshots/NAME/created                        time and epoch
 //! snapshots/.NAME/                              temporary, or incomplete: deleted at the next start
 //! snapshots/.undelete-*/deletion                the truncation or drop before which this snapshot was taken
+//! deletions                                     the truncations and drops without a snapshot
 //! ```
 //!
 //! Invariants:
@@ -34,6 +35,7 @@ use crate::error::DiskError;
 
 const CREATED: Kind = Kind { magic: *b"QRSNAPS\n", version: 1, bytes_max: envelope::SMALL };
 const DELETION: Kind = Kind { magic: *b"QRUNDEL\n", version: 1, bytes_max: envelope::SMALL };
+const UNKEPT: Kind = Kind { magic: *b"QRUNKEP\n", version: 1, bytes_max: 1 << 20 };
 const COPY_BYTES: usize = 1 << 20;
 /// How a hard link fails between two file systems, and on one that has none.
 const NO_HARD_LINKS: [ErrorKind; 3] =
@@ -161,6 +163,22 @@ pub fn sweep_undescribed<T>(
 #[doc(hidden)]
 pub fn describe(io: &dyn Io, dir: &Path, name: &str, description: &[u8]) -> Result<(), DiskError> {
     envelope::publish(io, &snapshots_dir(dir).join(name).join("deletion"), DELETION, description)
+}
+
+/// Replaces the list of the deletions without a snapshot in the data directory `dir`, durably.
+#[doc(hidden)]
+pub fn publish_unkept(io: &dyn Io, dir: &Path, list: &[u8]) -> Result<(), DiskError> {
+    envelope::publish(io, &dir.join("deletions"), UNKEPT, list)
+}
+
+/// That list, if there is one.
+#[doc(hidden)]
+pub fn read_unkept<T>(
+    io: &dyn Io,
+    dir: &Path,
+    decode: fn(&[u8]) -> Option<T>,
+) -> Result<Option<T>, DiskError> {
+    envelope::read(io, &dir.join("deletions"), UNKEPT, decode)
 }
 
 /// Copies `run` from one directory to another, where it replaces a file of its name. The name is durable after a sync of

@@ -330,7 +330,7 @@ impl ShardLoop {
         origin.tag = self.meter.tag(now.mono, &request.body);
         self.key_sample.on_request(now.mono, &request.body);
         self.admission.admit(now.mono, &mut request, &self.state.counters);
-        if matches!(request.body, RequestBody::Truncate { .. } | RequestBody::Admin(_)) {
+        if self.may_be_logged(&request.body) {
             self.note_client(origin, &request.body);
         }
         if self.is_retried_elsewhere(origin, &request.body) {

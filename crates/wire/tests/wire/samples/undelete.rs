@@ -1,7 +1,9 @@
 //! The snapshots before a truncation or a drop.
 
 use quorate_types::{NodeId, Timestamp};
-use quorate_wire::internal::{Deletion, JournalState, KeptSnapshot, KeyCount, Message, UndeleteMessage};
+use quorate_wire::internal::{
+    Deletion, JournalState, KeptSnapshot, KeyCount, Message, UndeleteMessage, UnkeptDeletion,
+};
 use quorate_wire::{PeerMessage, StorageReply, StorageRequest};
 
 pub fn all() -> Vec<Message> {
@@ -9,6 +11,7 @@ pub fn all() -> Vec<Message> {
     let deletion = Deletion { keyspace: "k".into(), mark, newest, at, id, keys: 6, is_drop: false, journal };
     let peer = |message| Message::Peer(PeerMessage::Undelete(Box::new(message)));
     let client = Some(("u".into(), "a".into()));
+    let unkept = UnkeptDeletion { deletion: deletion.clone(), noted_ms: 8, client: None, why: "w".into() };
     vec![
         peer(UndeleteMessage::Count(5, super::KS)),
         peer(UndeleteMessage::Counted(5, KeyCount { keys: 6, partitions: 7, mark, newest })),
@@ -21,5 +24,7 @@ pub fn all() -> Vec<Message> {
             created_ms: 8,
             client,
         }])),
+        Message::StorageRequest(StorageRequest::AllDeletions),
+        Message::StorageReply(StorageReply::AllDeletions(Vec::new(), vec![unkept])),
     ]
 }
