@@ -38,7 +38,7 @@ pub(crate) struct Quotas {
     of_shards: BTreeMap<usize, Vec<QuotaPart>>,
     /// The last report of each node, including this one.
     of_nodes: BTreeMap<NodeId, Vec<QuotaPart>>,
-    /// The sums of the live nodes.
+    /// The sums of the live nodes, if possible without the full ones.
     totals: BTreeMap<KeyspaceId, QuotaPart>,
     /// The results of [`count_partitions`] under the current topology.
     partitions: BTreeMap<KeyspaceId, (usize, usize)>,
@@ -103,7 +103,7 @@ impl Quotas {
         for parts in self.of_nodes.values_mut() {
             parts.retain(|it| topology.keyspace(it.keyspace).is_some_and(|it| it.spec().has_quota()));
         }
-        self.totals = sums(store, self.of_nodes.values());
+        self.totals = self.totals_of_nodes(cx, replica);
         let reached = self.uses(topology).filter(|(.., used, max)| used >= max);
         let reached = reached
             .map(|(spec, limit, ..)| {
@@ -111,6 +111,22 @@ impl Quotas {
             })
             .collect();
         replica.set_reached_quotas(reached);
+    }
+
+    /// A full node misses the writes that the others take, and would lower the estimate. So it counts only for the keyspaces of
+    /// which the others hold less than one copy.
+    fn totals_of_nodes(&self, cx: &Context, replica: &LocalReplica) -> BTreeMap<KeyspaceId, QuotaPart> {
+        let has_room = |node| {
+            let is_own = node == cx.config.node;
+            let room =
+                if is_own { Some(replica.memory.headroom().room()) } else { cx.peers.rooms().of(node) };
+            room.is_none_or(|room| !room.is_memory_full && room.disk_bytes != Some(0))
+        };
+        let reports = self.of_nodes.iter().filter(|(node, _)| has_room(**node)).map(|(_, parts)| parts);
+        let with_room = sums(replica.store(), reports);
+        let mut totals = sums(replica.store(), self.of_nodes.values());
+        totals.extend(with_room.into_iter().filter(|(_, sum)| sum.partitions >= PARTITIONS as u64));
+        totals
     }
 
     /// The part of this shard. It leaves out tombstones and the journal, which no deletion would free.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_sim::cluster::{Cluster, ClusterSpec};
+use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy, Storage};
 use quorate_types::internal::Cause;
 use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
 use quorate_wire::internal::{RequestBody, ResponseBody};
@@ -68,6 +68,23 @@ fn with_a_node_down_a_tenant_stops_within_a_second_and_gets_its_room_back_by_del
         }
         cluster.run_for(SECOND);
         fill(&mut cluster);
+    }
+}
+
+#[all_tests::only("long")]
+#[test]
+fn a_node_with_full_memory_or_a_full_disk_does_not_lower_the_use_of_a_quota() {
+    let shortages: [fn(&mut Cluster); 2] =
+        [|cluster| cluster.set_index_bytes_max(4, Some(0)), |cluster| cluster.set_free_space(4, Some(0))];
+    for (seed, cause_shortage) in (5..).zip(shortages) {
+        let mut cluster = start(seed, "keys_max=60");
+        let mut storage = Storage::default();
+        storage.full_disks = Some(Remedy::Delete);
+        cluster.set_storage(storage);
+        cause_shortage(&mut cluster);
+        cluster.run_for(3 * SECOND);
+        let written = fill(&mut cluster).len();
+        assert!(written <= KEYS_MAX + PER_SECOND / 2, "{written}");
     }
 }
 
