@@ -26,7 +26,7 @@ const WRITES_BETWEEN: usize = 400;
 /// How far the clocks by which nodes judge an expiry may be from the test's.
 const CLOCK_ERROR_MS: u64 = 500;
 
-/// The `replica` of a release, whose path is in this variable.
+/// A program of a release, whose path is in this variable.
 pub fn released(variable: &str) -> Launch {
     let path = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set"));
     Launch { program: Some(path.into()), ..Launch::default() }

@@ -2,11 +2,14 @@
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_test_support::cluster::{Cluster, Launch, PATIENCE, Spec};
+use quorate_test_support::connection::Connection;
 use quorate_test_support::pattern::matches;
+use quorate_wire::{Hello, Role, StorageFailureKind, StorageReply, StorageRequest};
 
 use super::{Load, NODES, assert_nothing_was_lost, released};
 
@@ -140,6 +143,62 @@ fn a_client_cannot_raise_the_floor_but_an_operator_can_and_it_never_falls() {
     assert_eq!(cluster.terminate(1), Some(0));
     cluster.start_all();
     assert_eq!(redis(&addr, "jobs", NOTIFY).unwrap(), "+OK");
+}
+
+#[test]
+fn after_the_finish_a_kvctl_of_0_5_is_told_to_upgrade_when_it_begins_a_backup() {
+    let mut cluster = founded_with("8", 1);
+    restart_all(&mut cluster);
+    let call = |protocol_max, request: &StorageRequest| {
+        let (mut connection, role) = (Connection::to(&cluster.addr(1), None), Role::Storage {});
+        let cluster_name = String::new();
+        let hello = Hello { protocol_min: 1, protocol_max, cluster: None, cluster_name, dialled: None, role };
+        assert_eq!(connection.send_hello(&hello, None).unwrap(), "welcome");
+        StorageReply::try_from(connection.call(request).unwrap()).unwrap()
+    };
+    cluster.run("snapshot create s");
+    let read = StorageRequest::Read { name: "s".into(), file: "topology".into(), offset: 0, bytes: 1 };
+    assert!(matches!(call(8, &read), StorageReply::Read { .. }));
+    cluster.run("upgrade finish --yes");
+    await_floor(&cluster, 9);
+    let advice = "this kvctl is too old to read the cluster's snapshots; upgrade it to 0.6.0 or later";
+    for request in [&StorageRequest::Create { name: None }, &read] {
+        assert_eq!(call(8, request), StorageReply::Failed(StorageFailureKind::Invalid.because(advice)));
+    }
+    assert!(matches!(call(8, &StorageRequest::List), StorageReply::Snapshots(_)));
+    assert!(matches!(call(9, &read), StorageReply::Read { .. }));
+}
+
+#[test]
+#[ignore = "KVCTL_0_5 and KVCTL_0_6 must name the `kvctl` of those releases: .ci/nightly builds them"]
+fn the_kvctl_of_0_6_backs_up_this_release_and_that_of_0_5_says_that_it_is_too_old() {
+    let spec =
+        Spec { nodes: 3, shards: 2, more: "[limits]\nrequest_deadline = \"30s\"\n", ..Spec::default() };
+    let mut cluster = start(&spec, &Launch::default());
+    let addr = cluster.listener(1, 7379);
+    for [name, flags, write, _] in KINDS {
+        cluster.run(&format!("keyspace create {name} {flags} --wait"));
+        cluster.await_that(name, || redis(&addr, name, write).is_ok_and(|reply| !reply.starts_with('-')));
+    }
+    cluster.run("keyspace alter jobs --keys-max 100 --wait");
+    cluster.run("truncate default --yes");
+    let back_up = |variable| {
+        let mut kvctl = Command::new(released(variable).program.expect("a path"));
+        kvctl.args(["--endpoints", &cluster.addr(1), "backup", "--to"]).arg(cluster.file("backups"));
+        let output = kvctl.output().expect("kvctl starts");
+        (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    let (code, error) = back_up("KVCTL_0_5");
+    assert!(code == Some(2) && error.contains("upgrade it to 0.6.0") && !error.contains("--skip"), "{error}");
+    let (code, error) = back_up("KVCTL_0_6");
+    assert_eq!(code, Some(0), "{error}");
+
+    cluster.kill_all();
+    let copy = start(&spec, &Launch::default());
+    copy.run(&format!("restore --from {} --into test --timeout 1m", cluster.file("backups").display()));
+    for [name, _, _, read] in KINDS {
+        assert_eq!(redis(&copy.listener(1, 7379), name, read).expect("a reply"), ":1", "{read} in {name}");
+    }
 }
 
 /// Keyspaces, each with its flags, a write of the number `#`, and a read that answers 1 after it. The last two need 0.5.0.

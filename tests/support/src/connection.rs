@@ -138,7 +138,12 @@ impl Connection {
         let (cluster, cluster_name, dialled) = (None, String::new(), Some(NodeId::of_name(&format!("n{k}"))));
         let hello =
             Hello { protocol_min: 1, protocol_max: PROTOCOL_MAX, cluster, cluster_name, dialled, role };
-        self.send(&hello_frame(&hello, login).expect("it fits"))?;
+        self.send_hello(&hello, login)
+    }
+
+    /// The same with any `hello`.
+    pub fn send_hello(&mut self, hello: &Hello, login: Option<&Login>) -> io::Result<String> {
+        self.send(&hello_frame(hello, login).expect("it fits"))?;
         Ok(match self.message()? {
             Message::HelloReply(HelloReply::Welcome(_)) => "welcome".to_owned(),
             Message::HelloReply(HelloReply::Refused(why)) => why.to_string(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_auth::Action;
 use quorate_transport::{Connection, Detached};
-use quorate_wire::internal::decode;
+use quorate_wire::internal::{decode, release_of};
 use quorate_wire::{StorageFailureKind, StorageReply, StorageRequest, frame_of};
 use tracing::{debug, error, warn};
 
@@ -123,6 +123,15 @@ impl Session<'_> {
             return StorageReply::Failed(StorageFailureKind::Denied.because(denied.to_string()));
         }
         let is_temporary = request == StorageRequest::Create { name: None };
+        // An older `kvctl` would take the files for damaged. For this kind of failure it does not advise `--skip`.
+        let floor = self.state.info.floor();
+        if self.client.protocol < floor && (is_temporary || matches!(request, StorageRequest::Read { .. })) {
+            let release = release_of(floor.into());
+            let why = format!(
+                "this kvctl is too old to read the cluster's snapshots; upgrade it to {release} or later"
+            );
+            return StorageReply::Failed(StorageFailureKind::Invalid.because(why));
+        }
         if is_temporary {
             self.delete_temporary();
         }
