@@ -93,17 +93,21 @@ export async function fault(page, name) {
 export const recover = (page, node) => page.getByRole("button", { name: `Recover ${node}` }).click();
 
 /**
- * Sends the form until the answer is the expected one: on a loaded machine a request may time out.
+ * Sends the form until the answer is the expected one: on a loaded machine a request may time out. It confirms each question.
  * @param {Page} page @param {"get" | "put" | "delete"} button @param {RegExp} expected
  */
 export const submit = (page, button, expected) =>
   eventually(async () => {
-    const answered = page.waitForResponse(/api\/v1\/store/);
     await page.click(`#${button}`);
-    if (button === "delete") await page.click("#confirm");
-    await answered;
-    await shows(page, "#answer", /^(?!waiting)/);
+    await answered(page);
     assert.match(await text(page, "#answer"), expected);
+  });
+
+/** Confirms each question until the form has its answer. @param {Page} page */
+export const answered = (page) =>
+  eventually(async () => {
+    if (await page.isVisible("#confirm")) await page.click("#confirm");
+    assert.doesNotMatch(await text(page, "#answer"), /^waiting/);
   });
 
 /** @param {Page} page @param {string} key @param {string} value */

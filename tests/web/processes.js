@@ -1,11 +1,13 @@
 // Starts the processes of a test. They and their files are removed when it ends.
 
+import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { createHash, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
+import { eventually } from "./browser.js";
 
 /** @typedef {import("node:child_process").ChildProcess} Process */
 
@@ -84,7 +86,22 @@ export async function replica(sections = "") {
   return { child, config, url: `http://${host}:7380/`, admin: `http://${host}:7382/` };
 }
 
-/** The same with TLS and users. @param {Record<string, string>} users the options of `kvctl user add`, by name */
+/** A node with the serial keyspace `jobs`, and a function that runs commands without the page. @param {string} keyspace */
+export async function node(keyspace) {
+  const { url, config } = await replica('[limits]\nrequest_deadline = "20s"\n');
+  command(`--config ${config} --timeout 60s keyspace create jobs --serial --wait`);
+  /** @param {(string | unknown[])[]} commands */
+  const run = async (...commands) => {
+    const body = JSON.stringify(commands.map((words) => (typeof words === "string" ? words.split(" ") : words)));
+    const response = await fetch(`${url}api/v1/commands?keyspace=${keyspace}`, { method: "POST", body });
+    assert.equal(response.status, 200, await response.clone().text());
+    return (await response.json()).at(-1);
+  };
+  await eventually(() => run("EXISTS k"));
+  return { url, config, run };
+}
+
+/** A {@link replica} with TLS and users. @param {Record<string, string>} users the options of `kvctl user add`, by name */
 export async function securedReplica(users) {
   const config = configure(
     '[tls]\nmode = "required"\n[auth]\nusers_file = "users.toml"\n[audit]\nfile = "audit.jsonl"\n',
@@ -99,6 +116,9 @@ export async function securedReplica(users) {
     url: `https://${host}:7380/`,
     /** @param {string} name */
     urlOf: (name) => `https://${name}:${secrets.get(name)}@${host}:7380/`,
+    /** The address of a `kvctl dashboard` that has logged in as this user. @param {string} name */
+    dashboardOf: (name) =>
+      kvctl("--config", config, "--user", name, "--secret-file", file("secret", secrets.get(name) ?? ""), "dashboard"),
     /** @param {string} name */
     removeUser(name) {
       run(`user remove ${name}`);

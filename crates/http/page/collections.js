@@ -3,8 +3,9 @@
 
 import { requestJson } from "./api.js";
 import { compareBytes, latin1 } from "./bytes.js";
+import { partsOf } from "./values.js";
 
-/** @typedef {{keyspace: string, key: Bytes, type: string}} Target */
+/** `isNew`: the page shows no such key. @typedef {{keyspace: string, key: Bytes, type: string, isNew?: boolean}} Target */
 /** The name of a command, and its arguments after the key. @typedef {(string | number | Bytes)[]} Command */
 /** An element as it was read, with the length of its collection. @typedef {{parts: Bytes[], index: number, length: number}} Opened */
 
@@ -51,6 +52,12 @@ export function changeCommands(type, old, parts) {
     // The removal is last, because a collection that becomes empty loses its expiry.
     old && hasOtherName && [remove, old.parts[0]],
   ].filter((command) => Array.isArray(command));
+}
+
+/** The value of a field or the score of a member, if there is one. @param {Target} target @param {Bytes} name */
+export async function readMember(target, name) {
+  const [found] = await run(target, [MEMBER_COMMANDS[target.type][0], name]);
+  return found === null ? undefined : partsOf(found)[0];
 }
 
 /** @param {Opened} old @param {Bytes[]} [parts] @returns {Command[]} */

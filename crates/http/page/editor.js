@@ -5,7 +5,7 @@ import { dateTime, ttlText } from "./format.js";
 import { formatsOf, preview, toBytes, toText } from "./values.js";
 
 /** @typedef {import("./values.js").ValueFormat} ValueFormat */
-/** The parameters of a put. @typedef {{ttl?: string, "expires-at-ms"?: string}} Expiry */
+/** The parameters of a put. @typedef {{ttl?: string, "expires-at-ms"?: string, "keep-ttl"?: string}} Expiry */
 
 /** A text area with more than this reacts slowly. */
 export const EDITABLE_BYTES_MAX = 128 * 1024;
@@ -50,7 +50,8 @@ export function clickOnEnter(input, button) {
     if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
     if (input.value.includes("\n") && !event.ctrlKey && !event.metaKey) return;
     event.preventDefault();
-    byId(button).click();
+    // The button is hidden from a user who may only read.
+    if (byId(button).checkVisibility()) byId(button).click();
   });
 }
 
@@ -70,6 +71,11 @@ export function updateEditor(serverMs) {
 /** @param {Bytes} bytes @param {string | null} expiry wall milliseconds */
 export function openValue(bytes, expiry) {
   showValue(bytes);
+  openExpiry(expiry);
+}
+
+/** @param {string | null} expiry wall milliseconds */
+export function openExpiry(expiry) {
   showExpiry(expiry);
   refresh();
 }

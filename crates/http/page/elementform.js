@@ -1,8 +1,9 @@
 // The dialog that shows, adds, changes or removes one element. A part that is not edited keeps its bytes.
 
 import { RequestError } from "./api.js";
-import { escapeBytes, utf8 } from "./bytes.js";
-import { changeCommands, run, TYPES } from "./collections.js";
+import { compareBytes, escapeBytes, utf8 } from "./bytes.js";
+import { changeCommands, readMember, run, TYPES } from "./collections.js";
+import { confirmed } from "./dialog.js";
 import { badge, byId, element, render } from "./dom.js";
 import { clickOnEnter, EDITABLE_BYTES_MAX, fitRows, PREVIEW_LENGTH } from "./editor.js";
 import { messageOf, shorten } from "./format.js";
@@ -34,10 +35,10 @@ export async function editElement(target, old) {
     [wasSent, isBusy] = [true, true];
     render("element-answer", badge("muted", "waiting"));
     try {
-      await run(target, ...changeCommands(type, old, button === "save" ? readers.map((read) => read()) : undefined));
-      dialog.close();
+      if (await change(target, old, button === "save" ? readers.map((read) => read()) : undefined)) dialog.close();
+      render("element-answer");
     } catch (error) {
-      render("element-answer", failure(error, TYPES[type].noun, !old));
+      render("element-answer", failure(error, target, !old));
     }
     isBusy = false;
   };
@@ -47,15 +48,47 @@ export async function editElement(target, old) {
   return wasSent;
 }
 
-/** @param {unknown} error @param {string} noun @param {boolean} isNew */
-function failure(error, noun, isNew) {
+/**
+ * Returns whether the change was made. If a field or a score is not as it was read, the user sees both and decides.
+ * @param {import("./collections.js").Target} target @param {import("./collections.js").Opened} [old] @param {Bytes[]} [parts]
+ * @returns {Promise<boolean>}
+ */
+async function change(target, old, parts) {
+  const [{ type, isNew }, [name]] = [target, old?.parts ?? parts ?? []];
+  try {
+    // Otherwise a new key would join one that exists, and one that has expired would return without its expiry.
+    await run(target, ["KV.EXPECT", isNew ? "none" : type, "TYPE"], ...changeCommands(type, old, parts));
+    return true;
+  } catch (error) {
+    const isConflict = error instanceof RequestError && error.problem.status === 412;
+    // An element of a list has no name by which it could be found again.
+    if (!isConflict || isNew || (type !== "hash" && type !== "zset") || (parts && compareBytes(name, parts[0])))
+      throw error;
+    const [before, now] = [old?.parts[1], await readMember(target, name)];
+    if (!now && !(before && parts)) throw error;
+    /** @param {string} title @param {Bytes} [bytes] */
+    const show = (title, bytes) =>
+      bytes ? { title, text: preview(bytes, EDITABLE_BYTES_MAX) } : { title: `${title}: no value` };
+    const question = {
+      verb: parts ? "Overwrite" : "Remove",
+      subject: shorten(escapeBytes(name)),
+      consequence: old ? "It has changed since you read it." : "It exists already.",
+      shown: [before && show("You saw", before), show("Now", now), parts && show("Yours", parts[1])],
+    };
+    return (await confirmed(question)) && change(target, now && { index: 0, length: 0, parts: [name, now] }, parts);
+  }
+}
+
+/** @param {unknown} error @param {import("./collections.js").Target} target @param {boolean} isAdded */
+function failure(error, { type, isNew }, isAdded) {
   const { status, outcome } = error instanceof RequestError ? error.problem : { status: 0, outcome: "rejected" };
   if (!outcome || outcome === "unknown")
     return [badge("warn", "unknown"), " The change may be applied. Close this to see."];
-  const conflict = isNew
-    ? "exists already."
-    : "has changed or moved, or its new name exists. Close this to read it again.";
-  return [badge("bad", "not written"), " ", status === 412 ? `This ${noun} ${conflict}` : messageOf(error)];
+  const { noun } = TYPES[type];
+  const added = `The key is gone or has another type${type === "set" ? `, or has this ${noun} already` : ""}.`;
+  const changed = `This ${noun} has changed or moved, or its new name exists.`;
+  const conflict = `${isNew ? "The key exists already." : isAdded ? added : changed} Close this to read it again.`;
+  return [badge("bad", "not written"), " ", status === 412 ? conflict : messageOf(error)];
 }
 
 /** Adds the field for one part, and returns the function that reads it. @param {string} title @param {Bytes} bytes @param {boolean} isFixed */

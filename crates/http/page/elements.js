@@ -33,7 +33,7 @@ export function enableElements() {
     const [keyspace, key, type] = ["keyspace", "key", "key-type"].map((id) => field(id).value);
     const { rows = [], offset = 0, length = 0 } = shown ?? {};
     const old = row === "new" ? undefined : { parts: rows[Number(row)], index: offset + Number(row), length };
-    if (!(await editElement({ keyspace, key: unescapeBytes(key), type }, old))) return;
+    if (!(await editElement({ keyspace, key: unescapeBytes(key), type, isNew: !shown }, old))) return;
     // A new element of a list or stream is on the last page.
     if (position && !old)
       position.start = { list: { offset: length + 1 }, stream: { reverse: "true" } }[type] ?? position.start;

@@ -68,5 +68,30 @@ export function shorten(text, length = 80) {
   return [...characters.slice(0, half), "…", ...characters.slice(-half)].join("");
 }
 
+/**
+ * A function like {@link shorten}, which also keeps the places where `texts` differ from each other.
+ * @param {string[]} texts @returns {(text: string) => string}
+ */
+export function shortenApart(texts, length = 80) {
+  const part = Math.floor((length - 1) / 2);
+  const sorted = texts.toSorted().map((text) => [...text]);
+  // Any two texts first differ where two neighbours in this order do.
+  const differences = sorted
+    .slice(1)
+    .map((text, at) => text.findIndex((character, index) => character !== sorted[at][index]));
+  const starts = [...new Set([0, ...differences.map((at) => Math.max(0, at - (part >> 1)))])].sort((a, b) => a - b);
+  return (text) => {
+    const characters = [...text];
+    if (characters.length <= length) return text;
+    const [pieces, last] = [[""], characters.length - part];
+    let end = 0;
+    for (const start of [...starts.filter((start) => start < last), last]) {
+      pieces.push(start > end ? "…" : "", ...characters.slice(Math.max(start, end), start + part));
+      end = start + part;
+    }
+    return pieces.join("");
+  };
+}
+
 /** @param {unknown} error */
 export const messageOf = (error) => (error instanceof Error ? error.message : String(error));

@@ -1,30 +1,37 @@
 // The form that gets, puts and deletes keys.
 
 import { RequestError, request } from "./api.js";
-import { escapeBytes, textOf, toBase64Url, unescapeBytes } from "./bytes.js";
-import { run } from "./collections.js";
-import { confirmed } from "./dialog.js";
+import { escapeBytes, toBase64Url, unescapeBytes } from "./bytes.js";
+import { writeChecked } from "./conflicts.js";
+import { BINARY, readContent } from "./content.js";
 import { badge, byId, element, field, onButton, render } from "./dom.js";
-import { closeValue, editorContent, enableEditor, openValue, PREVIEW_LENGTH, updateEditor } from "./editor.js";
+import {
+  closeValue,
+  editorContent,
+  enableEditor,
+  openExpiry,
+  openValue,
+  PREVIEW_LENGTH,
+  updateEditor,
+} from "./editor.js";
 import { closeElements, enableElements, openElements } from "./elements.js";
-import { messageOf, shorten, size } from "./format.js";
+import { messageOf, size } from "./format.js";
 import { settingsOf, updateListedKey, updateListing } from "./listing.js";
-import { hasPages } from "./ranges.js";
-import { decodeValue, preview } from "./values.js";
+import { preview } from "./values.js";
 
+/** @typedef {import("./content.js").Content} Content */
 /**
  * @typedef {object} Operation
  * @property {string} method
  * @property {string} keyspace
  * @property {Bytes} key
  * @property {string} level
- * @property {Value} [value]
+ * @property {Value} [value] A put without one changes only the expiry.
  * @property {import("./editor.js").Expiry} [expiry]
+ * @property {Content} [current] what the key held just before
+ * @property {Record<string, string>} [headers] its condition or context
  * @property {string} [version] of an earlier attempt whose outcome is unknown
  */
-
-const BINARY = "application/octet-stream";
-const JSON_TYPE = "application/json";
 
 /** Answers to earlier operations are not shown. @type {Operation} */
 let latest;
@@ -32,8 +39,8 @@ let latest;
 let isEdited = false;
 /** @type {string[]} */
 const downloadUrls = [];
-/** The last key that was read in a keyspace with siblings: a write of it replaces those that were shown. */
-let seen = { place: "", context: "" };
+/** The last key that was shown or written. A write depends on it. @type {{place: string, content: Content} | undefined} */
+let seen;
 /** @type {string[]} */
 let readOnlyKeyspaces = [];
 /** @type {import("./selection.js").Select} */
@@ -63,6 +70,7 @@ const showPermission = () =>
 
 /** Removes what was read, because another key or keyspace was chosen. */
 export function closeKey() {
+  seen = undefined;
   onEdited();
   closeValue();
   closeElements("string");
@@ -82,19 +90,19 @@ export function enableKeys(selectKey, onOpened) {
   enableEditor();
   enableElements();
   byId("key-form").hidden = false;
-  byId("key-form").addEventListener("submit", async (event) => {
+  byId("key-form").addEventListener("submit", (event) => {
     event.preventDefault();
     const method = event.submitter?.id.toUpperCase() ?? "GET";
     const [keyspace, level, key] = [field("keyspace").value, field("level").value, unescapeBytes(field("key").value)];
     if (!field("keyspace").reportValidity()) return;
     onOpened(escapeBytes(key));
-    const consequence = `The key is deleted from the keyspace ${keyspace}, on all replicas.`;
-    if (method === "DELETE" && !(await confirmed({ verb: "Delete", subject: shorten(escapeBytes(key)), consequence })))
-      return;
     try {
       const operation = { method, keyspace, key, level, ...(method === "PUT" && editorContent()) };
-      if (method === "PUT" && field("key-type").value !== "string") setExpiry(operation);
-      else send(operation);
+      if (field("key-type").value !== "string") operation.value = undefined;
+      const content = seen?.place === placeOf(operation) ? seen.content : undefined;
+      // The operation becomes what was sent, so that it can be sent again.
+      const send = (/** @type {Operation} */ checked) => write(Object.assign(operation, checked));
+      perform(operation, () => (method === "GET" ? read(operation) : writeChecked(operation, content, send)));
     } catch (error) {
       render("answer", badge("bad", "not sent"), ` ${messageOf(error)}`);
     }
@@ -103,97 +111,77 @@ export function enableKeys(selectKey, onOpened) {
   byId("key").addEventListener("input", () => closeElements());
   onButton("answer", () => {
     byId("key").focus();
-    send(latest);
+    perform(latest, () => write(latest));
   });
 }
 
-/** Changes only the expiry of a collection. @param {Operation} operation */
-function setExpiry(operation) {
-  const { keyspace, key, level, expiry } = operation;
-  const method = expiry?.ttl === "" ? "DELETE" : "PUT";
-  request("expiry", { keyspace, level, key64: toBase64Url(key), ...expiry }, { method }).then(
-    (response) => render("answer", response.ok ? badge("good", "written") : badge("muted", "not found")),
-    (error) => render("answer", failure(operation, error.problem.outcome, messageOf(error))),
-  );
-}
-
-/** Opens a stream, or a large collection. @param {Operation} operation */
-async function openLarge(operation) {
-  const { keyspace, key } = operation;
-  if (latest !== operation) return;
-  if (isEdited) return render("answer");
-  select(keyspace, key);
-  try {
-    const [[expiresAtMs]] = await Promise.all([run(operation, ["PEXPIRETIME"]), openElements(keyspace, key)]);
-    if (latest !== operation) return;
-    if (!isEdited) openValue(new Uint8Array(), expiresAtMs < 0 ? null : `${expiresAtMs}`);
-    render("answer", badge("good", "found"));
-  } catch (error) {
-    if (latest === operation) render("answer", failure(operation, undefined, messageOf(error)));
-  }
-}
-
 /** @param {Operation} operation */
-async function send(operation) {
-  const { method, keyspace, key, level, value, expiry, version } = operation;
-  const query = {
-    keyspace,
-    level,
-    version,
-    ...expiry,
-    key64: toBase64Url(key),
-    return: method === "GET" ? "" : "minimal",
-  };
-  const place = `${keyspace} ${query.key64}`;
-  const replaces = method !== "GET" && seen.place === place;
-  latest = operation;
-  isEdited = false;
+const placeOf = ({ keyspace, key }) => `${keyspace} ${toBase64Url(key)}`;
+
+/** Shows the result of `action`, which has none if the user cancels. @param {Operation} operation @param {() => Promise<Content | undefined>} action */
+async function perform(operation, action) {
+  const { keyspace, key } = operation;
+  [latest, isEdited] = [operation, false];
   for (const url of downloadUrls.splice(0)) URL.revokeObjectURL(url);
   render("answer", badge("muted", "waiting"));
   try {
-    if (method === "GET" && settingsOf(keyspace)?.serial && (await hasPages(keyspace, query.key64)))
-      return openLarge(operation);
-    const response = await request("store", query, {
-      method,
-      body: value?.bytes,
-      headers: {
-        // A string comes as bytes, and a collection as JSON.
-        accept: `${BINARY}, ${JSON_TYPE};q=0.5`,
-        "content-type": BINARY,
-        ...(replaces && { "x-kv-context": seen.context }),
-      },
-    });
-    const body = new Uint8Array(await response.arrayBuffer());
-    const values = method === "GET" ? valuesOf(response.headers, body) : value ? [value] : [];
-    const expiresAtMs = response.headers.get("x-kv-expires-at-ms");
-    updateListedKey(keyspace, key, values, expiresAtMs === null ? undefined : Number(expiresAtMs));
+    const content = await action();
     if (latest !== operation) return;
-    if (replaces || response.headers.has("x-kv-siblings"))
-      seen = { place, context: response.headers.get("x-kv-context") ?? "" };
-    const [{ bytes, collection } = {}] = values;
-    if (!collection && !isEdited) closeElements(bytes && "string");
-    if (method === "GET" && !isEdited) {
-      if (bytes) openValue(collection ? new Uint8Array() : bytes, expiresAtMs);
-      else closeValue();
-      if (collection) await openElements(keyspace, key, collection);
-    }
-    render("answer", success(operation, response.headers, values));
+    if (!content) return render("answer", badge("muted", "cancelled"), " Nothing was written.");
+    // What the user has written counts as seen, even if the editor does not show it.
+    if (!isEdited || operation.value) seen = { place: placeOf(operation), content };
+    if (!isEdited) await open(operation, content);
+    if (latest !== operation) return;
+    render("answer", content.headers ? success(operation, content.headers, content.values) : badge("good", "found"));
   } catch (error) {
-    const problem = error instanceof RequestError ? error.problem : {};
-    operation.version ??= problem.version;
-    if (problem.expires_at_ms && expiry?.ttl) operation.expiry = { "expires-at-ms": `${problem.expires_at_ms}` };
-    if (problem.needs_range) return openLarge(operation);
-    if (latest === operation) render("answer", failure(operation, problem.outcome, messageOf(error)));
+    const { outcome } = error instanceof RequestError ? error.problem : {};
+    if (latest === operation) render("answer", failure(operation, outcome, messageOf(error)));
   }
   if (latest === operation) select(keyspace, key);
 }
 
-/** The values that a get has found, the newest first. @param {Headers} headers @param {Bytes} body @returns {Value[]} */
-function valuesOf(headers, body) {
-  if (headers.has("x-kv-absent")) return [];
-  if (!headers.get("content-type")?.includes("json")) return [{ bytes: body }];
-  const json = JSON.parse(textOf(body) ?? "");
-  return (json.siblings ?? [json]).map(decodeValue);
+/** Puts what was read or written into the editor. @param {Operation} operation @param {Content} content */
+async function open({ method, keyspace, key, value: written }, { values: [value], expiresAtMs }) {
+  const { bytes, collection } = value ?? {};
+  if (!collection) closeElements(bytes && "string");
+  if (!bytes) return method === "DELETE" ? undefined : closeValue();
+  if (written) return openExpiry(expiresAtMs);
+  openValue(collection ? new Uint8Array() : bytes, expiresAtMs);
+  if (collection) await openElements(keyspace, key, collection.elements && collection);
+}
+
+/** @param {Operation} operation */
+const read = async (operation) => listed(operation, await readContent(operation, operation.level));
+
+/** Returns what the key holds afterwards. @param {Operation} operation @returns {Promise<Content>} */
+async function write(operation) {
+  const { method, keyspace, key, level, value, expiry, version, current } = operation;
+  if (current && !current.values.length && !value) return current;
+  const isOfExpiry = method === "PUT" && !value;
+  const query = { keyspace, level, version, ...expiry, key64: toBase64Url(key), return: isOfExpiry ? "" : "minimal" };
+  const options = {
+    method: isOfExpiry && !expiry?.ttl && !expiry?.["expires-at-ms"] ? "DELETE" : method,
+    body: value?.bytes,
+    headers: { "content-type": BINARY, ...operation.headers },
+  };
+  const { headers } = await request(isOfExpiry ? "expiry" : "store", query, options).catch((error) => {
+    const { version, expires_at_ms } = error.problem;
+    operation.version ??= version;
+    if (expires_at_ms && expiry?.ttl) operation.expiry = { "expires-at-ms": `${expires_at_ms}` };
+    throw error;
+  });
+  const kept = isOfExpiry && !headers.has("x-kv-absent") ? (current ?? seen?.content)?.values : undefined;
+  return listed(operation, {
+    values: value ? [value] : (kept ?? []),
+    expiresAtMs: headers.get("x-kv-expires-at-ms"),
+    headers,
+  });
+}
+
+/** Passes `content` on to the list of keys. @param {Operation} operation @param {Content} content */
+function listed({ keyspace, key }, content) {
+  updateListedKey(keyspace, key, content.values, Number(content.expiresAtMs) || undefined);
+  return content;
 }
 
 /** @param {Operation} operation @param {Headers} headers @param {Value[]} values */

@@ -11,11 +11,8 @@ import { partsOf } from "./values.js";
 
 const PAGE_ELEMENTS = 50;
 
-/** Whether a key of a serial keyspace is a stream or has several pages, of which a get might read megabytes. @param {string} keyspace @param {string} key64 */
-export async function hasPages(keyspace, key64) {
-  const range = await requestJson("range", { keyspace, key64, limit: "1" }).catch(() => ({}));
-  return range.type === "stream" || range.length > PAGE_ELEMENTS;
-}
+/** Whether a range is of a stream or has several pages, of which a get might read megabytes. @param {Partial<Collection>} range */
+export const hasPages = ({ type, length = 0 }) => type === "stream" || length > PAGE_ELEMENTS;
 
 /** @param {Source} source @param {Start} start @returns {Promise<Page>} */
 export async function readPage(source, start, limit = PAGE_ELEMENTS) {

@@ -3,7 +3,7 @@
 import { escapeBytes, fromBase64, utf8 } from "./bytes.js";
 import { TYPES } from "./collections.js";
 import { badge, dataTable, element } from "./dom.js";
-import { duration, plural, shorten, size } from "./format.js";
+import { duration, plural, shortenApart, size } from "./format.js";
 import { decodeValue, partsOf, preview } from "./values.js";
 
 /** @typedef {ReturnType<typeof rowOf>} Row */
@@ -47,6 +47,7 @@ function summaryOf({ bytes, collection }) {
 export function rowsTable(rows, nowMs, openName) {
   // Tab stops at one row, and the arrow keys reach the others.
   const stop = rows.find(({ name }) => name === openName) ?? rows[0];
+  const shorten = shortenApart(rows.map(({ name }) => name));
   /** @param {Row} row */
   const keyCell = ({ name }) => {
     const state = { tabindex: name !== stop.name && -1, "aria-current": name === openName && "true" };

@@ -25,6 +25,8 @@ const FILES: &[(&str, &[u8])] = files![
     "changes.js",
     "charts.js",
     "collections.js",
+    "conflicts.js",
+    "content.js",
     "copies.js",
     "datacenters.js",
     "demo.js",

@@ -122,6 +122,9 @@ quorate_types::labels! {
     PagesMissing = "pages_missing:",
     ListenerKeyspaceMissing = "listener_keyspace_missing:",
 
+    // By keyspace, for the user who has asked
+    ReadOnly = "read_only:",
+
     // By the number of a keyspace
     LargeCollectionBytes = "large_collection_bytes:",
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import http from "node:http";
-import { checkAppearance, fault, open, put, shows, showsState, submit, tabTo } from "../browser.js";
+import { answered, checkAppearance, fault, open, put, shows, showsState, submit, tabTo } from "../browser.js";
 import { demo, kvctl, replica } from "../processes.js";
 
 export async function the_page_is_accessible_in_light_and_dark_and_fits_390_pixels() {
@@ -76,5 +76,6 @@ export async function the_page_works_behind_a_proxy_with_a_path_prefix_and_a_pas
   isBroken = true;
   await shows(page, "#notice", /HTTP status 502/);
   await page.click("#put");
+  await answered(page);
   await shows(page, "#answer", /^unknown a proxy redirects/);
 }

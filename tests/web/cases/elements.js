@@ -1,27 +1,12 @@
 // The key browser: filters, bookmarks, and the tables of collections. WEB_ELEMENTS sets the size of the large ones.
 
 import assert from "node:assert/strict";
-import { checkAppearance, eventually, open, screenshot, shows, showsValue, tabTo } from "../browser.js";
-import { command, kvctl, replica } from "../processes.js";
+import { checkAppearance, open, screenshot, shows, showsValue, tabTo } from "../browser.js";
+import { command, kvctl, node } from "../processes.js";
 
 /** @typedef {import("../browser.js").Page} Page */
 
 const CELLS = "#element-rows code";
-
-/** A node with the serial keyspace `jobs`, and a function that runs commands without the page. @param {string} keyspace */
-async function node(keyspace) {
-  const { url, config } = await replica('[limits]\nrequest_deadline = "20s"\n');
-  command(`--config ${config} --timeout 60s keyspace create jobs --serial --wait`);
-  /** @param {(string | unknown[])[]} commands */
-  const run = async (...commands) => {
-    const body = JSON.stringify(commands.map((words) => (typeof words === "string" ? words.split(" ") : words)));
-    const response = await fetch(`${url}api/v1/commands?keyspace=${keyspace}`, { method: "POST", body });
-    assert.equal(response.status, 200, await response.clone().text());
-    return (await response.json()).at(-1);
-  };
-  await eventually(() => run("EXISTS k"));
-  return { url, config, run };
-}
 
 /** @param {Page} page @param {number | "new"} row @param {Record<number, string>} texts by the position of their fields */
 async function edit(page, row, texts, button = "#save") {

@@ -1,7 +1,19 @@
 // The page while nodes and its own server fail. In a demo, the key `hello` is on n3, n4 and n1.
 
 import assert from "node:assert/strict";
-import { eventually, fault, open, put, recover, shows, showsState, showsValue, submit, text } from "../browser.js";
+import {
+  answered,
+  eventually,
+  fault,
+  open,
+  put,
+  recover,
+  shows,
+  showsState,
+  showsValue,
+  submit,
+  text,
+} from "../browser.js";
 import { demo, kill, replica } from "../processes.js";
 
 export async function a_failed_replica_is_shown_down_and_its_copy_comes_back() {
@@ -75,6 +87,7 @@ export async function without_its_server_the_page_shows_the_age_of_its_figures_a
   await page.fill("#key", "other");
   assert.equal(await text(page, "#answer"), "");
   await page.click("#put");
+  await answered(page);
   await shows(page, "#answer", /^unknown .*may be applied/);
   await page.fill("#value", "typed later");
   assert.match(await text(page, "#answer"), /^unknown/);

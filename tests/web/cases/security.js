@@ -1,7 +1,7 @@
 // TLS and users.
 
 import assert from "node:assert/strict";
-import { browser, open, restartBrowser, screenshot, shows, showsState, submit } from "../browser.js";
+import { browser, open, restartBrowser, screenshot, shows, showsState, submit, text } from "../browser.js";
 import { securedReplica, trustOptions } from "../processes.js";
 
 /** @param {string} url */
@@ -14,6 +14,17 @@ async function statusOf(url) {
   } finally {
     await page.close();
   }
+}
+
+export async function kvctl_hides_the_buttons_for_writes_where_its_user_may_only_read() {
+  const { dashboardOf } = await securedReplica({ viewer: "--observe --read * --write cache" });
+  const page = await open(`${await dashboardOf("viewer")}#/keys?keyspace=cache&key=k`);
+  const buttons = "#browser .writes:is(button), #browser .writes button";
+  await shows(page, `#answer .badge, ${buttons}`, "New key|Put|Delete key|Clear|not found");
+  await page.goto(page.url().replace("cache", "default"));
+  await shows(page, `#answer .badge, ${buttons}`, "not found");
+  await page.press("#value", "Enter");
+  assert.match(await text(page, "#answer"), /^not found/);
 }
 
 export async function with_tls_and_users_the_page_needs_observe_and_explains_denials() {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_auth::{Principal, Rights};
 use quorate_node::{LinkId, NumberHasher};
 use quorate_transport::{FrameSink, SendError};
 use quorate_types::internal::Limit;
@@ -18,8 +19,8 @@ use quorate_types::limits::{FRAME_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use quorate_types::{NodeId, Refusal};
 use quorate_wire::internal::{Response, ResponseBody, Traffic};
 use quorate_wire::{
-    AdminReply, CommandError, CommandResult, Encode, Executed, FrameWriter, Output, PROTOCOL_CACHES,
-    PROTOCOL_DATACENTERS, PROTOCOL_PROGRAMS, PeerMessage, Reply, WireError,
+    AdminReply, CommandError, CommandResult, Encode, Executed, FrameWriter, LabelledFigure, NodeStatus,
+    Output, PROTOCOL_CACHES, PROTOCOL_DATACENTERS, PROTOCOL_PROGRAMS, PeerMessage, Reply, WireError,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
@@ -51,6 +52,14 @@ pub(crate) fn drop_replies(executed: &mut Executed, bytes_max: usize) {
     } else {
         Output::Aborted(format!("UNSUPPORTED {too_large}, and nothing was written; {remedy}"))
     };
+}
+
+/// Names the keyspaces in which `user` may not write, so that `kvctl dashboard` can hide its buttons for writes.
+#[cold]
+fn add_read_only_keyspaces(status: &mut NodeStatus, user: &Principal) {
+    let is_read_only = |id| !user.is_node() && !user.rights(Some(id)).contains(Rights::WRITE);
+    let keyspaces = status.keyspaces.iter().filter(|keyspace| is_read_only(keyspace.id));
+    status.counters.extend(keyspaces.map(|keyspace| LabelledFigure::ReadOnly.entry(&keyspace.name, 1)));
 }
 
 /// What is at the other end.
@@ -302,6 +311,11 @@ impl ConnectionTable {
             if client.protocol < PROTOCOL_DATACENTERS {
                 report.topology.remove_extensions();
             }
+        }
+        if let (ResponseBody::Status(status), ConnectionKind::Client(_, client, _)) =
+            (&mut response.body, &open.kind)
+        {
+            add_read_only_keyspaces(status, &client.user);
         }
         if let Err(WireError::MessageTooLarge { .. }) =
             open.push(id.0, &response, &mut self.dirty, &self.counters)
