@@ -147,6 +147,19 @@ fn a_flush_in_a_transaction_or_a_script_is_kept_with_the_writes_before_it_and_wi
     assert!(clients[0].is_string() && clients == json!([clients[0], clients[0]]), "{clients}");
 }
 
+#[test]
+fn an_empty_serial_keyspace_gets_the_records_as_they_were_even_pending_entries_that_were_deleted() {
+    let cluster = start(1, PATIENT);
+    cluster.run("keyspace create db1 --serial --yes");
+    let mut client = Client::at(&cluster, 1);
+    client.check(
+        "SELECT 1; XADD s 1-1 a b; XGROUP CREATE s g 0; XREADGROUP GROUP g c STREAMS s >; XDEL s 1-1; FLUSHDB",
+        "+OK; 1-1; +OK; *[…]; :1; +OK",
+    );
+    cluster.run("undelete db1");
+    client.check("XPENDING s g", "*[:1 1-1 1-1 …]");
+}
+
 /// Sets `count` keys, which are named `k0` and so on.
 fn fill(client: &mut Client, count: usize) {
     for first in (0..count).step_by(500) {

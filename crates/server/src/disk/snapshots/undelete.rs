@@ -38,7 +38,6 @@ const PER_MINUTE_MAX: usize = 3;
 const LOADING_MS_MAX: u64 = 15_000;
 
 /// A snapshot that was taken before a deletion.
-#[derive(Clone)]
 pub(super) struct Kept {
     pub(super) snapshot: KeptSnapshot,
     /// The size of this node's keys and values of the keyspace. A queue has few keys, however long it is.
