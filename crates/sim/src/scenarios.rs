@@ -57,6 +57,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "sloppy-ends-without-a-stand-in", "sloppy-then-permanent", "snapshot-plus-log", "split-majority", "split-stale-at-one",
     "stale-own-version", "three-of-four",
     "tombstone-not-revived", "truncation-in-a-cut", "truncation-under-changes", "undelete", "undelete-serial",
+    "undelete-transaction",
     "update-invalid", "update-nonreplica-failed", "update-one-failed",
     "update-replicates", "update-stabilised", "update-two-failed", "wal-replay",
     "watch-backlog", "watch-crash-in-checkpoint", "watch-expiry", "watch-gap", "watch-late-write",

@@ -87,6 +87,8 @@ pub enum SerialKind {
     Backups,
     /// The deletion of all keys.
     Flushes,
+    /// The same in a transaction, which then sets a string.
+    FlushingTransactions,
     /// Writes and reads of sets, also of two at once.
     Sets,
     /// Writes and reads of a stream, and of its consumer group.

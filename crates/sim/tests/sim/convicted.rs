@@ -147,6 +147,7 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
     ("return-short-log", &["OwnMarkIgnored"]),
     ("undelete", &["SnapshotsNotAwaited"]),
     ("undelete-serial", &["SnapshotBeforePuts"]),
+    ("undelete-transaction", &["SnapshotBeforePuts"]),
     ("serial-backups", &["PauseOnlyLocal"]),
     ("serial-batch-twice", &["BatchRunsAgain", "OlderBatchRuns"]),
     ("serial-failure-twice", &["IdleBatchNotRecorded"]),

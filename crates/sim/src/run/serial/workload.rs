@@ -111,9 +111,9 @@ impl Program {
         matches!(self.form, Form::Redis | Form::Watch) && !self.commands[0].starts_with("KV.SETTLE ")
     }
 
-    /// Whether it is a script that calls `KEYS`.
+    /// Whether it is a script that calls `KEYS`, or a transaction that flushes.
     pub fn lists_keys(&self) -> bool {
-        self.commands[0].starts_with(SORTED_KEYS)
+        self.commands[0].starts_with(SORTED_KEYS) || self.is_flush() && self.is_transaction()
     }
 
     /// Whether it appends its id to [`ORDER`].
@@ -257,6 +257,9 @@ pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Prog
         SerialKind::Watches => return in_form(Form::Watch, format!("LRANGE {list} 0 -1")),
         SerialKind::Scans => return in_form(Form::Page, format!("GET {string}")),
         SerialKind::Flushes => return in_form(Form::Native, "FLUSHDB".to_owned()),
+        SerialKind::FlushingTransactions => {
+            return Program::of(["FLUSHDB".to_owned(), format!("SET {string} {id}.")]);
+        }
         SerialKind::Native => {
             let command = match pick(draw, &["GET", "GET", "SET", "DELETE", "APPEND"]) {
                 name @ ("SET" | "APPEND") => format!("{name} {string} {id}."),
