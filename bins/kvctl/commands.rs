@@ -53,7 +53,7 @@ pub fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
         Verb::Config(verb) => Ok(screen.show(&config::run(verb, &cli.global, here))?),
         Verb::Cert(args) => Ok(screen.show(&cert::run(args, &cli.global, here)?)?),
         Verb::User(args) => Ok(screen.show(&user::run(args, &cli.global, here)?)?),
-        Verb::Setup(verb) => setup::run(verb, &cli.global, screen),
+        Verb::Setup(verb) => setup::run(verb, cli, screen),
         Verb::Wal(verb) => wal::run(verb, screen),
         Verb::Sim(verb) => sim::run(verb, screen),
         Verb::Demo(args) => demo::run(args, &cli.global, screen),

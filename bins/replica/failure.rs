@@ -195,7 +195,8 @@ fn join_remedy(error: &JoinError) -> (u8, &'static str, &'static str) {
             return (
                 ADDRESS,
                 "this node has no data; if a seed answered, `kvctl topology` shows whether it was added",
-                "give --join the addr of a running member, and start again; the first node of a new cluster needs --bootstrap",
+                "give --join the addr of a running member, and start again; the first node of a new cluster needs --bootstrap; \
+                 after the loss of all machines, use `kvctl setup bundle --restore` or `kvctl restore`",
             );
         }
         JoinError::NoSeeds { .. } => (

@@ -11,6 +11,7 @@ mod other_tool;
 mod refusals;
 mod reloading;
 mod rights;
+mod setup;
 mod shared_ca;
 mod shared_users;
 

@@ -1,11 +1,15 @@
 # shellcheck shell=bash
-# Follows docs/operations/production.md word for word. `.ci/nightly production` runs it, with Prometheus and MinIO on the PATH.
+# Follows production.md and recovery.md of docs/operations, with only names and numbers changed.
+# `.ci/nightly production` runs it, with Prometheus and MinIO on the PATH.
 #
 # Each machine is a minimal Debian with a network namespace of its own. `ssh`, `scp`, `sudo` and `systemctl` are stand-ins.
 # shellcheck disable=SC2029 # This `ssh` has no remote shell.
 
-page=$SOURCE/docs/operations/production.md
-machines=(db1 db2 db3 db4 monitor)
+pages=("$SOURCE"/docs/operations/{production,recovery}.md)
+machines=(db1 db2 db3 db4 monitor Fifth spare1 spare2 spare3)
+# The nodes of the cluster, as `cluster.toml` lists them, and the number of its newest backup.
+members=(db1 db2 db3)
+backups=0
 
 # The mask is that of a hardened machine, which broke the installation in rancher/rke2#4313.
 ssh() (
@@ -14,41 +18,58 @@ ssh() (
 )
 scp() { cp "$1" "${2%:}"; }
 
-# block HEADING LANGUAGE: the code in that section of the page.
-block() { sed -n "/^## $1/,/^## /p" "$page" | sed -n "/^\`\`\`$2/,/^\`\`\`$/{/^\`/!p}"; }
+# block HEADING LANGUAGE: the code in that section of the pages.
+block() { sed -sn "/^## $1/,/^## /p" "${pages[@]}" | sed -n "/^\`\`\`$2/,/^\`\`\`$/{/^\`/!p}"; }
+
+# follow HEADING [EDIT]: runs that section for the current members, after an edit by sed.
 follow() {
+    local code
     echo "== $1, after $SECONDS s"
-    eval "$(block "$1" sh)"
+    code=$(block "$1" sh | sed "${2-}" | sed "s/db1 db2 db3/${members[*]}/")
+    [[ -n $code ]]
+    eval "$code"
 }
 
 make_machines() {
-    local k name log
+    local k
     mount -t tmpfs tmpfs /run
     ip link add lan address 02:00:00:00:00:09 up type bridge
     ip addr add 192.0.2.9/24 dev lan
     for k in "${!machines[@]}"; do echo "192.0.2.1$k ${machines[k]}"; done >hosts
     mount --bind hosts /etc/hosts
     for k in "${!machines[@]}"; do
-        name=${machines[k]}
-        mount --mkdir -t tmpfs -o mode=755 tmpfs "$name"
-        mkdir -p "$name/run/systemd/system"
-        ROOT=$PWD/$name debian_root
-        rm "$name/quorate.deb"
-        mount -t proc proc "$name/proc"
-        ln -s env "$name/usr/bin/sudo"
-        cp "$SOURCE/tests/install/systemctl" "$name/usr/bin"
-        # Debian resolves a machine's own name to loopback.
-        sed "s/.* $name$/127.0.1.1 $name/" hosts >"$name/etc/hosts"
-        for log in quorate{,-backup}.log; do
-            touch "$name-$log" "$name/var/log/$log"
-            mount --bind "$name-$log" "$name/var/log/$log"
-        done
-        ip netns add "$name"
-        ip link add name "$name" up master lan type veth peer name eth0 netns "$name"
-        ip -n "$name" addr add "192.0.2.1$k/24" dev eth0
-        ip -n "$name" link set eth0 up
-        ip -n "$name" link set lo up
+        ip netns add "${machines[k]}"
+        ip link add name "${machines[k]}" up master lan type veth peer name eth0 netns "${machines[k]}"
+        ip -n "${machines[k]}" addr add "192.0.2.1$k/24" dev eth0
+        ip -n "${machines[k]}" link set eth0 up
+        ip -n "${machines[k]}" link set lo up
+        install_debian "${machines[k]}"
     done
+}
+
+# install_debian MACHINE
+install_debian() {
+    local log
+    mount --mkdir -t tmpfs -o mode=755 tmpfs "$1"
+    mkdir -p "$1/run/systemd/system"
+    ROOT=$PWD/$1 debian_root
+    rm "$1/quorate.deb"
+    mount -t proc proc "$1/proc"
+    ln -s env "$1/usr/bin/sudo"
+    cp "$SOURCE/tests/install/systemctl" "$1/usr/bin"
+    # Debian resolves a machine's own name to loopback.
+    sed "s/.* $1$/127.0.1.1 $1/" hosts >"$1/etc/hosts"
+    for log in quorate{,-backup}.log; do
+        touch "$1-$log" "$1/var/log/$log"
+        mount --bind "$1-$log" "$1/var/log/$log"
+    done
+}
+
+# lose MACHINE...: their processes and disks are gone.
+lose() {
+    local name
+    for name; do ip netns pids "$name" | xargs -r kill -9; done
+    umount --lazy "$@"
 }
 
 start_prometheus_and_s3() {
@@ -66,18 +87,58 @@ start_prometheus_and_s3() {
     await curl -f "$AWS_ENDPOINT_URL/minio/health/cluster"
 }
 
-# is_scraping NODE...: Prometheus has exactly these targets, and all are up.
+# is_scraping TIME: Prometheus has exactly the members as targets, and has scraped each since that time.
 is_scraping() {
-    curl -fsS monitor:9090/api/v1/targets | ruby -rjson -e 'targets = JSON.parse(STDIN.read)["data"]["activeTargets"]
-        exit targets.map { [_1["labels"]["instance"], _1["health"]] }.sort == ARGV.map { ["#{_1}:7380", "up"] }' "$@"
+    curl -fsS monitor:9090/api/v1/targets | ruby -rjson -rtime -e 'since = ARGV.shift.to_i
+        targets = JSON.parse(STDIN.read)["data"]["activeTargets"].map do
+            [_1["labels"]["instance"], _1["health"] == "up" && Time.parse(_1["lastScrape"]).to_i > since]
+        end
+        exit targets.sort == ARGV.map { ["#{_1}:7380", true] }.sort' "$1" "${members[@]/Fifth/192.0.2.15}"
 }
 
-has_backups() { [[ $(AWS_SHARED_CREDENTIALS_FILE=aws.ini kvctl backup list --from s3://backups/prod) == *"$1 backup"* ]]; }
+newest_backup() {
+    AWS_SHARED_CREDENTIALS_FILE=aws.ini kvctl backup list --from s3://backups/prod -o json |
+        ruby -rjson -e 'puts JSON.parse(STDIN.read)["backups"].map { _1["number"] }.max'
+}
 
-# install_bundle DIR NODE MACHINE
-install_bundle() { kvctl setup bundle "$1" "$2" | ssh "$3" kvctl setup install; }
+has_ended() { ! ssh "$1" systemctl is-active "$2"; }
+has_written_more() { (($(wc -l <acknowledged) > $1)); }
+# slowly COMMAND...: for `await`, so that the attempts leave the processor to the nodes.
+slowly() { "$@" || { sleep 1 && false; }; }
 
-three_machines_become_a_monitored_cluster_and_one_is_replaced() {
+# has_keys COUNT: the cluster has the first keys of the client.
+has_keys() {
+    kvctl scan --all --prefix key --keys-only -o raw | sort >found
+    prints '^$' comm -13 found <(seq -f key%.0f 0 $(($1 - 1)) | sort)
+}
+
+# The client writes, users log in, Prometheus scrapes, and the one machine with the timer makes the next backup.
+everything_works() {
+    local began=$EPOCHSECONDS node
+    await slowly kvctl status --exit-code
+    await has_written_more "$(wc -l <acknowledged)"
+    prints '^0$' kvctl --user app --secret-file prod/app.secret get key0 -r all
+    prints '^0$' kvctl --user shop --secret-file shop.secret get key0
+    ssh "${members[0]}" systemctl is-enabled quorate-backup.timer
+    for node in "${members[@]:1}"; do exits 1 '' ssh "$node" systemctl is-enabled quorate-backup.timer; done
+    backed_up_keys=$(wc -l <acknowledged)
+    ssh "${members[0]}" systemctl start quorate-backup
+    await slowly has_ended "${members[0]}" quorate-backup
+    prints "^$((++backups))$" newest_backup
+    await slowly is_scraping "$began"
+    for node in "${members[@]}"; do prints '^$' sh -c "kvctl setup bundle prod $node >/dev/null"; done
+}
+
+start_client() {
+    : >acknowledged
+    ruby "$SOURCE/tests/install/sentinel_client.rb" db{1..4} 192.0.2.15 >acknowledged 2>>client.log &
+    client=$!
+}
+
+# install_bundle DIR NODE MACHINE [FLAG...]
+install_bundle() { kvctl setup bundle "$1" "$2" "${@:4}" | ssh "$3" kvctl setup install; }
+
+a_cluster_lives_through_all_recipes_of_the_manual() {
     unset "${!KV_@}"
     unset -f kvctl
     export KV_TIMEOUT=60s
@@ -87,58 +148,164 @@ three_machines_become_a_monitored_cluster_and_one_is_replaced() {
     make_machines
     start_prometheus_and_s3
 
+    three_machines_become_a_monitored_cluster
+    settings_and_certificates_change
+    secrets_are_rotated
+    follow 'Change the CA'
+    [[ $(grep -c BEGIN db3/etc/quorate/certs/ca.crt) == 1 ]]
+    everything_works
+    a_lost_machine_is_replaced
+    damaged_files_are_refilled
+    mistakes_are_refused_and_a_reinstalled_machine_returns
+    a_machine_is_added_and_the_first_is_removed
+    a_drill_leaves_the_cluster_and_its_backups_alone
+    all_machines_are_lost_and_restored
+    a_lost_directory_is_rebuilt
+    expired_certificates_are_renewed
+    kill "$client"
+    wait "$client"
+    echo "== all recipes work, after $SECONDS s"
+}
+
+three_machines_become_a_monitored_cluster() {
     (($({ block Start sh; block Monitor sh; } | grep -cv '^done') <= 10))
     follow 'Start the nodes'
     block Monitor yaml | diff - "$SOURCE/bins/kvctl/commands/setup/job.yml"
     block Monitor yaml >>monitor/etc/prometheus/prometheus.yml
     follow 'Monitor and back up'
-    ssh db1 systemctl is-enabled quorate-backup.timer
-    exits 1 '' ssh db2 systemctl is-enabled quorate-backup.timer
-    await has_backups 1
-    await is_scraping db1 db2 db3
+    await slowly has_ended db1 quorate-backup
+    prints "^$((++backups))$" newest_backup
     prints QuorateBackupOld curl -fsS monitor:9090/api/v1/rules
     kvctl user add shop --read default --write-secret shop.secret
+    start_client
+    everything_works
+}
 
-    local before client
+settings_and_certificates_change() {
+    local before
     before=$(cat db?/run/quorate.pid)
     kvctl cert renew
     printf '[log]\nslow_request = "9s"\n' >>prod/cluster.toml
     follow 'Change a setting'
     await grep 'reloaded; changed log.slow_request' db3-quorate.log
     [[ $(cat db?/run/quorate.pid) == "$before" ]]
+    everything_works
     sed -i 's/^\[server\]/&\nshards = 1/' prod/cluster.toml
     prints 'db3 of the cluster prod; the service was restarted' follow 'Change a setting'
+}
 
-    ruby "$SOURCE/tests/install/sentinel_client.rb" >acknowledged 2>client.log &
-    client=$!
-    await grep db1 acknowledged
+# The secret in leaked.secret is no longer that of app.
+rotate_app() {
+    cp prod/app.secret leaked.secret
+    follow 'Rotate a secret'
+    exits 3 refused kvctl --user app --secret-file leaked.secret get key0
+}
+
+secrets_are_rotated() {
+    rotate_app
+    follow 'Rotate a secret' 's/app/admin/'
+    follow 'Rotate a secret' 's/app/backup/; /^mv/a install_bundles'
+    follow 'Rotate a secret' 's|prod/|&prometheus/quorate/|; s/app/monitor/; /^mv/a update_prometheus'
+    everything_works
+}
+
+a_lost_machine_is_replaced() {
+    await sh -c 'tail -1 acknowledged | grep db1'
     ip link set db1 down
-    kill -9 "$(<db1/run/quorate.pid)"
+    lose db1
     await sh -c 'tail -1 acknowledged | grep "db[23]"'
     # In this copy, the command is repeated after it has changed only the cluster.
     cp -r prod interrupted
     exits 2 'add --yes' kvctl setup add prod db4 --replace db1 --lost
     diff -r prod interrupted
-    follow 'Replace or add'
+    follow 'Replace a machine'
     kvctl setup add interrupted db4 --replace db1 --lost --yes
     diff {prod,interrupted}/cluster.toml
-    await kvctl status --exit-code
-    kill $client
-    wait $client
+    members=(db4 db2 db3)
+    everything_works
     prints '^0$' kvctl --user shop --secret-file shop.secret get key0 -r all --coordinator db4
-    ssh db4 systemctl is-enabled quorate-backup.timer
-    ssh db4 systemctl start quorate-backup
-    await has_backups 2
-    await is_scraping db2 db3 db4
-    damaged_files_are_refilled
-    mistakes_are_refused_and_a_reinstalled_machine_returns
+}
 
-    # The cluster grows by a node that has only an IP address.
-    kvctl setup add prod Fifth=192.0.2.14
-    scp quorate.deb monitor:
-    ssh monitor dpkg -i quorate.deb
-    install_bundle prod Fifth monitor
-    prints '4 members' kvctl topology wait Fifth
+a_machine_is_added_and_the_first_is_removed() {
+    # The new node has only an IP address.
+    follow 'Replace a machine' 's/db4 --replace.*/Fifth=192.0.2.15/; s/db4/Fifth/g'
+    members+=(Fifth)
+    everything_works
+    follow 'Add or remove' 's/db1/db4/'
+    members=(db2 db3 Fifth)
+    has_ended db4 quorate
+    everything_works
+}
+
+# Defines `restore_cluster` without running it.
+learn_to_restore() { follow 'Restore all machines' '/^restore_cluster prod/d'; }
+
+a_drill_leaves_the_cluster_and_its_backups_alone() {
+    learn_to_restore
+    follow 'Hold a drill' "s/db1=/Fifth=/; s/ 12 / $backups /"
+    (
+        # shellcheck source=/dev/null
+        . drill/env
+        has_keys "$backed_up_keys"
+        prints '3 nodes: 3 up' kvctl status
+        prints 'spare1:7381' kvctl nodes
+        kvctl put drill 1
+        exits 3 certificate kvctl --endpoints db2 get key0
+    )
+    exits 1 '' kvctl get drill
+    exits 1 '' grep -rl test-secret spare?/etc
+    exits 2 '' ls spare?/run/quorate-backup.timer.enabled
+    # No spare machine has even tried to connect to one of the cluster.
+    for node in spare{1..3}; do exits 1 '' sh -c "ip -n $node neighbour | grep '^192.0.2.1[0-35] '"; done
+    exits 2 'has another CA' install_bundle drill db2 db2
+    exits 2 'has data of db2 already' install_bundle prod db2 db2 --restore "$backups"
+    everything_works
+    # A backup by hand is refused as well, now that the original has made another.
+    exits 2 'another copy of cluster prod' bash -c '. drill/env; AWS_SHARED_CREDENTIALS_FILE=aws.ini kvctl backup --to s3://backups/prod'
+    lose spare{1..3}
+}
+
+all_machines_are_lost_and_restored() {
+    # The newest backup has the old secrets.
+    rotate_app
+    follow 'Rotate a secret' 's/app/admin/'
+    has_keys "$(wc -l <acknowledged)"
+    lose "${members[@]}"
+    kill -9 "$client"
+    for node in "${members[@]}"; do install_debian "$node"; done
+    follow 'Restore all machines' "s/ 12 / $backups /"
+    has_keys "$backed_up_keys"
+    exits 3 refused kvctl --user app --secret-file leaked.secret get key0
+    start_client
+    everything_works
+}
+
+a_lost_directory_is_rebuilt() {
+    # The application still has its secret and the CA.
+    cp prod/app.secret app.secret
+    rm -r prod
+    unset KV_CONFIG KV_CACERT KV_USER KV_SECRET_FILE
+    follow 'Rebuild a lost' 's/ssh db1/ssh db2/'
+    mv app.secret prod
+    follow 'Change a setting' '/^install_bundles$/d'
+    follow 'Replace a lost secret' 's/ && rm rescue.secret//'
+    # shellcheck disable=SC2154 # The recipe sets it.
+    exits 3 refused kvctl --user "$rescue" --secret-file rescue.secret status
+    follow 'Change the CA'
+    everything_works
+}
+
+is_unreachable() { ! kvctl status; }
+
+expired_certificates_are_renewed() {
+    kvctl cert renew --valid-for 60s
+    install_bundles
+    await slowly is_unreachable
+    # A node can't start with an expired certificate, so one that has stopped stays down.
+    ssh db2 systemctl stop quorate
+    kvctl cert renew
+    prints 'db2 of the cluster prod; the service was started' follow 'Change a setting'
+    everything_works
 }
 
 damaged_files_are_refilled() {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use quorate_auth::SecretHash;
 use quorate_test_support::cluster::{Cluster, Spec};
@@ -43,13 +44,22 @@ impl Operator {
         self.ok(&format!("bundle test {node}"), "")
     }
 
-    /// The bundle of n1 while `file` has `new` in place of `old`.
-    fn edited_bundle(&self, file: &str, old: &str, new: &str) -> String {
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).unwrap();
+    }
+
+    /// What `look` returns while `file` has `new` in place of `old`.
+    fn while_edited<T>(&self, file: &str, (old, new): (&str, &str), look: impl FnOnce() -> T) -> T {
         let text = self.text(file);
-        fs::write(self.path(file), text.replace(old, new)).unwrap();
-        let bundle = self.bundle("n1");
-        fs::write(self.path(file), text).unwrap();
-        bundle
+        assert!(text.contains(old), "{file} lacks {old}");
+        self.write(file, &text.replace(old, new));
+        let seen = look();
+        self.write(file, &text);
+        seen
+    }
+
+    fn edited_bundle(&self, file: &str, old: &str, new: &str) -> String {
+        self.while_edited(file, (old, new), || self.bundle("n1"))
     }
 
     #[track_caller]
@@ -66,6 +76,12 @@ impl Operator {
 }
 
 const INSTALL: &str = "install --root machine";
+
+/// `bundle` after an edit, with the right checksum.
+fn resealed(bundle: &str) -> String {
+    let body = bundle.split_once('\n').unwrap().1;
+    format!("checksum = \"{}\"\n{body}", SecretHash::of(body.trim().as_bytes()))
+}
 
 fn files(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     match path.read_dir() {
@@ -94,6 +110,11 @@ fn a_mistake_in_the_arguments_changes_no_file() {
         ("add test n2", "listed already"),
         ("add test n4", "there is no test/certs/ca.key"),
         ("add test n4 --replace n9", "does not list n9"),
+        ("remove test n9", "does not list n9"),
+        ("copy test drill n1=a N2=b", "exactly the nodes"),
+        ("copy test drill n1=a N2=b n4=c", "n3 has no machine"),
+        ("copy test drill n1=a N2=b n3=192.0.2.1", "192.0.2.1 is a machine of the original"),
+        ("copy test test n1=a N2=b n3=c", "exists already"),
     ] {
         operator.assert_refused(line, "", why);
     }
@@ -149,18 +170,137 @@ fn a_bundle_that_is_cut_short_or_edited_wrongly_changes_no_file() {
         &bundle.replace("refill = true", "refill = false"),
         "cut short or edited",
     );
-    let body = format!("{}\"../other\" = \"\"", bundle.split_once('\n').unwrap().1);
-    let with_other_file = format!("checksum = \"{}\"\n{body}", SecretHash::of(body.as_bytes()));
-    operator.assert_refused(INSTALL, &with_other_file, "has an unknown one");
+    operator.assert_refused(
+        INSTALL,
+        &resealed(&format!("{bundle}\"../other\" = \"\"")),
+        "has an unknown one",
+    );
+    let without_tls = operator.edited_bundle("test/cluster.toml", "\"required\"", "\"off\"");
+    operator.assert_refused(INSTALL, &without_tls, "without TLS");
+    // `install` checks these too, because the bundle may come from release 0.6.0.
     for (file, old, new, why) in [
         ("test/users.toml", "observe", "obsreve", "users.toml"),
         ("test/cluster.toml", "192.0.2.1", "192.0.2.9", "not valid for 192.0.2.9"),
-        ("test/cluster.toml", "\"required\"", "\"off\"", "without TLS"),
-        ("test/certs/n1.key", "END", "", "certs/n1.key"),
+        ("test/certs/n1.key", "END PRIVATE", "", "certs/n1.key"),
         ("test/backup.env", "BACKUP_TO", "BACKUP", "can't back up"),
+        ("test/backup.env", "KEEP=7", "KEEP=90d", "invalid value '90d'"),
+        ("test/backup.env", "KEEP=7", "KEEP=90 # three months", "invalid value '90 # three months'"),
+        ("test/backup.env", "BACKUP_KEEP", "export BACKUP_KEEP", "ignore line 2"),
+        ("test/backup.env", "KEEP", "KEPE", "BACKUP_KEPE is none of"),
+        ("test/backup.env", "KEEP=7", "FLAGS=--limit 1", "at least 16KiB"),
     ] {
-        operator.assert_refused(INSTALL, &operator.edited_bundle(file, old, new), why);
+        operator.while_edited(file, (old, new), || operator.assert_refused("bundle test n1", "", why));
+        operator.assert_refused(INSTALL, &resealed(&bundle.replace(old, new)), why);
     }
+    let unusual = "# Three months.\n\nBACKUP_FLAGS=\"--limit 1MiB --verify\"\nBACKUP_KEEP = '90'";
+    operator.ok(INSTALL, &operator.edited_bundle("test/backup.env", "BACKUP_KEEP=7", unusual));
+}
+
+#[test]
+fn a_bundle_names_each_file_that_contradicts_another() {
+    let (operator, namesake) = (Operator::new(), Operator::new());
+    assert_eq!(operator.run("bundle test N2", "").err, "");
+    let with_other = |file: &str| {
+        let file = format!("test/{file}");
+        let edit = (&*operator.text(&file), &*namesake.text(&file));
+        operator.while_edited(&file, edit, || operator.run("bundle test N2", ""))
+    };
+    let with =
+        |file, old, new| operator.while_edited(file, (old, new), || operator.run("bundle test N2", ""));
+    for (ran, code, why) in [
+        (with_other("app.secret"), 2, "test/app.secret is not a secret of app"),
+        (with_other("prometheus/quorate/monitor.secret"), 2, "is not a secret of monitor"),
+        (with_other("certs/ca.crt"), 2, "N2 would not start"),
+        (with_other("certs/N2.key"), 2, "N2 would not start"),
+        (with("test/cluster.toml", "\"test\"", "\"other\""), 2, "is for cluster test"),
+        (with_other("certs/ca.key"), 0, "WARN  no certificate can be renewed"),
+        (with_other("prometheus/quorate/ca.crt"), 0, "ca.crt differs from certs/ca.crt"),
+        (with("test/prometheus/quorate/targets.json", "192.0.2.1", "gone"), 0, "list 192.0.2.1:7380, "),
+        (with("test/cluster.toml", "[cluster]", "[cluster]\nseeds = \"gone:1\""), 0, "the seed gone:1"),
+        (with("test/users.toml", "operate = true", ""), 0, "needs a user backup"),
+    ] {
+        assert!(
+            ran.code == code && ran.err.contains(why) && ran.out.is_empty() == (code != 0),
+            "{why}: {}",
+            ran.err
+        );
+    }
+    // The advice for a secret that release 0.6.0 has rotated.
+    let hash = |it: &Operator| SecretHash::of(it.text("test/app.secret").as_bytes()).to_string();
+    assert!(with_other("app.secret").err.contains(&format!("secret = \"{}\"", hash(&namesake))));
+    let mended = operator
+        .while_edited("test/users.toml", (&hash(&operator), &hash(&namesake)), || with_other("app.secret"));
+    assert_eq!((mended.code, &*mended.err), (0, ""));
+}
+
+#[cfg(feature = "s3")]
+#[test]
+fn only_the_machine_that_backs_up_gets_credentials_and_only_those_of_its_profile() {
+    let operator = Operator::new();
+    let profile =
+        |name| format!("[{name}]\naws_access_key_id = key\naws_secret_access_key = secret-of-{name}\n");
+    operator.write("test/backup.credentials", &["default", "nightly", "root"].map(profile).concat());
+    assert!(!operator.bundle("n1").contains("secret-of"));
+    operator.write(
+        "test/backup.env",
+        "BACKUP_TO=s3://b/p\nAWS_PROFILE=nightly\nAWS_ENDPOINT_URL=http://192.0.2.9\n",
+    );
+    operator.ok(INSTALL, &operator.bundle("n1"));
+    assert_eq!(operator.text("machine/etc/quorate/backup.credentials"), profile("nightly"));
+    assert!(!operator.bundle("N2").contains("secret-of"));
+    operator.while_edited("test/backup.env", ("nightly", "other"), || {
+        operator.assert_refused("bundle test n1", "", "in [other]")
+    });
+    for (old, new, why) in
+        [("http://", "", "not a valid URL"), ("s3://b", "s3://b:9000", "name of the bucket")]
+    {
+        operator.assert_refused(INSTALL, &operator.edited_bundle("test/backup.env", old, new), why);
+    }
+    operator.ok(INSTALL, &operator.bundle("N2"));
+    for name in ["quorate/backup.credentials", "default/quorate-backup"] {
+        assert!(!operator.path(&format!("machine/etc/{name}")).exists(), "{name}");
+    }
+}
+
+#[all_tests::only("needs bash")]
+#[test]
+fn the_login_follows_a_directory_that_is_moved_also_from_release_0_6() {
+    let operator = Operator::new();
+    let config = |dir: &str| {
+        let mut bash = Command::new("bash");
+        bash.args([
+            "-uc",
+            ". \"$0/env\"; cd /; cat \"$KV_SECRET_FILE\" \"$KV_CACERT\" >/dev/null && echo \"$KV_CONFIG\"",
+            dir,
+        ]);
+        let output = bash.current_dir(operator.path("")).output().unwrap().stdout;
+        Path::new(String::from_utf8(output).unwrap().trim_end()).canonicalize().unwrap()
+    };
+    for dir in ["it's moved", "moved-again"] {
+        fs::rename(operator.path("test"), operator.path(dir)).unwrap();
+        assert_eq!(config(dir), operator.path(dir).join("cluster.toml").canonicalize().unwrap());
+        fs::rename(operator.path(dir), operator.path("test")).unwrap();
+        operator.write("test/env", "unset KV_ENDPOINTS\nexport KV_CONFIG=/gone/cluster.toml KV_USER=admin\n");
+        operator.bundle("n1");
+    }
+}
+
+#[test]
+fn a_copy_has_the_users_but_neither_the_addresses_nor_the_ca_nor_the_nightly_backup() {
+    let operator = Operator::new();
+    let seeds = ("[cluster]", "[cluster]\nseeds = \"192.0.2.1:7381\"");
+    operator.while_edited("test/cluster.toml", seeds, || operator.ok("copy test drill n3=c n1=a N2=b", ""));
+    let ran = operator.run("bundle drill n1", "");
+    assert_eq!(ran.err, "");
+    assert!(
+        ran.out.contains("a:7381, b:7381, c:7381") && ran.out.contains(&operator.text("test/users.toml"))
+    );
+    for text in ["192.0.2.", "BACKUP_TO", &operator.text("test/certs/ca.crt")] {
+        assert!(!ran.out.contains(text), "{text}");
+    }
+    assert_eq!(operator.text("drill/admin.secret"), operator.text("test/admin.secret"));
+    let restoring = operator.ok("bundle drill n1 --restore 3", "");
+    assert!(restoring.contains("BACKUP_TO=/mnt/backup") && !restoring.contains("backup.secret"));
 }
 
 #[test]

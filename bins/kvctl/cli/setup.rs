@@ -17,6 +17,9 @@ pub enum SetupVerb {
         dir: PathBuf,
         /// The machine's node
         node: String,
+        /// Let `setup install` first fill the empty machine from the backup with this number in `kvctl backup list`
+        #[arg(long, value_name = "NUMBER")]
+        restore: Option<u64>,
     },
     /// Checks a bundle, installs it on this machine, and reloads or restarts the service
     Install {
@@ -28,6 +31,10 @@ pub enum SetupVerb {
     },
     /// Prepares a further machine for the running cluster, or one that replaces a member
     Add(Add),
+    /// Moves the data of a machine to the others, and removes it from the cluster and the directory
+    Remove(Remove),
+    /// Writes a new directory for a restore drill on spare machines, which can't reach the cluster and make no backups
+    Copy(CopyArgs),
 }
 
 /// `setup init`
@@ -54,6 +61,9 @@ pub struct Add {
     /// The new node, with its host name or IP address if that is not its name
     #[arg(value_parser = machine, value_name = "NODE[=HOST]")]
     pub machine: Machine,
+    /// Its failure domain [default with --replace: that of the member]
+    #[arg(long)]
+    pub zone: Option<String>,
     /// It takes the place of this member
     #[arg(long, value_name = "NODE")]
     pub replace: Option<String>,
@@ -65,12 +75,47 @@ pub struct Add {
     pub yes: bool,
 }
 
+/// `setup remove`
+#[derive(Args, Debug)]
+pub struct Remove {
+    /// The directory of `setup init`
+    pub dir: PathBuf,
+    /// The machine's node
+    pub node: String,
+    /// Its data is gone: copy from the other replicas only
+    #[arg(long)]
+    pub lost: bool,
+    /// Don't ask before data is given up
+    #[arg(long)]
+    pub yes: bool,
+}
+
+/// `setup copy`
+#[derive(Args, Debug)]
+pub struct CopyArgs {
+    /// The directory of `setup init`
+    pub dir: PathBuf,
+    /// The new directory
+    #[arg(value_name = "NEW")]
+    pub to: PathBuf,
+    /// Each node, with the host name or IP address of its spare machine
+    #[arg(required = true, value_parser = machine, value_delimiter = ',', value_name = "NODE=HOST")]
+    pub machines: Vec<Machine>,
+}
+
 /// A node, and the host at which others reach it.
 #[derive(Clone, Debug)]
 pub struct Machine {
     pub id: String,
     /// As in an address, so IPv6 has brackets.
     pub host: String,
+}
+
+impl Machine {
+    /// Its host as `ssh` takes it.
+    pub fn bare_host(&self) -> &str {
+        self.host.trim_matches(['[', ']'])
+    }
 }
 
 /// Whether files can be named after this node. Those of a node `ca` would be the certificate and key of the CA.

@@ -201,7 +201,7 @@ pub struct Backup {
     /// In S3, read all data files back, and upload damaged ones again; a directory is always verified
     #[arg(long)]
     pub verify: bool,
-    /// Continue the backups of an earlier cluster of this name, whose last one is set aside
+    /// Continue the backups of another cluster of this name; the last one of an earlier installation is set aside
     #[arg(long)]
     pub take_over: bool,
     /// Copy this snapshot instead of the current data
@@ -242,6 +242,9 @@ pub struct Restore {
     /// Data directory of the one node, instead of the configured one
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
+    /// Give these users their secrets in the configuration's users file, not those in the backup; the same on all nodes
+    #[arg(long, value_delimiter = ',', value_name = "USER", conflicts_with = "into")]
+    pub keep_secrets: Option<Vec<String>>,
     /// Move existing data aside; with --into, overwrite existing keys
     #[arg(long)]
     pub replace: bool,

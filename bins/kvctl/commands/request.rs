@@ -6,7 +6,7 @@ use crate::cli::{Cli, Request, Status};
 use crate::cluster::session::{Session, runtime};
 use crate::commands::{
     atomic, clients, data, delete_prefix, diff, explain, export, hot_keys, import, nodes, range, repair,
-    scan, siblings, status, topology, truncate, watch,
+    scan, setup, siblings, status, topology, truncate, watch,
 };
 use crate::output::answer::{Ended, Screen};
 use crate::output::exit::Exit;
@@ -73,7 +73,10 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
         Request::HotKeys(args) => hot_keys::hot_keys(session, args).await,
         Request::Repair(args) => repair::repair(session, args).await,
         Request::Diff(args) => diff::diff(session, args).await,
-        Request::Topology(args) => return topology::topology(session, args, screen).await,
+        Request::Topology(args) => {
+            screen.err.write_all(setup::warning_of(args, Path::new(&session.endpoints.source)).as_bytes())?;
+            return topology::topology(session, args, screen).await;
+        }
         Request::Keyspace(args) => return topology::keyspace(session, args, screen).await,
         Request::Upgrade(args) => return topology::upgrade(session, args, screen).await,
         Request::Gossip(args) => return topology::gossip(session, args, screen).await,

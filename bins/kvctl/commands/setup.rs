@@ -4,9 +4,14 @@
 //! first node in it makes the backups.
 
 mod add;
+mod backup_settings;
 mod bundle;
+mod contradictions;
+mod copy;
 mod init;
 mod install;
+mod members;
+mod remove;
 
 use std::io;
 use std::path::Path;
@@ -16,8 +21,9 @@ use quorate_types::{bare_value, toml_text};
 use serde_json::json;
 use toml_edit::{Table, value};
 
-use crate::cli::Global;
+use crate::cli::Cli;
 use crate::cli::setup::{Machine, SetupVerb};
+use crate::cli::topology::{Topology, TopologyVerb};
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::files::{self, Readers, refused, unusable};
@@ -30,6 +36,10 @@ const CA: &str = "certs/ca.crt";
 const BACKUP_ENV: &str = "backup.env";
 const BACKUP_SECRET: &str = "backup.secret";
 const BACKUP_CREDENTIALS: &str = "backup.credentials";
+/// In the directory of a copy, this takes the place of `backup.env`. In a bundle, it also says which backup is restored.
+const RESTORE_ENV: &str = "restore.env";
+/// The script that logs `kvctl` in.
+const ENV: &str = "env";
 /// The files for `/etc/prometheus/quorate`.
 const PROMETHEUS: &str = "prometheus/quorate";
 
@@ -42,18 +52,68 @@ const PORTS: [(&str, u16, &str); 4] = [
 ];
 
 /// Does what `verb` asks for.
-pub fn run(verb: &SetupVerb, global: &Global, screen: &mut Screen<'_>) -> Ended {
+pub fn run(verb: &SetupVerb, cli: &Cli, screen: &mut Screen<'_>) -> Ended {
     let answer = match verb {
-        SetupVerb::Init(args) => init::run(args, global)?,
-        SetupVerb::Add(args) => add::run(args, global, screen)?,
+        SetupVerb::Init(args) => init::run(args, &cli.global)?,
+        SetupVerb::Add(args) => add::run(args, cli, screen)?,
+        SetupVerb::Remove(args) => remove::run(args, cli, screen)?,
+        SetupVerb::Copy(args) => copy::run(args)?,
         SetupVerb::Install { file, root } => install::run(&Bundle::read(file.as_deref())?, root.as_deref())?,
-        SetupVerb::Bundle { dir, node } => {
+        SetupVerb::Bundle { dir, node, restore } => {
+            let (bundle, warnings) = Bundle::of(dir, node, *restore)?;
+            renew_env(dir);
+            screen.err.write_all(warnings.as_bytes())?;
             // It ignores the format, so that KV_OUTPUT does not break the pipe to `install`.
-            screen.out.write_all(Bundle::of(dir, node)?.to_text().as_bytes())?;
+            screen.out.write_all(bundle.to_text().as_bytes())?;
             return Ok(Exit::Ok);
         }
     };
     Ok(screen.show(&answer)?)
+}
+
+/// Whether `setup` has written the directory that has `file`.
+pub fn has_written(file: &Path) -> bool {
+    read_text(&file.with_file_name(ENV)).is_ok_and(|text| text.contains("\nexport KV_CONFIG="))
+}
+
+/// The warning for a change of members that leaves the directory of the configuration `file` out of date; else empty.
+pub fn warning_of(args: &Topology, file: &Path) -> &'static str {
+    match args.verb {
+        Some(TopologyVerb::Remove { .. } | TopologyVerb::Replace { .. })
+            if file.ends_with(CONFIG) && has_written(file) =>
+        {
+            "WARN  this does not update the directory or move the nightly backup; also run `kvctl setup remove`, or \
+             `kvctl setup add` with --replace\n"
+        }
+        _ => "",
+    }
+}
+
+fn write_env(dir: &Path) -> Result<(), Answer> {
+    let dir = std::path::absolute(dir).map_err(|error| unusable("use", dir, &error))?;
+    let text = include_str!("setup/env.txt").replace("DIRECTORY", &quoted(&dir));
+    files::replace(&dir.join(ENV), &text, Readers::Owner)
+}
+
+/// Writes `env` if it is missing, or is that of release 0.6.0, whose paths lead to the place before a move.
+fn renew_env(dir: &Path) {
+    let is_old =
+        |text: String| text.starts_with("unset KV_ENDPOINTS\nexport KV_CONFIG=") && text.lines().count() == 2;
+    if !dir.join(ENV).exists() || read_text(&dir.join(ENV)).is_ok_and(is_old) {
+        // A directory that can only be read still gives bundles.
+        let _ = write_env(dir);
+    }
+}
+
+/// The text of the file that says where the backups of `dir` are.
+fn restore_settings(dir: &Path) -> Result<String, Answer> {
+    let file = [RESTORE_ENV, BACKUP_ENV].map(|name| dir.join(name)).into_iter().find(|file| file.exists());
+    let advice = format!("write BACKUP_TO=PLACE into {}", dir.join(RESTORE_ENV).display());
+    read_text(&file.ok_or_else(|| refused("the directory names no backups", &advice))?)
+}
+
+fn certificate_files(node: &str) -> [String; 2] {
+    ["crt", "key"].map(|kind| format!("certs/{node}.{kind}"))
 }
 
 /// Writes the name and addresses of `machine` into a `[[node]]` entry.
@@ -64,27 +124,38 @@ fn describe(machine: &Machine, entry: &mut Table) {
     }
 }
 
+fn targets(config: &Config) -> Vec<&str> {
+    config.nodes.iter().map(|node| &*node.http_addr).filter(|addr| !addr.is_empty()).collect()
+}
+
 /// Writes the list of nodes that Prometheus reads again whenever it changes.
 fn write_targets(dir: &Path, config: &Config) -> Result<(), Answer> {
-    let targets: Vec<_> =
-        config.nodes.iter().map(|node| &node.http_addr).filter(|addr| !addr.is_empty()).collect();
-    let text = format!("{:#}\n", json!([{ "targets": targets }]));
+    let text = format!("{:#}\n", json!([{ "targets": targets(config) }]));
     files::replace(&dir.join(PROMETHEUS).join("targets.json"), &text, Readers::All)
 }
 
 /// The commands that bring the files to `machines` and to Prometheus.
 fn next_steps(dir: &Path, machines: &[Machine]) -> String {
-    let dir = quoted(dir);
-    let install = |Machine { id, host }: &Machine| {
+    let install = |it: &Machine| {
         format!(
-            "  kvctl setup bundle {dir} {id} | ssh {} sudo kvctl setup install",
-            host.trim_matches(['[', ']'])
+            "  kvctl setup bundle {} {} | ssh {} sudo kvctl setup install\n",
+            quoted(dir),
+            it.id,
+            it.bare_host()
         )
     };
+    let commands: Vec<_> = machines.iter().map(install).collect();
     format!(
-        "Install the package on each new machine, and then run:\n{}\n  \
-         tar -cC {dir}/prometheus --owner prometheus quorate | ssh MONITOR sudo tar -xC /etc/prometheus\n",
-        machines.iter().map(install).collect::<Vec<_>>().join("\n")
+        "Install the package on each new machine, and then run:\n{}{}",
+        commands.concat(),
+        copy_to_prometheus(dir)
+    )
+}
+
+fn copy_to_prometheus(dir: &Path) -> String {
+    format!(
+        "  tar -cC {}/prometheus --owner prometheus quorate | ssh MONITOR sudo tar -xC /etc/prometheus\n",
+        quoted(dir)
     )
 }
 
@@ -105,21 +176,12 @@ fn text_of(bytes: &[u8]) -> io::Result<String> {
 }
 
 /// The variables of an environment file of systemd.
-fn variables(text: &str) -> Vec<(String, String)> {
+pub fn variables(text: &str) -> Vec<(String, String)> {
     let pairs = text.lines().filter_map(|line| line.split_once('='));
     pairs.map(|(name, value)| (name.trim().to_owned(), bare_value(value).to_owned())).collect()
 }
 
-/// The directory into which a backup with the environment file `text` writes; `None` for S3.
-fn backup_dir(text: &str) -> Result<Option<String>, Answer> {
-    let (_, to) = variables(text).into_iter().rfind(|(name, _)| name == "BACKUP_TO").unwrap_or_default();
-    let is_plain = to.chars().all(|c| c.is_alphanumeric() || "/:.-_=+@".contains(c));
-    // The sandbox of the service hides these directories.
-    let is_hidden = ["/home", "/root", "/tmp", "/var/tmp"].iter().any(|dir| Path::new(&to).starts_with(dir));
-    if is_plain && !is_hidden && (to.starts_with('/') || to.starts_with("s3://")) {
-        return Ok(to.starts_with('/').then_some(to));
-    }
-    let advice =
-        "s3://BUCKET/PATH, or an absolute path without blanks, outside the home and temporary directories";
-    Err(refused(&format!("the service can't back up to {to:?}"), advice))
+/// The value that `name` has when all `variables` are set.
+pub fn last_value<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    variables.iter().rfind(|(given, _)| given == name).map(|(_, value)| value.as_str())
 }

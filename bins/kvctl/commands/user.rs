@@ -1,4 +1,4 @@
-//! `user`: changes the users of a cluster that has `auth.shared`, and otherwise the users file.
+//! `user`: changes the users of a cluster that has `auth.shared`, and otherwise the users file. In a directory of `setup`, it changes both.
 
 mod file;
 
@@ -18,6 +18,7 @@ use crate::cli::Global;
 use crate::cli::security::{self, NewUser, Permissions, UserVerb};
 use crate::cluster::endpoints::config_file;
 use crate::cluster::session::{Session, runtime};
+use crate::commands::setup;
 use crate::commands::topology::change::CHANGE_TIMEOUT;
 use crate::output::answer::{Abort, Answer};
 use crate::output::exit::Exit;
@@ -35,6 +36,8 @@ pub fn run(args: &security::User, global: &Global, here: &Path) -> Result<Answer
     let config = config_file.as_deref().map(Config::load).transpose().map_err(Answer::from)?;
     let is_shared = config.as_ref().is_some_and(Config::shares_users);
     let named = args.file.clone().or(config.filter(Config::has_users).map(|it| it.auth.users_file));
+    // With other endpoints, the cluster need not be that of the directory.
+    let kept_current = named.clone().filter(|file| global.endpoints.is_empty() && setup::has_written(file));
     let default = config_file.map_or(here.join("users.toml"), |file| file.with_file_name("users.toml"));
     let (file, mut warning) = (UsersFile::open(args, named, default), "");
     // With these flags, the configuration at hand need not be that of the nodes.
@@ -45,7 +48,12 @@ pub fn run(args: &security::User, global: &Global, here: &Path) -> Result<Answer
                 let Some(wanted) = Wanted::of(&args.verb)? else {
                     return Ok(list(&Users::of_records(&users)));
                 };
-                return Ok(wanted.make(|| runtime.block_on(change_cluster(&session, &wanted.change)))?);
+                let mut answer =
+                    wanted.make(|| runtime.block_on(change_cluster(&session, &wanted.change)))?;
+                if let Some(path) = kept_current.filter(|_| answer.exit == Exit::Ok) {
+                    answer.note.extend(repeat_in_file(args, &path, &wanted.change));
+                }
+                return Ok(answer);
             }
             Ok((_, None)) if is_shared => {
                 let advice =
@@ -70,6 +78,25 @@ pub fn run(args: &security::User, global: &Global, here: &Path) -> Result<Answer
     };
     answer.note.push_str(warning);
     Ok(answer)
+}
+
+/// The users in the file at `path`.
+pub fn read_file(path: &Path) -> Result<UserRecords, Answer> {
+    let args = security::User { file: None, verb: UserVerb::List };
+    Ok(UsersFile::open(&args, None, path.to_owned())?.users()?.records())
+}
+
+/// Repeats a change of the cluster in the users file of `kvctl setup`, from which new machines start. Returns a warning if it can't.
+fn repeat_in_file(args: &security::User, path: &Path, change: &UserChange) -> Option<String> {
+    let repeated = UsersFile::open(args, None, path.to_owned()).and_then(|file| {
+        // Release 0.6.0 added users only to the cluster.
+        let is_affected =
+            matches!(change.edit, UserEdit::Add(_)) || file.users()?.records().contains_key(&change.name);
+        is_affected.then(|| file.change(change, None)).transpose()
+    });
+    let failure = repeated.err()?;
+    let why = failure.json["error"].as_str().unwrap_or_default();
+    Some(format!("WARN  the cluster has the change, but {} lacks it: {why}\n", path.display()))
 }
 
 /// A change with the secret that was made for it.

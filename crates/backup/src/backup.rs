@@ -46,7 +46,7 @@ pub struct BackupOptions {
     pub bytes_per_second_max: Option<u64>,
     /// Whether the runs in a bucket are read back. Those in a directory always are.
     pub verify: bool,
-    /// Whether it may continue the backups of an earlier cluster of the same name.
+    /// Whether it may continue the backups of another cluster of the same name.
     pub take_over: bool,
 }
 
@@ -167,6 +167,7 @@ fn open_all(
     next.check_cluster(&sources[0])?;
     if !args.take_over {
         next.check_founding(&sources[0])?;
+        next.check_lineage(&sources[0], || coverage.links.iter().filter_map(|link| link.started_ms()).min())?;
     }
     coverage.check(&sources)?;
     Ok(sources)

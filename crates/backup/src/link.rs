@@ -16,6 +16,7 @@ use quorate_wire::{
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
+use crate::clock::wall_ms;
 use crate::error::{Error, Refused, Unavailable};
 use crate::parallel::each;
 
@@ -68,6 +69,12 @@ impl Link {
         let numbers = self.report().ok()?;
         let number = |wanted| numbers.iter().find_map(|(name, number)| (name == wanted).then_some(*number));
         number("lost_values").filter(|_| number("partitions_loading") == Some(0))
+    }
+
+    /// When the node has started, by the clock of this machine. Releases up to 0.6.0 don't tell.
+    pub(crate) fn started_ms(&self) -> Option<u64> {
+        let (_, uptime_ms) = self.report().ok()?.into_iter().find(|(name, _)| name == "uptime_ms")?;
+        Some(wall_ms().saturating_sub(uptime_ms))
     }
 
     /// Tells the node of a complete backup, unless its release keeps no record of them. It takes a new connection, because the node

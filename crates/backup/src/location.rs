@@ -41,15 +41,24 @@ pub(crate) trait Location: Io {
 
 /// The location that has `path`. Nothing is read or sent yet.
 pub(crate) fn open(path: &Path) -> Result<Arc<dyn Location>, Error> {
+    open_with(path, &|name| std::env::var(name).ok())
+}
+
+/// Refuses a `path` or settings with which no backup can begin, if `variable` returns its environment. Nothing is sent.
+pub fn check_location(path: &Path, variable: &dyn Fn(&str) -> Option<String>) -> Result<(), Error> {
+    open_with(path, variable).map(drop)
+}
+
+fn open_with(path: &Path, variable: &dyn Fn(&str) -> Option<String>) -> Result<Arc<dyn Location>, Error> {
     let text = path.to_string_lossy();
     match text.split_once("://").filter(|(scheme, _)| !scheme.contains('/')) {
         None => Ok(Arc::new(Destination::default())),
-        Some(("s3", rest)) => open_bucket(rest),
+        Some(("s3", rest)) => open_bucket(rest, variable),
         Some((scheme, _)) => Err(Refused::Scheme(scheme.to_owned()).into()),
     }
 }
 
 #[cfg(not(feature = "s3"))]
-fn open_bucket(_: &str) -> Result<Arc<dyn Location>, Error> {
+fn open_bucket(_: &str, _: &dyn Fn(&str) -> Option<String>) -> Result<Arc<dyn Location>, Error> {
     Err(Refused::WithoutS3.into())
 }

@@ -16,7 +16,7 @@ use quorate_wal::io::{LockGuard, OpenMode};
 use crate::cleanup;
 use crate::error::{Error, Files, Refused, of_io};
 use crate::index::{
-    DESCRIPTION, FIRST_ATTEMPT, INDEX, Index, NODE_PREFIX, node_dir, small_dir, successor_file,
+    DESCRIPTION, Entry, FIRST_ATTEMPT, INDEX, Index, NODE_PREFIX, node_dir, small_dir, successor_file,
 };
 use crate::inventory::{Inventory, description};
 use crate::location::{self, Location};
@@ -100,6 +100,40 @@ impl NextBackup {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Refuses to mix the backups of two clusters that a restore has made of one. `started_ms` returns since when this one runs.
+    ///
+    /// A restored cluster continues the backups, unless the other has made one while it ran. The original goes on after those of
+    /// a copy only if it has run since its own last one: otherwise it is the cluster that was given up, and has come back.
+    pub(crate) fn check_lineage(
+        &self,
+        source: &Source,
+        started_ms: impl FnOnce() -> Option<u64>,
+    ) -> Result<(), Error> {
+        let (Some(index), ours) = (&self.inventory.index, &source.saved.topology) else { return Ok(()) };
+        let stored = |entry: &Entry| {
+            let dirs = |node| (small_dir(&self.dir, node, entry.number), node_dir(&self.dir, node));
+            entry
+                .nodes
+                .iter()
+                .map(|node| dirs(node))
+                .find_map(|(small, dir)| Source::stored(&self.io, &small, &dir).ok())
+        };
+        let is_ours = |backup: &Source| backup.saved.topology.lineage() == ours.lineage();
+        let mut backups = index.entries().filter_map(stored);
+        let is_of_copy =
+            |newest: &Source| !is_ours(newest) && newest.saved.topology.founding() == ours.founding();
+        let Some(newest) = backups.next().filter(is_of_copy) else { return Ok(()) };
+        let Some(started_ms) = started_ms() else { return Ok(()) };
+        let is_original = ours.lineage().is_some_and(|id| newest.saved.topology.view().lineage.contains(&id));
+        let may_continue = if is_original {
+            backups.find(is_ours).is_some_and(|own| started_ms <= own.snapshot.created_ms)
+        } else {
+            newest.snapshot.created_ms < started_ms
+        };
+        let refused = Refused::OtherCopy { dir: self.dir.clone(), cluster: index.cluster.clone() };
+        if may_continue { Ok(()) } else { Err(refused.into()) }
     }
 
     fn number(&self) -> u64 {

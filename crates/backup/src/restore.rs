@@ -11,12 +11,14 @@ use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{self, Restore, Snapshot};
 use quorate_store::disk::{Identity, new_disk_id};
 use quorate_types::NodeId;
 use quorate_wal::{Io as _, StdIo};
+use quorate_wire::internal::UserRecords;
 use rustix::fs::Access;
 
 use crate::archive::{Archive, share_lock};
@@ -35,6 +37,8 @@ pub struct RestoreOptions {
     pub cluster: Option<String>,
     /// The members whose addresses the configuration has. A restored node forgets the addresses that the backup has of them.
     pub listed: Vec<NodeId>,
+    /// The users whose secrets replace those in the backup. One that the backup has as removed stays removed.
+    pub secrets: UserRecords,
 }
 
 /// One node to restore.
@@ -111,9 +115,19 @@ impl<'a> RestorePlan<'a> {
         self.sources[0].saved.topology.voters().iter().copied().filter(is_other).collect()
     }
 
-    /// Whether the backup has users that the cluster keeps (`auth.shared`).
-    pub fn has_users(&self) -> bool {
-        !self.sources[0].saved.topology.users().is_empty()
+    /// The users that the restored cluster keeps (`auth.shared`).
+    pub fn users(&self) -> UserRecords {
+        self.users_of(&self.sources[0])
+    }
+
+    fn users_of(&self, source: &Source) -> UserRecords {
+        let mut users = source.saved.topology.users();
+        for (name, user) in users.iter_mut().filter(|(_, user)| !user.secrets.is_empty()) {
+            if let Some(current) = self.args.secrets.get(name) {
+                user.secrets.clone_from(&current.secrets);
+            }
+        }
+        users
     }
 
     /// Checks every byte of the snapshots. Changes nothing.
@@ -216,7 +230,11 @@ impl<'a> RestorePlan<'a> {
     fn prepare_one(&self, target: &RestoreTarget, restore: &mut Restore) -> Result<(), Error> {
         let (identity, source) = (self.identity(target), self.source(target));
         let is_listed = |node| self.args.listed.contains(&node);
-        let saved = source.unwrap_or(&self.sources[0]).saved.clone();
+        let described = source.unwrap_or(&self.sources[0]);
+        let (mut saved, users) = (described.saved.clone(), self.users_of(described));
+        if users != saved.topology.users() {
+            saved.topology = Arc::new(Arc::unwrap_or_clone(saved.topology).with_users(&users));
+        }
         let saved = saved.restored(new_disk_id(&*StdIo::shared())?, identity.node, is_listed);
         let topology = saved.encode().expect("memory suffices for a topology");
         Ok(match source {

@@ -36,20 +36,21 @@ use self::client::{Client, Request};
 use self::lease::Lease;
 use self::object::Object;
 use self::server::text_of;
+use self::settings::Variables;
 use crate::error::Error;
 use crate::location::Location;
 
 /// A listing may have so many pages, each of up to 1,000 keys.
 const PAGES_MAX: usize = 1_000;
 
-/// The bucket of the address `s3://{address}`, with the settings of the environment.
-pub(crate) fn open(address: &str) -> Result<Arc<dyn Location>, Error> {
+/// The bucket of the address `s3://{address}`, with the settings that `variable` returns.
+pub(crate) fn open(address: &str, variable: Variables<'_>) -> Result<Arc<dyn Location>, Error> {
     let (name, path) = address.split_once('/').unwrap_or((address, ""));
     if !is_plain(path) || path.contains(char::is_control) {
         let error = format!("the path {path:?} has a control character, or `.` or `..` as a part");
         return Err(Error::of_settings(error, "s3://BUCKET/PATH with a plain path"));
     }
-    let client = Client::new(name, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
+    let client = Client::new(name, &|name| variable(name).filter(|value| !value.is_empty()))?;
     Ok(Arc::new(Bucket { client: Arc::new(client), lease: OnceLock::new() }))
 }
 

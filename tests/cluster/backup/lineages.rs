@@ -180,3 +180,53 @@ fn both_sides_say_which_one_went_back_to_older_disks_and_each_can_be_backed_up()
         assert_eq!(dump(&cluster, &format!("--from @/b{k}")).contains_key("order"), k == 2);
     }
 }
+
+/// <https://github.com/cockroachdb/cockroach/issues/93056>
+#[test]
+fn a_restored_copy_continues_the_backups_only_while_the_original_makes_none() {
+    const OTHER_COPY: &str = "backups of another copy of cluster test";
+    let (mut original, mut copy) = (Cluster::start(&one()), Cluster::prepare(&one()));
+    let place = original.file("b").display().to_string();
+    let back_up = |cluster: &Cluster, code, text| {
+        drop(run(cluster, &format!("backup --to {place} --keep 9"), code, text))
+    };
+    original.await_members(&[1]);
+    back_up(&original, 0, "");
+    run(&copy, &format!("restore --from {place}"), 0, "restored");
+    copy.start_all();
+    await_healthy(&copy);
+    back_up(&copy, 0, "");
+    back_up(&original, 0, "");
+    back_up(&copy, 2, OTHER_COPY);
+    run(&copy, "backup --to @/own", 0, "");
+
+    // The original is given up, and comes back later.
+    original.kill_all();
+    run(&copy, &format!("backup --to {place} --take-over"), 0, "");
+    original.start_all();
+    back_up(&copy, 0, "");
+    back_up(&original, 2, OTHER_COPY);
+    run(&copy, &format!("backup list --from {place}"), 0, "5 backups");
+}
+
+#[test]
+fn a_restore_on_an_installed_machine_uses_the_node_and_the_directory_of_its_service() {
+    let cluster = Cluster::start(&Spec { nodes: 2, n: 2, ..Spec::default() });
+    cluster.await_members(&[1, 2]);
+    run(&cluster, "backup --to @/b", 0, "");
+    for dir in ["etc/quorate", "etc/default"] {
+        std::fs::create_dir_all(cluster.file(dir)).expect("created");
+    }
+    cluster.write("etc/quorate/cluster.toml", &cluster.text("cluster.toml"));
+    cluster.write(
+        "etc/default/quorate",
+        &format!("KV_NODE=n2\nKV__NODE__N2__DATA_DIR={}\n", cluster.file("srv").display()),
+    );
+    let mut kvctl = Command::new(binary("kvctl"));
+    kvctl
+        .args(["restore", "--from", "b", "--config", "etc/quorate/cluster.toml"])
+        .current_dir(cluster.folder());
+    let output = kvctl.env_clear().output().expect("it starts");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("cluster test, 1 node"), "{output:?}");
+    assert!(cluster.file("srv/identity").exists());
+}

@@ -50,7 +50,7 @@ pub(super) fn as_admin(cluster: &Cluster, line: &str) -> Ran {
     cluster.attempt(&format!("{line} {AS_ADMIN} --timeout 30s"))
 }
 
-fn run(cluster: &Cluster, line: &str) -> Ran {
+pub(super) fn run(cluster: &Cluster, line: &str) -> Ran {
     let ran = as_admin(cluster, line);
     assert_eq!(ran.code, 0, "{line}: {ran:?}");
     ran
@@ -65,7 +65,7 @@ fn connect(cluster: &Cluster, k: usize, port: u16) -> Connection {
 }
 
 /// A Redis or Sentinel connection of `user`, if node `k` accepts its secret.
-fn log_in(cluster: &Cluster, k: usize, port: u16, user: &str) -> Option<Connection> {
+pub(super) fn log_in(cluster: &Cluster, k: usize, port: u16, user: &str) -> Option<Connection> {
     let mut connection = connect(cluster, k, port);
     (connection.redis(&format!("AUTH {user} {}", cluster.secret(user))).ok()? == "+OK").then_some(connection)
 }
@@ -257,6 +257,20 @@ fn an_undo_leaves_the_users_alone_and_a_restore_brings_back_those_of_the_backup(
     assert!(cluster.run("restore --from @backup --replace").stderr.contains("brings back the users"));
     start_all(&mut cluster);
     assert!((1..=3).all(|k| log_in(&cluster, k, REDIS, "new").is_some()));
+}
+
+/// scylladb/scylladb#19944
+#[all_tests::only("long")]
+#[test]
+fn a_user_that_only_replaces_a_lost_secret_ends_with_its_entry_in_the_file() {
+    let mut cluster = prepare();
+    cluster.add_user("rescue --read * --write * --operate --file @users.toml");
+    start_all(&mut cluster);
+    cluster.run("user rotate admin --write-secret @found.secret --user rescue --secret-file @rescue.secret");
+    cluster.run("user remove rescue --file @users.toml");
+    (1..=3).for_each(|k| cluster.reload(k));
+    assert!((1..=3).all(|k| log_in(&cluster, k, REDIS, "rescue").is_none()));
+    cluster.run("user rotate admin --finish --user admin --secret-file @found.secret");
 }
 
 /// etcd#9635, etcd#13768

@@ -3,7 +3,7 @@
 //! Invariant: a bundle has only the files of [`file_names`]. So none leaves the directory with the CA's key, and none is installed
 //! at another path. The checksum detects accidents, not forgery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
@@ -11,7 +11,11 @@ use quorate_auth::SecretHash;
 use quorate_server::config::{Config, InputLimit, Overlay};
 use toml_edit::{DocumentMut, table, value};
 
-use super::{BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, CA, CONFIG, USERS, read_text, text_of};
+use super::backup_settings::BackupSettings;
+use super::{
+    BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, CA, CONFIG, RESTORE_ENV, USERS, certificate_files,
+    contradictions, read_text, restore_settings, text_of,
+};
 use crate::cli::setup::is_node_name;
 use crate::output::answer::Answer;
 use crate::output::files::{refused, unusable};
@@ -29,13 +33,9 @@ fn file_names(node: &str, has: impl Fn(&str) -> bool) -> Vec<String> {
     let mut names = vec![CONFIG, USERS, CA];
     if has(BACKUP_ENV) {
         names.extend([BACKUP_ENV, BACKUP_SECRET]);
-        names.extend(has(BACKUP_CREDENTIALS).then_some(BACKUP_CREDENTIALS));
     }
-    names
-        .into_iter()
-        .map(str::to_owned)
-        .chain(["crt", "key"].map(|kind| format!("certs/{node}.{kind}")))
-        .collect()
+    names.extend([RESTORE_ENV, BACKUP_CREDENTIALS].into_iter().filter(|name| has(name)));
+    names.into_iter().map(str::to_owned).chain(certificate_files(node)).collect()
 }
 
 fn checksum_line(body: &str) -> String {
@@ -43,17 +43,35 @@ fn checksum_line(body: &str) -> String {
 }
 
 impl Bundle {
-    /// The bundle of `node`, from the files that `dir` has now.
-    pub(super) fn of(dir: &Path, node: &str) -> Result<Bundle, Answer> {
+    /// The bundle of `node`, from the files that `dir` has now, and the warnings about them. `restore` is the number of a backup.
+    pub(super) fn of(dir: &Path, node: &str, restore: Option<u64>) -> Result<(Bundle, String), Answer> {
         let config = Config::load_with(&dir.join(CONFIG), &Overlay::default())?;
         let ids: Vec<_> = config.nodes.iter().map(|node| node.id.as_str()).collect();
         if !ids.contains(&node) || !is_node_name(node) {
             let advice = format!("one of {}, or `kvctl setup add` for a new machine", ids.join(", "));
             return Err(refused(&format!("{} has no machine {node:?}", dir.display()), &advice));
         }
-        let names = file_names(node, |name| ids[0] == node && dir.join(name).exists());
+        let names = file_names(node, |name| name == BACKUP_ENV && ids[0] == node && dir.join(name).exists());
         let files = names.into_iter().map(|name| read_text(&dir.join(&name)).map(|text| (name, text)));
-        Ok(Bundle { node: node.to_owned(), files: files.collect::<Result<_, _>>()? })
+        let mut files: BTreeMap<_, _> = files.collect::<Result<_, _>>()?;
+        let users = contradictions::secret_files(dir)?.into_keys().collect::<Vec<_>>().join(",");
+        contradictions::check_certificate(&config, node)?;
+        if let Some(number) = restore {
+            let text =
+                format!("{}\nRESTORE_BACKUP={number}\nRESTORE_SECRETS={users}\n", restore_settings(dir)?);
+            files.insert(RESTORE_ENV.to_owned(), text);
+        }
+        let (mut profiles, credentials) = (BTreeSet::new(), dir.join(BACKUP_CREDENTIALS));
+        for text in [BACKUP_ENV, RESTORE_ENV].iter().filter_map(|name| files.get(*name)) {
+            let settings = BackupSettings::parse(text)?;
+            if settings.dir().is_none() && credentials.exists() {
+                profiles.insert(settings.profile(&read_text(&credentials)?)?);
+            }
+        }
+        if !profiles.is_empty() {
+            files.insert(BACKUP_CREDENTIALS.to_owned(), profiles.into_iter().collect());
+        }
+        Ok((Bundle { node: node.to_owned(), files }, contradictions::warnings(dir, &config, node)?))
     }
 
     pub(super) fn to_text(&self) -> String {

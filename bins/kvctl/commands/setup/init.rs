@@ -9,9 +9,10 @@ use quorate_server::config::Config;
 use serde_json::json;
 use toml_edit::{Table, value};
 
+use super::backup_settings::BackupSettings;
 use super::{
-    BACKUP_CREDENTIALS, BACKUP_ENV, CA, CONFIG, PORTS, PROMETHEUS, USERS, backup_dir, describe, next_steps,
-    quoted, read_text, write_targets,
+    BACKUP_CREDENTIALS, BACKUP_ENV, CA, CONFIG, PORTS, PROMETHEUS, USERS, describe, next_steps, quoted,
+    read_text, write_env, write_targets,
 };
 use crate::cli::Global;
 use crate::cli::security::{NewUser, User, UserVerb};
@@ -26,13 +27,25 @@ const S3_VARIABLES: [&str; 5] =
     ["AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_PROFILE"];
 
 pub(super) fn run(args: &Init, global: &Global) -> Result<Answer, Abort> {
-    let dir = &std::path::absolute(&args.dir).map_err(|error| unusable("create", &args.dir, &error))?;
+    let config = create(&args.dir, &config_text(args), |dir| {
+        write_users(dir, global)?;
+        Ok(write_backup_files(dir, args)?)
+    })?;
+    Ok(summary(args, &config))
+}
+
+/// Creates `dir` with the configuration `text`, a new CA, and the files that `fill` writes. After an error, it does not exist.
+pub(super) fn create(
+    dir: &Path,
+    text: &str,
+    fill: impl Fn(&Path) -> Result<(), Abort>,
+) -> Result<Config, Abort> {
+    let dir = &std::path::absolute(dir).map_err(|error| unusable("create", dir, &error))?;
     if dir.symlink_metadata().is_ok() {
         let advice = "`kvctl setup add` for a further machine, or another directory for another cluster";
         return Err(refused(&format!("{} exists already", dir.display()), advice).into());
     }
-    let text = config_text(args);
-    let config = Config::parse(&text, dir)?;
+    let config = Config::parse(text, dir)?;
     DirBuilder::new().mode(0o700).create(dir).map_err(|error| unusable("create", dir, &error))?;
     let write = |name: &str, text: &str| files::replace(&dir.join(name), text, Readers::Owner);
     let written = || {
@@ -40,16 +53,13 @@ pub(super) fn run(args: &Init, global: &Global) -> Result<Answer, Abort> {
         write(&format!("{PROMETHEUS}/ca.crt"), &read_text(&dir.join(CA))?)?;
         write(&format!("{PROMETHEUS}/alerts.yml"), include_str!("../../../../docs/operations/alerts.yml"))?;
         write_targets(dir, &config)?;
-        write_users(dir, global)?;
-        backup_files(args)?.iter().try_for_each(|(name, text)| write(name, text))?;
-        let [file, ca, secret] = [CONFIG, CA, "admin.secret"].map(|name| quoted(&dir.join(name)));
-        let variables = format!("KV_CONFIG={file} KV_CACERT={ca} KV_USER=admin KV_SECRET_FILE={secret}");
-        write("env", &format!("unset KV_ENDPOINTS\nexport {variables}\n"))?;
+        fill(dir)?;
+        write_env(dir)?;
         // This file comes last, so that the directory of an interrupted command gives no bundle.
-        write(CONFIG, &text).map_err(Abort::from)
+        write(CONFIG, text).map_err(Abort::from)
     };
     written().inspect_err(|_| drop(fs::remove_dir_all(dir)))?;
-    Ok(summary(args, &config))
+    Ok(config)
 }
 
 fn config_text(args: &Init) -> String {
@@ -91,22 +101,20 @@ fn write_users(dir: &Path, global: &Global) -> Result<(), Abort> {
     Ok(())
 }
 
-/// The name and text of each file that the scheduled backup needs beside its secret.
-fn backup_files(args: &Init) -> Result<Vec<(&'static str, String)>, Answer> {
-    let Some(to) = &args.backup_to else { return Ok(Vec::new()) };
+/// Writes what the scheduled backup needs beside its secret.
+fn write_backup_files(dir: &Path, args: &Init) -> Result<(), Answer> {
+    let Some(to) = &args.backup_to else { return Ok(()) };
     let mut env = format!("BACKUP_TO={to}\nBACKUP_KEEP=7\n");
-    if backup_dir(&env)?.is_some() {
-        return Ok(vec![(BACKUP_ENV, env)]);
+    if BackupSettings::parse(&env)?.dir().is_none() {
+        env.extend(
+            S3_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}\n", std::env::var(name).ok()?))),
+        );
+        let (settings, file) = (BackupSettings::parse(&env)?, dir.join(BACKUP_CREDENTIALS));
+        let given = args.backup_credentials.as_deref().map(read_text).transpose()?.unwrap_or_default();
+        files::replace(&file, &settings.profile(&given)?, Readers::Owner)?;
+        settings.check_place(&settings.environment(&file, ""))?;
     }
-    let credentials = args.backup_credentials.as_deref().map(read_text).transpose()?.unwrap_or_default();
-    if !credentials.to_ascii_lowercase().contains("aws_secret_access_key") {
-        let advice = "--backup-credentials with a file that has aws_access_key_id and aws_secret_access_key in [default]";
-        return Err(refused("there are no credentials for S3", advice));
-    }
-    env.extend(
-        S3_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}\n", std::env::var(name).ok()?))),
-    );
-    Ok(vec![(BACKUP_ENV, env), (BACKUP_CREDENTIALS, credentials)])
+    files::replace(&dir.join(BACKUP_ENV), &env, Readers::Owner)
 }
 
 fn summary(args: &Init, config: &Config) -> Answer {

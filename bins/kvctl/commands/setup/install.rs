@@ -20,9 +20,10 @@ use quorate_transport::tls::read_certificates;
 use quorate_wal::StdIo;
 use serde_json::json;
 
+use super::backup_settings::BackupSettings;
 use super::{
-    BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, Bundle, CA, CONFIG, USERS, backup_dir, read_text,
-    variables,
+    BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, Bundle, CA, CONFIG, RESTORE_ENV, USERS, last_value,
+    read_text, variables,
 };
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
@@ -32,6 +33,7 @@ use crate::output::text::wall_ms;
 
 const STATE: &str = "var/lib/quorate";
 const SERVICE_ENV: &str = "etc/default/quorate";
+const TIMER_ENV: &str = "etc/default/quorate-backup";
 const TIMER: &str = "quorate-backup.timer";
 
 struct Installation<'a> {
@@ -52,7 +54,6 @@ pub(super) fn run(bundle: &Bundle, root: Option<&Path>) -> Result<Answer, Answer
     overlay.env.push(("STATE_DIRECTORY".to_owned(), this.root.join(STATE).display().to_string()));
     let new = Config::parse_with(&bundle.files[CONFIG], &this.etc, &overlay)?;
     let old = Config::load_with(&this.etc.join(CONFIG), &overlay).ok();
-    let backup_dir = bundle.files.get(BACKUP_ENV).map(|text| backup_dir(text)).transpose()?.flatten();
     let stage = this.stage().map_err(|error| unusable("write", &this.etc, &error))?;
     this.check_files(stage.path()).map_err(|why| {
         let why = why.to_string().replace(&format!("{}/", stage.path().display()), "");
@@ -63,30 +64,53 @@ pub(super) fn run(bundle: &Bundle, root: Option<&Path>) -> Result<Answer, Answer
     })?;
     let unused = this.check_data(stage.path(), old.as_ref(), &new)?;
     this.check_address(&new)?;
+    let (backups, restored) =
+        (this.settings(BACKUP_ENV, stage.path())?, this.settings(RESTORE_ENV, stage.path())?);
+    let own_dir = &new.node(&bundle.node).expect("`replica` has accepted KV_NODE").data_dir;
+    if restored.is_some() && Identity::path(own_dir).exists() && unused.as_ref() != Some(own_dir) {
+        let advice = format!(
+            "a bundle without --restore if it is restored; or stop the service and move {} elsewhere",
+            own_dir.display()
+        );
+        return Err(refused(&format!("this machine has data of {} already", bundle.node), &advice));
+    }
+    unused.as_deref().map_or(Ok(()), |dir| this.set_aside(dir)).map_err(|why| failed(&why))?;
+    // The data comes before the files. Otherwise a failed restore would leave a node that starts empty at the next boot.
+    let (report, note) =
+        restored.map(|from| this.restore(&from, stage.path(), own_dir)).transpose()?.unwrap_or_default();
     let can_reload = old.is_some_and(|old| !needs_restart(&old, &new, &bundle.node));
     let applied = || {
-        this.replace_files(unused.as_deref())?;
-        let is_reload = can_reload && this.systemctl(&["is-active", "quorate"]).is_ok();
-        this.systemctl(&[if is_reload { "reload" } else { "restart" }, "quorate"])?;
-        this.schedule_backups(backup_dir.as_deref())?;
-        io::Result::Ok(if is_reload { "reloaded" } else { "restarted" })
+        this.replace_files()?;
+        let (verb, action) = match this.systemctl(&["is-active", "quorate"]) {
+            // The package's own node was stopped above.
+            _ if unused.is_some() => ("restart", "restarted"),
+            Ok(()) if can_reload => ("reload", "reloaded"),
+            Ok(()) => ("restart", "restarted"),
+            Err(_) => ("restart", "started"),
+        };
+        this.systemctl(&[verb, "quorate"])?;
+        this.schedule_backups(backups.as_ref())?;
+        io::Result::Ok(action)
     };
-    let action = applied().map_err(|why| {
-        Problem::new(
-            Exit::Files,
-            why.to_string(),
-            "see `journalctl -u quorate`, and then install the bundle again",
-        )
-        .answer("setup install", "some files may be new, and the service may be stopped; no data was deleted")
-    })?;
+    let action = applied().map_err(|why| failed(&why))?;
     let (node, cluster) = (&bundle.node, &new.cluster.name);
     let service = if this.uses_systemd { action } else { "left alone" };
-    let text = format!("installed {node} of the cluster {cluster}; the service was {service}\n");
+    let text = format!("{report}installed {node} of the cluster {cluster}; the service was {service}\n");
     Ok(Answer::new(
         Exit::Ok,
         text,
         json!({ "verb": "setup install", "node": node, "cluster": cluster, "service": service }),
-    ))
+    )
+    .with_note(note))
+}
+
+fn failed(why: &io::Error) -> Answer {
+    Problem::new(
+        Exit::Files,
+        why.to_string(),
+        "see `journalctl -u quorate`, and then install the bundle again",
+    )
+    .answer("setup install", "some files may be new, and the service may be stopped; no data was deleted")
 }
 
 impl<'a> Installation<'a> {
@@ -123,11 +147,11 @@ impl<'a> Installation<'a> {
     fn stage(&self) -> io::Result<tempfile::TempDir> {
         fs::create_dir_all(&self.etc)?;
         let stage = tempfile::tempdir_in(&self.etc)?;
-        self.write_files(stage.path()).map(|()| stage)
+        self.write_files(stage.path(), |_| true).map(|()| stage)
     }
 
-    fn write_files(&self, dir: &Path) -> io::Result<()> {
-        let mut files = self.bundle.files.iter().filter(|(name, _)| *name != BACKUP_ENV);
+    fn write_files(&self, dir: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<()> {
+        let mut files = self.bundle.files.iter().filter(|(name, _)| is_wanted(name));
         files.try_for_each(|(name, text)| self.write(&dir.join(name), text))
     }
 
@@ -165,6 +189,42 @@ impl<'a> Installation<'a> {
             replica.uid(user).gid(group);
         }
         succeed(&mut replica)
+    }
+
+    /// The settings in the file `name` of the bundle, if it has that file. They must work on this machine.
+    fn settings(&self, name: &str, stage: &Path) -> Result<Option<BackupSettings>, Answer> {
+        let Some(text) = self.bundle.files.get(name) else { return Ok(None) };
+        let settings = BackupSettings::parse(text)?;
+        settings.check_place(&settings.environment(&stage.join(BACKUP_CREDENTIALS), &self.env))?;
+        Ok(Some(settings))
+    }
+
+    /// Runs `kvctl restore` with the variables of a backup. Returns its summary and its warnings.
+    fn restore(&self, from: &BackupSettings, stage: &Path, dir: &Path) -> Result<(String, String), Answer> {
+        let value = |name| last_value(&from.variables, name).unwrap_or_default();
+        let output = std::env::current_exe().and_then(|kvctl| {
+            Command::new(kvctl)
+                .args(["restore", "-o", "table", "--from", &from.place, "--node", &self.bundle.node])
+                .args(["--backup", value("RESTORE_BACKUP"), "--keep-secrets", value("RESTORE_SECRETS")])
+                .args([Path::new("--data-dir"), dir, Path::new("--config"), &stage.join(CONFIG)])
+                .env_clear()
+                .envs(from.environment(&stage.join(BACKUP_CREDENTIALS), &self.env))
+                .output()
+        });
+        let output = output.map_err(|why| failed(&why))?;
+        let [report, note] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        if output.status.success() {
+            // Its next step is to start the node, which this command does.
+            return Ok((
+                report.into_owned(),
+                note.split_inclusive('\n').filter(|line| !line.starts_with("next:")).collect(),
+            ));
+        }
+        let advice = "correct that and repeat the command; a node that joined after the backup needs a bundle without --restore";
+        let mut answer = Problem::new(Exit::Files, "the restore has failed", advice)
+            .answer("setup install", "the bundle is not installed, and no data was deleted");
+        answer.note.insert_str(0, &note);
+        Err(answer)
     }
 
     /// Refuses a machine with data that the new node would leave behind. Returns the directory of the package's own node if it is empty.
@@ -227,27 +287,34 @@ impl<'a> Installation<'a> {
         ))
     }
 
-    fn replace_files(&self, unused: Option<&Path>) -> io::Result<()> {
-        if let Some(dir) = unused {
-            // The directory is kept, because a client may have written to it since the check.
-            self.systemctl(&["stop", "quorate"])?;
-            fs::rename(dir, dir.with_file_name(format!(".unused-{}", wall_ms())))?;
-        }
+    /// Stops the package's own node. Its directory is kept, because a client may have written to it since the check.
+    fn set_aside(&self, unused: &Path) -> io::Result<()> {
+        self.systemctl(&["stop", "quorate"])?;
+        fs::rename(unused, unused.with_file_name(format!(".unused-{}", wall_ms())))
+    }
+
+    fn replace_files(&self) -> io::Result<()> {
         // Somebody may have edited these on the machine.
         for (name, path) in [CONFIG, USERS].map(|name| (name, self.etc.join(name))) {
             if fs::read(&path).is_ok_and(|old| old != self.bundle.files[name].as_bytes()) {
                 fs::copy(&path, path.with_added_extension("previous"))?;
             }
         }
-        self.write_files(&self.etc)?;
+        self.write_files(&self.etc, |name| match name {
+            BACKUP_ENV | RESTORE_ENV => false,
+            // A machine that only restores does not keep them.
+            BACKUP_CREDENTIALS => self.bundle.files.contains_key(BACKUP_ENV),
+            _ => true,
+        })?;
         self.write(&self.root.join(SERVICE_ENV), &self.env)
     }
 
     /// Enables the timer if the bundle has it, and takes it back if only an earlier bundle had it.
-    fn schedule_backups(&self, dir: Option<&str>) -> io::Result<()> {
-        let Some(env) = self.bundle.files.get(BACKUP_ENV) else {
+    fn schedule_backups(&self, settings: Option<&BackupSettings>) -> io::Result<()> {
+        let Some(settings) = settings else {
             if self.etc.join(BACKUP_SECRET).exists() {
                 self.systemctl(&["disable", "--now", TIMER])?;
+                let _ = fs::remove_file(self.root.join(TIMER_ENV));
                 let _ = fs::remove_file(self.etc.join(BACKUP_CREDENTIALS));
                 fs::remove_file(self.etc.join(BACKUP_SECRET))?;
             }
@@ -258,13 +325,13 @@ impl<'a> Installation<'a> {
         if self.bundle.files.contains_key(BACKUP_CREDENTIALS) {
             unit.extend(["Environment=AWS_SHARED_CREDENTIALS_FILE=/etc/quorate/", BACKUP_CREDENTIALS, "\n"]);
         }
-        if let Some(dir) = dir {
+        if let Some(dir) = settings.dir() {
             unit.extend(["ReadWritePaths=", dir, "\n[Unit]\nRequiresMountsFor=", dir, "\n"]);
             if let Some((user, group)) = self.owner.filter(|_| !Path::new(dir).exists()) {
                 fs::create_dir_all(dir).and_then(|()| chown(dir, Some(user), Some(group)))?;
             }
         }
-        self.write(&self.root.join("etc/default/quorate-backup"), env)?;
+        self.write(&self.root.join(TIMER_ENV), &self.bundle.files[BACKUP_ENV])?;
         self.write(&self.root.join("etc/systemd/system/quorate-backup.service.d/setup.conf"), &unit)?;
         // This also makes systemd read the changed unit.
         self.systemctl(&["enable", "--now", TIMER])

@@ -107,6 +107,7 @@ fn of_refused(refused: &Refused) -> String {
             "`kvctl restore --from {} --into {cluster}` first; or --take-over if this cluster has its data; or another directory",
             dir.display()
         ),
+        Refused::OtherCopy { .. } => "another directory; or, if this is the cluster that counts, stop the other one and add --take-over".into(),
         Refused::DifferentTopologies => "a new snapshot of all nodes".into(),
         Refused::PauseDenied { .. } => DENIED_ADVICE.into(),
         Refused::TooOldForSnapshots { .. } => "upgrade it; until then, copy its data directory while it is stopped".into(),

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use quorate_backup::{Archive, Link, RestoreOptions, RestorePlan, Summary};
 use quorate_client::Credentials;
-use quorate_server::config::{Config, NodeConfig, Origin};
+use quorate_server::config::{Config, NodeConfig, Origin, Overlay};
+use quorate_wire::internal::UserRecords;
 use serde_json::{Value, json};
 
 use super::failed;
@@ -12,6 +13,7 @@ use super::warning::notes;
 use crate::cli::storage::Restore;
 use crate::cli::{self, Global};
 use crate::cluster::endpoints::config_file;
+use crate::commands::{setup, user};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::problem::Problem;
@@ -28,11 +30,17 @@ const OTHER_COPIES: &str = "another backup; or restore the other nodes with --no
 
 /// Restores the nodes that `args` select.
 pub fn restore(args: &Restore, global: &Global, here: &Path) -> Result<Answer, Answer> {
-    let config = config_file(global, here).map(|file| Config::load(&file)).transpose()?;
+    let (file, mut overlay) = (config_file(global, here), Overlay::of_process());
+    overlay.env.splice(..0, file.as_deref().map(service_variables).unwrap_or_default());
+    let config = file.map(|file| Config::load_with(&file, &overlay)).transpose()?;
     let (config, unchanged) = (config.as_ref(), failed(VERB, UNCHANGED));
     let archive = Archive::open(args.directory(), args.backup).map_err(unchanged)?;
     let data_dir = |node: &str| args.data_dir.clone().or_else(|| Some(config?.node(node)?.data_dir.clone()));
-    let plan = RestorePlan::new(&archive, options(args, config), data_dir).map_err(unchanged)?;
+    let current = args.keep_secrets.as_ref().map(|names| current_users(config, names)).transpose()?;
+    let mut secrets = current.clone().unwrap_or_default();
+    secrets.retain(|name, _| args.keep_secrets.iter().flatten().any(|kept| kept == name));
+    let options = RestoreOptions { secrets, ..options(args, config, &overlay) };
+    let plan = RestorePlan::new(&archive, options, data_dir).map_err(unchanged)?;
     if args.data_dir.is_some() && plan.targets().len() > 1 {
         let nodes: Vec<&str> = plan.targets().iter().map(|target| &*target.node).collect();
         let advice = format!("--node with one of {}", nodes.join(", "));
@@ -62,14 +70,49 @@ pub fn restore(args: &Restore, global: &Global, here: &Path) -> Result<Answer, A
         (replaced.into_iter().map(outcome).collect(), next_steps(&plan, config))
     };
     Ok(render(&plan, &outcomes, args)
-        .with_note(notes(&archive.rebuilt) + if plan.has_users() { OLD_USERS } else { "" } + &next))
+        .with_note(notes(&archive.rebuilt) + &old_users(&plan.users(), current.as_ref()) + &next))
 }
 
-fn options(args: &Restore, config: Option<&Config>) -> RestoreOptions {
-    let local = config.and_then(|config| config.local_node().ok()).map(|(node, _)| node.id.clone());
+/// The variables of the package's service, if `config` is its file. They may name its node and move its data directory.
+fn service_variables(config: &Path) -> Vec<(String, String)> {
+    let etc = config.ancestors().nth(2).filter(|_| config.ends_with("etc/quorate/cluster.toml"));
+    let text = etc.and_then(|etc| std::fs::read_to_string(etc.join("default/quorate")).ok());
+    setup::variables(&text.unwrap_or_default())
+}
+
+/// The users in the file that `config` names, among which must be all `names`.
+fn current_users(config: Option<&Config>, names: &[String]) -> Result<UserRecords, Answer> {
+    let refused = |why: String| {
+        Problem::refused(why, "--config with the users file of the nodes").answer(VERB, UNCHANGED)
+    };
+    let file = config.filter(|config| config.has_users()).map(|config| &config.auth.users_file);
+    let file = file.ok_or_else(|| refused("--keep-secrets needs a users file".to_owned()))?;
+    let users = user::read_file(file)?;
+    match names.iter().find(|name| !name.is_empty() && !users.contains_key(*name)) {
+        Some(name) => Err(refused(format!("{} has no user {name}", file.display()))),
+        None => Ok(users),
+    }
+}
+
+/// The warning about the `restored` users. If the `current` ones are known, it names those that differ.
+fn old_users(restored: &UserRecords, current: Option<&UserRecords>) -> String {
+    let Some(current) = current else { return if restored.is_empty() { "" } else { OLD_USERS }.to_owned() };
+    let differing = restored
+        .iter()
+        .filter(|(name, user)| current.get(*name) != Some(*user).filter(|it| !it.secrets.is_empty()));
+    let line = |(name, _)| {
+        format!(
+            "WARN  the backup has the user {name} otherwise than the users file; repeat any later change or removal\n"
+        )
+    };
+    differing.map(line).collect::<Vec<_>>().concat()
+}
+
+fn options(args: &Restore, config: Option<&Config>, overlay: &Overlay) -> RestoreOptions {
+    let of_service = setup::last_value(&overlay.env, "KV_NODE").and_then(|id| config?.node(id));
+    let local = of_service.or_else(|| Some(config?.local_node().ok()?.0)).map(|node| node.id.clone());
     let named =
         config.filter(|config| config.has_member_list() || config.origin("cluster.name") != Origin::Default);
-    let list = config.filter(|config| config.has_member_list());
     RestoreOptions {
         nodes: if args.nodes.is_empty() && !args.dry_run {
             Vec::from_iter(local)
@@ -78,7 +121,8 @@ fn options(args: &Restore, config: Option<&Config>) -> RestoreOptions {
         },
         replace: args.replace,
         cluster: named.map(|config| config.cluster.name.clone()),
-        listed: list.iter().flat_map(|config| &config.nodes).map(NodeConfig::number).collect(),
+        listed: config.iter().flat_map(|config| &config.nodes).map(NodeConfig::number).collect(),
+        ..RestoreOptions::default()
     }
 }
 

@@ -42,6 +42,10 @@ pub enum Refused {
     OtherCluster { dir: PathBuf, cluster: String },
     #[error("{dir} has a backup of an earlier cluster named {cluster}")]
     EarlierCluster { dir: PathBuf, cluster: String },
+    #[error(
+        "{dir} has backups of another copy of cluster {cluster}: one of the two was restored, and both have run since"
+    )]
+    OtherCopy { dir: PathBuf, cluster: String },
     #[error("the snapshots are of different topologies")]
     DifferentTopologies,
     #[error("can't pause {what}: {why}")]

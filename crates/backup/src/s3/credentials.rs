@@ -8,6 +8,7 @@ use super::failure::Failure;
 use super::settings::Variables;
 use super::web_identity::WebIdentity;
 use crate::error::Error;
+use crate::profile;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const ADVICE: &str = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, or AWS_ROLE_ARN and \
@@ -102,15 +103,10 @@ impl Profile {
     fn read(&self) -> Result<Credentials, Error> {
         let Profile { file, name } = self;
         let refused = |error| Error::of_settings(error, "check AWS_SHARED_CREDENTIALS_FILE and AWS_PROFILE");
-        let (text, heading) = (read_text(file).map_err(refused)?, format!("[{name}]"));
-        let value = |wanted: &str| {
-            let section = text.lines().map(str::trim).skip_while(|line| *line != heading).skip(1);
-            let mut pairs =
-                section.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
-            pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(wanted)).map(|(_, value)| value.to_owned())
-        };
+        let text = read_text(file).map_err(refused)?;
+        let value = |wanted: &str| profile::value(&text, name, wanted).map(str::to_owned);
         credentials_of(&value).ok_or_else(|| {
-            refused(format!("{file} has no aws_access_key_id and aws_secret_access_key in {heading}"))
+            refused(format!("{file} has no aws_access_key_id and aws_secret_access_key in [{name}]"))
         })
     }
 }

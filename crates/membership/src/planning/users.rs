@@ -17,6 +17,15 @@ impl Topology {
     pub fn users(&self) -> UserRecords {
         self.entries().get(ENTRY).unwrap_or_default()
     }
+
+    /// The same with other `users`. This is for a restore, which must give all nodes the same ones.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_users(self, users: &UserRecords) -> Topology {
+        let mut entries = self.entries().clone();
+        entries.set(ENTRY, users);
+        self.with_entries(entries)
+    }
 }
 
 impl Planner<'_> {

@@ -186,6 +186,7 @@ impl Snapshots {
         ];
         numbers.push(("has_damage", report.has_damage.into()));
         numbers.push(("may_be_old_copy", self.state.may_be_old_copy().into()));
+        numbers.push(("uptime_ms", self.state.clock.mono().0 / 1_000_000));
         numbers.push(("last_backup_ms", self.state.storage.last_backup_ms.load(Ordering::Relaxed)));
         numbers.push(("last_erasure_ms", self.state.storage.erasures.last_ms()));
         numbers.push(("purge_delay_ms", self.state.info.config.purge_delay().as_millis() as u64));

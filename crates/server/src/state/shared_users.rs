@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate_auth::{Principal, Rights};
+use quorate_auth::{Principal, Rights, User};
 use quorate_node::Topology;
 use quorate_wire::ChangeRefused;
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
-use quorate_wire::internal::{HashBytes, UserChange, UserRecords};
+use quorate_wire::internal::{HashBytes, UserChange, UserEdit, UserRecords};
 
 use crate::inbox::message::ShardMessage;
 use crate::state::NodeState;
@@ -48,7 +48,8 @@ impl NodeState {
                 "set shared = true in [auth] on all nodes and reload them, or edit the file with --file";
             return Err(Conflict.because("not all nodes have auth.shared", advice));
         }
-        if sources.cluster.as_ref().is_none_or(UserRecords::is_empty) && differing.contains_key("users") {
+        let is_first = sources.cluster.as_ref().is_none_or(UserRecords::is_empty);
+        if is_first && differing.contains_key("users") {
             let advice = "give all nodes the same users file and reload them; `kvctl status` names them";
             return Err(Unavailable
                 .because("the first change copies the users file, which differs between nodes", advice));
@@ -62,6 +63,15 @@ impl NodeState {
                 return Err(Conflict
                     .because(format!("you are logged in as {name}, and would lock yourself out"), advice));
             }
+        }
+        // Whoever gives a new secret to another administrator may be in the file only because that one's secret is lost. In
+        // the cluster, such a user would outlast its removal from the file.
+        let is_administrator = |user: &User| user.name() == name && user.rights(None).contains(Rights::ALL);
+        let is_rescue = matches!(change.edit, UserEdit::AddSecret(_))
+            && caller.name() != name
+            && policy.users.all().any(is_administrator);
+        if is_first && is_rescue {
+            sources.file.remove(caller.name());
         }
         change.file = sources.file;
         Ok(())
