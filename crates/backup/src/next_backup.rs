@@ -113,12 +113,10 @@ impl NextBackup {
     ) -> Result<(), Error> {
         let (Some(index), ours) = (&self.inventory.index, &source.saved.topology) else { return Ok(()) };
         let stored = |entry: &Entry| {
-            let dirs = |node| (small_dir(&self.dir, node, entry.number), node_dir(&self.dir, node));
-            entry
-                .nodes
-                .iter()
-                .map(|node| dirs(node))
-                .find_map(|(small, dir)| Source::stored(&self.io, &small, &dir).ok())
+            entry.nodes.iter().find_map(|node| {
+                let small = small_dir(&self.dir, node, entry.number);
+                Source::stored(&self.io, &small, &node_dir(&self.dir, node)).ok()
+            })
         };
         let is_ours = |backup: &Source| backup.saved.topology.lineage() == ours.lineage();
         let mut backups = index.entries().filter_map(stored);

@@ -102,7 +102,7 @@ fn old_users(restored: &UserRecords, current: Option<&UserRecords>) -> String {
         .filter(|(name, user)| current.get(*name) != Some(*user).filter(|it| !it.secrets.is_empty()));
     let line = |(name, _)| {
         format!(
-            "WARN  the backup has the user {name} otherwise than the users file; repeat any later change or removal\n"
+            "WARN  the user {name} differs between the backup and the users file; repeat any later change or removal\n"
         )
     };
     differing.map(line).collect::<Vec<_>>().concat()
