@@ -233,7 +233,7 @@ a_machine_is_added_and_the_first_is_removed() {
     everything_works
     follow 'Add or remove' 's/db1/db4/'
     members=(db2 db3 Fifth)
-    has_ended db4 quorate
+    exits 1 '' ssh db4 systemctl is-active quorate
     everything_works
 }
 
