@@ -96,6 +96,8 @@ pub(super) fn run(bundle: &Bundle, root: Option<&Path>) -> Result<Answer, Answer
     let (node, cluster) = (&bundle.node, &new.cluster.name);
     let service = if this.uses_systemd { action } else { "left alone" };
     let text = format!("{report}installed {node} of the cluster {cluster}; the service was {service}\n");
+    // Released scripts know only one value for a new process.
+    let service = if service == "started" { "restarted" } else { service };
     Ok(Answer::new(
         Exit::Ok,
         text,
