@@ -249,7 +249,7 @@ fn only_the_machine_that_backs_up_gets_credentials_and_only_those_of_its_profile
     assert_eq!(operator.text("machine/etc/quorate/backup.credentials"), profile("nightly"));
     assert!(!operator.bundle("N2").contains("secret-of"));
     operator.while_edited("test/backup.env", ("nightly", "other"), || {
-        operator.assert_refused("bundle test n1", "", "in [other]")
+        operator.assert_refused("bundle test n1", "", "in [other]");
     });
     for (old, new, why) in
         [("http://", "", "not a valid URL"), ("s3://b", "s3://b:9000", "name of the bucket")]

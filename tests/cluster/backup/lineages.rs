@@ -188,7 +188,7 @@ fn a_restored_copy_continues_the_backups_only_while_the_original_makes_none() {
     let (mut original, mut copy) = (Cluster::start(&one()), Cluster::prepare(&one()));
     let place = original.file("b").display().to_string();
     let back_up = |cluster: &Cluster, code, text| {
-        drop(run(cluster, &format!("backup --to {place} --keep 9"), code, text))
+        drop(run(cluster, &format!("backup --to {place} --keep 9"), code, text));
     };
     original.await_members(&[1]);
     back_up(&original, 0, "");

@@ -12,6 +12,7 @@ const CHANGES_BYTES_MIN: usize = 4 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
+#[allow(clippy::struct_excessive_bools, reason = "each is a switch in the file of a plan")]
 pub struct Storage {
     /// `checkpoint_interval`; `None`: only checkpoints that are planned or needed.
     #[serde(skip_serializing_if = "Option::is_none")]

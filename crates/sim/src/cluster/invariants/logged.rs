@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use quorate_ring::Ring;
 use quorate_store::log::LogEntry;
-use quorate_types::{BucketId, KeyspaceId, NodeId, Timestamp, Version, value_hash};
+use quorate_types::{BucketId, KeyspaceId, NodeId, RecordRef, Timestamp, Version, value_hash};
 
 use crate::cluster::node_id;
 use crate::cluster::tasks::ShardId;
@@ -66,7 +66,7 @@ impl Logged {
         };
         let partition = ring.token(key).partition();
         note(keyspace, partition, false);
-        if let Some(version) = promise.max(record.map(|record| record.newest())) {
+        if let Some(version) = promise.max(record.map(RecordRef::newest)) {
             let newest = self.newest_in.entry((shard.0, BucketId { keyspace, partition })).or_insert(version);
             *newest = version.max(*newest);
         }

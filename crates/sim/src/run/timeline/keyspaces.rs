@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_node::Topology;
 use quorate_types::{KeyspaceId, Mono, NodeId};
+use quorate_wire::Aside;
 
 use super::{NEVER, Span};
 use crate::cluster::aside_in;
@@ -30,7 +31,7 @@ impl Keyspaces {
             }
             let given_up =
                 topology.members().iter().map(|member| member.node).filter(|node| topology.is_lost(*node));
-            let away = given_up.chain(aside_in(topology, id).map(|aside| aside.node()));
+            let away = given_up.chain(aside_in(topology, id).map(Aside::node));
             self.returned.extend(away.map(|node| ((id, node), NEVER)));
         }
     }
