@@ -186,7 +186,8 @@ fn a_deletion_that_was_not_kept_is_not_passed_over_after_a_crash_or_with_a_damag
     let mut cluster = start(1, PATIENT);
     Client::at(&cluster, 1).check(&["SET k revoked; FLUSHDB"; 4].join("; "), &["+OK"; 8].join("; "));
     let third = format!("--at {}", listed(&cluster, "time")[2].as_str().unwrap());
-    for why in ["three times", "damaged"] {
+    // The list may have been saved before the node knew why it would take no snapshot.
+    for why in ["was not kept", "damaged"] {
         cluster.kill(1);
         if why == "damaged" {
             std::fs::write(cluster.data_dir(1).join("deletions"), "garbage").unwrap();
