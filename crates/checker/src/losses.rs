@@ -10,7 +10,7 @@ use quorate_types::{Mono, NodeId};
 
 use crate::history::{History, NodeEventKind, Sync};
 
-const NEVER: Mono = Mono(u64::MAX);
+pub(super) const NEVER: Mono = Mono(u64::MAX);
 
 /// When each node lost its disk, in the order of time.
 #[derive(Clone, Debug)]

@@ -22,13 +22,12 @@ use std::collections::BTreeMap;
 
 use quorate_types::{Consistency, Mono};
 
+use super::losses::NEVER;
 use super::register::{Read, ReadKind, Register, Write};
 use super::sources::Sources;
 use super::verdict::Findings;
 use super::zones::{Action, RegisterOp, zones};
 use crate::history::{Initial, ReadRepairPolicy};
-
-const NEVER: Mono = Mono(u64::MAX);
 
 pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
     let sources = Sources::new(register);

@@ -115,7 +115,7 @@ impl Hlc {
 
 /// Timestamps for writes that must supersede a version too far ahead for the clock to follow.
 ///
-/// Each is in the millisecond after that version, or follows the last one issued. They increase within one generation. They
+/// Each is in the first milliseconds after that version, or follows the last one issued. They increase within one generation. They
 /// are not persisted (such a ceiling would advance the clock at the next start), but contain the low bits of the
 /// generation. So another generation can repeat one only above the same version of the same key, and only if no responding
 /// replica has the first.

@@ -64,8 +64,8 @@ impl NodeState {
                     .because(format!("you are logged in as {name}, and would lock yourself out"), advice));
             }
         }
-        // Whoever gives a new secret to another administrator may be in the file only because that one's secret is lost. In
-        // the cluster, such a user would outlast its removal from the file.
+        // A user who gives another administrator a new secret may be in the users file only to replace a lost secret. If the
+        // cluster stored that user, removing it from the file would not end its access.
         let is_administrator = |user: &User| user.name() == name && user.rights(None).contains(Rights::ALL);
         let is_rescue = matches!(change.edit, UserEdit::AddSecret(_))
             && caller.name() != name

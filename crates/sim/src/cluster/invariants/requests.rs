@@ -236,7 +236,7 @@ impl Requests {
 }
 
 /// A version from a node's own clock lies below a durable ceiling. Otherwise a restart could assign it again.
-/// [`FutureStamps`] need no ceiling, because they contain the generation.
+/// [`FutureStamps`] need no ceiling, because they depend on the generation and the time.
 fn check_ceiling(cx: &mut Context<'_>, by: ShardId, version: Version) {
     let is_from_own_clock = version.node == node_id(by.0) && !FutureStamps::issued(version.timestamp);
     if is_from_own_clock && cx.logged.awaits_ceiling(by, version.timestamp) {
