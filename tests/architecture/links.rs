@@ -56,6 +56,18 @@ fn every_relative_link_resolves() {
 }
 
 #[test]
+fn the_index_lists_every_design_decision_with_its_title() {
+    let folder = root().join("docs/internals/adr");
+    let index = read(&folder.join("README.md"));
+    for page in pages().iter().filter(|page| page.starts_with(&folder) && !page.ends_with("README.md")) {
+        let text = read(page);
+        let title = text.lines().next().unwrap().trim_start_matches("# ");
+        let link = format!("[{title}]({})", page.file_name().unwrap().display());
+        assert!(index.contains(&link), "docs/internals/adr/README.md lacks {link}");
+    }
+}
+
+#[test]
 fn a_link_needs_both_its_file_and_its_heading() {
     let readme = root().join("README.md");
     assert!(resolves(&readme, "docs/tutorial.md#n-r-and-w"));
