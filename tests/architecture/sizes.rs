@@ -19,8 +19,12 @@ pub(crate) fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 fn lines_of_code(text: &str) -> usize {
-    let before_tests = text.lines().take_while(|line| *line != "#[cfg(test)]");
-    before_tests.map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//")).count()
+    let lines: Vec<&str> = text.lines().collect();
+    // The same attribute also marks single items, and modules in files of their own, after which the code goes on.
+    let begins_tests =
+        |pair: &[&str]| pair[0] == "#[cfg(test)]" && pair[1].contains("mod ") && pair[1].ends_with('{');
+    let code = &lines[..lines.windows(2).position(begins_tests).unwrap_or(lines.len())];
+    code.iter().map(|line| line.trim()).filter(|line| !line.is_empty() && !line.starts_with("//")).count()
 }
 
 #[test]
@@ -39,6 +43,11 @@ fn no_file_has_more_than_500_lines_of_code() {
 
 #[test]
 fn comments_blank_lines_and_inline_tests_do_not_count() {
-    let text = "//! head\n\nfn a() {\n    // why\n    b();\n}\n#[cfg(test)]\nmod tests {}\n";
+    let text = "//! head\n\nfn a() {\n    // why\n    b();\n}\n#[cfg(test)]\nmod tests {\n}\n";
     assert_eq!(lines_of_code(text), 3);
+}
+
+#[test]
+fn code_after_a_module_of_tests_in_another_file_counts() {
+    assert_eq!(lines_of_code("#[cfg(test)]\nmod tests;\n\nfn a() {}\n"), 3);
 }
