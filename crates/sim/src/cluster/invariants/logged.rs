@@ -31,8 +31,8 @@ pub(crate) struct Logged {
 #[derive(Default)]
 struct Ceilings {
     durable: Option<Timestamp>,
-    /// With the last sequence number of its tick.
-    unsynced: Option<(u64, Timestamp)>,
+    /// Each with the last sequence number of its tick. To get a sync, a shard repeats its ceiling, which may be in flight.
+    unsynced: VecDeque<(u64, Timestamp)>,
 }
 
 #[derive(Default)]
@@ -102,18 +102,20 @@ impl Logged {
     }
 
     fn on_ceiling(&mut self, shard: ShardId, through: u64, ceiling: Timestamp) {
-        self.ceilings.entry(shard).or_default().unsynced = Some((through, ceiling));
+        self.ceilings.entry(shard).or_default().unsynced.push_back((through, ceiling));
     }
 
     /// Whether only a ceiling that is not durable yet lies above `stamp`.
     pub fn awaits_ceiling(&self, shard: ShardId, stamp: Timestamp) -> bool {
-        let both = self.ceilings.get(&shard).and_then(|ceilings| ceilings.durable.zip(ceilings.unsynced));
-        both.is_some_and(|(durable, (_, unsynced))| (durable..unsynced).contains(&stamp))
+        let Some(Ceilings { durable: Some(durable), unsynced }) = self.ceilings.get(&shard) else {
+            return false;
+        };
+        unsynced.iter().any(|(_, ceiling)| (*durable..*ceiling).contains(&stamp))
     }
 
     pub fn on_durable(&mut self, shard: ShardId, through: u64) {
         let ceilings = self.ceilings.entry(shard).or_default();
-        if let Some((_, ceiling)) = ceilings.unsynced.take_if(|(last, _)| *last <= through) {
+        while let Some((_, ceiling)) = ceilings.unsynced.pop_front_if(|(last, _)| *last <= through) {
             ceilings.durable = ceilings.durable.max(Some(ceiling));
         }
         let unsynced = self.unsynced.entry(shard).or_default();
@@ -138,5 +140,23 @@ impl Logged {
 
     pub fn newest_durable(&self, node: NodeId, key: &Key) -> Option<Version> {
         self.newest.get(key)?.get(&node)?.durable
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Seed 11390000308 with 256 partitions.
+    #[test]
+    fn a_ceiling_is_durable_with_its_first_record_although_a_second_one_is_in_flight() {
+        let (mut logged, shard) = (Logged::default(), (1, 0));
+        for (sequence, ceiling) in [(1, 100), (2, 200), (3, 200)] {
+            logged.on_ceiling(shard, sequence, Timestamp(ceiling));
+        }
+        logged.on_durable(shard, 1);
+        assert!(logged.awaits_ceiling(shard, Timestamp(150)));
+        logged.on_durable(shard, 2);
+        assert!(!logged.awaits_ceiling(shard, Timestamp(150)));
     }
 }
