@@ -89,7 +89,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-cache-after-a-clock-ahead", "ours-cache-after-a-high-ceiling",
     "ours-cancelled-move-drops-a-write", "ours-ceiling-outrun", "ours-delivered-hints-come-back",
     "ours-duplicated-put", "ours-empty-node-ends-a-watch", "ours-empty-node-runs-all-commands-on-one-key",
-    "ours-expiry-without-its-value", "ours-flush-ahead-of-the-clocks", "ours-forwards-of-a-lost-link",
+    "ours-empty-node-learns-an-old-lineage", "ours-expiry-without-its-value", "ours-flush-ahead-of-the-clocks", "ours-forwards-of-a-lost-link",
     "ours-full-replica-hides-the-lag", "ours-full-stand-in-leaves-a-hint",
     "ours-hints-behind-a-failed-page", "ours-last-disk-of-an-epoch", "ours-level-gone-during-a-write",
     "ours-last-push-behind-checkpoints", "ours-left-out-node-loses-its-tail",

@@ -50,16 +50,17 @@ impl Run<'_> {
 
     /// Does what the reason `other-lineage` tells the operator to do.
     ///
-    /// docs/operations/failures.md: "Then empty their data directories"
+    /// docs/operations/failures.md: "Stop all nodes of the other side first. Then empty their data directories"
     fn empty_nodes_left_out(&mut self) {
         let cx = &self.cx;
-        let is_left_out =
-            |k: &usize| cx.topologies().is_left_out(*k, &cx.cluster.active_topology(*k).topology);
-        let left_out: Vec<usize> = cx.running().filter(is_left_out).collect();
-        if !left_out.is_empty() {
-            // One that kept running would pass the old lineage on to one that was emptied before it.
-            self.replace_disks(&left_out);
-        }
+        let active = |k: usize| cx.cluster.active_topology(k);
+        let is_left_out = |k: &usize| cx.topologies().is_left_out(*k, &active(*k).topology);
+        let Some(old) = cx.running().find(is_left_out).map(|k| active(k).topology.lineage()) else { return };
+        // A node with an empty disk may have learned the old lineage from one that is left out.
+        let has_learned_it =
+            |k: &usize| active(*k).topology.lineage() == old && !active(*k).is_disk_registered;
+        let side: Vec<usize> = cx.running().filter(|k| is_left_out(k) || has_learned_it(k)).collect();
+        self.replace_disks(&side);
     }
 
     fn replace_disks(&mut self, nodes: &[usize]) {
