@@ -49,6 +49,14 @@ fn a_cache_misses_only_what_a_mark_covers_and_never_brings_it_back() {
     assert_eq!(violated(&[&written, &gone, &miss(5, 4, two, deleted)]), [Invariant::Phantoms]);
 }
 
+/// Seed 11390000441 with 256 partitions.
+#[test]
+fn only_in_a_cache_may_a_round_leave_a_deletion_of_a_key_that_was_never_written() {
+    let deleted = miss(3, 2, Level::Two, Outcome::Deleted { version: version(2) });
+    assert_eq!(violated(&[&miss(1, 1, Level::Two, evicted(1)), &deleted]), []);
+    assert_eq!(violated(&[&deleted]), [Invariant::Phantoms]);
+}
+
 #[test]
 fn a_write_at_one_must_be_read_once_its_keyspace_is_serial() {
     let (written, nothing) = (put(1, 1, Level::One), Outcome::NotFound { expired: None });
