@@ -75,7 +75,7 @@ const LISTS: &[List] = &[
     list!(old_disks, "returns,repair,no-faults,no-changes", true),
     list!(majorities, "splits,returns,no-faults,no-changes", true),
     list!(digests, "atomic,faults", true),
-    list!(chains, "atomic,repair,faults", true),
+    list!(chains, "atomic,faults,no-crashes,no-changes", true),
 ];
 
 /// The features that bugs need in place of those of their list. A word stands for all bugs whose names contain it, and the first

@@ -12,6 +12,8 @@ use crate::random::{Stream, pick};
 const IDS: u64 = 2_000_000;
 /// The same for [`around_truncations`].
 const TRUNCATED_IDS: u64 = 3_000_000;
+/// The same for [`late_attempts`].
+const LATE_IDS: u64 = 3_900_000;
 const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 /// Bursts of requests for one key each through all nodes, and a counter with many increments.
@@ -110,6 +112,33 @@ pub(super) fn around_truncations(draw: &mut Stream, plan: &mut Plan) {
                 );
                 plan.add_request(at_ms, ClientRequest { client: 14, space, ..request });
             }
+        }
+    }
+}
+
+/// If chains are purged within a second: increments that one replica alone accepts, and whose coordinator hears from another only after
+/// that purge. Meanwhile the keys are read, and half of them overwritten. Other faults would disturb that, so it follows them.
+///
+/// Their deadline is longer than `purge_delay` allows. It stands for a coordinator that is paused, which random steps rarely hit.
+pub(super) fn late_attempts(draw: &mut Stream, plan: &mut Plan) {
+    let nodes = plan.cluster.nodes;
+    if plan.cluster.tuning.purge_delay_ms > 1_000 || nodes < 3 {
+        return;
+    }
+    let (at_ms, first, mut ids) = (plan.run_ms + 500, plan.random_node(draw), LATE_IDS..);
+    plan.reset_links_and_clocks(plan.run_ms);
+    let [late, accepting, reader] = [0, 1, 2].map(|place| 1 + (first + place) % nodes);
+    plan.add_fault(at_ms, Fault::Clog { from: accepting, to: late, ms: 2_500 });
+    plan.add_fault(at_ms + 150, Fault::Clog { from: late, to: accepting, ms: 2_350 });
+    for to in (1..=nodes).filter(|to| ![late, accepting].contains(to)) {
+        plan.add_fault(at_ms, Fault::Clog { from: late, to, ms: 1_400 });
+    }
+    for key in 0..8 {
+        let requests =
+            [(10, late, RequestKind::Increment), (1_000, reader, RequestKind::Get), (1_200, reader, PUT)];
+        for ((after_ms, by, what), id) in requests.into_iter().take(2 + key % 2).zip(&mut ids) {
+            let request = ClientRequest::new(id, by, format!("late-{key}"), Consistency::Linearizable, what);
+            plan.add_request(at_ms + after_ms, request);
         }
     }
 }

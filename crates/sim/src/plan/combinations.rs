@@ -259,11 +259,10 @@ impl Combinations<'_> {
             (at_ms + 3_000, at_ms + 3_300 + self.plan.cluster.tuning.repair_interval_ms);
         let late =
             LinkConditions { reordering: 150_000, reorder_by_us: 9_000_000, ..LinkConditions::default() };
-        self.plan.add_fault(at_ms - 3_000, Fault::Weather(LinkConditions::default()));
+        self.plan.reset_links_and_clocks(at_ms - 3_000);
         self.plan
             .add_fault(at_ms, Fault::Cut { ways: Cut::Sides { side: vec![writer] }, ms: 100, flap_ms: 0 });
         for node in 1..=self.plan.cluster.nodes {
-            self.plan.add_fault(at_ms - 3_000, Fault::Clock { node, error: ClockError::None });
             self.plan.add_fault(pulls_ms, Fault::Link { from: writer, to: node, weather: late });
         }
         self.plan.add_fault(deletes_ms, Fault::Weather(LinkConditions::default()));

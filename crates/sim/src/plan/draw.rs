@@ -17,6 +17,7 @@ use super::{
     lasting, ordered, ordinary, programs, random_faults, redis, relays, released, returns, reuse, serial,
     sessions, splits, storage, upgrades, watches,
 };
+use crate::clocks::ClockError;
 use crate::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, ReadRepairPolicy, Tuning};
 use crate::kernel::Order;
 use crate::random::{Stream, Streams, pick};
@@ -144,6 +145,7 @@ stages! {
     "one lost disk" [] keep_a_majority_of_disks,
     "distance of a serial keyspace" [Serial Datacenters] call!(serial::distance),
     "deadlines and levels" [] call!(ordinary::reconcile),
+    "late attempts" [Atomic Faults] call!(atomic::late_attempts),
     "deferred checkpoints" [] call!(storage::deferred_checkpoints),
 }
 
@@ -180,6 +182,14 @@ impl Plan {
 
     pub(super) fn add_fault(&mut self, at_ms: u64, fault: Fault) {
         self.steps.push(Step { at_ms, act: Action::Fault(fault) });
+    }
+
+    /// Gives all links their usual conditions, and sets all clocks right.
+    pub(super) fn reset_links_and_clocks(&mut self, at_ms: u64) {
+        self.add_fault(at_ms, Fault::Weather(LinkConditions::default()));
+        for node in 1..=self.cluster.nodes {
+            self.add_fault(at_ms, Fault::Clock { node, error: ClockError::None });
+        }
     }
 
     /// For 400 ms, all that node `from` sends arrives after `delay_ms`.
