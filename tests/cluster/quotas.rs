@@ -91,6 +91,18 @@ fn a_restore_keeps_a_quota_that_was_exceeded_and_nothing_is_loaded_beyond_one() 
 }
 
 #[test]
+fn an_import_into_a_serial_keyspace_ends_at_its_quota_and_rejects_no_record() {
+    let (cluster, mut redis) = one_node("keys_max = 3\nserial = true");
+    assert_eq!(redis("MSET a 1 b 2 c 3"), "+OK");
+    cluster.run("export @keys.jsonl --timeout 1m");
+    cluster.await_that("a refusal", || redis("SET d 4").starts_with("-OOM the quota keys_max"));
+    let ran =
+        cluster.attempt("import @keys.jsonl --prefix new: --rejects @rejects.jsonl --timeout 1m -o json");
+    assert!(ran.code != 0 && ran.stdout.contains("the quota keys_max"), "{ran:?}");
+    assert_eq!(ran.json()["records"]["rejected"], 0, "{ran:?}");
+}
+
+#[test]
 fn a_quota_in_the_configuration_begins_when_the_upgrade_is_finished() {
     let mut cluster = Cluster::prepare(&Spec { nodes: 1, n: 1, keyspace: "keys_max = 0", ..Spec::default() });
     cluster.edit_config(|text| text.replace("[cluster]", "[cluster]\nprotocol_max = 8"));

@@ -1,7 +1,7 @@
 //! `import`: writes the keys of a file or of a Redis server into a keyspace.
 //!
 //! Every record is counted once: as imported, existing, expired, deleted or rejected. What is wrong with one record rejects
-//! that record. What would go wrong with all others too, such as a missing permission or a full disk, ends the import.
+//! that record. What would go wrong with all others too, such as a missing permission, a quota or a full disk, ends the import.
 
 mod duplicates;
 mod forecast;
@@ -25,6 +25,7 @@ use quorate_client::{ClientError, Options, Refusal};
 use quorate_interchange::{Collections, Entry, Event, is_about_size_or_stream};
 use quorate_types::KeyspaceId;
 use quorate_types::collection::has_mark;
+use quorate_types::internal::Scope;
 use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
 use quorate_wire::Figure;
 use serde_json::json;
@@ -288,11 +289,7 @@ impl Importer<'_> {
         match result {
             Ok(Stored::Written) => self.counts.imported += 1,
             Ok(Stored::ExistingKept) => self.counts.existing += 1,
-            Err(ClientError::Rejected { reason, .. })
-                if matches!(reason, Refusal::ValueTooLarge { .. })
-                    || reason.is_too_many_siblings()
-                    || (self.serial.is_some() && matches!(reason, Refusal::Unsupported { .. })) =>
-            {
+            Err(ClientError::Rejected { reason, .. }) if self.is_about_record(&reason) => {
                 self.reject(line, Some(&entry.key), &reason.to_string(), &key::to_text(&entry.key))?;
             }
             Err(error) => {
@@ -305,6 +302,13 @@ impl Importer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Whether other records may be accepted although one was refused for this `reason`.
+    fn is_about_record(&self, reason: &Refusal) -> bool {
+        let scope = reason.cause().scope();
+        // A serial keyspace refuses a record that exceeds one of its own limits as an unsupported request.
+        scope == Scope::Key || (scope == Scope::Request && self.serial.is_some())
     }
 
     fn reject(&mut self, line: u64, key: Option<&[u8]>, reason: &str, text: &str) -> Result<(), Problem> {

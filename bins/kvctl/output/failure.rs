@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use quorate_client::{Attempt, ChangeRefusedKind, ClientError, DataState, Failure, Trail};
 use quorate_transport::TransportError;
-use quorate_types::internal::Cause;
+use quorate_types::internal::{Cause, Scope};
 use quorate_types::{Consistency, NodeId, Receipt, Refusal};
 use quorate_wire::{HandshakeRefusal, WireError};
 use serde_json::{Value, json};
@@ -341,7 +341,7 @@ fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
         _ if reason.cause() == Cause::NeedsRanges => {
             "`kvctl get KEY --limit 100` reads a range, and `kvctl export` all of it"
         }
-        Refusal::Unsupported { .. } => {
+        _ if reason.cause().scope() == Scope::Request => {
             "`kvctl keyspace` shows the settings of the keyspace, `kvctl status` the nodes"
         }
         Refusal::Denied { .. } => DENIED_ADVICE,

@@ -386,5 +386,5 @@ impl<'a> Call<'a> {
 
 /// Whether the refusal is temporary.
 fn is_temporary(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::Overloaded { .. } | Refusal::ShuttingDown | Refusal::LogFailed)
+    refusal.cause().is_overload() || matches!(refusal, Refusal::ShuttingDown | Refusal::LogFailed)
 }

@@ -5,7 +5,7 @@ use std::cell::{Cell, OnceCell};
 use bytes::{Bytes, BytesMut};
 use quorate_types::Version;
 use quorate_types::collection::{Collection, Kind, MARK, has_mark};
-use quorate_types::internal::Limit;
+use quorate_types::internal::{Limit, NOT_ONE_VALUE};
 use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
 
 use crate::args::needs_serial;
@@ -144,12 +144,15 @@ impl KeyState {
     pub(crate) fn whole_value(&self) -> Result<Option<Bytes>, Error> {
         let Some(large) = self.large() else { return Ok(self.value.clone()) };
         if large.kind.is_none() {
-            return Err(Error::fixed(Code::Unsupported, "a stream cannot be read as one value. Use XRANGE"));
+            return Err(Error::new(
+                Code::Unsupported,
+                format!("a stream cannot {NOT_ONE_VALUE}. Use XRANGE"),
+            ));
         }
         large.flatten(self.bytes_max(self.value_bytes_max as usize)).map(Some).ok_or_else(|| {
             self.note_too_large();
             Error::new(Code::Unsupported, format!(
-                "the collection is too large to be read as one value (value_bytes_max = {}). Read it in ranges, \
+                "the collection is too large to {NOT_ONE_VALUE} (value_bytes_max = {}). Read it in ranges, \
                  with LRANGE, ZRANGE, SSCAN or KV.RANGE",
                 self.value_bytes_max
             ))

@@ -16,9 +16,8 @@
 //! - once the change may have written, every failure is an unknown outcome.
 
 use bytes::Bytes;
-use quorate_types::{
-    Consistency, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Refusal, Version, WriteOutcome,
-};
+use quorate_types::internal::Scope;
+use quorate_types::{Consistency, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Version, WriteOutcome};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Command, Condition};
 
@@ -188,7 +187,7 @@ impl Deletion {
                 Some(change(key, options, *id))
             }
             ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason })
-                if reason.is_memory_full() || matches!(reason, Refusal::Unsupported { .. }) =>
+                if reason.is_memory_full() || reason.cause().scope() == Scope::Request =>
             {
                 self.step = Step::Counting;
                 Some(options.get(key))

@@ -1,10 +1,13 @@
 //! The causes of refusals, as far as a client or a front end treats them differently.
 
+pub(crate) mod texts;
+
 use std::time::Duration;
 
 /// Why a request was refused: the result of [`Refusal::cause`](crate::Refusal::cause).
 ///
-/// Front ends match it without a wildcard, so that the compiler finds each place that a new cause concerns.
+/// Front ends match it without a wildcard, so that the compiler finds each place that a new cause concerns. Code that treats
+/// whole groups alike asks for its [`Scope`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// A queue or budget is full, which fewer concurrent requests would avoid.
@@ -90,4 +93,48 @@ pub enum Cause {
     CursorForeign,
     /// The listing of a watch repeatedly took too long.
     ListingTooSlow,
+}
+
+/// What a refusal concerns, and so what else would be refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// This key or its value. Other keys are not affected.
+    Key,
+    /// Something that this request needs, and that is not supported. Requests that don't need it are not affected.
+    Request,
+    /// The keyspace, or the user, level or cursor with which it is used. Other keys would be refused too.
+    Keyspace,
+    /// This moment: a queue is full, or a replica is busy or behind. It passes by itself.
+    Moment,
+    /// The disk or memory of a replica. It lasts until there is room, or until the value is repaired.
+    Storage,
+    /// The state of the nodes, and of their links and clocks.
+    Cluster,
+}
+
+impl Cause {
+    /// What it concerns.
+    #[expect(clippy::match_same_arms, reason = "each line has related causes")]
+    pub fn scope(self) -> Scope {
+        match self {
+            Cause::KeyLength | Cause::ValueTooLarge { .. } | Cause::TooManySiblings => Scope::Key,
+            Cause::Unsupported | Cause::NotUpgraded | Cause::TooLate => Scope::Request,
+            Cause::NeedsRanges | Cause::NotOrdered => Scope::Request,
+            Cause::QuotaReached | Cause::UnknownKeyspace | Cause::Protected => Scope::Keyspace,
+            Cause::Denied | Cause::LevelUnmeetable { .. } => Scope::Keyspace,
+            Cause::CursorDamaged | Cause::CursorForeign | Cause::ListingTooSlow => Scope::Keyspace,
+            Cause::QueueFull { .. } | Cause::Busy | Cause::DiskStalled | Cause::Indexing => Scope::Moment,
+            Cause::BehindSession | Cause::RepeatSuperseded | Cause::DatacenterUnavailable => Scope::Moment,
+            Cause::DiskFull | Cause::MemoryFull | Cause::ValueUnreadable => Scope::Storage,
+            Cause::ShuttingDown | Cause::LogFailed | Cause::PeerTooOld => Scope::Cluster,
+            Cause::DeadlinePassed | Cause::Unreachable | Cause::NewestUnknown => Scope::Cluster,
+            Cause::WrongReplica | Cause::ReplicaState => Scope::Cluster,
+            Cause::TimestampAhead | Cause::CoordinatorClock => Scope::Cluster,
+        }
+    }
+
+    /// Whether clients and metrics report it as an overload.
+    pub fn is_overload(self) -> bool {
+        matches!(self.scope(), Scope::Moment | Scope::Storage)
+    }
 }

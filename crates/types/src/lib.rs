@@ -66,6 +66,7 @@ mod version;
 mod vote;
 
 pub use causal::{Actor, CausalContext, ContextInvalid, Dot, DotRange};
+pub use cause::texts::DISK_SPACE;
 pub use clock::{ClockSkew, FutureStamps, Hlc, HlcExhausted};
 pub use compression::Compression;
 pub use consistency::Consistency;
@@ -99,7 +100,7 @@ pub use vote::{EncodedChain, KeyVote};
 /// What only other crates of Quorate need. It may change with any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::cause::Cause;
+    pub use crate::cause::{Cause, Scope, texts::NOT_ONE_VALUE};
     pub use crate::collection::head::Head;
     pub use crate::controls::{escape_controls, is_unicode_control};
     pub use crate::key_range::{Direction, KeyRange};

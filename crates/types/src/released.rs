@@ -1,11 +1,14 @@
 //! The names and shapes of earlier releases.
 //!
-//! Clients of all releases must decode a [`Refusal`], so a cause that has no variant travels as text in `Overloaded` or
-//! `Unsupported`. Only this module writes and reads those texts. Everything else decides by [`Refusal::cause`].
+//! [`Refusal`] is such a shape. This module converts it to a [`Cause`], with the texts in `cause/texts.rs`.
 
 use std::time::Duration;
 
 use crate::cause::Cause;
+use crate::cause::texts::{
+    CATCHING_UP, CONTENDED, DATACENTER, FRAME, NEWER_VERSION, NOT_ONE_VALUE, NOT_ORDERED, QUOTA, RESOLVE,
+    TOO_LATE, TRUNCATING, UNTIL_UPGRADED, WAIT_MS, sentence_of_overload,
+};
 use crate::limit::Limit;
 use crate::outcome::Refusal;
 use crate::token_range::RangeCount;
@@ -23,18 +26,6 @@ pub mod points {
     };
 }
 
-/// The `limit` of [`Refusal::Overloaded`] when the node's disk is full.
-pub const DISK_SPACE: &str = "disk_space";
-
-/// The `limit` of [`Refusal::disk_stalled`].
-const DISK_STALL: &str = Limit::DiskStall.name();
-/// The `limit` of [`Refusal::memory_full`].
-const MEMORY: &str = Limit::MemoryBytes.name();
-/// The `limit` with which a replica refuses a range until its keys are in order.
-const INDEXING: &str = Limit::Indexing.name();
-/// The `limit` of [`Refusal::value_unreadable`].
-const UNREADABLE: &str = "unreadable_value";
-
 /// The `limit` of each result of [`Refusal::of_needed_replica`], with the end of its text.
 const NEEDED_REPLICA: [(&str, &str); 5] = [
     ("replica_disk_space", "has a full disk; free space on it"),
@@ -44,78 +35,15 @@ const NEEDED_REPLICA: [(&str, &str); 5] = [
     ("replica_incomplete", "has an incomplete copy; wait until it has caught up"),
 ];
 
-/// The `what` of [`Refusal::Unsupported`] for a write that comes too late.
-const TOO_LATE: &str = "repeating a write after its partition was purged (purge_delay): it may have been deleted since; send it as a new write";
-
-/// The `limit` of [`Refusal::Overloaded`] for releases without [`Refusal::CatchingUp`].
-const CATCHING_UP: &str = "catching_up";
-/// The `limit` of [`Refusal::truncating`].
-const TRUNCATING: &str = "truncation";
-/// The `limit` of [`Refusal::contended`].
-const CONTENDED: &str = "contention";
-
-/// The `limit` of [`Refusal::Overloaded`] for clients, which can't all decode [`Refusal::Superseded`].
-const NEWER_VERSION: &str = "newer_version";
-/// The `limit` of [`Refusal::repeat_superseded`].
-const SUPERSEDED: &str = "superseded";
-
-/// The `limit` of [`Refusal::frame_too_large`].
-const FRAME: &str = "frame_bytes_max";
-
-/// The `limit` of [`Refusal::behind_session`].
-const BEHIND_SESSION: &str = "session";
-
-/// What stands between the name and the milliseconds in the `limit` of [`Refusal::overloaded_for`].
-const WAIT_MS: &str = "; wait ms: ";
-
-/// How the `limit` of [`Refusal::datacenter_unavailable`] begins.
-const DATACENTER: &str = "datacenter ";
-
-/// How the `what` of [`Refusal::too_many_siblings`] ends.
-const RESOLVE: &str =
-    "nothing was written. Write with the context of a read (`kvctl resolve`), or delete the key";
-
-/// How the `what` of [`Refusal::quota_reached`] begins.
-const QUOTA: &str = "the quota ";
-/// In the `what` of [`Refusal::not_upgraded`].
-const UNTIL_UPGRADED: &str = "until all nodes have run this release";
-/// How the `what` of [`Refusal::not_ordered`] begins.
-const NOT_ORDERED: &str = "a range in a keyspace that is not ordered";
-/// In the error of a command that reads a stream or a large collection as one value.
-const NOT_ONE_VALUE: &str = "be read as one value";
-
 impl Refusal {
     /// Why the request was refused.
     #[doc(hidden)]
     pub fn cause(&self) -> Cause {
         match *self {
-            Refusal::Overloaded { ref limit } => match (limit.as_str(), self.limit_and_wait()) {
-                (DISK_SPACE, _) => Cause::DiskFull,
-                (DISK_STALL, _) => Cause::DiskStalled,
-                (MEMORY, _) => Cause::MemoryFull,
-                (INDEXING, _) => Cause::Indexing,
-                (UNREADABLE, _) => Cause::ValueUnreadable,
-                (BEHIND_SESSION, _) => Cause::BehindSession,
-                (SUPERSEDED, _) => Cause::RepeatSuperseded,
-                (text, _) if text.starts_with(DATACENTER) => Cause::DatacenterUnavailable,
-                (_, Some((_, wait))) => Cause::QueueFull { wait },
-                // The ending decides, because a later release may have queues that this one does not know.
-                (name, _)
-                    if (name.ends_with("_max") && name != FRAME) || name == Limit::DiskBacklog.name() =>
-                {
-                    Cause::QueueFull { wait: Duration::ZERO }
-                }
-                _ => Cause::Busy,
-            },
-            Refusal::Unsupported { ref what } => match what.as_str() {
-                TOO_LATE => Cause::TooLate,
-                what if what.starts_with(QUOTA) => Cause::QuotaReached,
-                what if what.starts_with(NOT_ORDERED) => Cause::NotOrdered,
-                what if what.ends_with(RESOLVE) => Cause::TooManySiblings,
-                what if what.contains(UNTIL_UPGRADED) => Cause::NotUpgraded,
-                what if what.contains(NOT_ONE_VALUE) => Cause::NeedsRanges,
-                _ => Cause::Unsupported,
-            },
+            Refusal::Overloaded { ref limit } => {
+                Cause::of_overload(limit, self.limit_and_wait().map(|(_, wait)| wait))
+            }
+            Refusal::Unsupported { ref what } => Cause::of_unsupported(what),
             Refusal::DeadlinePassed => Cause::DeadlinePassed,
             Refusal::ShuttingDown => Cause::ShuttingDown,
             Refusal::Unreachable => Cause::Unreachable,
@@ -195,7 +123,7 @@ impl Refusal {
 
     /// The node's disk is full: it takes no writes until there is room.
     pub fn disk_full() -> Refusal {
-        Refusal::Overloaded { limit: DISK_SPACE.to_owned() }
+        Refusal::overloaded_by(Cause::DiskFull)
     }
 
     /// The `limit` of this name is reached, and the client should `wait` before it sends more. Clients of all releases can decode it.
@@ -212,7 +140,7 @@ impl Refusal {
 
     /// The node's disk is too slow for the write, or does not answer.
     pub fn disk_stalled() -> Refusal {
-        Refusal::Overloaded { limit: DISK_STALL.to_owned() }
+        Refusal::overloaded_by(Cause::DiskStalled)
     }
 
     /// Whether it is [`Refusal::disk_stalled`].
@@ -222,7 +150,7 @@ impl Refusal {
 
     /// The keys of a replica fill its memory: it takes no new ones.
     pub fn memory_full() -> Refusal {
-        Refusal::Overloaded { limit: MEMORY.to_owned() }
+        Refusal::overloaded_by(Cause::MemoryFull)
     }
 
     /// Whether it is [`Refusal::memory_full`].
@@ -232,7 +160,7 @@ impl Refusal {
 
     /// A replica can't read a value from its disk.
     pub fn value_unreadable() -> Refusal {
-        Refusal::Overloaded { limit: UNREADABLE.to_owned() }
+        Refusal::overloaded_by(Cause::ValueUnreadable)
     }
 
     /// The write is older than the last purge of its partition; the replica does not have it and never will.
@@ -252,12 +180,12 @@ impl Refusal {
 
     /// The entry of a receipt that [`Receipt::is_superseded`](crate::Receipt::is_superseded) looks for.
     pub fn repeat_superseded() -> Refusal {
-        Refusal::Overloaded { limit: SUPERSEDED.to_owned() }
+        Refusal::overloaded_by(Cause::RepeatSuperseded)
     }
 
     /// Until the deadline, no replica had what the request's context has seen.
     pub fn behind_session() -> Refusal {
-        Refusal::Overloaded { limit: BEHIND_SESSION.to_owned() }
+        Refusal::overloaded_by(Cause::BehindSession)
     }
 
     /// The entry of a receipt that [`Receipt::unavailable_datacenter`](crate::Receipt::unavailable_datacenter) returns.
@@ -327,23 +255,13 @@ impl Refusal {
                 "a replica that the request needs {text}, or start the nodes that are down (see `kvctl status`)"
             );
         }
-        match limit {
-            DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
-            DISK_STALL => "the node's disk is slow or does not answer (disk_stall); use another node".to_owned(),
-            MEMORY => "the keys of a replica fill its memory_bytes_max, so it takes no new ones; overwrites and deletions work. Raise the limit, delete keys, or add nodes".to_owned(),
-            UNREADABLE => "a replica can't read a value from its disk; `kvctl lost list` shows the keys. Try again; if no other replica has the value, write the key again or run `kvctl lost give-up`".to_owned(),
-            INDEXING => "the replicas are still indexing the keys of this keyspace, after a start or after it became ordered; try again later".to_owned(),
-            CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
-            CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
-            TRUNCATING => "the keyspace is being truncated; try again".to_owned(),
-            NEWER_VERSION => "the replica has a newer version of the key".to_owned(),
-            SUPERSEDED => "the repeated write is superseded by a newer version of the key; it may never have been visible".to_owned(),
-            BEHIND_SESSION => "no replica that answers has what this session has seen of the key; try again, or without the session or context".to_owned(),
-            _ => match (limit.strip_prefix(DATACENTER), limit.split_once(WAIT_MS)) {
-                (Some(name_and_advice), _) => format!("too few replicas answer in data centre {name_and_advice}"),
-                (_, Some((name, ms))) => format!("overloaded: {name} is exhausted; try again in {ms} ms"),
-                _ => format!("overloaded: {limit} is exhausted"),
-            },
+        match (sentence_of_overload(limit), limit.strip_prefix(DATACENTER), limit.split_once(WAIT_MS)) {
+            (Some(sentence), ..) => sentence.to_owned(),
+            (_, Some(name_and_advice), _) => {
+                format!("too few replicas answer in data centre {name_and_advice}")
+            }
+            (.., Some((name, ms))) => format!("overloaded: {name} is exhausted; try again in {ms} ms"),
+            _ => format!("overloaded: {limit} is exhausted"),
         }
     }
 }

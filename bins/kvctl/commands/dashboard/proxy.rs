@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_client::{Client, ClientError, DataState, Options};
 use quorate_http::{BoxFuture, ClusterHotKeys, Feed, Frontend, Names, Node, ServerInfo};
 use quorate_status::{ClusterStatus, NodeHealth};
+use quorate_types::internal::Scope;
 use quorate_types::{NodeId, ReadOutcome, Refusal, Trace, WriteOutcome};
 use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{CopyView, Explanation, Figure};
@@ -82,7 +83,8 @@ impl Node for Proxy {
             // Release 0.5.0 would advise a serial keyspace, which is not needed and can't be undone.
             let is_old = |status| Figure::ProtocolFloor.of(status).is_none();
             if let RequestBody::Program { .. } = request.body
-                && let ResponseBody::Refused(why @ Refusal::Unsupported { .. }) = &mut response.body
+                && let ResponseBody::Refused(why) = &mut response.body
+                && why.cause().scope() == Scope::Request
                 && let Some(old) = cluster.lines().iter().find(|line| line.status.is_some_and(is_old))
             {
                 *why = Refusal::not_upgraded("commands on elements", &old.node.name);

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_client::{Client, ClientError, Options};
-use quorate_types::{KeyspaceId, Refusal};
+use quorate_types::KeyspaceId;
+use quorate_types::internal::{Cause, Scope};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Instruction, Output, Program, Reply};
 
@@ -68,11 +69,9 @@ impl Transactions {
 
     /// Whether the keyspace is serial. Unlike reading the topology, this needs no permission.
     pub async fn is_serial(&self) -> Result<bool, ClientError> {
+        let is_not_offered = |cause: Cause| cause.scope() == Scope::Request || cause == Cause::PeerTooOld;
         match self.run(&[]).await {
-            Err(ClientError::Rejected {
-                reason: Refusal::Unsupported { .. } | Refusal::PeerTooOld { .. },
-                ..
-            }) => Ok(false),
+            Err(ClientError::Rejected { reason, .. }) if is_not_offered(reason.cause()) => Ok(false),
             ran => ran.map(|_| true),
         }
     }

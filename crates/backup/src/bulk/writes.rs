@@ -10,7 +10,7 @@ use quorate_client::{
     CausalContext, ChangeRefusedKind, Client, ClientError, Conditional, Options, Read, Record,
 };
 use quorate_interchange::{Entry, Value};
-use quorate_types::internal::Cause;
+use quorate_types::internal::Scope;
 use quorate_types::{KeyspaceId, Refusal, Token};
 use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::RequestBody;
@@ -71,7 +71,7 @@ fn may_pass(error: &ClientError) -> bool {
 /// Whether the cluster has refused a write for its key or value, so that others may succeed.
 pub(crate) fn is_about_one_key(error: &ClientError) -> bool {
     matches!(error, ClientError::Rejected { reason, .. }
-        if matches!(reason, Refusal::ValueTooLarge { .. } | Refusal::Unsupported { .. }) && reason.cause() != Cause::QuotaReached)
+        if matches!(reason.cause().scope(), Scope::Key | Scope::Request))
 }
 
 /// The keyspace into which keys are written, and how.

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use quorate_transport::TransportError;
+use quorate_types::internal::Scope;
 use quorate_types::{NodeId, Refusal};
 use quorate_wire::{HandshakeRefusal, WatchEvent};
 use tokio::time::Instant;
@@ -127,9 +128,9 @@ impl Failover {
     fn is_refusal(&self, error: &ClientError) -> bool {
         match error {
             ClientError::NotConnected { trail } => trail.attempts.iter().any(wants_other_credentials),
-            ClientError::Overloaded { reason: Refusal::Overloaded { .. }, .. } => !self.has_begun,
+            ClientError::Overloaded { reason, .. } => reason.cause().is_overload() && !self.has_begun,
             // A node with an empty disk says this too, until it has heard from its cluster.
-            ClientError::Rejected { reason: Refusal::Unsupported { .. }, .. } => true,
+            ClientError::Rejected { reason, .. } => reason.cause().scope() == Scope::Request,
             _ => false,
         }
     }

@@ -96,7 +96,7 @@ impl Outcome {
     }
 
     fn declined(reason: &Refusal, otherwise: Outcome) -> Outcome {
-        if matches!(reason, Refusal::Overloaded { .. }) { Outcome::Overloaded } else { otherwise }
+        if reason.cause().is_overload() { Outcome::Overloaded } else { otherwise }
     }
 
     /// The outcomes of `verb` that are exported even while their count is 0.

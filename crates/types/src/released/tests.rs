@@ -1,6 +1,7 @@
 //! Each cause and limit that travels as text is read back as it was written.
 
 use super::*;
+use crate::cause::Scope;
 use crate::{NodeId, Timestamp, Version};
 
 const FULL: Cause = Cause::QueueFull { wait: Duration::ZERO };
@@ -22,6 +23,7 @@ fn each_overload_has_its_released_text_and_is_read_back() {
         (Refusal::disk_full(), "disk_space", Cause::DiskFull),
         (Refusal::disk_stalled(), "disk_stall", Cause::DiskStalled),
         (Refusal::memory_full(), "memory_bytes_max", Cause::MemoryFull),
+        (Refusal::overloaded(Limit::Indexing), "indexing", Cause::Indexing),
         (Refusal::value_unreadable(), "unreadable_value", Cause::ValueUnreadable),
         (Refusal::behind_session(), "session", Cause::BehindSession),
         (Refusal::repeat_superseded(), "superseded", Cause::RepeatSuperseded),
@@ -29,24 +31,26 @@ fn each_overload_has_its_released_text_and_is_read_back() {
     ] {
         assert_eq!(refusal, Refusal::Overloaded { limit: text.to_owned() });
         assert_eq!(refusal.cause(), cause, "{text}");
+        assert!(cause.is_overload(), "{text}");
     }
 }
 
 #[test]
-fn each_unsupported_request_is_read_back() {
+fn each_unsupported_request_is_read_back_with_what_it_concerns() {
     let unsupported = |what: &str| Refusal::Unsupported { what: what.to_owned() };
     let not_upgraded = "watches until all nodes have run this release together; start or upgrade n2";
     assert_eq!(Refusal::not_upgraded("watches", "n2"), unsupported(not_upgraded));
-    for (refusal, cause) in [
-        (Refusal::too_late(), Cause::TooLate),
-        (Refusal::BelowSeal { sealed_ms: 1 }.for_older(), Cause::TooLate),
-        (Refusal::quota_reached(Limit::QuotaKeys, "jobs"), Cause::QuotaReached),
-        (Refusal::too_many_siblings("siblings_max", 64), Cause::TooManySiblings),
-        (unsupported(not_upgraded), Cause::NotUpgraded),
-        (unsupported("a stream cannot be read as one value. Use XRANGE"), Cause::NeedsRanges),
-        (unsupported("the context of another key"), Cause::Unsupported),
+    for (refusal, cause, scope) in [
+        (Refusal::too_late(), Cause::TooLate, Scope::Request),
+        (Refusal::BelowSeal { sealed_ms: 1 }.for_older(), Cause::TooLate, Scope::Request),
+        (Refusal::quota_reached(Limit::QuotaKeys, "jobs"), Cause::QuotaReached, Scope::Keyspace),
+        (Refusal::too_many_siblings("siblings_max", 64), Cause::TooManySiblings, Scope::Key),
+        (Refusal::not_ordered("jobs"), Cause::NotOrdered, Scope::Request),
+        (unsupported(not_upgraded), Cause::NotUpgraded, Scope::Request),
+        (unsupported("a stream cannot be read as one value. Use XRANGE"), Cause::NeedsRanges, Scope::Request),
+        (unsupported("the context of another key"), Cause::Unsupported, Scope::Request),
     ] {
-        assert_eq!(refusal.cause(), cause, "{refusal}");
+        assert_eq!((refusal.cause(), cause.scope()), (cause, scope), "{refusal}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::internal::Cause;
+use quorate_types::internal::Scope;
 use quorate_types::{Mono, Refusal, Version};
 
 use super::{Phase, Rounds, Step};
@@ -72,7 +72,7 @@ impl Rounds {
 }
 
 fn is_temporary(why: &Refusal) -> bool {
-    use Refusal::{CatchingUp, Overloaded, Promised, RingMismatch, Unreachable};
-    matches!(why, Promised { .. } | RingMismatch { .. } | CatchingUp | Unreachable | Overloaded { .. })
-        && !matches!(why.cause(), Cause::DiskFull | Cause::MemoryFull | Cause::ValueUnreadable)
+    use Refusal::{CatchingUp, Promised, RingMismatch, Unreachable};
+    matches!(why, Promised { .. } | RingMismatch { .. } | CatchingUp | Unreachable)
+        || why.cause().scope() == Scope::Moment
 }
