@@ -250,3 +250,6 @@ impl KeyspaceSpec {
             [read, write].map(|level| level.uses_datacenters().then_some(level));
     }
 }
+
+#[cfg(test)]
+mod tests;

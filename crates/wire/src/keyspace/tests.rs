@@ -1,0 +1,109 @@
+//! The bytes and texts of options and edits, which released nodes decode and hash.
+
+use quorate_types::NodeId;
+
+use super::*;
+use crate::{Admin, ClusterChange};
+
+const ALL: &str = "memory_compression=lz4 cache_bytes_max=5B serial=true purge_by_majority=true notify_keyspace_events=g \
+                   ordered=true bytes_max=6B keys_max=300";
+
+/// The fields in front of the options that these tests set.
+const OPTIONS_START: &[u8] = &[0; 4];
+const EDIT_START: &[u8] = &[0; 11];
+
+fn edit(settings: &str) -> KeyspaceEdit {
+    let mut edit = KeyspaceEdit::default();
+    for (key, text) in settings.split_whitespace().filter_map(|setting| setting.split_once('=')) {
+        edit.set(key, text).unwrap();
+    }
+    edit
+}
+
+fn alter(settings: &str) -> ClusterChange {
+    ClusterChange::AlterKeyspace { name: "k".to_owned(), edit: edit(settings) }
+}
+
+#[track_caller]
+fn assert_bytes<T>(value: &T, bytes: &[u8])
+where
+    T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
+{
+    assert_eq!(postcard::to_stdvec(value).unwrap(), bytes, "{value:?}");
+    assert_eq!(&postcard::from_bytes::<T>(bytes).unwrap(), value);
+}
+
+#[test]
+fn options_have_the_bytes_of_the_oldest_variant_that_holds_them() {
+    for (settings, end) in [
+        ("", &[0][..]),
+        ("serial=false purge_by_majority=false notify_keyspace_events=none ordered=false keys_max=0", &[0]),
+        ("memory_compression=lz4", &[1]),
+        ("cache_bytes_max=5B", &[2, 1, 0, 5]),
+        ("serial=true", &[3, 1, 0, 0, 1]),
+        ("purge_by_majority=true", &[4, 1, 0, 0, 0, 1, 1, 0, 0]),
+        ("notify_keyspace_events=g", &[5, 1, 0, 0, 0, 0, 0, 0, 1]),
+        ("ordered=true", &[7, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1]),
+        ("bytes_max=6B", &[8, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 6, 0]),
+        (ALL, &[8, 1, 1, 1, 5, 1, 1, 1, 1, 0, 0, 1, 1, 0, 1, 1, 1, 6, 1, 172, 2]),
+    ] {
+        assert_bytes(&edit(settings).new_keyspace("k").options, &[OPTIONS_START, end].concat());
+    }
+}
+
+#[test]
+fn the_states_of_a_keyspace_keep_their_bytes_beside_any_options() {
+    let (aside, conversion) = (Some(Aside::Away(NodeId(3))), Some(Conversion::Done { top: Timestamp(9) }));
+    for (settings, end) in [
+        ("notify_keyspace_events=g", &[6, 1, 0, 0, 0, 0, 1, 0, 3, 1, 1, 1, 2, 9][..]),
+        ("ordered=true", &[7, 1, 0, 0, 0, 0, 1, 0, 3, 1, 0, 1, 2, 9, 1]),
+        ("keys_max=7", &[8, 1, 0, 0, 0, 0, 1, 0, 3, 1, 0, 1, 2, 9, 0, 0, 1, 7]),
+    ] {
+        let options = edit(settings).new_keyspace("k").options;
+        let options = KeyspaceOptions { aside, is_handed_over: true, conversion, ..options };
+        assert_bytes(&options, &[OPTIONS_START, end].concat());
+    }
+    let handed_over = KeyspaceOptions { is_handed_over: true, ..KeyspaceOptions::default() };
+    assert_bytes(&handed_over, &[OPTIONS_START, &[4, 1, 0, 0, 0, 0, 0, 1]].concat());
+}
+
+#[test]
+fn an_edit_has_the_bytes_and_the_protocol_of_the_oldest_variant_that_holds_it() {
+    for (settings, protocol, end) in [
+        ("", 4, &[0][..]),
+        ("memory_compression=none", 6, &[1, 0]),
+        ("memory_compression=lz4", 6, &[1, 1]),
+        ("cache_bytes_max=5B", 7, &[1, 2, 0, 5]),
+        ("serial=false cache_bytes_max=5B", 7, &[1, 3, 0, 1, 5, 0]),
+        ("purge_by_majority=false", 8, &[1, 4, 0, 0, 0, 1, 0, 0, 0]),
+        ("notify_keyspace_events=none", 8, &[1, 5, 0, 0, 0, 0, 0, 0, 0]),
+        ("ordered=false", 8, &[1, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0]),
+        ("keys_max=0", 9, &[1, 8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0]),
+        (ALL, 9, &[1, 8, 1, 1, 1, 5, 1, 1, 1, 1, 0, 0, 1, 1, 0, 1, 1, 1, 6, 1, 172, 2]),
+    ] {
+        assert_bytes(&edit(settings), &[EDIT_START, end].concat());
+        assert_eq!(Admin::dry_run(alter(settings)).protocol_min(), protocol, "{settings}");
+    }
+}
+
+#[test]
+fn the_details_of_a_change_have_the_text_that_older_releases_hash() {
+    let protocol_8 = "purge_by_majority: None, notify_keyspace_events: None, ordered: None";
+    for (settings, end) in [
+        ("memory_compression=lz4", format!("Some(Lz4), {protocol_8}")),
+        ("serial=true", format!("None, serial: Some(true), {protocol_8}")),
+        ("keys_max=7", format!("None, {protocol_8}, bytes_max: None, keys_max: Some(7)")),
+    ] {
+        let details = alter(settings).details();
+        let end =
+            format!(" home: None, read_level: None, write_level: None, memory_compression: {end} }} }}");
+        assert!(details.ends_with(&end), "{details}");
+    }
+}
+
+#[test]
+fn an_edit_shows_its_options_as_they_are_written_in_a_configuration() {
+    assert_eq!(edit(ALL).to_string(), ALL.replace(' ', ", ").replace('=', " = "));
+    let removed = "notify_keyspace_events = none, bytes_max = 0B";
+    assert_eq!(edit("notify_keyspace_events= bytes_max=0").to_string(), removed);
+}
