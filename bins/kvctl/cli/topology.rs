@@ -302,3 +302,23 @@ impl KeyspaceChange {
         edit
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches;
+
+    use super::*;
+
+    #[test]
+    fn each_setting_of_a_keyspace_has_a_flag_that_reaches_the_edit() {
+        for key in KeyspaceEdit::keys() {
+            let mut expected = KeyspaceEdit::default();
+            let mut values = ["true", "1", "1MiB", "eu=1", "off", "lww", "g"].into_iter();
+            let value = values.find(|text| expected.set(key, text).is_ok()).expect("a value that fits");
+            let words = ["alter", "k", &format!("--{}={value}", key.replace('_', "-"))];
+            let grammar = KeyspaceChange::augment_args(clap::Command::new("alter"));
+            let change = KeyspaceChange::from_arg_matches(&grammar.try_get_matches_from(words).unwrap());
+            assert_eq!(change.unwrap().edit(), expected, "{key}");
+        }
+    }
+}

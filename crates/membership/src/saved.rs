@@ -118,8 +118,9 @@ impl Saved {
         payload = postcard::to_extend(&rest, payload)?;
         let mut options: Vec<_> = self.configured.values().map(|(_, options)| options.clone()).collect();
         // Until the upgrade is finished, an older release must be able to read this.
-        for options in options.iter_mut().filter(|_| self.topology.floor() < PROTOCOL_QUOTAS) {
-            (options.bytes_max, options.keys_max) = (0, 0);
+        let waiting = (PROTOCOL_QUOTAS..=PROTOCOL_MAX).filter(|protocol| *protocol > self.topology.floor());
+        for options in &mut options {
+            waiting.clone().for_each(|protocol| options.remove_all_of(protocol));
         }
         if options.iter().any(|options| *options != KeyspaceOptions::default()) {
             payload = postcard::to_extend(&(OPTIONS_FOLLOW, options), payload)?;

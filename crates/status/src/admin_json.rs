@@ -86,15 +86,9 @@ pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
         fields["write"] = json!(spec.write_level().to_string());
         fields["copies"] = json!(spec.copies().0);
         fields["home"] = json!(spec.options.home);
-        fields["memory_compression"] = json!(spec.options.memory_compression.to_string());
-        fields["cache_bytes_max"] = json!(spec.options.cache_bytes_max);
-        for (limit, max) in spec.quotas() {
-            fields[limit.name()] = json!((max > 0).then_some(max));
+        for (key, value) in spec.options.values().map(typed) {
+            fields[key] = if value == 0 { Value::Null } else { value };
         }
-        fields["serial"] = json!(spec.is_serial());
-        fields["ordered"] = json!(spec.is_ordered());
-        fields["purge_by_majority"] = json!(spec.options.purge_by_majority);
-        fields["notify_keyspace_events"] = json!(spec.options.notify_keyspace_events.to_string());
         fields
     };
     specs.into_iter().map(keyspace).collect()

@@ -4,8 +4,7 @@ use quorate_types::KeyspaceSettings;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Capacity, ClusterChange, PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER,
-    PROTOCOL_TOPOLOGY,
+    Capacity, ClusterChange, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY,
 };
 
 /// A request about the topology. Any node answers it.
@@ -107,15 +106,7 @@ impl Admin {
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..
-            } if edit.bytes_max.or(edit.keys_max).is_some() => crate::PROTOCOL_QUOTAS,
-            Admin::Extended {
-                change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
-                ..
-            } if edit.needs_protocol_8() => crate::PROTOCOL_SET_ASIDE,
-            Admin::Extended {
-                change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
-                ..
-            } if edit.cache_bytes_max.is_some() || edit.serial.is_some() => PROTOCOL_CACHES,
+            } => edit.options_protocol().unwrap_or(PROTOCOL_DATACENTERS),
             Admin::Extended { change: ClusterChange::User(_), .. } => crate::handshake::PROTOCOL_SETTINGS,
             Admin::Extended { change: ClusterChange::FinishUpgrade, .. } => crate::internal::PROTOCOL_ENTRIES,
             Admin::Extended { .. } => PROTOCOL_DATACENTERS,

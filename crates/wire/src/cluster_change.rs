@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::keyspace::listed_rows;
 use crate::{Change, KeyspaceEdit, NodeSettings};
 
 /// A [`Change`], or one of the changes that need protocol 6.
@@ -72,13 +73,15 @@ impl ClusterChange {
         if let ClusterChange::User(user) = self {
             return format!("user {}: {:?}", user.name, user.edit);
         }
-        let extended = || {
-            format!("{self:?}")
-                .replace(", cache_bytes_max: None", "")
-                .replace(", serial: None", "")
-                .replace(", bytes_max: None, keys_max: None", "")
-        };
-        self.as_basic().map_or_else(extended, |basic| format!("{basic:?}"))
+        if let Some(basic) = self.as_basic() {
+            return format!("{basic:?}");
+        }
+        let text = format!("{self:?}").replace(", cache_bytes_max: None", "").replace(", serial: None", "");
+        // The options of a protocol are left out if none of them is given.
+        listed_rows().chunk_by(|(_, a), (_, b)| a == b).fold(text, |text, rows| {
+            let absent: String = rows.iter().flat_map(|(key, _)| [", ", key, ": None"]).collect();
+            text.replace(&absent, "")
+        })
     }
 
     /// The same change for nodes before protocol 6, if they know it.

@@ -6,18 +6,18 @@ mod copies;
 mod edit;
 mod encoding;
 mod notifications;
+mod options;
 
 use quorate_types::internal::Limit;
-use quorate_types::{
-    Compression, Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy, Refusal, Timestamp,
-};
-use serde::{Deserialize, Serialize};
+use quorate_types::{Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy, Refusal, Timestamp};
 
 pub use self::aside::{Aside, OUTDATED_READ_MARK};
 pub use self::conversion::{Conversion, ConversionReport};
 pub use self::copies::Copies;
-pub use self::edit::{KeyspaceEdit, NO_HOME};
+pub use self::edit::NO_HOME;
+pub(crate) use self::encoding::listed_rows;
 pub use self::notifications::{KeyEvent, KeyEvents, Notifications};
+pub use self::options::{KeyspaceEdit, KeyspaceOptions};
 
 /// The smallest `cache_bytes_max`. A smaller one is more likely a mistake in the unit than a cache.
 const CACHE_BYTES_MIN: u64 = 64 << 10;
@@ -33,49 +33,6 @@ pub struct KeyspaceSpec {
     pub policy: KeyspacePolicy,
     /// Its other settings.
     pub options: KeyspaceOptions,
-}
-
-/// The settings of a keyspace that need protocol 6 or a later one. New ones belong here, because [`KeyspacePolicy`] can't grow.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(from = "encoding::EncodedOptions", into = "encoding::EncodedOptions")]
-#[non_exhaustive]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
-pub struct KeyspaceOptions {
-    /// Empty if all copies are in the data centre `default`. Use [`KeyspaceSpec::copies`] and [`KeyspaceSpec::set_copies`].
-    pub copies: Copies,
-    /// The data centre whose replicas count for compare-and-set and for levels such as QUORUM. Without one, all count.
-    pub home: Option<String>,
-    /// The default level of reads, if it refers to data centres. The policy then has the nearest older level.
-    pub read_level: Option<Consistency>,
-    /// The same for writes.
-    pub write_level: Option<Consistency>,
-    /// How values are kept in memory.
-    pub memory_compression: Compression,
-    /// If it is a cache, the size of one copy of its keys and values above which the oldest are evicted. Needs protocol 7.
-    pub cache_bytes_max: Option<u64>,
-    /// Whether its requests run one after another, so that each may use any keys. Needs protocol 7.
-    pub serial: bool,
-    /// Whether a majority may purge deleted keys while one replica is down, although that can lose writes which only this replica
-    /// has. Serial keyspaces and caches don't need it. Needs protocol 8.
-    pub purge_by_majority: bool,
-    /// The events that a serial keyspace announces to Redis subscribers. Needs protocol 8.
-    pub notify_keyspace_events: Notifications,
-    /// Whether each replica keeps an index of its keys in order, which ranges need. Needs protocol 8.
-    pub ordered: bool,
-    /// Its quota for the size of one copy of its keys and values, or 0 if it has none. Needs protocol 9.
-    pub bytes_max: u64,
-    /// The same for the number of its keys.
-    pub keys_max: u64,
-    /// The member that is set aside. It is no setting: the members change it themselves. Needs protocol 8.
-    #[doc(hidden)]
-    pub aside: Option<Aside>,
-    /// Set only in a proposed goal: no stand-in holds a copy any more, so [`was_sloppy`](crate::KeyspaceEntry::was_sloppy) ends.
-    /// Needs protocol 8.
-    #[doc(hidden)]
-    pub is_handed_over: bool,
-    /// Set if it was created as an ordinary keyspace, and is or is becoming serial. It is no setting. Needs protocol 8.
-    #[doc(hidden)]
-    pub conversion: Option<Conversion>,
 }
 
 impl KeyspaceSpec {
@@ -110,17 +67,7 @@ impl KeyspaceSpec {
 
     /// Whether it has any setting that needs protocol 7.
     pub fn needs_protocol_7(&self) -> bool {
-        self.is_cache() || self.is_serial()
-    }
-
-    /// Whether it has any setting or state that needs protocol 8.
-    #[doc(hidden)]
-    pub fn needs_protocol_8(&self) -> bool {
-        self.options.purge_by_majority
-            || self.is_ordered()
-            || !self.options.notify_keyspace_events.is_empty()
-            || self.options.aside.is_some()
-            || self.options.conversion.is_some()
+        self.options.has_any_of(crate::PROTOCOL_CACHES)
     }
 
     /// Its quotas of bytes and of keys; 0 is none.

@@ -9,7 +9,7 @@ use quorate_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Capacity, KeyspaceOptions, KeyspaceSpec};
+use crate::{Capacity, KeyspaceOptions, KeyspaceSpec, PROTOCOL_CACHES, PROTOCOL_DATACENTERS, PROTOCOL_MAX};
 
 /// The whole agreed topology.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -44,13 +44,8 @@ impl TopologyView {
     /// The oldest protocol in which a peer can decode it.
     #[doc(hidden)]
     pub fn protocol_min(&self) -> u16 {
-        let needs = [
-            (crate::PROTOCOL_QUOTAS, self.needs_protocol_9()),
-            (crate::PROTOCOL_SET_ASIDE, self.needs_protocol_8()),
-            (crate::PROTOCOL_CACHES, self.needs_protocol_7()),
-            (crate::PROTOCOL_DATACENTERS, self.is_extended()),
-        ];
-        needs.iter().find(|(_, is_needed)| *is_needed).map_or(crate::PROTOCOL_MIN, |(first, _)| *first)
+        let needs = self.specs().map(|spec| spec.options.protocol_min());
+        if self.is_extended() { needs.fold(PROTOCOL_DATACENTERS, u16::max) } else { crate::PROTOCOL_MIN }
     }
 
     /// Whether it has data centres or options of keyspaces, which peers before protocol 6 can't decode.
@@ -65,38 +60,24 @@ impl TopologyView {
         self.specs().any(KeyspaceSpec::needs_protocol_7)
     }
 
-    /// Whether a majority may purge one of its keyspaces by the operator's choice, one is ordered or has notifications, or a member is
-    /// set aside. Peers before protocol 8 can't decode that.
+    /// Removes what a client of this `protocol` can't decode. From protocol 7 on the rest stays valid, so that the client still finds
+    /// the replicas of each partition.
     #[doc(hidden)]
-    pub fn needs_protocol_8(&self) -> bool {
-        self.specs().any(KeyspaceSpec::needs_protocol_8)
-    }
-
-    /// Whether only nodes of protocol 9 can decode it.
-    fn needs_protocol_9(&self) -> bool {
-        self.specs().any(KeyspaceSpec::has_quota)
-    }
-
-    /// Removes what a client before protocol 9 can't decode. The rest stays valid.
-    #[doc(hidden)]
-    pub fn remove_options_of_protocol_9(&mut self) {
-        if self.needs_protocol_9() {
-            self.undo = None;
-            for entry in &mut self.keyspaces {
-                (entry.spec.options.bytes_max, entry.spec.options.keys_max) = (0, 0);
-            }
+    pub fn restrict_to(&mut self, protocol: u16) {
+        for newer in (PROTOCOL_CACHES..=PROTOCOL_MAX).rev().take_while(|newer| *newer > protocol) {
+            self.remove_options_of(newer);
+        }
+        if protocol < PROTOCOL_DATACENTERS {
+            self.remove_extensions();
         }
     }
 
-    /// Removes what a client before protocol 8 can't decode. The rest stays valid, so that it still finds the replicas of each partition.
-    #[doc(hidden)]
-    pub fn remove_options_of_protocol_8(&mut self) {
-        if self.needs_protocol_8() {
+    fn remove_options_of(&mut self, protocol: u16) {
+        if self.specs().any(|spec| spec.options.has_any_of(protocol)) {
             self.undo = None;
-            for entry in &mut self.keyspaces {
-                (entry.spec.options.purge_by_majority, entry.spec.options.aside) = (false, None);
-                (entry.spec.options.conversion, entry.spec.options.ordered) = (None, false);
-                entry.spec.options.notify_keyspace_events = crate::Notifications::default();
+            self.keyspaces.iter_mut().for_each(|entry| entry.spec.options.remove_all_of(protocol));
+            if protocol == PROTOCOL_CACHES {
+                self.invalidate();
             }
         }
     }
@@ -109,13 +90,8 @@ impl TopologyView {
 
     /// Removes what a client before protocol 7 can't decode. The rest can be shown, but is no valid topology.
     pub fn remove_options_of_protocol_7(&mut self) {
-        self.remove_options_of_protocol_8();
-        if self.needs_protocol_7() {
-            self.invalidate();
-            for entry in &mut self.keyspaces {
-                (entry.spec.options.cache_bytes_max, entry.spec.options.serial) = (None, false);
-            }
-        }
+        self.remove_options_of(crate::PROTOCOL_SET_ASIDE);
+        self.remove_options_of(PROTOCOL_CACHES);
     }
 
     /// Keeps an older node that joins from saving this in place of the agreed topology. It refuses a list of this length.

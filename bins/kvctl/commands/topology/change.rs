@@ -99,7 +99,7 @@ impl AdminSession<'_> {
         let old = keyspaces.iter().map(|entry| &entry.spec).find(|spec| is_altered && spec.id == id);
         let converts = old.is_some_and(|old| !old.is_serial() && edit.serial == Some(true));
         let shrinks = old.is_some_and(|old| edit.applied_to(old).policy.n < old.policy.n);
-        let needs_protocol_8 = converts || edit.new_keyspace(name).needs_protocol_8();
+        let needs_protocol_8 = converts || edit.new_keyspace(name).options.has_any_of(PROTOCOL_SET_ASIDE);
         if !shrinks && !needs_protocol_8 {
             return None;
         }

@@ -2,9 +2,9 @@
 
 use quorate_status::admin_json;
 use quorate_status::moves::{self, MemberReport};
+use quorate_types::DEFAULT_DATACENTER;
 use quorate_types::internal::size_to_text;
-use quorate_types::{Compression, DEFAULT_DATACENTER};
-use quorate_wire::{ClusterReport, KeyspaceSettings, TopologyView};
+use quorate_wire::{ClusterReport, KeyspaceOptions, KeyspaceSettings, KeyspaceSpec, TopologyView};
 use serde_json::{Value, json};
 
 use crate::output::answer::Answer;
@@ -68,6 +68,20 @@ pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: O
     Answer::new(Exit::Ok, text, fields)
 }
 
+/// The keys of the options that any keyspace has, in the released order of their columns.
+fn options_in_use(topology: &TopologyView) -> Vec<&'static str> {
+    let specs = || topology.keyspaces.iter().map(|entry| &entry.spec);
+    let mut used: Vec<_> = specs().flat_map(|spec| spec.options.rows_in_use()).map(|row| row.0).collect();
+    if specs().any(KeyspaceSpec::has_quota) {
+        used.extend(["bytes_max", "keys_max"]);
+    }
+    let mut keys = KeyspaceOptions::KEYS.to_vec();
+    // `ordered` stands before `purge_by_majority`.
+    keys[3..6].rotate_right(1);
+    keys.retain(|key| used.contains(key));
+    keys
+}
+
 pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     let mut keys = [&["name"], KeyspaceSettings::KEYS].concat();
     // The released order of the columns has `sloppy` before `protect`.
@@ -75,27 +89,7 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     if has_named_datacenters(topology) {
         keys.splice(2..2, ["copies", "home"]);
     }
-    if topology.keyspaces.iter().any(|entry| entry.spec.options.memory_compression != Compression::None) {
-        keys.push("memory_compression");
-    }
-    if topology.keyspaces.iter().any(|entry| entry.spec.is_cache()) {
-        keys.push("cache_bytes_max");
-    }
-    if topology.keyspaces.iter().any(|entry| entry.spec.is_serial()) {
-        keys.push("serial");
-    }
-    if topology.keyspaces.iter().any(|entry| entry.spec.is_ordered()) {
-        keys.push("ordered");
-    }
-    if topology.keyspaces.iter().any(|entry| entry.spec.options.purge_by_majority) {
-        keys.push("purge_by_majority");
-    }
-    if topology.keyspaces.iter().any(|entry| !entry.spec.options.notify_keyspace_events.is_empty()) {
-        keys.push("notify_keyspace_events");
-    }
-    if topology.keyspaces.iter().any(|entry| entry.spec.has_quota()) {
-        keys.extend(["bytes_max", "keys_max"]);
-    }
+    keys.extend(options_in_use(topology));
     let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
     let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));

@@ -85,6 +85,18 @@ async fn the_parameters_that_are_described_are_known_and_no_others() {
     }
 }
 
+#[test]
+fn each_setting_of_a_keyspace_is_described_as_a_parameter_and_as_a_field() {
+    let document = document();
+    let parameters = document["paths"]["/api/v1/admin/keyspace"]["post"]["parameters"].as_array().unwrap();
+    let fields =
+        &document["components"]["schemas"]["Topology"]["properties"]["keyspaces"]["items"]["properties"];
+    for key in quorate_wire::KeyspaceEdit::keys() {
+        assert!(parameters.iter().any(|it| it["name"] == key.replace('_', "-")), "no parameter {key}");
+        assert!(fields[key].is_object(), "no field {key}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_file_is_served() {
     let server = TestServer::new();

@@ -70,7 +70,7 @@ fn withdrawing_the_option_stops_the_purges_but_the_member_must_still_catch_up() 
     assert!(!withdrawn.may_purge_without(bucket(PartitionId(0)), node(3)));
     assert_eq!(withdrawn.aside(), Some(Aside::Away(node(3))));
     assert!(
-        withdrawn.view().needs_protocol_8() && !next_state(&next_state(&withdrawn)).view().needs_protocol_8()
+        withdrawn.view().protocol_min() == 8 && next_state(&next_state(&withdrawn)).view().protocol_min() < 8
     );
 }
 
@@ -79,7 +79,7 @@ fn the_state_is_saved_and_a_client_of_an_older_release_gets_a_valid_topology_wit
     let away = set_aside(&cluster(3));
     let mut view: quorate_wire::TopologyView = postcard::from_bytes(away.encoded()).unwrap();
     assert_eq!(&view, away.view());
-    view.remove_options_of_protocol_8();
+    view.restrict_to(7);
     assert!(!view.is_extended());
     let shown = Topology::of_view(view.clone(), None).unwrap();
     assert_eq!(

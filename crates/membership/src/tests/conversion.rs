@@ -29,7 +29,7 @@ fn only_the_last_step_makes_a_keyspace_serial_and_ends_the_requests_of_earlier_e
     );
     assert_eq!(sealed.admits(draining.tag(), bucket, node(1)), Ok(()));
     assert!(done.admits(sealed.tag(), bucket, node(1)).is_err());
-    assert!(done.conversion().is_none() && done.view().needs_protocol_8());
+    assert!(done.conversion().is_none() && done.view().protocol_min() == 8);
 }
 
 #[test]

@@ -149,10 +149,10 @@ fn an_older_client_can_use_a_topology_with_an_ordered_keyspace() {
     let ordered = cluster(3).then("alter default ordered=true");
     let mut shown = ordered.view().clone();
     assert_eq!(KeyspaceEdit::creating(&shown.keyspaces[0].spec).ordered, Some(true), "a restore keeps it");
-    assert!(shown.needs_protocol_8());
+    assert_eq!(shown.protocol_min(), 8);
     shown.remove_options_of_protocol_7();
     shown.remove_extensions();
-    assert!(!shown.needs_protocol_8() && Topology::of_view(shown, None).is_ok());
+    assert!(shown.protocol_min() < 8 && Topology::of_view(shown, None).is_ok());
     assert!(!ordered.then("alter default ordered=false").keyspaces().any(|it| it.spec().is_ordered()));
 }
 

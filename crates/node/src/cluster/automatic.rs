@@ -13,13 +13,12 @@ use super::admin::{check_ordered_index_fits, plan};
 use super::conversion::{Reports, converts};
 use super::stand_ins::LastStandIn;
 use crate::context::Context;
-use crate::peers::protocol::{Feature, Protocol};
 use crate::replica::LocalReplica;
 
 #[derive(Debug)]
 pub(super) struct Automatic {
     edits: Vec<KeyspaceSpec>,
-    /// Those that were refused with a quota, and are tried again when the upgrade is finished.
+    /// Those that were refused with a newer option, and are tried again when the upgrade is finished.
     after_upgrade: Vec<KeyspaceSpec>,
     /// What was planned since the change of this epoch; `None`: it was refused.
     planned: (u64, Vec<(ClusterChange, Option<GoalChange>)>),
@@ -136,10 +135,10 @@ impl AgreementDriver {
         if let Some(step) = self.conversion_step(cx) {
             return Some(step);
         }
-        let allows_quotas = Protocol(self.active.floor()).has(Feature::Entries);
-        if allows_quotas {
-            self.automatic.edits.append(&mut self.automatic.after_upgrade);
-        }
+        // Options up to protocol 8 don't wait for the finish of an upgrade.
+        let allowed = self.active.floor().max(quorate_wire::PROTOCOL_SET_ASIDE);
+        let must_wait = |spec: &KeyspaceSpec| spec.options.protocol_min() > allowed;
+        self.automatic.edits.extend(self.automatic.after_upgrade.extract_if(.., |spec| !must_wait(spec)));
         while let Some(spec) = self.automatic.edits.last().cloned() {
             match self.change_for(&spec) {
                 Ok(None) => self.machine.on_configured(&spec, &mut self.effects),
@@ -147,7 +146,7 @@ impl AgreementDriver {
                     if let Some(step) = self.step_for(cx, replica, change) {
                         return Some(step);
                     }
-                    self.automatic.after_upgrade.extend((spec.has_quota() && !allows_quotas).then_some(spec));
+                    self.automatic.after_upgrade.extend(Some(spec).filter(must_wait));
                 }
                 Err(why) => cx.out.changes_refused.push(why),
             }

@@ -56,7 +56,7 @@ pub(super) fn check_formats(cx: &Context, current: &Topology, next: &Topology) -
     }
     let (before, after) = (Protocol(current.protocol_min()), Protocol(next.protocol_min()));
     let is_new = |feature| after.has(feature) && !before.has(feature);
-    if is_new(Feature::Entries) {
+    if after.has(Feature::Entries) && after.0 > before.0 {
         let advice = "upgrade all nodes, and run `kvctl upgrade finish`";
         return Err(Conflict.because("this change needs a finished upgrade", advice));
     }

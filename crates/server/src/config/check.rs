@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_ring::MEMBERS_MAX;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use quorate_types::{ConflictPolicy, Level, is_name};
-use quorate_wire::{KeyspaceSpec, PROTOCOL_QUOTAS};
+use quorate_wire::{KeyspaceSpec, PROTOCOL_SET_ASIDE};
 
 use super::address::{Address, Host};
 use super::error::{Origin, Problem, ProblemKind};
@@ -256,7 +256,8 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, 
     if let Some((key, why)) = spec.conflicting_setting() {
         found.push((path(key), ProblemKind::ConflictingSetting { key, why }));
     }
-    if spec.has_quota() && config.private.cluster.protocol_max < PROTOCOL_QUOTAS {
+    // Options up to protocol 8 don't wait for the finish of an upgrade.
+    if spec.options.protocol_min() > config.private.cluster.protocol_max.max(PROTOCOL_SET_ASIDE) {
         let (key, why) = ("protocol_max", "a keyspace has a quota, which older releases can't read");
         found.push((format!("cluster.{key}"), ProblemKind::ConflictingSetting { key, why }));
     }

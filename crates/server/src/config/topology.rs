@@ -6,8 +6,9 @@ use std::time::Duration;
 use quorate_membership::{Founder, Topology, TopologyInvalid};
 use quorate_ring::{Member, Ring};
 use quorate_types::{ConflictPolicy, Consistency, KeyspacePolicy, Level};
-use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceSpec, NO_HOME, PROTOCOL_MAX};
+use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceEdit, KeyspaceSpec, NO_HOME, PROTOCOL_MAX};
 
+use super::section::Section;
 use super::{Config, KeyspaceConfig, NodeConfig, Origin, table};
 
 impl Config {
@@ -143,7 +144,15 @@ impl KeyspaceConfig {
             conflict: private.conflict,
             ..KeyspacePolicy::default()
         };
-        let mut spec = KeyspaceSpec::new(&self.name, policy);
+        // Each option comes from the key of the same name, so that a new one needs no line here.
+        let mut edit = KeyspaceEdit::default();
+        for key in quorate_wire::KeyspaceOptions::KEYS {
+            let value = private.shown(key).expect("each option of a keyspace has a row in config/table.rs");
+            edit.set(key, value.trim_matches('"')).expect("that row has the type of the option");
+        }
+        // In a configuration, the size 0 means that it is no cache.
+        edit.cache_bytes_max.take_if(|bytes| *bytes == 0);
+        let mut spec = KeyspaceSpec { policy, ..edit.new_keyspace(&self.name) };
         // A program may have changed the public fields since the file was read.
         let level = |key: Consistency, field: Level| if key.level() == field { key } else { field.into() };
         spec.set_levels(level(private.read, self.read), level(private.write, self.write));
@@ -151,13 +160,6 @@ impl KeyspaceConfig {
             spec.set_copies(private.copies);
         }
         spec.options.home = Some(private.home).filter(|home| !home.is_empty() && home != NO_HOME);
-        spec.options.memory_compression = private.memory_compression;
-        spec.options.cache_bytes_max = Some(private.cache_bytes_max.0).filter(|bytes| *bytes > 0);
-        (spec.options.bytes_max, spec.options.keys_max) = (private.bytes_max.0, private.keys_max);
-        spec.options.serial = private.serial;
-        spec.options.ordered = private.ordered;
-        spec.options.purge_by_majority = private.purge_by_majority;
-        spec.options.notify_keyspace_events = private.notify_keyspace_events;
         spec
     }
 }

@@ -20,7 +20,7 @@ use quorate_types::{NodeId, Refusal};
 use quorate_wire::internal::{Response, ResponseBody, Traffic};
 use quorate_wire::{
     AdminReply, CommandError, CommandResult, Encode, Executed, FrameWriter, LabelledFigure, NodeStatus,
-    Output, PROTOCOL_CACHES, PROTOCOL_DATACENTERS, PROTOCOL_PROGRAMS, PeerMessage, Reply, WireError,
+    Output, PROTOCOL_PROGRAMS, PeerMessage, Reply, WireError,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
@@ -298,19 +298,9 @@ impl ConnectionTable {
         }
         if let (ResponseBody::Admin(reply), ConnectionKind::Client(_, client, _)) =
             (&mut response.body, &open.kind)
-            && client.protocol < quorate_wire::PROTOCOL_QUOTAS
             && let AdminReply::Cluster(report) = &mut **reply
         {
-            report.topology.remove_options_of_protocol_9();
-            if client.protocol < quorate_wire::PROTOCOL_SET_ASIDE {
-                report.topology.remove_options_of_protocol_8();
-            }
-            if client.protocol < PROTOCOL_CACHES {
-                report.topology.remove_options_of_protocol_7();
-            }
-            if client.protocol < PROTOCOL_DATACENTERS {
-                report.topology.remove_extensions();
-            }
+            report.topology.restrict_to(client.protocol);
         }
         if let (ResponseBody::Status(status), ConnectionKind::Client(_, client, _)) =
             (&mut response.body, &open.kind)

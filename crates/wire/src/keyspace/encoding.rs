@@ -1,212 +1,165 @@
 //! The encodings of a keyspace's options, and of changes to them.
 //!
-//! Both end with the compression in protocol 6. The settings of later protocols are in further variants of that field, so whatever does
+//! Both end with the compression in protocol 6. The options of later protocols are in further variants of that field, so whatever does
 //! not use them keeps its bytes, and an older node fails to decode whatever does.
+//!
+//! Variants 0 to 7 each have their own fields. From 8 on, the number of the variant says how many of the [`listed_rows`] follow:
+//! two in variant 8, three in variant 9, and so on. So a new row of the table needs no code here.
+
+use std::cmp::Ordering;
+use std::fmt;
 
 use quorate_types::{Compression, Consistency, KeyspaceSettings};
-use serde::{Deserialize, Serialize};
+use serde::de::{Error as _, SeqAccess, Visitor};
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Aside, Conversion, Copies, KeyspaceEdit, KeyspaceOptions, Notifications};
+use super::options::{ROWS, Row, next_field};
+use super::{Aside, Conversion, Copies, KeyspaceEdit, KeyspaceOptions};
 
-/// The first two variants are those of [`Compression`].
-#[derive(Clone, Copy, Serialize, Deserialize)]
-enum Last {
-    None,
-    Lz4,
-    Cache { memory_compression: Option<Compression>, cache_bytes_max: u64 },
-    Serial { memory_compression: Option<Compression>, cache_bytes_max: Option<u64>, serial: bool },
-    All(LastSettings),
-    Notifying(LastSettings, Notifications),
-    Converted(LastSettings, Option<Notifications>, Conversion),
-    Ordered(LastSettings, Option<Notifications>, Option<Conversion>, bool),
-    Quotas(LastSettings, Option<Notifications>, Option<Conversion>, Option<bool>, [Option<u64>; 2]),
+/// The number of a variant with a list is this plus the length of the list.
+const LIST_BASE: usize = 6;
+/// The shortest list has both quotas.
+const LIST_MIN: usize = 2;
+/// The fields in front of a list, with the number of the variant.
+const FIELDS_BEFORE_LIST: usize = 5;
+
+/// The rows from protocol 9 on.
+pub(crate) fn listed_rows() -> &'static [Row] {
+    &ROWS[ROWS.partition_point(|(_, protocol)| *protocol < crate::PROTOCOL_QUOTAS)..]
 }
 
-/// The settings that [`Last`] holds.
-#[derive(Clone, Copy, Default, Serialize, Deserialize)]
-struct LastSettings {
-    memory_compression: Option<Compression>,
-    cache_bytes_max: Option<u64>,
-    serial: Option<bool>,
-    purge_by_majority: Option<bool>,
+/// The last field of both encodings. An edit has none of the states.
+#[derive(Default)]
+pub(super) struct Last {
+    /// Only its rows of the table are encoded here.
+    edit: KeyspaceEdit,
     aside: Option<Aside>,
     is_handed_over: bool,
-    #[serde(skip)]
-    notify_keyspace_events: Option<Notifications>,
-    #[serde(skip)]
     conversion: Option<Conversion>,
-    #[serde(skip)]
-    ordered: Option<bool>,
-    #[serde(skip)]
-    quotas: [Option<u64>; 2],
 }
 
-impl Last {
-    fn new(settings: LastSettings) -> Option<Last> {
-        let LastSettings { memory_compression, cache_bytes_max, serial, .. } = settings;
-        let LastSettings { notify_keyspace_events, conversion, ordered, quotas, .. } = settings;
-        if quotas != [None; 2] {
-            return Some(Last::Quotas(settings, notify_keyspace_events, conversion, ordered, quotas));
+/// Writes the oldest variant that has all its values. A tuple that begins with a `usize` has the bytes of that variant of an enum.
+impl Serialize for Last {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Last { edit, aside, is_handed_over, conversion } = self;
+        let KeyspaceEdit { cache_bytes_max: cache, serial, purge_by_majority, ordered, .. } = edit;
+        let (compression, events) = (edit.memory_compression, edit.notify_keyspace_events);
+        let common = (compression, cache, serial, purge_by_majority, aside, is_handed_over);
+        if let Some(last) = listed_rows().iter().rposition(|(key, _)| edit.option_text(key).is_some()) {
+            let rows = &listed_rows()[..LIST_MIN.max(last + 1)];
+            let mut fields = serializer.serialize_tuple(FIELDS_BEFORE_LIST + rows.len())?;
+            fields.serialize_element(&(LIST_BASE + rows.len()))?;
+            fields.serialize_element(&common)?;
+            fields.serialize_element(&events)?;
+            fields.serialize_element(conversion)?;
+            fields.serialize_element(ordered)?;
+            edit.encode_rows(rows, &mut fields)?;
+            return fields.end();
         }
-        if let Some(ordered) = ordered {
-            return Some(Last::Ordered(settings, notify_keyspace_events, conversion, ordered));
+        let needs_common = purge_by_majority.is_some() || aside.is_some() || *is_handed_over;
+        match (ordered, conversion, events, serial, cache) {
+            (Some(ordered), ..) => (7_usize, common, events, conversion, ordered).serialize(serializer),
+            (_, Some(conversion), ..) => (6_usize, common, events, conversion).serialize(serializer),
+            (_, _, Some(events), ..) => (5_usize, common, events).serialize(serializer),
+            _ if needs_common => (4_usize, common).serialize(serializer),
+            (.., Some(serial), _) => (3_usize, compression, cache, serial).serialize(serializer),
+            (.., Some(cache)) => (2_usize, compression, cache).serialize(serializer),
+            _ => [usize::from(compression == Some(Compression::Lz4))].serialize(serializer),
         }
-        if let Some(conversion) = settings.conversion {
-            return Some(Last::Converted(settings, settings.notify_keyspace_events, conversion));
-        }
-        if let Some(flags) = settings.notify_keyspace_events {
-            return Some(Last::Notifying(settings, flags));
-        }
-        if settings.purge_by_majority.is_some() || settings.aside.is_some() || settings.is_handed_over {
-            return Some(Last::All(settings));
-        }
-        match (serial, cache_bytes_max) {
-            (Some(serial), _) => Some(Last::Serial { memory_compression, cache_bytes_max, serial }),
-            (None, Some(cache_bytes_max)) => Some(Last::Cache { memory_compression, cache_bytes_max }),
-            (None, None) => {
-                memory_compression.map(|it| if it == Compression::Lz4 { Last::Lz4 } else { Last::None })
-            }
-        }
-    }
-
-    fn into_settings(self) -> LastSettings {
-        let (memory_compression, cache_bytes_max, serial) = match self {
-            Last::None => (Some(Compression::None), None, None),
-            Last::Lz4 => (Some(Compression::Lz4), None, None),
-            Last::Cache { memory_compression, cache_bytes_max } => {
-                (memory_compression, Some(cache_bytes_max), None)
-            }
-            Last::Serial { memory_compression, cache_bytes_max, serial } => {
-                (memory_compression, cache_bytes_max, Some(serial))
-            }
-            Last::All(settings) => return settings,
-            Last::Converted(settings, notify_keyspace_events, conversion) => {
-                return LastSettings { notify_keyspace_events, conversion: Some(conversion), ..settings };
-            }
-            Last::Ordered(settings, notify_keyspace_events, conversion, ordered) => {
-                return LastSettings {
-                    notify_keyspace_events,
-                    conversion,
-                    ordered: Some(ordered),
-                    ..settings
-                };
-            }
-            Last::Quotas(settings, notify_keyspace_events, conversion, ordered, quotas) => {
-                return LastSettings { notify_keyspace_events, conversion, ordered, quotas, ..settings };
-            }
-            Last::Notifying(settings, flags) => {
-                return LastSettings { notify_keyspace_events: Some(flags), ..settings };
-            }
-        };
-        LastSettings { memory_compression, cache_bytes_max, serial, ..LastSettings::default() }
     }
 }
 
-#[derive(Serialize, Deserialize)]
-pub(super) struct EncodedOptions {
-    copies: Copies,
-    home: Option<String>,
-    read_level: Option<Consistency>,
-    write_level: Option<Consistency>,
-    memory_compression: Last,
+impl<'de> Deserialize<'de> for Last {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Last, D::Error> {
+        deserializer.deserialize_tuple(FIELDS_BEFORE_LIST + listed_rows().len(), Last::default())
+    }
 }
+
+impl<'de> Visitor<'de> for Last {
+    type Value = Last;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the options of a keyspace")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut fields: A) -> Result<Last, A::Error> {
+        let (edit, fields) = (&mut self.edit, &mut fields);
+        let variant: usize = next_field(fields)?;
+        match variant {
+            0 => edit.memory_compression = Some(Compression::None),
+            1 => edit.memory_compression = Some(Compression::Lz4),
+            2 | 3 => {
+                edit.memory_compression = next_field(fields)?;
+                edit.cache_bytes_max = field_since(2, variant, fields)?;
+                edit.serial = field_since(3, variant, fields)?;
+            }
+            _ => {
+                let (compression, cache, serial, purge, aside, is_handed_over) = next_field(fields)?;
+                (edit.memory_compression, edit.cache_bytes_max, edit.serial) = (compression, cache, serial);
+                (edit.purge_by_majority, self.aside, self.is_handed_over) = (purge, aside, is_handed_over);
+            }
+        }
+        edit.notify_keyspace_events = field_since(5, variant, fields)?;
+        self.conversion = field_since(6, variant, fields)?;
+        edit.ordered = field_since(7, variant, fields)?;
+        if variant >= LIST_BASE + LIST_MIN {
+            let unknown = || A::Error::custom("an unknown option of a keyspace");
+            edit.decode_rows(listed_rows().get(..variant - LIST_BASE).ok_or_else(unknown)?, fields)?;
+        }
+        Ok(self)
+    }
+}
+
+/// Reads a field that came with the variant `first`. Earlier variants lack it, that one always has it, and later ones may have it.
+fn field_since<'de, T, A>(first: usize, variant: usize, fields: &mut A) -> Result<Option<T>, A::Error>
+where
+    T: Deserialize<'de>,
+    A: SeqAccess<'de>,
+{
+    match variant.cmp(&first) {
+        Ordering::Less => Ok(None),
+        Ordering::Equal => next_field(fields).map(Some),
+        Ordering::Greater => next_field(fields),
+    }
+}
+
+/// The default levels of reads and of writes.
+type Levels = [Option<Consistency>; 2];
+
+pub(super) type EncodedOptions = (Copies, Option<String>, Levels, Last);
 
 impl From<KeyspaceOptions> for EncodedOptions {
     fn from(options: KeyspaceOptions) -> EncodedOptions {
-        let last = Last::new(LastSettings {
-            memory_compression: Some(options.memory_compression),
-            cache_bytes_max: options.cache_bytes_max,
-            serial: options.serial.then_some(true),
-            purge_by_majority: options.purge_by_majority.then_some(true),
-            aside: options.aside,
-            is_handed_over: options.is_handed_over,
-            conversion: options.conversion,
-            notify_keyspace_events: Some(options.notify_keyspace_events).filter(|flags| !flags.is_empty()),
-            ordered: options.ordered.then_some(true),
-            quotas: [options.bytes_max, options.keys_max].map(|max| (max > 0).then_some(max)),
-        });
-        let KeyspaceOptions { copies, home, read_level, write_level, .. } = options;
-        EncodedOptions {
-            copies,
-            home,
-            read_level,
-            write_level,
-            memory_compression: last.unwrap_or(Last::None),
-        }
+        let mut edit = KeyspaceEdit::between_options(&KeyspaceOptions::default(), &options);
+        // The released bytes have the compression even if it is off.
+        edit.memory_compression = Some(options.memory_compression);
+        let KeyspaceOptions { aside, is_handed_over, conversion, .. } = options;
+        let last = Last { edit, aside, is_handed_over, conversion };
+        (options.copies, options.home, [options.read_level, options.write_level], last)
     }
 }
 
 impl From<EncodedOptions> for KeyspaceOptions {
-    fn from(encoded: EncodedOptions) -> KeyspaceOptions {
-        let EncodedOptions { copies, home, read_level, write_level, memory_compression: last } = encoded;
-        let last = last.into_settings();
-        KeyspaceOptions {
-            copies,
-            home,
-            read_level,
-            write_level,
-            memory_compression: last.memory_compression.unwrap_or_default(),
-            cache_bytes_max: last.cache_bytes_max,
-            serial: last.serial.unwrap_or_default(),
-            purge_by_majority: last.purge_by_majority.unwrap_or_default(),
-            notify_keyspace_events: last.notify_keyspace_events.unwrap_or_default(),
-            ordered: last.ordered.unwrap_or_default(),
-            bytes_max: last.quotas[0].unwrap_or_default(),
-            keys_max: last.quotas[1].unwrap_or_default(),
-            aside: last.aside,
-            is_handed_over: last.is_handed_over,
-            conversion: last.conversion,
-        }
+    fn from((copies, home, [read_level, write_level], last): EncodedOptions) -> KeyspaceOptions {
+        let Last { edit, aside, is_handed_over, conversion } = last;
+        let rows = edit.applied_to_options(KeyspaceOptions::default());
+        KeyspaceOptions { copies, home, read_level, write_level, aside, is_handed_over, conversion, ..rows }
     }
 }
 
-#[derive(Serialize, Deserialize)]
-pub(super) struct EncodedEdit {
-    settings: KeyspaceSettings,
-    copies: Copies,
-    home: Option<String>,
-    read_level: Option<Consistency>,
-    write_level: Option<Consistency>,
-    memory_compression: Option<Last>,
-}
+pub(super) type EncodedEdit = (KeyspaceSettings, Copies, Option<String>, Levels, Option<Last>);
 
 impl From<KeyspaceEdit> for EncodedEdit {
     fn from(edit: KeyspaceEdit) -> EncodedEdit {
-        let last = Last::new(LastSettings {
-            memory_compression: edit.memory_compression,
-            cache_bytes_max: edit.cache_bytes_max,
-            serial: edit.serial,
-            purge_by_majority: edit.purge_by_majority,
-            notify_keyspace_events: edit.notify_keyspace_events,
-            ordered: edit.ordered,
-            quotas: [edit.bytes_max, edit.keys_max],
-            ..LastSettings::default()
-        });
-        let KeyspaceEdit { settings, copies, home, read_level, write_level, .. } = edit;
-        EncodedEdit { settings, copies, home, read_level, write_level, memory_compression: last }
+        let last = edit.options_protocol().map(|_| Last { edit: edit.clone(), ..Last::default() });
+        (edit.settings, edit.copies, edit.home, [edit.read_level, edit.write_level], last)
     }
 }
 
 impl From<EncodedEdit> for KeyspaceEdit {
-    fn from(encoded: EncodedEdit) -> KeyspaceEdit {
-        let EncodedEdit { settings, copies, home, read_level, write_level, memory_compression: last } =
-            encoded;
-        let last = last.map(Last::into_settings).unwrap_or_default();
-        KeyspaceEdit {
-            settings,
-            copies,
-            home,
-            read_level,
-            write_level,
-            memory_compression: last.memory_compression,
-            cache_bytes_max: last.cache_bytes_max,
-            serial: last.serial,
-            purge_by_majority: last.purge_by_majority,
-            notify_keyspace_events: last.notify_keyspace_events,
-            ordered: last.ordered,
-            bytes_max: last.quotas[0],
-            keys_max: last.quotas[1],
-        }
+    fn from((settings, copies, home, [read_level, write_level], last): EncodedEdit) -> KeyspaceEdit {
+        KeyspaceEdit { settings, copies, home, read_level, write_level, ..last.unwrap_or_default().edit }
     }
 }
 

@@ -1,9 +1,11 @@
 //! The bytes and texts of options and edits, which released nodes decode and hash.
 
 use quorate_types::NodeId;
+use serde::Serialize;
 
+use super::options::ROWS;
 use super::*;
-use crate::{Admin, ClusterChange};
+use crate::{Admin, ClusterChange, PROTOCOL_MAX};
 
 const ALL: &str = "memory_compression=lz4 cache_bytes_max=5B serial=true purge_by_majority=true notify_keyspace_events=g \
                    ordered=true bytes_max=6B keys_max=300";
@@ -106,4 +108,54 @@ fn an_edit_shows_its_options_as_they_are_written_in_a_configuration() {
     assert_eq!(edit(ALL).to_string(), ALL.replace(' ', ", ").replace('=', " = "));
     let removed = "notify_keyspace_events = none, bytes_max = 0B";
     assert_eq!(edit("notify_keyspace_events= bytes_max=0").to_string(), removed);
+}
+
+#[test]
+fn released_rows_keep_their_places_and_a_new_one_follows_with_a_new_protocol() {
+    let released = [
+        ("memory_compression", 6),
+        ("cache_bytes_max", 7),
+        ("serial", 7),
+        ("purge_by_majority", 8),
+        ("notify_keyspace_events", 8),
+        ("ordered", 8),
+        ("bytes_max", 9),
+        ("keys_max", 9),
+    ];
+    let (old, new) = ROWS.split_at(released.len());
+    assert_eq!(old, released);
+    let unreleased = released[released.len() - 1].1 + 1..=PROTOCOL_MAX;
+    assert!(
+        new.iter().all(|(_, protocol)| unreleased.contains(protocol)),
+        "{new:?} must be in {unreleased:?}"
+    );
+    assert!(new.is_sorted_by_key(|(_, protocol)| protocol));
+}
+
+#[test]
+fn a_list_with_one_more_option_than_the_table_has_is_an_error() {
+    let options = |listed: usize| {
+        let bytes = [OPTIONS_START, &[6 + listed as u8], &[0; 9], &vec![0; listed]].concat();
+        postcard::from_bytes::<KeyspaceOptions>(&bytes).ok()
+    };
+    assert_eq!(options(listed_rows().len()), Some(KeyspaceOptions::default()));
+    assert_eq!(options(listed_rows().len() + 1), None);
+}
+
+#[test]
+fn each_option_is_applied_found_as_a_difference_encoded_and_removed_with_its_protocol() {
+    let plain = KeyspaceEdit::default().new_keyspace("k");
+    for &(key, protocol) in ROWS {
+        let mut edit = KeyspaceEdit::default();
+        let is_set = ["true", "lz4", "g", "1", "1MiB"].into_iter().any(|text| edit.set(key, text).is_ok());
+        assert!(is_set, "add a value for {key}");
+        let mut spec = edit.applied_to(&plain);
+        assert_eq!(KeyspaceEdit::between(&plain, &spec), edit);
+        assert_eq!(edit.clone().except(&edit), KeyspaceEdit::default());
+        assert_bytes(&edit, &postcard::to_stdvec(&edit).unwrap());
+        assert_bytes(&spec, &postcard::to_stdvec(&spec).unwrap());
+        assert_eq!((edit.options_protocol(), spec.options.protocol_min()), (Some(protocol), protocol));
+        spec.options.remove_all_of(protocol);
+        assert_eq!(spec, plain);
+    }
 }

@@ -68,6 +68,20 @@ fn copies_and_levels_reach_the_topology_and_the_released_fields_get_their_neares
 }
 
 #[test]
+fn each_option_of_an_entry_reaches_the_topology() {
+    for keys in [
+        "cache_bytes_max = \"65537B\"",
+        "serial = true\nnotify_keyspace_events = \"g$E\"",
+        "purge_by_majority = true\nordered = true\nbytes_max = \"3GiB\"\nkeys_max = 7",
+    ] {
+        let topology = with_datacenters("eu", keys).unwrap().listed_topology();
+        let edit = KeyspaceEdit::creating(&topology.goal().keyspaces[0]).to_string();
+        let expected = keys.replace('"', "").replace('\n', ", ");
+        assert!(edit.ends_with(&format!("copies eu=3, {expected}")), "{edit}");
+    }
+}
+
+#[test]
 fn copies_that_do_not_fit_the_data_centres_are_refused_with_advice() {
     for (third, keys, error) in [
         ("us", "", "write copies = { eu = 2, us = 1 } in"),

@@ -1,0 +1,214 @@
+//! The table of a keyspace's options.
+//!
+//! A row makes a field of [`KeyspaceOptions`] and one of [`KeyspaceEdit`]. Parsing, display, differences, encoding and what older
+//! peers may get follow from it. Copies, the home and the levels depend on each other, and have their own code in `edit.rs`.
+//!
+//! Invariants:
+//! - an option is off at the `Default` of its type, which is how nodes that don't know it behave;
+//! - the order of the rows is part of the encoding, so a new row comes last, with a protocol that no release speaks yet.
+
+use std::fmt::Display;
+use std::str::FromStr;
+
+use quorate_types::internal::size_to_text;
+use quorate_types::{Compression, Consistency, KeyspaceSettings};
+use serde::de::{Error as _, SeqAccess};
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Serialize};
+
+use super::{Aside, Conversion, Copies, Notifications};
+use crate::{PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
+
+/// The configuration key of an option, and the first protocol that has it.
+pub(crate) type Row = (&'static str, u16);
+
+/// Declares both structs, and the methods that name each option.
+macro_rules! options {
+    (@stored $Value:ty) => { $Value };
+    (@stored $Value:ty, $Stored:ty) => { $Stored };
+    ($($(#[$doc:meta])+ $key:ident: $Value:ty $(as $Stored:ty)?, text($parse:path, $show:path), protocol $protocol:literal;)+) => {
+        /// The settings of a keyspace that need protocol 6 or a later one. New ones belong here, because
+        /// [`KeyspacePolicy`](quorate_types::KeyspacePolicy) can't grow.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        #[serde(from = "super::encoding::EncodedOptions", into = "super::encoding::EncodedOptions")]
+        #[non_exhaustive]
+        pub struct KeyspaceOptions {
+            /// Empty if all copies are in the data centre `default`. Use [`copies`](super::KeyspaceSpec::copies) and
+            /// [`set_copies`](super::KeyspaceSpec::set_copies).
+            pub copies: Copies,
+            /// The data centre whose replicas count for compare-and-set and for levels such as QUORUM. Without one, all count.
+            pub home: Option<String>,
+            /// The default level of reads, if it refers to data centres. The policy then has the nearest older level.
+            pub read_level: Option<Consistency>,
+            /// The same for writes.
+            pub write_level: Option<Consistency>,
+            $($(#[$doc])+ #[doc = concat!("Needs protocol ", $protocol, ".")] pub $key: options!(@stored $Value $(, $Stored)?),)+
+            /// The member that is set aside. It is no setting: the members change it themselves. Needs protocol 8.
+            #[doc(hidden)]
+            pub aside: Option<Aside>,
+            /// Set only in a proposed goal: no stand-in holds a copy any more, so [`was_sloppy`](crate::KeyspaceEntry::was_sloppy) ends.
+            /// Needs protocol 8.
+            #[doc(hidden)]
+            pub is_handed_over: bool,
+            /// Set if it was created as an ordinary keyspace, and is or is becoming serial. It is no setting. Needs protocol 8.
+            #[doc(hidden)]
+            pub conversion: Option<Conversion>,
+        }
+
+        /// Settings of a keyspace. Those that are not given keep their value, or get their default.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        #[serde(from = "super::encoding::EncodedEdit", into = "super::encoding::EncodedEdit")]
+        #[non_exhaustive]
+        pub struct KeyspaceEdit {
+            /// The settings that all releases know.
+            pub settings: KeyspaceSettings,
+            /// The new copies in some data centres. The others keep theirs.
+            pub copies: Copies,
+            /// The name of the home, or `"none"`.
+            pub home: Option<String>,
+            /// The default level of reads. It takes priority over the one in `settings`.
+            pub read_level: Option<Consistency>,
+            /// The same for writes.
+            pub write_level: Option<Consistency>,
+            $($(#[$doc])+ pub $key: Option<$Value>,)+
+        }
+
+        pub(super) const ROWS: &[Row] = &[$((stringify!($key), $protocol)),+];
+
+        impl KeyspaceOptions {
+            /// The configuration keys of the rows.
+            #[doc(hidden)]
+            pub const KEYS: &[&str] = &[$(stringify!($key)),+];
+
+            /// The key and the value of each row. A size is in bytes, and a number that is not set is 0.
+            #[doc(hidden)]
+            pub fn values(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
+                [$((stringify!($key), Option::<$Value>::from(self.$key).unwrap_or_default().to_string())),+].into_iter()
+            }
+
+            /// The key and the protocol of each row that is not at its default.
+            #[doc(hidden)]
+            pub fn rows_in_use(&self) -> impl Iterator<Item = Row> + use<> {
+                let off = KeyspaceOptions::default();
+                [$((self.$key != off.$key).then_some((stringify!($key), $protocol))),+].into_iter().flatten()
+            }
+
+            /// Removes the options and states that came with `protocol`.
+            #[doc(hidden)]
+            pub fn remove_all_of(&mut self, protocol: u16) {
+                $(if protocol == $protocol { self.$key = Default::default(); })+
+                if protocol == PROTOCOL_SET_ASIDE {
+                    (self.aside, self.conversion) = (None, None);
+                }
+            }
+        }
+
+        impl KeyspaceEdit {
+            /// Sets the row with this `key`, or else one of `settings`.
+            pub(super) fn set_option(&mut self, key: &str, text: &str) -> Result<(), String> {
+                match key {
+                    $(stringify!($key) => self.$key = Some($parse(text)?),)+
+                    _ => self.settings.set(key, text)?,
+                }
+                Ok(())
+            }
+
+            /// The value of the row with this `key`, or else of one of `settings`, if it is given.
+            pub(super) fn option_text(&self, key: &str) -> Option<String> {
+                match key {
+                    $(stringify!($key) => self.$key.map($show),)+
+                    _ => self.settings.given().find_map(|(given, text)| (given == key).then_some(text)),
+                }
+            }
+
+            /// The newest protocol among the rows that are given. `None`: no row is given.
+            pub(crate) fn options_protocol(&self) -> Option<u16> {
+                [$(self.$key.map(|_| $protocol)),+].into_iter().flatten().max()
+            }
+
+            /// The rows in which `new` differs from `old`.
+            pub(super) fn between_options(old: &KeyspaceOptions, new: &KeyspaceOptions) -> KeyspaceEdit {
+                KeyspaceEdit { $($key: if old.$key == new.$key { None } else { new.$key.into() },)+ ..KeyspaceEdit::default() }
+            }
+
+            /// Without the rows that `others` has.
+            pub(super) fn except_options(self, others: &KeyspaceEdit) -> KeyspaceEdit {
+                KeyspaceEdit { $($key: self.$key.filter(|_| others.$key.is_none()),)+ ..self }
+            }
+
+            /// `old` with the rows that are given.
+            pub(super) fn applied_to_options(&self, old: KeyspaceOptions) -> KeyspaceOptions {
+                KeyspaceOptions { $($key: self.$key.map_or(old.$key, Into::into),)+ ..old }
+            }
+
+            /// Writes an `Option` for each of these `rows`.
+            pub(super) fn encode_rows<T: SerializeTuple>(&self, rows: &[Row], fields: &mut T) -> Result<(), T::Error> {
+                $(if rows.contains(&(stringify!($key), $protocol)) { fields.serialize_element(&self.$key)?; })+
+                Ok(())
+            }
+
+            /// Reads an `Option` for each of these `rows`.
+            pub(super) fn decode_rows<'de, A: SeqAccess<'de>>(&mut self, rows: &[Row], fields: &mut A) -> Result<(), A::Error> {
+                $(if rows.contains(&(stringify!($key), $protocol)) { self.$key = next_field(fields)?; })+
+                Ok(())
+            }
+        }
+    };
+}
+
+// A row has the key, the type of its value, the functions that read and write that as text, and its first protocol. With `as`,
+// `KeyspaceOptions` has another type.
+options! {
+    /// How values are kept in memory.
+    memory_compression: Compression, text(parse, show), protocol 6;
+    /// If it is a cache, the size of one copy of its keys and values above which the oldest are evicted. Only a new keyspace can
+    /// become a cache.
+    cache_bytes_max: u64 as Option<u64>, text(Self::parse_size, size_to_text), protocol 7;
+    /// Whether its requests run one after another, so that each may use any keys. An ordinary keyspace can become serial, but a
+    /// serial one stays so.
+    serial: bool, text(parse, show), protocol 7;
+    /// Whether a majority may purge deleted keys while one replica is down, although that can lose writes which only this replica
+    /// has. Serial keyspaces and caches don't need it.
+    purge_by_majority: bool, text(parse, show), protocol 8;
+    /// The events that a serial keyspace announces to Redis subscribers.
+    notify_keyspace_events: Notifications, text(parse, show_events), protocol 8;
+    /// Whether each replica keeps an index of its keys in order, which ranges need.
+    ordered: bool, text(parse, show), protocol 8;
+    /// Its quota for the size of one copy of its keys and values, or 0 for none.
+    bytes_max: u64, text(Self::parse_size, size_to_text), protocol 9;
+    /// Its quota for the number of its keys, or 0 for none.
+    keys_max: u64, text(parse, show), protocol 9;
+}
+
+impl KeyspaceOptions {
+    /// Whether it has any option or state that came with `protocol`.
+    #[doc(hidden)]
+    pub fn has_any_of(&self, protocol: u16) -> bool {
+        let has_state = self.aside.is_some() || self.conversion.is_some();
+        (protocol == PROTOCOL_SET_ASIDE && has_state) || self.rows_in_use().any(|row| row.1 == protocol)
+    }
+
+    /// The oldest protocol in which a peer can decode them.
+    #[doc(hidden)]
+    pub fn protocol_min(&self) -> u16 {
+        let mut protocols = PROTOCOL_DATACENTERS..=PROTOCOL_MAX;
+        protocols.rfind(|protocol| self.has_any_of(*protocol)).unwrap_or(PROTOCOL_DATACENTERS)
+    }
+}
+
+/// The next field of an encoding, which must exist.
+pub(super) fn next_field<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(fields: &mut A) -> Result<T, A::Error> {
+    fields.next_element()?.ok_or_else(|| A::Error::custom("a field of the keyspace is missing"))
+}
+
+pub(super) fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
+    text.parse().map_err(|why: T::Err| why.to_string())
+}
+
+fn show(value: impl Display) -> String {
+    format!("{value}")
+}
+
+fn show_events(flags: Notifications) -> String {
+    if flags.is_empty() { "none".to_owned() } else { flags.to_string() }
+}
