@@ -10,7 +10,6 @@ mod parts;
 mod reasons;
 mod redis;
 mod rejects;
-mod replay;
 mod source;
 
 use std::io;

@@ -28,7 +28,7 @@ impl Database {
     /// [`call_in_sequence`](crate::call_in_sequence). Other keys are absent. After an error, its earlier writes stay.
     ///
     /// A collection stays one value, whatever its size. A stream keeps its pages in its state, which must not be cloned.
-    pub fn call_on(
+    pub(crate) fn call_on(
         keys: &mut BTreeMap<Bytes, Box<KeyState>>,
         args: &Args<'_>,
         context: Context,
@@ -51,7 +51,7 @@ impl Database {
     }
 
     /// A key for [`Database::call_on`] with one value, or with all parts of one. It has the value even if that has expired.
-    pub fn key_of(parts: &[Value], context: Context) -> Result<KeyState, Error> {
+    pub(crate) fn key_of(parts: &[Value], context: Context) -> Result<KeyState, Error> {
         let mut key = KeyState::default();
         if let [Value { bytes, part: None, .. }] = parts {
             key.value = Some(bytes.clone());

@@ -19,6 +19,8 @@
 //! that a plain get returns. A [`Write`] such as `HSET`, a transaction and a script go to the coordinator as a *program*, which
 //! it passes to [`run_program`]. A command that fails returns an [`Error`], which becomes text only in its reply.
 //!
+//! An import runs a log of Redis with the same commands, in a [`Replay`].
+//!
 //! A round may be attempted several times, so a command depends only on its arguments and the [`KeyState`], which includes the
 //! time. Replicas, connections and the encoding of RESP are left to other crates.
 //!
@@ -54,6 +56,7 @@ mod questions;
 mod read_cache;
 mod records;
 mod released;
+mod replay;
 mod scan_arguments;
 mod slices;
 mod spec;
@@ -92,6 +95,7 @@ pub use quorate_interchange::aof::has_payload;
 pub use quorate_wire::{Publication, Reply, Script};
 pub use read_cache::ReadCache;
 pub use records::{Conditions, Records, Stored};
+pub use replay::{Replay, is_log};
 pub use scan_arguments::{Cursor, SCAN_COUNT_MAX, ScanArguments};
 pub use slices::{Selection, Slice};
 pub use spec::{Access, Flag, Group, Keys, Movable, Spec, script_keys};

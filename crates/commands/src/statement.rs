@@ -21,7 +21,7 @@ pub type Parse = fn(&Args<'_>, Context) -> Result<Statement, Error>;
 pub(crate) type Parsed = Result<Statement, Error>;
 
 /// What arguments are checked against.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Context {
     /// The current time, in milliseconds since 1970.
     pub wall_ms: u64,

@@ -9,13 +9,13 @@ use std::time::Instant;
 
 use flate2::read::MultiGzDecoder;
 use quorate_backup::RateLimit;
+use quorate_commands::{Context, Replay, is_log};
 use quorate_interchange::json::Shape;
 use quorate_interchange::{Collections, Event, Expiry, Sink, TextOptions, csv, json, rdb};
 use tokio::sync::mpsc;
 
 use super::manifest;
 use super::redis::Url;
-use super::replay::{Replay, is_log};
 use crate::cli::interchange::{FileFormat, Import, Rate};
 use crate::output::text::wall_ms;
 
@@ -89,7 +89,7 @@ fn read(args: &Import, limits: Limits, part: &Cell<Option<f64>>, sink: Sink<'_>)
         check_flags(args, FileFormat::Rdb)?;
         return url.read(args.db, limits.collections, part, sink);
     }
-    let mut replay = Replay::new(wall_ms(), limits.value_bytes_max);
+    let mut replay = Replay::new(Context { wall_ms: wall_ms(), value_bytes_max: limits.value_bytes_max });
     if let Some(manifest) = manifest::of_source(&args.source)? {
         check_flags(args, FileFormat::Aof)?;
         for (name, file) in manifest::open_files(&manifest)? {

@@ -71,7 +71,7 @@ impl KeyState {
     }
 
     /// The value of a key of [`Database::call_on`](crate::Database::call_on), or the parts of its stream.
-    pub fn parts(&mut self) -> Result<Vec<Value>, Error> {
+    pub(crate) fn parts(&mut self) -> Result<Vec<Value>, Error> {
         self.end_sequence();
         let Some(payload) = self.stream_payload() else {
             return Ok(vec![Value::new(self.value.clone().unwrap_or_default(), self.expires_at_ms)]);
@@ -86,7 +86,7 @@ impl KeyState {
     }
 
     /// The memory of a key of [`Database::call_on`](crate::Database::call_on), with all pages of its stream.
-    pub fn memory_bytes_with_pages(&self) -> usize {
+    pub(crate) fn memory_bytes_with_pages(&self) -> usize {
         let of_stream = |stream: &Large| {
             stream.elements.run.conditions.page_bytes + stream.elements.run.progress().usage.kept()
         };

@@ -1,4 +1,4 @@
-//! Runs a log of Redis commands in memory, to find the keys that it leaves.
+//! Runs a log of Redis commands in memory, to find the keys that it leaves. `kvctl import` then writes these.
 //!
 //! A command runs with the code of a serial keyspace, on the keys that it names. Only those that move whole keys, which may
 //! be between databases, are done here. An unknown command may write any key that its arguments name. Each has an unknown value
@@ -13,14 +13,19 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead};
 
 use bytes::Bytes;
-use quorate_commands::{
-    Access, Code, Context, Database, Error, Flag, Group, KeyState, Movable, OwnedArgs, Parse, Reply, Spec,
-    find, wrong_arity,
-};
 use quorate_interchange::aof::Commands;
 use quorate_interchange::rdb::{self, Item};
 use quorate_interchange::{Collections, Event, Sink, Value};
 use quorate_types::limits::KEY_BYTES_MAX;
+use quorate_wire::Reply;
+
+use crate::args::{OwnedArgs, wrong_arity};
+use crate::database::Database;
+use crate::error::{Code, Error};
+use crate::spec::{Access, Flag, Group, Movable, Spec};
+use crate::state::KeyState;
+use crate::statement::{Context, Parse};
+use crate::table::find;
 
 /// The most memory that the keys and values of a log may take.
 const REPLAY_BYTES_MAX: usize = 2 << 30;
@@ -53,7 +58,9 @@ enum Fault {
     Invalid(Error),
 }
 
-pub(super) struct Replay {
+/// The keys of all databases while a log runs on them.
+#[derive(Debug, Default)]
+pub struct Replay {
     keys: BTreeMap<Place, Stored>,
     bytes: usize,
     selected: u64,
@@ -62,13 +69,12 @@ pub(super) struct Replay {
     is_plain: bool,
     notes: Vec<Item>,
     rejected_lines: Vec<(u64, Event)>,
-    /// The time from which a time to live counts.
-    now_ms: u64,
-    value_bytes_max: usize,
+    /// Its time is the one from which a time to live counts.
+    context: Context,
 }
 
 /// Whether a file that begins with `start` has Redis commands, in RESP or as lines of words.
-pub(super) fn is_log(start: &[u8]) -> bool {
+pub fn is_log(start: &[u8]) -> bool {
     let text = String::from_utf8_lossy(start);
     let lines = text.trim_start_matches('\u{feff}').lines();
     let lines: Vec<&str> = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
@@ -87,23 +93,13 @@ pub(super) fn is_log(start: &[u8]) -> bool {
 }
 
 impl Replay {
-    pub(super) fn new(now_ms: u64, value_bytes_max: usize) -> Replay {
-        let (keys, notes, rejected_lines) = Default::default();
-        Replay {
-            keys,
-            bytes: 0,
-            selected: 0,
-            is_in_transaction: false,
-            is_plain: false,
-            notes,
-            rejected_lines,
-            now_ms,
-            value_bytes_max,
-        }
+    /// Begins without keys.
+    pub fn new(context: Context) -> Replay {
+        Replay { context, ..Replay::default() }
     }
 
     /// Applies a file that begins with `start`. It has a snapshot, commands, or one after the other.
-    pub(super) fn apply(&mut self, start: &[u8], input: &mut dyn BufRead) -> io::Result<()> {
+    pub fn apply(&mut self, start: &[u8], input: &mut dyn BufRead) -> io::Result<()> {
         if rdb::is_snapshot(start) {
             self.load_snapshot(input)?;
         }
@@ -135,7 +131,7 @@ impl Replay {
     }
 
     /// Reports the keys that are left. [`Item::event`] says what `database` means.
-    pub(super) fn finish(self, database: Option<u64>, sink: Sink<'_>) -> io::Result<()> {
+    pub fn finish(self, database: Option<u64>, sink: Sink<'_>) -> io::Result<()> {
         self.notes.into_iter().filter_map(|note| note.event(database)).try_for_each(|note| sink(0, note))?;
         self.rejected_lines.into_iter().try_for_each(|(line, event)| sink(line, event))?;
         let wanted = self.keys.into_iter().filter(|((found, _), _)| database.is_none_or(|it| it == *found));
@@ -168,8 +164,7 @@ impl Replay {
     }
 
     fn state_of(&self, parts: &[Value]) -> Stored {
-        let context = Context { wall_ms: self.now_ms, value_bytes_max: self.value_bytes_max };
-        Database::key_of(parts, context).map_err(|error| error.reason.to_string())
+        Database::key_of(parts, self.context).map_err(|error| error.reason.to_string())
     }
 
     /// Returns the error for which only this line is rejected, if there is one.
@@ -324,12 +319,8 @@ impl Replay {
                 Box::new(KeyState { is_validated: true, ..state })
             });
         }
-        let wall_ms = if counts_from_now { self.now_ms } else { 0 };
-        let result = Database::call_on(
-            &mut keys,
-            &args.args(),
-            Context { wall_ms, value_bytes_max: self.value_bytes_max },
-        );
+        let wall_ms = if counts_from_now { self.context.wall_ms } else { 0 };
+        let result = Database::call_on(&mut keys, &args.args(), Context { wall_ms, ..self.context });
         for (key, mut state) in keys {
             if state.value_bytes() < SMALL_VALUE_BYTES {
                 state.end_sequence();
@@ -440,14 +431,15 @@ fn invalid(why: String) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use quorate_interchange::json::JsonCollection;
     use quorate_interchange::stream;
 
     use super::*;
-    use crate::output::text::plain_value;
 
     /// The keys of database 0 after `log`, in which `;` separates the commands, at the time 1,000,000.
     fn replayed(log: &str) -> io::Result<String> {
-        let (mut replay, mut found) = (Replay::new(1_000_000, 64), Vec::new());
+        let (mut replay, mut found) =
+            (Replay::new(Context { wall_ms: 1_000_000, value_bytes_max: 64 }), Vec::new());
         replay.apply(b"", &mut log.replace(';', "\n").as_bytes())?;
         replay.finish(Some(0), &mut |_, event| {
             found.push(match event {
@@ -461,7 +453,8 @@ mod tests {
                 }
                 Event::Entry(entry) => {
                     let Value { bytes, expires_at_ms, .. } = &entry.values[0];
-                    let text = plain_value(bytes);
+                    let text = JsonCollection::of(bytes)
+                        .map_or_else(|| bytes.escape_ascii().to_string(), |it| it.to_string());
                     let value = text
                         .split_once("\"elements\":")
                         .map_or(&*text, |(_, elements)| elements.trim_end_matches('}'));
