@@ -24,18 +24,17 @@ use quorate_types::internal::{Head, Limit};
 use quorate_types::limits::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX};
 use quorate_types::{ReadOutcome, Record, Timestamp, Version};
 use quorate_wire::internal::KeyEvent;
-use quorate_wire::{Blocked, Changed, Command, Reply};
+use quorate_wire::{Blocked, Reply};
 
 use self::counting::STATE_BYTES;
 use self::due::Cleanup;
 pub use self::events::Announcing;
-pub(crate) use self::events::Called;
 use self::events::Events;
+pub(crate) use self::events::redis_words;
 use self::keys::Keys;
 use self::listing::Window;
 pub use self::listing::{check_flush, listed_keys_max, listed_prefix};
 pub use self::watches::{is_absent_token, transaction_start};
-use crate::args::OwnedArgs;
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};
 use crate::records::{Conditions, Records, Stored};
@@ -146,26 +145,6 @@ impl Database {
         }
         *keys = self.keys.others;
         result
-    }
-
-    /// Runs commands of the native protocol on the key `name`.
-    pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, Error> {
-        check_name(name)?;
-        let written = self.run.conditions.version;
-        self.may_grow |= !commands.iter().all(|command| matches!(command, Command::Delete(_)));
-        let words = commands.iter().filter(|_| self.records_events()).find_map(events::redis_words);
-        let before = self.before_write(words.map(|_| name).into_iter());
-        let key = self.key(name)?;
-        let based_on = key.versions.map(|(_, last)| last);
-        let results = key.run_all(commands);
-        let version = if key.is_written { Some(written) } else { based_on.filter(|_| key.value.is_some()) };
-        let (is_written, expires_at_ms) = (key.is_written, key.expires_at_ms);
-        if let Some(words) = words {
-            let args = words.iter().copied().collect::<OwnedArgs>();
-            let command = Called { name: words[0], args: &args.args(), last_key: 1, reply: None };
-            self.record_events(&command, &before);
-        }
-        Ok(Changed { results, is_written, version, based_on, expires_at_ms, ..Changed::default() })
     }
 
     /// The key `name` as a read of the native protocol returns it.

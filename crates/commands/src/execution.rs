@@ -1,56 +1,28 @@
 //! Runs one command on the keys of a [`Database`].
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_interchange::Value;
 use quorate_types::{NodeId, Timestamp, Version};
-use quorate_wire::{ExpiryRequest, Reply};
+use quorate_wire::{Changed, Command, ExpiryRequest, Reply};
 
 use crate::allowance::Allowance;
-use crate::args::Args;
-use crate::database::{Called, Database, STOPPED, check_name};
+use crate::args::{Args, OwnedArgs};
+use crate::database::{Database, STOPPED, check_name, redis_words};
 use crate::error::Error;
 use crate::records::{Conditions, NoRecords};
-use crate::spec::{Access, Flag, Spec};
+use crate::spec::{Access, Called, Flag, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Statement};
-use crate::table::{command_of, run_statement};
+use crate::table::{find, run_statement};
 use crate::tree::Blank;
 
-/// The memory for one command of [`Database::call_on`], or for one of its streams together with a copy.
+/// The memory for one command of a [`Replay`](crate::Replay), or for one of its streams together with a copy.
 const LENT_BYTES_MAX: usize = u32::MAX as usize;
 
 impl Database {
-    /// Runs a command on `keys`, which has an entry for each key that it names, as a part of a sequence like that of
-    /// [`call_in_sequence`](crate::call_in_sequence). Other keys are absent. After an error, its earlier writes stay.
-    ///
-    /// A collection stays one value, whatever its size. A stream keeps its pages in its state, which must not be cloned.
-    pub(crate) fn call_on(
-        keys: &mut BTreeMap<Bytes, Box<KeyState>>,
-        args: &Args<'_>,
-        context: Context,
-    ) -> Result<Reply, Error> {
-        let (command, database) = (command_of(args)?, Database::without_records(context));
-        for key in keys.values_mut() {
-            (key.wall_ms, key.value_bytes_max) = (context.wall_ms, context.value_bytes_max as u32);
-            key.blank = Some(Blank::new(database.run.clone()));
-            // A list that only gets elements by `LMOVE` would otherwise be copied whole for each of them.
-            key.prepare_for(command.access);
-        }
-        let result = database.with_keys(keys, |database| {
-            let result = database.call(command, args);
-            database.check_failure().and(result)
-        });
-        for key in keys.values_mut() {
-            key.blank = None;
-        }
-        result
-    }
-
-    /// A key for [`Database::call_on`] with one value, or with all parts of one. It has the value even if that has expired.
+    /// A key of a [`Replay`](crate::Replay) with one value, or with all parts of one. It has the value even if that has expired.
     pub(crate) fn key_of(parts: &[Value], context: Context) -> Result<KeyState, Error> {
         let mut key = KeyState::default();
         if let [Value { bytes, part: None, .. }] = parts {
@@ -62,7 +34,8 @@ impl Database {
         Ok(KeyState { blank: None, expires_at_ms: parts.last().and_then(|last| last.expires_at_ms), ..key })
     }
 
-    fn without_records(Context { wall_ms, value_bytes_max }: Context) -> Database {
+    /// A keyspace that has only the keys which are [lent](Database::with_keys) to it.
+    pub(crate) fn without_records(Context { wall_ms, value_bytes_max }: Context) -> Database {
         let conditions = Conditions {
             wall_ms,
             value_bytes_max: value_bytes_max as u32,
@@ -78,22 +51,45 @@ impl Database {
         Database::new(Arc::new(NoRecords), conditions)
     }
 
+    /// Runs commands of the native protocol on the key `name`.
+    pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, Error> {
+        check_name(name)?;
+        let written = self.run.conditions.version;
+        if !commands.iter().all(|command| matches!(command, Command::Delete(_))) {
+            self.note_growth();
+        }
+        let words = commands.iter().filter(|_| self.records_events()).find_map(redis_words);
+        let before = self.before_write(words.map(|_| name).into_iter());
+        let key = self.key(name)?;
+        let based_on = key.versions.map(|(_, last)| last);
+        let results = key.run_all(commands);
+        let version = if key.is_written { Some(written) } else { based_on.filter(|_| key.value.is_some()) };
+        let (is_written, expires_at_ms) = (key.is_written, key.expires_at_ms);
+        if let Some(words) = words {
+            let event =
+                find(words[0].as_bytes()).and_then(|row| row.event).expect("the words are those of a write");
+            let args = words.iter().copied().collect::<OwnedArgs>();
+            let command = Called { event, args: &args.args(), last_key: 1, reply: None };
+            self.record_events(&command, &before);
+        }
+        Ok(Changed { results, is_written, version, based_on, expires_at_ms, ..Changed::default() })
+    }
+
     /// Runs a command of a program, and counts what it has written.
     pub(crate) fn call_and_count(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, Error> {
         self.run.count(|usage| {
             usage.end_command();
             usage.steps = args.len();
         });
-        let before = (self.records_events() && command.access == Access::Write)
-            .then(|| self.before_write(command.key_positions(args).map(|at| args.at(at))));
+        let event = command.event.filter(|_| self.records_events());
+        let before = event.map(|_| self.before_write(command.key_positions(args).map(|at| args.at(at))));
         let reply = self.call(command, args);
         if command.access == Access::Write {
             self.check_empty_key()?;
         }
-        if let Some(before) = before {
+        if let (Some(event), Some(before)) = (event, before) {
             let last_key = command.key_positions(args).last().unwrap_or_default();
-            let called = Called { name: command.name, args, last_key, reply: reply.as_ref().ok() };
-            self.record_events(&called, &before);
+            self.record_events(&Called { event, args, last_key, reply: reply.as_ref().ok() }, &before);
         }
         if command.access == Access::Write || self.run.is_large() {
             command.key_positions(args).for_each(|at| self.count_key(args.at(at)));

@@ -13,7 +13,7 @@ use crate::builtins::Builtin;
 use crate::database::Database;
 use crate::error::{Code, Error};
 use crate::host::{Host, Interpreter};
-use crate::spec::{Access, Flag};
+use crate::spec::{Access, BASE_PROTOCOL, Flag};
 use crate::state::KeyState;
 use crate::statement::{Context, Statement};
 use crate::table::find;
@@ -101,16 +101,18 @@ pub fn may_block(program: &Program) -> bool {
     )
 }
 
-/// The name of a command in `program` that has the flag `since`. A node of an earlier release would still run the others.
-pub fn newer_command(program: &Program, since: Flag) -> Option<&'static str> {
-    program.instructions.iter().find_map(|instruction| {
+/// The protocol and the name of each command in `program` that is newer than the [`BASE_PROTOCOL`], the oldest protocol first.
+/// A node that lacks one of them would still run the others.
+pub fn newer_commands(program: &Program) -> Vec<(u16, &'static str)> {
+    let commands = program.instructions.iter().filter_map(|instruction| {
         let Instruction::Command(buffer, spans) = instruction else { return None };
         let name = Args::new(buffer, 0, spans).at(0);
-        match find(name) {
-            Some(command) => command.has(since).then_some(command.name),
-            None => Builtin::find(name).filter(|builtin| builtin.has(since)).map(|builtin| builtin.name),
-        }
-    })
+        let builtin = || Builtin::find(name).map(|builtin| (builtin.protocol, builtin.name));
+        find(name).map(|command| (command.protocol, command.name)).or_else(builtin)
+    });
+    let mut newer: Vec<_> = commands.filter(|(protocol, _)| *protocol > BASE_PROTOCOL).collect();
+    newer.sort_by_key(|(protocol, _)| *protocol);
+    newer
 }
 
 fn may_be_slow(program: &Program) -> bool {
@@ -272,6 +274,14 @@ mod tests {
         for command in crate::table::COMMANDS.iter().filter(|command| command.has(Flag::Blocks)) {
             assert!(command.name.starts_with(['b', 'x']), "{}", command.name);
         }
+    }
+
+    #[test]
+    fn the_newer_commands_of_a_program_are_listed_by_their_protocols() {
+        let instructions =
+            ["HSETEX", "SET", "DBSIZE", "NOPE", "PFADD"].map(|name| crate::instruction([name]));
+        let program = Program { instructions: instructions.into_iter().collect(), ..Program::default() };
+        assert_eq!(newer_commands(&program), [(8, "dbsize"), (8, "pfadd"), (9, "hsetex")]);
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! Runs a log of Redis commands in memory, to find the keys that it leaves. `kvctl import` then writes these.
 //!
-//! A command runs with the code of a serial keyspace, on the keys that it names. Only those that move whole keys, which may
-//! be between databases, are done here. An unknown command may write any key that its arguments name. Each has an unknown value
-//! from then on, and is rejected unless the log replaces or deletes it. So is a key whose value is computed from such a key.
+//! A command runs with the code of a serial keyspace, on the keys that it names, and the [`Import`] in its row says what that
+//! needs. Only those that move whole keys, which may be between databases, are done here.
+//!
+//! An unknown command may write any key that its arguments name. Each has an unknown value from then on, and is rejected unless
+//! the log replaces or deletes it. So is a key whose value is computed from such a key.
 //!
 //! Redis logs only commands that have succeeded, so one that fails here leaves its key unknown too. In a file of plain lines it
 //! would have failed in Redis as well, and only its line is rejected.
@@ -19,13 +21,14 @@ use quorate_interchange::{Collections, Event, Sink, Value};
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_wire::Reply;
 
-use crate::args::{OwnedArgs, wrong_arity};
+use crate::args::{Args, OwnedArgs, wrong_arity};
 use crate::database::Database;
 use crate::error::{Code, Error};
-use crate::spec::{Access, Flag, Group, Movable, Spec};
+use crate::spec::{Flag, Import, Movable, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse};
-use crate::table::find;
+use crate::table::{command_of, find};
+use crate::tree::Blank;
 
 /// The most memory that the keys and values of a log may take.
 const REPLAY_BYTES_MAX: usize = 2 << 30;
@@ -42,8 +45,6 @@ const REFUSED: &str = "discard eval evalsha fcall migrate";
 /// Commands of Redis that are not offered, but are known to write only their first argument.
 const ON_ONE_KEY: &str =
     "hexpire hexpireat hgetex hpersist hpexpire hpexpireat json.set vadd xcfgset xidmprecord xnack";
-/// Commands whose last key gets an element of the first.
-const MOVES: [&str; 3] = ["lmove", "rpoplpush", "smove"];
 
 /// A database and a key in it.
 type Place = (u64, Bytes);
@@ -229,20 +230,18 @@ impl Replay {
             ("function", _) => self.add_note(Item::Note("a library of functions is not imported")),
             _ if is_among(IGNORED) => {}
             _ if is_among(REFUSED) => return Err(Fault::UnknownEffect),
-            (_, [key, ..]) if is_among(ON_ONE_KEY) => self.lose([key], name),
-            (_, []) if find(name.as_bytes()).is_none() => {
-                return Err(Fault::Invalid("unknown command".into()));
-            }
             (_, arguments) => match find(name.as_bytes()) {
-                Some(command) if command.access != Access::Write => {}
+                None if arguments.is_empty() => return Err(Fault::Invalid("unknown command".into())),
+                None if is_among(ON_ONE_KEY) => self.lose(&arguments[..1], name),
+                None => self.lose(arguments, name),
+                Some(Spec { import: None, .. }) => {}
                 Some(command) if !command.takes(words.len()) && self.is_plain => {
                     return Err(Fault::Invalid(wrong_arity(name)));
                 }
                 Some(command) if command.has(Flag::Blocks) || command.keys.first == 0 => {
                     return Err(Fault::UnknownEffect);
                 }
-                Some(command) => self.run(command, words)?,
-                None => self.lose(arguments, name),
+                Some(command @ Spec { import: Some(import), .. }) => self.run(command, import, words)?,
             },
         }
         Ok(())
@@ -284,49 +283,25 @@ impl Replay {
     }
 
     /// Runs a command that writes. If its effect is not known, the key that gets its result is lost.
-    fn run(&mut self, command: &Spec<Parse>, words: &[Bytes]) -> Result<(), Fault> {
-        let (name, args) = (command.name, words.iter().collect::<OwnedArgs>());
-        let mut others: Vec<&Bytes> = command.key_positions(&args.args()).map(|at| &words[at]).collect();
+    fn run(&mut self, command: &Spec<Parse>, import: &Import, words: &[Bytes]) -> Result<(), Fault> {
+        let owned: OwnedArgs = words.iter().collect();
+        let (name, args) = (command.name, owned.args());
+        let mut others: Vec<&Bytes> = command.key_positions(&args).map(|at| &words[at]).collect();
         let last = others.len().checked_sub(1).ok_or(Fault::UnknownEffect)?;
         let has_store_option = matches!(command.keys.movable, Some(Movable::Store(_)));
-        let target = others.remove(if MOVES.contains(&name) || has_store_option { last } else { 0 });
-        let unnamed = if name == "sort" && last > 0 { self.keys_of_patterns(words) } else { Vec::new() };
+        let target = others.remove(if import.moves || has_store_option { last } else { 0 });
+        let stores_nothing = has_store_option && last == 0;
+        let finds_keys = command.has(Flag::FindsKeys) && !stores_nothing;
+        let unnamed = if finds_keys { self.keys_of_patterns(words) } else { Vec::new() };
         others.extend(&unnamed);
         if others.iter().any(|key| self.is_unknown(key)) {
             self.lose([target], name);
             return Ok(());
         }
-        let has = |option: &str| words[2..].iter().any(|word| word.eq_ignore_ascii_case(option.as_bytes()));
-        let replaces = match name {
-            "set" => words.len() == 3 || !["nx", "xx", "ifeq", "ifne", "keepttl"].into_iter().any(has),
-            "restore" | "restore-asking" => has("replace"),
-            "setex" | "psetex" | "getset" | "getdel" => true,
-            "pfmerge" => false,
-            _ => !others.is_empty() && !MOVES.contains(&name),
-        };
-        let counts_from_now = match name {
-            "set" | "getex" => has("ex") || has("px"),
-            "restore" | "restore-asking" => !has("absttl"),
-            // Streams need the time for new ids and deliveries, and their commands never let a key expire.
-            _ => command.group == Group::Stream || ["expire", "pexpire", "setex", "psetex"].contains(&name),
-        };
-        // An unknown target counts as absent, so that a move still takes its element from the source.
-        let (mut keys, mut lost) = (BTreeMap::new(), None);
-        for key in others.into_iter().chain([target]) {
-            keys.entry(key.clone()).or_insert_with(|| {
-                let stored = self.take(&self.place(key)).unwrap_or_else(|| Ok(KeyState::default()));
-                let state = stored.map_err(|why| lost = Some(why)).unwrap_or_default();
-                Box::new(KeyState { is_validated: true, ..state })
-            });
-        }
-        let wall_ms = if counts_from_now { self.context.wall_ms } else { 0 };
-        let result = Database::call_on(&mut keys, &args.args(), Context { wall_ms, ..self.context });
-        for (key, mut state) in keys {
-            if state.value_bytes() < SMALL_VALUE_BYTES {
-                state.end_sequence();
-            }
-            self.put((self.selected, key), state.value.is_some().then_some(Ok(*state)));
-        }
+        let replaces = (import.replaces)(&args) && !stores_nothing;
+        let wall_ms = if (import.uses_time)(&args) { self.context.wall_ms } else { 0 };
+        let lost = self.keys.get(&self.place(target)).and_then(|stored| stored.as_ref().err().cloned());
+        let result = self.call(&args, &[others, vec![target]].concat(), wall_ms);
         let why = match (lost, result) {
             (Some(why), result) if !replaces || result.is_err() => why,
             (_, Err(error)) if self.is_plain && error.code != Code::Unsupported => {
@@ -339,6 +314,38 @@ impl Replay {
         };
         self.put(self.place(target), Some(Err(why)));
         Ok(())
+    }
+
+    /// Runs a command on the keys `names` at the time `wall_ms`. Other keys are absent. After an error, its earlier writes stay.
+    ///
+    /// A collection stays one value, whatever its size. A stream keeps its pages in its state, which must not be cloned.
+    fn call(&mut self, args: &Args<'_>, names: &[&Bytes], wall_ms: u64) -> Result<Reply, Error> {
+        let command = command_of(args)?;
+        let database = Database::without_records(Context { wall_ms, ..self.context });
+        let mut keys = BTreeMap::new();
+        for &name in names {
+            keys.entry(name.clone()).or_insert_with(|| {
+                // An unknown target counts as absent, so that a move still takes its element from the source.
+                let mut key = self.take(&self.place(name)).and_then(Result::ok).unwrap_or_default();
+                (key.wall_ms, key.value_bytes_max) = (wall_ms, self.context.value_bytes_max as u32);
+                (key.is_validated, key.blank) = (true, Some(Blank::new(database.run.clone())));
+                // A list that only gets elements by `LMOVE` would otherwise be copied whole for each of them.
+                key.prepare_for(command.access);
+                Box::new(key)
+            });
+        }
+        let result = database.with_keys(&mut keys, |database| {
+            let result = database.call(command, args);
+            database.check_failure().and(result)
+        });
+        for (name, mut key) in keys {
+            key.blank = None;
+            if key.value_bytes() < SMALL_VALUE_BYTES {
+                key.end_sequence();
+            }
+            self.put((self.selected, name), key.value.is_some().then_some(Ok(*key)));
+        }
+        result
     }
 
     fn is_unknown(&self, key: &Bytes) -> bool {
@@ -482,6 +489,8 @@ mod tests {
                 "rpush l a b c;lmove l m left right;rpoplpush l m;pexpireat l 9;rpoplpush l l",
                 r#"l=["b"]@9 m=["c","a"]"#,
             ),
+            ("vadd l x;sort l;vadd m x;rpush n 1;sort n store m", r#"l? m=["1"] n=["1"]"#),
+            ("vadd a x;set a 1 nx;vadd b x;set b 2 px 5;set c 3;getex c ex 1", "a? b=2@1000005 c=3@1001000"),
             ("sadd s a;smove s t a;smove s t b", r#"t=["a"]"#),
             ("vadd h x;expire h 5;rename h i;xadd s * a b;del s;sunionstore u a b;set u 1", "i? u=1"),
             ("set a 1;bitop or b a;sort l store c;lpush a x;setrange d 64 x", "lpush a x? a=1 b=1 d?"),

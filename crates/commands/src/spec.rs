@@ -1,11 +1,17 @@
 //! A row of a table of commands, from which come dispatch, the checks of arity and permissions, `COMMAND` and the docs.
+//!
+//! The row of a command on keys also says which members can run it, and that of a write has its [`Event`] and its [`Import`].
 
 use std::iter::StepBy;
 use std::ops::Range;
 
 use quorate_auth::Rights;
+use quorate_wire::Reply;
 
 use crate::args::Args;
+
+/// The [protocol](Spec::protocol) of all commands up to release 0.4.0. No member is checked for these.
+pub const BASE_PROTOCOL: u16 = 7;
 
 /// The group of a command in the docs and in `COMMAND DOCS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,10 +103,6 @@ pub enum Flag {
     Secret,
     /// Its handler checks the number of arguments, because it has an effect even if that is wrong.
     ChecksArity,
-    /// Programs can have it since release 0.5.0, so they are refused while an older member might have to run them.
-    Since05,
-    /// The same for release 0.6.0.
-    Since06,
     /// It is refused without `resp.cluster`.
     NeedsCluster,
     /// It often writes nothing, but unlike a pop it replies with a number. So a pipeline may join it with other writes.
@@ -237,6 +239,83 @@ impl Keys {
     }
 }
 
+/// The keyspace notification that a command has for each key that it writes. The `char` is the flag of its class in `notify-keyspace-events`.
+///
+/// No row needs to name `del`, which follows whenever a key is gone, or the `expire` that follows a `set`.
+#[derive(Clone, Copy, Debug)]
+pub enum Event {
+    /// It has no event of its own.
+    None,
+    /// It always has this name.
+    Named(char, &'static str),
+    /// The first key has the first name, and the other key has the second.
+    FromTo(char, &'static str, &'static str),
+    /// This function gives the name, if there is an event.
+    Chosen(char, fn(&Called<'_>) -> Option<&'static str>),
+    /// It is `expire` or `persist`, depending on the expiry that the command leaves.
+    Expiry,
+    /// The destination has a push, and then the source has a pop, as for `LMOVE`.
+    ListMove,
+}
+
+/// A Redis command that has run.
+pub struct Called<'a> {
+    pub(crate) event: Event,
+    pub(crate) args: &'a Args<'a>,
+    /// The position of its last key in `args`.
+    pub(crate) last_key: usize,
+    pub(crate) reply: Option<&'a Reply>,
+}
+
+/// What a [`Replay`](crate::Replay) must know to run a write.
+///
+/// The *target* of a command is the key that gets its result: the one after `STORE` if there is one, and otherwise the first.
+#[derive(Clone, Copy, Debug)]
+pub struct Import {
+    /// Whether it moves an element from its first key to its last, which is then the target.
+    pub(crate) moves: bool,
+    /// Whether the new value of the target is independent of the old one, so that an unknown value becomes known again.
+    pub(crate) replaces: fn(&Args<'_>) -> bool,
+    /// Whether it needs the current time. All others run at the time 0, so that no key expires while the log is replayed.
+    pub(crate) uses_time: fn(&Args<'_>) -> bool,
+}
+
+impl Import {
+    /// The new value or expiry of its target depends on the old one.
+    pub(crate) const EDITS: Import = Import { moves: false, replaces: |_| false, uses_time: |_| false };
+    /// The same if it has a time to live, or works on a stream. Streams need the time for new ids and deliveries, and their
+    /// commands never let a key expire.
+    pub(crate) const EDITS_WITH_TIME: Import = Import { uses_time: |_| true, ..Import::EDITS };
+    /// It replaces or deletes its target.
+    pub(crate) const REPLACES: Import = Import { replaces: |_| true, ..Import::EDITS };
+    /// The same if it has a time to live.
+    pub(crate) const REPLACES_WITH_TIME: Import = Import { uses_time: |_| true, ..Import::REPLACES };
+    /// It moves an element.
+    pub(crate) const MOVES: Import = Import { moves: true, ..Import::EDITS };
+    /// It has an arm of its own in `Replay::on_command`, because it sets, moves or deletes several whole keys.
+    pub(crate) const WHOLE_KEYS: Import = Import::EDITS;
+
+    /// It edits its key, and has a time to live after `EX` or `PX`.
+    pub(crate) const LIKE_GETEX: Import =
+        Import { uses_time: |args| has_any(args, &["EX", "PX"]), ..Import::EDITS };
+    /// It has such a time to live too, and replaces its key unless it has a condition or keeps the expiry.
+    pub(crate) const LIKE_SET: Import = Import {
+        replaces: |args| args.len() == 3 || !has_any(args, &["NX", "XX", "IFEQ", "IFNE", "KEEPTTL"]),
+        ..Import::LIKE_GETEX
+    };
+    /// It replaces its key with `REPLACE`, and has a time to live without `ABSTTL`.
+    pub(crate) const LIKE_RESTORE: Import = Import {
+        moves: false,
+        replaces: |args| has_any(args, &["REPLACE"]),
+        uses_time: |args| !has_any(args, &["ABSTTL"]),
+    };
+}
+
+/// Whether an argument after the key is one of `words`.
+fn has_any(args: &Args<'_>, words: &[&str]) -> bool {
+    (2..args.len()).any(|at| words.iter().any(|word| args.is(at, word)))
+}
+
 /// A supported command or subcommand.
 #[derive(Clone, Copy, Debug)]
 pub struct Spec<Verb: 'static> {
@@ -266,6 +345,12 @@ pub struct Spec<Verb: 'static> {
     pub verb: Verb,
     /// Its subcommands, sorted by name.
     pub subcommands: &'static [Spec<Verb>],
+    /// The first protocol in which a program can have it. It is refused while an older member might have to run it.
+    pub protocol: u16,
+    /// Its keyspace notification, if it is a [statement](crate::Statement) that writes.
+    pub event: Option<Event>,
+    /// How an import replays it, if it is such a statement.
+    pub import: Option<Import>,
 }
 
 impl<Verb> Spec<Verb> {
@@ -299,10 +384,21 @@ impl<Verb> Spec<Verb> {
 
 /// Rows of: name, arity, access, rights, keys, group, flags if any, version of Redis, verb, subcommands if any; then syntax and
 /// summary.
+///
+/// After its verb, a statement that writes has its protocol, its [`Event`] and a constant of [`Import`]. Any other statement has
+/// only its protocol, and may leave out the [`BASE_PROTOCOL`].
+///
+/// ```text
+/// "hsetex" -6 Write READ_WRITE ONE Hash "8.0.0" |args, _| set_with_options(args); protocol 9, event Named('h', "hset"), import EDITS;
+///     "HSETEX key [FNX | FXX] [KEEPTTL] FIELDS numfields field value [field value ...]"
+///     "Sets fields of a hash.";
+/// ```
 #[macro_export]
 macro_rules! commands {
     ($($name:literal $arity:literal $access:ident $needs:ident $keys:ident $group:ident $([$($flag:ident $(($at:literal))?),*])?
-        $since:literal $verb:expr $(, $subcommands:expr)?; $syntax:literal $summary:literal;)*) => {
+        $since:literal $verb:expr $(, $subcommands:expr)?;
+        $(protocol $protocol:literal $(, event $event:ident $(($($detail:expr),*))?, import $import:ident)?;)?
+        $syntax:literal $summary:literal;)*) => {
         &[$($crate::Spec {
             name: $name,
             number: 0,
@@ -317,6 +413,9 @@ macro_rules! commands {
             summary: $summary,
             verb: $verb,
             subcommands: [$($subcommands,)? &[]][0],
+            protocol: [$($protocol,)? $crate::BASE_PROTOCOL][0],
+            event: [$($(Some($crate::Event::$event $(($($detail),*))?),)?)? None][0],
+            import: [$($(Some($crate::Import::$import),)?)? None][0],
         }),*]
     };
 }

@@ -8,7 +8,7 @@ use quorate_wire::Reply;
 use crate::args::{Args, wrong_arity};
 use crate::collections::{algebra, geo, hashes, lists, pops, sets, sort, sorted_sets};
 use crate::error::Error;
-use crate::spec::{Group, Spec};
+use crate::spec::{Access, Group, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Part, Read, Statement};
 use crate::{bits, echo, err, expiry, hyperloglog, keys, numbers, streams, strings, subsequence};
@@ -32,6 +32,19 @@ const FAMILIES: &[&[Spec<Parse>]] = &[
     strings::COMMANDS,
     subsequence::COMMANDS,
 ];
+
+// A write whose row is incomplete does not compile. A constant can use no iterator.
+const _: () = {
+    let mut families = FAMILIES;
+    while let &[mut rows, ref later_families @ ..] = families {
+        while let [row, later_rows @ ..] = rows {
+            let is_complete = matches!(row.access, Access::Write) == row.event.is_some();
+            assert!(is_complete, "every write, and no other row, has `protocol N, event E, import I;`");
+            rows = later_rows;
+        }
+        families = later_families;
+    }
+};
 
 /// All commands of this crate, sorted by name.
 pub static COMMANDS: LazyLock<Vec<Spec<Parse>>> = LazyLock::new(|| {
@@ -126,8 +139,72 @@ pub(crate) fn run_statement(
 
 #[cfg(test)]
 mod tests {
+    use quorate_wire::internal::release_of;
+    use quorate_wire::{Notifications, PROTOCOL_MAX};
+
     use super::*;
-    use crate::OwnedArgs;
+    use crate::builtins::BUILTINS;
+    use crate::{BASE_PROTOCOL, Event, OwnedArgs};
+
+    /// The protocol of the commands that each release has added, and their names.
+    const RELEASED: [(u16, &str); 5] = [
+        (BASE_PROTOCOL, include_str!("../../../tests/released/0.2.0/redis-commands.txt")),
+        (BASE_PROTOCOL, include_str!("../../../tests/released/0.3.0/redis-commands.txt")),
+        (BASE_PROTOCOL, include_str!("../../../tests/released/0.4.0/redis-commands.txt")),
+        (8, include_str!("../../../tests/released/0.5.0/redis-commands.txt")),
+        (9, include_str!("../../../tests/released/0.6.0/redis-commands.txt")),
+    ];
+
+    #[test]
+    fn a_released_command_keeps_its_protocol_and_a_new_one_claims_no_released_protocol() {
+        for command in COMMANDS.iter() {
+            assert_protocol(command.name, command.protocol, &RELEASED);
+        }
+    }
+
+    #[test]
+    fn a_released_builtin_keeps_its_protocol_and_a_new_one_claims_no_released_protocol() {
+        let released = [
+            (
+                BASE_PROTOCOL,
+                "cluster command info keys kv.load kv.slice kv.used memory multi publish pubsub readonly readwrite select \
+                 slowlog time wait waitaof watch",
+            ),
+            (8, "dbsize flushall flushdb randomkey scan spublish"),
+            (9, "kv.expect"),
+        ];
+        for builtin in BUILTINS {
+            assert_protocol(builtin.name, builtin.protocol, &released);
+        }
+    }
+
+    /// Fails unless `protocol` is the one with which `name` was `released`, or else keeps it from the members of all releases.
+    fn assert_protocol(name: &str, protocol: u16, released: &[(u16, &str)]) {
+        if let Some((first, _)) =
+            released.iter().find(|(_, names)| names.split_whitespace().any(|it| it == name))
+        {
+            assert_eq!(protocol, *first, "{name} was released with another protocol");
+            return;
+        }
+        let release = release_of(protocol.into());
+        assert!(
+            release == release_of(u64::MAX),
+            "{name} is new, but release {release} speaks its protocol {protocol}: give its row a later one"
+        );
+        assert!(protocol <= PROTOCOL_MAX, "{name} needs protocol {protocol}: raise PROTOCOL_MAX");
+    }
+
+    #[test]
+    fn every_event_is_in_a_class_that_clients_can_select() {
+        let all: Notifications = "A".parse().unwrap();
+        for command in COMMANDS.iter() {
+            if let Some(Event::Named(class, _) | Event::FromTo(class, ..) | Event::Chosen(class, _)) =
+                command.event
+            {
+                assert!(all.has(class), "{} has an event of the unknown class {class}", command.name);
+            }
+        }
+    }
 
     #[test]
     fn commands_run_from_their_words() {

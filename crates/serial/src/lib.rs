@@ -50,6 +50,6 @@ mod sender;
 
 pub use access::{Access, Accessed};
 pub use journal::{Journal, Parts, is_journal_key, is_part_key, journal_key};
-pub use quorate_commands::{Flag, may_block as program_may_block, newer_command, transaction_start};
+pub use quorate_commands::{may_block as program_may_block, newer_commands, transaction_start};
 pub use runner::{Attempt, Caller, Context, Execution, Runner, RunnerCounters, RunnerEffect};
 pub use sender::{Route, Sender, SenderEffect, may_block};

@@ -11,45 +11,45 @@ use super::{Outcome, at_least, bulk, is_one_key, member, name_of, pair, pop};
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::database::Database;
 use crate::error::Code;
-use crate::spec::Spec;
+use crate::spec::{Called, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "blmove" 6 Write READ_WRITE TWO List [Blocks, Drains] "6.2.0" await_move;
+    "blmove" 6 Write READ_WRITE TWO List [Blocks, Drains] "6.2.0" await_move; protocol 7, event ListMove, import MOVES;
         "BLMOVE source destination LEFT|RIGHT LEFT|RIGHT timeout"
         "LMOVE that waits for an element. Needs a serial keyspace.";
-    "blmpop" -5 Write READ_WRITE COUNTED_BY_SECOND List [Blocks, Drains] "7.0.0" |args, context| await_many(args, context, List);
+    "blmpop" -5 Write READ_WRITE COUNTED_BY_SECOND List [Blocks, Drains] "7.0.0" |args, context| await_many(args, context, List); protocol 7, event Chosen('l', event_of_end), import EDITS;
         "BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]"
         "LMPOP that waits for an element. Needs a serial keyspace.";
-    "blpop" -3 Write READ_WRITE ALL_BUT_LAST List [Blocks, Drains] "2.0.0" |args, context| await_one(args, context, List, Front);
+    "blpop" -3 Write READ_WRITE ALL_BUT_LAST List [Blocks, Drains] "2.0.0" |args, context| await_one(args, context, List, Front); protocol 7, event Named('l', "lpop"), import EDITS;
         "BLPOP key [key ...] timeout"
         "Removes the first element of the first list that has one, or waits for one. Needs a serial keyspace.";
-    "brpop" -3 Write READ_WRITE ALL_BUT_LAST List [Blocks, Drains] "2.0.0" |args, context| await_one(args, context, List, Back);
+    "brpop" -3 Write READ_WRITE ALL_BUT_LAST List [Blocks, Drains] "2.0.0" |args, context| await_one(args, context, List, Back); protocol 7, event Named('l', "rpop"), import EDITS;
         "BRPOP key [key ...] timeout"
         "Removes the last element of the first list that has one, or waits for one. Needs a serial keyspace.";
-    "brpoplpush" 4 Write READ_WRITE TWO List [Blocks, Drains] "2.2.0" await_move;
+    "brpoplpush" 4 Write READ_WRITE TWO List [Blocks, Drains] "2.2.0" await_move; protocol 7, event ListMove, import MOVES;
         "BRPOPLPUSH source destination timeout"
         "RPOPLPUSH that waits for an element. Needs a serial keyspace.";
-    "bzmpop" -5 Write READ_WRITE COUNTED_BY_SECOND SortedSet [Blocks, Drains] "7.0.0" |args, context| await_many(args, context, SortedSet);
+    "bzmpop" -5 Write READ_WRITE COUNTED_BY_SECOND SortedSet [Blocks, Drains] "7.0.0" |args, context| await_many(args, context, SortedSet); protocol 7, event Chosen('z', event_of_end), import EDITS;
         "BZMPOP timeout numkeys key [key ...] MIN|MAX [COUNT count]"
         "ZMPOP that waits for a member. Needs a serial keyspace.";
-    "bzpopmax" -3 Write READ_WRITE ALL_BUT_LAST SortedSet [Blocks, Drains] "5.0.0" |args, context| await_one(args, context, SortedSet, Back);
+    "bzpopmax" -3 Write READ_WRITE ALL_BUT_LAST SortedSet [Blocks, Drains] "5.0.0" |args, context| await_one(args, context, SortedSet, Back); protocol 7, event Named('z', "zpopmax"), import EDITS;
         "BZPOPMAX key [key ...] timeout"
         "Removes the highest member of the first sorted set that has one, or waits for one. Needs a serial keyspace.";
-    "bzpopmin" -3 Write READ_WRITE ALL_BUT_LAST SortedSet [Blocks, Drains] "5.0.0" |args, context| await_one(args, context, SortedSet, Front);
+    "bzpopmin" -3 Write READ_WRITE ALL_BUT_LAST SortedSet [Blocks, Drains] "5.0.0" |args, context| await_one(args, context, SortedSet, Front); protocol 7, event Named('z', "zpopmin"), import EDITS;
         "BZPOPMIN key [key ...] timeout"
         "Removes the lowest member of the first sorted set that has one, or waits for one. Needs a serial keyspace.";
-    "lmove" 5 Write READ_WRITE TWO List [Drains] "6.2.0" |args, _| move_now(args, "LMOVE on several keys");
+    "lmove" 5 Write READ_WRITE TWO List [Drains] "6.2.0" |args, _| move_now(args, "LMOVE on several keys"); protocol 7, event ListMove, import MOVES;
         "LMOVE source destination LEFT|RIGHT LEFT|RIGHT"
         "Moves an element from an end of a list to an end of a list, and returns it. Different keys need a serial keyspace.";
-    "lmpop" -4 Write READ_WRITE COUNTED List [Drains] "7.0.0" |args, _| pop_now(args, List, "LMPOP on several keys");
+    "lmpop" -4 Write READ_WRITE COUNTED List [Drains] "7.0.0" |args, _| pop_now(args, List, "LMPOP on several keys"); protocol 7, event Chosen('l', event_of_end), import EDITS;
         "LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT count]"
         "Removes elements from the first list that has some, and returns them with its key. Different keys need a serial keyspace.";
-    "rpoplpush" 3 Write READ_WRITE TWO List [Drains] "1.2.0" |args, _| move_now(args, "RPOPLPUSH on several keys");
+    "rpoplpush" 3 Write READ_WRITE TWO List [Drains] "1.2.0" |args, _| move_now(args, "RPOPLPUSH on several keys"); protocol 7, event ListMove, import MOVES;
         "RPOPLPUSH source destination"
         "LMOVE with RIGHT and LEFT.";
-    "zmpop" -4 Write READ_WRITE COUNTED SortedSet [Drains] "7.0.0" |args, _| pop_now(args, SortedSet, "ZMPOP on several keys");
+    "zmpop" -4 Write READ_WRITE COUNTED SortedSet [Drains] "7.0.0" |args, _| pop_now(args, SortedSet, "ZMPOP on several keys"); protocol 7, event Chosen('z', event_of_end), import EDITS;
         "ZMPOP numkeys key [key ...] MIN|MAX [COUNT count]"
         "Removes members from the first sorted set that has some, and returns them with its key. Different keys need a serial keyspace.";
 };
@@ -116,6 +116,12 @@ fn pop_now(args: &Args<'_>, kind: Kind, on_several_keys: &'static str) -> Parsed
     } else {
         Statement::across(on_several_keys, Writes::Sometimes, move |database| pop.run(&args.args(), database))
     })
+}
+
+/// The event of `LMPOP` and its relatives, which name their end after the keys.
+fn event_of_end(called: &Called<'_>) -> Option<&'static str> {
+    let events = [("LEFT", "lpop"), ("RIGHT", "rpop"), ("MIN", "zpopmin"), ("MAX", "zpopmax")];
+    events.into_iter().find_map(|(end, event)| called.args.is(called.last_key + 1, end).then_some(event))
 }
 
 /// `BLPOP`, `BRPOP`, `BZPOPMIN` and `BZPOPMAX`.

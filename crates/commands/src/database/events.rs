@@ -1,28 +1,18 @@
 //! Derives the events of keyspace notifications from what each command has done to its keys.
 //!
-//! Commands know nothing of events. The keys that a write names are compared before and after it, and one table gives the name of
-//! its event. The event `expired` has no command, and comes from [`expiries`](super::expiries).
+//! The functions of commands know nothing of events. The keys that a write names are compared before and after it, and its row
+//! gives its [`Event`]. The event `expired` has no command, and comes from [`expiries`](super::expiries).
 
 use bytes::Bytes;
 use quorate_types::Timestamp;
 use quorate_wire::internal::KeyEvent;
-use quorate_wire::{Command, Notifications, Reply};
+use quorate_wire::{Command, Notifications};
 
 use super::Database;
-use crate::args::Args;
+use crate::spec::{Called, Event};
 
-/// The flag of its class, and its name.
-type Event = (char, &'static str);
-
-/// A Redis command that has run.
-pub(crate) struct Called<'a> {
-    /// In lower case.
-    pub(crate) name: &'static str,
-    pub(crate) args: &'a Args<'a>,
-    /// The position of its last key in `args`.
-    pub(crate) last_key: usize,
-    pub(crate) reply: Option<&'a Reply>,
-}
+/// The flag of an event's class, and its name.
+type Announced = (char, &'static str);
 
 /// What a run announces.
 #[derive(Clone, Copy, Debug, Default)]
@@ -110,20 +100,22 @@ impl Database {
         for name in earlier.chain(changes.iter().map(|change| &change.name[..])) {
             self.keys.get_mut(name).expect("a written key stays until the run ends").is_written = true;
         }
-        if let Some([pop, push]) = ends_of_move(command.name, args).filter(|_| !changes.is_empty()) {
-            self.record(('l', push), &args.bytes(2));
-            self.record(('l', pop), &args.bytes(1));
+        if matches!(command.event, Event::ListMove) && !changes.is_empty() {
+            // `RPOPLPUSH` and `BRPOPLPUSH` name no ends.
+            let pops_left = args.len() >= 5 && args.is(3, "LEFT");
+            let pushes_left = args.len() < 5 || args.is(4, "LEFT");
+            self.record(('l', if pushes_left { "lpush" } else { "rpush" }), &args.bytes(2));
+            self.record(('l', if pops_left { "lpop" } else { "rpop" }), &args.bytes(1));
             changes.retain(|change| change.after == Life::Absent);
         }
         for change in &changes {
-            let own = event_of(command, &change.name);
-            for event in change.events(own, command.name, args).into_iter().flatten() {
+            for event in change.events(command).into_iter().flatten() {
                 self.record(event, &change.name);
             }
         }
     }
 
-    fn record(&mut self, (class, name): Event, key: &Bytes) {
+    fn record(&mut self, (class, name): Announced, key: &Bytes) {
         if self.events.announcing.flags.has(class) {
             self.run.count(|usage| usage.other += size_of::<KeyEvent>() + key.len());
             self.events.recorded.push(KeyEvent { name, key: key.clone() });
@@ -132,8 +124,15 @@ impl Database {
 }
 
 impl Change {
-    /// The event `own` of its `command`, and the event for its expiry or deletion.
-    fn events(&self, own: Option<Event>, command: &str, args: &Args<'_>) -> [Option<Event>; 2] {
+    /// The event that `command` has for this key, and the event for its expiry or deletion.
+    fn events(&self, command: &Called<'_>) -> [Option<Announced>; 2] {
+        let args = command.args;
+        let own = match command.event {
+            Event::None | Event::Expiry | Event::ListMove => None,
+            Event::Named(class, name) => Some((class, name)),
+            Event::FromTo(class, from, to) => Some((class, if self.name == args.at(1) { from } else { to })),
+            Event::Chosen(class, choose) => choose(command).map(|name| (class, name)),
+        };
         let name = own.map_or("", |(_, name)| name);
         if self.after == Life::Absent {
             // A command that has nothing to store only deletes its destination.
@@ -141,7 +140,7 @@ impl Change {
             return [own, (self.before != Life::Absent && name != "rename_from").then_some(('g', "del"))];
         }
         let keeps_expiry = || self.after == self.before && (3..args.len()).any(|at| args.is(at, "KEEPTTL"));
-        let sets_expiry = command.contains("expire") || matches!(command, "getex" | "persist");
+        let sets_expiry = matches!(command.event, Event::Expiry);
         let second = match (self.before, self.after) {
             (_, Life::Until(_)) if sets_expiry || name == "set" && !keeps_expiry() => Some(('g', "expire")),
             (Life::Until(_), Life::Lasting) if sets_expiry => Some(('g', "persist")),
@@ -151,67 +150,8 @@ impl Change {
     }
 }
 
-/// The event that a command has for `key` itself.
-fn event_of(&Called { name, args, last_key, reply }: &Called<'_>, key: &[u8]) -> Option<Event> {
-    const XGROUP: [&str; 5] =
-        ["xgroup-create", "xgroup-createconsumer", "xgroup-delconsumer", "xgroup-destroy", "xgroup-setid"];
-    let is_first = key == args.at(1);
-    let follows_keys = |word| args.is(last_key + 1, word);
-    let has_deleted = || matches!(reply, Some(Reply::Array(results)) if results.contains(&Reply::Integer(1)));
-    let options = || (2..args.len()).take_while(|at| args.at(*at).iter().all(u8::is_ascii_alphabetic));
-    Some(match name {
-        "copy" => ('g', "copy_to"),
-        "rename" | "renamenx" => ('g', if is_first { "rename_from" } else { "rename_to" }),
-        "restore" | "restore-asking" => ('g', "restore"),
-        "bitop" | "getset" | "mset" | "msetex" | "msetnx" | "psetex" | "set" | "setex" | "setnx" => {
-            ('$', "set")
-        }
-        "append" | "incrbyfloat" | "setrange" => ('$', name),
-        "decr" | "decrby" | "incr" | "incrby" => ('$', "incrby"),
-        "bitfield" | "setbit" => ('$', "setbit"),
-        "pfadd" | "pfmerge" => ('$', "pfadd"),
-        "linsert" | "lrem" | "lset" | "ltrim" => ('l', name),
-        "lpush" | "lpushx" => ('l', "lpush"),
-        "rpush" | "rpushx" => ('l', "rpush"),
-        "blpop" | "lpop" => ('l', "lpop"),
-        "brpop" | "rpop" => ('l', "rpop"),
-        "blmpop" | "lmpop" => ('l', if follows_keys("LEFT") { "lpop" } else { "rpop" }),
-        "sort" => ('l', "sortstore"),
-        "sadd" | "sdiffstore" | "sinterstore" | "spop" | "srem" | "sunionstore" => ('s', name),
-        "smove" => ('s', if is_first { "srem" } else { "sadd" }),
-        "hincrby" | "hincrbyfloat" => ('h', name),
-        "hmset" | "hset" | "hsetex" | "hsetnx" => ('h', "hset"),
-        "hdel" | "hgetdel" => ('h', "hdel"),
-        "zadd" if options().any(|at| args.is(at, "INCR")) => ('z', "zincr"),
-        "zincrby" => ('z', "zincr"),
-        "geoadd" | "zadd" => ('z', "zadd"),
-        "bzpopmin" | "zpopmin" => ('z', "zpopmin"),
-        "bzpopmax" | "zpopmax" => ('z', "zpopmax"),
-        "bzmpop" | "zmpop" => ('z', if follows_keys("MIN") { "zpopmin" } else { "zpopmax" }),
-        "georadius" | "georadiusbymember" => ('z', "georadiusstore"),
-        "geosearchstore" | "zdiffstore" | "zinterstore" | "zrangestore" | "zunionstore" | "zrem"
-        | "zremrangebylex" | "zremrangebyrank" | "zremrangebyscore" => ('z', name),
-        "xadd" | "xdel" | "xsetid" | "xtrim" => ('t', name),
-        "xackdel" | "xdelex" if has_deleted() => ('t', "xdel"),
-        "xgroup" => ('t', XGROUP.into_iter().find(|event| args.is(1, &event["xgroup-".len()..]))?),
-        _ => return None,
-    })
-}
-
-/// The events of the source and of the destination, if `command` moves an element between lists.
-fn ends_of_move(command: &str, args: &Args<'_>) -> Option<[&'static str; 2]> {
-    match command {
-        "brpoplpush" | "rpoplpush" => Some(["rpop", "lpush"]),
-        "blmove" | "lmove" => Some([
-            if args.is(3, "LEFT") { "lpop" } else { "rpop" },
-            if args.is(4, "LEFT") { "lpush" } else { "rpush" },
-        ]),
-        _ => None,
-    }
-}
-
 /// The words of a Redis command that has the same events as the native `command`, if that may write.
-pub(super) fn redis_words(command: &Command) -> Option<&'static [&'static str]> {
+pub(crate) fn redis_words(command: &Command) -> Option<&'static [&'static str]> {
     Some(match command {
         Command::Get | Command::GetBits(_) | Command::ExpiresAt => return None,
         Command::Set { expiry: quorate_wire::ExpiryRequest::Keep, .. } => &["set", "", "", "keepttl"],

@@ -70,7 +70,7 @@ impl KeyState {
         Ok(())
     }
 
-    /// The value of a key of [`Database::call_on`](crate::Database::call_on), or the parts of its stream.
+    /// The value of a key of a [`Replay`](crate::Replay), or the parts of its stream.
     pub(crate) fn parts(&mut self) -> Result<Vec<Value>, Error> {
         self.end_sequence();
         let Some(payload) = self.stream_payload() else {
@@ -85,7 +85,7 @@ impl KeyState {
             .collect())
     }
 
-    /// The memory of a key of [`Database::call_on`](crate::Database::call_on), with all pages of its stream.
+    /// The memory of a key of a [`Replay`](crate::Replay), with all pages of its stream.
     pub(crate) fn memory_bytes_with_pages(&self) -> usize {
         let of_stream = |stream: &Large| {
             stream.elements.run.conditions.page_bytes + stream.elements.run.progress().usage.kept()

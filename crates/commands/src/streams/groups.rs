@@ -11,6 +11,7 @@ use crate::args::Args;
 use crate::collections::Outcome;
 use crate::database::Database;
 use crate::error::{Code, Error};
+use crate::spec::Called;
 use crate::tree::SortedMap;
 
 const KEY_REQUIRED: &str = "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use \
@@ -43,6 +44,13 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
         run: set_id,
     },
 ];
+
+/// The event of `XGROUP`, which is named after its subcommand.
+pub(super) fn event(called: &Called<'_>) -> Option<&'static str> {
+    ["xgroup-create", "xgroup-createconsumer", "xgroup-delconsumer", "xgroup-destroy", "xgroup-setid"]
+        .into_iter()
+        .find(|event| called.args.is(1, &event["xgroup-".len()..]))
+}
 
 /// The options of `CREATE` and `SETID`.
 #[derive(Debug, Default)]

@@ -9,11 +9,17 @@ use crate::args::{Args, SYNTAX_ERROR};
 use crate::collections::Outcome;
 use crate::database::Database;
 use crate::error::Error;
+use crate::spec::Called;
 use crate::tree::SortedMap;
 
 const NOT_FOUND: Reply = Reply::Integer(-1);
 const DELETED: Reply = Reply::Integer(1);
 const STILL_NEEDED: Reply = Reply::Integer(2);
+
+/// The event of `XDELEX` and `XACKDEL`, which may change a stream without deleting an entry.
+pub(super) fn event(called: &Called<'_>) -> Option<&'static str> {
+    matches!(called.reply, Some(Reply::Array(results)) if results.contains(&DELETED)).then_some("xdel")
+}
 
 /// All arguments as ids. They are parsed before anything is written.
 pub(super) fn parse_ids(args: Args<'_>) -> Result<Vec<Id>, &'static str> {

@@ -42,8 +42,8 @@ pub(crate) enum Feature {
     SetAside,
     /// They list keys without their values.
     KeyScans,
-    /// Their programs can have the Redis commands of release 0.5.0.
-    NewerCommands,
+    /// Their programs can have the Redis commands whose rows name this protocol.
+    Commands(u16),
     /// They promise the next ballot that an accept names.
     NextBallots,
     /// They read embedded votes from their disks, and decode compact chains.
@@ -54,13 +54,14 @@ pub(crate) enum Feature {
     ExactScans,
     /// Their runners take batches in pieces.
     LargeBatches,
-    /// Their programs can have the Redis commands of release 0.6.0.
-    CommandsOf06,
     /// Their topology has entries, and they store no new format before the upgrade is finished.
     Entries,
     /// They take snapshots before a truncation or a drop.
     Undelete,
 }
+
+/// Their programs can have every Redis command of this release.
+pub(crate) const LATEST_COMMANDS: Feature = Feature::Commands(wire::PROTOCOL_MAX);
 
 /// The protocol that both ends of a link speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,11 +90,12 @@ impl Protocol {
             Feature::LocalReads => wire::PROTOCOL_LOCAL_READS,
             Feature::Caches => wire::PROTOCOL_CACHES,
             Feature::RunnerPauses => wire::PROTOCOL_RUNNER_PAUSES,
-            Feature::Backlogs | Feature::NewerCommands => wire::PROTOCOL_BACKLOGS,
+            Feature::Backlogs => wire::PROTOCOL_BACKLOGS,
+            Feature::Commands(protocol) => protocol,
             Feature::NextBallots | Feature::CompactVotes => wire::PROTOCOL_FEWER_SYNCS,
             Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
             Feature::StartReports => wire::PROTOCOL_START_REPORTS,
-            Feature::LargeBatches | Feature::CommandsOf06 => wire::PROTOCOL_LARGE_BATCHES,
+            Feature::LargeBatches => wire::PROTOCOL_LARGE_BATCHES,
             Feature::ExactScans => wire::PROTOCOL_EXACT_SCANS,
             Feature::Entries => wire::internal::PROTOCOL_ENTRIES,
             Feature::Undelete => wire::internal::PROTOCOL_UNDELETE,

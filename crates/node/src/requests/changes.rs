@@ -3,7 +3,6 @@
 use quorate_coordinator::{
     BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeyId, KeylessProgram, LargeWrite, OnlyCopy, Owner,
 };
-use quorate_serial::Flag;
 use quorate_store::disk::SpaceLevel;
 use quorate_types::internal::Limit;
 use quorate_types::{Refusal, Version};
@@ -12,7 +11,7 @@ use quorate_wire::{Chain, Command, Program, SENT_ONCE, Writes};
 use super::writes::{check_new_value, write_level};
 use super::{Arrival, PendingWrite, Requests};
 use crate::context::Context;
-use crate::peers::protocol::Feature;
+use crate::peers::protocol::{Feature, LATEST_COMMANDS};
 use crate::replica::log_queue::value_bytes;
 use crate::replica::{LocalReplica, READ_AHEAD};
 
@@ -253,14 +252,11 @@ pub(super) fn check_program(cx: &Context, program: &Program) -> Result<(), Refus
 pub(crate) fn check_newer_commands(cx: &Context, program: &Program) -> Result<(), Refusal> {
     let topology = cx.topology.current();
     // A member that has the commands of the latest release has all others too.
-    if cx.peers.links().member_without(Feature::CommandsOf06, topology).is_none() {
+    if cx.peers.links().member_without(LATEST_COMMANDS, topology).is_none() {
         return Ok(());
     }
-    for (feature, since) in [(Feature::NewerCommands, Flag::Since05), (Feature::CommandsOf06, Flag::Since06)]
-    {
-        if let Some(name) = quorate_serial::newer_command(program, since) {
-            cx.peers.check_members_have(feature, topology, &name.to_uppercase())?;
-        }
+    for (protocol, name) in quorate_serial::newer_commands(program) {
+        cx.peers.check_members_have(Feature::Commands(protocol), topology, &name.to_uppercase())?;
     }
     Ok(())
 }

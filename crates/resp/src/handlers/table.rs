@@ -22,22 +22,23 @@ pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     all.extend(pubsub::COMMANDS);
     all.extend(script::COMMANDS);
     for row in quorate_commands::COMMANDS.iter() {
-        let Spec { name, arity, access, needs, keys, group, flags, since, syntax, summary, .. } = *row;
-        let (verb, subcommands) = (Statement(row.verb), &[]);
         all.push(Spec {
-            name,
+            name: row.name,
             number: 0,
-            arity,
-            access,
-            needs,
-            keys,
-            group,
-            flags,
-            since,
-            syntax,
-            summary,
-            verb,
-            subcommands,
+            arity: row.arity,
+            access: row.access,
+            needs: row.needs,
+            keys: row.keys,
+            group: row.group,
+            flags: row.flags,
+            since: row.since,
+            syntax: row.syntax,
+            summary: row.summary,
+            verb: Statement(row.verb),
+            subcommands: &[],
+            protocol: row.protocol,
+            event: row.event,
+            import: row.import,
         });
     }
     all.sort_unstable_by_key(|command| command.name);
