@@ -3,6 +3,7 @@
 use std::io;
 
 use libtest_mimic::Failed;
+use quorate_commands::{Access, COMMANDS};
 
 use super::connection::{Command, Connection};
 use super::peer::{NOT_INSTALLED, Peer};
@@ -29,12 +30,26 @@ const SEQUENCES: &[&str] = &[
     "XGROUP CREATE a g 0 MKSTREAM; XGROUP CREATECONSUMER a g c; XGROUP SETID a g 5; XGROUP DELCONSUMER a g c; XGROUP DESTROY a g",
     "PFADD a x; PFADD a x; PFMERGE b a; GEOADD c 1 1 x; GEOSEARCHSTORE d c FROMMEMBER x BYRADIUS 1 m; GEORADIUS c 1 1 1 km STORE d",
     "HSET a f 1; HGETDEL a FIELDS 1 f",
+    "HSETEX a FIELDS 1 f 1; HSETEX a FNX FIELDS 1 f 2",
+    "SET a 1; DELEX a IFEQ 2; DELEX a IFEQ 1",
+    "PSETEX a 100000 1; DECR a; INCRBY a 2; PEXPIRE a 200000; EXPIREAT a 3000000000",
+    "SET a 1; EVAL redis.call('RESTORE','b',0,redis.call('DUMP','a')) 0",
+    "SET a 1; EVAL redis.call('RESTORE-ASKING','b',0,redis.call('DUMP','a')) 0",
+    "RPUSH a 1 2 3 4; RPOP a; BLPOP a 1; BRPOPLPUSH a b 1; BLMPOP 1 2 c a RIGHT",
+    "ZADD a 0 u 0 v 0 w 0 x 0 y; ZPOPMAX a; BZPOPMIN a 1; BZMPOP 1 1 a MIN; ZDIFFSTORE b 1 a; ZREMRANGEBYLEX a - +",
+    "GEOADD a 1 1 x; GEORADIUSBYMEMBER a x 1 km STORE b",
+    "XADD a 1-1 f 1; XGROUP CREATE a g 0; XGROUP CREATECONSUMER a g c; XCLAIM a g c 0 1-1 FORCE; XAUTOCLAIM a g c 0 0",
+    "XADD a 1-1 f 1; XADD a 2-1 f 1; XGROUP CREATE a g 0; XGROUP CREATECONSUMER a g c; XREADGROUP GROUP g c STREAMS a >; \
+     XDELEX a KEEPREF IDS 1 9-1; XDELEX a KEEPREF IDS 1 1-1; XACKDEL a g KEEPREF IDS 1 2-1",
     "MULTI; SET a 1; DEL a; RPUSH a 1; EXPIRE a 100; INCR a; LPOP a; EXEC",
     "EVAL redis.call('set','a',1)redis.call('del','a') 0",
 ];
 
 /// `Ok(Some)`: there is no Redis here, and why.
 pub fn events_are_those_of_redis() -> Result<Option<String>, Failed> {
+    if let Some(name) = write_without_sequence() {
+        return Err(format!("{name} writes, but no sequence compares its events").into());
+    }
     let Some(peer) = Peer::start(&[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let (_cluster, endpoint) = crate::endpoints::start_serial("1KiB");
     let (mut ours, mut theirs) = (Server::new(&endpoint)?, Server::new(&peer.addr)?);
@@ -45,6 +60,15 @@ pub fn events_are_those_of_redis() -> Result<Option<String>, Failed> {
         }
     }
     Ok(None)
+}
+
+/// A command that writes, and that no sequence sends or calls in a script.
+fn write_without_sequence() -> Option<String> {
+    let lines = || SEQUENCES.iter().flat_map(|sequence| sequence.split("; "));
+    let writes = COMMANDS.iter().filter(|command| command.access == Access::Write);
+    writes.map(|command| command.name.to_uppercase()).find(|name| {
+        !lines().any(|line| line.starts_with(&format!("{name} ")) || line.contains(&format!("call('{name}'")))
+    })
 }
 
 struct Server {
