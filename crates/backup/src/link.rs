@@ -10,8 +10,8 @@ use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::internal::decode;
 use quorate_wire::{
-    HandshakeRefusal, Hello, PROTOCOL_MAX, PROTOCOL_MIN, Role, SnapshotSummary, StorageReply, StorageRequest,
-    frame_of,
+    Figure, HandshakeRefusal, Hello, PROTOCOL_MAX, PROTOCOL_MIN, Role, SnapshotSummary, StorageReply,
+    StorageRequest, frame_of,
 };
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
@@ -66,14 +66,14 @@ impl Link {
 
     /// The number of values that the node can't read from its disk; `None` if it does not tell, or has not loaded all keys yet.
     pub fn lost_values(&self) -> Option<u64> {
-        let numbers = self.report().ok()?;
-        let number = |wanted| numbers.iter().find_map(|(name, number)| (name == wanted).then_some(*number));
-        number("lost_values").filter(|_| number("partitions_loading") == Some(0))
+        let report = self.report().ok()?;
+        let is_loaded = Figure::PartitionsLoading.in_report(&report) == Some(0);
+        Figure::LostValues.in_report(&report).filter(|_| is_loaded)
     }
 
     /// When the node has started, by the clock of this machine. Releases up to 0.6.0 don't tell.
     pub(crate) fn started_ms(&self) -> Option<u64> {
-        let (_, uptime_ms) = self.report().ok()?.into_iter().find(|(name, _)| name == "uptime_ms")?;
+        let uptime_ms = Figure::UptimeMs.in_report(&self.report().ok()?)?;
         Some(wall_ms().saturating_sub(uptime_ms))
     }
 
@@ -81,13 +81,13 @@ impl Link {
     /// may have closed this one while other nodes were copied.
     pub(crate) fn note_backup(&self, created_ms: u64) -> Result<(), Error> {
         let link = Link::new(&self.node, &self.addr, &self.credentials, self.timeout).within(self.lineage);
-        if link.report()?.iter().any(|(name, _)| name == "last_backup_ms") {
+        if Figure::LastBackupMs.in_report(&link.report()?).is_some() {
             link.execute(&StorageRequest::BackedUp { created_ms })?;
         }
         Ok(())
     }
 
-    /// The statistics of the node's memory and disk, by name.
+    /// The statistics of the node's memory and disk, by name. `Figure::in_report` finds one.
     pub fn report(&self) -> Result<Vec<(String, u64)>, Error> {
         self.call(&StorageRequest::Report, |reply| {
             if let StorageReply::Report(numbers) = reply { Some(numbers) } else { None }

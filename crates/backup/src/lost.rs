@@ -1,10 +1,9 @@
 //! Finds and gives up the keys whose values nodes can't read from their disks.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_wire::{LostKey, StorageReply, StorageRequest};
+use quorate_wire::{Figure, LostKey, StorageReply, StorageRequest};
 
 use crate::error::{Error, Refused};
 use crate::link::Link;
@@ -72,11 +71,11 @@ fn losses_of(link: &Arc<Link>) -> Result<Losses, Error> {
 }
 
 fn is_searching(link: &Link) -> Result<bool, Error> {
-    let report = BTreeMap::from_iter(link.report()?);
-    let Some(has_damage) = report.get("has_damage") else {
+    let report = link.report()?;
+    let Some(has_damage) = Figure::Damaged.in_report(&report) else {
         return Err(Refused::TooOldForLostKeys { node: link.node.clone() }.into());
     };
-    Ok(*has_damage > 0 || report.get("partitions_loading") > Some(&0))
+    Ok(has_damage > 0 || Figure::PartitionsLoading.in_report(&report) > Some(0))
 }
 
 fn request_keys(link: &Link, request: &StorageRequest) -> Result<Vec<LostKey>, Error> {

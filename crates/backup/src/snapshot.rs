@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_wire::StorageFailureKind::{Damaged, Exists, NotFound};
-use quorate_wire::{SnapshotSummary, StorageRequest};
+use quorate_wire::{Figure, SnapshotSummary, StorageRequest};
 
 use crate::error::{Error, Unavailable};
 use crate::link::Link;
@@ -25,8 +25,7 @@ pub type OnNode = (String, SnapshotSummary);
 /// that answer, there is no better copy, and none is named.
 #[doc(hidden)]
 pub fn old_copies(links: &[Arc<Link>]) -> Vec<String> {
-    let may_be_old =
-        |link: &Arc<Link>| Some(link.report().ok()?.contains(&("may_be_old_copy".to_owned(), 1)));
+    let may_be_old = |link: &Arc<Link>| Some(Figure::MayBeOldCopy.in_report(&link.report().ok()?) == Some(1));
     let begun = Instant::now();
     loop {
         let answers = each(links, may_be_old);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_store::disk::snapshot::{Stored, for_each_selected};
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, TruncationMark};
 use quorate_wire::internal::{Deletion, JournalState, KeptSnapshot, UnkeptDeletion};
-use quorate_wire::{StorageFailureKind, StorageReply, StorageRequest};
+use quorate_wire::{Figure, StorageFailureKind, StorageReply, StorageRequest};
 
 use crate::contents::Contents;
 use crate::error::Error;
@@ -54,10 +54,10 @@ impl Deleted {
 
     fn on_node(link: &Arc<Link>) -> Result<(NodeId, Vec<Deleted>), Error> {
         let (node, report) = (NodeId::of_name(&link.node), link.report()?);
-        let number = |wanted| report.iter().find_map(|(name, number)| (name == wanted).then_some(*number));
-        let Some(window_ms) = number("undelete_window_ms") else { return Ok((node, Vec::new())) };
-        let request =
-            number("unkept_deletions").map_or(StorageRequest::Deletions, |_| StorageRequest::AllDeletions);
+        let window_ms = Figure::UndeleteWindowMs.in_report(&report);
+        let Some(window_ms) = window_ms else { return Ok((node, Vec::new())) };
+        let lists_unkept = Figure::UnkeptDeletions.in_report(&report).is_some();
+        let request = if lists_unkept { StorageRequest::AllDeletions } else { StorageRequest::Deletions };
         let (kept, unkept) = link.call(&request, |reply| match reply {
             StorageReply::Deletions(kept) => Some((kept, Vec::new())),
             StorageReply::AllDeletions(kept, unkept) => Some((kept, unkept)),

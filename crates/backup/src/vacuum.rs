@@ -1,10 +1,9 @@
 //! Has the nodes remove deleted values from their files.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_wire::{SnapshotSummary, StorageReply, StorageRequest};
+use quorate_wire::{Figure, SnapshotSummary, StorageReply, StorageRequest};
 
 use crate::error::{Error, Refused};
 use crate::link::Link;
@@ -35,11 +34,8 @@ pub fn erase(links: &[Arc<Link>], delay: Duration) -> (Vec<Erased>, Option<Error
 
 /// The node's `purge_delay`, which only releases that can erase report.
 fn purge_delay_ms(link: &Link) -> Result<u64, Error> {
-    link.report()?
-        .into_iter()
-        .collect::<BTreeMap<_, _>>()
-        .remove("purge_delay_ms")
-        .ok_or_else(|| Refused::TooOldForErasure { node: link.node.clone() }.into())
+    let delay_ms = Figure::PurgeDelayMs.in_report(&link.report()?);
+    delay_ms.ok_or_else(|| Refused::TooOldForErasure { node: link.node.clone() }.into())
 }
 
 fn erase_after(link: &Link, mut delay: Duration) -> Result<(), Error> {

@@ -12,8 +12,8 @@
 mod alerts;
 pub(crate) mod cluster;
 mod conditions;
-mod details;
 mod exposition;
+pub(crate) mod figures;
 pub(crate) mod hot_keys;
 pub(crate) mod node_client;
 #[cfg(test)]

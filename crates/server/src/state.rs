@@ -166,7 +166,7 @@ impl NodeState {
             frame_bytes_max: info.config.limits.link_queue_bytes_max.0 as usize,
             batches_max: info.config.limits.shard_queue_max,
         };
-        let storage = Storage::new(&info.config, info.wal.clone(), shards);
+        let storage = Storage::new(&info.config, shards);
         let state = NodeState {
             large_collections: large_collections::LargeCollections::default(),
             value_limit: ValueLimit::new(info.config.own_value_limit(storage.budget.bytes())),

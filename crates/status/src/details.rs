@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId};
+use quorate_wire::internal::ShownIn;
 use quorate_wire::{Figure, LabelledFigure, NodeStatus, RingKeyspace};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -14,24 +15,6 @@ use crate::admin_json;
 use crate::cluster::ClusterStatus;
 use crate::keys::visible_keys;
 use crate::moves::is_settled;
-
-/// The figures of a node's status that are passed on under their own names.
-const NODE_FIGURES: [Figure; 14] = [
-    Figure::MemoryBytesMax,
-    Figure::ProcessResidentBytes,
-    Figure::IndexBytes,
-    Figure::KeysMemoryPercent,
-    Figure::CacheBytes,
-    Figure::CacheHits,
-    Figure::CacheMisses,
-    Figure::RunBytes,
-    Figure::LogBytes,
-    Figure::DiskAvailableBytes,
-    Figure::ScrubPercent,
-    Figure::DamageFound,
-    Figure::LostValues,
-    Figure::CertificateEndsAt,
-];
 
 /// The snapshots of one name on all nodes that answered.
 #[derive(Default, Serialize)]
@@ -66,7 +49,7 @@ fn node(status: &NodeStatus) -> Value {
         "shards": status.shards,
         "sync": status.wal.sync,
     });
-    for figure in NODE_FIGURES {
+    for figure in Figure::ALL.iter().filter(|figure| figure.name_in(ShownIn::Dashboard).is_some()) {
         fields[figure.name()] = json!(figure.of(status));
     }
     fields

@@ -198,6 +198,7 @@ pub mod internal {
     pub use crate::clients::{ClientCounters, ClientKey, ClientsReport, Traffic};
     pub use crate::decode::{Messages, decode};
     pub use crate::entries::{Decree, SeedReport, TopologyEntries};
+    pub use crate::figure::ShownIn;
     pub use crate::handshake::PROTOCOL_UNDELETE;
     pub use crate::handshake::{PROTOCOL_ENTRIES, release_of};
     pub use crate::keyspace::{Conversion, ConversionReport, KeyEvent, KeyEvents};

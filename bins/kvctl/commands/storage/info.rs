@@ -1,8 +1,7 @@
 //! `info`: the memory and disk of one node.
 
-use std::collections::BTreeMap;
-
 use quorate_backup::Link;
+use quorate_wire::Figure;
 use serde_json::json;
 
 use crate::output::answer::Answer;
@@ -19,27 +18,28 @@ pub fn info(link: &Link) -> Result<Answer, Answer> {
         }
         problem.answer("info", "nothing was changed")
     })?;
-    Ok(render(&link.node, &numbers.into_iter().collect()))
+    Ok(render(&link.node, &numbers))
 }
 
-fn render(node: &str, numbers: &BTreeMap<String, u64>) -> Answer {
-    let number = |name: &str| numbers.get(name).copied().unwrap_or_default();
-    let size = |name: &str| bytes(number(name));
-    let ratio = |part: &str, whole: u64| (whole > 0).then(|| number(part) as f64 / whole as f64);
-    let hit_rate = ratio("hits", number("hits") + number("misses"));
-    let (space, written) =
-        (ratio("run_bytes", number("live_bytes")), ratio("bytes_written", number("bytes_accepted")));
+fn render(node: &str, numbers: &[(String, u64)]) -> Answer {
+    let number = |figure: Figure| figure.in_report(numbers).unwrap_or_default();
+    let size = |figure| bytes(number(figure));
+    let ratio = |part, whole: u64| (whole > 0).then(|| number(part) as f64 / whole as f64);
+    let hit_rate = ratio(Figure::CacheHits, number(Figure::CacheHits) + number(Figure::CacheMisses));
+    let space = ratio(Figure::RunBytes, number(Figure::LiveBytes));
+    let written = ratio(Figure::BytesWritten, number(Figure::BytesAccepted));
     let shown = |ratio: Option<f64>| ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.1}"));
-    let limit = if matches!(number("memory_bytes_max"), 0 | u64::MAX) {
+    let limit = if matches!(number(Figure::MemoryBytesMax), 0 | u64::MAX) {
         ", no limit".to_owned()
     } else {
-        format!(" of {}", size("memory_bytes_max"))
+        format!(" of {}", size(Figure::MemoryBytesMax))
     };
-    let checkpoint = numbers.get("checkpoint_ago_us").map_or("none since the start".to_owned(), |&us| {
+    let checkpoint_ago_us = Figure::CheckpointAgoUs.in_report(numbers);
+    let checkpoint = checkpoint_ago_us.map_or("none since the start".to_owned(), |us| {
         let ago = if us < 60_000_000 { elapsed(us) } else { age(us / 1_000) };
-        format!("{ago} ago, took {}", elapsed(number("checkpoint_took_us")))
+        format!("{ago} ago, took {}", elapsed(number(Figure::CheckpointTookUs)))
     });
-    let damage = match (number("damage_found"), number("lost_values")) {
+    let damage = match (number(Figure::DamageFound), number(Figure::LostValues)) {
         (0, 0) => "no damage".to_owned(),
         (found, lost) => {
             format!("damage found {}, {} not repaired yet", counted(found, "time"), counted(lost, "value"))
@@ -48,30 +48,29 @@ fn render(node: &str, numbers: &BTreeMap<String, u64>) -> Answer {
     let mut lines = vec![
         format!(
             "memory      {}{limit}: index {}, changed {}, cache {}; hit rate {} %",
-            size("process_bytes"),
-            size("index_bytes"),
-            size("changed_bytes"),
-            size("cache_bytes"),
+            size(Figure::ProcessBytes),
+            size(Figure::IndexBytes),
+            size(Figure::ChangedBytes),
+            size(Figure::CacheBytes),
             shown(hit_rate.map(|rate| rate * 100.0))
         ),
         format!(
             "disk        {} in {}, {} × live data; log {}; {} B written per byte; {}",
-            size("run_bytes"),
-            counted(number("runs"), "data file"),
+            size(Figure::RunBytes),
+            counted(number(Figure::Runs), "data file"),
             shown(space),
-            size("log_bytes"),
+            size(Figure::LogBytes),
             shown(written),
-            counted(number("snapshots"), "snapshot")
+            counted(number(Figure::Snapshots), "snapshot")
         ),
-        format!("checkpoint  {checkpoint}; scrub {} %, {damage}", number("scrub_percent")),
+        format!("checkpoint  {checkpoint}; scrub {} %, {damage}", number(Figure::ScrubPercent)),
     ];
-    if number("last_erasure_ms") > 0 {
-        lines
-            .push(format!("erased      values that were deleted before {}", time(number("last_erasure_ms"))));
+    let (erased_ms, loading) = (number(Figure::LastErasureMs), number(Figure::PartitionsLoading));
+    if erased_ms > 0 {
+        lines.push(format!("erased      values that were deleted before {}", time(erased_ms)));
     }
-    if number("partitions_loading") > 0 {
-        lines
-            .push(format!("loading     the index of {}", counted(number("partitions_loading"), "partition")));
+    if loading > 0 {
+        lines.push(format!("loading     the index of {}", counted(loading, "partition")));
     }
     let mut fields = json!({
         "verb": "info", "node": node, "hit_rate": hit_rate, "run_bytes_per_live_byte": space,
@@ -108,8 +107,7 @@ mod tests {
             ("checkpoint_took_us", 18_000),
             ("snapshots", 1),
         ];
-        let answer =
-            render("n1", &numbers.into_iter().map(|(name, value)| (name.to_owned(), value)).collect());
+        let answer = render("n1", &numbers.map(|(name, value)| (name.to_owned(), value)));
         assert_eq!(
             answer.text,
             "memory      812.0 MiB of 1.0 GiB: index 610.0 MiB, changed 21.0 MiB, cache 181.0 MiB; hit rate 94.1 %\n\
@@ -117,7 +115,7 @@ mod tests {
              checkpoint  400.0ms ago, took 18.0ms; scrub 61 %, no damage\n"
         );
         assert_eq!((&answer.json["hit_rate"], &answer.json["runs"]), (&json!(0.941), &json!(14)));
-        let new = render("n1", &BTreeMap::new());
+        let new = render("n1", &[]);
         assert!(new.text.contains("hit rate - %") && new.json["hit_rate"].is_null(), "{}", new.text);
     }
 }

@@ -22,14 +22,15 @@ use quorate_types::{NodeId, is_name};
 use quorate_wal::Io;
 use quorate_wal::io::OpenMode;
 use quorate_wire::StorageFailureKind::{Damaged, Exists, Invalid, NotFound, TopologyChanging, Unavailable};
-use quorate_wire::internal::{KeptSnapshot, UnkeptDeletion};
-use quorate_wire::{READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageReply, StorageRequest};
+use quorate_wire::internal::{KeptSnapshot, ShownIn, UnkeptDeletion};
+use quorate_wire::{Figure, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageReply, StorageRequest};
 use tracing::{error, info, warn};
 
 use self::undelete::Kept;
 use crate::disk::checkpoints::CheckpointRequests;
 use crate::disk::{erasure, lost_values};
 use crate::mutex::Mutex;
+use crate::report::figures::Readings;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 use crate::state::node_info::NodeInfo;
@@ -161,44 +162,13 @@ impl Snapshots {
     }
 
     fn report(&self) -> Vec<(String, u64)> {
-        let report = self.state.storage.report();
-        macro_rules! named {
-            ($($field:ident),*) => { vec![$((stringify!($field), report.$field)),*] };
-        }
-        let mut numbers = named![
-            memory_bytes_max,
-            process_bytes,
-            index_bytes,
-            changed_bytes,
-            cache_bytes,
-            hits,
-            misses,
-            partitions_loading,
-            lost_values,
-            runs,
-            run_bytes,
-            live_bytes,
-            log_bytes,
-            bytes_accepted,
-            bytes_written,
-            scrub_percent,
-            damage_found
-        ];
-        numbers.push(("has_damage", report.has_damage.into()));
-        numbers.push(("may_be_old_copy", self.state.may_be_old_copy().into()));
-        numbers.push(("uptime_ms", self.state.clock.mono().0 / 1_000_000));
-        numbers.push(("last_backup_ms", self.state.storage.last_backup_ms.load(Ordering::Relaxed)));
-        numbers.push(("last_erasure_ms", self.state.storage.erasures.last_ms()));
-        numbers.push(("purge_delay_ms", self.state.info.config.purge_delay().as_millis() as u64));
-        numbers.push(("undelete_window_ms", self.window_ms()));
-        numbers.push(("undelete_snapshots", self.kept.lock().len() as u64));
-        numbers.push(("unkept_deletions", self.state.deletions.unkept.lock().len() as u64));
-        if let Some((ago, took)) = report.last_checkpoint {
-            numbers.push(("checkpoint_ago_us", ago.as_micros() as u64));
-            numbers.push(("checkpoint_took_us", took.as_micros() as u64));
-        }
-        numbers.extend(self.names().ok().map(|names| ("snapshots", names.len() as u64)));
-        numbers.into_iter().map(|(name, number)| (name.to_owned(), number)).collect()
+        let readings = Readings::take(&self.state, &[]);
+        Figure::entries(ShownIn::Storage, |figure| match figure {
+            Figure::UndeleteWindowMs => Some(self.window_ms()),
+            Figure::UndeleteSnapshots => Some(self.kept.lock().len() as u64),
+            Figure::Snapshots => self.names().ok().map(|names| names.len() as u64),
+            _ => readings.value(figure),
+        })
     }
 
     fn names(&self) -> Result<Vec<String>, StorageFailure> {
@@ -244,7 +214,7 @@ impl Snapshots {
     /// Until a partition is loaded, its last writes before a crash are only in the log, which a snapshot does not have.
     fn await_loading(&self) -> Result<(), StorageFailure> {
         let begun = Instant::now();
-        while self.state.storage.report().partitions_loading > 0 {
+        while self.state.storage.partitions_loading() > 0 {
             if self.state.run_state.is_stopped() || begun.elapsed() > LOADING_MAX {
                 return Err(Unavailable.because("the node has not loaded all its data yet; try again later"));
             }

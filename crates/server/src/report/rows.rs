@@ -9,7 +9,7 @@ use quorate_wire::internal::Traffic as OfClient;
 use quorate_wire::{CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, LabelledFigure, MemberState};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
-use super::table::Source::{Counter, Found};
+use super::table::Source::{Counter, Found, Of};
 use super::table::{Group, Kind, Metric};
 use crate::metrics::keyspace_traffic::Traffic;
 use crate::metrics::latency::LatencyHistogram;
@@ -108,7 +108,7 @@ fn connections(snapshot: &Snapshot) -> Vec<Sample> {
 }
 
 fn by_tls(snapshot: &Snapshot, plain: Figure, tls: Figure) -> Vec<Sample> {
-    vec![Sample::of("false", snapshot.figure(plain)), Sample::of("true", snapshot.figure(tls))]
+    vec![Sample::of("false", snapshot.of_status(plain)), Sample::of("true", snapshot.of_status(tls))]
 }
 
 fn oldest_hints(snapshot: &Snapshot) -> Vec<Sample> {
@@ -146,7 +146,7 @@ fn suspicion(snapshot: &Snapshot) -> Vec<Sample> {
     snapshot.gossip.iter().map(|(name, row)| Sample::of(name, row.phi_milli as f64 / 1e3)).collect()
 }
 
-fn maybe<V: Into<Value>>(value: Option<V>) -> Vec<Sample> {
+pub(super) fn maybe<V: Into<Value>>(value: Option<V>) -> Vec<Sample> {
     value.map(Sample::bare).into_iter().collect()
 }
 
@@ -188,19 +188,19 @@ metrics! {
         "Bytes that this node has sent to the clients of each user.";
     Requests Counter "quorate_requests_begun" = Counter("requests"),
         "Requests of clients that reached the shard of their key, duplicates included.";
-    Requests Gauge "quorate_requests_in_flight" = Found(|s| bare(s.figure(Figure::RequestsInFlight))),
+    Requests Gauge "quorate_requests_in_flight" = Of(Figure::RequestsInFlight),
         "Requests in progress that this node coordinates.";
-    Requests Gauge "quorate_requests_blocked" = Found(|s| bare(s.figure(Figure::RequestsBlocked))),
+    Requests Gauge "quorate_requests_blocked" = Of(Figure::RequestsBlocked),
         "Blocking commands that wait on this node for an element, such as those of idle workers.";
     Requests Gauge "quorate_connections_open" ["door"] = Found(connections),
         "Connections of clients.";
-    Requests Gauge "quorate_sessions" = Found(|s| bare(s.figure(Figure::Sessions))),
+    Requests Gauge "quorate_sessions" = Of(Figure::Sessions),
         "Client sessions whose writes are remembered, so that a duplicate is not executed again.";
     Limits Counter "quorate_limit_hits" ["limit"] = Found(limit_hits),
         "Hits of each limit, by its name in the configuration.";
-    Limits Gauge "quorate_value_bytes_max" = Found(|s| bare(s.figure(Figure::ValueBytesMax))),
+    Limits Gauge "quorate_value_bytes_max" = Of(Figure::ValueBytesMax),
         "The largest value that a client of this node may write now.";
-    Limits Counter "quorate_values_too_large" = Found(|s| bare(s.figure(Figure::ValuesTooLarge))),
+    Limits Counter "quorate_values_too_large" = Of(Figure::ValuesTooLarge),
         "Values, collections and arguments that were refused for their size.";
     Peers Gauge "quorate_peer_alive" ["peer"] = Found(|s| per_peer(s, |peer| u64::from(peer.alive))),
         "1 while requests are sent to the peer.";
@@ -232,7 +232,7 @@ metrics! {
         "The longest sync since the start.";
     Log Gauge "quorate_wal_sync_recent_seconds" = Found(|s| bare(micros(s.status.wal.sync_us))),
         "Duration of recent syncs: the first quartile of the last 16.";
-    Log Gauge "quorate_wal_wait_seconds" = Found(|s| bare(s.figure(Figure::LogWaitMs) as f64 / 1e3)),
+    Log Gauge "quorate_wal_wait_seconds" = Found(|s| bare(s.of_status(Figure::LogWaitMs) as f64 / 1e3)),
         "How long the oldest record that is not committed yet has waited for the disk.";
     Log Gauge "quorate_wal_durable_lag_records" = Found(|s| bare(s.wal.1.staged.get().saturating_sub(s.wal.1.durable.get()))),
         "Records appended to the log that are not durable yet.";
@@ -248,13 +248,13 @@ metrics! {
         "Rotations of the log to its next segment.";
     Log Counter "quorate_wal_rotation_stalls" = Found(|s| bare(s.wal.0.rotation_stalls)),
         "Rotations that had to wait until the next segment was created.";
-    Log Gauge "quorate_disk_available_bytes" = Found(|s| maybe(Figure::ValuesDiskFreeBytes.of(&s.status))),
+    Log Gauge "quorate_disk_available_bytes" = Of(Figure::ValuesDiskFreeBytes),
         "Free space of the data directory's disk that is left before the node refuses values.";
-    Log Gauge "quorate_disk_free_inodes" = Found(|s| maybe(Figure::DiskFreeInodes.of(&s.status))),
+    Log Gauge "quorate_disk_free_inodes" = Of(Figure::DiskFreeInodes),
         "How many more files that disk can hold. Absent if its file system has no such limit.";
-    Store Gauge "quorate_last_backup_age_seconds" = Found(|s| maybe(Figure::LastBackupAgeSeconds.of(&s.status))),
+    Store Gauge "quorate_last_backup_age_seconds" = Of(Figure::LastBackupAgeSeconds),
         "Time since the last complete backup began. Absent until one has included this node.";
-    Store Gauge "quorate_erasure_failing" = Found(|s| maybe(Figure::ErasureFailing.of(&s.status))),
+    Store Gauge "quorate_erasure_failing" = Of(Figure::ErasureFailing),
         "1 if the last attempt to erase deleted values from the disk has failed.";
     Log Gauge "quorate_wal_failed" = Found(|s| bare(u64::from(s.status.wal.failed.is_some()))),
         "1 while the node refuses writes: its disk is full, or its log has failed.";
@@ -280,57 +280,57 @@ metrics! {
         "Keys that were evicted from this node's copies of such a keyspace.";
     Store Gauge "quorate_cache_oldest_key_age_seconds" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.oldest_age_ms as f64 / 1e3)),
         "Time since the oldest key of such a keyspace was written, estimated from a sample.";
-    Store Gauge "quorate_memory_max_bytes" = Found(|s| bare(s.storage.memory_bytes_max)),
+    Store Gauge "quorate_memory_max_bytes" = Of(Figure::MemoryBytesMax),
         "The memory that the process may use: `memory_bytes_max`, or its default for this machine or container.";
-    Store Gauge "quorate_store_index_bytes" = Found(|s| bare(s.storage.index_bytes)),
+    Store Gauge "quorate_store_index_bytes" = Of(Figure::IndexBytes),
         "Memory that can't be evicted: keys and versions of values on disk, tombstones, small values, siblings.";
-    Store Gauge "quorate_store_ordered_index_bytes" = Found(|s| bare(s.storage.ordered_index_bytes)),
+    Store Gauge "quorate_store_ordered_index_bytes" = Of(Figure::OrderedIndexBytes),
         "The part of `quorate_store_index_bytes` that keeps the keys of ordered keyspaces in order.";
-    Store Gauge "quorate_store_cache_bytes" = Found(|s| bare(s.storage.cache_bytes)),
+    Store Gauge "quorate_store_cache_bytes" = Of(Figure::CacheBytes),
         "Memory of the records whose values can be evicted.";
-    Store Gauge "quorate_store_changed_bytes" = Found(|s| bare(s.storage.changed_bytes)),
+    Store Gauge "quorate_store_changed_bytes" = Of(Figure::ChangedBytes),
         "Memory of the changes that wait for the next checkpoint.";
-    Store Counter "quorate_store_cache_hits" = Found(|s| bare(s.storage.hits)),
+    Store Counter "quorate_store_cache_hits" = Of(Figure::CacheHits),
         "Reads of a record that was in memory.";
-    Store Counter "quorate_store_cache_misses" = Found(|s| bare(s.storage.misses)),
+    Store Counter "quorate_store_cache_misses" = Of(Figure::CacheMisses),
         "Reads of a value from disk.";
-    Store Counter "quorate_store_evictions" = Found(|s| bare(s.storage.evictions)),
+    Store Counter "quorate_store_evictions" = Of(Figure::CacheEvictions),
         "Values that were evicted from memory.";
-    Store Gauge "quorate_store_compression_saved_bytes" = Found(|s| bare(s.storage.saved_bytes)),
+    Store Gauge "quorate_store_compression_saved_bytes" = Of(Figure::CompressionSavedBytes),
         "Memory that the keyspace option `memory_compression` saves.";
-    Store Gauge "quorate_store_partitions_loading" = Found(|s| bare(s.storage.partitions_loading)),
+    Store Gauge "quorate_store_partitions_loading" = Of(Figure::PartitionsLoading),
         "Partitions that are not loaded yet after the start. A request for one waits until it is.";
-    Store Gauge "quorate_store_runs" = Found(|s| bare(s.storage.runs)),
+    Store Gauge "quorate_store_runs" = Of(Figure::Runs),
         "Data files on disk.";
-    Store Gauge "quorate_store_runs_bytes" = Found(|s| bare(s.storage.run_bytes)),
+    Store Gauge "quorate_store_runs_bytes" = Of(Figure::RunBytes),
         "Bytes of the data files.";
-    Store Counter "quorate_store_written_bytes" = Found(|s| bare(s.storage.bytes_written)),
+    Store Counter "quorate_store_written_bytes" = Of(Figure::BytesWritten),
         "Bytes written to the log and to data files.";
-    Store Gauge "quorate_store_scrubbed_percent" = Found(|s| bare(s.storage.scrub_percent)),
+    Store Gauge "quorate_store_scrubbed_percent" = Of(Figure::ScrubPercent),
         "Share of the data files' bytes that were written or checked within `scrub_interval`.";
-    Store Counter "quorate_store_damage_found" = Found(|s| bare(s.storage.damage_found)),
+    Store Counter "quorate_store_damage_found" = Of(Figure::DamageFound),
         "Places in files that were corrupt or could not be read.";
-    Store Gauge "quorate_store_damaged" = Found(|s| bare(u64::from(s.storage.has_damage))),
+    Store Gauge "quorate_store_damaged" = Of(Figure::Damaged),
         "1 until all damaged data files are written again.";
-    Store Gauge "quorate_store_lost_values" = Found(|s| bare(s.storage.lost_values)),
+    Store Gauge "quorate_store_lost_values" = Of(Figure::LostValues),
         "Values that can't be read from disk, and that no other replica has supplied yet.";
-    Store Gauge "quorate_partitions_behind" = Found(|s| bare(s.figure(Figure::PartitionsBehind))),
+    Store Gauge "quorate_partitions_behind" = Of(Figure::PartitionsBehind),
         "Partitions whose copies here are incomplete after the loss of a disk. Other replicas answer reads of them.";
-    Store Gauge "quorate_catch_up_seconds_left" = Found(|s| bare(s.figure(Figure::CatchUpSecondsLeft))),
+    Store Gauge "quorate_catch_up_seconds_left" = Found(|s| bare(s.of_status(Figure::CatchUpSecondsLeft))),
         "Estimated time until these copies are complete.";
-    Topology Gauge "quorate_topology_epoch" = Found(|s| bare(s.figure(Figure::TopologyEpoch))),
+    Topology Gauge "quorate_topology_epoch" = Of(Figure::TopologyEpoch),
         "Epoch of the topology that the members have agreed on; 1: the cluster is not founded.";
     Topology Gauge "quorate_topology_members" ["state"] = Found(members),
         "Members that are active, leaving, lost or absent.";
     Topology Gauge "quorate_member_set_aside" = Found(|s| bare(u64::from(s.topology.aside().is_some()))),
         "1 while a member is set aside, so that a majority purges without it, and until it has caught up.";
-    Topology Gauge "quorate_topology_partitions_to_move" = Found(|s| bare(s.figure(Figure::PartitionsToMove))),
+    Topology Gauge "quorate_topology_partitions_to_move" = Of(Figure::PartitionsToMove),
         "Partitions of the cluster that are not yet where they belong; each keyspace counts separately.";
     Topology Counter "quorate_topology_copies_moved" = Found(|s| bare(s.topology.view().copies_moved)),
         "Copies of partitions that have moved in the cluster since its founding.";
-    Topology Gauge "quorate_surplus_copies" = Found(|s| bare(s.figure(Figure::SurplusCopies))),
+    Topology Gauge "quorate_surplus_copies" = Of(Figure::SurplusCopies),
         "Copies of partitions that this node must still hand over or drop.";
-    Topology Gauge "quorate_stand_in_records" = Found(|s| bare(s.figure(Figure::StandInRecords))),
+    Topology Gauge "quorate_stand_in_records" = Of(Figure::StandInRecords),
         "Records that this node holds for replicas that were down (sloppy quorum).";
     Peers Gauge "quorate_peer_suspicion" ["peer"] = Found(suspicion),
         "Phi of the failure detector, from the peer's heartbeats; above 8 the peer is suspected.";
@@ -342,7 +342,7 @@ metrics! {
         "Bytes on disk of the hints for a target.";
     Hints Gauge "quorate_hints_oldest_age_seconds" ["target"] = Found(oldest_hints),
         "How long the oldest hint for a target has waited.";
-    Hints Gauge "quorate_hints_pending" = Found(|s| bare(s.figure(Figure::HintsPending))),
+    Hints Gauge "quorate_hints_pending" = Of(Figure::HintsPending),
         "Hints that wait for this node's disk.";
     Watches Gauge "quorate_watched_keys" = Found(|s| bare(of_all_shards(s, |shard| shard.watches.keys as u64))),
         "Watches of one key that this node serves.";
@@ -380,9 +380,9 @@ metrics! {
         "Open links from and to peers, without and with TLS.";
     Security Gauge "quorate_tls_clients" ["tls"] = Found(|s| by_tls(s, Figure::ClientsPlain, Figure::ClientsTls)),
         "Open connections of clients, without and with TLS.";
-    Security Gauge "quorate_tls_certificate_expiry_timestamp_seconds" = Found(|s| maybe(Figure::CertificateEndsAt.of(&s.status))),
+    Security Gauge "quorate_tls_certificate_expiry_timestamp_seconds" = Of(Figure::CertificateEndsAt),
         "When the node's certificate or its CA expires, seconds since the Unix epoch.";
-    Security Gauge "quorate_reload_failing" = Found(|s| bare(s.figure(Figure::ReloadFailing))),
+    Security Gauge "quorate_reload_failing" = Of(Figure::ReloadFailing),
         "1 if the last reload failed, so that older settings, certificates and users are in force.";
     Node Gauge "quorate_health_reason" ["reason"] = Found(reasons),
         "1 while the node finds this reason for attention, which `kvctl status` shows too.";
@@ -398,7 +398,7 @@ metrics! {
         "Log lines lost because standard error was not read or could not be written.";
     Node Counter "process_cpu_seconds" = Found(|s| maybe(s.process.cpu_seconds)),
         "Processor time, user and system.";
-    Node Gauge "process_resident_memory_bytes" = Found(|s| maybe(s.process.resident_bytes)),
+    Node Gauge "process_resident_memory_bytes" = Of(Figure::ProcessResidentBytes),
         "Memory that is resident.";
     Node Gauge "process_open_fds" = Found(|s| maybe(s.process.open_fds)),
         "Open file descriptors.";

@@ -8,16 +8,17 @@ use quorate_node::{ShardStatus, Topology};
 use quorate_status::Finding;
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal::{Marks, Stats};
+use quorate_wire::internal::ShownIn;
 use quorate_wire::{Figure, GossipRow, NodeStatus, RepairView};
 
 use crate::inbox::scatter_gather::ShardMetrics;
 use crate::metrics::keyspace_traffic::Traffic;
 use crate::metrics::request_counts::RequestCounts;
+use crate::report::figures::Readings;
 use crate::report::status::merged;
 use crate::report::{cluster, repair};
 use crate::state::clock::wall_ms;
 use crate::state::process::Process;
-use crate::state::storage::StorageReport;
 use crate::state::{NodeState, client_traffic};
 
 /// One value of a metric with its labels.
@@ -98,7 +99,8 @@ pub(crate) struct Snapshot {
     pub(crate) wal: (Stats, Marks),
     pub(crate) wall_ms: u64,
     pub(crate) process: Process,
-    pub(crate) storage: StorageReport,
+    /// The figures that are metrics, by name.
+    pub(crate) figures: BTreeMap<String, u64>,
 }
 
 impl Snapshot {
@@ -141,7 +143,7 @@ impl Snapshot {
             wal: (state.info.wal.stats(), state.info.wal.marks()),
             wall_ms: wall_ms(),
             process: Process::read(),
-            storage: state.storage.report(),
+            figures: Readings::take(state, &statuses).entries(ShownIn::Metrics).into_iter().collect(),
             shards: statuses,
             status,
         }
@@ -152,9 +154,9 @@ impl Snapshot {
         self.counters.get(name).copied().unwrap_or(0)
     }
 
-    /// The same for a figure.
-    pub(crate) fn figure(&self, figure: Figure) -> u64 {
-        self.counter(figure.name())
+    /// The same for a figure of the status, from which a metric is derived.
+    pub(crate) fn of_status(&self, figure: Figure) -> u64 {
+        figure.of(&self.status).unwrap_or(0)
     }
 }
 

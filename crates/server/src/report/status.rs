@@ -1,22 +1,21 @@
 //! Merges the status of a node from the parts of its shards.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use quorate_node::{PeerView, ShardStatus};
 use quorate_status::Requests;
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono};
+use quorate_wire::internal::ShownIn;
 use quorate_wire::{
-    CacheFigures, Figure, HintStatus, KeyspaceStatus, LabelledFigure, NodeStatus, PeerStatus,
+    CacheFigures, HintStatus, KeyspaceStatus, LabelledFigure, NodeStatus, PeerStatus, SnapshotSummary,
 };
 
-use crate::report::{conditions, details};
+use crate::report::conditions;
+use crate::report::figures::Readings;
 use crate::state::NodeState;
-use crate::state::process;
-use crate::state::topology_log::partitions_to_move;
 
-/// The status with the counts of requests and the figures of storage, which metrics have in more detail.
+/// The status with the counts of requests and the figures for [`quorate_status::ClusterStatus::details`].
 pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests)>) -> NodeStatus {
     let mut requests = Requests::default();
     for (_, of_shard) in &parts {
@@ -25,7 +24,16 @@ pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests
     let parts: Vec<ShardStatus> = parts.into_iter().map(|(status, _)| status).collect();
     let mut status = merged(state, &parts);
     status.counters.extend(requests.counters());
-    status.counters.extend(details::figures(state));
+    status.counters.push(LabelledFigure::Version.entry(env!("CARGO_PKG_VERSION"), 1));
+    status.counters.extend(Readings::take(state, &parts).entries(ShownIn::Details));
+    for SnapshotSummary { name, bytes, created_ms, damage, .. } in &*state.storage.snapshots.borrow() {
+        if damage.is_some() {
+            status.counters.push(LabelledFigure::SnapshotDamaged.entry(name, 1));
+        } else {
+            status.counters.push(LabelledFigure::SnapshotBytes.entry(name, *bytes));
+            status.counters.push(LabelledFigure::SnapshotCreatedMs.entry(name, *created_ms));
+        }
+    }
     status
 }
 
@@ -106,20 +114,10 @@ fn hints(state: &NodeState, parts: &[ShardStatus]) -> Vec<HintStatus> {
 fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     let own = state.counters.entries().chain(state.counters.hits.entries());
     let mut sums: BTreeMap<String, u64> = own.map(|(name, count)| (name.to_owned(), count)).collect();
-    sums.extend([
-        Figure::RespConnections.entry(state.redis_clients.len() as u64),
-        Figure::RespConnectionsMax.entry(state.client_limits.redis.max() as u64),
-        Figure::TopologyEpoch.entry(state.peer_health.epoch()),
-        Figure::PartitionsToMove.entry(partitions_to_move(&state.info.topology())),
-    ]);
+    sums.extend(Readings::take(state, parts).entries(ShownIn::Status));
     sums.extend(conditions::figures(state));
-    let catch_up_left = state.peer_health.catch_up_left(state.clock.mono());
-    sums.extend(catch_up_left.map(|left| Figure::CatchUpSecondsLeft.entry(left.as_secs())));
-    sums.extend(security(state).map(|(figure, value)| figure.entry(value)));
     let needs_restart = state.security.needs_restart.lock().clone();
     sums.extend(needs_restart.iter().map(|path| LabelledFigure::NeedsRestart.entry(path, 1)));
-    sums.extend(process::resident_bytes().map(|bytes| Figure::ProcessResidentBytes.entry(bytes)));
-    sums.extend(process::peak_bytes().map(|bytes| Figure::ProcessPeakBytes.entry(bytes)));
     for keyspace in state.info.keyspaces() {
         let sum = |counts: fn(&ShardStatus) -> &[(quorate_types::KeyspaceId, u64)]| {
             parts.iter().flat_map(counts).filter(|(id, _)| *id == keyspace.id).map(|(_, count)| count).sum()
@@ -149,18 +147,6 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
             let longest = sums.entry(name).or_default();
             *longest = lag_ms.max(*longest);
         }
-        let in_flight = &part.in_flight;
-        for (figure, value) in [
-            (Figure::HintsPending, part.hints_pending),
-            (Figure::RequestsInFlight, in_flight.load.unanswered as u64),
-            (Figure::RequestsBlocked, part.blocked),
-            (Figure::LogRecordsPending, part.log_pending),
-            (Figure::StandInRecords, part.stand_in_records),
-            (Figure::SurplusCopies, part.surplus_buckets),
-            (Figure::Sessions, part.sessions),
-        ] {
-            *sums.entry(figure.name().to_owned()).or_default() += value;
-        }
     }
     sums.into_iter().collect()
 }
@@ -182,23 +168,4 @@ fn serial(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         }
     }
     figures
-}
-
-fn security(state: &NodeState) -> impl Iterator<Item = (Figure, u64)> {
-    let security = &state.security;
-    let (links, clients) = (security.links.plain_and_tls(), security.clients.plain_and_tls());
-    let policy = security.policy();
-    let certificate = policy.tls.as_ref().map_or_else(Vec::new, |tls| tls.expiry.figures());
-    let always = [
-        (Figure::LinksPlain, links.0),
-        (Figure::LinksTls, links.1),
-        (Figure::ClientsPlain, clients.0),
-        (Figure::ClientsTls, clients.1),
-        (
-            Figure::AllowUnnamedPeers,
-            (policy.tls.is_some() && policy.config.private.tls.allow_unnamed_peers).into(),
-        ),
-        (Figure::ReloadFailing, security.is_reload_failing.load(Ordering::Relaxed).into()),
-    ];
-    always.into_iter().chain(certificate)
 }

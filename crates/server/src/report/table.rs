@@ -9,8 +9,9 @@ pub(crate) use prometheus_client::metrics::MetricType as Kind;
 use prometheus_client::registry::Unit;
 use quorate_coordinator::Counters as CoordinatorCounters;
 use quorate_node::NodeCounters;
+use quorate_wire::Figure;
 
-use super::rows::ROWS;
+use super::rows::{ROWS, maybe};
 use super::snapshot::{Sample, Snapshot};
 use crate::state::counters::Counters;
 
@@ -43,6 +44,8 @@ pub(crate) enum Group {
 pub(crate) enum Source {
     /// The counter of this name.
     Counter(&'static str),
+    /// This figure, whose row says `Metrics`. There is no sample while it has no value.
+    Of(Figure),
     /// The result of a function.
     Found(fn(&Snapshot) -> Vec<Sample>),
 }
@@ -70,6 +73,7 @@ impl Metric {
     pub(crate) fn samples(&self, snapshot: &Snapshot) -> Vec<Sample> {
         match self.source {
             Source::Counter(name) => vec![Sample::bare(snapshot.counter(name))],
+            Source::Of(figure) => maybe(snapshot.figures.get(figure.name()).copied()),
             Source::Found(find) => find(snapshot),
         }
     }

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_coordinator::Counters as CoordinatorCounters;
 use quorate_node::NodeCounters;
 use quorate_types::internal::Limit;
+use quorate_wire::Figure;
+use quorate_wire::internal::ShownIn;
 
 use super::alerts::alerts;
 use super::pages::{self, sample_name};
@@ -17,7 +19,7 @@ pub(crate) mod openmetrics;
 fn every_counter_is_shown_once_and_every_counter_that_is_shown_exists() {
     let shown = table().into_iter().filter_map(|metric| match metric.source {
         Source::Counter(name) => Some(name),
-        Source::Found(_) => None,
+        Source::Of(_) | Source::Found(_) => None,
     });
     let mut shown: Vec<&str> = shown.collect();
     let counted = [CoordinatorCounters::DESCRIPTIONS, NodeCounters::DESCRIPTIONS, Counters::DESCRIPTIONS];
@@ -27,6 +29,31 @@ fn every_counter_is_shown_once_and_every_counter_that_is_shown_exists() {
     assert_eq!(shown, counted);
     for limit in Limit::ALL {
         assert!(!counted.contains(&limit.counter()), "another counter has the name of that of {limit}");
+    }
+}
+
+#[test]
+fn a_figure_has_one_metric_if_its_row_says_so_and_none_otherwise() {
+    let metrics = table();
+    for &figure in Figure::ALL {
+        let rows = metrics.iter().filter(|metric| matches!(metric.source, Source::Of(of) if of == figure));
+        let wanted = usize::from(figure.name_in(ShownIn::Metrics).is_some());
+        assert_eq!(rows.count(), wanted, "the rows of rows.rs with `Of(Figure::{figure:?})`");
+    }
+}
+
+#[test]
+fn the_description_of_the_api_has_the_figures_of_the_dashboard() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../http/openapi.json");
+    let api: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    let node = &api["components"]["schemas"]["ViewDetails"]["properties"]["nodes"]["items"]["properties"];
+    for figure in Figure::ALL {
+        let is_shown = figure.name_in(ShownIn::Dashboard).is_some();
+        assert_eq!(
+            node.get(figure.name()).is_some(),
+            is_shown,
+            "{figure:?} in `ViewDetails` of openapi.json"
+        );
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_store::DiskError;
 use quorate_store::disk::{Identity, publish_topology, snapshot};
 use quorate_store::internal::{SmallFile, replaced_dirs};
 use quorate_wal::Io;
-use quorate_wire::{Figure, LabelledFigure};
+use quorate_wire::LabelledFigure;
 use tracing::{error, warn};
 
 use crate::mutex::Mutex;
@@ -66,6 +66,11 @@ impl DataDir {
             warn!(%failure, "can't note the damage for the next start");
         }
     }
+
+    /// The figures that say which old data this node keeps.
+    pub(crate) fn replaced_figures(&self) -> Vec<(String, u64)> {
+        self.replaced.lock().iter().map(|name| LabelledFigure::ReplacedData.entry(name, 1)).collect()
+    }
 }
 
 impl NodeState {
@@ -100,14 +105,12 @@ impl NodeState {
         !self.info.started_empty && self.active_topology().may_be_old_copy()
     }
 
-    /// Whether a damaged peer can rely on the copies of this node, and which old data this node keeps.
-    pub(crate) fn refill_figures(&self) -> Vec<(String, u64)> {
-        let (active, storage) = (self.active_topology(), self.storage.report());
+    /// Whether a damaged peer can rely on the copies of this node.
+    pub(crate) fn has_complete_copies(&self) -> bool {
+        let (active, storage) = (self.active_topology(), &self.storage);
         let is_current = active.is_disk_verified && active.is_disk_registered && active.behind.is_empty();
         // A partition that is not loaded yet may turn out to be damaged.
-        let is_intact = storage.partitions_loading == 0 && storage.lost_values == 0 && !storage.has_damage;
-        let replaced = self.info.data_dir.replaced.lock();
-        let replaced = replaced.iter().map(|name| LabelledFigure::ReplacedData.entry(name, 1));
-        replaced.chain([Figure::CopiesComplete.entry((is_current && is_intact).into())]).collect()
+        let is_loaded = storage.partitions_loading() == 0;
+        is_current && is_loaded && storage.lost_values() == 0 && !storage.disk().has_damage
     }
 }

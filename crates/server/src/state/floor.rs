@@ -7,7 +7,7 @@ use quorate_node::Topology;
 use quorate_store::Store;
 use quorate_wal::Io;
 use quorate_wire::internal::DerivedFloor;
-use quorate_wire::{Figure, PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
+use quorate_wire::{PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
 use tracing::warn;
 
 use super::clock::wall_ms;
@@ -90,11 +90,10 @@ impl Floor {
         self.derived.lock().unwrap_or_default().protocol().max(topology.protocol_min())
     }
 
-    pub(crate) fn figures(&self, topology: &Topology) -> impl Iterator<Item = (String, u64)> {
+    /// For how long the upgrade has been unfinished, if it is.
+    pub(crate) fn unfinished_seconds(&self, topology: &Topology) -> Option<u64> {
         let is_unfinished = topology.is_founded() && topology.floor() < PROTOCOL_MAX;
-        let age = is_unfinished
-            .then(|| Figure::UpgradeUnfinishedSeconds.entry(wall_ms().saturating_sub(self.since_ms) / 1_000));
-        age.into_iter().chain([Figure::ProtocolFloor.entry(self.protocol(topology).into())])
+        is_unfinished.then(|| wall_ms().saturating_sub(self.since_ms) / 1_000)
     }
 }
 

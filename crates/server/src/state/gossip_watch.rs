@@ -71,7 +71,7 @@ impl NodeState {
         if !missing.is_empty() && topology.majority_lost_with(missing).is_some() {
             return absent.into_iter().filter(has_copies).chain(missing.iter().copied()).collect();
         }
-        let has_lost_values = self.storage.report().lost_values > 0;
+        let has_lost_values = self.storage.lost_values() > 0;
         let incomplete = topology.misplaced().filter(|(id, place)| {
             (has_lost_values || active.behind.contains(id.partition)) && place.replicas.contains(&own)
         });

@@ -10,7 +10,6 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// The resources that the process uses, as the operating system reports them.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Process {
-    pub(crate) resident_bytes: Option<u64>,
     pub(crate) open_fds: Option<u64>,
     pub(crate) max_fds: Option<u64>,
     pub(crate) threads: Option<u64>,
@@ -22,12 +21,10 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn read() -> Process {
         let text = |path: &str| fs::read_to_string(path).unwrap_or_default();
-        let status = text("/proc/self/status");
         let stat = text("/proc/self/stat");
         let booted = field(&text("/proc/stat"), "btime").map(|seconds| seconds as f64);
         Process {
-            resident_bytes: resident(&status),
-            threads: field(&status, "Threads:"),
+            threads: field(&text("/proc/self/status"), "Threads:"),
             // The descriptor that reads the folder is one of them.
             open_fds: fs::read_dir("/proc/self/fd").ok().map(|open| (open.count() as u64).saturating_sub(1)),
             max_fds: getrlimit(Resource::Nofile).current,
@@ -39,16 +36,12 @@ impl Process {
 
 /// The resident memory of the process.
 pub(crate) fn resident_bytes() -> Option<u64> {
-    resident(&fs::read_to_string("/proc/self/status").unwrap_or_default())
+    field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:").map(|kib| kib << 10)
 }
 
 /// The most resident memory that the process has had.
 pub(crate) fn peak_bytes() -> Option<u64> {
     field(&fs::read_to_string("/proc/self/status").ok()?, "VmHWM:").map(|kib| kib << 10)
-}
-
-fn resident(status: &str) -> Option<u64> {
-    field(status, "VmRSS:").map(|kib| kib << 10)
 }
 
 /// The number behind `name` at the beginning of a line.
@@ -82,7 +75,7 @@ mod tests {
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
     fn this_process_has_memory_threads_and_descriptors() {
         let process = Process::read();
-        assert!(process.resident_bytes.is_some_and(|bytes| bytes > 1 << 20), "{process:?}");
+        assert!(resident_bytes().is_some_and(|bytes| bytes > 1 << 20), "{:?}", resident_bytes());
         assert!(process.open_fds.zip(process.max_fds).is_some_and(|(open, max)| 0 < open && open < max));
         assert!(process.cpu_seconds.is_some() && process.threads > Some(0), "{process:?}");
         assert!(process.start_seconds.is_some_and(|start| start > 1.6e9), "{process:?}");

@@ -8,7 +8,6 @@ use quorate_store::MemoryUse;
 use quorate_store::disk::Checkpoints;
 use quorate_store::internal::{Erasures, PendingChanges};
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
-use quorate_wal::Wal;
 use quorate_wire::SnapshotSummary;
 use tokio::sync::watch;
 
@@ -16,7 +15,6 @@ use crate::config::Config;
 use crate::mutex::Mutex;
 use crate::state::clock::wall_ms;
 use crate::state::memory_budget::MemoryBudget;
-use crate::state::process::resident_bytes;
 
 /// The node's memory budget, and the latest figures about its memory and disk.
 pub(crate) struct Storage {
@@ -29,7 +27,6 @@ pub(crate) struct Storage {
     pub(crate) lent_bytes: AtomicU64,
     pub(crate) erasures: Erasures,
     scrub_interval: Mutex<Duration>,
-    wal: Wal,
     shards: Vec<Mutex<ShardStorage>>,
     disk: Mutex<DiskStorage>,
 }
@@ -39,6 +36,7 @@ pub(crate) struct Storage {
 pub(crate) struct ShardStorage {
     pub(crate) memory: MemoryUse,
     pub(crate) ordered_index_bytes: usize,
+    /// Whether it has not yet indexed the keyspaces that were ordered at the start.
     pub(crate) is_indexing_since_start: bool,
     pub(crate) fullness: Fullness,
     pub(crate) log_wait: LogWait,
@@ -50,56 +48,24 @@ pub(crate) struct ShardStorage {
     pub(crate) busy_runners: usize,
 }
 
+/// The part of the disk threads. Counts are since the start.
 #[derive(Clone, Copy, Debug, Default)]
-struct DiskStorage {
-    runs: u64,
-    run_bytes: u64,
-    live_bytes: u64,
-    bytes_written: u64,
-    bytes_verified: u64,
-    has_damage: bool,
-    damage_found: u64,
-    last_checkpoint: Option<(Instant, Duration)>,
-    /// The checkpoints that have failed since then.
-    failed_checkpoints: u64,
-}
-
-/// The figures of `kvctl info` and of the metrics. Counts are since the start.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct StorageReport {
-    pub(crate) memory_bytes_max: u64,
-    /// The resident memory of the process.
-    pub(crate) process_bytes: u64,
-    pub(crate) index_bytes: u64,
-    pub(crate) ordered_index_bytes: u64,
-    pub(crate) changed_bytes: u64,
-    pub(crate) cache_bytes: u64,
-    pub(crate) saved_bytes: u64,
-    pub(crate) hits: u64,
-    pub(crate) misses: u64,
-    pub(crate) evictions: u64,
-    pub(crate) partitions_loading: u64,
-    pub(crate) lost_values: u64,
+pub(crate) struct DiskStorage {
     pub(crate) runs: u64,
     pub(crate) run_bytes: u64,
-    /// Keys and values, as of the last checkpoint.
     pub(crate) live_bytes: u64,
-    pub(crate) log_bytes: u64,
-    /// The bytes of the records that were appended to the log.
-    pub(crate) bytes_accepted: u64,
-    /// The bytes that were written to the log and to data files.
     pub(crate) bytes_written: u64,
-    /// The share of the runs that was written or verified within `scrub_interval`.
-    pub(crate) scrub_percent: u64,
-    /// Whether a run still has damage.
+    pub(crate) bytes_verified: u64,
     pub(crate) has_damage: bool,
     pub(crate) damage_found: u64,
-    /// How long ago, and how long it took.
-    pub(crate) last_checkpoint: Option<(Duration, Duration)>,
+    /// When it ended, and how long it took.
+    pub(crate) last_checkpoint: Option<(Instant, Duration)>,
+    /// The checkpoints that have failed since then.
+    pub(crate) failed_checkpoints: u64,
 }
 
 impl Storage {
-    pub(crate) fn new(config: &Config, wal: Wal, shards: usize) -> Storage {
+    pub(crate) fn new(config: &Config, shards: usize) -> Storage {
         let budget = MemoryBudget::of_this_machine(config.memory_bytes_max(), shards);
         budget.set_serial_work_bytes(config.private.limits.serial_work_bytes_max.0);
         Storage {
@@ -109,7 +75,6 @@ impl Storage {
             last_backup_ms: AtomicU64::new(0),
             erasures: Erasures::default(),
             scrub_interval: Mutex::new(config.scrub_interval()),
-            wal,
             shards: (0..shards).map(|_| Mutex::default()).collect(),
             disk: Mutex::default(),
         }
@@ -129,11 +94,6 @@ impl Storage {
     pub(crate) fn last_backup_age_seconds(&self) -> Option<u64> {
         let created_ms = self.last_backup_ms.load(Ordering::Relaxed);
         (created_ms > 0).then(|| wall_ms().saturating_sub(created_ms) / 1_000)
-    }
-
-    /// Whether a shard has not yet indexed the keyspaces that were ordered at the start.
-    pub(crate) fn is_indexing_since_start(&self) -> bool {
-        self.shards.iter().any(|shard| shard.lock().is_indexing_since_start)
     }
 
     /// How full each shard is.
@@ -157,6 +117,16 @@ impl Storage {
     /// The part of that memory which can't be evicted.
     pub(crate) fn unevictable_bytes(&self) -> u64 {
         self.sum(|it| it.memory.index_bytes + it.memory.changes_bytes)
+    }
+
+    /// The partitions that are not loaded yet after the start.
+    pub(crate) fn partitions_loading(&self) -> u64 {
+        self.sum(|it| it.partitions_loading)
+    }
+
+    /// The values that can't be read from disk, and that no other replica has supplied yet.
+    pub(crate) fn lost_values(&self) -> u64 {
+        self.sum(|it| it.lost_values)
     }
 
     /// The runners of serial keyspaces that have had requests recently.
@@ -197,44 +167,16 @@ impl Storage {
         self.disk.lock().failed_checkpoints += 1;
     }
 
-    /// Whether the last checkpoint has failed, and so has its repetition.
-    pub(crate) fn are_checkpoints_failing(&self) -> bool {
-        self.disk.lock().failed_checkpoints > 1
-    }
-
     pub(crate) fn on_damage(&self) {
         self.disk.lock().damage_found += 1;
     }
 
-    pub(crate) fn report(&self) -> StorageReport {
-        let (disk, log) = (*self.disk.lock(), self.wal.stats());
-        StorageReport {
-            memory_bytes_max: self.budget.bytes(),
-            process_bytes: resident_bytes().unwrap_or_default(),
-            index_bytes: self.sum(|it| it.memory.index_bytes),
-            ordered_index_bytes: self.sum(|it| it.ordered_index_bytes),
-            changed_bytes: self.sum(|it| it.memory.changes_bytes),
-            cache_bytes: self.sum(|it| it.memory.cache_bytes),
-            saved_bytes: self.sum(|it| it.memory.saved_bytes),
-            hits: self.sum(|it| it.memory.hits as usize),
-            misses: self.sum(|it| it.memory.misses as usize),
-            evictions: self.sum(|it| it.memory.evictions as usize),
-            partitions_loading: self.sum(|it| it.partitions_loading),
-            lost_values: self.sum(|it| it.lost_values),
-            runs: disk.runs,
-            run_bytes: disk.run_bytes,
-            live_bytes: disk.live_bytes,
-            log_bytes: log.retained_bytes,
-            bytes_accepted: log.append_bytes,
-            bytes_written: log.batch_bytes + disk.bytes_written,
-            scrub_percent: (disk.bytes_verified * 100).checked_div(disk.run_bytes).unwrap_or(100),
-            has_damage: disk.has_damage,
-            damage_found: disk.damage_found,
-            last_checkpoint: disk.last_checkpoint.map(|(at, took)| (at.elapsed(), took)),
-        }
+    pub(crate) fn disk(&self) -> DiskStorage {
+        *self.disk.lock()
     }
 
-    fn sum(&self, of: impl Fn(&ShardStorage) -> usize) -> u64 {
+    /// The total of all shards.
+    pub(crate) fn sum(&self, of: impl Fn(&ShardStorage) -> usize) -> u64 {
         self.shards.iter().map(|shard| of(&shard.lock()) as u64).sum()
     }
 }

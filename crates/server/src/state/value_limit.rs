@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_types::internal::Limit;
 use quorate_types::limits::{VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use quorate_types::{Mono, NodeId};
-use quorate_wire::{Figure, LabelledFigure, PROTOCOL_VALUE_SIZES};
+use quorate_wire::{LabelledFigure, PROTOCOL_VALUE_SIZES};
 use tracing::info;
 
 use super::NodeState;
@@ -75,6 +75,15 @@ impl ValueLimit {
         self.bytes.load(Relaxed)
     }
 
+    /// The figure that names the peer or the setting from which the limit comes, if it could be higher.
+    pub(crate) fn origin_figure(&self) -> Option<(String, u64)> {
+        if let Some(peer) = &*self.limiting_peer.lock() {
+            return Some(LabelledFigure::ValueLimitOfPeer.entry(peer, 1));
+        }
+        let is_lowered = self.own.bytes < VALUE_BYTES_MAX as u32;
+        is_lowered.then(|| LabelledFigure::ValueLimitOfSetting.entry(self.own.setting, 1))
+    }
+
     /// Sets the total size of the large values that `node` holds, and returns the previous one.
     pub(crate) fn set_large_bytes(&self, now: Mono, node: NodeId, bytes: u64) -> u64 {
         let mut all = self.large_bytes.lock();
@@ -132,23 +141,15 @@ impl NodeState {
         }
     }
 
-    /// The figures of the limit for `status`. It must be called every second or so, to notice when a value was refused.
-    pub(crate) fn value_limit_figures(&self) -> Vec<(String, u64)> {
-        let (limit, counters) = (&self.value_limit, &self.counters);
-        let total = counters.hits.value(Limit::ValueBytes)
-            + counters.changes_too_large.value()
-            + counters.hits.value(Limit::ArgumentBytes);
-        let mut figures = vec![
-            Figure::ValueBytesMax.entry(limit.bytes().into()),
-            Figure::ValuesTooLarge.entry(total),
-            Figure::ValuesTooLargeRecently.entry(limit.refusals.lock().recent(self.clock.mono(), total)),
-        ];
-        if let Some(peer) = &*limit.limiting_peer.lock() {
-            figures.push(LabelledFigure::ValueLimitOfPeer.entry(peer, 1));
-        } else if limit.own.bytes < VALUE_BYTES_MAX as u32 {
-            figures.push(LabelledFigure::ValueLimitOfSetting.entry(limit.own.setting, 1));
-        }
-        figures
+    /// The values, collections and arguments that were refused for their size since the start.
+    pub(crate) fn values_too_large(&self) -> u64 {
+        let (hits, changes) = (&self.counters.hits, self.counters.changes_too_large.value());
+        hits.value(Limit::ValueBytes) + hits.value(Limit::ArgumentBytes) + changes
+    }
+
+    /// Those of the latest series. It must be called every second or so, to notice when a value was refused.
+    pub(crate) fn values_too_large_recently(&self) -> u64 {
+        self.value_limit.refusals.lock().recent(self.clock.mono(), self.values_too_large())
     }
 }
 

@@ -171,6 +171,8 @@ fn a_node_reports_every_figure_that_does_not_depend_on_its_state_or_its_machine(
     }
     let cluster = Cluster::start(1, "[[keyspace]]\nn = 1\n");
     let status = cluster.client("n1").status();
-    let is_missing = |figure: &Figure| figure.of(&status).is_none() && !conditional.contains(figure);
+    let is_missing = |figure: &Figure| {
+        figure.is_in_status() && figure.of(&status).is_none() && !conditional.contains(figure)
+    };
     assert_eq!(Figure::ALL.iter().copied().filter(is_missing).collect::<Vec<_>>(), Vec::<Figure>::new());
 }

@@ -172,7 +172,7 @@ impl Snapshots {
     /// Until a partition is loaded, a snapshot would lack its last writes before a crash. Returns whether it has waited.
     fn await_loading_before(&self, noted_ms: u64) -> Result<bool, StorageFailure> {
         let mut has_waited = false;
-        while self.state.storage.report().partitions_loading > 0 {
+        while self.state.storage.partitions_loading() > 0 {
             if self.state.run_state.is_stopped() || wall_ms().abs_diff(noted_ms) > LOADING_MS_MAX {
                 return Err(still_loading());
             }
@@ -225,8 +225,8 @@ impl Snapshots {
     }
 
     fn is_disk_short(&self) -> bool {
-        let (room, report) = (self.state.info.disk_room(), self.state.storage.report());
-        let free_min = FREE_BYTES_MIN.max((report.run_bytes + report.log_bytes) / USED_PER_FREE_MAX);
+        let used = self.state.storage.disk().run_bytes + self.state.info.wal.stats().retained_bytes;
+        let (room, free_min) = (self.state.info.disk_room(), FREE_BYTES_MIN.max(used / USED_PER_FREE_MAX));
         room.level >= SpaceLevel::Low
             || room.available_bytes.is_some_and(|free| free < free_min)
             || self.state.info.disk_space.free_inodes().is_some_and(|free| free < FREE_INODES_MIN)

@@ -6,7 +6,6 @@ use quorate_status::CERTIFICATE_WARNING;
 use quorate_transport::tls::{
     Authority, ClientTls, Identity, RequiredNames, ServerTls, TlsFileError, TlsPeer, Validity,
 };
-use quorate_wire::Figure;
 
 use crate::config::address::Address;
 use crate::config::{Config, path_for_node};
@@ -131,21 +130,23 @@ impl Expiry {
         self.issuers.iter().filter_map(warning).min()
     }
 
-    /// Its figures in the node's status.
-    pub(crate) fn figures(&self) -> Vec<(Figure, u64)> {
-        let chain = || self.issuers.iter().chain([&self.own]);
-        let expires_at = chain().map(|validity| validity.expires_at).min();
-        let all = [
-            (Figure::CertificateEndsAt, expires_at),
-            (Figure::CertificateSecondsLeft, expires_at.map(seconds_until)),
-            (
-                Figure::CertificateWarningAt,
-                chain().map(|validity| validity.warning_at(CERTIFICATE_WARNING)).min(),
-            ),
-            (Figure::CertificateWarningSecondsLeft, self.own_warning()),
-            (Figure::CaWarningSecondsLeft, self.ca_warning()),
-        ];
-        all.into_iter().filter_map(|(figure, value)| Some((figure, value?))).collect()
+    /// When the first certificate of the chain expires, in seconds since the Unix epoch.
+    pub(crate) fn ends_at(&self) -> u64 {
+        self.earliest(|validity| validity.expires_at)
+    }
+
+    /// The seconds until then.
+    pub(crate) fn seconds_left(&self) -> u64 {
+        seconds_until(self.ends_at())
+    }
+
+    /// When it is time to warn of the first one.
+    pub(crate) fn warning_at(&self) -> u64 {
+        self.earliest(|validity| validity.warning_at(CERTIFICATE_WARNING))
+    }
+
+    fn earliest(&self, time: fn(&Validity) -> u64) -> u64 {
+        self.issuers.iter().map(time).fold(time(&self.own), u64::min)
     }
 }
 
