@@ -38,8 +38,8 @@
 //! | `start` | starts a node, joins a cluster, reloads, ends |
 //! | `listen` | accepts connections, makes TLS handshakes |
 //! | `shard` | the event loop of a shard, and what only its thread uses |
-//! | `report` | status, readiness, metrics |
 //! | `disk` | threads that wait for the disk: checkpoints, hints, topology |
+//! | `report` | status, readiness, metrics |
 //! | `state` | what all threads share, certificates and users included |
 //! | `inbox` | messages to a shard |
 //! | `metrics`, `connection_id` | counts and latencies of requests; the numbers of connections |
