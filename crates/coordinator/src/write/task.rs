@@ -1,5 +1,7 @@
 //! One write, from its version to the last replica's result.
 
+mod planted;
+
 use quorate_types::{
     Consistency, KeyedRecord, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version, WriteOutcome,
     mutant,
@@ -313,37 +315,40 @@ impl WriteTask {
         begins
     }
 
+    /// Sends the write to every live replica that counts. The level only decides how many of them the client waits for.
     pub(super) fn send(&mut self, context: &mut Context, slot: Slot, mut alive: ReplicaMask) {
+        assert!(self.phase == Phase::Open, "a write is sent in the phase {:?}", self.phase);
         mutant!(AcksKeptAfterReplanning => alive = alive.without(self.tracker.answered));
+        // Only answers to this attempt count. An earlier one may be for another version, or from a disk that is now lost.
         self.tracker.ask(alive);
-        let (replicas, own) = (&self.tracker.quorum.replicas, context.shared.config.node);
-        let stand_ins = self.tracker.quorum.stand_ins;
+        let (replicas, stand_ins) = (&self.tracker.quorum.replicas, self.tracker.quorum.stand_ins);
         let alive = alive.without(stand_ins);
+        // A replica that is down has missed the write, even if a stand-in takes it. Its hint waits for the answer, because all
+        // others may still refuse the write.
         self.missed = self.tracker.quorum.counted().without(alive);
-        mutant!(NoHintForDown => self.missed = ReplicaMask::NONE);
         let (handle, time_left_ms) = (WriteHandle::from(slot), context.time_left_ms(self.head.deadline));
-        let mut purpose = Purpose::Write;
-        mutant!(serial::PutAsRepair if self.chosen == Stamp::Committed => purpose = Purpose::Hint);
+        let purpose = Purpose::Write;
         let write_to = |to| Effect::Write { to, handle, write: self.keyed(), purpose, time_left_ms };
         context.out.extend(alive.iter().map(|member| write_to(replicas.node(member))));
+        // A stand-in keeps the write under another keyspace, so that it is never taken for the copy of a replica.
         for member in stand_ins.iter() {
             let write = KeyedRecord { keyspace: self.head.keyspace.for_stand_ins(), ..self.keyed() };
             let (to, purpose) = (replicas.node(member), Purpose::StandIn);
             context.out.push(Effect::Write { to, handle, write, purpose, time_left_ms });
         }
-        mutant!(ForeignAckCounts if replicas.member(own).is_none() => context.out.push(write_to(own)));
-        mutant!(datacenters::ForwardBeforeMayExist => self.forward(context));
-        mutant!(datacenters::ForwardCounts if self.tracker.quorum.counted() != self.tracker.quorum.replicas.all() && alive.len() > 1 => self.miscount(&WriteResult::Acked));
+        planted::after_send(self, context, slot, alive);
     }
 
     /// Records the result at `from`; false if it changes nothing.
     pub(super) fn settle(&mut self, context: &mut Context, from: NodeId, mut result: WriteResult) -> bool {
-        let Some(member) = self.tracker.receive(context, from) else {
-            mutant!(ForeignAckCounts if from == context.shared.config.node => return self.miscount(&result));
-            mutant!(DuplicateAckCounts => return self.miscount(&result));
-            return false;
-        };
-        mutant!(LostIsRefused if result == WriteResult::Lost => result = WriteResult::Refused(Refusal::Unreachable));
+        let member = self.tracker.receive(context, from);
+        if planted::on_result(self, context, from, member, &mut result) {
+            return true;
+        }
+        // Only the first result of a replica that was asked counts, or one copy could pass for a quorum.
+        let Some(member) = member else { return false };
+        // This version is above all that were acknowledged before the write began. So the newer record is of a concurrent write,
+        // and this one counts as made just before it.
         if let WriteResult::Refused(Refusal::Superseded { .. } | Refusal::ClockBehind { .. }) = result
             && self.chosen.is_checked()
         {
@@ -355,6 +360,7 @@ impl WriteTask {
                 self.tracker.on_answer(context, member, None);
             }
             WriteResult::Refused(reason) => self.refused_by(context, member, reason),
+            // The replica may lack the write, so it needs a hint. It may also have it, so the client can't be told that it failed.
             WriteResult::Lost => {
                 context.counters().write_losses += 1;
                 self.missed.insert(member);
@@ -363,14 +369,6 @@ impl WriteTask {
             }
         }
         true
-    }
-
-    /// For planted bugs only: counts an acknowledgement for a replica that has not sent it.
-    fn miscount(&mut self, result: &WriteResult) -> bool {
-        let other = self.tracker.waiting.first().filter(|_| *result == WriteResult::Acked);
-        other
-            .inspect(|&other| self.tracker.answered.insert(other))
-            .is_some_and(|other| self.tracker.waiting.remove(other))
     }
 
     fn refused_by(&mut self, context: &mut Context, member: u8, mut reason: Refusal) {
@@ -445,13 +443,16 @@ impl WriteTask {
         if self.is_answered() {
             return self.hint_the_missed(context);
         }
-        mutant!(WriteOneShort if self.tracker.count() + 1 == self.tracker.quorum.required => self.miscount(&WriteResult::Acked));
+        // A write that will be sent again, or that a round decides, has no outcome yet.
+        assert!(self.phase == Phase::Open, "a write is answered in the phase {:?}", self.phase);
+        mutant!(WriteOneShort if self.tracker.count() + 1 == self.tracker.quorum.required => planted::miscount(self));
         // If all replicas refuse it for good it exists nowhere, so the last answer decides.
         let may_be_refused =
             !self.tracker.waiting.is_empty() && self.is_refused_by(self.tracker.refusals.len());
         if !self.tracker.is_met() && (self.tracker.can_be_met() || may_be_refused) {
             return;
         }
+        // The version is final now, so a hint can't deliver one that was given up. Hints come first, because the receipt names them.
         self.hint_the_missed(context);
         self.phase = Phase::Answered;
         let outcome = self.outcome();
