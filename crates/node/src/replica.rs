@@ -23,6 +23,7 @@ pub(crate) mod outline;
 mod peer_requests;
 pub(crate) mod reads;
 pub(crate) mod recent_promises;
+pub(crate) mod room;
 pub(crate) mod seals;
 mod siblings;
 mod storage;

@@ -15,7 +15,7 @@
 //! 5. After the value is deleted or overwritten, that thread also erases it from the files (`server/disk/erasure.rs`).
 //!
 //! As the disk fills, checkpoints come sooner and merges reclaim more space. Finally, new values are refused while there is still
-//! room to delete data (`disk/space.rs`, `node/replica/storage.rs`).
+//! room to delete data (`disk/space.rs`, `node/replica/room.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,19 +1,16 @@
-//! The shard's memory: eviction, and the refusal of records that there is no room for.
+//! The shard's memory: eviction, and the measurements by which [`room`](super::room) refuses records.
 
 use quorate_membership::Placement;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Changes, Store};
-use quorate_types::internal::Limit;
-use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Mono, RecordKind, Refusal, Timestamp, Token};
+use quorate_types::{BucketId, Mono};
 use quorate_wire::{Health, PeerMessage};
 
 use super::compression::MemoryCompression;
 use super::headroom::Headroom;
 use super::storage::Storage;
-use crate::checks::exhausted;
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::counters::NodeCounters;
 use crate::event::LinkId;
 
 /// Cached records that eviction looks at in a tick, well under a millisecond.
@@ -115,69 +112,6 @@ impl Memory {
         self.headroom.measure(cx.now, store, lost.count());
     }
 
-    /// Refuses a value for a new key while the index is full.
-    #[inline]
-    pub(super) fn check_room(
-        &self,
-        store: &Store,
-        counters: &mut NodeCounters,
-        write: &KeyedRecord,
-    ) -> Result<(), Refusal> {
-        if self.is_index_full && write.record.value.is_some() {
-            check_has_value(store, counters, write.keyspace, write.token, &write.key)?;
-        }
-        Ok(())
-    }
-
-    /// Refuses a pulled record that there is no room for.
-    pub(super) fn check_room_for_pulled(
-        &mut self,
-        cx: &mut Context,
-        store: &Store,
-        write: &KeyedRecord,
-    ) -> Result<(), Refusal> {
-        let (replicas, headroom) = (cx.topology.current().replicas(write.bucket()), &mut self.headroom);
-        if !replicas.contains(&cx.config.node) {
-            let fits = headroom.admit_moved(write.bytes() as u64);
-            return if fits { Ok(()) } else { Err(exhausted("room for moves")) };
-        }
-        // The writes of clients come first. Other replicas answer reads until the copy is complete.
-        if cx.topology.active().behind.contains(write.token.partition())
-            && !headroom.admit_refilled(write.bytes() as u64)
-        {
-            return Err(exhausted("room for lost copies"));
-        }
-        let by_now = Timestamp::from_parts(cx.now.wall_ms, 0);
-        let enables_purge = write.record.view().dead_from().is_some_and(|from| from <= by_now)
-            || (headroom.is_purge_enough() && store.is_due(write.bucket(), by_now));
-        if enables_purge
-            && headroom.has_room_for_purges()
-            && replicas.iter().all(|node| {
-                cx.peers.is_alive(*node) || cx.topology.current().may_purge_without(write.bucket(), *node)
-            })
-        {
-            return Ok(());
-        }
-        self.check_room(store, cx.counters, write)
-    }
-
-    /// Refuses a value that the log can't take. A node with other settings, or this one before a restart, has accepted it.
-    #[inline]
-    pub(super) fn check_fits_log(&mut self, cx: &mut Context, write: &KeyedRecord) -> Result<(), Refusal> {
-        let (record, limits) = (write.record.view(), &cx.config.limits);
-        let bytes_max = limits.record_bytes_max.max(limits.value_bytes_max as usize);
-        let Some(bytes) = record.value.map(<[u8]>::len).filter(|bytes| *bytes > bytes_max) else {
-            return Ok(());
-        };
-        cx.counters.hits.add(Limit::SegmentBytes);
-        self.headroom.on_oversized(cx.now.mono, bytes as u64);
-        Err(if record.kind() == RecordKind::Siblings {
-            Refusal::too_many_siblings("half of segment_bytes", bytes_max)
-        } else {
-            Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: bytes_max as u64 }
-        })
-    }
-
     /// Tells the peer on an inbound link how much room this shard has, and which members it can't reach.
     pub(crate) fn report_room(&mut self, cx: &mut Context, link: LinkId) {
         for message in self.room_message().into_iter().chain(self.health_message(cx)) {
@@ -185,16 +119,12 @@ impl Memory {
         }
     }
 
-    pub(crate) fn resume_moves(&mut self) {
-        self.headroom.resume_moves();
-    }
-
-    pub(crate) fn set_limits(&mut self, config: &ShardConfig) {
-        self.headroom.set_limits(config);
-    }
-
     pub(crate) fn headroom(&self) -> &Headroom {
         &self.headroom
+    }
+
+    pub(crate) fn headroom_mut(&mut self) -> &mut Headroom {
+        &mut self.headroom
     }
 
     pub(super) fn is_index_full(&self) -> bool {
@@ -217,19 +147,4 @@ pub(crate) fn count_partitions(cx: &Context, store: &Store, keyspace: Placement<
         }
     }
     (held, surplus)
-}
-
-/// Refuses a key because memory is full, unless it has a value here.
-pub(crate) fn check_has_value(
-    store: &Store,
-    counters: &mut NodeCounters,
-    keyspace: KeyspaceId,
-    token: Token,
-    key: &[u8],
-) -> Result<(), Refusal> {
-    if store.held(keyspace, token, key).is_some_and(|it| !it.is_tombstone()) {
-        return Ok(());
-    }
-    counters.hits.add(Limit::MemoryBytes);
-    Err(Refusal::memory_full())
 }

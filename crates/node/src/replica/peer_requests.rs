@@ -26,8 +26,7 @@ use super::reads::{LocalPage, LocalRead};
 use super::truncation::{check_mark, newest_of};
 use super::voting::pauses::TruncationId;
 use super::voting::reply_vote;
-use super::writes::needs_space;
-use super::{LocalReplica, READ_AHEAD};
+use super::{LocalReplica, READ_AHEAD, room};
 use crate::checks::{check_key, check_value, wrong_shard};
 use crate::config::ShardConfig;
 use crate::context::Context;
@@ -183,6 +182,7 @@ impl LocalReplica {
         Ok(())
     }
 
+    /// Whether a peer's write must be logged, or why it is refused. From the promise on, it is judged as a write of this shard is.
     fn check_write(
         &mut self,
         cx: &mut Context,
@@ -191,7 +191,7 @@ impl LocalReplica {
         time_left_ms: u32,
     ) -> Result<bool, Refusal> {
         let Mutation { write, purpose, .. } = mutation;
-        self.storage.check_disk(cx.counters, || needs_space(cx.config.node, cx.topology, cx.peers, write))?;
+        room::check_disk(cx, &self.storage, write)?;
         cx.counters.peer_writes_expired += u64::from(time_left_ms == 0);
         self.check_peer_request(cx.topology, tag, write.keyspace, write.token.partition(), time_left_ms)?;
         if !self.store().is_loaded(write.token.partition()) {
@@ -201,6 +201,7 @@ impl LocalReplica {
         check_key(write.key.len())?;
         check_size(cx.config, mutation)?;
         self.backlog.check_peer_limits(cx, write_bytes(write))?;
+        // A coordinator has accepted the version of a hint or a repair before. Refusing it now would keep the replicas apart.
         if matches!(purpose, Purpose::Write | Purpose::StandIn) {
             cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, write.record.version)?;
         }

@@ -1,13 +1,4 @@
-//! The store and its log. A nearly full disk limits what is logged:
-//!
-//! | record | refused |
-//! |---|---|
-//! | a value above 1 MiB, unless a change has made it smaller or left it as it was | with less than four times its size free |
-//! | a value, unless a change has made it smaller or left it as it was | from [`SpaceLevel::Full`] on |
-//! | any other value, a deletion, an expiry, a promise, a seal, a purge | at [`SpaceLevel::Exhausted`] |
-//! | a truncation, the drop of a bucket, a clock ceiling | never: they are few and small, and they are the way out |
-//!
-//! A full disk takes the values of a serial keyspace unless the other replicas are a majority with room, and always its commits.
+//! The store and its log, and the state of their disk. [`room`](super::room) says which records a full disk still takes.
 
 use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
 use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};

@@ -33,27 +33,24 @@ use quorate_membership::Placement;
 use quorate_serial::is_journal_key;
 use quorate_store::{Access, Held, Store};
 use quorate_types::internal::Limit;
-use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
-    BucketId, EncodedChain, KeyVote, KeyedRecord, KeyspaceId, Merge, Mono, NodeId, Now, Record, Refusal,
-    Timestamp, Token, Version, crash_point, mutant,
+    BucketId, KeyVote, KeyedRecord, KeyspaceId, Merge, Mono, NodeId, Now, Record, Refusal, Timestamp, Token,
+    Version, crash_point, mutant,
 };
-use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PeerMessage, Promise, Proposal, Purpose};
+use quorate_wire::{ChainedRecord, PeerMessage, Promise, Proposal, Purpose};
 
 use self::pauses::Pauses;
 use self::unapplied::Unapplied;
 use super::backlog::Backlog;
 use super::damage::Damage;
 use super::headroom::Headroom;
-use super::log_queue::{PendingVote, VoteWaiter, value_bytes};
-use super::memory::check_has_value;
+use super::log_queue::{PendingVote, VoteWaiter};
 use super::reads::{Reads, Waiting, unreadable};
 use super::recent_promises::{OpenPromise, RecentPromises};
+use super::room;
 use super::storage::Storage;
 use super::truncation::newest_of;
-use crate::checks::has_value;
 use crate::clock::Clock;
-use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::outcome::{JobResult, Outcome};
@@ -135,9 +132,10 @@ impl Acceptor<'_> {
         reply: ReplyTo<ReadHandle>,
     ) -> Result<(), Refusal> {
         self.check_fits(cx, token, &proposal)?;
+        // These two refuse only the start of a round. One that has its promises may finish.
         if proposal.accept.is_none() || proposal.next.is_some() {
             self.votes.pauses.check(cx.now.mono, proposal.keyspace)?;
-            self.check_memory(cx, token, &proposal)?;
+            room::check_memory_for_promise(cx, &self.storage.store, self.headroom, token, &proposal)?;
         }
         let Proposal { keyspace, key, ballot, accept, next } = proposal;
         let (vote, record) = match accept {
@@ -169,39 +167,10 @@ impl Acceptor<'_> {
         )
     }
 
-    /// Refuses a proposal for which the log or the disk has no room. A full disk takes a value that replaces a larger or
-    /// an equal one, because a merge then gives the space back. Every proposal passes here.
+    /// Refuses a proposal that its keyspace does not take, or for which the log or the disk has no room. Every proposal passes here.
     fn check_fits(&self, cx: &mut Context, token: Token, proposal: &Proposal) -> Result<(), Refusal> {
         check_takes_rounds(cx.topology, proposal)?;
-        if let Some(ChainedRecord { record, chain }) = &proposal.accept {
-            check_vote_size(cx.config, &proposal.key, record.as_ref(), chain.as_ref())?;
-        }
-        let needs_space = |record: &Record| {
-            let (held, value) =
-                (self.storage.store.held(proposal.keyspace, token, &proposal.key), record.view().value);
-            let frees_as_much =
-                |held: Held<'_>| value_bytes(Some(record)) < held.value_bytes() || held.has_value(value);
-            has_value(record)
-                && !cx.topology.is_serial(proposal.keyspace)
-                && !(self.storage.store.disk_room().takes_smaller_values && held.is_some_and(frees_as_much))
-        };
-        let records = || proposal.accept.iter().flat_map(|accept| &accept.record);
-        for record in records() {
-            if let Err(why) = self.storage.check_disk_for_value(record.value.as_deref())
-                && needs_space(record)
-            {
-                return Err(why);
-            }
-        }
-        self.storage.check_disk(cx.counters, || records().any(needs_space))
-    }
-
-    /// Refuses a new key while memory is full. A journal is only one key, and no queue can be emptied without it.
-    fn check_memory(&self, cx: &mut Context, token: Token, proposal: &Proposal) -> Result<(), Refusal> {
-        if !self.headroom.is_memory_full() || cx.topology.is_serial(proposal.keyspace) {
-            return Ok(());
-        }
-        check_has_value(&self.storage.store, cx.counters, proposal.keyspace, token, &proposal.key)
+        room::check_disk_for_proposal(cx, self.storage, token, proposal)
     }
 
     pub(crate) fn append_vote(
@@ -450,21 +419,6 @@ impl Votes {
 /// The highest version of a time.
 fn last_of(time: Timestamp) -> Version {
     Version::new(time, NodeId(u32::MAX))
-}
-
-/// Refuses a vote that does not fit into a record of the log, which has the key twice.
-pub(super) fn check_vote_size(
-    config: &ShardConfig,
-    key: &[u8],
-    record: Option<&Record>,
-    chain: Option<&EncodedChain>,
-) -> Result<(), Refusal> {
-    let (value, chain) = (value_bytes(record), chain.map_or(0, |chain| chain.bytes.len()));
-    let room = (config.limits.record_bytes_max + KEY_BYTES_MAX).checked_sub(2 * key.len() + chain);
-    match room.filter(|_| chain <= CHAIN_BYTES_MAX).map(|room| room.min(VALUE_BYTES_MAX)) {
-        Some(room) if value <= room => Ok(()),
-        room => Err(Refusal::ValueTooLarge { bytes: value as u64, bytes_max: room.unwrap_or(0) as u64 }),
-    }
 }
 
 pub(super) fn reply_vote(cx: &mut Context, to: ReplyTo<ReadHandle>, result: Result<Promise, Refusal>) {

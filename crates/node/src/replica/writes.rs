@@ -7,16 +7,12 @@ use quorate_types::{
 };
 use quorate_wire::Purpose;
 
-use super::LocalReplica;
 use super::log_queue::VoteWaiter;
-use super::memory::check_has_value;
 use super::order::{Sender, check_order};
-use super::voting::{check_vote_size, votes_purged};
-use crate::checks::has_value;
+use super::voting::votes_purged;
+use super::{LocalReplica, room};
 use crate::context::Context;
 use crate::effects::Effects;
-use crate::peers::Peers;
-use crate::topology::ShardTopology;
 use crate::waiter::{Mutation, Waiter};
 
 impl LocalReplica {
@@ -27,12 +23,12 @@ impl LocalReplica {
             return Some(WriteResult::Refused(Refusal::CatchingUp.for_older()));
         }
         let Mutation { write, purpose, .. } = &mutation;
+        // A round that has this replica's promise may not have seen the write, and would overwrite it after its acknowledgement.
         let mut promised = self.check_promise(cx, write, *purpose);
         mutant!(OwnCopyIgnoresPromise => promised = Ok(()));
-        let has_room = self
-            .storage
-            .check_disk(cx.counters, || needs_space(cx.config.node, cx.topology, cx.peers, write));
+        let has_room = room::check_disk(cx, &self.storage, write);
         let admitted = has_room.and(promised).and_then(|()| self.should_log(cx, write, *purpose));
+        // This also sees the refusals, so that one for a promise or a seal reports the version that a new attempt must exceed.
         let should_log = check_order(cx, self.store(), write, *purpose, Sender::Current, admitted);
         match should_log {
             Ok(true) => {
@@ -40,6 +36,7 @@ impl LocalReplica {
                 crash_point!("write.queued");
                 None
             }
+            // It is obsolete. A refusal would only make its sender try again.
             Ok(false) => Some(WriteResult::Acked),
             Err(refusal) => Some(WriteResult::Refused(refusal)),
         }
@@ -75,19 +72,14 @@ impl LocalReplica {
         }
         let ballot = || self.store().vote(write.keyspace, write.token, &write.key).and_then(KeyVote::ballot);
         let chain = chain.filter(|chain| Some(chain.ballot) > ballot());
+        // This precedes the checks of room, so that a full replica can finish a pull that brings it nothing new.
         if chain.is_none()
             && let Some(held) = self.store().held(write.keyspace, write.token, &write.key)
             && held.includes(write.record.view())
         {
             return Ok(false);
         }
-        self.storage.check_disk(cx.counters, || has_value(&write.record))?;
-        self.storage.check_disk_for_value(write.record.value.as_deref())?;
-        self.memory.check_fits_log(cx, &write)?;
-        if chain.is_some() {
-            check_vote_size(cx.config, &write.key, Some(&write.record), chain.as_ref())?;
-        }
-        self.memory.check_room_for_pulled(cx, &self.storage.store, &write)?;
+        room::check_pulled(cx, &self.storage, &mut self.memory, &write, chain.as_ref())?;
         // An incomplete replica does not vote, so no round may be able to end the promises of its old disk.
         let is_incomplete = self.incoming.is_pending(write.bucket())
             && cx.topology.is_catching_up(write.bucket())
@@ -140,7 +132,7 @@ impl LocalReplica {
         }
     }
 
-    /// Whether a write must be logged, judged by the state of its keyspace, the free memory and the seals.
+    /// Whether a write must be logged, judged by the state of its keyspace, its size, the free memory and the seals.
     pub(super) fn should_log(
         &mut self,
         cx: &mut Context,
@@ -157,19 +149,12 @@ impl LocalReplica {
         if is_obsolete {
             return Ok(false);
         }
-        let is_committed = cx.topology.is_serial(write.keyspace);
-        self.storage.check_disk_for_value(write.record.value.as_deref())?;
-        self.memory.check_fits_log(cx, write)?;
-        if !is_committed {
-            self.memory.check_room(&self.storage.store, cx.counters, write)?;
-        } else if cx.topology.is_withheld(write.keyspace) {
+        room::check_size(cx, &self.storage, &mut self.memory, &write.record)?;
+        // This disk may be of another history than the runner's, until the peers have confirmed it.
+        if cx.topology.is_withheld(write.keyspace) {
             return Err(Refusal::CatchingUp.for_older());
-        } else if self.memory.is_index_full()
-            && cx.peers.suffice_without(cx.config.node, cx.topology.current(), write.bucket())
-        {
-            // Deletions too: a queue deletes keys all the time, and the tombstones of those that were refused would fill memory.
-            check_has_value(&self.storage.store, cx.counters, write.keyspace, write.token, &write.key)?;
         }
+        room::check_memory(cx, self.store(), &self.memory, write)?;
         if purpose == Purpose::StandIn {
             return self.seals.stand_in(cx, write, self.storage.log.next_sequence()).map(|()| true);
         }
@@ -184,14 +169,4 @@ impl LocalReplica {
             self.seals.append_purge(&mut self.storage, PartitionMark { keyspace, partition, through }, out);
         }
     }
-}
-
-/// Whether the full disk of `own` refuses `write`.
-///
-/// A write of a serial keyspace is committed, and must reach a majority. If that needs this replica, the runner has refused the
-/// requests that add data, and refusing the others would keep workers from emptying their queues.
-pub(super) fn needs_space(own: NodeId, topology: &ShardTopology, peers: &Peers, write: &KeyedRecord) -> bool {
-    has_value(&write.record)
-        && (!topology.is_serial(write.keyspace)
-            || peers.suffice_without(own, topology.current(), write.bucket()))
 }

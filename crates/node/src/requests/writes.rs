@@ -14,7 +14,7 @@ use crate::checks::check_value;
 use crate::context::Context;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
-use crate::replica::memory::check_has_value;
+use crate::replica::room::check_has_value;
 
 impl Requests {
     pub(super) fn begin_write(
@@ -105,7 +105,7 @@ impl Requests {
                 self.read_first(cx, PendingWrite { is_looked_up: true, ..pending }, Some(level));
                 return Ok(());
             }
-            check_has_value(replica.store(), cx.counters, head.keyspace, head.token, &head.key)?;
+            check_has_value(cx, replica.store(), head.keyspace, head.token, &head.key)?;
         }
         mutant!(RetryRestamped => pending.version = None);
         let version = match pending.version {

@@ -293,7 +293,7 @@ impl Shard {
         self.shared.config.set_limits(new);
         self.shared.peers.detector_mut().set_config(self.shared.config.liveness);
         self.requests.set_limits(&self.shared.config);
-        self.replica.memory.set_limits(&self.shared.config);
+        self.replica.memory.headroom_mut().set_limits(&self.shared.config);
         self.notify(now, JobResult::LimitsChanged, out);
     }
 

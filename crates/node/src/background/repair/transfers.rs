@@ -164,7 +164,7 @@ impl Transfers {
             } else {
                 machine.cancel_pulls(bucket);
                 if transfer.phase != Phase::Complete {
-                    replica.memory.resume_moves();
+                    replica.memory.headroom_mut().resume_moves();
                 }
             }
         }

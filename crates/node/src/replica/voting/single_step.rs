@@ -11,6 +11,7 @@ use super::{Acceptor, KeyRef, check_complete, last_of, reply_vote, votes_purged}
 use crate::context::Context;
 use crate::event::LinkId;
 use crate::replica::log_queue::VoteWaiter;
+use crate::replica::room;
 use crate::waiter::ReplyTo;
 
 /// What a key will hold once the log is applied.
@@ -92,7 +93,7 @@ impl Acceptor<'_> {
     ) -> Result<(), Refusal> {
         let (base, proposal) = (proposal.base, proposal.into_accept());
         self.check_fits(cx, token, &proposal)?;
-        self.check_memory(cx, token, &proposal)?;
+        room::check_memory_for_promise(cx, &self.storage.store, self.headroom, token, &proposal)?;
         check_complete(cx.topology, BucketId { keyspace: proposal.keyspace, partition: token.partition() })?;
         self.votes.pauses.check(cx.now.mono, proposal.keyspace)?;
         self.check_base(token, &proposal, base)?;
