@@ -18,7 +18,7 @@ use crate::state::NodeState;
 
 /// The time and the settings for a step that begins now.
 fn context(state: &NodeState) -> DiskContext<'_> {
-    let config = &state.security.policy().config;
+    let config = &state.settings.current();
     let settings = DiskSettings {
         checkpoint_interval: Some(config.checkpoint.checkpoint_interval),
         light_checkpoint_interval: config.light_checkpoint_interval(),
@@ -28,7 +28,7 @@ fn context(state: &NodeState) -> DiskContext<'_> {
         erasure_interval: Some(config.scrub_interval()),
         hint_window: config.hints.hint_window,
         hint_bytes_per_target_max: config.hints.hints_bytes_per_target_max.0,
-        hint_segment_bytes: state.info.config.hints.hint_segment_bytes.0,
+        hint_segment_bytes: config.hints.hint_segment_bytes.0,
     };
     let (wal, space, erasures) = (&state.info.wal, &*state.info.disk_space, &state.storage.erasures);
     DiskContext { now: state.clock.now(), wal, space, erasures, settings }

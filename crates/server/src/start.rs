@@ -131,7 +131,7 @@ fn security(config: &Config, setup: &NodeSetup, exposed: Vec<Exposed>) -> Result
         exposed,
         has_redis_listener: !setup.resp.is_empty(),
     };
-    let policy = Policy::load(config.clone(), node, None)?;
+    let policy = Policy::load(Arc::new(config.clone()), node, None)?;
     exposure::warn_of(&policy, &setup.data_dir);
     let counters = Arc::default();
     let audit = Audit::new(&setup.name, Arc::clone(&counters));
@@ -262,7 +262,7 @@ impl Replica {
         commands: AdminCommands,
     ) -> Result<(), StartError> {
         let Replica { state, threads, .. } = self;
-        let config = &state.info.config;
+        let config = &state.settings.current();
         let node =
             |pauses| Arc::new(HttpNode { state: Arc::clone(state), pauses, peers: PeerReports::default() });
         let security = Arc::new(HttpSecurity(Arc::clone(state)));
@@ -408,17 +408,11 @@ impl Starter<'_> {
         };
         let shards: Vec<Shard> = opened.stores.drain(..).enumerate().map(shard).collect();
         let guard = agreement.lineage_guard(identity.node, &identity.name);
-        let mut info = NodeInfo::new(
-            config,
-            shards[0].active_topology().clone(),
-            opened.wal.clone(),
-            Arc::clone(space),
-            guard,
-            dir,
-        );
+        let active = shards[0].active_topology().clone();
+        let mut info = NodeInfo::new(active, opened.wal.clone(), Arc::clone(space), guard, dir);
         info.started_empty = started_empty;
         info.checkpointed(opened.checkpoints.manifest());
-        let state = NodeState::new(identity, count, info, security, options.give_back);
+        let state = NodeState::new(config, identity, count, info, security, options.give_back);
         state.descriptors.warn_if_fewer_than(config.resp.connections_max);
         for damage in opened.checkpoints.skipped_damage() {
             state.storage.on_damage();

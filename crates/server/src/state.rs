@@ -1,4 +1,4 @@
-//! What all threads of a node share: identity, clock, inboxes, counters and run state. It has no data of clients.
+//! What all threads of a node share: identity, settings, clock, inboxes, counters and run state. It has no data of clients.
 
 mod addresses;
 mod client_limits;
@@ -34,6 +34,7 @@ mod referrals;
 pub(crate) mod ring_view;
 pub(crate) mod run_state;
 pub(crate) mod security;
+mod settings;
 mod shared_users;
 pub(crate) mod span_ids;
 pub(crate) mod storage;
@@ -58,6 +59,7 @@ use quorate_wire::{BroadcastReply, ChannelRequest};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::{info, warn};
 
+use crate::config::Config;
 use crate::connection_id::ConnectionId;
 use crate::inbox::caller::Caller;
 use crate::inbox::message::ShardMessage;
@@ -83,6 +85,7 @@ use redis_clients::RedisClients;
 use referrals::Referrals;
 use run_state::RunState;
 use security::Security;
+use settings::NodeSettings;
 use span_ids::SpanIds;
 use storage::Storage;
 use unacknowledged::Unacknowledged;
@@ -104,6 +107,7 @@ pub(crate) type QueuedRun = (quorate_node::LargeRun, Arc<Inbox>);
 /// The state of a node that its shards, listeners and disk threads share.
 pub(crate) struct NodeState {
     pub(crate) identity: NodeIdentity,
+    pub(crate) settings: NodeSettings,
     pub(crate) clock: Clock,
     pub(crate) run_state: RunState,
     pub(crate) faults: FaultState,
@@ -152,6 +156,7 @@ pub(crate) struct NodeState {
 
 impl NodeState {
     pub(crate) fn new(
+        config: &Config,
         identity: NodeIdentity,
         shards: usize,
         info: NodeInfo,
@@ -163,14 +168,15 @@ impl NodeState {
         let peers_count =
             active.topology.members().iter().filter(|member| member.node != identity.node).count();
         let limits = InboxLimits {
-            frame_bytes_max: info.config.limits.link_queue_bytes_max.0 as usize,
-            batches_max: info.config.limits.shard_queue_max,
+            frame_bytes_max: config.limits.link_queue_bytes_max.0 as usize,
+            batches_max: config.limits.shard_queue_max,
         };
-        let storage = Storage::new(&info.config, shards);
+        let storage = Storage::new(config, shards);
         let state = NodeState {
+            settings: NodeSettings::new(config, security.policy.subscribe()),
             large_collections: large_collections::LargeCollections::default(),
-            value_limit: ValueLimit::new(info.config.own_value_limit(storage.budget.bytes())),
-            client_limits: ClientLimits::new(&info.config),
+            value_limit: ValueLimit::new(config.own_value_limit(storage.budget.bytes())),
+            client_limits: ClientLimits::default(),
             storage,
             client_traffic: client_traffic::ClientTraffic::default(),
             peer_health: PeerHealth::new(shards),
@@ -179,11 +185,11 @@ impl NodeState {
             first_inbound_links: FirstInboundLinks::new(shards),
             storage_queue: storage_queue::StorageQueue::default(),
             deletions: deletions::Deletions::default(),
-            events: Events::new(identity.generation.0, info.config.http.events_kept_max),
+            events: Events::new(identity.generation.0, config.http.events_kept_max),
             descriptors: Descriptors::new(shards),
             heartbeats: Heartbeats::new(shards),
             span_ids: SpanIds::new(&identity),
-            referrals: Referrals::new(&info.config, &identity),
+            referrals: Referrals::new(config, &identity),
             large_runs: Mutex::default(),
             drained: Mutex::new(vec![None; shards]),
             identity,
@@ -210,7 +216,9 @@ impl NodeState {
             failure: watch::Sender::new(None),
         };
         state.set_topology(&active);
-        state.redis_clients.set_slow_request(state.info.config.log.slow_request);
+        // These keep copies of settings, which a reload renews in the same way.
+        state.client_limits.set(config);
+        state.redis_clients.set_slow_request(config.log.slow_request);
         state
     }
 
@@ -260,7 +268,7 @@ impl NodeState {
 
     /// The memory that all Redis clients may hold together.
     pub(crate) fn clients_bytes_max(&self) -> usize {
-        self.storage.budget.clients_bytes_max(self.info.config.least_value_bytes_max())
+        self.storage.budget.clients_bytes_max(self.settings.at_start().least_value_bytes_max())
     }
 
     pub(crate) fn send_to_all(&self, message: impl Fn() -> ShardMessage) {

@@ -5,7 +5,7 @@
 //! A row is `key: type = default, least => greatest; [marks]`. The range and the marks are optional.
 //! - `private`: the key is a field of `Config::private`, and is shown after the released ones. Every new key needs this mark,
 //!   because a new field in a released struct would break the programs that construct it.
-//! - `reloadable`: the key follows a reload. It must be read from the current policy, or be passed on by `start/reload.rs`.
+//! - `reloadable`: the key follows a reload. It must be read from `settings.current()`, or be passed on by `start/reload.rs`.
 
 use std::path::PathBuf;
 use std::time::Duration;

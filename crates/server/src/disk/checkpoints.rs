@@ -80,7 +80,7 @@ impl CheckpointThread {
         checkpoints: Checkpoints,
         eraser: Eraser,
     ) -> Result<CheckpointThread, StartError> {
-        state.storage.set_runs(&checkpoints);
+        state.storage.set_runs(&checkpoints, &state.settings.current());
         let checkpoints = Arc::new(Mutex::new(checkpoints));
         let ((requests, received), (published, publications)) = (mpsc::channel(), mpsc::channel());
         let merges = MergeThread::new(Arc::clone(state), Arc::clone(&checkpoints), eraser);
@@ -122,7 +122,7 @@ impl CheckpointThread {
 /// Gives the shards the current runs. Called under the lock, so that they get them in order.
 pub(super) fn announce_runs(state: &NodeState, checkpoints: &Checkpoints) {
     state.info.checkpointed(checkpoints.manifest());
-    state.storage.set_runs(checkpoints);
+    state.storage.set_runs(checkpoints, &state.settings.current());
     for inbox in &state.inboxes {
         inbox.push(ShardMessage::Event(Box::new(Event::Runs(Box::new(checkpoints.runs().clone())))));
     }

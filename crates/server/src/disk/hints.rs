@@ -184,7 +184,7 @@ impl HintThread {
 
 /// Opens the logs, on a full disk with the space of the reserve.
 fn open(state: &NodeState, io: &Arc<dyn Io>, dir: &Path) -> Result<HintLogs, DiskError> {
-    let hints = &state.info.config.hints;
+    let hints = &state.settings.current().hints;
     let options = HintOptions {
         segment_bytes: hints.hint_segment_bytes.0,
         bytes_per_target_max: hints.hints_bytes_per_target_max.0,

@@ -75,7 +75,7 @@ impl MergeThread {
     fn check_directory(&mut self) {
         let (state, now) = (&self.state, self.state.clock.mono());
         state.info.data_dir.update_replaced();
-        let every = SMALL_FILES_EVERY.min(state.security.policy().config.scrub_interval() / 2);
+        let every = SMALL_FILES_EVERY.min(state.settings.current().scrub_interval() / 2);
         if now.since(self.small_files_checked) >= every {
             (self.small_files_checked, self.damaged_places) = (now, 0);
             state.repair_identity_and_topology();
@@ -98,7 +98,8 @@ impl MergeThread {
                 );
             }
             CompactorEvent::Scrubbed(result) => {
-                self.state.storage.set_runs(&lock_checkpoints(&self.checkpoints));
+                let config = self.state.settings.current();
+                self.state.storage.set_runs(&lock_checkpoints(&self.checkpoints), &config);
                 if let Err(failure) = result {
                     self.report_failure("can't record the progress of the scrub", &failure);
                 }
@@ -119,7 +120,7 @@ impl MergeThread {
 
     fn report_damage(&mut self, RunDamage { bucket, error }: RunDamage) {
         self.state.storage.on_damage();
-        self.state.storage.set_runs(&lock_checkpoints(&self.checkpoints));
+        self.state.storage.set_runs(&lock_checkpoints(&self.checkpoints), &self.state.settings.current());
         self.damaged_places += 1;
         if self.damaged_places > DAMAGE_LINES_MAX {
             return;

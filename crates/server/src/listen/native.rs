@@ -266,7 +266,7 @@ impl NativeListener {
         let check = if topology.is_founded() { Host::check_hello_as_founded } else { Host::check_hello };
         let mut welcome = check(&host, hello, session)?;
         if let Role::Peer { .. } = hello.role {
-            welcome.protocol = welcome.protocol.min(self.state.info.config.peer_protocol(&topology));
+            welcome.protocol = welcome.protocol.min(self.state.settings.current().peer_protocol(&topology));
         }
         match self.other_process(hello).filter(|_| welcome.protocol >= PROTOCOL_TOPOLOGY) {
             Some(addr) => Err(HandshakeRefusal::NodeRunning { addr }),

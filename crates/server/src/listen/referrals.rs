@@ -30,8 +30,8 @@ pub(super) async fn follow(state: Arc<NodeState>) {
 
 fn check(state: &NodeState) {
     let (Reach { local, up, .. }, outage) = (Reach::of(state), state.outage());
-    let (is_ready, silent_after) =
-        (is_ready(state, outage.as_ref()), state.security.policy().config.noticed_pause());
+    let config = state.settings.current();
+    let (is_ready, silent_after) = (is_ready(state, outage.as_ref()), config.noticed_pause());
     let peers: Vec<NodeId> =
         local.iter().copied().filter(|node| *node != state.identity.node && up.contains(node)).collect();
     let mut ranking = state.referrals.ranking.lock();
@@ -39,7 +39,7 @@ fn check(state: &NodeState) {
     ranking.check(Observation { now: state.clock.now(), is_ready, peers: &peers, silent_after });
     let mut report = ranking.own_report();
     report.is_unusable = !is_ready && (state.ends_soon() || outage.is_some());
-    if let Some(addr) = state.info.config.sentinel_addr(&state.identity.name) {
+    if let Some(addr) = config.sentinel_addr(&state.identity.name) {
         addr.clone_into(&mut report.sentinel_addr);
         publish(state, view(state, &ranking, &local));
     }
@@ -53,7 +53,8 @@ fn check(state: &NodeState) {
 /// A lack of replicas that all nodes have alike does not count, because no node would be left to name. A node that is cut off must
 /// serve all databases, since it can't know which of them a client will select.
 fn is_ready(state: &NodeState, outage: Option<&Outage>) -> bool {
-    let (resp, own) = (&state.info.config.resp, state.info.config.node(&state.identity.name));
+    let config = state.settings.current();
+    let (resp, own) = (&config.resp, config.node(&state.identity.name));
     let Some(listener) = own.and_then(|node| node.resp_addr.0.first()) else { return false };
     let serves_all = |outage: &Outage| {
         resp.databases
@@ -74,7 +75,7 @@ fn view(state: &NodeState, ranking: &Ranking, local: &[NodeId]) -> Option<Sentin
     };
     Some(SentinelView {
         cluster: state.identity.cluster,
-        names: state.info.config.private.resp.sentinel_names.0.clone(),
+        names: state.settings.current().private.resp.sentinel_names.0.clone(),
         primary: endpoint(state, &active, ranking.named()?, None)?,
         epoch: ranking.named_since_ms(),
         others: local.iter().filter_map(other).collect(),

@@ -131,7 +131,7 @@ async fn execute(
 }
 
 async fn send(state: &NodeState, stream: &mut Stream, output: BytesMut) -> Option<()> {
-    let timeout = state.security.policy().config.resp.write_timeout;
+    let timeout = state.settings.current().resp.write_timeout;
     let sent =
         tokio::time::timeout(timeout, async { stream.write_all(&output).await.and(stream.flush().await) });
     sent.await.inspect_err(|_| state.counters.hits.add(Limit::RespWriteTimeout)).ok()?.ok()

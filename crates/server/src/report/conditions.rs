@@ -48,7 +48,7 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
 
 /// The keyspaces that the clients of this node's listeners get if they name none, and that don't exist.
 fn missing_keyspaces(state: &NodeState) -> Vec<(String, u64)> {
-    let (config, topology) = (&state.info.config, state.info.topology());
+    let (config, topology) = (&state.settings.current(), state.info.topology());
     let Some(own) = config.node_by_number(state.identity.node) else { return Vec::new() };
     let listeners = [
         (!own.resp_addr.0.is_empty(), &config.resp.keyspace),

@@ -74,7 +74,7 @@ impl<'a> Readings<'a> {
 
             // Sizes of values
             Figure::ValueBytesMax => state.value_limit.bytes().into(),
-            Figure::RecordBytesMax => state.info.config.record_bytes_max() as u64,
+            Figure::RecordBytesMax => state.settings.current().record_bytes_max() as u64,
             Figure::ValuesTooLarge => state.values_too_large(),
             Figure::ValuesTooLargeRecently => state.values_too_large_recently(),
             Figure::OversizedValueBytes => self.worst(|it| it.oversized_value_bytes),
@@ -131,7 +131,8 @@ impl<'a> Readings<'a> {
             Figure::LastBackupAgeSeconds => storage.last_backup_age_seconds()?,
             Figure::LastErasureMs => storage.erasures.last_ms(),
             Figure::ErasureFailing => storage.erasures.is_failing().into(),
-            Figure::PurgeDelayMs => state.info.config.purge_delay().as_millis() as u64,
+            // A reload may lower the deadline from which this delay follows, but purges keep the delay of the start.
+            Figure::PurgeDelayMs => state.settings.at_start().purge_delay().as_millis() as u64,
             Figure::UnkeptDeletions => state.deletions.unkept.lock().len() as u64,
             Figure::CheckpointAgoUs => disk.last_checkpoint?.0.elapsed().as_micros() as u64,
             Figure::CheckpointTookUs => disk.last_checkpoint?.1.as_micros() as u64,

@@ -49,7 +49,7 @@ fn reasons_in(state: &NodeState, mut cluster: ClusterStatus) -> Vec<String> {
 
 /// A node with only the native listener goes by `http.keyspace`, which is the default keyspace unless it is set.
 fn is_keyspace_of_a_listener(state: &NodeState, keyspace: &str) -> bool {
-    let config = &state.info.config;
+    let config = &state.settings.current();
     let own = config.node(&state.identity.name);
     let has_redis = own.is_some_and(|node| !node.resp_addr.0.is_empty());
     let has_http = own.is_some_and(|node| !node.http_addr.is_empty());

@@ -39,7 +39,7 @@ pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests
 
 pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
     let now = state.clock.mono();
-    let mut wal = state.info.wal();
+    let mut wal = state.info.wal(&state.settings.current());
     wal.failed = wal.failed.or_else(|| state.failure().borrow().clone());
     NodeStatus {
         node: state.identity.node,
@@ -95,7 +95,7 @@ fn keyspaces(state: &NodeState, parts: &[ShardStatus]) -> Vec<KeyspaceStatus> {
         let (id, name, n) = (keyspace.id, keyspace.name.clone(), keyspace.n);
         KeyspaceStatus { id, name, n, keys, tombstones, bytes }
     };
-    state.info.keyspaces().iter().map(status).collect()
+    state.keyspaces(&state.info.topology()).iter().map(status).collect()
 }
 
 /// Every shard has the backlogs of all targets: the first part is enough.
@@ -118,7 +118,7 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     sums.extend(conditions::figures(state));
     let needs_restart = state.security.needs_restart.lock().clone();
     sums.extend(needs_restart.iter().map(|path| LabelledFigure::NeedsRestart.entry(path, 1)));
-    for keyspace in state.info.keyspaces() {
+    for keyspace in state.keyspaces(&state.info.topology()) {
         let sum = |counts: fn(&ShardStatus) -> &[(quorate_types::KeyspaceId, u64)]| {
             parts.iter().flat_map(counts).filter(|(id, _)| *id == keyspace.id).map(|(_, count)| count).sum()
         };

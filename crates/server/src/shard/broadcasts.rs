@@ -73,7 +73,7 @@ struct Pending {
 impl Broadcasts {
     pub(crate) fn new(state: Arc<NodeState>) -> Broadcasts {
         let (links, waiting, waiting_bytes, pending, last_id, held, unacknowledged) = Default::default();
-        let deadline = state.info.config.limits.request_deadline;
+        let deadline = state.settings.current().limits.request_deadline;
         Broadcasts { state, deadline, links, waiting, waiting_bytes, pending, last_id, held, unacknowledged }
     }
 
@@ -303,14 +303,14 @@ impl Broadcasts {
     }
 
     fn backlog_bytes_max(&self) -> usize {
-        self.state.info.config.limits.link_queue_bytes_max.0 as usize / 2
+        self.state.settings.at_start().limits.link_queue_bytes_max.0 as usize / 2
     }
 
     /// Applies a broadcast to this node.
     fn apply(&self, request: &Broadcast) -> BroadcastReply {
         match request {
             Broadcast::Channels(keyspace, request) => {
-                if *keyspace == KeyspaceId::of_name(&self.state.info.config.resp.keyspace) {
+                if *keyspace == KeyspaceId::of_name(&self.state.settings.at_start().resp.keyspace) {
                     return self.state.answer_for_channels(request);
                 }
             }

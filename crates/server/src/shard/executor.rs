@@ -68,7 +68,7 @@ fn execute((run, inbox): QueuedRun, environment: &mut Environment) {
 #[cfg(feature = "scripts")]
 fn environment(state: &NodeState) -> Environment {
     let mut environment = Environment::default();
-    environment.interpreter = Some(super::scripts::interpreter(&state.security.policy().config, state));
+    environment.interpreter = Some(super::scripts::interpreter(&state.settings.current(), state));
     environment
 }
 

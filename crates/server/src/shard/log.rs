@@ -46,7 +46,7 @@ pub(crate) struct ShardLog {
 impl ShardLog {
     /// For shard `index`.
     pub(crate) fn new(state: &NodeState, index: usize) -> ShardLog {
-        let (wal, config) = (state.info.wal.clone(), state.info.config.wal.clone());
+        let (wal, config) = (state.info.wal.clone(), state.settings.current().wal.clone());
         let must_wake = Arc::new(AtomicBool::new(false));
         let (is_waiting, inbox) = (Arc::clone(&must_wake), Arc::clone(&state.inboxes[index]));
         wal.on_durable(Arc::new(move |_| {

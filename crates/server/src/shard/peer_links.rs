@@ -174,7 +174,7 @@ impl LocalShard {
         let (identity, topology) = (&self.state.identity, self.state.info.topology());
         Hello {
             protocol_min: PROTOCOL_MIN,
-            protocol_max: self.state.info.config.peer_protocol(&topology),
+            protocol_max: self.state.settings.current().peer_protocol(&topology),
             cluster: Some(identity.cluster),
             cluster_name: identity.cluster_name.clone(),
             dialled: Some(peer.node),

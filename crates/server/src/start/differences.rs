@@ -15,7 +15,7 @@ pub(super) async fn log_when_known(state: Arc<NodeState>) {
     let mut changes = state.info.active.subscribe();
     let known = changes.wait_for(|active| active.topology.is_founded() && !active.has_pending_edits);
     if let Ok(topology) = known.await.map(|active| Arc::clone(&active.topology)) {
-        log(&state.info.config, &topology);
+        log(&state.settings.current(), &topology);
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) fn wait(state: &NodeState, clients: PendingDial<'_>) -> Result<(), St
         state.first_dials.done().await;
     });
     while let Some(addr) = state.info.other_process() {
-        if began.elapsed() > state.info.config.seen_down_within() {
+        if began.elapsed() > state.settings.current().seen_down_within() {
             return Err(JoinError::NodeRunning { node: state.identity.name.clone(), addr }.into());
         }
         std::thread::sleep(PAUSE);

@@ -37,9 +37,9 @@ pub(crate) fn reload(replica: &Replica, wanted: Result<Config, ConfigError>) -> 
     };
     let old = state.security.policy();
     let value_bytes_max = |config: &Config| own_value_limit(config).bytes;
-    let started = Started { node: &state.identity.name, config: &state.info.config, value_bytes_max };
+    let started = Started { node: &state.identity.name, config: state.settings.at_start(), value_bytes_max };
     let ReloadPlan { config, applied, mut needs_restart } = started.plan(&old.config, &wanted);
-    let replaced = load(&old, config).and_then(|new| replace(state, new, "SIGHUP"));
+    let replaced = load(&old, Arc::new(config)).and_then(|new| replace(state, new, "SIGHUP"));
     let of_files = replaced.err().map(|why| with_causes(&why));
     *failures = ReloadFailures { of_settings: !applied.is_empty() && of_files.is_some(), of_files };
     if let Some(why) = &failures.of_files {
@@ -50,7 +50,7 @@ pub(crate) fn reload(replica: &Replica, wanted: Result<Config, ConfigError>) -> 
         error!(%failure, "SIGHUP: log.filter is unchanged");
     }
     if !applied.is_empty() {
-        set_limits(replica, &state.security.policy().config);
+        set_limits(replica, &state.settings.current());
     }
     let topology = state.info.topology();
     if wanted.nodes != old.config.nodes {
@@ -142,7 +142,7 @@ fn reload_changed_files(state: &NodeState) {
     let mut failures = state.security.reload.lock();
     let ReloadFailures { of_files: failure, of_settings } = &mut *failures;
     let old = state.security.policy();
-    let replaced = load(&old, old.config.clone()).and_then(|new| {
+    let replaced = load(&old, Arc::clone(&old.config)).and_then(|new| {
         // After a failure also without a change: the files are as they were before it.
         if new.has_files_of(&old) && failure.is_none() {
             Ok(false)
@@ -169,7 +169,7 @@ fn reload_changed_files(state: &NodeState) {
     }
 }
 
-fn load(old: &Policy, config: Config) -> Result<Policy, StartError> {
+fn load(old: &Policy, config: Arc<Config>) -> Result<Policy, StartError> {
     Policy::load(config, old.node.clone(), Some(old))
 }
 

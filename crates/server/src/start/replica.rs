@@ -146,7 +146,7 @@ impl Replica {
     /// The keyspace in which Redis clients begin, unless it was dropped.
     #[doc(hidden)]
     pub fn resp_keyspace(&self) -> Option<quorate_wire::KeyspaceSpec> {
-        let id = quorate_types::KeyspaceId::of_name(&self.state.info.config.resp.keyspace);
+        let id = quorate_types::KeyspaceId::of_name(&self.state.settings.current().resp.keyspace);
         self.state.info.topology().keyspace(id).map(|keyspace| keyspace.spec().clone())
     }
 
@@ -208,7 +208,7 @@ impl Replica {
 
     /// Kills the node, keeps its data directory locked for `downtime`, and starts it again.
     pub(super) fn restart_after(mut self, downtime: Duration) -> Result<Replica, StartError> {
-        let mut config = self.state.security.policy().config.clone();
+        let mut config = Config::clone(&self.state.settings.current());
         // A node that has joined may have learned it.
         self.cluster_name().clone_into(&mut config.cluster.name);
         let needs_restart = self.state.security.needs_restart.lock().clone();
@@ -232,7 +232,7 @@ impl Replica {
     pub fn shut_down(mut self) -> ShutDown {
         self.state.set_ends_soon();
         self.resume();
-        let config = &self.state.security.policy().config;
+        let config = &self.state.settings.current();
         let stop_delay = config.stop_delay();
         // A node that has failed would only refuse writes for longer.
         if !stop_delay.is_zero() && self.failed().borrow().is_none() {

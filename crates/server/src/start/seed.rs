@@ -32,7 +32,8 @@ pub(super) async fn ask_without_majority(state: Arc<NodeState>, transport: Arc<d
         }
         let missing = active.topology.members().iter().filter(|member| down.contains(&member.node));
         let old: Vec<String> = missing.flat_map(|member| state.addresses(&active, member)).collect();
-        for addresses in [state.info.config.seeds(), &old].into_iter().filter(|list| !list.is_empty()) {
+        let config = state.settings.current();
+        for addresses in [config.seeds(), &old].into_iter().filter(|list| !list.is_empty()) {
             let addr = &addresses[attempt % addresses.len()];
             match async { NodeClient::connect(&*transport, addr).await?.report().await }.await {
                 Ok(report) if report.cluster.node == state.identity.node => {}

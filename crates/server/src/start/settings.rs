@@ -58,7 +58,7 @@ fn spare_segments_max(segment_bytes: u64) -> usize {
 /// The settings of the listener for Redis clients at `port`, without what each shard adds from the topology and the
 /// limit on values.
 pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Settings {
-    let (config, identity) = (&state.info.config, &state.identity);
+    let (config, identity) = (&state.settings.current(), &state.identity);
     Settings {
         limits: resp_limits(config),
         keyspace: KeyspaceId::of_name(&config.resp.keyspace),

@@ -55,10 +55,10 @@ impl ShardThread {
             tokio::spawn(report_pace(move |pace| inbox.push(ShardMessage::ReleaseMemory(pace))));
             if self.index == 0 {
                 tokio::spawn(differences::log_when_known(Arc::clone(&self.state)));
-                if let Some(zone) = self.state.info.config.kept_zone.clone() {
+                if let Some(zone) = self.state.settings.current().kept_zone.clone() {
                     tokio::spawn(zone::keep(Arc::clone(&self.state), zone));
                 }
-                if !self.state.info.config.has_member_list() {
+                if !self.state.settings.current().has_member_list() {
                     tokio::spawn(seed::ask_without_majority(Arc::clone(&self.state), Arc::clone(&transport)));
                 }
             }
@@ -72,7 +72,7 @@ impl ShardThread {
         for (peer, known) in protocols.all() {
             shard.restore_protocol(peer, known.protocol);
         }
-        let config = &state.info.config;
+        let config = &state.settings.current();
         #[cfg(feature = "scripts")]
         shard.set_interpreter(crate::shard::scripts::interpreter(config, &state));
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);

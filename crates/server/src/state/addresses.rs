@@ -11,7 +11,8 @@ use crate::state::NodeState;
 impl NodeState {
     /// The addresses at which to dial `member`, the most likely first.
     pub(crate) fn addresses(&self, active: &ActiveTopology, member: &TopologyMember) -> Vec<String> {
-        let listed = self.info.config.node(&member.name).map(|node| &node.addr);
+        let config = self.settings.current();
+        let listed = config.node(&member.name).map(|node| &node.addr);
         let known = [self.reported(active, member).map(|at| &at.addr), listed.or(Some(&member.addr))];
         let mut addresses: Vec<String> =
             known.into_iter().flatten().filter(|addr| !addr.is_empty()).cloned().collect();
@@ -22,12 +23,12 @@ impl NodeState {
     /// The listeners of `member` for clients. `None`: it is not listed, and has reported none yet.
     pub(crate) fn endpoints(&self, active: &ActiveTopology, member: &TopologyMember) -> Option<Endpoints> {
         let reported = active.contacts.get(&member.node).map(|known| known.contact.endpoints.clone());
-        reported.or_else(|| self.info.config.node(&member.name).map(NodeConfig::endpoints))
+        reported.or_else(|| self.settings.current().node(&member.name).map(NodeConfig::endpoints))
     }
 
     /// What `member` has reported, unless the list has priority.
     fn reported<'a>(&self, active: &'a ActiveTopology, member: &TopologyMember) -> Option<&'a Endpoints> {
-        let (config, known) = (&self.info.config, active.contacts.get(&member.node)?);
+        let (config, known) = (self.settings.current(), active.contacts.get(&member.node)?);
         let is_listed = config.has_member_list() && config.node(&member.name).is_some();
         // The entry may be that of a removed node of the same name.
         let has_joined = member.since != 1 && member.addr == known.contact.endpoints.addr;

@@ -19,12 +19,6 @@ pub(crate) struct ClientLimits {
 }
 
 impl ClientLimits {
-    pub(crate) fn new(config: &Config) -> ClientLimits {
-        let limits = ClientLimits::default();
-        limits.set(config);
-        limits
-    }
-
     pub(crate) fn set(&self, config: &Config) {
         self.native.set_max(config.limits.connections_max);
         self.redis.set_max(config.resp.connections_max);

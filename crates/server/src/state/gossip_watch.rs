@@ -63,7 +63,7 @@ impl NodeState {
         // A node that hears too few voters can decide nothing, and is probably the one that is cut off.
         if missing.len() + absent.len() == 0
             || voters_heard(topology.voters(), own, rows) < topology.votes_required()
-            || self.security.policy().config.private.liveness.replace_from_minority
+            || self.settings.current().private.liveness.replace_from_minority
         {
             return BTreeSet::new();
         }
@@ -87,7 +87,8 @@ impl NodeState {
 
     /// What to do if this node reaches members, and none reaches it.
     pub(crate) fn unreached(&self) -> Option<String> {
-        let addr = &self.info.config.node(&self.identity.name)?.addr;
+        let config = self.settings.current();
+        let addr = &config.node(&self.identity.name)?.addr;
         (self.gossip.borrow().unreached_checks >= UNREACHED_AFTER).then(|| {
             format!("no member can connect to this node at {addr}; check the firewall, or restart it with the right addr")
         })

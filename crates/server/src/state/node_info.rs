@@ -1,4 +1,4 @@
-//! The configuration, the active topology, and the data of a status beside that of the shards: the log, the checkpoint, failed dials.
+//! The active topology, and the data of a status beside that of the shards: the log, the checkpoint, failed dials.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use quorate_store::DiskError;
 use quorate_store::disk::{DiskRoom, DiskSpace, Manifest};
 use quorate_types::{Generation, KeyspaceId, NodeId};
 use quorate_wal::Wal;
-use quorate_wire::{PeerStatus, RingKeyspace, WalStatus};
+use quorate_wire::{PeerStatus, WalStatus};
 use tokio::sync::watch;
 
 use crate::config::{Config, SyncPolicy};
@@ -18,12 +18,9 @@ use crate::mutex::Mutex;
 use crate::state::data_dir::DataDir;
 use crate::state::disk_space::why_full;
 use crate::state::lineages::Lineages;
-use crate::state::ring_view;
 
 /// What handshakes and status reports need to know about the node as a whole.
 pub(crate) struct NodeInfo {
-    /// The configuration as it was when the node started. The policy has the current values of the settings that follow a reload.
-    pub(crate) config: Config,
     /// For handshakes and reports. Reads and writes never lock it.
     pub(crate) active: watch::Sender<ActiveTopology>,
     pub(crate) wal: Wal,
@@ -43,7 +40,6 @@ pub(crate) struct NodeInfo {
 
 impl NodeInfo {
     pub(crate) fn new(
-        config: &Config,
         active: ActiveTopology,
         wal: Wal,
         disk_space: Arc<DiskSpace>,
@@ -51,7 +47,6 @@ impl NodeInfo {
         data_dir: DataDir,
     ) -> NodeInfo {
         NodeInfo {
-            config: config.clone(),
             active: watch::Sender::new(active),
             wal,
             disk_space,
@@ -119,11 +114,6 @@ impl NodeInfo {
         self.topology().keyspace(id).map_or_else(|| id.to_string(), |known| known.entry.spec.name.clone())
     }
 
-    /// The current keyspaces.
-    pub(crate) fn keyspaces(&self) -> Vec<RingKeyspace> {
-        ring_view::keyspaces(&self.config, &self.topology())
-    }
-
     /// Adds the reason of the last failed dial to a peer that is down.
     pub(crate) fn explain(&self, peer: &mut PeerStatus) {
         let dials = self.dials.lock();
@@ -152,12 +142,12 @@ impl NodeInfo {
     }
 
     /// The status of the log.
-    pub(crate) fn wal(&self) -> WalStatus {
+    pub(crate) fn wal(&self, config: &Config) -> WalStatus {
         let (stats, marks) = (self.wal.stats(), self.wal.marks());
-        let (sync, recent) = (self.config.wal.sync, self.wal.recent_sync());
+        let (sync, recent) = (config.wal.sync, self.wal.recent_sync());
         WalStatus {
             sync: sync.to_string(),
-            inline_sync: sync != SyncPolicy::Always || recent < self.config.wal.inline_sync_below,
+            inline_sync: sync != SyncPolicy::Always || recent < config.wal.inline_sync_below,
             appended_lsn: marks.staged.get(),
             durable_lsn: marks.durable.get(),
             segments: stats.segments as u32,

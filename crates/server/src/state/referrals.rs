@@ -73,7 +73,7 @@ impl NodeState {
         let (outage, now) = (self.outage(), self.clock.mono());
         let mut since = self.referrals.outage_since.lock();
         *since = outage.is_some().then(|| since.unwrap_or(now));
-        let is_recent = now.since((*since)?) < self.security.policy().config.liveness.silent_after;
+        let is_recent = now.since((*since)?) < self.settings.current().liveness.silent_after;
         outage.filter(|_| is_recent)
     }
 

@@ -8,7 +8,6 @@ use quorate_wire::{
     DatacenterView, Datacenters, KeyspaceEntry, RingKeyspace, RingNode, RingView, TopologyMember,
 };
 
-use crate::config::Config;
 use crate::state::NodeState;
 
 impl NodeState {
@@ -32,7 +31,8 @@ impl NodeState {
 
     /// The name of the data centre to which this node sends its clients. One that is no member goes by its configuration.
     pub(crate) fn local_datacenter<'a>(&self, topology: &'a Topology) -> &'a str {
-        let (members, configured) = (topology.members(), self.info.config.datacenter(&self.identity.name));
+        let (members, configured) =
+            (topology.members(), self.settings.at_start().datacenter(&self.identity.name));
         let neighbour = || members.iter().find(|member| member.datacenter == configured).or(members.first());
         topology
             .member(self.identity.node)
@@ -67,24 +67,25 @@ impl NodeState {
             ring_hash: active.topology.ring_hash(),
             hash_seed: ring.seed(),
             nodes: nodes.into_values().collect(),
-            keyspaces: keyspaces(&self.info.config, &active.topology),
+            keyspaces: self.keyspaces(&active.topology),
         }
     }
-}
 
-/// The keyspaces of `topology`: those of the configuration in its order, then the others by name.
-pub(crate) fn keyspaces(config: &Config, topology: &Topology) -> Vec<RingKeyspace> {
-    let keyspace = |KeyspaceEntry { spec, .. }: &KeyspaceEntry| RingKeyspace {
-        id: spec.id,
-        name: spec.name.clone(),
-        n: spec.policy.n as u8,
-        read: spec.policy.read_level,
-        write: spec.policy.write_level,
-    };
-    let mut all: Vec<RingKeyspace> = topology.view().keyspaces.iter().map(keyspace).collect();
-    let listed: BTreeMap<&str, usize> =
-        config.keyspaces.iter().map(|listed| listed.name.as_str()).zip(0..).collect();
-    let position = |name: &str| listed.get(name).copied().unwrap_or(usize::MAX);
-    all.sort_by_cached_key(|keyspace| (position(&keyspace.name), keyspace.name.clone()));
-    all
+    /// The keyspaces of `topology`: those of the configuration in its order, then the others by name.
+    pub(crate) fn keyspaces(&self, topology: &Topology) -> Vec<RingKeyspace> {
+        let config = self.settings.current();
+        let keyspace = |KeyspaceEntry { spec, .. }: &KeyspaceEntry| RingKeyspace {
+            id: spec.id,
+            name: spec.name.clone(),
+            n: spec.policy.n as u8,
+            read: spec.policy.read_level,
+            write: spec.policy.write_level,
+        };
+        let mut all: Vec<RingKeyspace> = topology.view().keyspaces.iter().map(keyspace).collect();
+        let listed: BTreeMap<&str, usize> =
+            config.keyspaces.iter().map(|listed| listed.name.as_str()).zip(0..).collect();
+        let position = |name: &str| listed.get(name).copied().unwrap_or(usize::MAX);
+        all.sort_by_cached_key(|keyspace| (position(&keyspace.name), keyspace.name.clone()));
+        all
+    }
 }

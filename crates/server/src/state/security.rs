@@ -106,7 +106,7 @@ impl Security {
         let old = self.policy();
         if old.config.stated_cluster_name().is_none() {
             let node = OwnNode { cluster: Some(name.to_owned()), ..old.node.clone() };
-            self.policy.send_replace(Arc::new(Policy::load(old.config.clone(), node, Some(&old))?));
+            self.policy.send_replace(Arc::new(Policy::load(Arc::clone(&old.config), node, Some(&old))?));
         }
         Ok(())
     }

@@ -26,7 +26,6 @@ pub(crate) struct Storage {
     /// The memory that is lent to a large run of a serial keyspace.
     pub(crate) lent_bytes: AtomicU64,
     pub(crate) erasures: Erasures,
-    scrub_interval: Mutex<Duration>,
     shards: Vec<Mutex<ShardStorage>>,
     disk: Mutex<DiskStorage>,
 }
@@ -74,7 +73,6 @@ impl Storage {
             snapshots: watch::Sender::default(),
             last_backup_ms: AtomicU64::new(0),
             erasures: Erasures::default(),
-            scrub_interval: Mutex::new(config.scrub_interval()),
             shards: (0..shards).map(|_| Mutex::default()).collect(),
             disk: Mutex::default(),
         }
@@ -83,7 +81,6 @@ impl Storage {
     pub(crate) fn set_limits(&self, config: &Config) {
         self.budget.set_configured(config.memory_bytes_max());
         self.budget.set_serial_work_bytes(config.private.limits.serial_work_bytes_max.0);
-        *self.scrub_interval.lock() = config.scrub_interval();
     }
 
     pub(crate) fn set_shard(&self, index: usize, storage: ShardStorage) {
@@ -145,14 +142,14 @@ impl Storage {
         self.shards.iter().map(|shard| shard.lock().pending).sum()
     }
 
-    pub(crate) fn set_runs(&self, checkpoints: &Checkpoints) {
+    pub(crate) fn set_runs(&self, checkpoints: &Checkpoints, config: &Config) {
         let (catalog, mut disk) = (checkpoints.catalog(), self.disk.lock());
         *disk = DiskStorage {
             runs: catalog.runs.len() as u64,
             run_bytes: catalog.bytes(),
             live_bytes: catalog.keyspaces.iter().map(|keyspace| keyspace.totals.bytes).sum(),
             bytes_written: checkpoints.bytes_written(),
-            bytes_verified: checkpoints.bytes_verified(wall_ms(), *self.scrub_interval.lock()),
+            bytes_verified: checkpoints.bytes_verified(wall_ms(), config.scrub_interval()),
             has_damage: checkpoints.runs().has_damage(),
             ..*disk
         };

@@ -120,7 +120,7 @@ impl NodeState {
             topology.members().iter().filter(|it| it.node != self.identity.node && !it.state.is_lost());
         let reports_sizes = |node| known.get(&node).is_some_and(|peer| peer.protocol >= PROTOCOL_VALUE_SIZES);
         limit.has_silent_member.store(!others.clone().all(|it| reports_sizes(it.node)), Relaxed);
-        if self.info.config.has_value_bytes_max() {
+        if self.settings.current().has_value_bytes_max() {
             return;
         }
         let allowed = |node| known.get(&node).map_or(VALUE_BYTES_DEFAULT as u32, |peer| peer.value_bytes_max);

@@ -133,7 +133,7 @@ impl Snapshots {
 
     /// A longer window would keep deleted values beyond the scheduled erasure.
     pub(super) fn window_ms(&self) -> u64 {
-        let config = &self.state.security.policy().config;
+        let config = &self.state.settings.current();
         config.private.checkpoint.undelete_window.min(config.scrub_interval() / 4).as_millis() as u64
     }
 

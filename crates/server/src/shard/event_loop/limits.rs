@@ -9,8 +9,7 @@ use crate::shard::settings;
 impl ShardLoop {
     #[cold]
     pub(super) fn follow_limits(&mut self, now: Now) {
-        let (policy, shards) = (self.state.security.policy(), self.state.inboxes.len());
-        let config = &policy.config;
+        let (config, shards) = (&self.state.settings.current(), self.state.inboxes.len());
         let of_shard = settings::shard_config(config, &self.state.identity, self.index, shards);
         self.shard.set_limits(now, &of_shard, &mut self.effects);
         #[cfg(feature = "scripts")]

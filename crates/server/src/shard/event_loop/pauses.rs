@@ -20,9 +20,9 @@ impl ShardLoop {
     /// Must run before any input that has arrived during the `pause`.
     #[cold]
     pub(super) fn on_pause(&mut self, pause: Duration) {
-        let (state, policy) = (std::sync::Arc::clone(&self.state), self.state.security.policy());
-        let has_referred = policy.config.sentinel_addr(&state.identity.name).is_some()
-            && pause > policy.config.noticed_pause()
+        let (state, config) = (std::sync::Arc::clone(&self.state), self.state.settings.current());
+        let has_referred = config.sentinel_addr(&state.identity.name).is_some()
+            && pause > config.noticed_pause()
             && self.shard.active_topology().topology.members().len() > 1;
         let clients = state.redis_clients.matching(&ClientFilter::default());
         if !has_referred || clients.is_empty() {

@@ -396,7 +396,7 @@ impl RedisConnections {
             }
             DriverRequest::Reset => {
                 self.state.redis_clients.subscriptions.lock().remove(id.0);
-                self.switch(id, &self.state.info.config.resp.keyspace.clone());
+                self.switch(id, &self.state.settings.current().resp.keyspace);
                 DriverReply::Selected
             }
             DriverRequest::Subscriptions(change) => {

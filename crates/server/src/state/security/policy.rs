@@ -55,8 +55,8 @@ pub(crate) struct OwnNode {
 /// The settings, certificates and users that are in force between two reloads.
 #[derive(Clone, Debug)]
 pub(crate) struct Policy {
-    /// As at the start, with the settings of the last reload.
-    pub(crate) config: Config,
+    /// For code that needs them together with the rest. All other code reads `NodeState::settings`.
+    pub(crate) config: Arc<Config>,
     pub(crate) node: OwnNode,
     /// Grows with each reload.
     pub(crate) generation: u64,
@@ -73,13 +73,13 @@ impl Config {
     pub fn check_files(&self, node: &str) -> Result<(), StartError> {
         let node =
             OwnNode { name: node.to_owned(), cluster: None, exposed: Vec::new(), has_redis_listener: false };
-        Policy::load(self.clone(), node, None).map(drop)
+        Policy::load(Arc::new(self.clone()), node, None).map(drop)
     }
 }
 
 impl Policy {
     /// Reads the files of `config`, for the policy that follows `old`. It lacks the users of the cluster.
-    pub(crate) fn load(config: Config, node: OwnNode, old: Option<&Policy>) -> Result<Policy, StartError> {
+    pub(crate) fn load(config: Arc<Config>, node: OwnNode, old: Option<&Policy>) -> Result<Self, StartError> {
         config.check_exposed(&node.exposed).map_err(StartError::Exposed)?;
         let cluster = node.cluster.as_deref().or(config.stated_cluster_name());
         let tls = (config.tls.mode != TlsMode::Off).then(|| Tls::load(&config, &node.name, cluster));

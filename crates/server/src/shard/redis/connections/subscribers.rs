@@ -28,7 +28,7 @@ impl RedisConnections {
     #[cold]
     pub(super) fn publish_for_closed(&mut self, id: ConnectionId, response: &Response) {
         let ResponseBody::Executed(executed) = &response.body else { return };
-        let keyspace = KeyspaceId::of_name(&self.state.info.config.resp.keyspace);
+        let keyspace = KeyspaceId::of_name(&self.state.settings.current().resp.keyspace);
         // A closed connection has no user whose permissions could be checked.
         for publication in executed.publications().iter().filter(|it| !is_notification(it)) {
             self.broadcast(id, None, broadcast_of(publication, keyspace));
@@ -37,7 +37,8 @@ impl RedisConnections {
 
     /// Publishes the notifications of a commit that this shard has run.
     pub(crate) fn notify(&mut self, events: &KeyEvents) {
-        let (resp, name) = (&self.state.info.config.resp, self.state.info.keyspace_name(events.keyspace));
+        let resp = &self.state.settings.at_start().resp;
+        let name = self.state.info.keyspace_name(events.keyspace);
         let channels = KeyspaceId::of_name(&resp.keyspace);
         for publication in publications_of(events, &name, &resp.databases.all(&resp.keyspace)) {
             // No write has to arrive first, because a serial keyspace is read through its runner in every data centre.
