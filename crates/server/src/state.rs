@@ -36,6 +36,7 @@ pub(crate) mod run_state;
 pub(crate) mod security;
 mod settings;
 mod shared_users;
+mod shutdown;
 pub(crate) mod span_ids;
 pub(crate) mod storage;
 pub(crate) mod storage_queue;
@@ -44,9 +45,9 @@ pub(crate) mod topology_log;
 mod unacknowledged;
 mod value_limit;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_auth::{Action, User};
 use quorate_coordinator::Origin;
@@ -86,6 +87,7 @@ use referrals::Referrals;
 use run_state::RunState;
 use security::Security;
 use settings::NodeSettings;
+use shutdown::Shutdown;
 use span_ids::SpanIds;
 use storage::Storage;
 use unacknowledged::Unacknowledged;
@@ -110,6 +112,7 @@ pub(crate) struct NodeState {
     pub(crate) settings: NodeSettings,
     pub(crate) clock: Clock,
     pub(crate) run_state: RunState,
+    pub(crate) shutdown: Shutdown,
     pub(crate) faults: FaultState,
     pub(crate) counters: Arc<Counters>,
     pub(crate) inboxes: Vec<Arc<Inbox>>,
@@ -143,15 +146,6 @@ pub(crate) struct NodeState {
     statuses: StatusQueue,
     scrapes: Arc<Semaphore>,
     connections: AtomicU64,
-    is_killed: AtomicBool,
-    /// Whether the node will drain soon; it still serves.
-    ends_soon: AtomicBool,
-    /// Whose requests are refused. Never changes from [`Drain::All`] back to [`Drain::Clients`].
-    refused: watch::Sender<Option<Drain>>,
-    /// For each shard: whose requests are all finished.
-    drained: Mutex<Vec<Option<Drain>>>,
-    drained_changed: Condvar,
-    failure: watch::Sender<Option<String>>,
 }
 
 impl NodeState {
@@ -191,7 +185,7 @@ impl NodeState {
             span_ids: SpanIds::new(&identity),
             referrals: Referrals::new(config, &identity),
             large_runs: Mutex::default(),
-            drained: Mutex::new(vec![None; shards]),
+            shutdown: Shutdown::new(shards),
             identity,
             clock: Clock::start(),
             inboxes: (0..shards).map(|_| Arc::new(Inbox::new(limits))).collect(),
@@ -209,11 +203,6 @@ impl NodeState {
             statuses: StatusQueue::default(),
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
             connections: AtomicU64::new(0),
-            is_killed: AtomicBool::new(false),
-            ends_soon: AtomicBool::new(false),
-            refused: watch::Sender::new(None),
-            drained_changed: Condvar::new(),
-            failure: watch::Sender::new(None),
         };
         state.set_topology(&active);
         // These keep copies of settings, which a reload renews in the same way.
@@ -336,7 +325,7 @@ impl NodeState {
 
     /// Stops every thread at its next step. Nothing is flushed, sockets are reset.
     pub(crate) fn kill(&self) {
-        self.is_killed.store(true, Ordering::Release);
+        self.shutdown.set_killed();
         self.stop();
     }
 
@@ -346,29 +335,14 @@ impl NodeState {
         self.wake_all();
     }
 
-    pub(crate) fn is_killed(&self) -> bool {
-        self.is_killed.load(Ordering::Acquire)
-    }
-
     /// Makes every shard check the run state.
     pub(crate) fn wake_all(&self) {
         self.inboxes.iter().for_each(|inbox| inbox.wake());
     }
 
-    /// Reports the node as not ready; it still serves.
-    pub(crate) fn set_ends_soon(&self) {
-        self.ends_soon.store(true, Ordering::Relaxed);
-        self.referrals.changed.notify_one();
-    }
-
-    /// Whether clients should use another node.
-    pub(crate) fn ends_soon(&self) -> bool {
-        self.ends_soon.load(Ordering::Relaxed) || self.is_draining()
-    }
-
     /// Refuses new connections and requests, of clients or also of peers.
     pub(crate) fn drain(&self, drain: Drain) {
-        self.refused.send_modify(|refused| *refused = (*refused).max(Some(drain)));
+        self.shutdown.refuse(drain);
         self.referrals.changed.notify_one();
         self.events.publish(&NodeEvent::DrainBegun);
         self.send_to_all(|| ShardMessage::Drain(drain));
@@ -407,49 +381,6 @@ impl NodeState {
         hung
     }
 
-    /// Whether clients are refused.
-    pub(crate) fn is_draining(&self) -> bool {
-        self.refused.borrow().is_some()
-    }
-
-    /// Whether peers are refused as well.
-    pub(crate) fn is_ending(&self) -> bool {
-        *self.refused.borrow() == Some(Drain::All)
-    }
-
-    /// Resolves when clients are refused.
-    pub(crate) async fn draining(&self) {
-        // Can't fail: `self` has the sender.
-        let _ = self.refused.subscribe().wait_for(Option::is_some).await;
-    }
-
-    /// Records that `shard` has finished all requests that `drain` covers.
-    pub(crate) fn drained(&self, shard: usize, drain: Drain) {
-        let mut drained = self.drained.lock();
-        drained[shard] = drained[shard].max(Some(drain));
-        self.drained_changed.notify_all();
-    }
-
-    /// Whether all requests of clients are finished.
-    pub(crate) fn is_drained(&self) -> bool {
-        self.drained.lock().iter().all(Option::is_some)
-    }
-
-    /// Waits until all requests are finished, `timeout` at most. Returns whether they are.
-    pub(crate) fn wait_drained(&self, timeout: Duration) -> bool {
-        let deadline = Instant::now() + timeout;
-        let mut drained = self.drained.lock();
-        while !drained.iter().all(|done| *done == Some(Drain::All)) {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() || self.run_state.is_stopped() {
-                return false;
-            }
-            let waited = self.drained_changed.wait_timeout(drained, left.min(Duration::from_millis(100)));
-            drained = waited.unwrap_or_else(PoisonError::into_inner).0;
-        }
-        true
-    }
-
     /// Notifies all shards that a client has disconnected: each may have requests of its session.
     pub(crate) fn session_closed(&self, session: SessionId) {
         self.send_to_all(|| ShardMessage::Event(Box::new(Event::SessionClosed { session })));
@@ -457,17 +388,8 @@ impl NodeState {
 
     /// Records that the node has failed. The first reason is kept.
     pub(crate) fn fail(&self, why: &str) {
-        let is_first = self.failure.send_if_modified(|failure| {
-            let is_first = failure.is_none();
-            failure.get_or_insert_with(|| why.to_owned());
-            is_first
-        });
-        if is_first {
+        if self.shutdown.set_failure(why) {
             self.events.publish(&NodeEvent::Failed { why: why.to_owned() });
         }
-    }
-
-    pub(crate) fn failure(&self) -> watch::Receiver<Option<String>> {
-        self.failure.subscribe()
     }
 }

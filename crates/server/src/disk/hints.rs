@@ -89,7 +89,7 @@ impl HintThread {
                 Err(RecvTimeoutError::Disconnected) => break,
                 received => received.ok(),
             };
-            if !self.state.run_state.may_run() && self.state.is_killed() {
+            if !self.state.run_state.may_run() && self.state.shutdown.is_killed() {
                 return;
             }
             let cx = context(&self.state);
@@ -101,7 +101,7 @@ impl HintThread {
             wait = keeper.step(&cx).since(cx.now.mono);
             keeper.drain_events().for_each(|event| self.report(event));
         }
-        if self.state.is_killed() {
+        if self.state.shutdown.is_killed() {
             return;
         }
         if let Err(failure) = keeper.into_logs().close() {

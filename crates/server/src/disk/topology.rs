@@ -23,7 +23,7 @@ pub(crate) type TopologyQueue = mpsc::Sender<TopologyState>;
 pub(crate) fn save_all(node: &NodeState, states: &mpsc::Receiver<TopologyState>) {
     for first in states {
         let mut state = states.try_iter().last().unwrap_or(first);
-        if node.is_killed() {
+        if node.shutdown.is_killed() {
             return;
         }
         let mut is_logged = false;

@@ -36,7 +36,7 @@ impl Admin for AdminCommands {
     }
 
     fn draining(&self) -> Draining {
-        match (self.state.is_draining(), self.state.is_drained()) {
+        match (self.state.shutdown.is_draining(), self.state.shutdown.is_drained()) {
             (false, _) => Draining::No,
             (true, false) => Draining::InProgress,
             (true, true) => Draining::Done,

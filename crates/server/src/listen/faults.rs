@@ -39,7 +39,7 @@ impl NodeFaults {
             (Some(FaultAction::Pause | FaultAction::Isolate), FaultAction::Recover) => Ok(()),
             (Some(active), _) => Err(format!("{own} is {} already", active.state())),
             (None, _) if self.possible(node).contains(&action) => Ok(()),
-            (None, _) if self.state.ends_soon() => Err(format!("{own} is draining")),
+            (None, _) if self.state.shutdown.ends_soon() => Err(format!("{own} is draining")),
             (None, _) => Err(format!("{own} is part of another program, which would not start it again")),
         }
     }
@@ -90,7 +90,7 @@ impl Faults for NodeFaults {
     }
 
     fn possible(&self, node: &str) -> Vec<FaultAction> {
-        if node != self.state.identity.name || self.state.ends_soon() {
+        if node != self.state.identity.name || self.state.shutdown.ends_soon() {
             return Vec::new();
         }
         let can_restart = !self.state.faults.restart_after.is_closed();

@@ -247,8 +247,8 @@ impl NativeListener {
 
     fn check(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
         let is_refused = match hello.role {
-            Role::Client {} => self.state.is_draining(),
-            Role::Peer { .. } | Role::Storage {} => self.state.is_ending(),
+            Role::Client {} => self.state.shutdown.is_draining(),
+            Role::Peer { .. } | Role::Storage {} => self.state.shutdown.is_ending(),
         };
         if is_refused {
             return Err(HandshakeRefusal::ShuttingDown);

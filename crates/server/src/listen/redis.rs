@@ -60,7 +60,7 @@ impl RedisListener {
     pub(crate) async fn run(mut self) {
         let state = Arc::clone(&self.shared.state);
         state.first_dials.done().await;
-        let mut draining = pin!(state.draining());
+        let mut draining = pin!(state.shutdown.draining());
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -122,7 +122,7 @@ async fn handshake(
     addr: SocketAddr,
 ) -> Option<(DetachedSocket, Caller)> {
     let drained = async {
-        state.draining().await;
+        state.shutdown.draining().await;
         tokio::time::sleep(quorate_http::DRAIN_GRACE).await;
     };
     let (stream, caller) = tokio::select! {

@@ -38,7 +38,7 @@ fn check(state: &NodeState) {
     ranking.retain(|node| local.contains(&node));
     ranking.check(Observation { now: state.clock.now(), is_ready, peers: &peers, silent_after });
     let mut report = ranking.own_report();
-    report.is_unusable = !is_ready && (state.ends_soon() || outage.is_some());
+    report.is_unusable = !is_ready && (state.shutdown.ends_soon() || outage.is_some());
     if let Some(addr) = config.sentinel_addr(&state.identity.name) {
         addr.clone_into(&mut report.sentinel_addr);
         publish(state, view(state, &ranking, &local));

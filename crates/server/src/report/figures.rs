@@ -57,7 +57,7 @@ impl<'a> Readings<'a> {
             Figure::RefillWaitsForDisk => self.worst(|it| it.is_refill_paused.into()),
             Figure::StandInRecords => self.total(|shard| shard.stand_in_records),
             Figure::SurplusCopies => self.total(|shard| shard.surplus_buckets),
-            Figure::ShuttingDown => state.ends_soon().into(),
+            Figure::ShuttingDown => state.shutdown.ends_soon().into(),
             Figure::NotAMember => topology.member(state.identity.node).is_none().into(),
             Figure::SeparateCluster => is_separate(state, topology).into(),
             Figure::Unreached => state.unreached().is_some().into(),

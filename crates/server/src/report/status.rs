@@ -40,7 +40,7 @@ pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests
 pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
     let now = state.clock.mono();
     let mut wal = state.info.wal(&state.settings.current());
-    wal.failed = wal.failed.or_else(|| state.failure().borrow().clone());
+    wal.failed = wal.failed.or_else(|| state.shutdown.failure().borrow().clone());
     NodeStatus {
         node: state.identity.node,
         name: state.identity.name.clone(),

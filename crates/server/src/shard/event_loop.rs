@@ -142,7 +142,7 @@ impl ShardLoop {
                 self.wait(shard_due, timer.as_mut()).await;
             }
         }
-        if self.state.is_killed() {
+        if self.state.shutdown.is_killed() {
             self.connections.reset_all();
             self.redis.reset_all();
         } else {
@@ -242,7 +242,7 @@ impl ShardLoop {
         let log_idle = || drain == Drain::Clients || self.log.is_idle();
         if self.shard.quiescent() && clients_idle() && log_idle() {
             self.draining = Draining::Done;
-            self.state.drained(self.index, drain);
+            self.state.shutdown.drained(self.index, drain);
         }
     }
 

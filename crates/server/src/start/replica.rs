@@ -157,7 +157,7 @@ impl Replica {
 
     /// Becomes `Some(why)` when the log fails or a thread panics. Writes are then refused; acknowledged ones are on disk.
     pub fn failed(&self) -> watch::Receiver<Option<String>> {
-        self.state.failure()
+        self.state.shutdown.failure()
     }
 
     /// Whether it should get requests, as `/health/ready` reports.
@@ -230,7 +230,8 @@ impl Replica {
     /// Shuts down: serves for `stop_delay` and while it writes a checkpoint, refuses new requests, answers those in progress
     /// (`drain_timeout` at most) and closes the log.
     pub fn shut_down(mut self) -> ShutDown {
-        self.state.set_ends_soon();
+        self.state.shutdown.set_ends_soon();
+        self.state.referrals.changed.notify_one();
         self.resume();
         let config = &self.state.settings.current();
         let stop_delay = config.stop_delay();
@@ -245,7 +246,7 @@ impl Replica {
             http.drain();
         }
         self.state.drain(Drain::All);
-        let drained = self.state.wait_drained(timeout);
+        let drained = self.state.shutdown.wait_drained(timeout, &self.state.run_state);
         if !drained {
             warn!(
                 node = self.name(),

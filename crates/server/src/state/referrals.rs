@@ -59,7 +59,7 @@ impl NodeState {
         }
         let refuses_writes = self.peer_health.clock_ahead_ms().is_some()
             || self.storage.log_wait().is_stalled
-            || self.failure.borrow().is_some();
+            || self.shutdown.failure().borrow().is_some();
         let named = self.referrals.ranking.lock().named();
         (refuses_writes && named.is_some_and(|node| node != self.identity.node))
             .then_some(Outage::RefusesWrites)
@@ -98,7 +98,7 @@ impl NodeState {
             return reach.up.clone();
         }
         let (down, topology) = (self.peer_health.down(), self.info.topology());
-        let is_own_unusable = self.ends_soon() || matches!(outage, Some(Outage::RefusesWrites));
+        let is_own_unusable = self.shutdown.ends_soon() || matches!(outage, Some(Outage::RefusesWrites));
         let ranking = self.referrals.ranking.lock();
         let is_avoided = |node: &NodeId| {
             down.contains(node)

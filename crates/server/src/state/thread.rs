@@ -71,6 +71,6 @@ mod tests {
         assert!(replica.state.spawn("shard", || panic!("an invariant")).unwrap().join().is_err());
         let why = replica.failed().borrow().clone().unwrap();
         assert!(why.starts_with("thread n1-shard panicked") && why.contains("report the line"), "{why}");
-        assert!(replica.state.is_killed());
+        assert!(replica.state.shutdown.is_killed());
     }
 }
