@@ -4,7 +4,7 @@ use quorate_status::admin_json;
 use quorate_status::moves::{self, MemberReport};
 use quorate_types::DEFAULT_DATACENTER;
 use quorate_types::internal::size_to_text;
-use quorate_wire::{ClusterReport, KeyspaceOptions, KeyspaceSettings, KeyspaceSpec, TopologyView};
+use quorate_wire::{ClusterReport, KeyspaceOptions, KeyspaceSettings, TopologyView};
 use serde_json::{Value, json};
 
 use crate::output::answer::Answer;
@@ -72,9 +72,8 @@ pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: O
 fn options_in_use(topology: &TopologyView) -> Vec<&'static str> {
     let specs = || topology.keyspaces.iter().map(|entry| &entry.spec);
     let mut used: Vec<_> = specs().flat_map(|spec| spec.options.rows_in_use()).map(|row| row.0).collect();
-    if specs().any(KeyspaceSpec::has_quota) {
-        used.extend(["bytes_max", "keys_max"]);
-    }
+    // Either quota brings both columns.
+    used.extend(specs().filter(|spec| spec.has_quota()).flat_map(|_| ["bytes_max", "keys_max"]));
     let mut keys = KeyspaceOptions::KEYS.to_vec();
     // `ordered` stands before `purge_by_majority`.
     keys[3..6].rotate_right(1);

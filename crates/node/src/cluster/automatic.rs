@@ -13,6 +13,7 @@ use super::admin::{check_ordered_index_fits, plan};
 use super::conversion::{Reports, converts};
 use super::stand_ins::LastStandIn;
 use crate::context::Context;
+use crate::peers::protocol::{Feature, Protocol};
 use crate::replica::LocalReplica;
 
 #[derive(Debug)]
@@ -135,9 +136,10 @@ impl AgreementDriver {
         if let Some(step) = self.conversion_step(cx) {
             return Some(step);
         }
-        // Options up to protocol 8 don't wait for the finish of an upgrade.
-        let allowed = self.active.floor().max(quorate_wire::PROTOCOL_SET_ASIDE);
-        let must_wait = |spec: &KeyspaceSpec| spec.options.protocol_min() > allowed;
+        let floor = self.active.floor();
+        // Options that are older than the entries of a topology don't wait for the finish of an upgrade.
+        let needs_finish = |protocol: u16| Protocol(protocol).has(Feature::Entries) && protocol > floor;
+        let must_wait = |spec: &KeyspaceSpec| needs_finish(spec.options.protocol_min());
         self.automatic.edits.extend(self.automatic.after_upgrade.extract_if(.., |spec| !must_wait(spec)));
         while let Some(spec) = self.automatic.edits.last().cloned() {
             match self.change_for(&spec) {
