@@ -21,9 +21,8 @@ const DOWN_NODE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Asks for the ring, then all nodes for their status.
 pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStatus, Answer> {
-    let options = Options::default().deadline(session.timeout);
     let request = RequestInfo { verb, key: None, level: None };
-    let members = session.call(request, session.client.datacenters(&options)).await?.value;
+    let members = session.members(verb).await?;
     let (ring, view) = (only_ring(&members), members.all);
     let ask = |client: Client, _, options| async move { Ok(client.status(&options).await?.value) };
     let statuses = session.call(request, ask_each(session, &view, ask)).await?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_client::{Client, ClientConfig, ClientError, Options};
 use quorate_status::Topology;
 use quorate_types::{CausalContext, Consistency, NodeId, Refusal};
-use quorate_wire::{NodeStatus, RingView};
+use quorate_wire::{Datacenters, NodeStatus, RingView};
 
 use crate::cli::{Global, RequestArgs};
 use crate::cluster::connecting::{connect, connect_first};
@@ -76,6 +76,13 @@ impl Session {
         }
     }
 
+    /// The current members, by data centre. A failure is reported as one of `verb`.
+    pub async fn members(&self, verb: &'static str) -> Result<Datacenters, Answer> {
+        let options = Options::default().deadline(self.timeout);
+        let request = RequestInfo { verb, key: None, level: None };
+        Ok(self.call(request, self.client.datacenters(&options)).await?.value)
+    }
+
     /// The agreed topology; `None` without an answer, or from nodes of release 0.1.0.
     pub async fn topology(&self, options: &Options) -> Option<Arc<Topology>> {
         Topology::of_view(self.client.topology(options).await.ok()?.value.topology, None).ok().map(Arc::new)
@@ -92,12 +99,8 @@ impl Session {
                 read.map(|reply| reply.value.context.is_of_siblings())
             }
             shown => shown.map(|reply| {
-                reply
-                    .value
-                    .topology
-                    .keyspaces
-                    .iter()
-                    .any(|entry| entry.spec.name == name && entry.spec.policy.has_siblings())
+                let mut specs = reply.value.topology.keyspaces.iter().map(|entry| &entry.spec);
+                specs.any(|spec| spec.name == name && spec.policy.has_siblings())
             }),
         };
         // Release 0.1.0 has neither topology nor siblings, and a user who may not read can only add values.

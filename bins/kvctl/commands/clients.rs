@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_client::Options;
 use quorate_types::internal::escape_controls;
 use quorate_wire::internal::{ClientKey, ClientsReport};
 use quorate_wire::{StorageReply, StorageRequest};
@@ -13,7 +12,6 @@ use crate::cluster::hot_keys::{ask_all, check_failures};
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
-use crate::output::failure::RequestInfo;
 use crate::output::table::Side::{Left, Right};
 use crate::output::table::Table;
 use crate::output::text::{bytes, count};
@@ -22,9 +20,7 @@ const VERB: &str = "clients";
 
 /// Asks all nodes twice, and prints the rates in between. The client with the most requests is first.
 pub async fn clients(session: &Session, args: &ClientsArgs) -> Result<Answer, Answer> {
-    let (request, options) =
-        (RequestInfo { verb: VERB, key: None, level: None }, Options::default().deadline(session.timeout));
-    let mut view = session.call(request, session.client.datacenters(&options)).await?.value.all;
+    let mut view = session.members(VERB).await?.all;
     let (first, failures) = ask_all(session, &view, &StorageRequest::Clients, session.timeout).await;
     let mut reasons = check_failures(VERB, &view, &failures)?;
     let mut first = BTreeMap::from_iter(first);

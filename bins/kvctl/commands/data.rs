@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use quorate_client::{Bytes, CausalContext, Command, Condition, Options, Read, Reply, Written};
+use quorate_client::{Bytes, CausalContext, Command, Condition, Options, Read, Reply, Values, Written};
 use quorate_interchange::json::JsonCollection;
 use quorate_server::config::InputLimit;
 use quorate_types::limits::VALUE_BYTES_MAX;
@@ -24,16 +24,20 @@ use crate::output::text::{Names, age, bytes, elapsed, json_bytes, json_value, mi
 const VALUE_LIMIT: InputLimit =
     InputLimit::new("a value with the highest value_bytes_max", VALUE_BYTES_MAX as u64);
 
-/// Prints the value of a key.
-pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
+/// Reads all values of the key. Also returns how long that took, in microseconds.
+async fn read(session: &Session, args: &Get, verb: &'static str) -> Result<(Reply<Values>, u64), Answer> {
     let (key, level) = (&args.key.0, args.request.read_level());
     let options = session.options(&args.request, level)?.with_receipt();
-    let request = RequestInfo { verb: "get", key: Some(key), level };
-    let started = Instant::now();
-    let nothing = CausalContext::default();
+    let request = RequestInfo { verb, key: Some(key), level };
+    let (started, nothing) = (Instant::now(), CausalContext::default());
     let reply = session.call(request, session.client.get_all(key.clone(), &nothing, &options)).await?;
-    let newest =
-        got(key, &reply.clone().map(|values| values.newest), &session.names, micros(started.elapsed()));
+    Ok((reply, micros(started.elapsed())))
+}
+
+/// Prints the value of a key.
+pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
+    let (key, (reply, elapsed_us)) = (&args.key.0, read(session, args, "get").await?);
+    let newest = got(key, &reply.clone().map(|values| values.newest), &session.names, elapsed_us);
     let mut answer = siblings::answer(newest, key, &reply.value, &session.names);
     let stand_ins = session.names.list(reply.receipt.iter().flat_map(|receipt| receipt.stand_ins()));
     if !stand_ins.is_empty() {
@@ -48,12 +52,8 @@ pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
 
 /// Prints the time until the value of a key expires, by the clock of this machine. Of siblings, that is the newest value.
 pub async fn ttl(session: &Session, args: &Get) -> Result<Answer, Answer> {
-    let (key, level) = (&args.key.0, args.request.read_level());
-    let options = session.options(&args.request, level)?.with_receipt();
-    let request = RequestInfo { verb: "ttl", key: Some(key), level };
-    let (started, nothing) = (Instant::now(), CausalContext::default());
-    let reply = session.call(request, session.client.get_all(key.clone(), &nothing, &options)).await?;
-    let mut fields = reply_json("ttl", key, &reply, &session.names, micros(started.elapsed()));
+    let (key, (reply, elapsed_us)) = (&args.key.0, read(session, args, "ttl").await?);
+    let mut fields = reply_json("ttl", key, &reply, &session.names, elapsed_us);
     let Read::Found(record) = &reply.value.newest else {
         fields["result"] = json!("not_found");
         return Err(Answer::failure(Exit::No, fields, format!("kvctl: key {} not found\n", quoted_key(key))));

@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 
-use quorate_client::Options;
 use quorate_types::KeyspaceId;
 use quorate_wire::{BusyKey, HotKeys, KeyName, LargeKey};
 use serde_json::{Value, json};
@@ -13,7 +12,6 @@ use crate::cluster::hot_keys::{check_failures, gather};
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
-use crate::output::failure::RequestInfo;
 use crate::output::table::Side::{Left, Right};
 use crate::output::table::Table;
 use crate::output::text::{Names, bytes, count, counted, json_bytes};
@@ -23,9 +21,7 @@ const VERB: &str = "hot-keys";
 /// Prints both lists. Fails if a node refuses the user, or if none answers.
 pub async fn hot_keys(session: &Session, args: &HotKeysArgs) -> Result<Answer, Answer> {
     args.keyspace.iter().try_for_each(|name| session.check_keyspace(name))?;
-    let (request, options) =
-        (RequestInfo { verb: VERB, key: None, level: None }, Options::default().deadline(session.timeout));
-    let members = session.call(request, session.client.datacenters(&options)).await?.value;
+    let members = session.members(VERB).await?;
     let (mut keys, failures) = gather(session, &members.all, session.timeout).await;
     let reasons = check_failures(VERB, &members.all, &failures)?;
     keys.select(args.keyspace.as_deref().map(KeyspaceId::of_name), args.limit.into());

@@ -120,8 +120,7 @@ fn connect_on(
     runtime.block_on(async {
         let session = Session::open(&cli.global, here).await?;
         let options = Options::default().deadline(timeout);
-        let request = crate::output::failure::RequestInfo { verb: "connect", key: None, level: None };
-        let view = session.call(request, session.client.datacenters(&options)).await?.value.all;
+        let view = session.members("connect").await?.all;
         for name in nodes.only.iter().chain(&nodes.skip) {
             session.node(name)?;
         }

@@ -103,12 +103,7 @@ pub fn kind(error: &ClientError) -> &'static str {
         ClientError::Overloaded { .. } => "overloaded",
         ClientError::Indeterminate { .. } | ClientError::Unheard { .. } => "indeterminate",
         ClientError::ReadTimedOut { .. } | ClientError::NoAnswer { .. } => "timed_out",
-        ClientError::Rejected { .. }
-        | ClientError::Key(_)
-        | ClientError::Unencodable(_)
-        | ClientError::UnknownCoordinator { .. }
-        | ClientError::UnknownDatacenter { .. }
-        | ClientError::ChangeRefused { .. } => "rejected",
+        _ if matches!(error, ClientError::Rejected { .. }) || exit(error) == Exit::Usage => "rejected",
         _ => "bug",
     }
 }

@@ -52,12 +52,9 @@ impl Url<'_> {
         let mut server = Server::new(BufReader::new(&stream), BufWriter::new(&stream), collections);
         let (user, password) = self.credentials();
         if !password.is_empty() {
-            server.call(
-                &[&b"AUTH"[..], &user, &password]
-                    .into_iter()
-                    .filter(|word| !word.is_empty())
-                    .collect::<Vec<_>>(),
-            )?;
+            let mut words = vec![&b"AUTH"[..], &user, &password];
+            words.retain(|word| !word.is_empty());
+            server.call(&words)?;
         }
         let database = database.map_or_else(|| self.database.to_owned(), |number| number.to_string());
         if !["", "0"].contains(&database.as_str()) {

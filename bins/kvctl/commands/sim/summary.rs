@@ -27,11 +27,13 @@ pub fn after_printed_run(results: &Results, name: Option<&str>, again: Option<St
         total.simulated.as_secs_f64(),
         count(total.events)
     );
-    for report in &results.reports {
-        let _ = writeln!(text, "{}", report.text);
-    }
+    text.push_str(&reports(results));
     write_ending(&total, again, &mut text);
     Answer { text, ..counted }
+}
+
+fn reports(results: &Results) -> String {
+    results.reports.iter().flat_map(|report| [report.text.as_str(), "\n"]).collect()
 }
 
 fn total(results: &Results) -> Sweep {
@@ -42,10 +44,7 @@ fn total(results: &Results) -> Sweep {
 
 pub fn of(results: &Results, name: Option<&str>, again: Option<String>) -> Answer {
     let total = total(results);
-    let mut text = String::new();
-    for report in &results.reports {
-        let _ = writeln!(text, "{}", report.text);
-    }
+    let mut text = reports(results);
     write_totals(&total, &mut text);
     let hash = (total.runs == 1).then(|| format!("{:016x}", results.hash));
     if let Some(hash) = &hash {

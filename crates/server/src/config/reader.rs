@@ -51,35 +51,32 @@ impl<'a> Reader<'a> {
     }
 
     fn read_section(&mut self, name: &Spanned<DeString<'_>>, value: &DeValue<'_>, config: &mut Config) {
-        let section = name.get_ref().as_ref();
+        let (section, at) = (name.get_ref().as_ref(), name.span());
         if let Some(wrong) = unsupported::section(section) {
-            return self.problem(&name.span(), wrong);
+            return self.problem(&at, wrong);
         }
         if LISTS.contains(&section) {
             return self.read_list(name, value, config);
         }
         if config.singles().all(|known| known.name() != section) {
             let meant = nearest(section, config.singles().map(AnySection::name).chain(LISTS));
-            return self
-                .problem(&name.span(), ProblemKind::UnknownSection { name: section.to_owned(), meant });
+            return self.problem(&at, ProblemKind::UnknownSection { name: section.to_owned(), meant });
         }
         let Some(table) = value.as_table() else {
             let expected = format!("as a section, [{section}]");
-            return self
-                .problem(&name.span(), ProblemKind::NotASection { name: section.to_owned(), expected });
+            return self.problem(&at, ProblemKind::NotASection { name: section.to_owned(), expected });
         };
         self.read_table(table, section, &mut |config, key| config.single(section, key), config);
     }
 
     fn read_list(&mut self, name: &Spanned<DeString<'_>>, value: &DeValue<'_>, config: &mut Config) {
-        let section = name.get_ref().as_ref();
+        let (section, at) = (name.get_ref().as_ref(), name.span());
         let tables: Option<Vec<_>> = value.as_array().and_then(|list| {
             list.iter().map(|item| Some((item.span(), item.get_ref().as_table()?))).collect()
         });
         let Some(tables) = tables else {
             let expected = format!("as [[{section}]], once for each");
-            return self
-                .problem(&name.span(), ProblemKind::NotASection { name: section.to_owned(), expected });
+            return self.problem(&at, ProblemKind::NotASection { name: section.to_owned(), expected });
         };
         for (span, table) in tables {
             let (named, unnamed) = if section == "node" { ("id", "?") } else { ("name", "default") };

@@ -76,7 +76,7 @@ fn report(state: &NodeState, what: &str) -> String {
     let node = &state.identity.name;
     let text = format!("{node} {what}");
     warn!(what = text, "injected fault");
-    state.events.feed().log(Event::of_node(wall_ms(), EventKind::Fault, node, text.clone()));
+    state.events.feed.log(Event::of_node(wall_ms(), EventKind::Fault, node, text.clone()));
     text
 }
 

@@ -101,7 +101,7 @@ impl Node for HttpNode {
     }
 
     fn feed(&self) -> Arc<Feed> {
-        self.state.events.feed()
+        Arc::clone(&self.state.events.feed)
     }
 
     fn limits_reached(&self) -> Vec<(&'static str, u64)> {

@@ -47,12 +47,8 @@ pub(crate) async fn of_cluster(state: &Arc<NodeState>) -> ClusterHotKeys {
     for ((node, _), addr) in peers_to_ask(state) {
         let (transport, cluster) = (state.security.transport(), state.identity.cluster);
         asked.spawn(async move {
-            (
-                node,
-                request_report(&*transport, (cluster, node), &addr, None, StorageRequest::HotKeys, TIMEOUT)
-                    .await
-                    .ok(),
-            )
+            let request = StorageRequest::HotKeys;
+            (node, request_report(&*transport, (cluster, node), &addr, None, request, TIMEOUT).await.ok())
         });
     }
     let (mut reports, mut silent) = (Vec::new(), state.info.topology().members().to_vec());

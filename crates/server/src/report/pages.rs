@@ -190,9 +190,8 @@ fn unit(metric: &Metric) -> &'static str {
 fn targets(metric: &Metric) -> Vec<Value> {
     let name = sample_name(metric);
     let here = "{instance=~\"$instance\"}";
-    let labels: Vec<&str> = metric.labels.to_vec();
-    let by = |first: &str| [&[first], labels.as_slice()].concat().join(", ");
-    let legend = labels.iter().fold(String::new(), |legend, label| legend + " {{" + label + "}}");
+    let by = |first: &str| [&[first], metric.labels].concat().join(", ");
+    let legend = metric.labels.iter().fold(String::new(), |legend, label| legend + " {{" + label + "}}");
     let target = |expr: String, legend: String| json!({ "expr": expr, "legendFormat": legend });
     match metric.kind {
         Kind::Histogram => [0.5, 0.99]

@@ -1,6 +1,5 @@
 //! Merges the view of the repair from the parts of the shards.
 
-use quorate_types::KeyspaceId;
 use quorate_wire::{KeyspaceRepair, RepairView};
 
 pub(crate) fn merged(parts: Vec<RepairView>) -> RepairView {
@@ -15,8 +14,4 @@ pub(crate) fn merged(parts: Vec<RepairView>) -> RepairView {
 pub(crate) fn proof_age(view: &RepairView) -> Option<f64> {
     let oldest = view.keyspaces.iter().filter_map(KeyspaceRepair::proven_ms).min()?;
     Some(view.wall_ms.saturating_sub(oldest) as f64 / 1e3)
-}
-
-pub(crate) fn of_keyspace(view: &RepairView, id: KeyspaceId) -> Option<&KeyspaceRepair> {
-    view.keyspaces.iter().find(|keyspace| keyspace.keyspace == id)
 }

@@ -16,6 +16,7 @@ use crate::metrics::latency::LatencyHistogram;
 use crate::metrics::request_counts::AnswerCount;
 use crate::metrics::request_labels::Protocol;
 use crate::report::repair;
+use crate::state::clock::wall_ms;
 
 fn limit_hits(snapshot: &Snapshot) -> Vec<Sample> {
     Limit::ALL.iter().map(|limit| Sample::of(limit.name(), snapshot.counter(limit.counter()))).collect()
@@ -65,7 +66,7 @@ fn per_setting(snapshot: &Snapshot, figure: LabelledFigure) -> Vec<Sample> {
 fn per_repaired(snapshot: &Snapshot, value: impl Fn(&KeyspaceRepair) -> u32) -> Vec<Sample> {
     let replicated = snapshot.status.keyspaces.iter().filter(|keyspace| keyspace.n > 1);
     let sample = |keyspace: &KeyspaceStatus| {
-        let repair = repair::of_keyspace(&snapshot.repair, keyspace.id)?;
+        let repair = snapshot.repair.keyspaces.iter().find(|repair| repair.keyspace == keyspace.id)?;
         Some(Sample::of(&keyspace.name, u64::from(value(repair))))
     };
     replicated.filter_map(sample).collect()
@@ -80,11 +81,8 @@ fn per_target<V: Into<Value>>(
 }
 
 fn reasons(snapshot: &Snapshot) -> Vec<Sample> {
-    let sample = |reason: &Reason| Sample {
-        labels: vec![reason.name.to_owned()],
-        value: u64::from(snapshot.findings.iter().any(|finding| finding.reason == reason.name)).into(),
-    };
-    Reason::all().map(sample).collect()
+    let is_found = |reason: &Reason| snapshot.findings.iter().any(|finding| finding.reason == reason.name);
+    Reason::all().map(|reason| Sample::of(reason.name, u64::from(is_found(reason)))).collect()
 }
 
 fn answers(snapshot: &Snapshot) -> Vec<Sample> {
@@ -112,10 +110,7 @@ fn by_tls(snapshot: &Snapshot, plain: Figure, tls: Figure) -> Vec<Sample> {
 }
 
 fn oldest_hints(snapshot: &Snapshot) -> Vec<Sample> {
-    let age = |hints: &quorate_wire::HintStatus| {
-        hints.oldest_wall_ms.map(|oldest| snapshot.wall_ms.saturating_sub(oldest) as f64 / 1e3)
-    };
-    per_target(snapshot, age)
+    per_target(snapshot, |hints| Some(wall_ms().saturating_sub(hints.oldest_wall_ms?) as f64 / 1e3))
 }
 
 fn replication_lag(snapshot: &Snapshot) -> Vec<Sample> {

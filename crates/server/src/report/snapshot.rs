@@ -17,7 +17,6 @@ use crate::metrics::request_counts::RequestCounts;
 use crate::report::figures::Readings;
 use crate::report::status::merged;
 use crate::report::{cluster, repair};
-use crate::state::clock::wall_ms;
 use crate::state::process::Process;
 use crate::state::{NodeState, client_traffic};
 
@@ -81,7 +80,6 @@ pub(crate) struct Snapshot {
     pub(crate) findings: Vec<Finding>,
     pub(crate) repair: RepairView,
     pub(crate) cluster_name: String,
-    pub(crate) counters: BTreeMap<String, u64>,
     pub(crate) requests: RequestCounts,
     pub(crate) traffic: BTreeMap<KeyspaceId, Traffic>,
     pub(crate) users: BTreeMap<String, [u64; 4]>,
@@ -97,7 +95,6 @@ pub(crate) struct Snapshot {
     pub(crate) redis_memory_bytes: u64,
     pub(crate) http: InFlight,
     pub(crate) wal: (Stats, Marks),
-    pub(crate) wall_ms: u64,
     pub(crate) process: Process,
     /// The figures that are metrics, by name.
     pub(crate) figures: BTreeMap<String, u64>,
@@ -127,7 +124,6 @@ impl Snapshot {
             findings: cluster::with_own(state, Some(status.clone())).findings(),
             topology: state.info.topology(),
             gossip: gossip.into_iter().map(|row| (name(row.node), row)).collect(),
-            counters: status.counters.iter().cloned().collect(),
             cluster_name: state.identity.cluster_name.clone(),
             repair: repair::merged(repairs),
             requests,
@@ -141,7 +137,6 @@ impl Snapshot {
             redis_memory_bytes: state.redis_clients.memory_bytes() as u64,
             http,
             wal: (state.info.wal.stats(), state.info.wal.marks()),
-            wall_ms: wall_ms(),
             process: Process::read(),
             figures: Readings::take(state, &statuses).entries(ShownIn::Metrics).into_iter().collect(),
             shards: statuses,
@@ -151,7 +146,7 @@ impl Snapshot {
 
     /// The counter of this name; 0 if there is none.
     pub(crate) fn counter(&self, name: &str) -> u64 {
-        self.counters.get(name).copied().unwrap_or(0)
+        self.status.counters.iter().find(|(known, _)| known == name).map_or(0, |(_, count)| *count)
     }
 
     /// The same for a figure of the status, from which a metric is derived.

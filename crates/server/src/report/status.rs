@@ -67,16 +67,16 @@ fn peers(state: &NodeState, parts: &[ShardStatus], now: Mono) -> Vec<PeerStatus>
 }
 
 fn peer_status(state: &NodeState, view: &PeerView, now: Mono) -> PeerStatus {
-    let mut status = PeerStatus {
+    // The last failed dial says more than the shard knows.
+    let dial_failure = state.info.dial_failure(view.node).filter(|_| !view.alive);
+    PeerStatus {
         node: view.node,
         alive: view.alive,
         since_ms: now.since(view.since).as_millis() as u64,
         rtt_us: view.rtt_us,
         in_flight: view.in_flight,
-        why_down: view.why_down.as_ref().map(ToString::to_string),
-    };
-    state.info.explain(&mut status);
-    status
+        why_down: dial_failure.or_else(|| view.why_down.as_ref().map(ToString::to_string)),
+    }
 }
 
 fn both(a: &PeerView, b: &PeerView) -> PeerView {

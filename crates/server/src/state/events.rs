@@ -11,17 +11,13 @@ use crate::state::clock::wall_ms;
 /// The feed of the node's recent events.
 #[derive(Debug)]
 pub(crate) struct Events {
-    feed: Arc<Feed>,
+    pub(crate) feed: Arc<Feed>,
 }
 
 impl Events {
     /// Keeps the last `kept_max` events of this generation.
     pub(crate) fn new(generation: u64, kept_max: usize) -> Events {
         Events { feed: Arc::new(Feed::new(generation, kept_max)) }
-    }
-
-    pub(crate) fn feed(&self) -> Arc<Feed> {
-        Arc::clone(&self.feed)
     }
 
     /// Publishes an event of this moment.

@@ -134,11 +134,8 @@ impl Lineages {
 
     /// The voter because of which this node still has `topology`, and the peer that has named it, with a colon between them.
     pub(crate) fn unconfirmed_voter(&self, topology: &Topology) -> Option<String> {
-        self.unconfirmed
-            .lock()
-            .clone()
-            .filter(|(epoch, _)| *epoch == topology.epoch())
-            .map(|(_, names)| names)
+        let (epoch, names) = self.unconfirmed.lock().clone()?;
+        (epoch == topology.epoch()).then_some(names)
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<NodeId, Refused>> {

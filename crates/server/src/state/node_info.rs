@@ -10,7 +10,7 @@ use quorate_store::DiskError;
 use quorate_store::disk::{DiskRoom, DiskSpace, Manifest};
 use quorate_types::{Generation, KeyspaceId, NodeId};
 use quorate_wal::Wal;
-use quorate_wire::{PeerStatus, WalStatus};
+use quorate_wire::WalStatus;
 use tokio::sync::watch;
 
 use crate::config::{Config, SyncPolicy};
@@ -114,12 +114,9 @@ impl NodeInfo {
         self.topology().keyspace(id).map_or_else(|| id.to_string(), |known| known.entry.spec.name.clone())
     }
 
-    /// Adds the reason of the last failed dial to a peer that is down.
-    pub(crate) fn explain(&self, peer: &mut PeerStatus) {
-        let dials = self.dials.lock();
-        if let (false, Some(why)) = (peer.alive, dials.get(&peer.node)) {
-            peer.why_down = Some(why.clone());
-        }
+    /// Why the last dial to `peer` failed, if it did.
+    pub(crate) fn dial_failure(&self, peer: NodeId) -> Option<String> {
+        self.dials.lock().get(&peer).cloned()
     }
 
     /// What the disk has room for. Takes no lock.

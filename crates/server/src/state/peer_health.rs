@@ -17,7 +17,7 @@ use crate::state::topology_log::partitions_to_move;
 const REASONS_KEPT_FOR: Duration = Duration::from_secs(3);
 
 /// What this node knows about its peers, its copies and its clock.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PeerHealth {
     peers: Mutex<BTreeMap<NodeId, PeerState>>,
     /// The epoch of the active topology.
@@ -58,13 +58,8 @@ pub(crate) enum PeerTransition {
 
 impl PeerHealth {
     pub(crate) fn new(shards: usize) -> PeerHealth {
-        PeerHealth {
-            peers: Mutex::default(),
-            epoch: AtomicU64::new(0),
-            behind: AtomicU64::new(0),
-            catch_up: Mutex::new(None),
-            clock_ahead_ms: (0..shards).map(|_| AtomicU64::new(0)).collect(),
-        }
+        let clock_ahead_ms = (0..shards).map(|_| AtomicU64::new(0)).collect();
+        PeerHealth { clock_ahead_ms, ..PeerHealth::default() }
     }
 
     /// Replaces the peers. A new one is down until every shard has a link to it.

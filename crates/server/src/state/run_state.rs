@@ -5,8 +5,8 @@
 //! - while the node is paused, [`RunState::may_run`] blocks;
 //! - while it runs, the check costs one relaxed load.
 
+use std::sync::Condvar;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Condvar, PoisonError};
 
 use crate::mutex::Mutex;
 
@@ -57,14 +57,8 @@ impl RunState {
 
     #[cold]
     fn wait(&self) -> bool {
-        let mut guard = self.paused.lock();
-        loop {
-            match self.state.load(Ordering::Acquire) {
-                RUNNING => return true,
-                STOPPED => return false,
-                _ => guard = self.changed.wait(guard).unwrap_or_else(PoisonError::into_inner),
-            }
-        }
+        let _guard = self.changed.wait_while(self.paused.lock(), |()| self.is_paused());
+        !self.is_stopped()
     }
 }
 
