@@ -58,7 +58,7 @@ fn every_relative_link_resolves() {
 #[test]
 fn the_index_lists_every_design_decision_with_its_title() {
     let folder = root().join("docs/internals/adr");
-    let index = read(&folder.join("README.md"));
+    let index = read(folder.join("README.md"));
     for page in pages().iter().filter(|page| page.starts_with(&folder) && !page.ends_with("README.md")) {
         let text = read(page);
         let title = text.lines().next().unwrap().trim_start_matches("# ");
