@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::keyspace::listed_rows;
+use crate::keyspace::rows_from;
 use crate::{Change, KeyspaceEdit, NodeSettings};
 
 /// A [`Change`], or one of the changes that need protocol 6.
@@ -78,7 +78,7 @@ impl ClusterChange {
         }
         let text = format!("{self:?}").replace(", cache_bytes_max: None", "").replace(", serial: None", "");
         // The options of a protocol are left out if none of them is given.
-        listed_rows().chunk_by(|(_, a), (_, b)| a == b).fold(text, |text, rows| {
+        rows_from(crate::PROTOCOL_QUOTAS).chunk_by(|(_, a), (_, b)| a == b).fold(text, |text, rows| {
             let absent: String = rows.iter().flat_map(|(key, _)| [", ", key, ": None"]).collect();
             text.replace(&absent, "")
         })

@@ -15,7 +15,7 @@ pub use self::aside::{Aside, OUTDATED_READ_MARK};
 pub use self::conversion::{Conversion, ConversionReport};
 pub use self::copies::Copies;
 pub use self::edit::NO_HOME;
-pub(crate) use self::encoding::listed_rows;
+pub(crate) use self::encoding::rows_from;
 pub use self::notifications::{KeyEvent, KeyEvents, Notifications};
 pub use self::options::{KeyspaceEdit, KeyspaceOptions};
 

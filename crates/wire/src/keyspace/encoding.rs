@@ -3,163 +3,166 @@
 //! Both end with the compression in protocol 6. The options of later protocols are in further variants of that field, so whatever does
 //! not use them keeps its bytes, and an older node fails to decode whatever does.
 //!
-//! Variants 0 to 7 each have their own fields. From 8 on, the number of the variant says how many of the [`listed_rows`] follow:
-//! two in variant 8, three in variant 9, and so on. So a new row of the table needs no code here.
-
-use std::cmp::Ordering;
-use std::fmt;
+//! The last variant has the options after protocol 9 by name, so a new row of the table needs no code here. The names of the fields and
+//! variants are released too, because programs can write these types as JSON.
 
 use quorate_types::{Compression, Consistency, KeyspaceSettings};
-use serde::de::{Error as _, SeqAccess, Visitor};
-use serde::ser::SerializeTuple;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
-use super::options::{ROWS, Row, next_field};
-use super::{Aside, Conversion, Copies, KeyspaceEdit, KeyspaceOptions};
+use super::options::{ROWS, Row};
+use super::{Aside, Conversion, Copies, KeyspaceEdit, KeyspaceOptions, Notifications};
 
-/// The number of a variant with a list is this plus the length of the list.
-const LIST_BASE: usize = 6;
-/// The shortest list has both quotas.
-const LIST_MIN: usize = 2;
-/// The fields in front of a list, with the number of the variant.
-const FIELDS_BEFORE_LIST: usize = 5;
-
-/// The rows from protocol 9 on.
-pub(crate) fn listed_rows() -> &'static [Row] {
-    &ROWS[ROWS.partition_point(|(_, protocol)| *protocol < crate::PROTOCOL_QUOTAS)..]
+/// The rows of this protocol and of later ones.
+pub(crate) fn rows_from(protocol: u16) -> &'static [Row] {
+    &ROWS[ROWS.partition_point(|row| row.1 < protocol)..]
 }
 
-/// The last field of both encodings. An edit has none of the states.
-#[derive(Default)]
-pub(super) struct Last {
-    /// Only its rows of the table are encoded here.
-    edit: KeyspaceEdit,
+/// The last field of both encodings. The first two variants are those of [`Compression`].
+#[derive(Serialize, Deserialize)]
+enum Last {
+    None,
+    Lz4,
+    Cache { memory_compression: Option<Compression>, cache_bytes_max: u64 },
+    Serial { memory_compression: Option<Compression>, cache_bytes_max: Option<u64>, serial: bool },
+    All(Common),
+    Notifying(Common, Notifications),
+    Converted(Common, Option<Notifications>, Conversion),
+    Ordered(Common, Option<Notifications>, Option<Conversion>, bool),
+    Quotas(Common, Option<Notifications>, Option<Conversion>, Option<bool>, [Option<u64>; 2]),
+    Named(Common, Option<Conversion>, Vec<(String, String)>),
+}
+
+/// The first field of the variants from protocol 8 on. An edit has neither of the states.
+#[derive(Default, Serialize, Deserialize)]
+struct Common {
+    memory_compression: Option<Compression>,
+    cache_bytes_max: Option<u64>,
+    serial: Option<bool>,
+    purge_by_majority: Option<bool>,
     aside: Option<Aside>,
     is_handed_over: bool,
-    conversion: Option<Conversion>,
 }
 
-/// Writes the oldest variant that has all its values. A tuple that begins with a `usize` has the bytes of that variant of an enum.
-impl Serialize for Last {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Last { edit, aside, is_handed_over, conversion } = self;
-        let KeyspaceEdit { cache_bytes_max: cache, serial, purge_by_majority, ordered, .. } = edit;
-        let (compression, events) = (edit.memory_compression, edit.notify_keyspace_events);
-        let common = (compression, cache, serial, purge_by_majority, aside, is_handed_over);
-        if let Some(last) = listed_rows().iter().rposition(|(key, _)| edit.option_text(key).is_some()) {
-            let rows = &listed_rows()[..LIST_MIN.max(last + 1)];
-            let mut fields = serializer.serialize_tuple(FIELDS_BEFORE_LIST + rows.len())?;
-            fields.serialize_element(&(LIST_BASE + rows.len()))?;
-            fields.serialize_element(&common)?;
-            fields.serialize_element(&events)?;
-            fields.serialize_element(conversion)?;
-            fields.serialize_element(ordered)?;
-            edit.encode_rows(rows, &mut fields)?;
-            return fields.end();
+impl Last {
+    /// The oldest variant that has the rows of `edit` and the states of `options`.
+    fn new(edit: &KeyspaceEdit, options: &KeyspaceOptions) -> Last {
+        let KeyspaceEdit { memory_compression, cache_bytes_max, serial, purge_by_majority, .. } = *edit;
+        let KeyspaceOptions { aside, is_handed_over, conversion, .. } = *options;
+        let common =
+            Common { memory_compression, cache_bytes_max, serial, purge_by_majority, aside, is_handed_over };
+        if edit.options_protocol() > Some(crate::PROTOCOL_QUOTAS) {
+            let named = ROWS.iter().filter_map(|(key, _)| Some(((*key).to_owned(), edit.option_text(key)?)));
+            return Last::Named(common, conversion, named.collect());
         }
-        let needs_common = purge_by_majority.is_some() || aside.is_some() || *is_handed_over;
-        match (ordered, conversion, events, serial, cache) {
-            (Some(ordered), ..) => (7_usize, common, events, conversion, ordered).serialize(serializer),
-            (_, Some(conversion), ..) => (6_usize, common, events, conversion).serialize(serializer),
-            (_, _, Some(events), ..) => (5_usize, common, events).serialize(serializer),
-            _ if needs_common => (4_usize, common).serialize(serializer),
-            (.., Some(serial), _) => (3_usize, compression, cache, serial).serialize(serializer),
-            (.., Some(cache)) => (2_usize, compression, cache).serialize(serializer),
-            _ => [usize::from(compression == Some(Compression::Lz4))].serialize(serializer),
+        let (events, quotas) = (edit.notify_keyspace_events, [edit.bytes_max, edit.keys_max]);
+        match (edit.ordered, conversion, events, serial, cache_bytes_max) {
+            _ if quotas != [None; 2] => Last::Quotas(common, events, conversion, edit.ordered, quotas),
+            (Some(ordered), ..) => Last::Ordered(common, events, conversion, ordered),
+            (_, Some(conversion), ..) => Last::Converted(common, events, conversion),
+            (_, _, Some(events), ..) => Last::Notifying(common, events),
+            _ if purge_by_majority.is_some() || aside.is_some() || is_handed_over => Last::All(common),
+            (.., Some(serial), _) => Last::Serial { memory_compression, cache_bytes_max, serial },
+            (.., Some(cache_bytes_max)) => Last::Cache { memory_compression, cache_bytes_max },
+            _ if memory_compression == Some(Compression::Lz4) => Last::Lz4,
+            _ => Last::None,
         }
     }
-}
 
-impl<'de> Deserialize<'de> for Last {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Last, D::Error> {
-        deserializer.deserialize_tuple(FIELDS_BEFORE_LIST + listed_rows().len(), Last::default())
-    }
-}
-
-impl<'de> Visitor<'de> for Last {
-    type Value = Last;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the options of a keyspace")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut fields: A) -> Result<Last, A::Error> {
-        let (edit, fields) = (&mut self.edit, &mut fields);
-        let variant: usize = next_field(fields)?;
-        match variant {
-            0 => edit.memory_compression = Some(Compression::None),
-            1 => edit.memory_compression = Some(Compression::Lz4),
-            2 | 3 => {
-                edit.memory_compression = next_field(fields)?;
-                edit.cache_bytes_max = field_since(2, variant, fields)?;
-                edit.serial = field_since(3, variant, fields)?;
+    /// The rows as an edit, and options that have only the states.
+    fn split(self) -> Result<(KeyspaceEdit, KeyspaceOptions), String> {
+        let mut edit = KeyspaceEdit::default();
+        let early = |memory_compression, cache_bytes_max, serial| Common {
+            memory_compression,
+            cache_bytes_max,
+            serial,
+            ..Common::default()
+        };
+        let (common, events, conversion, ordered) = match self {
+            Last::None => (early(Some(Compression::None), None, None), None, None, None),
+            Last::Lz4 => (early(Some(Compression::Lz4), None, None), None, None, None),
+            Last::Cache { memory_compression: kind, cache_bytes_max: max } => {
+                (early(kind, Some(max), None), None, None, None)
             }
-            _ => {
-                let (compression, cache, serial, purge, aside, is_handed_over) = next_field(fields)?;
-                (edit.memory_compression, edit.cache_bytes_max, edit.serial) = (compression, cache, serial);
-                (edit.purge_by_majority, self.aside, self.is_handed_over) = (purge, aside, is_handed_over);
+            Last::Serial { memory_compression: kind, cache_bytes_max: max, serial } => {
+                (early(kind, max, Some(serial)), None, None, None)
             }
-        }
-        edit.notify_keyspace_events = field_since(5, variant, fields)?;
-        self.conversion = field_since(6, variant, fields)?;
-        edit.ordered = field_since(7, variant, fields)?;
-        if variant >= LIST_BASE + LIST_MIN {
-            let unknown = || A::Error::custom("an unknown option of a keyspace");
-            edit.decode_rows(listed_rows().get(..variant - LIST_BASE).ok_or_else(unknown)?, fields)?;
-        }
-        Ok(self)
+            Last::All(common) => (common, None, None, None),
+            Last::Notifying(common, events) => (common, Some(events), None, None),
+            Last::Converted(common, events, conversion) => (common, events, Some(conversion), None),
+            Last::Ordered(common, events, conversion, ordered) => (common, events, conversion, Some(ordered)),
+            Last::Quotas(common, events, conversion, ordered, quotas) => {
+                [edit.bytes_max, edit.keys_max] = quotas;
+                (common, events, conversion, ordered)
+            }
+            Last::Named(common, conversion, named) => {
+                named.iter().try_for_each(|(key, text)| edit.set_option(key, text))?;
+                (common, edit.notify_keyspace_events, conversion, edit.ordered)
+            }
+        };
+        let Common { memory_compression, cache_bytes_max, serial, purge_by_majority, aside, is_handed_over } =
+            common;
+        (edit.notify_keyspace_events, edit.ordered) = (events, ordered);
+        let edit = KeyspaceEdit { memory_compression, cache_bytes_max, serial, purge_by_majority, ..edit };
+        Ok((edit, KeyspaceOptions { aside, is_handed_over, conversion, ..KeyspaceOptions::default() }))
     }
 }
 
-/// Reads a field that came with the variant `first`. Earlier variants lack it, that one always has it, and later ones may have it.
-fn field_since<'de, T, A>(first: usize, variant: usize, fields: &mut A) -> Result<Option<T>, A::Error>
-where
-    T: Deserialize<'de>,
-    A: SeqAccess<'de>,
-{
-    match variant.cmp(&first) {
-        Ordering::Less => Ok(None),
-        Ordering::Equal => next_field(fields).map(Some),
-        Ordering::Greater => next_field(fields),
-    }
+#[derive(Serialize, Deserialize)]
+pub(super) struct EncodedOptions {
+    copies: Copies,
+    home: Option<String>,
+    read_level: Option<Consistency>,
+    write_level: Option<Consistency>,
+    memory_compression: Last,
 }
-
-/// The default levels of reads and of writes.
-type Levels = [Option<Consistency>; 2];
-
-pub(super) type EncodedOptions = (Copies, Option<String>, Levels, Last);
 
 impl From<KeyspaceOptions> for EncodedOptions {
     fn from(options: KeyspaceOptions) -> EncodedOptions {
         let mut edit = KeyspaceEdit::between_options(&KeyspaceOptions::default(), &options);
         // The released bytes have the compression even if it is off.
         edit.memory_compression = Some(options.memory_compression);
-        let KeyspaceOptions { aside, is_handed_over, conversion, .. } = options;
-        let last = Last { edit, aside, is_handed_over, conversion };
-        (options.copies, options.home, [options.read_level, options.write_level], last)
+        let memory_compression = Last::new(&edit, &options);
+        let KeyspaceOptions { copies, home, read_level, write_level, .. } = options;
+        EncodedOptions { copies, home, read_level, write_level, memory_compression }
     }
 }
 
-impl From<EncodedOptions> for KeyspaceOptions {
-    fn from((copies, home, [read_level, write_level], last): EncodedOptions) -> KeyspaceOptions {
-        let Last { edit, aside, is_handed_over, conversion } = last;
-        let rows = edit.applied_to_options(KeyspaceOptions::default());
-        KeyspaceOptions { copies, home, read_level, write_level, aside, is_handed_over, conversion, ..rows }
+impl TryFrom<EncodedOptions> for KeyspaceOptions {
+    type Error = String;
+
+    fn try_from(encoded: EncodedOptions) -> Result<KeyspaceOptions, String> {
+        let EncodedOptions { copies, home, read_level, write_level, memory_compression: last } = encoded;
+        let (rows, states) = last.split()?;
+        Ok(KeyspaceOptions { copies, home, read_level, write_level, ..rows.applied_to_options(states) })
     }
 }
 
-pub(super) type EncodedEdit = (KeyspaceSettings, Copies, Option<String>, Levels, Option<Last>);
+#[derive(Serialize, Deserialize)]
+pub(super) struct EncodedEdit {
+    settings: KeyspaceSettings,
+    copies: Copies,
+    home: Option<String>,
+    read_level: Option<Consistency>,
+    write_level: Option<Consistency>,
+    memory_compression: Option<Last>,
+}
 
 impl From<KeyspaceEdit> for EncodedEdit {
     fn from(edit: KeyspaceEdit) -> EncodedEdit {
-        let last = edit.options_protocol().map(|_| Last { edit: edit.clone(), ..Last::default() });
-        (edit.settings, edit.copies, edit.home, [edit.read_level, edit.write_level], last)
+        let last = edit.options_protocol().map(|_| Last::new(&edit, &KeyspaceOptions::default()));
+        let KeyspaceEdit { settings, copies, home, read_level, write_level, .. } = edit;
+        EncodedEdit { settings, copies, home, read_level, write_level, memory_compression: last }
     }
 }
 
-impl From<EncodedEdit> for KeyspaceEdit {
-    fn from((settings, copies, home, [read_level, write_level], last): EncodedEdit) -> KeyspaceEdit {
-        KeyspaceEdit { settings, copies, home, read_level, write_level, ..last.unwrap_or_default().edit }
+impl TryFrom<EncodedEdit> for KeyspaceEdit {
+    type Error = String;
+
+    fn try_from(encoded: EncodedEdit) -> Result<KeyspaceEdit, String> {
+        let EncodedEdit { settings, copies, home, read_level, write_level, memory_compression: last } =
+            encoded;
+        let (rows, _) = last.map(Last::split).transpose()?.unwrap_or_default();
+        Ok(KeyspaceEdit { settings, copies, home, read_level, write_level, ..rows })
     }
 }
 

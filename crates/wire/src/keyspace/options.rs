@@ -5,15 +5,13 @@
 //!
 //! Invariants:
 //! - an option is off at the `Default` of its type, which is how nodes that don't know it behave;
-//! - the order of the rows is part of the encoding, so a new row comes last, with a protocol that no release speaks yet.
+//! - the rows are in the order of their protocols, so a new row comes last, with a protocol that no release speaks yet.
 
 use std::fmt::Display;
 use std::str::FromStr;
 
 use quorate_types::internal::size_to_text;
 use quorate_types::{Compression, Consistency, KeyspaceSettings};
-use serde::de::{Error as _, SeqAccess};
-use serde::ser::SerializeTuple;
 use serde::{Deserialize, Serialize};
 
 use super::{Aside, Conversion, Copies, Notifications};
@@ -30,7 +28,7 @@ macro_rules! options {
         /// The settings of a keyspace that need protocol 6 or a later one. New ones belong here, because
         /// [`KeyspacePolicy`](quorate_types::KeyspacePolicy) can't grow.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-        #[serde(from = "super::encoding::EncodedOptions", into = "super::encoding::EncodedOptions")]
+        #[serde(try_from = "super::encoding::EncodedOptions", into = "super::encoding::EncodedOptions")]
         #[non_exhaustive]
         pub struct KeyspaceOptions {
             /// Empty if all copies are in the data centre `default`. Use [`copies`](super::KeyspaceSpec::copies) and
@@ -57,7 +55,7 @@ macro_rules! options {
 
         /// Settings of a keyspace. Those that are not given keep their value, or get their default.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-        #[serde(from = "super::encoding::EncodedEdit", into = "super::encoding::EncodedEdit")]
+        #[serde(try_from = "super::encoding::EncodedEdit", into = "super::encoding::EncodedEdit")]
         #[non_exhaustive]
         pub struct KeyspaceEdit {
             /// The settings that all releases know.
@@ -140,18 +138,6 @@ macro_rules! options {
             pub(super) fn applied_to_options(&self, old: KeyspaceOptions) -> KeyspaceOptions {
                 KeyspaceOptions { $($key: self.$key.map_or(old.$key, Into::into),)+ ..old }
             }
-
-            /// Writes an `Option` for each of these `rows`.
-            pub(super) fn encode_rows<T: SerializeTuple>(&self, rows: &[Row], fields: &mut T) -> Result<(), T::Error> {
-                $(if rows.contains(&(stringify!($key), $protocol)) { fields.serialize_element(&self.$key)?; })+
-                Ok(())
-            }
-
-            /// Reads an `Option` for each of these `rows`.
-            pub(super) fn decode_rows<'de, A: SeqAccess<'de>>(&mut self, rows: &[Row], fields: &mut A) -> Result<(), A::Error> {
-                $(if rows.contains(&(stringify!($key), $protocol)) { self.$key = next_field(fields)?; })+
-                Ok(())
-            }
         }
     };
 }
@@ -194,11 +180,6 @@ impl KeyspaceOptions {
         let mut protocols = PROTOCOL_DATACENTERS..=PROTOCOL_MAX;
         protocols.rfind(|protocol| self.has_any_of(*protocol)).unwrap_or(PROTOCOL_DATACENTERS)
     }
-}
-
-/// The next field of an encoding, which must exist.
-pub(super) fn next_field<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(fields: &mut A) -> Result<T, A::Error> {
-    fields.next_element()?.ok_or_else(|| A::Error::custom("a field of the keyspace is missing"))
 }
 
 pub(super) fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {

@@ -133,13 +133,23 @@ fn released_rows_keep_their_places_and_a_new_one_follows_with_a_new_protocol() {
 }
 
 #[test]
-fn a_list_with_one_more_option_than_the_table_has_is_an_error() {
-    let options = |listed: usize| {
-        let bytes = [OPTIONS_START, &[6 + listed as u8], &[0; 9], &vec![0; listed]].concat();
+fn a_program_that_writes_an_edit_as_json_gets_the_released_names() {
+    let edit = edit("home=east cache_bytes_max=5B");
+    let json = serde_json::to_value(&edit).unwrap();
+    let cache = serde_json::json!({"Cache": {"memory_compression": null, "cache_bytes_max": 5}});
+    assert_eq!((json["home"].as_str(), &json["memory_compression"]), (Some("east"), &cache));
+    assert_eq!(serde_json::from_value::<KeyspaceEdit>(json).unwrap(), edit);
+}
+
+#[test]
+fn options_can_come_by_name_and_an_unknown_name_is_an_error() {
+    let options = |named: &[(&str, &str)]| {
+        let bytes = [OPTIONS_START, &[9], &[0; 7], &postcard::to_stdvec(named).unwrap()].concat();
         postcard::from_bytes::<KeyspaceOptions>(&bytes).ok()
     };
-    assert_eq!(options(listed_rows().len()), Some(KeyspaceOptions::default()));
-    assert_eq!(options(listed_rows().len() + 1), None);
+    let expected = KeyspaceOptions { ordered: true, bytes_max: 2048, ..KeyspaceOptions::default() };
+    assert_eq!(options(&[("ordered", "true"), ("bytes_max", "2KiB")]), Some(expected));
+    assert_eq!(options(&[("ordered", "true"), ("colour", "red")]), None);
 }
 
 #[test]
