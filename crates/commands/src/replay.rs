@@ -481,6 +481,7 @@ mod tests {
         for (log, keys) in [
             ("MSET a 1 b 2 c 3;DEL b x;INCR a;GET a;PING;msetnx d 1 a 9", "a=2 c=3"),
             ("set a 1 pxat 5;incr a;pexpireat a 2000000;setex b 3 v;append b w", "a=2@2000000 b=vw@1003000"),
+            ("set a px pxat 5", "a=px@5"),
             ("set a 1 px 7;rename a b;set c 2;renamenx c b;copy c b;copy c d", "b=1@1000007 c=2 d=2"),
             ("set a 1;select 1;set b 2;set c 3;move b 0;copy c e db 0;flushdb", "a=1 b=2 e=3"),
             ("set a 1;select 1;set b 2;swapdb 0 1", "b=2"),

@@ -297,23 +297,24 @@ impl Import {
 
     /// It edits its key, and has a time to live after `EX` or `PX`.
     pub(crate) const LIKE_GETEX: Import =
-        Import { uses_time: |args| has_any(args, &["EX", "PX"]), ..Import::EDITS };
+        Import { uses_time: |args| has_any(args, 2, &["EX", "PX"]), ..Import::EDITS };
     /// It has such a time to live too, and replaces its key unless it has a condition or keeps the expiry.
     pub(crate) const LIKE_SET: Import = Import {
-        replaces: |args| args.len() == 3 || !has_any(args, &["NX", "XX", "IFEQ", "IFNE", "KEEPTTL"]),
-        ..Import::LIKE_GETEX
+        replaces: |args| !has_any(args, 3, &["NX", "XX", "IFEQ", "IFNE", "KEEPTTL"]),
+        uses_time: |args| has_any(args, 3, &["EX", "PX"]),
+        moves: false,
     };
     /// It replaces its key with `REPLACE`, and has a time to live without `ABSTTL`.
     pub(crate) const LIKE_RESTORE: Import = Import {
         moves: false,
-        replaces: |args| has_any(args, &["REPLACE"]),
-        uses_time: |args| !has_any(args, &["ABSTTL"]),
+        replaces: |args| has_any(args, 4, &["REPLACE"]),
+        uses_time: |args| !has_any(args, 4, &["ABSTTL"]),
     };
 }
 
-/// Whether an argument after the key is one of `words`.
-fn has_any(args: &Args<'_>, words: &[&str]) -> bool {
-    (2..args.len()).any(|at| words.iter().any(|word| args.is(at, word)))
+/// Whether one of the options, which begin at the argument `first`, is one of `words`.
+fn has_any(args: &Args<'_>, first: usize, words: &[&str]) -> bool {
+    (first..args.len()).any(|at| words.iter().any(|word| args.is(at, word)))
 }
 
 /// A supported command or subcommand.

@@ -23,7 +23,7 @@ const SEQUENCES: &[&str] = &[
     "SADD a 1 2 3; SADD a 1; SREM a 1; SREM a 1; SMOVE a b 2; SUNIONSTORE c a b; SINTERSTORE c a b; SDIFFSTORE c a b; SPOP a",
     "SADD a 1; SADD b 1; SMOVE a b 1",
     "HSET a f 1; HSET a f 1; HSETNX a f 2; HSETNX a g 2; HMSET a h 1; HINCRBY a f 1; HINCRBYFLOAT a f 1; HDEL a x; HDEL a f g h",
-    "ZADD a 1 x 2 y 3 z; ZADD a 1 x; ZADD a XX INCR 1 x; ZINCRBY a 1 x; ZUNIONSTORE b 1 a; ZRANGESTORE c a 0 0; ZINTERSTORE c 2 a d",
+    "ZADD a 1 x 2 y 3 z; ZADD a 1 x; ZADD a XX INCR 1 x; ZADD a inf incr; ZREM a incr; ZINCRBY a 1 x; ZUNIONSTORE b 1 a; ZRANGESTORE c a 0 0; ZINTERSTORE c 2 a d",
     "ZADD a 1 u 2 v 3 w 4 x 5 y 6 z; ZPOPMIN a; BZPOPMAX a 1; ZMPOP 1 a MAX; ZREM a v; ZREMRANGEBYRANK a 0 0; ZREMRANGEBYSCORE a 0 9",
     "XADD a 1-1 f 1; XADD a 2-1 f 1; XGROUP CREATE a g 0; XGROUP CREATECONSUMER a g c; XREADGROUP GROUP g c STREAMS a >; XACK a g 1-1",
     "XADD a 1-1 f 1; XADD a 2-1 f 1; XDEL a 1-1; XDEL a 1-1; XTRIM a MAXLEN 5; XTRIM a MAXLEN 0; XSETID a 9-1",

@@ -190,7 +190,8 @@ fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
 }
 
 fn event_of_zadd(&Called { args, .. }: &Called<'_>) -> Option<&'static str> {
-    let mut options = (2..args.len()).take_while(|at| args.at(*at).iter().all(u8::is_ascii_alphabetic));
+    let is_option = |at: &usize| ["NX", "XX", "GT", "LT", "CH", "INCR"].iter().any(|word| args.is(*at, word));
+    let mut options = (2..args.len()).take_while(is_option);
     Some(if options.any(|at| args.is(at, "INCR")) { "zincr" } else { "zadd" })
 }
 
