@@ -95,7 +95,8 @@ fn an_import_into_a_serial_keyspace_ends_at_its_quota_and_rejects_no_record() {
     let (cluster, mut redis) = one_node("keys_max = 3\nserial = true");
     assert_eq!(redis("MSET a 1 b 2 c 3"), "+OK");
     cluster.run("export @keys.jsonl --timeout 1m");
-    cluster.await_that("a refusal", || redis("SET d 4").starts_with("-OOM the quota keys_max"));
+    await_used(&cluster, "default", 3);
+    assert!(redis("SET d 4").starts_with("-OOM the quota keys_max"));
     let ran =
         cluster.attempt("import @keys.jsonl --prefix new: --rejects @rejects.jsonl --timeout 1m -o json");
     assert!(ran.code != 0 && ran.stdout.contains("the quota keys_max"), "{ran:?}");
