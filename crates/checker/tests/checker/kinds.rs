@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_checker::history::{Event, Outcome, Request};
+use quorate_checker::history::{Event, KeyName, Outcome, Request};
 use quorate_checker::{Invariant, Report, Ruling, check};
 use quorate_types::{Level, TruncationMark};
 
@@ -53,8 +53,13 @@ fn a_cache_misses_only_what_a_mark_covers_and_never_brings_it_back() {
 #[test]
 fn only_in_a_cache_may_a_round_leave_a_deletion_of_a_key_that_was_never_written() {
     let deleted = miss(3, 2, Level::Two, Outcome::Deleted { version: version(2) });
-    assert_eq!(violated(&[&miss(1, 1, Level::Two, evicted(1)), &deleted]), []);
-    assert_eq!(violated(&[&deleted]), [Invariant::Phantoms]);
+    let violated_with_round = |events: &[&[Event]]| {
+        let mut history = history(&header(), &events.concat());
+        history.set_ballots([(KeyName { keyspace: 0, key: key() }, [version(2).timestamp].into())].into());
+        violated_in(&check(&history))
+    };
+    assert_eq!(violated_with_round(&[&miss(1, 1, Level::Two, evicted(1)), &deleted]), []);
+    assert_eq!(violated_with_round(&[&deleted]), [Invariant::Phantoms]);
 }
 
 #[test]
