@@ -75,7 +75,7 @@ impl Shared {
         replicas.members_where(|node| self.is_alive(live, node))
     }
 
-    /// `node` is incomplete, or has not sent a value in time. It may serve other reads, so it is asked last
+    /// `node` is incomplete, or is late with a value or a repair. It may serve other reads, so it is asked last
     /// instead of never.
     pub(crate) fn ask_last(&mut self, now: Mono, node: NodeId) {
         self.behind.insert(node, now + ASKED_LAST_FOR);

@@ -438,6 +438,18 @@ pub mod load {
     }
 }
 
+/// Bugs that show only beside a slow node or slow disks.
+pub mod slow {
+    mutants! {
+        #[non_exhaustive]
+        WaitsIgnoreDisks: "senders and rounds wait no longer when a majority has slow disks",
+        RepairAwaitsSlowDisk: "a read waits for the repair of one replica although another has the record",
+        SlowRunnerStays: "the ranking of runners ignores which node is slow",
+        VerdictFlaps: "a node is no longer suspected after one fast second",
+        OneVoteSuffices: "a node is slow if any peer finds it late",
+    }
+}
+
 /// Bugs in the steps by which an ordinary keyspace becomes serial.
 pub mod conversion {
     mutants! {

@@ -1,9 +1,10 @@
-//! Asks more replicas than the level needs: one for a slow replica if the budget allows, and one for each silent replica.
+//! Asks more replicas than the level needs: one for a slow replica if the budget allows, and one for each that is silent, or
+//! late with a repair.
 
 use std::time::Duration;
 
 use quorate_types::internal::Limit;
-use quorate_types::{Mono, rarely};
+use quorate_types::{Mono, mutant, rarely};
 
 use super::progress::Reason;
 use super::task::{Phase, ReadTask};
@@ -40,7 +41,7 @@ impl ReadTask {
         let (now, quorum, (_, awaited)) = (context.now.mono, self.tracker.quorum, self.done_and_awaited());
         let (expected, check_at) =
             context.shared.latencies.check_silence(now, &quorum.replicas, awaited, &self.progress.asked_at);
-        let silent = awaited.without(expected);
+        let silent = awaited.without(expected).or(self.late_with_repair(context));
         let is_enough =
             |(done, awaited): (ReplicaMask, ReplicaMask)| quorum.is_met_by(done.or(awaited.without(silent)));
         while context.shared.config.hedge.extra_percent_max > 0
@@ -58,6 +59,24 @@ impl ReadTask {
             }
         }
         self.check_later(context, slot, check_at);
+    }
+
+    /// The replicas that have not acknowledged their repair in time. They are asked last from now on.
+    ///
+    /// One with a slow disk answers reads at once, so it is never silent. But it lacks the newest values, and each repair waits for its
+    /// disk. Repairing another one instead is safe: the client is still answered only when enough replicas hold the record.
+    fn late_with_repair(&self, context: &mut Context) -> ReplicaMask {
+        let (now, mut late) = (context.now.mono, ReplicaMask::NONE);
+        mutant!(slow::RepairAwaitsSlowDisk => return late);
+        for member in self.repairs.waiting.iter().filter(|_| self.phase == Phase::Repairing) {
+            let node = self.tracker.node(member);
+            let round_trip = context.shared.latencies.long_round_trip_to(node).unwrap_or_default();
+            if self.progress.asked_at.get(member) + SILENT_AFTER_MIN + 2 * round_trip <= now {
+                context.shared.ask_last(now, node);
+                late.insert(member);
+            }
+        }
+        late
     }
 
     /// The replicas that count for the level in this phase, and those that still may.
