@@ -54,6 +54,7 @@ mod record;
 mod record_kind;
 mod released;
 mod siblings;
+mod suspicion;
 mod text;
 mod time;
 mod token;
@@ -105,5 +106,6 @@ pub mod internal {
     pub use crate::controls::{escape_controls, is_unicode_control};
     pub use crate::key_range::{Direction, KeyRange};
     pub use crate::limit::{CountedBy, Hits, Limit};
+    pub use crate::suspicion::Suspicion;
     pub use crate::units::{SIZE_EXPECTED, size_from_text, size_to_text};
 }

@@ -166,6 +166,7 @@ impl sealed::Body for PeerMessage {
             Self::Inventory(inventory) => out.put(inventory),
             Self::Room(room) => out.put(room),
             Self::Health(health) => out.put(health),
+            Self::Delays(delays) => out.put(delays),
             Self::Quotas(parts) => out.put(parts),
             Self::Conversion(report) => out.put(report),
             Self::Settings(settings) => out.put(settings),

@@ -199,6 +199,8 @@ quorate_types::labels! {
 
     // By peer
     AwaitedPeer = "awaited_peer:",
+    SlowPingMs = "slow_ping_ms:",
+    SlowSyncMs = "slow_sync_ms:",
     OtherLineage = "other_lineage:",
     PeerWentBack = "peer_went_back:",
     PeerKeptNewer = "peer_kept_newer:",

@@ -85,6 +85,7 @@ kinds! {
     Settings = 91,
     ReadRange = 92,
     Undelete = 94,
+    Delays = 98,
 }
 
 impl Request {
@@ -140,6 +141,7 @@ impl PeerMessage {
             M::Serial { message, .. } => message.protocol_min(),
             M::Settings(_) => handshake::PROTOCOL_SETTINGS,
             M::Quotas(_) => handshake::PROTOCOL_QUOTAS,
+            M::Delays(_) => handshake::PROTOCOL_DELAYS,
             M::ValueSizes { .. } => handshake::PROTOCOL_VALUE_SIZES,
             M::Health(_) | M::Conversion(_) | M::Readiness(_) => handshake::PROTOCOL_BACKLOGS,
         }

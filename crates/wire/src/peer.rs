@@ -190,6 +190,9 @@ pub enum PeerMessage {
     Health(crate::Health),
     /// What the sender's node holds of each keyspace with a quota. Sent to the dialler after changes, and each second. Needs protocol 9.
     Quotas(Vec<crate::room::QuotaPart>),
+    /// Sent by the dialler's shard 0 to that of the peer each second, while any node has a delay to report. Needs protocol 10.
+    #[doc(hidden)]
+    Delays(Box<crate::internal::Delays>),
     /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
     /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
     Reasons(Vec<String>),

@@ -1,7 +1,8 @@
 //! `upgrade`: the release of each member, and the finish.
 
 use quorate_status::ClusterStatus;
-use quorate_wire::{ClusterChange, Figure, PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
+use quorate_wire::internal::{PROTOCOL_ENTRIES, PROTOCOL_STORED};
+use quorate_wire::{ClusterChange, Figure, PROTOCOL_SET_ASIDE};
 use serde_json::json;
 
 use super::report::AdminSession;
@@ -18,7 +19,7 @@ const STORED: [(u16, &str); 2] = [
         PROTOCOL_SET_ASIDE,
         "smaller counters, large requests, purges without a member, notifications by CONFIG SET",
     ),
-    (PROTOCOL_MAX, "shared users, quotas"),
+    (PROTOCOL_ENTRIES, "shared users, quotas"),
 ];
 
 /// Shows or finishes the upgrade.
@@ -37,7 +38,7 @@ pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>)
 }
 
 fn is_finished(cluster: &ClusterStatus) -> bool {
-    cluster.floor() >= Some(PROTOCOL_MAX.into()) && cluster.upgrade_seconds().is_none()
+    cluster.floor() >= Some(PROTOCOL_STORED.into()) && cluster.upgrade_seconds().is_none()
 }
 
 fn render(cluster: &ClusterStatus) -> Answer {

@@ -5,8 +5,9 @@
 //! The hash of a topology leaves its entries out, because clients see that hash and could test guessed secrets against it. They
 //! change only with the founding, or with a change whose id the hash covers.
 
+use quorate_wire::TopologyView;
+use quorate_wire::internal::PROTOCOL_STORED;
 use quorate_wire::internal::{Decree, PROTOCOL_ENTRIES, TopologyEntries};
-use quorate_wire::{PROTOCOL_MAX, TopologyView};
 
 use super::Topology;
 use crate::TopologyInvalid;
@@ -39,7 +40,7 @@ impl Topology {
     /// Its entries with the floor of this release.
     pub(crate) fn entries_when_finished(&self) -> TopologyEntries {
         let mut entries = self.entries.clone();
-        entries.set(FLOOR, &PROTOCOL_MAX);
+        entries.set(FLOOR, &PROTOCOL_STORED);
         entries
     }
 

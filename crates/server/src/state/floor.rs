@@ -6,8 +6,8 @@ use std::sync::Arc;
 use quorate_node::Topology;
 use quorate_store::Store;
 use quorate_wal::Io;
-use quorate_wire::internal::DerivedFloor;
-use quorate_wire::{PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
+use quorate_wire::PROTOCOL_SET_ASIDE;
+use quorate_wire::internal::{DerivedFloor, PROTOCOL_STORED};
 use tracing::warn;
 
 use super::clock::wall_ms;
@@ -62,7 +62,7 @@ impl Floor {
             // The cluster has gone back to 0.5.0, and from there further.
             Some(DerivedFloor::Protocol8) if has_older => DerivedFloor::None,
             Some(floor) => floor,
-            None if is_empty && protocol_max == PROTOCOL_MAX => DerivedFloor::Empty,
+            None if is_empty && protocol_max >= PROTOCOL_STORED => DerivedFloor::Empty,
             // A single node has no peer that could show its release. 0.5.0 was the first to write this file.
             None if is_alone && self.io.read(&self.dir.join("last-erasure"), 64).is_ok() => {
                 DerivedFloor::Protocol8
@@ -92,7 +92,7 @@ impl Floor {
 
     /// For how long the upgrade has been unfinished, if it is.
     pub(crate) fn unfinished_seconds(&self, topology: &Topology) -> Option<u64> {
-        let is_unfinished = topology.is_founded() && topology.floor() < PROTOCOL_MAX;
+        let is_unfinished = topology.is_founded() && topology.floor() < PROTOCOL_STORED;
         is_unfinished.then(|| wall_ms().saturating_sub(self.since_ms) / 1_000)
     }
 }

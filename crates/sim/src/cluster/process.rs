@@ -20,7 +20,8 @@ use quorate_types::{
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options};
 use quorate_wire::internal::DerivedFloor;
-use quorate_wire::{KeyspaceSpec, PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
+use quorate_wire::internal::PROTOCOL_STORED;
+use quorate_wire::{KeyspaceSpec, PROTOCOL_SET_ASIDE};
 
 use super::disk_threads::SharedDisk;
 use super::executions::Executions;
@@ -97,7 +98,7 @@ impl Start<'_> {
     fn floor(&self, store: &Store) -> DerivedFloor {
         if store.embeds_votes() || self.spec.tuning.protocol == PROTOCOL_SET_ASIDE {
             DerivedFloor::Protocol8
-        } else if self.protocol == PROTOCOL_MAX {
+        } else if self.protocol >= PROTOCOL_STORED {
             DerivedFloor::Empty
         } else {
             DerivedFloor::None

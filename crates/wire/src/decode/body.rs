@@ -88,6 +88,7 @@ impl<'a> Body<'a> {
             Kind::Room => self.take().map(PeerMessage::Room),
             Kind::Conversion => self.take().map(PeerMessage::Conversion),
             Kind::Health => self.take().map(PeerMessage::Health),
+            Kind::Delays => self.take().map(PeerMessage::Delays),
             Kind::Quotas => self.take().map(PeerMessage::Quotas),
             Kind::Settings => self.take().map(PeerMessage::Settings),
             Kind::Undelete => self.take().map(PeerMessage::Undelete),

@@ -5,7 +5,8 @@ use serde::Serialize;
 
 use super::options::ROWS;
 use super::*;
-use crate::{Admin, ClusterChange, PROTOCOL_MAX};
+use crate::internal::PROTOCOL_STORED;
+use crate::{Admin, ClusterChange};
 
 const ALL: &str = "memory_compression=lz4 cache_bytes_max=5B serial=true purge_by_majority=true notify_keyspace_events=g \
                    ordered=true bytes_max=6B keys_max=300";
@@ -124,7 +125,7 @@ fn released_rows_keep_their_places_and_a_new_one_follows_with_a_new_protocol() {
     ];
     let (old, new) = ROWS.split_at(released.len());
     assert_eq!(old, released);
-    let unreleased = released[released.len() - 1].1 + 1..=PROTOCOL_MAX;
+    let unreleased = released[released.len() - 1].1 + 1..=PROTOCOL_STORED;
     assert!(
         new.iter().all(|(_, protocol)| unreleased.contains(protocol)),
         "{new:?} must be in {unreleased:?}"

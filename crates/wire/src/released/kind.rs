@@ -34,7 +34,7 @@ released_kinds! {
 
     Resume => Truncate, Resumed => Truncated, Undelete => Truncate,
     Delegate => Propose, Decided => ProposeReply,
-    ValueSizes => Room, Health => Room, Quotas => Room, Readiness => Reasons, Settings => Reasons,
+    ValueSizes => Room, Health => Room, Quotas => Room, Delays => Room, Readiness => Reasons, Settings => Reasons,
     ReadRange => ReadPage,
     Serial => Propose, Conversion => Topology,
     Commands => Request, Replies => Response,

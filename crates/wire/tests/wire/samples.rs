@@ -106,6 +106,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("room", room::all());
     add("health", health::all());
     add("tenants", health::quotas_and_clients());
+    add("delays", vec![health::delays()]);
     add("broadcast", broadcast::all());
     add("confirm", confirm::all());
     add("changed_keys", changed_keys::all());

@@ -1,7 +1,9 @@
 //! Lost values, backups, and what nodes report to each other about themselves.
 
 use quorate_types::{NodeId, Timestamp, Token};
-use quorate_wire::internal::{ClientKey, ClientsReport, ConversionReport, Message, QuotaPart};
+use quorate_wire::internal::{
+    ClientKey, ClientsReport, ConversionReport, Delays, Message, QuotaPart, SlowCause, SlowNode, SyncTime,
+};
 use quorate_wire::{Health, LostKey, PeerMessage, Readiness, StorageReply, StorageRequest};
 
 pub fn all() -> Vec<Message> {
@@ -31,6 +33,14 @@ pub fn all() -> Vec<Message> {
             has_reserved_keys: true,
         }))),
     ]
+}
+
+pub fn delays() -> Message {
+    let suspects = vec![SlowNode { node: NodeId(2), cause: SlowCause::Disk, ms: 300, is_current: true }];
+    Message::Peer(PeerMessage::Delays(Box::new(Delays {
+        sync: SyncTime { is_recent: true, ms: 7 },
+        suspects,
+    })))
 }
 
 pub fn quotas_and_clients() -> Vec<Message> {
