@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_membership::Topology;
 use quorate_types::{
-    Consistency, Expiry, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Record, Refusal, Version,
+    BucketId, Consistency, Expiry, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Record, Refusal, Version,
 };
 use quorate_wire::{PageResult, Promise, ReadResult, ScanScope};
 
@@ -73,6 +73,11 @@ pub trait Liveness {
 
     /// The longest round trip to any node.
     fn distance_max(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// How long a record waits until a majority of the replicas of `bucket` has logged it, if their disks are slow. Otherwise zero.
+    fn sync_time(&self, _topology: &Topology, _bucket: BucketId) -> Duration {
         Duration::ZERO
     }
 

@@ -12,6 +12,7 @@ mod promises;
 mod purges;
 mod quotas;
 mod repair;
+mod slowness;
 pub(crate) mod surplus_buckets;
 
 use quorate_types::Mono;
@@ -83,6 +84,7 @@ macro_rules! jobs {
 jobs! {
     Periodic => lost_values::LostValueFetches,
     Periodic => lag::Lag,
+    Periodic => slowness::Slowness,
     BeforeReads => promises::Promises,
     AfterReads => hints::Hints,
     AfterReads => quotas::Quotas,

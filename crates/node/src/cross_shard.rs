@@ -9,8 +9,10 @@ use quorate_coordinator::{
 use quorate_membership::{Contacts, PartitionSet, Topology};
 use quorate_serial::{Access, Accessed, Route};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestamp, Token, TruncationMark};
-use quorate_wire::internal::{ConversionReport, QuotaPart, RangeAsk, Request};
+use quorate_wire::internal::{ConversionReport, QuotaPart, RangeAsk, Request, SyncTime};
 use quorate_wire::{ChangesAsk, ChangesReply, PageResult, PeerMessage, PlaceId, Work, WorkResult};
+
+use crate::peers::delays::KnownDelays;
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
 #[derive(Clone, Debug, PartialEq)]
@@ -111,6 +113,10 @@ pub enum CrossShardMessage {
     Cache(KeyspaceId, CachePart),
     /// The same for all keyspaces with a quota.
     Quotas(Vec<QuotaPart>),
+    /// To shard 0: how long records wait for the log at the sender.
+    SyncTime(SyncTime),
+    /// From shard 0: which nodes are slow, and how long their disks take.
+    Delays(Box<KnownDelays>),
     /// From the coordinator of a range, which asks the other shards like those of other nodes.
     ReadRange(PageHandle, Box<RangeAsk>),
     /// The answer to that.

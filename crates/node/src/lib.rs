@@ -151,5 +151,6 @@ pub mod internal {
     pub use crate::effects::Effects;
     pub use crate::event::Event;
     pub use crate::event::SnapshotOrder;
+    pub use crate::peers::delays::KnownDelays;
     pub use crate::shard::Shard;
 }

@@ -1,4 +1,4 @@
-//! The other nodes as this shard sees them: the links to their shards, whether they are alive, and how full they are.
+//! The other nodes as this shard sees them: the links to their shards, whether they are alive, and how full and slow they are.
 //!
 //! Each side dials its own links and sends its requests only on those, so an answer proves that both directions work. The
 //! writes of a tick leave as one numbered batch per link, and are acknowledged by that number. For example, if a link is
@@ -7,6 +7,7 @@
 
 pub(crate) mod clocks;
 mod combined;
+pub(crate) mod delays;
 pub(crate) mod inbound;
 pub(crate) mod links;
 pub(crate) mod liveness;
@@ -23,6 +24,7 @@ use quorate_membership::Topology;
 use quorate_types::{BucketId, Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point, mutant};
 use quorate_wire::{Health, LOCAL_READ_MARK, OUTDATED_READ_MARK, PeerMessage, Room, Traced};
 
+use self::delays::KnownDelays;
 use self::inbound::Inbound;
 use self::links::Links;
 use self::liveness::FailureDetector;
@@ -48,6 +50,7 @@ pub(crate) struct Peers {
     links: Links,
     detector: FailureDetector,
     rooms: PeerRooms,
+    delays: KnownDelays,
     /// The members that each peer has last reported to be down.
     unreached: BTreeMap<NodeId, Vec<NodeId>>,
     /// When the first of the waiting forwards must be sent.
@@ -82,6 +85,10 @@ impl Liveness for Peers {
         self.detector.distance_max()
     }
 
+    fn sync_time(&self, topology: &Topology, bucket: BucketId) -> Duration {
+        self.delays.majority_sync_time(topology, bucket, |node| self.is_alive(node))
+    }
+
     fn takes_combined_proposals(&self) -> bool {
         self.links.peers_without(Feature::CombinedProposals).all(|older| !self.is_alive(older))
     }
@@ -112,8 +119,8 @@ impl Peers {
     pub(crate) fn new(config: &ShardConfig, topology: &Topology) -> Peers {
         let members = topology.members().iter().map(|member| member.node);
         let detector = FailureDetector::new(config.node, members, config.liveness);
-        let (links, rooms, unreached) = Default::default();
-        Peers { links, detector, rooms, unreached, forwards_due: None }
+        let (links, rooms, delays, unreached) = Default::default();
+        Peers { links, detector, rooms, delays, unreached, forwards_due: None }
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
@@ -150,6 +157,14 @@ impl Peers {
 
     pub(crate) fn rooms(&self) -> &PeerRooms {
         &self.rooms
+    }
+
+    pub(crate) fn delays(&self) -> &KnownDelays {
+        &self.delays
+    }
+
+    pub(crate) fn set_delays(&mut self, delays: KnownDelays) {
+        self.delays = delays;
     }
 
     /// Whether `peer` can take more data of `partition`. This node is always [`NodeRoom::Free`] here.

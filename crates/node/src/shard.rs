@@ -471,6 +471,8 @@ impl Shard {
             CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
             CrossShardMessage::Serial(steps) => self.serial.on_steps(cx, replica, &mut self.requests, steps),
             CrossShardMessage::Quotas(parts) => self.jobs.quotas.on_shard_report(from, parts),
+            CrossShardMessage::SyncTime(sync) => self.jobs.slowness.on_shard_report(cx, from, sync),
+            CrossShardMessage::Delays(delays) => cx.peers.set_delays(*delays),
             CrossShardMessage::Cache(cache, part) => self.jobs.evictions.on_part(from, cache, part),
             CrossShardMessage::ReadRange(handle, ask) => {
                 replica.reader().read_range(cx, RangeAsker::Shard(from, handle), ask);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_commands::{Environment, Interpreter};
-use quorate_types::{Consistency, Now};
+use quorate_types::{BucketId, Consistency, Now};
 use quorate_wire::{Decision, Proposal};
 
 use super::Coordinator;
@@ -171,8 +171,10 @@ impl Coordinator {
                 // A local level adds the replicas of this data centre to the round, if it is not the home.
                 let has_datacenters = context.shared.topology.has_datacenters();
                 let level = if has_datacenters { Consistency::LocalOne } else { Consistency::Linearizable };
-                // A round takes up to three round trips.
-                let deadline = now.mono + EMPTY_ROUND_TIME + 3 * live.distance_max();
+                // A round has up to three phases.
+                let bucket = BucketId { keyspace: key.keyspace, partition: key.token.partition() };
+                let phase = live.distance_max() + live.sync_time(&context.shared.topology, bucket);
+                let deadline = now.mono + EMPTY_ROUND_TIME + 3 * phase;
                 self.changes.start(context, live, ClientChange::empty_round(key, level, deadline));
             }
             Handover::ToRound(write) if live.takes_rounds(&context.shared.topology) => {

@@ -39,6 +39,9 @@ struct Peer {
     rtt_us: u32,
     /// The shortest recent round trip. It falls at once, and rises by at most a quarter with each answer.
     rtt_least: Option<Duration>,
+    /// The last round trip, and the longest since [`FailureDetector::take_ping_times`].
+    rtt_last: Option<Duration>,
+    rtt_longest: Option<Duration>,
     /// When the next of its links is pinged.
     ping_due: Mono,
     clock: PeerClock,
@@ -157,6 +160,8 @@ impl FailureDetector {
             down: DownReason::NotConnected,
             rtt_us: 0,
             rtt_least: None,
+            rtt_last: None,
+            rtt_longest: None,
             ping_due: Mono(0),
             clock: PeerClock::default(),
             redial_after: Mono(0),
@@ -263,10 +268,28 @@ impl FailureDetector {
         peer.rtt_us = if peer.rtt_us == 0 { sample } else { peer.rtt_us - peer.rtt_us / 8 + sample / 8 };
         let intervals = peer.ping_every(&self.config).div_duration_f32(self.config.ping_every) as i64;
         let least = peer.rtt_least.map_or(rtt, |least| rtt.min(least.max(LONG_LINK / 20) * 5 / 4));
-        peer.rtt_least = Some(least);
+        (peer.rtt_least, peer.rtt_last) = (Some(least), Some(rtt));
+        peer.rtt_longest = peer.rtt_longest.max(Some(rtt));
         let one_way = least.min(DISTANCE_MAX) / 2;
         peer.clock.on_pong(now, wall_ms, one_way..=rtt.saturating_sub(one_way), intervals);
         self.compare_clocks();
+    }
+
+    /// For each live peer, the longest round trip since the last call, or else the last one. An unanswered ping counts with its
+    /// age, because a saturated link may answer none for seconds.
+    pub(crate) fn take_ping_times(&mut self, now: Mono) -> Vec<(NodeId, Duration)> {
+        for peer in self.known.values_mut() {
+            peer.rtt_longest = peer.rtt_longest.or(peer.rtt_last);
+        }
+        for link in self.links.values().filter(|link| !link.answered) {
+            if let Some(Peer { rtt_longest: Some(longest), .. }) = self.known.get_mut(&link.peer) {
+                *longest = now.since(link.pinged).max(*longest);
+            }
+        }
+        let take = |(node, peer): (&NodeId, &mut Peer)| {
+            Some((*node, peer.rtt_longest.take().filter(|_| peer.alive)?))
+        };
+        self.known.iter_mut().filter_map(take).collect()
     }
 
     /// A ping shows the peer's clock: used while the peer does not answer our pings.

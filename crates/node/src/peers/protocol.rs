@@ -58,6 +58,8 @@ pub(crate) enum Feature {
     Entries,
     /// They take snapshots before a truncation or a drop.
     Undelete,
+    /// They report slow disks and late peers, and rank runners by the verdict.
+    Delays,
 }
 
 /// Their programs can have every Redis command of this release.
@@ -99,6 +101,7 @@ impl Protocol {
             Feature::ExactScans => wire::PROTOCOL_EXACT_SCANS,
             Feature::Entries => wire::internal::PROTOCOL_ENTRIES,
             Feature::Undelete => wire::internal::PROTOCOL_UNDELETE,
+            Feature::Delays => wire::internal::PROTOCOL_DELAYS,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first

@@ -12,12 +12,17 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_types::Mono;
+use quorate_wire::internal::SyncTime;
 
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 const SLOW_COMMITS: u32 = 3;
 /// A slow disk that gets no more records is reported for this long.
 const SLOW_FOR: Duration = Duration::from_secs(10);
 const STALLED_AFTER: Duration = Duration::from_secs(3);
+/// The last commit shows the present speed of the disk for this long. That is too short for one commit to make a node slow.
+const RECENT_FOR: Duration = Duration::from_secs(3);
+/// Until then, it is the best guess of how long the next commit takes.
+const REMEMBERED_FOR: Duration = Duration::from_mins(1);
 /// A longer time between two ticks was a pause of the process, which says nothing about the disk.
 const TICK_GAP_MAX: Duration = Duration::from_secs(1);
 
@@ -77,6 +82,13 @@ impl LogWaits {
         let (commits, wait, end) = self.slow;
         let is_slow = commits >= SLOW_COMMITS && self.running.since(end) < SLOW_FOR;
         LogWait { oldest: self.oldest(), slow_commit: is_slow.then_some(wait), is_stalled: self.is_stalled() }
+    }
+
+    pub(super) fn sync_time(&self) -> SyncTime {
+        let (_, wait, end) = self.slow;
+        let (age, oldest) = (self.running.since(end), self.oldest());
+        let time = if age < REMEMBERED_FOR { wait.max(oldest) } else { oldest };
+        SyncTime { is_recent: age < RECENT_FOR || !self.appended.is_empty(), ms: time.as_millis() as u32 }
     }
 
     fn oldest(&self) -> Duration {

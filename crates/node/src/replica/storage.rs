@@ -5,6 +5,7 @@ use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};
 use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_types::{BucketId, KeyspaceId, Mono, PageStart, PartitionId, Refusal, crash_point, mutant};
+use quorate_wire::internal::SyncTime;
 
 use super::deferred_sync::DeferredSync;
 use super::log_queue::LogQueue;
@@ -88,6 +89,10 @@ impl Storage {
 
     pub(crate) fn log_wait(&self) -> LogWait {
         self.waits.report()
+    }
+
+    pub(crate) fn sync_time(&self) -> SyncTime {
+        self.waits.sync_time()
     }
 
     pub(crate) fn set_log_overflow(&mut self, records: usize) {

@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use quorate_coordinator::machine::ClientWrite;
 use quorate_coordinator::{
-    ClientChange, ClientPage, Environment, Head, KeyId, Owner, RecordPart, RunnerTicket, WriteVersion,
+    ClientChange, ClientPage, Environment, Head, KeyId, Liveness as _, Owner, RecordPart, RunnerTicket,
+    WriteVersion,
 };
 use quorate_serial::{Access, journal_key};
 use quorate_types::internal::Limit;
-use quorate_types::{Consistency, KeyspaceId, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant};
+use quorate_types::{
+    BucketId, Consistency, KeyspaceId, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant,
+};
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{Command, Condition, ExpiryRequest, SENT_ONCE};
 
@@ -20,7 +23,7 @@ use crate::context::Context;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 
-/// How long an access may take, besides its round trips.
+/// How long an access may take, besides its round trips and slow syncs.
 const TIMEOUT: Duration = Duration::from_secs(1);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -43,8 +46,10 @@ impl Requests {
         };
         mutant!(serial::KeysReadAtOne if matches!(access, Access::Read(_)) => level = Consistency::One);
         mutant!(serial::OneAckCounts if matches!(access, Access::Put(..)) => level = Consistency::One);
-        let (token, deadline) =
-            (cx.topology.checked_key(&key)?, cx.now.mono + timeout + 3 * cx.peers.detector().distance_max());
+        let token = cx.topology.checked_key(&key)?;
+        let bucket = BucketId { keyspace: ticket.keyspace, partition: token.partition() };
+        let step = cx.peers.distance_max() + cx.peers.sync_time(cx.topology.current(), bucket);
+        let deadline = cx.now.mono + timeout + 3 * step;
         if !replica.storage.load_partition(token.partition()) {
             return Err(Refusal::overloaded(Limit::Loading));
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_coordinator::RunnerTicket;
+use quorate_coordinator::{Liveness as _, RunnerTicket};
 use quorate_serial::{Access, Caller, Runner, RunnerCounters, RunnerEffect, Sender, SenderEffect};
 use quorate_types::internal::Limit;
 use quorate_types::{BucketId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark, mutant};
@@ -22,6 +22,7 @@ use crate::deletion::{Deleter, PlannedDeletion};
 use crate::effects::LargeRun;
 use crate::event::LinkId;
 use crate::outcome::Outcome;
+use crate::peers::delays::SYNC_TIME_MAX;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::requests::Requests;
@@ -111,7 +112,7 @@ impl Hosted {
         } else {
             self.sender.allow_peeks();
         }
-        self.sender.set_distance(self.distance_of_commits(cx, &runners));
+        self.sender.set_distance(self.distance_of_commits(cx, &runners) + self.sync_time(cx, replica));
         // Results reach the sender before it sends, and its batch reaches the runner before that runs.
         self.carry_out_for_runner(cx, replica, steps);
         self.sender.poll(cx.now, &runners, &mut self.of_sender);
@@ -153,6 +154,14 @@ impl Hosted {
         distances.sort_unstable();
         let replicas = cx.topology.current().replicas(self.bucket()).len();
         first.max(distances.get(replicas / 2).copied()).unwrap_or_default()
+    }
+
+    /// What slow disks add to each phase of a commit, during which the runner reports no progress.
+    ///
+    /// The local disk shows that before any report arrives. If it is the only slow one, only the clients of this node wait longer.
+    fn sync_time(&self, cx: &Context, replica: &LocalReplica) -> Duration {
+        let local = replica.storage.sync_time().long().unwrap_or_default().min(SYNC_TIME_MAX);
+        local.max(cx.peers.sync_time(cx.topology.current(), self.bucket()))
     }
 
     /// The bucket of the journal.

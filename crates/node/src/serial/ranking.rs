@@ -1,7 +1,9 @@
 //! Orders the live replicas of a journal, so that all nodes send their batches to the same runner, and to a good one.
 //!
-//! First come the replicas with room, among them those with the fewest cut links, then those of the data centre with most
-//! copies, and then the order of the topology decides. If the link between n1 and n2 is cut, each of them lacks the other in its
+//! First come the replicas with room, among them those with the fewest cut links, then those that are not slow, then those of the
+//! data centre with most copies, and then the order of the topology decides.
+//!
+//! If the link between n1 and n2 is cut, each of them lacks the other in its
 //! own list. But n3 reports that it reaches both, so both know that the link is at fault, and rank n3 above themselves.
 //!
 //! Ranks affect only speed: if two nodes run the keyspace, the commit of one fails.
@@ -28,6 +30,7 @@ const IMPROVEMENT_COUNTS_AFTER: Duration = Duration::from_secs(5);
 struct Defects {
     is_full: bool,
     cut_links: usize,
+    is_slow: bool,
 }
 
 /// The defects of one replica: those by which it is ranked, and those that it has had since a time.
@@ -44,6 +47,8 @@ impl Candidate {
             (self.observed, self.since) = (defects, now);
         }
         self.counted.is_full |= defects.is_full;
+        // All nodes get the verdict at the same moment, and it has waited long enough.
+        self.counted.is_slow = defects.is_slow;
         let wait = if defects < self.counted { IMPROVEMENT_COUNTS_AFTER } else { CUT_COUNTS_AFTER };
         if now.since(self.since) >= wait {
             self.counted = defects;
@@ -96,6 +101,9 @@ impl Ranking {
         let (topology, peers) = (cx.topology.current(), &*cx.peers);
         self.review_at = cx.now.mono + REVIEW_EVERY;
         self.is_shared = peers.links().peers_without(Feature::Backlogs).all(|older| !peers.is_alive(older));
+        let mut is_verdict_shared =
+            peers.links().peers_without(Feature::Delays).all(|older| !peers.is_alive(older));
+        mutant!(slow::SlowRunnerStays => is_verdict_shared = false);
         let members: Vec<NodeId> = topology.members().iter().map(|member| member.node).collect();
         let reaches = |from, to| {
             if from == cx.config.node { Some(peers.is_alive(to)) } else { peers.reaches(from, to) }
@@ -104,7 +112,8 @@ impl Ranking {
         self.candidates.retain(|node, _| replicas.contains(node));
         for &node in replicas {
             let is_full = replica.room_of(cx, node, bucket.partition).is_full();
-            let defects = Defects { is_full, cut_links: cut_links(node, &members, reaches) };
+            let is_slow = is_verdict_shared && peers.delays().is_slow(node);
+            let defects = Defects { is_full, cut_links: cut_links(node, &members, reaches), is_slow };
             self.candidates.entry(node).or_default().observe(cx.now.mono, defects);
         }
     }
@@ -137,9 +146,10 @@ mod tests {
     use super::*;
 
     const NODES: [NodeId; 4] = [NodeId(0), NodeId(1), NodeId(2), NodeId(3)];
-    const SOUND: Defects = Defects { is_full: false, cut_links: 0 };
-    const CUT: Defects = Defects { is_full: false, cut_links: 1 };
-    const FULL: Defects = Defects { is_full: true, cut_links: 0 };
+    const SOUND: Defects = Defects { is_full: false, cut_links: 0, is_slow: false };
+    const CUT: Defects = Defects { cut_links: 1, ..SOUND };
+    const FULL: Defects = Defects { is_full: true, ..SOUND };
+    const SLOW: Defects = Defects { is_slow: true, ..SOUND };
 
     /// The cut links of each node as `observer` counts them, if the first node of each pair in `failed` can't reach the second.
     fn counted_by(observer: u32, failed: &[(u32, u32)]) -> [usize; 4] {
@@ -186,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn room_ranks_before_links_links_before_the_data_centre_and_that_before_the_topology() {
+    fn the_order_is_by_room_then_links_then_speed_then_the_data_centre_and_then_the_topology() {
         let ranked = |defects: [Defects; 4], copies: [usize; 4]| {
             let candidates = defects.map(|counted| Candidate { counted, ..Candidate::default() });
             let ranking =
@@ -198,5 +208,6 @@ mod tests {
         assert_eq!(ranked([SOUND; 4], [0; 4]), [0, 1, 2, 3]);
         assert_eq!(ranked([SOUND; 4], [1, 3, 3, 3]), [1, 2, 3, 0]);
         assert_eq!(ranked([FULL, CUT, SOUND, SOUND], [3, 3, 1, 3]), [3, 2, 1, 0]);
+        assert_eq!(ranked([CUT, SLOW, SOUND, SOUND], [3, 3, 1, 3]), [3, 2, 1, 0]);
     }
 }

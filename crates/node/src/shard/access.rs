@@ -17,6 +17,7 @@ use crate::cross_shard::{ActiveTopology, CrossShardMessage, Recipient};
 use crate::effects::Effects;
 use crate::event::Drain;
 use crate::outcome::JobResult;
+use crate::peers::delays::KnownDelays;
 use crate::peers::protocol::Protocol;
 use crate::replica::headroom::Fullness;
 use crate::replica::log_waits::LogWait;
@@ -305,6 +306,12 @@ impl Shard {
     /// How the disk keeps up with the log, as of the last tick.
     pub fn log_wait(&self) -> LogWait {
         self.replica.storage.log_wait()
+    }
+
+    /// Which nodes are slow, and how long their disks take.
+    #[inline]
+    pub fn delays(&self) -> &KnownDelays {
+        self.shared.peers.delays()
     }
 
     /// Sets how many records the driver holds because the buffer of the log is full. New writes are refused while there are any.

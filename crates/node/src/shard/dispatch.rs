@@ -493,6 +493,9 @@ impl Shard {
             PeerMessage::Identical { as_of_ms } => {
                 self.jobs.lag.on_node_identical(cx.topology.current(), peer, as_of_ms);
             }
+            PeerMessage::Delays(report) if cx.config.shard == 0 => {
+                self.jobs.slowness.on_report(cx, peer, *report);
+            }
             PeerMessage::Outline(request) => self.jobs.repair.on_outline(cx, replica, link, *request),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
                 replica.on_truncate(cx, link, keyspace, mark, time_left_ms);

@@ -13,7 +13,7 @@ use super::request::{Request, scripts_of};
 /// How long a runner may be silent before the next one gets the batch too. The time doubles with each such attempt.
 const PATIENCE_MIN: Duration = Duration::from_millis(250);
 const PATIENCE_MAX: Duration = Duration::from_secs(2);
-/// Over long links, these round trips are added: to the runner, for its reads, and for both phases of its commit.
+/// With long links or slow disks, these round trips are added: to the runner, for its reads, and for both phases of its commit.
 const SILENT_ROUND_TRIPS: u32 = 4;
 /// The pause after all runners have failed.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -32,7 +32,8 @@ pub(super) struct Runners {
     preferred: Option<(NodeId, Mono)>,
     /// The smoothed time until a runner first answers a batch. A slow disk or a long link must not look like a dead runner.
     latency: Duration,
-    /// The round trip of the long links that a commit needs, or zero. Unlike `latency`, it is known before the first batch.
+    /// The time of the long links and slow disks that a phase of a commit needs, or zero.
+    /// Unlike `latency`, it is known before the first batch.
     pub(super) distance: Duration,
     /// The largest request that they take, if they all take batches in pieces.
     pub(super) work_bytes_max: Option<usize>,
@@ -91,6 +92,8 @@ pub(super) struct Flight<Ticket> {
     /// The copies that were sent, less those of which a runner has said that they will never run.
     copies: u32,
     next_attempt: Mono,
+    /// While it waits for a runner: the distance for which `next_attempt` allows.
+    allowed_distance: Option<Duration>,
     silences: u32,
     /// Why the last runner has not run it.
     failure: Option<WorkResult>,
@@ -117,6 +120,7 @@ impl<Ticket> Flight<Ticket> {
             tried,
             copies: 0,
             next_attempt: now,
+            allowed_distance: None,
             silences: 0,
             failure,
             was_handed_back: false,
@@ -166,6 +170,11 @@ impl<Ticket> Flight<Ticket> {
         runners: &Runners,
         out: &mut Vec<SenderEffect<Ticket>>,
     ) -> Option<WorkResult> {
+        // The disks may have become slow with this very batch.
+        if let Some(allowed) = self.allowed_distance.as_mut().filter(|it| **it < runners.distance) {
+            let more = runners.distance.saturating_sub(std::mem::replace(allowed, runners.distance));
+            self.next_attempt = self.next_attempt + SILENT_ROUND_TRIPS * more;
+        }
         let is_runner_down = self.tried.last().is_some_and(|runner| !replicas.contains(runner));
         if now < self.next_attempt && !is_runner_down {
             return None;
@@ -180,7 +189,7 @@ impl<Ticket> Flight<Ticket> {
                 );
             }
             self.tried.clear();
-            self.next_attempt = now + RETRY_AFTER;
+            (self.next_attempt, self.allowed_distance) = (now + RETRY_AFTER, None);
             return None;
         };
         self.first_runner.get_or_insert(runner);
@@ -188,7 +197,7 @@ impl<Ticket> Flight<Ticket> {
         self.copies += 1;
         let patience = runners.patience_min().max(4 * runners.latency);
         self.next_attempt = now + (patience * (1 << self.silences.min(3))).min(PATIENCE_MAX.max(patience));
-        self.silences += 1;
+        (self.silences, self.allowed_distance) = (self.silences + 1, Some(runners.distance));
         out.push(SenderEffect::Send(runner, self.batch(now, keyspace, runner, runners)));
         None
     }
@@ -243,6 +252,7 @@ impl<Ticket> Flight<Ticket> {
     pub(super) fn on_link_lost(&mut self, now: Mono, node: NodeId) {
         self.worker.take_if(|(worker, _)| *worker == node);
         if self.tried.last() == Some(&node) && self.next_attempt > now {
+            self.allowed_distance = None;
             (self.next_attempt, self.silences) = (now, self.silences.saturating_sub(1));
         }
     }
@@ -250,7 +260,7 @@ impl<Ticket> Flight<Ticket> {
     /// Makes the next attempt due, unless the last one went to `runner`.
     pub(super) fn resend_unless_at(&mut self, now: Mono, runner: NodeId) {
         if self.tried.last() != Some(&runner) {
-            self.next_attempt = now;
+            (self.next_attempt, self.allowed_distance) = (now, None);
         }
     }
 

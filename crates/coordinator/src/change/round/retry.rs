@@ -20,11 +20,11 @@ impl Rounds {
         // The average knows only rounds that have ended, and on slow links none may end without this wait.
         let phase_time = now.since(self.tracker.started).min(self.round_max(step));
         let mut longest = self.round_time(step).max(phase_time) * sixteenths(63) / 16;
-        // Over long links only a few rounds fit before the deadline, so the wait must leave time for them.
-        let round_trip = self.round_trip(step);
-        if let Some(first) = self.batch.first().filter(|_| !round_trip.is_zero()) {
-            let spare = first.change.head.deadline.since(now).saturating_sub(2 * round_trip);
-            longest = longest.min(round_trip.max(spare / 2));
+        // With long links or slow disks, only a few rounds fit before the deadline, so the wait must leave time for them.
+        let delay = self.phase_delay(step);
+        if let Some(first) = self.batch.first().filter(|_| !delay.is_zero()) {
+            let spare = first.change.head.deadline.since(now).saturating_sub(2 * delay);
+            longest = longest.min(delay.max(spare / 2));
         }
         longest * sixteenths(random) / sixteenths(63)
     }

@@ -6,26 +6,31 @@ use quorate_types::{Mono, mutant};
 
 use super::{Rounds, Step};
 
-/// A phase without enough answers begins again this long and two round trips after its messages have left their queues. The
-/// wait doubles with each failure.
+/// A phase without enough answers begins again this long and twice its usual time after its messages have left their queues.
+/// The wait doubles with each failure.
 const SILENCE_MAX: Duration = Duration::from_millis(250);
-/// The bounds of the estimated time of a round. Distant replicas raise the upper one by two round trips.
+/// The bounds of the estimated time of a round. Distant replicas and slow disks raise the upper one by two phases.
 const ROUND_MIN: Duration = Duration::from_millis(1);
 const ROUND_MAX: Duration = Duration::from_millis(100);
 
 impl Rounds {
     /// The round trip to the most distant replica that is asked.
-    pub(super) fn round_trip(&self, step: &Step) -> Duration {
+    fn round_trip(&self, step: &Step) -> Duration {
         step.context.shared.latencies.long_round_trip(&self.plan.quorum.replicas, self.plan.alive)
     }
 
+    /// What long links and slow disks add to one phase.
+    pub(super) fn phase_delay(&self, step: &Step) -> Duration {
+        self.round_trip(step) + step.live.sync_time(&step.context.shared.topology, self.plan.bucket)
+    }
+
     pub(super) fn round_max(&self, step: &Step) -> Duration {
-        ROUND_MAX + 2 * self.round_trip(step)
+        ROUND_MAX + 2 * self.phase_delay(step)
     }
 
     /// The estimated time of a round. The average may be that of keys whose replicas are nearer or farther.
     pub(super) fn round_time(&self, step: &Step) -> Duration {
-        step.phases.round_time.clamp(ROUND_MIN.max(self.round_trip(step)), self.round_max(step))
+        step.phases.round_time.clamp(ROUND_MIN.max(self.phase_delay(step)), self.round_max(step))
     }
 
     /// Ends the wait of this phase after `time` at the latest.
@@ -38,7 +43,7 @@ impl Rounds {
 
     /// How long a phase waits for answers.
     pub(super) fn silence_max(&self, step: &Step) -> Duration {
-        (SILENCE_MAX + 2 * self.round_trip(step)) * (1 << self.failures.0.min(4))
+        (SILENCE_MAX + 2 * self.phase_delay(step)) * (1 << self.failures.0.min(4))
     }
 
     /// Until when answers are of use. The wait of the phase may be prolonged for as long as a request has time.

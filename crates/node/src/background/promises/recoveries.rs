@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use quorate_coordinator::Liveness as _;
 use quorate_types::internal::Limit;
 use quorate_types::{BucketId, Mono, NodeId, mutant};
 
@@ -71,7 +72,9 @@ impl Recoveries {
 /// that a replica whose rounds always fail does not keep the others waiting.
 fn time_until_turn(cx: &Context, promise: &OpenPromise) -> Duration {
     let bucket = BucketId { keyspace: promise.keyspace, partition: promise.token.partition() };
-    let (replicas, distance) = (cx.topology.current().replicas(bucket), cx.peers.detector().distance_max());
+    let topology = cx.topology.current();
+    let (replicas, distance) =
+        (topology.replicas(bucket), cx.peers.distance_max() + cx.peers.sync_time(topology, bucket));
     if distance.is_zero() {
         return Duration::ZERO;
     }

@@ -44,6 +44,10 @@ impl Liveness for PeersWithRoom<'_> {
         self.peers.distance_max()
     }
 
+    fn sync_time(&self, topology: &Topology, bucket: BucketId) -> Duration {
+        self.peers.delays().majority_sync_time(topology, bucket, |node| self.is_alive(node))
+    }
+
     fn takes_combined_proposals(&self) -> bool {
         self.peers.takes_combined_proposals()
     }
