@@ -358,6 +358,23 @@ impl Cluster {
         })
     }
 
+    /// The nodes that each shard of replica `k` takes for slow.
+    #[doc(hidden)]
+    pub fn slow_nodes(&self, k: usize) -> Vec<Vec<NodeId>> {
+        let shards = self.replicas[k].shards().iter();
+        shards.map(|shard| shard.delays().slow_nodes().iter().map(|slow| slow.node).collect()).collect()
+    }
+
+    /// The node that replica `k` ranks first as the runner of a serial keyspace.
+    #[doc(hidden)]
+    pub fn runner_at(&self, k: usize) -> Option<NodeId> {
+        self.replicas[k]
+            .shards()
+            .iter()
+            .flat_map(|shard| shard.status(self.now()).serial)
+            .find_map(|report| report.runner)
+    }
+
     /// The sums of the counters of all shards of replica `k` since its start.
     pub fn counters(&self, k: usize) -> BTreeMap<&'static str, u64> {
         let mut sum = BTreeMap::new();

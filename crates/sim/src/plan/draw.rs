@@ -323,7 +323,10 @@ fn absence(draw: &mut Stream, plan: &mut Plan, features: Features) {
 
 /// A job queue alone also meets conditions in which no majority has room.
 fn lasting_fault(draw: &mut Stream, plan: &mut Plan, features: Features) {
-    if features.has(Backlog) && plan.cluster.nodes >= 3 && (!features.has(Ordinary) || draw.one_in(2)) {
+    if features.has(Feature::Slow) {
+        lasting::slowness_and_clients(draw, plan);
+    } else if features.has(Backlog) && plan.cluster.nodes >= 3 && (!features.has(Ordinary) || draw.one_in(2))
+    {
         lasting::beside_jobs(draw, plan);
     } else {
         lasting::fault_and_clients(draw, plan);

@@ -95,6 +95,8 @@ features! {
     Undelete "undelete" 60 false,
     /// Several members are cut off together for longer than `replace_after`.
     Splits "splits" 20 true,
+    /// The lasting fault is that one node or all are slow.
+    Slow "slow" 40 false,
 }
 
 /// Features that are of no use without others.
@@ -103,6 +105,7 @@ const NEEDS: &[(&[Feature], Feature)] = &[
     (&[Absence, Conversion, Cache, Redis, Feature::Busy, Linearizable, Atomic], Ordinary),
     (&[Truncations, Sessions, Feature::FewPartitions, FullMemory, Reuse], Ordinary),
     (&[Crashes], Faults),
+    (&[Feature::Slow], Lasting),
     (&[LostDisks, Corruption], Crashes),
 ];
 
@@ -129,6 +132,7 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
         &[Datacenters, Burst],
         "its clients expect a majority of three nearby replicas with time to spare",
     ),
+    (Backlog, &[Feature::Slow], "a large run takes many commits, and the clients wait for all of them"),
     (RollingRestart, &[Faults, Absence], "only one node may fail at a time"),
     (Splits, &[Calm, Lasting, RollingRestart, Absence], "its clients expect at most one node to be missing"),
     (Absence, &[Burst], "purges within seconds need shorter deadlines than a burst has"),

@@ -8,8 +8,8 @@
 use quorate_types::Consistency::{Linearizable, Quorum};
 
 use super::{
-    Action, ClientRequest, Expect, Fault, Plan, RangeClients, RequestKind, Restart, SerialClients,
-    SerialExpect, SerialKind, Step,
+    Action, ClientRequest, Expect, Fault, LinkConditions, Plan, RangeClients, RequestKind, Restart,
+    SerialClients, SerialExpect, SerialKind, Step,
 };
 use crate::cluster::{Remedy, Tuning};
 use crate::cuts::Cut;
@@ -23,6 +23,8 @@ const RANKED_MS: u64 = 8_000;
 const FULL_ROOM_BYTES: u64 = 150_000;
 /// A request may wait for the large runs of all other clients.
 const SERVED: SerialExpect = SerialExpect::ServedWithinMs(10_000);
+/// With such disks, a put is still acknowledged before the read that follows it.
+const MAJORITY_SYNC_MS: u64 = 70;
 /// The first id of their requests.
 const IDS: u64 = 90_000_000;
 /// The time between two puts in one keyspace. The read of each follows before the next.
@@ -62,8 +64,37 @@ pub(super) fn fault_and_clients(draw: &mut Stream, plan: &mut Plan) {
             from_ms = RANKED_MS;
         }
     }
-    let healthy: Vec<usize> = (1..=plan.cluster.nodes).filter(|k| *k != node).collect();
-    let mut ids = IDS..;
+    add_clients(draw, plan, node, from_ms);
+}
+
+/// The disk, the links or the processor of one node are slow, or the disks of a majority. The verdict on a node comes while its clients run.
+pub(super) fn slowness_and_clients(draw: &mut Stream, plan: &mut Plan) {
+    real_deadlines(plan);
+    let (replicas, ms) = (plan.journal_replicas(), plan.run_ms);
+    let (node, other) = (replicas[pick(draw, &[0, 0, 1]) % replicas.len()], replicas[replicas.len() - 1]);
+    let all = 1..=plan.cluster.nodes;
+    match draw.below(5) {
+        0 => plan.add_fault(0, Fault::SlowDisk { node, sync_ms: pick(draw, &[200, 400]), ms }),
+        1 => {
+            let weather = LinkConditions { least_us: 75_000, ..LinkConditions::default() };
+            for (from, to) in all.filter(|k| *k != node).flat_map(|k| [(k, node), (node, k)]) {
+                plan.add_fault(0, Fault::Link { from, to, weather });
+            }
+        }
+        2 => (0..ms).step_by(510).for_each(|at_ms| plan.add_fault(at_ms, Fault::Pause { node, ms: 450 })),
+        3 => all.for_each(|node| plan.add_fault(0, Fault::SlowDisk { node, sync_ms: MAJORITY_SYNC_MS, ms })),
+        _ => {
+            plan.add_fault(0, Fault::Kill { node, back: Restart { after_ms: ms, ..Restart::default() } });
+            plan.add_fault(0, Fault::SlowDisk { node: other, sync_ms: MAJORITY_SYNC_MS, ms });
+        }
+    }
+    add_clients(draw, plan, node, NOTICED_MS);
+}
+
+/// Adds clients for each keyspace at all nodes but the `faulty` one.
+fn add_clients(draw: &mut Stream, plan: &mut Plan, faulty: usize, from_ms: u64) {
+    let healthy: Vec<usize> = (1..=plan.cluster.nodes).filter(|k| *k != faulty).collect();
+    let (mut ids, ms) = (IDS.., plan.run_ms);
     for (space, keyspace) in plan.cluster.keyspaces.clone().iter().enumerate() {
         if plan.kinds.is_ordered(keyspace) && !plan.has_changes() {
             let (for_ms, levels, by) = (ms - from_ms, vec![Quorum], healthy.clone());

@@ -31,6 +31,7 @@ mod reports;
 mod scans;
 mod scenarios;
 mod shipped;
+mod slow;
 mod testkit;
 mod topology;
 #[cfg(target_os = "linux")]
