@@ -150,7 +150,17 @@ impl<'a> Call<'a> {
             return self.failed_at(&node, RetryMode::OtherNode, failure);
         }
         let attempt_until = self.attempt_until(routing.candidates(self.target).len());
-        match connection.call(&mut self.request, attempt_until).await {
+        let is_simple = matches!(
+            self.request.body,
+            RequestBody::Get { .. } | RequestBody::Put { .. } | RequestBody::Delete { .. }
+        );
+        let sent = is_simple.then(Instant::now);
+        let result = connection.call(&mut self.request, attempt_until).await;
+        // A request that was not sent says nothing about the speed of the node.
+        if let (Some(sent), Ok(_) | Err(CallError::Lost(_))) = (sent, &result) {
+            node.note_latency(sent);
+        }
+        match result {
             Ok(response) => self.on_response(&node, connection.node, response),
             Err(CallError::Deferred(reason)) => Step::Deferred(node, reason),
             Err(CallError::Unencodable(error)) => Step::Failed(ClientError::Unencodable(error)),

@@ -19,6 +19,7 @@ use crate::downgrade::datacenters_of;
 use crate::error::ClientError;
 use crate::inner::Inner;
 use crate::options::Options;
+use crate::slowness::avoid_slow_node;
 use crate::{ClientConfig, Scan, ScanOptions};
 
 /// The keyspace of requests that name none.
@@ -191,7 +192,9 @@ impl Client {
     async fn start(inner: Inner, datacenter: Option<&str>) -> Result<Client, ClientError> {
         let inner = Arc::new(inner);
         inner.start(datacenter).await?;
-        let follower = tokio::spawn(follow(Arc::downgrade(&inner), Arc::clone(&inner.discovery.wake)));
+        let (client, wake) = (Arc::downgrade(&inner), Arc::clone(&inner.discovery.wake));
+        let follower =
+            tokio::spawn(async { tokio::join!(avoid_slow_node(client.clone()), follow(client, wake)) });
         Ok(Client { inner, _follower: Arc::new(AbortOnDrop(follower.abort_handle())) })
     }
 

@@ -82,7 +82,7 @@ impl Inner {
     }
 
     /// splitmix64 (Steele, Lea, Flood 2014).
-    fn random(&self) -> u64 {
+    pub(crate) fn random(&self) -> u64 {
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
         let mut z = self.jitter.fetch_add(STEP, Ordering::Relaxed).wrapping_add(STEP);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -115,6 +115,7 @@ mod retry;
 mod routing;
 mod scan;
 mod session;
+mod slowness;
 mod watch;
 mod window;
 

@@ -1,6 +1,6 @@
 //! A node and the connections to it, which are opened on demand.
 
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -43,6 +43,10 @@ pub(crate) struct Node {
     backoff: Mutex<Backoff>,
     /// The shortest round trip since the last handshake began, or 0 before the first.
     round_trip_us: AtomicU32,
+    /// The longest time that a simple request has taken in this second, or 0 if none has ended.
+    latency_max_us: AtomicU32,
+    /// Whether it answers much later than the other nodes.
+    is_slow: AtomicBool,
 }
 
 struct Slot {
@@ -70,6 +74,8 @@ impl Node {
             next_slot: AtomicUsize::new(0),
             backoff: Mutex::default(),
             round_trip_us: AtomicU32::new(0),
+            latency_max_us: AtomicU32::new(0),
+            is_slow: AtomicBool::new(false),
         }
     }
 
@@ -96,6 +102,30 @@ impl Node {
     /// Records that a request which needs no other node was answered. A busy node must not seem far, so the shortest time counts.
     pub(crate) fn note_answer(&self, sent: Instant) {
         self.round_trip_us.fetch_min(micros_since(sent), Ordering::Relaxed);
+    }
+
+    /// Records that a request which takes any node about the same time has ended, with or without an answer.
+    pub(crate) fn note_latency(&self, sent: Instant) {
+        let micros = micros_since(sent);
+        // Most requests only read, so that the threads of the client don't contend for this.
+        if micros > self.latency_max_us.load(Ordering::Relaxed) {
+            self.latency_max_us.fetch_max(micros, Ordering::Relaxed);
+        }
+    }
+
+    /// The longest of these times since the last call.
+    pub(crate) fn take_latency_max(&self) -> Option<Duration> {
+        let micros = self.latency_max_us.swap(0, Ordering::Relaxed);
+        (micros > 0).then(|| Duration::from_micros(micros.into()))
+    }
+
+    pub(crate) fn is_slow(&self) -> bool {
+        self.is_slow.load(Ordering::Relaxed)
+    }
+
+    /// Records which node is slow now.
+    pub(crate) fn on_verdict(&self, slow: Option<&Arc<Node>>) {
+        self.is_slow.store(slow.is_some_and(|slow| slow.index == self.index), Ordering::Relaxed);
     }
 
     /// Whether other nodes are preferred for now.

@@ -3,8 +3,8 @@
 //! Invariants:
 //! - a `Routing` is immutable. One for a newer ring keeps the known nodes and their connections;
 //! - requests for data stay in the client's data centre, unless they name a coordinator;
-//! - requests for a key go to its first reachable replica that is not far away, so that one clock assigns the versions of a
-//!   client's writes.
+//! - requests for a key go to its first reachable replica that is neither far nor slow, so that one clock assigns the
+//!   versions of a client's writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -188,7 +188,7 @@ impl Routing {
             .or_else(|| self.first_near(rotated(remote, rotation), &fits))
     }
 
-    /// The first of `nodes` that fits and is not known to be far; if all are far, the nearest.
+    /// The first of `nodes` that fits and is neither slow nor known to be far; otherwise the nearest.
     fn first_near<'a>(
         &self,
         nodes: impl Iterator<Item = &'a Arc<Node>> + Clone,
@@ -197,8 +197,8 @@ impl Routing {
         let fitting = nodes.filter(|node| fits(node));
         fitting
             .clone()
-            .find(|node| !self.is_far(node))
-            .or_else(|| fitting.min_by_key(|node| node.round_trip()))
+            .find(|node| !node.is_slow() && !self.is_far(node))
+            .or_else(|| fitting.min_by_key(|node| (node.is_slow(), node.round_trip())))
     }
 
     fn is_far(&self, node: &Node) -> bool {

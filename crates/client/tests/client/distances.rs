@@ -44,6 +44,26 @@ async fn a_far_replica_is_avoided_once_it_is_measured_and_used_again_when_it_is_
     assert_eq!(coordinators(&client).await, numbers(&fakes.nodes));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_node_that_becomes_slow_is_avoided_until_its_probes_have_been_fast_for_half_a_minute() {
+    let fakes = Fakes::new(3).await;
+    let client = fakes.client().await;
+    assert_eq!(coordinators(&client).await, numbers(&fakes.nodes));
+    fakes.set_round_trip(&fakes.nodes[2], Duration::from_millis(100));
+    for _ in 0..7 {
+        coordinators(&client).await;
+    }
+    for second in 0..100 {
+        if second == 60 {
+            fakes.set_round_trip(&fakes.nodes[2], Duration::ZERO);
+        }
+        sleep(Duration::from_secs(1)).await;
+        let used = coordinators(&client).await;
+        assert!(second > 85 || used == numbers(&fakes.nodes[..2]), "{used:?} in second {second}");
+    }
+    assert_eq!(coordinators(&client).await, numbers(&fakes.nodes));
+}
+
 /// Takes two round trips for a dial, as TCP with TLS does.
 struct SlowDials(Arc<dyn Transport>);
 
