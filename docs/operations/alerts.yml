@@ -18,6 +18,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A member is down, or some nodes can't reach it."
           action: "`kvctl status` shows the cause. If both nodes are up, check the network between them."
+      - alert: QuorateNodeSlow
+        expr: "max by (job, peer, cause) (quorate_slow_node_seconds)"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A node is much slower than the others of its data centre, so they avoid it. If another node fails, all requests wait for it."
+          action: "For the cause `disk`, check its disk and the other users of that. For `ping`, check its network and its processor."
       - alert: QuorateNotFounded
         expr: "quorate_health_reason{reason=\"not-founded\"} == 1"
         for: 5m

@@ -237,3 +237,22 @@ fn a_cluster_that_is_not_founded_names_the_member_that_it_has_never_seen() {
     let status = cluster.attempt("status").stdout;
     assert!(status.contains("n3 down") && !status.contains("never been seen"), "{status}");
 }
+
+#[test]
+fn a_node_that_is_mostly_stopped_is_named_as_slow_and_the_cluster_stays_healthy() {
+    let cluster = start(3, 3);
+    cluster.await_that("the verdict", || {
+        cluster.signal(3, "STOP");
+        // This is the fault, and no wait for a condition.
+        std::thread::park_timeout(std::time::Duration::from_millis(700));
+        cluster.signal(3, "CONT");
+        let (_, metrics) = Connection::to(&http(&cluster, 1), None).http("GET /metrics", "", "").unwrap();
+        metrics.contains("quorate_slow_node_seconds{peer=\"n3\",cause=\"ping\"}")
+    });
+    cluster.await_log(1, "a node is much slower than the others");
+    cluster.await_that("a warning", || {
+        let status = cluster.attempt("status --exit-code");
+        status.code == 0
+            && status.stdout.contains("n3 is avoided as slow, because it has answered pings after")
+    });
+}

@@ -6,7 +6,8 @@
 //!
 //! Invariants:
 //! - a node that becomes ready ranks after all ready nodes that it knows, whatever its clock shows. So it moves no client;
-//! - a node that has not run for so long that its peers may have named another becomes ready anew.
+//! - a node that has not run for so long that its peers may have named another becomes ready anew;
+//! - a slow node is named only if no other is ready. It gives up its rank, so its recovery moves no client either.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,6 +27,8 @@ pub struct Observation<'a> {
     pub is_ready: bool,
     /// The peers in its data centre that are up.
     pub peers: &'a [NodeId],
+    /// The node of its data centre that is much slower than the others.
+    pub slow: Option<NodeId>,
     /// The shortest silence after which a peer may count this node as down.
     pub silent_after: Duration,
 }
@@ -87,11 +90,14 @@ impl Ranking {
 
     /// Chooses the node to name.
     pub fn check(&mut self, seen: Observation<'_>) {
-        let Observation { now, is_ready, peers, silent_after } = seen;
+        let Observation { now, is_ready, peers, slow, silent_after } = seen;
         for report in self.reports.values_mut() {
             report.arrived.take_if(|at| now.mono.since(*at) > silent_after + Self::REPORTED_WITHIN);
         }
         let pause = now.mono.since(std::mem::replace(&mut self.last_check, now.mono));
+        let has_ready_peer =
+            peers.iter().any(|peer| self.report_of(*peer).is_some_and(|it| it.since_ms.is_some()));
+        let is_ready = is_ready && !(slow == Some(self.node) && has_ready_peer);
         if !is_ready || pause > silent_after.max(Self::REPORTED_WITHIN) {
             self.own = Standing::NotReady;
         }
@@ -114,8 +120,11 @@ impl Ranking {
                 reached.iter().chain(&unreached).map(|(since_ms, _)| since_ms.saturating_add(1));
             self.own = Standing::Ranked(after_others.fold(now.wall_ms, u64::max));
         }
-        self.longest_reached = reached.into_iter().chain(self.since_ms().zip(Some(self.node))).min();
-        self.named = unreached.into_iter().chain(self.longest_reached).min();
+        // The report in which a slow node gives up its rank may take long to arrive.
+        let order = |rank: &Rank| (Some(rank.1) == slow, *rank);
+        self.longest_reached =
+            reached.into_iter().chain(self.since_ms().zip(Some(self.node))).min_by_key(order);
+        self.named = unreached.into_iter().chain(self.longest_reached).min_by_key(order);
         assert!(is_ready || self.named() != Some(self.node), "{} names itself, but is not ready", self.node);
     }
 

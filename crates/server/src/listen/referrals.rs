@@ -34,9 +34,11 @@ fn check(state: &NodeState) {
     let (is_ready, silent_after) = (is_ready(state, outage.as_ref()), config.noticed_pause());
     let peers: Vec<NodeId> =
         local.iter().copied().filter(|node| *node != state.identity.node && up.contains(node)).collect();
+    let delays = state.peer_health.delays();
+    let slow = local.iter().copied().find(|node| delays.is_slow(*node));
     let mut ranking = state.referrals.ranking.lock();
     ranking.retain(|node| local.contains(&node));
-    ranking.check(Observation { now: state.clock.now(), is_ready, peers: &peers, silent_after });
+    ranking.check(Observation { now: state.clock.now(), is_ready, peers: &peers, slow, silent_after });
     let mut report = ranking.own_report();
     report.is_unusable = !is_ready && (state.shutdown.ends_soon() || outage.is_some());
     if let Some(addr) = config.sentinel_addr(&state.identity.name) {

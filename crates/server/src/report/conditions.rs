@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use quorate_types::KeyspaceId;
 use quorate_wire::LabelledFigure;
+use quorate_wire::internal::SlowCause;
 
 use crate::state::NodeState;
 use crate::state::heartbeats::UNREADY_AFTER;
@@ -26,6 +27,14 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         if state.peer_health.is_up(member.node) && state.first_inbound_links.is_awaited(now, member.node) {
             figures.push(LabelledFigure::AwaitedPeer.entry(&member.name, 1));
         }
+    }
+    for slow in state.peer_health.delays().slow_nodes() {
+        let figure = if slow.cause == SlowCause::Disk {
+            LabelledFigure::SlowSyncMs
+        } else {
+            LabelledFigure::SlowPingMs
+        };
+        figures.push(figure.entry(state.info.name_of(slow.node), slow.ms.into()));
     }
     figures.extend(missing_keyspaces(state));
     let large = state.large_collections.report(now, &state.info.topology()).largest;

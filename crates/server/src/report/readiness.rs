@@ -6,17 +6,22 @@
 //! No shard is asked, so that a node whose shards hang still answers. A node that is not ready serves all that it can.
 
 use quorate_status::{ClusterStatus, Reason};
+use quorate_wire::Figure;
 
 use crate::report::{cluster, status};
 use crate::state::NodeState;
+use crate::state::outage::Reach;
+
+/// A record waits for one or two syncs, so the times of equal disks can differ by half of this.
+const BETTER_DISK_FACTOR: u32 = 4;
 
 /// Why the node is not ready; empty if it is ready.
 pub(crate) fn reasons(state: &NodeState) -> Vec<String> {
     reasons_in(state, seen_cluster(state))
 }
 
-/// The same without a lack of replicas that all nodes have alike. A Service of Kubernetes would have no pod left, although
-/// most keys can be served.
+/// The same without what all nodes have alike: a lack of replicas, or slow disks. A Service of Kubernetes would have no pod left,
+/// although most requests can be served.
 pub(crate) fn own_reasons(state: &NodeState) -> Vec<String> {
     let mut cluster = seen_cluster(state);
     // A node that has just started must find all keys available, or a rolling restart would go on to stop the next one.
@@ -24,7 +29,24 @@ pub(crate) fn own_reasons(state: &NodeState) -> Vec<String> {
     if state.first_inbound_links.was_ready() && reaches_half(&cluster) {
         cluster.view.keyspaces.clear();
     }
+    if !has_peer_with_better_disk(state) {
+        let of_disk = [Figure::DiskStalled, Figure::LogSlowCommitMs].map(Figure::name);
+        for own in cluster.statuses.iter_mut().flatten() {
+            own.counters.retain(|(name, _)| !of_disk.contains(&name.as_str()));
+        }
+    }
     reasons_in(state, cluster)
+}
+
+/// Whether a peer in this data centre is up, finds nothing that keeps it from serving, and has a much faster disk.
+fn has_peer_with_better_disk(state: &NodeState) -> bool {
+    let (Reach { local, up, .. }, health, now) = (Reach::of(state), &state.peer_health, state.clock.mono());
+    let (wait, delays) = (state.storage.log_wait(), health.delays());
+    let own_time = wait.oldest.max(wait.slow_commit.unwrap_or_default());
+    local.into_iter().filter(|peer| *peer != state.identity.node && up.contains(peer)).any(|peer| {
+        BETTER_DISK_FACTOR * delays.sync_time(peer) <= own_time
+            && !health.reasons(now, peer).iter().any(|reason| reason.fails_readiness)
+    })
 }
 
 fn seen_cluster(state: &NodeState) -> ClusterStatus {

@@ -80,6 +80,19 @@ fn per_target<V: Into<Value>>(
     snapshot.hints.iter().filter_map(sample).collect()
 }
 
+fn slow_nodes(snapshot: &Snapshot) -> Vec<Sample> {
+    let of_cause = |(cause, figure): (&'static str, LabelledFigure)| {
+        figure.all(&snapshot.status).map(move |(peer, ms)| Sample {
+            labels: [peer, cause].map(str::to_owned).into(),
+            value: (ms as f64 / 1e3).into(),
+        })
+    };
+    [("ping", LabelledFigure::SlowPingMs), ("disk", LabelledFigure::SlowSyncMs)]
+        .into_iter()
+        .flat_map(of_cause)
+        .collect()
+}
+
 fn reasons(snapshot: &Snapshot) -> Vec<Sample> {
     let is_found = |reason: &Reason| snapshot.findings.iter().any(|finding| finding.reason == reason.name);
     Reason::all().map(|reason| Sample::of(reason.name, u64::from(is_found(reason)))).collect()
@@ -201,6 +214,8 @@ metrics! {
         "1 while requests are sent to the peer.";
     Peers Gauge "quorate_peer_rtt_seconds" ["peer"] = Found(|s| per_peer(s, |peer| micros(peer.rtt_us))),
         "Smoothed round trip time of the pings to the peer; 0: none yet.";
+    Peers Gauge "quorate_slow_node_seconds" ["peer", "cause"] = Found(slow_nodes),
+        "For a node that is much slower than the others, perhaps this one: how long its last slow `ping` or write to its `disk` took.";
     Peers Gauge "quorate_peer_in_flight" ["peer"] = Found(|s| per_peer(s, |peer| peer.in_flight)),
         "Writes and reads sent to the peer and not answered.";
     Peers Gauge "quorate_peer_queue_bytes" ["peer"] = Found(|s| per_peer(s, |peer| peer.queue_bytes)),

@@ -13,21 +13,26 @@
 //! - a broadcast is sent at most once to each node, and to none of an older release, which has no subscribers or scripts;
 //! - the broadcasts of a shard reach a node in order, because they use the same link until that is closed;
 //! - a node that misses a deadline is not waited for until it answers again, so a frozen node delays publishers only once;
+//! - a slow node gets all messages, but is waited for only if the last one of their channel has reached a subscriber there;
 //! - broadcasts fill at most half the queue of a link, which they share with replication. Then a command is refused, while the
 //!   messages of a committed program wait for room, because their publisher can't repeat them;
 //! - no publisher waits for another data centre. Its message goes there when the [writes before it](HeldMessages) have arrived.
+
+mod deliveries;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_membership::Topology;
+use quorate_node::internal::KnownDelays;
 use quorate_node::{Direction, LinkId, LinkPeer};
 use quorate_resp::{DriverReply, HeldMessages};
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId};
 use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, PROTOCOL_PROGRAMS, PeerMessage};
 
+use self::deliveries::{ChannelHash, Deliveries};
 use crate::connection_id::ConnectionId;
 use crate::shard::connections::ConnectionTable;
 use crate::shard::redis::connections::{NewBroadcast, RedisConnections, Requester};
@@ -61,6 +66,22 @@ struct Link {
     id: ConnectionId,
     /// Whether it has not answered since it missed a deadline.
     is_late: bool,
+    /// Whether its node is much slower than the others.
+    is_slow: bool,
+    deliveries: Deliveries,
+}
+
+impl Link {
+    /// Whether a broadcast waits for its answer. Only a message has a `channel`.
+    fn is_awaited(&self, channel: Option<ChannelHash>) -> bool {
+        !self.is_late && (!self.is_slow || channel.is_none_or(|it| self.deliveries.has_subscribers(it)))
+    }
+
+    /// Whether it has no room for broadcasts. Replication alone fills the link to a slow node, and that must not refuse publishers.
+    fn is_full(&self, connections: &ConnectionTable, bytes_max: usize) -> bool {
+        connections.queued_bytes(self.id) > bytes_max
+            && (!self.is_slow || self.deliveries.unanswered_bytes() > bytes_max / 4)
+    }
 }
 
 struct Pending {
@@ -118,7 +139,8 @@ impl Broadcasts {
         };
         if peer.shard == 0 && protocol >= PROTOCOL_PROGRAMS {
             self.forget_closed_links(connections);
-            self.links.entry(peer.node).or_default().push(Link { id, is_late: false });
+            let link = Link { id, is_late: false, is_slow: false, deliveries: Deliveries::default() };
+            self.links.entry(peer.node).or_default().push(link);
         }
     }
 
@@ -142,8 +164,9 @@ impl Broadcasts {
     }
 
     pub(crate) fn on_reply(&mut self, from: ConnectionId, id: u64, reply: BroadcastReply) {
-        for link in self.links.values_mut().flatten() {
-            link.is_late &= link.id != from;
+        if let Some(link) = self.links.values_mut().flatten().find(|link| link.id == from) {
+            link.is_late = false;
+            link.deliveries.on_reply(id, &reply);
         }
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.awaited.retain(|link| *link != from);
@@ -156,11 +179,15 @@ impl Broadcasts {
     pub(crate) fn advance(
         &mut self,
         now: Mono,
+        delays: &KnownDelays,
         redis: &mut RedisConnections,
         connections: &mut ConnectionTable,
     ) {
         for new in redis.take_broadcasts() {
             self.forget_closed_links(connections);
+            for (node, links) in &mut self.links {
+                links[0].is_slow = delays.is_slow(*node);
+            }
             match new.requester {
                 Some(requester) if self.has_backlog(&new.request, connections) => {
                     self.state.counters.hits.add(Limit::BroadcastBacklog);
@@ -181,13 +208,26 @@ impl Broadcasts {
         if !self.held.is_empty() {
             self.send_held(now, connections);
         }
-        while let Some(mut oldest) = self.pending.first_entry() {
-            let Pending { awaited, deadline, .. } = oldest.get_mut();
-            let is_open = |link: &ConnectionId| connections.kind(*link).is_some();
-            if now < *deadline && awaited.iter().any(is_open) {
-                return;
-            }
-            let Pending { requester, awaited, reply, .. } = oldest.remove();
+        if !self.pending.is_empty() {
+            self.answer_finished(now, delays, redis, connections);
+        }
+    }
+
+    fn answer_finished(
+        &mut self,
+        now: Mono,
+        delays: &KnownDelays,
+        redis: &mut RedisConnections,
+        connections: &ConnectionTable,
+    ) {
+        let is_open = |link: &ConnectionId| connections.kind(*link).is_some();
+        let waits = |pending: &Pending| now < pending.deadline && pending.awaited.iter().any(is_open);
+        // Broadcasts end in their order, unless only some of them wait for a slow node.
+        let first_waiting = || self.pending.iter().find(|(_, pending)| waits(pending)).map(|(id, _)| *id);
+        let end = delays.slow_nodes().is_empty().then(first_waiting).flatten().unwrap_or(u64::MAX);
+        for (_, Pending { requester, awaited, reply, .. }) in
+            self.pending.extract_if(..end, |_, it| !waits(it))
+        {
             if !awaited.is_empty() {
                 self.state.counters.broadcasts_unanswered.increment();
                 self.links.values_mut().flatten().for_each(|link| link.is_late |= awaited.contains(&link.id));
@@ -202,7 +242,7 @@ impl Broadcasts {
         while let Some(&(deadline, _)) = self.waiting.front() {
             let may_wait = now < deadline && self.waiting_bytes <= self.state.clients_bytes_max();
             for link in self.links.values_mut().filter_map(|links| links.first_mut()) {
-                if !link.is_late && connections.queued_bytes(link.id) > backlog_bytes_max {
+                if !link.is_late && link.is_full(connections, backlog_bytes_max) {
                     if may_wait {
                         return;
                     }
@@ -220,18 +260,21 @@ impl Broadcasts {
         self.state.counters.broadcasts.increment();
         self.last_id += 1;
         let (reply, mut awaited) = (self.apply(&request), Vec::new());
-        let topology = is_message(&request).then(|| self.state.info.topology());
-        let far = |node| self.other_datacenter(topology.as_deref()?, node);
-        let message = PeerMessage::Broadcast { id: self.last_id, request: Box::new(request.clone()) };
-        let mut datacenters = BTreeSet::new();
-        for (node, link) in self.current_links() {
-            if let Some(datacenter) = far(node) {
+        let (id, channel, bytes_max) = (self.last_id, ChannelHash::of(&request), self.backlog_bytes_max());
+        let topology = channel.map(|_| self.state.info.topology());
+        let message = PeerMessage::Broadcast { id, request: Box::new(request.clone()) };
+        let (mut datacenters, mut links) = (BTreeSet::new(), std::mem::take(&mut self.links));
+        for (node, link) in links.iter_mut().filter_map(|(node, links)| Some((*node, links.first_mut()?))) {
+            if let Some(datacenter) = topology.as_deref().and_then(|it| self.other_datacenter(it, node)) {
                 datacenters.insert(datacenter);
-            } else if self.send_on(link, &message, connections) && !link.is_late {
-                awaited.push(link.id);
+            } else if self.send_on(link, &message, connections) {
+                awaited.extend(link.is_awaited(channel).then_some(link.id));
+                if let Some(channel) = channel {
+                    link.deliveries.on_sent(id, channel, request.bytes());
+                }
             }
         }
-        let bytes_max = self.backlog_bytes_max();
+        self.links = links;
         for datacenter in datacenters {
             let held = self.held.entry(datacenter.to_owned()).or_default();
             if held.bytes() > bytes_max {
@@ -299,7 +342,7 @@ impl Broadcasts {
     }
 
     fn is_full(&self, link: &Link, connections: &ConnectionTable) -> bool {
-        connections.queued_bytes(link.id) > self.backlog_bytes_max()
+        link.is_full(connections, self.backlog_bytes_max())
     }
 
     fn backlog_bytes_max(&self) -> usize {

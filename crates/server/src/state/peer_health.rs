@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorate_node::internal::KnownDelays;
 use quorate_node::{ActiveTopology, DownReason, PeerChange};
 use quorate_status::Reason;
 use quorate_types::{Mono, NodeId};
@@ -28,6 +29,8 @@ pub(crate) struct PeerHealth {
     catch_up: Mutex<Option<(Mono, u64)>>,
     /// For each shard: by how much the clock is ahead, milliseconds; 0 if writes are not refused for it.
     clock_ahead_ms: Vec<AtomicU64>,
+    /// What shard 0 knew within the last second.
+    delays: Mutex<KnownDelays>,
 }
 
 #[derive(Debug)]
@@ -105,6 +108,15 @@ impl PeerHealth {
     pub(crate) fn reasons(&self, now: Mono, peer: NodeId) -> Vec<&'static Reason> {
         let last = self.peers.lock().get(&peer).and_then(|peer| peer.reasons.clone());
         last.filter(|(at, _)| now.since(*at) < REASONS_KEPT_FOR).map_or_else(Vec::new, |(_, reasons)| reasons)
+    }
+
+    pub(crate) fn delays(&self) -> KnownDelays {
+        self.delays.lock().clone()
+    }
+
+    /// Returns the delays that were known before.
+    pub(crate) fn replace_delays(&self, delays: KnownDelays) -> KnownDelays {
+        std::mem::replace(&mut self.delays.lock(), delays)
     }
 
     /// The peers that are down.

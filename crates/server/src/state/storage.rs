@@ -1,6 +1,6 @@
 //! The memory and the runs of a node, as its shards and disk threads last reported them.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_node::{Fullness, LogWait};
@@ -28,6 +28,8 @@ pub(crate) struct Storage {
     pub(crate) erasures: Erasures,
     shards: Vec<Mutex<ShardStorage>>,
     disk: Mutex<DiskStorage>,
+    /// Whether the last message about the disk has said that it is slow or hangs.
+    is_logged_as_slow: AtomicBool,
 }
 
 /// The part of one shard.
@@ -75,6 +77,7 @@ impl Storage {
             erasures: Erasures::default(),
             shards: (0..shards).map(|_| Mutex::default()).collect(),
             disk: Mutex::default(),
+            is_logged_as_slow: AtomicBool::new(false),
         }
     }
 
@@ -104,6 +107,24 @@ impl Storage {
         waits
             .max_by_key(|wait| (wait.is_stalled, wait.slow_commit.is_some(), wait.oldest))
             .unwrap_or_default()
+    }
+
+    /// Logs when the disk begins or ends to hold up writes, since the status shows that only while it lasts.
+    pub(crate) fn log_slow_disk(&self) {
+        let LogWait { oldest, slow_commit, is_stalled, .. } = self.log_wait();
+        let is_slow = is_stalled || slow_commit.is_some();
+        match (self.is_logged_as_slow.swap(is_slow, Ordering::Relaxed), is_slow) {
+            (false, true) => {
+                let wait_ms = oldest.max(slow_commit.unwrap_or_default()).as_millis() as u64;
+                tracing::warn!(
+                    wait_ms,
+                    refuses_writes = is_stalled,
+                    "the disk is slow or has stalled: check it and its other users"
+                );
+            }
+            (true, false) => tracing::info!("the disk keeps up with writes again"),
+            _ => {}
+        }
     }
 
     /// The memory of all stores.

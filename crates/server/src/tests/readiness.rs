@@ -99,11 +99,9 @@ fn a_node_whose_disk_hangs_answers_every_request_and_is_not_ready_and_then_not_a
     let answer =
         client.call(RequestBody::Put { keyspace: keyspace(), key, value, level: None, expiry, version });
     assert!(matches!(answer, ResponseBody::Write(WriteOutcome::Indeterminate { .. })), "{answer:?}");
-    for (check, why) in [
-        ("ready", "the disk of n1 has not answered for "),
-        ("serving", "the disk of n1 has not answered for "),
-        ("live", "the disk has not answered for "),
-    ] {
+    for (check, why) in
+        [("ready", "the disk of n1 has not answered for "), ("live", "the disk has not answered for ")]
+    {
         poll(check, || {
             let (status, said) = send(n1, &format!("GET /health/{check}"), "");
             status == 503 && said.contains(why)
@@ -111,6 +109,7 @@ fn a_node_whose_disk_hangs_answers_every_request_and_is_not_ready_and_then_not_a
     }
     assert_eq!(client.call(put("k", "v")), ResponseBody::Refused(Refusal::disk_stalled()));
     assert_eq!(send(n1, "GET /api/v1/store/old", "").0, 200);
+    assert_eq!(send(n1, "GET /health/serving", "").0, 200, "no other node could answer that read");
     let metrics = send(n1, "GET /metrics", "").1;
     let wait = metrics.lines().find_map(|line| line.strip_prefix("quorate_wal_wait_seconds "));
     assert!(wait.unwrap().parse::<f64>().unwrap() >= 10.0, "{wait:?}");

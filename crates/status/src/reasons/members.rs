@@ -8,7 +8,7 @@ use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::cluster::{ClusterStatus, NodeHealth, NodeSummary};
 use crate::coverage::Coverage;
 use crate::removals::accepting_loss;
-use crate::text::{age, counted};
+use crate::text::{age, count, counted};
 
 pub(super) const REASONS: &[Reason] = &[
     Reason {
@@ -28,6 +28,16 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "A member is down, or some nodes can't reach it.",
         action: "`kvctl status` shows the cause. If both nodes are up, check the network between them.",
         check: Check::Cluster(nodes_down),
+    },
+    Reason {
+        name: "node-slow",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateNodeSlow", "5m")
+            .when("max by (job, peer, cause) (quorate_slow_node_seconds)"),
+        meaning: "A node is much slower than the others of its data centre, so they avoid it. If another node fails, all requests wait for it.",
+        action: "For the cause `disk`, check its disk and the other users of that. For `ping`, check its network and its processor.",
+        check: Check::Cluster(slow_nodes),
     },
     Reason {
         name: "not-founded",
@@ -174,6 +184,27 @@ fn nodes_down(cluster: &ClusterStatus) -> Vec<String> {
 }
 
 /// Emptied nodes can't tell that their cluster had data, so only the operator can.
+/// All nodes report the verdict, and a node may have two causes while they learn of a change.
+fn slow_nodes(cluster: &ClusterStatus) -> Vec<String> {
+    let mut cases = BTreeMap::new();
+    for status in cluster.statuses.iter().flatten() {
+        for (name, ms) in LabelledFigure::SlowSyncMs.all(status) {
+            let why = format!(
+                "writes have waited {} ms for its disk: check the disk and its other users",
+                count(ms)
+            );
+            cases.entry(name).or_insert(why);
+        }
+        for (name, ms) in LabelledFigure::SlowPingMs.all(status) {
+            cases.insert(
+                name,
+                format!("it has answered pings after {} ms: check its network and its processor", count(ms)),
+            );
+        }
+    }
+    cases.into_iter().map(|(name, why)| format!("{name} is avoided as slow, because {why}")).collect()
+}
+
 fn not_founded(cluster: &ClusterStatus) -> Vec<String> {
     if cluster.topology.as_ref().is_none_or(|topology| topology.is_founded()) {
         return Vec::new();

@@ -12,6 +12,7 @@ struct Nodes {
     is_ready: [bool; 3],
     is_running: [bool; 3],
     cut: Vec<[usize; 2]>,
+    slow: Option<usize>,
 }
 
 fn id(node: usize) -> NodeId {
@@ -28,6 +29,7 @@ impl Nodes {
             is_ready: [false; 3],
             is_running: [true; 3],
             cut: Vec::new(),
+            slow: None,
         };
         for node in [2, 1, 0] {
             nodes.is_ready[node] = true;
@@ -50,6 +52,7 @@ impl Nodes {
             now: Now { mono: self.now, wall_ms: self.clocks_ms[node] + self.now.0 / 1_000_000 },
             is_ready: self.is_ready[node],
             peers: &up.iter().copied().map(id).collect::<Vec<_>>(),
+            slow: self.slow.map(id),
             silent_after: SILENT_AFTER,
         });
         let report = ranking.own_report();
@@ -102,6 +105,18 @@ fn a_node_that_was_frozen_loses_its_rank_unless_its_peers_cannot_have_noticed() 
 }
 
 #[test]
+fn a_slow_node_is_named_only_without_another_and_its_recovery_moves_no_client() {
+    let mut nodes = Nodes::started();
+    for (slow, is_ready, named) in
+        [(Some(2), [true; 3], 1), (None, [true; 3], 1), (Some(1), [false, true, false], 1)]
+    {
+        (nodes.slow, nodes.is_ready) = (slow, is_ready);
+        nodes.run(3);
+        assert_eq!(nodes.named(), [Some(named); 3], "{slow:?} with {is_ready:?}");
+    }
+}
+
+#[test]
 fn a_node_that_is_not_ready_names_another_or_none() {
     let mut nodes = Nodes::started();
     nodes.is_ready[2] = false;
@@ -135,7 +150,13 @@ fn a_peer_that_is_up_but_does_not_report_is_awaited_briefly_and_not_named() {
             readiness.since_ms = report;
             ranking.on_report(now.mono, id(1), readiness);
         }
-        ranking.check(Observation { now, is_ready: true, peers: &[id(1)], silent_after: SILENT_AFTER });
+        ranking.check(Observation {
+            now,
+            is_ready: true,
+            peers: &[id(1)],
+            slow: None,
+            silent_after: SILENT_AFTER,
+        });
         ranking.named().map(|node| node.0)
     };
     assert_eq!([0, 500, 1_000].map(|ms| named_at(ms, None)), [None, None, Some(0)]);

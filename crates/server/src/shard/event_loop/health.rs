@@ -2,8 +2,9 @@
 
 use quorate_status::Reason;
 use quorate_types::Now;
-use quorate_wire::internal::Settings;
+use quorate_wire::internal::{Settings, SlowCause};
 use quorate_wire::{LostKey, PeerMessage, Readiness};
+use tracing::{info, warn};
 
 use crate::connection_id::ConnectionId;
 use crate::disk::lost_values;
@@ -18,11 +19,32 @@ impl ShardLoop {
         self.state.on_gossip_table(&self.shard.gossip_table(now.mono));
         self.share_value_sizes();
         self.share_settings();
+        self.share_delays();
+        self.state.storage.log_slow_disk();
         let own = status::merged(&self.state, &[]);
         let found = Reason::all().filter(|reason| reason.applies_to(&own));
         let names: Vec<String> = found.map(|reason| reason.name.to_owned()).collect();
         if !names.is_empty() {
             self.shard.send_to_peers(&PeerMessage::Reasons(names), &mut self.effects);
+        }
+    }
+
+    /// Shows the verdict on slow nodes to the status and to Sentinel clients, and logs its changes.
+    fn share_delays(&self) {
+        let (state, delays) = (&self.state, self.shard.delays());
+        let before = state.peer_health.replace_delays(delays.clone());
+        for slow in delays.slow_nodes().iter().filter(|slow| !before.is_slow(slow.node)) {
+            let cause = if slow.cause == SlowCause::Disk { "disk" } else { "network or processor" };
+            warn!(
+                node = state.info.name_of(slow.node),
+                cause,
+                took_ms = slow.ms,
+                "a node is much slower than the others, and is avoided"
+            );
+            state.referrals.changed.notify_one();
+        }
+        for slow in before.slow_nodes().iter().filter(|slow| !delays.is_slow(slow.node)) {
+            info!(node = state.info.name_of(slow.node), "a node no longer counts as slow");
         }
     }
 

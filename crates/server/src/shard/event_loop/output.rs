@@ -59,7 +59,7 @@ impl ShardLoop {
         for events in self.effects.notifications.drain(..) {
             self.redis.notify(&events);
         }
-        self.broadcasts.advance(self.now.mono, &mut self.redis, &mut self.connections);
+        self.broadcasts.advance(self.now.mono, self.shard.delays(), &mut self.redis, &mut self.connections);
         self.connections.flush();
         self.redis.flush();
         if !self.effects.hints.is_empty() {
