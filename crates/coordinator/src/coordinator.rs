@@ -481,6 +481,11 @@ impl Coordinator {
         self.shared.latencies.set_round_trip(node, round_trip);
     }
 
+    /// Sets how long records wait for the log of `node` if its disk is slow, and otherwise zero.
+    pub fn set_sync_time(&mut self, node: NodeId, time: Duration) {
+        self.shared.latencies.set_sync_time(node, time);
+    }
+
     /// `node` is down: reads ask another replica, or fail at once if there is none.
     ///
     /// Writes to it are reported one by one ([`Self::on_write_result`]). O(reads and first phases in flight).

@@ -12,7 +12,7 @@
 //!
 //! Source: Ma, Muthukrishnan and Sandler, Frugal Streaming for Estimating Quantiles (2013).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_types::{Mono, NodeId};
@@ -48,6 +48,8 @@ pub(crate) struct Latencies {
     silent: BTreeMap<NodeId, Mono>,
     /// The round trips of pings to distant nodes.
     distant: BTreeMap<NodeId, Duration>,
+    /// The nodes that report slow disks.
+    slow_disks: BTreeSet<NodeId>,
 }
 
 #[derive(Debug)]
@@ -115,6 +117,18 @@ impl Latencies {
         } else {
             self.distant.insert(node, round_trip);
         }
+    }
+
+    pub(crate) fn set_sync_time(&mut self, node: NodeId, time: Duration) {
+        if time.is_zero() {
+            self.slow_disks.remove(&node);
+        } else {
+            self.slow_disks.insert(node);
+        }
+    }
+
+    pub(crate) fn has_slow_disk(&self, node: NodeId) -> bool {
+        self.slow_disks.contains(&node)
     }
 
     /// The round trip of pings to `node`, if it is distant.

@@ -211,6 +211,7 @@ impl Requests {
     /// `node` has answered a ping.
     pub(crate) fn on_pong(&mut self, cx: &Context, node: NodeId) {
         self.coordinator.set_round_trip(node, cx.peers.round_trip(node).unwrap_or_default());
+        self.coordinator.set_sync_time(node, cx.peers.delays().sync_time(node));
     }
 
     pub(crate) fn sessions(&self) -> &Sessions {

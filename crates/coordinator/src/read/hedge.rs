@@ -61,17 +61,19 @@ impl ReadTask {
         self.check_later(context, slot, check_at);
     }
 
-    /// The replicas that have not acknowledged their repair in time. They are asked last from now on.
+    /// The replicas with slow disks that have not acknowledged their repair in time. They are asked last from now on.
     ///
-    /// One with a slow disk answers reads at once, so it is never silent. But it lacks the newest values, and each repair waits for its
+    /// Such a replica answers reads at once, so it is never silent. But it lacks the newest values, and each repair waits for its
     /// disk. Repairing another one instead is safe: the client is still answered only when enough replicas hold the record.
     fn late_with_repair(&self, context: &mut Context) -> ReplicaMask {
         let (now, mut late) = (context.now.mono, ReplicaMask::NONE);
         mutant!(slow::RepairAwaitsSlowDisk => return late);
         for member in self.repairs.waiting.iter().filter(|_| self.phase == Phase::Repairing) {
             let node = self.tracker.node(member);
-            let round_trip = context.shared.latencies.long_round_trip_to(node).unwrap_or_default();
-            if self.progress.asked_at.get(member) + SILENT_AFTER_MIN + 2 * round_trip <= now {
+            // Under overload all repairs are late, and further ones would add to it.
+            if context.shared.latencies.has_slow_disk(node)
+                && self.progress.asked_at.get(member) + SILENT_AFTER_MIN <= now
+            {
                 context.shared.ask_last(now, node);
                 late.insert(member);
             }

@@ -214,6 +214,8 @@ fn longest_read_of_new_value(seed: u64) -> Duration {
     cluster.slow_disk(3, SYNC);
     // So the node with the slow disk answers reads fastest, and is asked first.
     cluster.set_link(1, 2, delay(Duration::from_millis(1)));
+    assert!(cluster.put(1, "other", "v", Level::Quorum).is_written());
+    cluster.run_for(SECOND);
     let read = |number: usize| {
         let (k, key) = (1 + number % 2, format!("k{number}"));
         assert!(cluster.put(k, &key, "v", Level::Quorum).is_written());
