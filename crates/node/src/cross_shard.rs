@@ -12,7 +12,7 @@ use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestam
 use quorate_wire::internal::{ConversionReport, QuotaPart, RangeAsk, Request, SyncTime};
 use quorate_wire::{ChangesAsk, ChangesReply, PageResult, PeerMessage, PlaceId, Work, WorkResult};
 
-use crate::peers::delays::KnownDelays;
+use crate::delays::KnownDelays;
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
 #[derive(Clone, Debug, PartialEq)]

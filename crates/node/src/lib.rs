@@ -91,6 +91,7 @@ mod config;
 mod context;
 mod counters;
 mod cross_shard;
+mod delays;
 mod deletion;
 mod effects;
 mod event;
@@ -148,9 +149,9 @@ pub use watches::WatchLoad;
 /// The whole shard, which the server and the simulator drive. The released types of the same names wrap a part of it.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::delays::KnownDelays;
     pub use crate::effects::Effects;
     pub use crate::event::Event;
     pub use crate::event::SnapshotOrder;
-    pub use crate::peers::delays::KnownDelays;
     pub use crate::shard::Shard;
 }

@@ -7,7 +7,6 @@
 
 pub(crate) mod clocks;
 mod combined;
-pub(crate) mod delays;
 pub(crate) mod inbound;
 pub(crate) mod links;
 pub(crate) mod liveness;
@@ -24,7 +23,6 @@ use quorate_membership::Topology;
 use quorate_types::{BucketId, Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point, mutant};
 use quorate_wire::{Health, LOCAL_READ_MARK, OUTDATED_READ_MARK, PeerMessage, Room, Traced};
 
-use self::delays::KnownDelays;
 use self::inbound::Inbound;
 use self::links::Links;
 use self::liveness::FailureDetector;
@@ -32,6 +30,7 @@ use self::outbound::{Outbound, Settled};
 use self::protocol::{Feature, Protocol};
 use self::rooms::{NodeRoom, PeerRooms, is_majority};
 use crate::config::ShardConfig;
+use crate::delays::KnownDelays;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::timers::earliest;
@@ -86,7 +85,7 @@ impl Liveness for Peers {
     }
 
     fn sync_time(&self, topology: &Topology, bucket: BucketId) -> Duration {
-        self.delays.majority_sync_time(topology, bucket, |node| self.is_alive(node))
+        self.sync_time_of(topology, bucket, |node| self.is_alive(node))
     }
 
     fn takes_combined_proposals(&self) -> bool {
@@ -161,6 +160,21 @@ impl Peers {
 
     pub(crate) fn delays(&self) -> &KnownDelays {
         &self.delays
+    }
+
+    /// The time in which a majority of the replicas of `bucket` logs a record, if only the `usable` ones answer; zero if that is short.
+    ///
+    /// One slow disk of three does not raise it, so the waits that end a failure stay short.
+    #[inline]
+    pub(crate) fn sync_time_of(
+        &self,
+        topology: &Topology,
+        bucket: BucketId,
+        usable: impl Fn(NodeId) -> bool,
+    ) -> Duration {
+        self.delays.least_sync_time(|time| {
+            is_majority(topology, bucket, |node| usable(node) && self.delays.sync_time(node) <= time)
+        })
     }
 
     pub(crate) fn set_delays(&mut self, delays: KnownDelays) {

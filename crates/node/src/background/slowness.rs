@@ -26,9 +26,9 @@ use super::Job;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Recipient};
+use crate::delays::KnownDelays;
 use crate::outcome::JobResult;
 use crate::peers::Peers;
-use crate::peers::delays::KnownDelays;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::topology::ShardTopology;
@@ -75,7 +75,7 @@ impl Job for Slowness {
             self.shards.retain(|_, (at, _)| now < *at + SHARD_KEPT_FOR);
             let sync = self.shards.values().map(|(_, sync)| *sync).fold(own, SyncTime::max);
             let suspects = self.observe(cx, sync);
-            self.report(cx, Delays { sync, suspects });
+            self.report(cx, &Delays { sync, suspects });
         } else {
             self.report_if_urgent(cx, own);
         }
@@ -109,11 +109,11 @@ impl Slowness {
         if is_urgent(cx, sync) {
             let last = self.reports.get(&cx.config.node);
             let suspects = last.map(|(_, report)| report.suspects.clone()).unwrap_or_default();
-            self.report(cx, Delays { sync, suspects });
+            self.report(cx, &Delays { sync, suspects });
         }
     }
 
-    fn report(&mut self, cx: &mut Context, report: Delays) {
+    fn report(&mut self, cx: &mut Context, report: &Delays) {
         self.on_report(cx, cx.config.node, report.clone());
         if cx.peers.delays().are_exchanged {
             let (links, members) = (cx.peers.links(), cx.topology.current().members());

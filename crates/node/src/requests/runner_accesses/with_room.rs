@@ -45,7 +45,7 @@ impl Liveness for PeersWithRoom<'_> {
     }
 
     fn sync_time(&self, topology: &Topology, bucket: BucketId) -> Duration {
-        self.peers.delays().majority_sync_time(topology, bucket, |node| self.is_alive(node))
+        self.peers.sync_time_of(topology, bucket, |node| self.is_alive(node))
     }
 
     fn takes_combined_proposals(&self) -> bool {

@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_membership::Topology;
-use quorate_types::{BucketId, NodeId, mutant};
+use quorate_types::{NodeId, mutant};
 use quorate_wire::internal::SlowNode;
-
-use super::rooms::is_majority;
 
 /// A longer wait is that of a disk which hangs, and no request has time for it.
 pub(crate) const SYNC_TIME_MAX: Duration = Duration::from_secs(2);
@@ -38,24 +35,14 @@ impl KnownDelays {
         self.sync_times.iter().find(|(known, _)| *known == node).map_or(Duration::ZERO, |(_, time)| *time)
     }
 
-    /// The time in which a majority of the replicas of `bucket` logs a record, if only the `usable` ones answer; zero if that is short.
-    ///
-    /// One slow disk of three does not raise it, so the waits that end a failure stay short.
+    /// The shortest time in which enough nodes log a record; zero if that is short, or if no time `suffices`.
     #[inline]
-    pub(crate) fn majority_sync_time(
-        &self,
-        topology: &Topology,
-        bucket: BucketId,
-        usable: impl Fn(NodeId) -> bool,
-    ) -> Duration {
+    pub(crate) fn least_sync_time(&self, suffices: impl Fn(Duration) -> bool) -> Duration {
         mutant!(slow::WaitsIgnoreDisks => return Duration::ZERO);
         if self.sync_times.is_empty() {
             return Duration::ZERO;
         }
-        let suffices = |time: &Duration| {
-            is_majority(topology, bucket, |node| usable(node) && self.sync_time(node) <= *time)
-        };
         let times = self.sync_times.iter().map(|(_, time)| *time).chain([Duration::ZERO]);
-        times.filter(suffices).min().unwrap_or_default().min(SYNC_TIME_MAX)
+        times.filter(|time| suffices(*time)).min().unwrap_or_default().min(SYNC_TIME_MAX)
     }
 }
