@@ -119,6 +119,11 @@ impl Reason {
         cases
     }
 
+    /// Whether it is that of a disk which is slow or hangs. All nodes may have it at once, and they then still serve reads.
+    pub fn is_slow_disk(&self) -> bool {
+        self.name == storage::DISK_STALLED
+    }
+
     /// Whether the status of one node shows this reason by itself.
     pub fn applies_to(&self, node: &NodeStatus) -> bool {
         matches!(self.check, Check::Node(check) if check(node).is_some())

@@ -38,6 +38,13 @@ pub struct LogWait {
     pub is_stalled: bool,
 }
 
+impl LogWait {
+    /// The longer of the two waits.
+    pub fn longest(self) -> Duration {
+        self.oldest.max(self.slow_commit.unwrap_or_default())
+    }
+}
+
 /// The times at which the records that are not durable yet were appended.
 #[derive(Debug, Default)]
 pub(super) struct LogWaits {

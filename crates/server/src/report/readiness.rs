@@ -6,7 +6,6 @@
 //! No shard is asked, so that a node whose shards hang still answers. A node that is not ready serves all that it can.
 
 use quorate_status::{ClusterStatus, Reason};
-use quorate_wire::Figure;
 
 use crate::report::{cluster, status};
 use crate::state::NodeState;
@@ -17,7 +16,7 @@ const BETTER_DISK_FACTOR: u32 = 4;
 
 /// Why the node is not ready; empty if it is ready.
 pub(crate) fn reasons(state: &NodeState) -> Vec<String> {
-    reasons_in(state, seen_cluster(state))
+    reasons_in(state, seen_cluster(state), |_| false)
 }
 
 /// The same without what all nodes have alike: a lack of replicas, or slow disks. A Service of Kubernetes would have no pod left,
@@ -29,20 +28,13 @@ pub(crate) fn own_reasons(state: &NodeState) -> Vec<String> {
     if state.first_inbound_links.was_ready() && reaches_half(&cluster) {
         cluster.view.keyspaces.clear();
     }
-    if !has_peer_with_better_disk(state) {
-        let of_disk = [Figure::DiskStalled, Figure::LogSlowCommitMs].map(Figure::name);
-        for own in cluster.statuses.iter_mut().flatten() {
-            own.counters.retain(|(name, _)| !of_disk.contains(&name.as_str()));
-        }
-    }
-    reasons_in(state, cluster)
+    reasons_in(state, cluster, |reason| reason.is_slow_disk() && !has_peer_with_better_disk(state))
 }
 
 /// Whether a peer in this data centre is up, finds nothing that keeps it from serving, and has a much faster disk.
 fn has_peer_with_better_disk(state: &NodeState) -> bool {
     let (Reach { local, up, .. }, health, now) = (Reach::of(state), &state.peer_health, state.clock.mono());
-    let (wait, delays) = (state.storage.log_wait(), health.delays());
-    let own_time = wait.oldest.max(wait.slow_commit.unwrap_or_default());
+    let (own_time, delays) = (state.storage.log_wait().longest(), health.delays());
     local.into_iter().filter(|peer| *peer != state.identity.node && up.contains(peer)).any(|peer| {
         BETTER_DISK_FACTOR * delays.sync_time(peer) <= own_time
             && !health.reasons(now, peer).iter().any(|reason| reason.fails_readiness)
@@ -59,10 +51,17 @@ fn reaches_half(cluster: &ClusterStatus) -> bool {
     2 * members.iter().filter(|member| member.serves_peers).count() >= members.len()
 }
 
-fn reasons_in(state: &NodeState, mut cluster: ClusterStatus) -> Vec<String> {
+/// `is_excused` is asked only about reasons that apply.
+fn reasons_in(
+    state: &NodeState,
+    mut cluster: ClusterStatus,
+    is_excused: impl Fn(&Reason) -> bool,
+) -> Vec<String> {
     cluster.view.keyspaces.retain(|keyspace| is_keyspace_of_a_listener(state, &keyspace.name));
     let relevant = Reason::all().filter(|reason| reason.fails_readiness);
-    let reasons: Vec<String> = relevant.flat_map(|reason| reason.cases(&cluster)).collect();
+    let found = relevant.map(|reason| (reason, reason.cases(&cluster)));
+    let found = found.filter(|(reason, cases)| !cases.is_empty() && !is_excused(reason));
+    let reasons: Vec<String> = found.flat_map(|(_, cases)| cases).collect();
     if reasons.is_empty() {
         state.first_inbound_links.stop_waiting();
     }

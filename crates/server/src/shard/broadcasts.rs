@@ -30,7 +30,7 @@ use quorate_node::{Direction, LinkId, LinkPeer};
 use quorate_resp::{DriverReply, HeldMessages};
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId};
-use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, PROTOCOL_PROGRAMS, PeerMessage};
+use quorate_wire::{Broadcast, BroadcastReply, PROTOCOL_PROGRAMS, PeerMessage};
 
 use self::deliveries::{ChannelHash, Deliveries};
 use crate::connection_id::ConnectionId;
@@ -338,7 +338,8 @@ impl Broadcasts {
     fn has_backlog(&self, request: &Broadcast, connections: &ConnectionTable) -> bool {
         !self.waiting.is_empty()
             || self.current_links().any(|(_, link)| !link.is_late && self.is_full(link, connections))
-            || is_message(request) && self.held.values().any(|held| held.bytes() > self.backlog_bytes_max())
+            || self.held.values().any(|held| held.bytes() > self.backlog_bytes_max())
+                && ChannelHash::of(request).is_some()
     }
 
     fn is_full(&self, link: &Link, connections: &ConnectionTable) -> bool {
@@ -366,8 +367,4 @@ impl Broadcasts {
         }
         BroadcastReply::default()
     }
-}
-
-fn is_message(request: &Broadcast) -> bool {
-    matches!(request, Broadcast::Channels(_, ChannelRequest::Publish { .. }))
 }

@@ -111,14 +111,13 @@ impl Storage {
 
     /// Logs when the disk begins or ends to hold up writes, since the status shows that only while it lasts.
     pub(crate) fn log_slow_disk(&self) {
-        let LogWait { oldest, slow_commit, is_stalled, .. } = self.log_wait();
-        let is_slow = is_stalled || slow_commit.is_some();
+        let wait = self.log_wait();
+        let is_slow = wait.is_stalled || wait.slow_commit.is_some();
         match (self.is_logged_as_slow.swap(is_slow, Ordering::Relaxed), is_slow) {
             (false, true) => {
-                let wait_ms = oldest.max(slow_commit.unwrap_or_default()).as_millis() as u64;
                 tracing::warn!(
-                    wait_ms,
-                    refuses_writes = is_stalled,
+                    wait_ms = wait.longest().as_millis() as u64,
+                    refuses_writes = wait.is_stalled,
                     "the disk is slow or has stalled: check it and its other users"
                 );
             }

@@ -183,7 +183,6 @@ fn nodes_down(cluster: &ClusterStatus) -> Vec<String> {
     outages.chain(links_down(cluster, &lines)).collect()
 }
 
-/// Emptied nodes can't tell that their cluster had data, so only the operator can.
 /// All nodes report the verdict, and a node may have two causes while they learn of a change.
 fn slow_nodes(cluster: &ClusterStatus) -> Vec<String> {
     let mut cases = BTreeMap::new();
@@ -205,6 +204,7 @@ fn slow_nodes(cluster: &ClusterStatus) -> Vec<String> {
     cases.into_iter().map(|(name, why)| format!("{name} is avoided as slow, because {why}")).collect()
 }
 
+/// Emptied nodes can't tell that their cluster had data, so only the operator can.
 fn not_founded(cluster: &ClusterStatus) -> Vec<String> {
     if cluster.topology.as_ref().is_none_or(|topology| topology.is_founded()) {
         return Vec::new();

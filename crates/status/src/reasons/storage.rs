@@ -11,6 +11,8 @@ const DISK_PERCENT_WARN: u64 = 80;
 const DISK_BYTES_WARN: u64 = 256 << 20;
 const INODES_WARN: u64 = 1_000;
 
+pub(super) const DISK_STALLED: &str = "disk-stalled";
+
 pub(super) const REASONS: &[Reason] = &[
     Reason {
         name: "log-stopped",
@@ -50,7 +52,7 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Node(disk_fills),
     },
     Reason {
-        name: "disk-stalled",
+        name: DISK_STALLED,
         severity: Severity::Degraded,
         fails_readiness: true,
         alert: Alert::critical("QuorateDiskStalled", "1m"),

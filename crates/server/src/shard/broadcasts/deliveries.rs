@@ -1,4 +1,6 @@
 //! The published messages on one link, and what the answers to earlier ones have shown about the subscribers at its other end.
+//!
+//! They are recorded for all links, because a node's subscribers must be known at the moment at which it is found slow.
 
 use std::collections::{BTreeSet, VecDeque};
 
