@@ -36,7 +36,7 @@ use crate::request::{Liveness, WriteResult};
 use crate::slab::{Slab, Slot};
 use crate::tracker::Tracker;
 
-/// How long a local phase waits for its majority at most.
+/// How long a local phase waits for its majority at most, if the disks are fast.
 const LOCAL_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The delegated changes in flight.
@@ -192,9 +192,11 @@ impl Delegations {
 
 impl Task {
     fn begin_locally(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot, phase: Phase) {
-        let wait = match phase {
-            Phase::Reading(_) => LOCAL_WAIT_MAX.min(self.change.head.deadline.since(context.now.mono) / 2),
-            _ => LOCAL_WAIT_MAX,
+        let wait = if let Phase::Reading(_) = phase {
+            LOCAL_WAIT_MAX.min(self.change.head.deadline.since(context.now.mono) / 2)
+        } else {
+            // Without this wait for slow disks, the next local read could miss the change.
+            LOCAL_WAIT_MAX + live.sync_time(&context.shared.topology, self.change.head.bucket())
         };
         (self.phase, self.until) = (phase, context.now.mono + wait);
         context.wake(self.until, slot);

@@ -28,6 +28,7 @@ mod former_copies;
 mod gossip;
 mod moves;
 mod progress;
+mod save_time;
 mod stand_ins;
 pub(crate) mod start;
 mod whole_topology;
@@ -48,6 +49,7 @@ use self::disk_check::{DiskCheck, PeerDisk};
 use self::former_copies::{Drops, HeldSave};
 use self::gossip::GossipState;
 use self::moves::{OwnMoves, is_reachable};
+use self::save_time::SaveTime;
 use self::start::AgreementStart;
 use self::whole_topology::SentTopology;
 use crate::config::ShardConfig;
@@ -72,6 +74,8 @@ const PROPOSE_AFTER: Duration = Duration::from_millis(20);
 const DOUBLINGS_MAX: u32 = 6;
 /// A ballot takes two round trips, and its decision half of one to spread.
 const BALLOT_ROUND_TRIPS: u32 = 3;
+/// Each of its two phases waits for a save, and perhaps for one that was in progress.
+const BALLOT_SAVES: u32 = 4;
 /// A longer round trip is that of a peer that has stalled, and no ballot waits for it.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
@@ -112,6 +116,7 @@ struct AgreementDriver {
     linked: BTreeMap<NodeId, LinkedPeer>,
     disk: DiskCheck,
     save: HeldSave,
+    save_time: SaveTime,
     marks_saved_at: Mono,
     /// Whether anything changed that the end of the tick must handle.
     has_changed: bool,
@@ -245,7 +250,7 @@ impl AgreementDriver {
         let (node, due) = (self.machine.node(), due.filter(|_| suffice));
         // All nodes would found the cluster or finish a proposal at the same moment.
         let is_only_proposer = due == Some(Due::Wanted) || topology.voters() == [node];
-        let backoff = self.backoff();
+        let (ballot_time, backoff) = (self.ballot_time(now, peers), self.backoff());
         if due.is_none() {
             return (backoff.attempts, backoff.propose_at) = (0, None);
         }
@@ -255,8 +260,14 @@ impl AgreementDriver {
             return backoff.propose_at = Some(at);
         }
         backoff.attempts += 1;
-        backoff.propose_at = Some(now + ballot_time(peers) + delay(node, backoff.attempts));
+        backoff.propose_at = Some(now + ballot_time + delay(node, backoff.attempts));
         self.machine.propose(&mut self.effects);
+    }
+
+    /// The time that one ballot spends on the links and the disks. A new ballot within it would only abort that one.
+    fn ballot_time(&self, now: Mono, peers: &Peers) -> Duration {
+        peers.round_trip_max().min(ROUND_TRIP_MAX) * BALLOT_ROUND_TRIPS
+            + self.save_time.if_long(now) * BALLOT_SAVES
     }
 
     /// Reports to peers that have not reported to us, and to all if anything has changed.
@@ -313,6 +324,7 @@ impl AgreementDriver {
             }
         }
         if let Some(state) = self.save.take_ready() {
+            self.save_time.on_begun(cx.now.mono, state.number);
             cx.out.topology = Some(state);
         }
     }
@@ -380,6 +392,7 @@ impl Cluster {
         let mut agreement = AgreementDriver {
             active: Arc::clone(machine.topology()),
             save: HeldSave::new(Arc::clone(machine.topology())),
+            save_time: SaveTime::default(),
             marks_saved_at: Mono(0),
             reported: (disk.own_mark(&machine), disk.start_report(&machine)),
             requests: AdminRequests::default(),
@@ -449,8 +462,9 @@ impl Cluster {
     }
 
     /// The state `number` is durable.
-    pub(crate) fn on_topology_saved(&mut self, number: u64) {
+    pub(crate) fn on_topology_saved(&mut self, now: Mono, number: u64) {
         if let Some(agreement) = &mut self.agreement {
+            agreement.save_time.on_saved(now, number);
             agreement.machine.on_persisted(number, &mut agreement.effects);
             agreement.has_changed = true;
         }
@@ -469,8 +483,9 @@ impl Cluster {
             PeerMessage::Gossip(gossip) => return agreement.on_gossip(cx.now.mono, peer, *gossip),
             PeerMessage::Conversion(report) => return agreement.automatic.conversion.insert(peer, *report),
             PeerMessage::Vote(ref vote) if vote.epoch == agreement.machine.topology().epoch() + 1 => {
+                let ballot_time = agreement.ballot_time(cx.now.mono, cx.peers);
                 let (node, backoff) = (agreement.machine.node(), agreement.backoff());
-                backoff.quiet_until = cx.now.mono + ballot_time(cx.peers) + delay(node, backoff.attempts + 1);
+                backoff.quiet_until = cx.now.mono + ballot_time + delay(node, backoff.attempts + 1);
             }
             PeerMessage::Topology(ref update) => agreement.on_topology_message(peer, update, cx.out),
             _ => {}
@@ -550,11 +565,6 @@ impl Cluster {
             (agreement.active.members().len() > 1).then(|| agreement.gossip.table.next_round() + slack);
         earliest(&[agreement.next_timer(), gossip, self.survey.next_timer()])
     }
-}
-
-/// The time that the messages of one ballot spend on the links. A new ballot within it would only abort that one.
-fn ballot_time(peers: &Peers) -> Duration {
-    peers.round_trip_max().min(ROUND_TRIP_MAX) * BALLOT_ROUND_TRIPS
 }
 
 /// The delay before a proposal: grows with each attempt and differs between nodes.

@@ -215,7 +215,7 @@ impl Shard {
             Event::Logged { through } => self.on_logged(now, through, out),
             Event::CrossShard { shard, message } => self.on_other_shard(now, shard, *message, out),
             Event::Seed(report) => self.cluster.on_seed(*report),
-            Event::TopologySaved { number } => self.cluster.on_topology_saved(number),
+            Event::TopologySaved { number } => self.cluster.on_topology_saved(now.mono, number),
             Event::LogFailed => self.on_log_failed(now, out),
             Event::DiskFull(true) => replica.storage.set_disk_level(SpaceLevel::Exhausted),
             Event::DiskFull(false) => replica.storage.set_disk_level(SpaceLevel::Ample),

@@ -447,6 +447,7 @@ pub mod slow {
         SlowRunnerStays: "the ranking of runners ignores which node is slow",
         VerdictFlaps: "a node is no longer suspected after one fast second",
         OneVoteSuffices: "a node is slow if any peer finds it late",
+        BallotsIgnoreDisks: "a change of the topology begins a new ballot while slow disks still save the last one",
     }
 }
 

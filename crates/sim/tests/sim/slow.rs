@@ -9,7 +9,9 @@ use quorate_serial::journal_key;
 use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceSpec, node_id};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::{Level, Mono, NodeId, ReadOutcome};
-use quorate_wire::{PROTOCOL_MAX, Program, Reply, RequestBody, ResponseBody};
+use quorate_wire::{
+    Admin, AdminReply, ClusterChange, KeyspaceEdit, PROTOCOL_MAX, Program, Reply, RequestBody, ResponseBody,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SYNC: Duration = Duration::from_millis(400);
@@ -199,6 +201,22 @@ fn verdict_on_one_link(seed: u64) -> Vec<Vec<NodeId>> {
     cluster.slow_nodes(3).into_iter().filter(|slow| !slow.is_empty()).collect()
 }
 
+/// Whether an idle cluster with slow disks creates a keyspace within ten saves, if the client tries one node after the other.
+fn changes_topology_on_slow_disks(seed: u64) -> bool {
+    // A real save needs two syncs.
+    let (mut cluster, save) = (start(seed, "default"), 2 * SYNC);
+    (1..=3).for_each(|k| cluster.slow_disk(k, save));
+    let create = ClusterChange::CreateKeyspace { name: "new".to_owned(), edit: KeyspaceEdit::default() };
+    let end = cluster.now().mono + 10 * save;
+    for k in [1, 2, 3].into_iter().cycle() {
+        let reply = cluster.admin(k, Admin::apply(1, create.clone()));
+        if matches!(reply, AdminReply::Applied(_)) || cluster.now().mono > end {
+            break;
+        }
+    }
+    cluster.now().mono <= end
+}
+
 /// Returns the number of the request.
 fn send_read(cluster: &mut Cluster, k: usize, key: String) -> u64 {
     let (keyspace, level) = (cluster.keyspace(), Some(Level::Quorum.into()));
@@ -259,6 +277,11 @@ fn a_fault_that_comes_and_goes_moves_the_runner_once_and_its_end_moves_it_back()
 }
 
 #[test]
+fn the_topology_changes_although_all_disks_are_slow() {
+    seeds().for_each(|seed| assert!(changes_topology_on_slow_disks(seed), "seed {seed}"));
+}
+
+#[test]
 fn one_slow_link_marks_neither_of_its_nodes() {
     seeds().for_each(|seed| assert_eq!(verdict_on_one_link(seed), [[]; 0], "seed {seed}"));
 }
@@ -296,6 +319,7 @@ fn each_planted_bug_is_found() {
             Mutant::WaitsIgnoreDisks => has_progress_on_slow_disks(1, 3),
             Mutant::RepairAwaitsSlowDisk => longest_read_of_new_value(1) < FAST,
             Mutant::SlowRunnerStays => leaves_slow_runner(1, Slow::Links),
+            Mutant::BallotsIgnoreDisks => changes_topology_on_slow_disks(1),
             Mutant::VerdictFlaps => changes_by_flapping(1) == 2,
             _ => verdict_on_one_link(1).is_empty(),
         };
