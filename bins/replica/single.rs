@@ -9,6 +9,8 @@ use crate::failure::Failure;
 
 /// That of the Debian package, so that `kvctl` reaches either node with it.
 const CONFIG: &str = include_str!("../../packaging/cluster.toml");
+/// A serial keyspace runs on one thread. Further shards would only add changes of thread, and syncs for their own puts.
+const ONE_SHARD: &str = "[server]\nshards = 1\n";
 
 /// The kind of a single node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,10 +24,10 @@ pub(crate) enum Single {
 impl Single {
     /// The text of its configuration, which variables and flags override.
     pub(crate) fn config(self) -> String {
-        if self == Single::Redis {
-            CONFIG.replace(":7379", ":6379") + "[resp]\nall_databases = true\n"
-        } else {
-            CONFIG.to_owned()
+        match self {
+            Single::Ordinary | Single::Cache => CONFIG.to_owned(),
+            Single::Serial => [CONFIG, ONE_SHARD].concat(),
+            Single::Redis => CONFIG.replace(":7379", ":6379") + ONE_SHARD + "[resp]\nall_databases = true\n",
         }
     }
 

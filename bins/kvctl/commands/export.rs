@@ -40,21 +40,35 @@ struct Exported {
     keys: u64,
     /// How many keys changed while their parts were read, and the first of them.
     changed: Option<(u64, Bytes)>,
+    /// The streams on which newer releases of Redis abort.
+    unreadable: Vec<Bytes>,
 }
 
 impl Exported {
     fn answer(self) -> Answer {
         let changed = self.changed.as_ref().map_or(0, |(count, _)| *count);
-        let fields = json!({ "verb": "export", "result": "exported", "keys": self.keys, "changed": changed });
+        let unreadable: Vec<_> = self.unreadable.iter().map(|key| quoted_key(key)).collect();
+        let fields = json!({
+            "verb": "export", "result": "exported", "keys": self.keys, "changed": changed, "unreadable_by_redis_8": unreadable.len(),
+        });
         let answer = Answer::new(Exit::Ok, format!("{} exported\n", counted(self.keys, "key")), fields);
-        let Some((_, first)) = self.changed else { return answer };
-        let note = format!(
-            "error: {} changed while being read in parts, and may lack or repeat elements; the first is {}\n  \
-             try:   again while no client writes, or `kvctl backup`, which has one exact state\n",
-            counted(changed, "key"),
-            quoted_key(&first)
-        );
-        Answer { exit: Exit::Partial, ..answer.with_note(note) }
+        let warning = (!unreadable.is_empty()).then(|| {
+            format!(
+                "warning: Redis 8.8 and Valkey 9.1 abort when they read these streams, because of the size of a field or value: {}\n  \
+                 try:   copying them with XRANGE and XADD; Redis 7 and Quorate read the file as it is\n",
+                unreadable.join(", ")
+            )
+        });
+        let error = self.changed.map(|(_, first)| {
+            format!(
+                "error: {} changed while being read in parts, and may lack or repeat elements; the first is {}\n  \
+                 try:   again while no client writes, or `kvctl backup`, which has one exact state\n",
+                counted(changed, "key"),
+                quoted_key(&first)
+            )
+        });
+        let exit = if error.is_some() { Exit::Partial } else { Exit::Ok };
+        Answer { exit, ..answer.with_note(warning.into_iter().chain(error).collect::<String>()) }
     }
 }
 
@@ -67,7 +81,7 @@ pub async fn export(session: &Session, args: &Export, screen: &mut Screen<'_>) -
     let (exporter, is_piped) = (Exporter { session, args, format }, args.file == Path::new("-"));
     let written = if is_piped { exporter.write(screen.out).await } else { exporter.replace_file().await };
     let answer = match written {
-        Ok(exported @ Exported { keys: 0, changed: None }) => {
+        Ok(exported @ Exported { keys: 0, changed: None, .. }) => {
             exported.answer().with_note(pattern_note(&args.prefix.0, 0))
         }
         Ok(exported) => exported.answer(),
@@ -196,6 +210,7 @@ impl Exporter<'_> {
             progress.show(exported.keys, on_ring.map(|next| f64::from(next.partition.0) / PARTITIONS as f64));
         }
         if let Writer::Snapshot(snapshot) = writer {
+            exported.unreadable = snapshot.unreadable_streams().to_vec();
             snapshot.finish(&mut out)?;
         }
         out.flush()?;

@@ -1,12 +1,13 @@
 //! The interface between a script and its keys.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::internal::Limit;
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_wire::{ChannelKind, ChannelRequest, Program, Publication, Reply, Script};
+use quorate_wire::{ChannelKind, ChannelRequest, Instruction, Program, Publication, Reply, Script};
 
 use crate::allowance::Allowance;
 use crate::args::{Args, wrong_arity};
@@ -44,6 +45,17 @@ pub trait Interpreter: Debug + Send {
     fn publish_returns_0(&self) -> bool {
         false
     }
+
+    /// What counts the receivers for `PUBLISH` in a program.
+    fn receivers(&self) -> Option<Arc<dyn Receivers>> {
+        None
+    }
+}
+
+/// Knows the subscribers of the node that runs a program.
+pub trait Receivers: Debug + Send + Sync {
+    /// How many subscribers would get `publication` now. `None` unless those are all subscribers of the cluster.
+    fn count(&self, publication: &Publication) -> Option<i64>;
 }
 
 /// The keys that a program may use.
@@ -63,6 +75,7 @@ pub struct Host<'a> {
     pub time_used: Duration,
     /// See [`Interpreter::publish_returns_0`].
     pub(crate) publish_returns_0: bool,
+    pub(crate) receivers: Option<Arc<dyn Receivers>>,
     /// Whether a command that fails aborts the program, as it does from a `KV.EXPECT` on.
     pub(crate) aborts_on_error: bool,
     program: &'a Program,
@@ -88,6 +101,7 @@ impl<'a> Host<'a> {
         Host {
             time_used: Duration::ZERO,
             publish_returns_0: false,
+            receivers: None,
             aborts_on_error: false,
             program,
             scope,
@@ -305,8 +319,8 @@ impl<'a> Host<'a> {
         Ok(Reply::Array(seconds_and_micros.map(|number| Reply::Bulk(number.to_string().into())).into()))
     }
 
-    /// Keeps a message until the commit. Only their own nodes know the subscribers, so the reply is 1 unless the script can
-    /// ask for them. Scripts take a 0 as a reason to stop publishing.
+    /// Keeps a message until the commit. Only their own nodes know the subscribers, so in a cluster the reply is 1 unless the
+    /// script can ask for them. Scripts take a 0 as a reason to stop publishing.
     fn publish(&mut self, kind: ChannelKind, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 3 {
             return Err(wrong_arity(&args.text(0).to_lowercase()));
@@ -338,9 +352,15 @@ impl<'a> Host<'a> {
                  nothing was written"
             )).aborting());
         }
+        let known = self.receivers.as_ref().and_then(|receivers| receivers.count(&kept));
         self.publications.push(kept);
-        let receivers =
-            if self.publish_returns_0 { Some(0) } else { questions::receivers(self.program, args)? };
+        // That setting concerns only scripts and transactions.
+        let is_alone = matches!(self.program.instructions[..], [Instruction::Command(..)]);
+        let receivers = match known {
+            _ if self.publish_returns_0 && !is_alone => Some(0),
+            Some(count) => Some(count),
+            None => questions::receivers(self.program, args)?,
+        };
         Ok(Reply::Integer(receivers.unwrap_or(1)))
     }
 }

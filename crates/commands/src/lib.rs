@@ -86,7 +86,7 @@ pub use database::{
 pub use error::{Code, Error, Reason};
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;
-pub use host::{Host, Interpreter, SCRIPT_BYTES_MAX};
+pub use host::{Host, Interpreter, Receivers, SCRIPT_BYTES_MAX};
 pub use one_key::prepare_for_one_key;
 pub use program::{Environment, may_block, newer_commands, run_program};
 pub use publications::channel_of;

@@ -160,6 +160,7 @@ fn run_instructions(
     let omitted = || Reply::from(Error::from(CommandError::ResultsTooLarge));
     let (mut replies, mut returned) = (Vec::with_capacity(instructions.len()), 0);
     host.publish_returns_0 = environment.interpreter.as_ref().is_some_and(|it| it.publish_returns_0());
+    host.receivers = environment.interpreter.as_ref().and_then(|it| it.receivers());
     // Even one command of a large run is timed, because its attempts share one limit.
     let is_timed = instructions.len() > 1 || host.allowance().is_some();
     for instruction in instructions {

@@ -1,5 +1,6 @@
 //! What the runner of a serial keyspace gives to a request: the records that it knows, and the conditions of the run.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use bytes::Bytes;
@@ -26,6 +27,15 @@ pub trait Records: Debug + Send + Sync {
     /// What a scan for the keys with `prefix` has found from the token `from` on, in the order of the ring, and further keys with that
     /// prefix which the records may lack. `None` if there was no such scan.
     fn keys_with_prefix(&self, _from: Token, _prefix: &[u8]) -> Option<(&[Bytes], Vec<Bytes>)> {
+        None
+    }
+
+    /// The number of the clients' keys besides `others`, if that is known without a scan, and whether it is exact.
+    fn count_keys(
+        &self,
+        _others: &BTreeSet<&[u8]>,
+        _is_live: &dyn Fn(&Stored) -> bool,
+    ) -> Option<(u64, bool)> {
         None
     }
 

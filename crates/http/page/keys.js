@@ -16,7 +16,7 @@ import {
 } from "./editor.js";
 import { closeElements, enableElements, openElements } from "./elements.js";
 import { messageOf, size } from "./format.js";
-import { settingsOf, updateListedKey, updateListing } from "./listing.js";
+import { updateListedKey, updateListing } from "./listing.js";
 import { preview } from "./values.js";
 
 /** @typedef {import("./content.js").Content} Content */
@@ -185,13 +185,11 @@ function listed({ keyspace, key }, content) {
 }
 
 /** @param {Operation} operation @param {Headers} headers @param {Value[]} values */
-function success({ method, keyspace }, headers, values) {
+function success({ method }, headers, values) {
   const [replicas, absent] = [headers.get("x-kv-replicas")?.replace("/", " of "), headers.get("x-kv-absent")];
   const datacenters = headers.get("x-kv-datacenters")?.replaceAll("=", ": ").replaceAll("/", " of ");
   const receipt = replicas && ` Answered after ${replicas} replicas${datacenters ? ` (${datacenters})` : ""}.`;
-  // A serial keyspace reports a deleted key as expired.
-  const why = absent === "expired" && settingsOf(keyspace)?.serial ? "deleted or expired" : absent;
-  if (why) return [badge("muted", "not found"), ` (${why})`, receipt];
+  if (absent) return [badge("muted", "not found"), ` (${absent})`, receipt];
   if (method !== "GET") return [badge("good", method === "PUT" ? "written" : "deleted"), receipt];
   if (values.length === 1) return [badge("good", "found"), receipt, " ", downloadLink(values[0])];
   const siblings = values.flatMap((value) => [

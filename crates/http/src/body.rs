@@ -28,12 +28,20 @@ impl AsRef<[u8]> for BufferedBody {
 
 /// Counts the answer to a read until its client has taken it, or refuses it if other clients leave too much unread.
 pub(crate) async fn count_until_sent(frontend: &Frontend, response: Response) -> Result<Response, Problem> {
-    let Some(permit) = frontend.reserve_unsent(response.body().size_hint().lower() as usize)? else {
-        return Ok(response);
-    };
+    let permit = frontend.reserve_unsent(response.body().size_hint().lower() as usize)?;
+    Ok(hold_until_sent(permit, response).await)
+}
+
+/// The same for the answer to a write, which is never refused: a refusal would say that nothing was changed.
+pub(crate) async fn count_written_until_sent(frontend: &Frontend, response: Response) -> Response {
+    hold_until_sent(frontend.force_unsent(response.body().size_hint().lower() as usize), response).await
+}
+
+async fn hold_until_sent(permit: Option<Permit>, response: Response) -> Response {
+    let Some(permit) = permit else { return response };
     let (head, body) = response.into_parts();
-    let bytes = body.collect().await.expect("the body of a read is in memory").to_bytes();
-    Ok(Response::from_parts(head, Bytes::from_owner(BufferedBody { bytes, _permit: permit }).into()))
+    let bytes = body.collect().await.expect("the body of an answer is in memory").to_bytes();
+    Response::from_parts(head, Bytes::from_owner(BufferedBody { bytes, _permit: permit }).into())
 }
 
 /// Reads `body`. One of unknown length reserves `body_bytes_max`.

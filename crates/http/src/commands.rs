@@ -36,6 +36,9 @@ pub(crate) async fn commands(State(frontend): Shared, request: Request) -> Resul
     let mut program = parse(&frontend, &buffered.bytes)?;
     let key = prepare_for_one_key(&mut program)
         .map_err(|error| Problem::bad("bad-command", error.reason.to_string()))?;
+    if program.may_write {
+        frontend.check_unsent()?;
+    }
     let executed =
         execute(&frontend, &params, RequestBody::Program { keyspace, key: Some(key), program }).await?;
     if let Output::Aborted(text) = &executed.output {
@@ -50,8 +53,11 @@ pub(crate) async fn commands(State(frontend): Shared, request: Request) -> Resul
         });
     }
     let response = reply::json(StatusCode::OK, &executed.replies().iter().map(JsonReply).collect::<Vec<_>>());
-    // A refusal would say that nothing was changed.
-    if executed.is_written { Ok(response) } else { body::count_until_sent(&frontend, response).await }
+    if executed.is_written {
+        Ok(body::count_written_until_sent(&frontend, response).await)
+    } else {
+        body::count_until_sent(&frontend, response).await
+    }
 }
 
 /// Runs the program in `body`. It must have its key, by which its permissions are checked.

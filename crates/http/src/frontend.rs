@@ -159,6 +159,10 @@ impl Frontend {
         }
     }
 
+    pub(crate) fn is_serial(&self, keyspace: KeyspaceId) -> bool {
+        self.node.names().specs.get(&keyspace).is_some_and(quorate_wire::KeyspaceSpec::is_serial)
+    }
+
     pub(crate) fn has_siblings(&self, keyspace: KeyspaceId) -> bool {
         self.node.names().with_siblings.contains(&keyspace)
     }
@@ -228,10 +232,28 @@ impl Frontend {
             return Ok(None);
         }
         let unsent = &self.limits.unsent;
-        Quota::take(Arc::clone(unsent), bytes.min(unsent.max())).map(Some).ok_or_else(|| {
-            self.refuse_for(Limit::HttpUnsentBytes)
-                .with_advice("Try again or resume the watch later, or raise http.bodies_bytes_max")
-        })
+        Quota::take(Arc::clone(unsent), bytes.min(unsent.max()))
+            .map(Some)
+            .ok_or_else(|| self.refuse_for_unsent())
+    }
+
+    /// Refuses a write whose answer may be large while unsent answers fill their limit. Afterwards it would be too late for that.
+    pub(crate) fn check_unsent(&self) -> Result<(), Problem> {
+        if self.limits.unsent.used() < self.limits.unsent.max() {
+            Ok(())
+        } else {
+            Err(self.refuse_for_unsent())
+        }
+    }
+
+    /// Counts the answer to such a write.
+    pub(crate) fn force_unsent(&self, bytes: usize) -> Option<Permit> {
+        (bytes > SMALL_ANSWER_BYTES).then(|| Quota::force(Arc::clone(&self.limits.unsent), bytes))
+    }
+
+    fn refuse_for_unsent(&self) -> Problem {
+        self.refuse_for(Limit::HttpUnsentBytes)
+            .with_advice("Try again or resume the watch later, or raise http.bodies_bytes_max")
     }
 
     /// Counts a hit of `limit`, and returns its error.

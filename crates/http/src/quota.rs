@@ -31,7 +31,13 @@ impl Quota {
         Some(Permit { quota, amount })
     }
 
-    /// How much is in use. It exceeds the limit only after that was lowered.
+    /// Takes `amount` of `quota` even above the limit, for what can no longer be refused.
+    pub fn force<Q: Deref<Target = Quota>>(quota: Q, amount: usize) -> Permit<Q> {
+        quota.used.fetch_add(amount, Relaxed);
+        Permit { quota, amount }
+    }
+
+    /// How much is in use. It exceeds the limit only after that was lowered, or by [`Quota::force`].
     pub fn used(&self) -> usize {
         self.used.load(Relaxed)
     }

@@ -5,8 +5,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use quorate_commands::{Selection, Slice};
 use quorate_types::Refusal;
+use quorate_wire::Program;
 use quorate_wire::internal::RequestBody;
-use quorate_wire::{KeyspaceSpec, Program};
 
 use crate::frontend::Shared;
 use crate::params::{self, Params};
@@ -21,7 +21,7 @@ pub(crate) async fn range(State(frontend): Shared, request: Request) -> Result<R
     let program = Box::new(Program { instructions: vec![selection.command(&key)], ..Program::default() });
     // With its key, the program needs the permission to read.
     let body = RequestBody::Program { keyspace, key: Some(key), program };
-    if !frontend.node.names().specs.get(&keyspace).is_some_and(KeyspaceSpec::is_serial) {
+    if !frontend.is_serial(keyspace) {
         access::authorize(&body)?;
         let what = "a range needs a serial keyspace; get the whole value, or run `kvctl keyspace alter NAME --serial`".to_owned();
         return Err(outcome::refused(&Refusal::Unsupported { what }));

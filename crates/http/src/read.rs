@@ -80,7 +80,7 @@ impl KeyRead {
             body => {
                 let read = outcome::read(body)
                     .map_err(|problem| outcome::with_cause(problem, reply.receipt.as_deref()))?;
-                read_response(self, &read, headers)?
+                read_response(frontend, self, &read, headers)?
             }
         };
         if let Some(receipt) = reply.receipt {
@@ -114,14 +114,19 @@ pub(crate) fn causal_context(
 }
 
 /// Without a value, conditions are ignored (RFC 9110 §13.2.1).
-fn read_response(target: &KeyRead, read: &Read, headers: &HeaderMap) -> Result<Response, Problem> {
+fn read_response(
+    frontend: &Frontend,
+    target: &KeyRead,
+    read: &Read,
+    headers: &HeaderMap,
+) -> Result<Response, Problem> {
     let format = match read {
         Read::Found(Record { value: Some(value), .. }) if target.format == Format::Raw && has_mark(value) => {
             accept::collection_format(headers, type_name(value))?
         }
         _ => target.format,
     };
-    let mut response = match read.record() {
+    let mut response = match read.record(frontend, target.keyspace) {
         Ok(record) => found(record, format, headers)?,
         Err(why) => reply::absent(why),
     };

@@ -39,6 +39,8 @@ pub struct ShardConfig {
     pub watches: WatchLimits,
     /// Whether the log syncs a record before it reports it as durable. If not, a restart may undo writes that were read.
     pub syncs_every_write: bool,
+    /// `wal.sync_atomic`: whether votes and the writes of serial keyspaces are synced under every policy, even on a single node.
+    pub syncs_atomic: bool,
 }
 
 impl ShardConfig {
@@ -85,6 +87,7 @@ impl ShardConfig {
             membership: MembershipConfig::default(),
             watches: WatchLimits::default(),
             syncs_every_write: true,
+            syncs_atomic: true,
         }
     }
 }

@@ -32,6 +32,7 @@ pub(crate) mod truncation;
 pub(crate) mod voting;
 mod writes;
 
+use quorate_membership::Topology;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Access, Changes, Fetched, Store, Ticket};
 use quorate_types::{
@@ -98,6 +99,12 @@ pub(crate) struct LocalReplica {
     draining: Option<Drain>,
 }
 
+/// A replica that forgets a vote breaks the majorities of others. One that is alone loses only the end of its one log, in which each
+/// put follows its commit, and so whole transactions.
+fn syncs_atomic(config: &ShardConfig, topology: &Topology) -> bool {
+    config.syncs_atomic || topology.members().len() > 1
+}
+
 /// What [`LocalReplica::apply_next`] did.
 pub(crate) enum Applied {
     /// It applied a write, which may now be acknowledged.
@@ -109,7 +116,7 @@ pub(crate) enum Applied {
 }
 
 impl LocalReplica {
-    pub(crate) fn new(config: &ShardConfig, store: Store) -> LocalReplica {
+    pub(crate) fn new(config: &ShardConfig, topology: &Topology, store: Store) -> LocalReplica {
         LocalReplica {
             older_writes: 0,
             stall: None,
@@ -131,6 +138,7 @@ impl LocalReplica {
                 waits: LogWaits::default(),
                 deferred: DeferredSync::default(),
                 serial_writes: 0,
+                syncs_atomic: syncs_atomic(config, topology),
             },
         }
     }
@@ -210,6 +218,15 @@ impl LocalReplica {
 
     pub(crate) fn on_new_epoch(&mut self, cx: &mut Context) {
         self.votes.store_promises(&mut self.storage);
+        let mut must_sync = syncs_atomic(cx.config, cx.topology.current());
+        mutant!(alone::JoinWithoutSync => must_sync = self.storage.syncs_atomic);
+        // No copy moves before the older writes are applied, so a new member gets nothing that a power loss could take back here.
+        if !std::mem::replace(&mut self.storage.syncs_atomic, must_sync)
+            && must_sync
+            && !self.storage.log.has_failed()
+        {
+            self.storage.sync_log(cx);
+        }
         self.older_writes = self.storage.log.next_sequence() - 1;
         self.memory.on_new_epoch();
         self.streams.on_new_epoch(cx);

@@ -28,6 +28,7 @@ mod activity;
 mod clients;
 mod hosted;
 mod lender;
+mod lent_store;
 mod ranking;
 mod shortage;
 mod steps;

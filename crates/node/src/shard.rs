@@ -137,7 +137,7 @@ impl Shard {
         let topology = ShardTopology::new(&config, active);
         Shard {
             requests: Requests::new(&config, topology.current(), &store),
-            replica: LocalReplica::new(&config, store),
+            replica: LocalReplica::new(&config, topology.current(), store),
             deferred: Deferred::default(),
             jobs: Jobs::new(&config, &topology),
             forwards: Forwards::default(),

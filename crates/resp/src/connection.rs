@@ -34,6 +34,7 @@ use quorate_wire::internal::Response;
 use quorate_wire::internal::{ClientCounters, Traffic};
 
 use crate::call::{Call, Value};
+use crate::client_info::{Activity, ClientInfo, Peer};
 use crate::command_stats::CommandTotals;
 use crate::context::Context;
 use crate::effects::{DriverReply, Effects};
@@ -50,7 +51,7 @@ use crate::purges::PurgeHorizon;
 use crate::push::Push;
 use crate::script_cache::ScriptCache;
 use crate::session::Session;
-use crate::settings::{ClientInfo, Peer, Settings};
+use crate::settings::Settings;
 use crate::slow_commands::SlowCommands;
 
 /// Bytes of commands that are buffered for a client that reads its replies.
@@ -112,6 +113,7 @@ impl Connection {
             peer,
             session,
             follow_up: None,
+            last_command: 0,
             eof: false,
             muted: false,
             now,
@@ -157,7 +159,7 @@ impl Connection {
     /// Closes the connection if it has subscriptions, and its user may no longer read.
     #[inline]
     fn check_subscriber(&mut self, effects: &mut Effects) {
-        if self.context.session.is_subscribed
+        if self.context.session.is_subscribed()
             && self.closing == Closing::No
             && !self.login.rights_in(self.context.settings.about.channels_keyspace()).contains(Rights::READ)
         {
@@ -184,7 +186,7 @@ impl Connection {
 
     /// Bytes of published messages that it takes now.
     pub fn room_for_messages(&self) -> usize {
-        let takes_any = self.context.session.is_subscribed
+        let takes_any = self.context.session.is_subscribed()
             && self.closing == Closing::No
             && self.context.follow_up.is_none();
         if takes_any { self.pipeline.room_for_messages(self.limits()) } else { 0 }
@@ -284,9 +286,8 @@ impl Connection {
                 (self.input, self.closing) = (Input::default(), Closing::DiscardInput);
             }
             DriverReply::Subscriptions(Some(confirmation)) => {
-                effects.client_info_changed |=
-                    self.context.session.is_subscribed != confirmation.is_subscribed;
-                self.context.session.is_subscribed = confirmation.is_subscribed;
+                (self.context.session.subscriptions, effects.client_info_changed) =
+                    (confirmation.counts, true);
                 self.check_subscriber(effects);
             }
             _ => {}
@@ -294,9 +295,10 @@ impl Connection {
         self.execute(effects);
     }
 
-    /// Checks `command_timeout`, and continues a `WAIT`.
+    /// Checks `command_timeout`, continues a `WAIT`, and repeats invalidations.
     pub fn on_tick(&mut self, now: Now, effects: &mut Effects) {
         self.context.now = now;
+        self.pipeline.repeat_invalidations(&self.context);
         if self.awaits_replicas() {
             self.pipeline.advance(&self.context, effects);
             self.execute(effects);
@@ -436,6 +438,12 @@ impl Connection {
         self.pipeline.awaits_replicas()
     }
 
+    /// Whether it needs [`Connection::on_tick`] every few milliseconds.
+    #[inline]
+    pub fn needs_ticks(&self) -> bool {
+        self.awaits_replicas() || self.pipeline.repeats_invalidations()
+    }
+
     /// Whether a command may be waiting for an element. If the client leaves, the driver must tell the node.
     pub fn is_blocked(&self) -> bool {
         self.pipeline.is_blocked()
@@ -472,6 +480,7 @@ impl Connection {
     fn execute(&mut self, effects: &mut Effects) {
         if !self.input.is_empty() || self.context.eof || self.context.follow_up.is_some() {
             self.start_commands(effects);
+            self.note_activity();
             self.pipeline.join_unsent(&self.context, effects);
             self.pipeline.release_arguments();
         }
@@ -481,12 +490,20 @@ impl Connection {
         }
     }
 
+    /// Once for all commands that have arrived together.
+    #[inline]
+    fn note_activity(&self) {
+        let Context { session, now, last_command, counters, .. } = &self.context;
+        let flags = [session.transaction.is_some(), self.is_blocked(), session.tracking.is_some()];
+        counters.set_activity(Activity { wall_ms: now.wall_ms, command: *last_command, flags }.word());
+    }
+
     #[inline(never)]
     fn start_commands(&mut self, effects: &mut Effects) {
         while self.closing == Closing::No && self.pipeline.can_start_command(self.limits()) {
             if self.context.follow_up.is_some() {
                 if self.continue_follow_up(effects) {
-                    self.invalidate_tracked_keys();
+                    self.invalidate_tracked_keys(effects);
                     continue;
                 }
                 return;
@@ -541,12 +558,12 @@ impl Connection {
         effects.counts.commands += 1;
         self.context.begin_command();
         self.dispatch(args, value, effects);
-        self.invalidate_tracked_keys();
+        self.invalidate_tracked_keys(effects);
     }
 
     /// Follows the reply to the last command with its invalidations, unless a part of its result is still to be started.
     #[inline]
-    fn invalidate_tracked_keys(&mut self) {
+    fn invalidate_tracked_keys(&mut self, effects: &mut Effects) {
         let Context { session, follow_up, .. } = &mut self.context;
         if let Some(tracking) = &mut session.tracking
             && session.transaction.is_none()
@@ -554,7 +571,7 @@ impl Connection {
         {
             let pushes = tracking.finish();
             if !pushes.is_empty() && session.proto == Proto::Resp3 {
-                self.pipeline.invalidate(pushes);
+                self.pipeline.invalidate(pushes, effects);
             }
         }
     }
@@ -595,7 +612,7 @@ impl Connection {
         effects.counts.limits.push(Limit::ArgumentBytes);
         self.context.begin_command();
         self.error(&argument_too_large(self.limits().value_bytes_max).to_string(), effects);
-        self.invalidate_tracked_keys();
+        self.invalidate_tracked_keys(effects);
     }
 
     /// Replies with an error, which aborts an open transaction.
@@ -611,6 +628,11 @@ impl Connection {
         self.context.counters.add(Traffic::Errors, 1);
         self.pipeline.reply(&self.context, reply);
     }
+}
+
+/// The line of `client` in `CLIENT LIST`, at `wall_ms`.
+pub fn client_line(client: &ClientInfo, wall_ms: u64) -> String {
+    client.line(wall_ms, &table::LABELS)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use quorate_types::{Consistency, KeyspacePolicy, Now, Token};
 use quorate_wire::internal::{ClientCounters, Traffic};
 use quorate_wire::internal::{Request, RequestBody};
 
+use crate::client_info::{ClientInfo, ClientType, Peer};
 use crate::cluster::ClusterMap;
 use crate::command_stats::{CommandTotals, Label};
 use crate::effects::Effects;
@@ -18,7 +19,7 @@ use crate::scan::{Scan, ScanOptions, ScanReply};
 use crate::script_cache::ScriptCache;
 use crate::sections::RingSections;
 use crate::session::{ReplyMode, Session};
-use crate::settings::{ClientInfo, ClientType, Peer, Settings};
+use crate::settings::Settings;
 use crate::slow_commands::SlowCommands;
 
 /// The settings and the time under which commands run. Handlers may change it; the pipeline only reads it.
@@ -42,6 +43,8 @@ pub(crate) struct Context {
     pub(crate) session: Session,
     /// What is left to do for the last command, if that is a program with commands on the node.
     pub(crate) follow_up: Option<Box<FollowUp>>,
+    /// The number of the last command.
+    pub(crate) last_command: u16,
     /// Whether the client has closed its sending side.
     pub(crate) eof: bool,
     /// Whether the current command gets no reply.
@@ -110,11 +113,17 @@ impl Context {
             lib_name: self.session.lib_name.clone(),
             lib_version: self.session.lib_version.clone(),
             database: self.settings.about.database(),
-            client_type: if self.session.is_subscribed { ClientType::Subscriber } else { ClientType::Normal },
+            client_type: if self.session.is_subscribed() {
+                ClientType::Subscriber
+            } else {
+                ClientType::Normal
+            },
             protocol: self.session.proto as u8 + 2,
             since_ms: self.session.since_ms,
             memory_bytes: 0,
             traffic: self.counters.counts(),
+            subscriptions: self.session.subscriptions,
+            activity: self.counters.activity(),
         }
     }
 }

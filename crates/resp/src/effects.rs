@@ -10,8 +10,8 @@ use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::internal::Request;
 use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Notifications};
 
+use crate::client_info::{ClientInfo, ClientType};
 use crate::command_stats::CommandStats;
-use crate::settings::{ClientInfo, ClientType};
 use crate::subscriptions::{Confirmation, SubscriptionChange};
 
 /// A request to the driver, for connections or peers of this node. Pass its reply to [`Connection::on_driver_reply`](crate::internal::Connection::on_driver_reply).

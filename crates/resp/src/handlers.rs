@@ -52,7 +52,7 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         };
         (sub, Some(command))
     };
-    call.pipeline.timing.current.number = command.number;
+    (call.pipeline.timing.current.number, call.context.last_command) = (command.number, command.number);
     let needs_check = !call.login.unaudited().contains(command.needs);
     if needs_check && !call.login.is_authenticated() {
         return Err(NO_AUTH);
@@ -78,7 +78,7 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         let name = command.full_name(of);
         call.login.authorize(&name, command.needs, keys, &call.context.settings, call.effects)?;
     }
-    if call.context.session.is_subscribed
+    if call.context.session.is_subscribed()
         && call.context.session.proto == Proto::Resp2
         && let Some(handled) = pubsub::while_subscribed(call, command, of, args)
     {

@@ -57,6 +57,7 @@
 mod call;
 mod census;
 mod change;
+mod client_info;
 mod cluster;
 mod command_stats;
 mod connection;
@@ -111,6 +112,7 @@ mod unreplicated_writes;
 mod unsupported;
 mod wait;
 
+pub use client_info::{ClientInfo, ClientType, Peer};
 pub use cluster::{ClusterEndpoint, ClusterMap};
 pub use command_stats::{CommandStats, CommandTotals};
 pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Names};
@@ -124,9 +126,7 @@ pub use purges::PurgeHorizon;
 pub use push::Push;
 pub use released::{Connection, Effects};
 pub use script_cache::ScriptCache;
-pub use settings::{
-    ClientInfo, ClientType, DatabaseSettings, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings,
-};
+pub use settings::{DatabaseSettings, DatacenterSettings, REDIS_VERSION, ServerInfo, Settings};
 pub use slow_commands::SlowCommands;
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 
@@ -137,7 +137,7 @@ pub type About = ServerInfo;
 /// The whole connection, which the server and the simulator drive. The released types of the same names wrap a part of it.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::connection::Connection;
+    pub use crate::connection::{Connection, client_line};
     pub use crate::effects::Effects;
     pub use crate::handlers::is_command;
     pub use crate::notifications::is_notification;

@@ -29,6 +29,8 @@ pub struct Limits {
     pub split: Split,
     /// Whether `FLUSHALL` and `CONFIG SET notify-keyspace-events` cover all databases.
     pub all_databases: bool,
+    /// Whether `CLIENT LIST` covers all nodes.
+    pub all_clients: bool,
     /// The connections of the node, for `CONFIG GET maxclients`. The driver enforces it.
     pub connections_max: usize,
     /// Bytes of an inline command.
@@ -65,6 +67,7 @@ impl Default for Limits {
             command_bytes_max: 512 << 20,
             split: Split::default(),
             all_databases: false,
+            all_clients: false,
             connections_max: 10_000,
             inline_bytes_max: 64 << 10,
             pipeline_max: 1_024,

@@ -99,7 +99,10 @@ pub(crate) fn drop_forbidden_messages(login: &Login, about: &ServerInfo, effects
 
 /// Whether `publication` looks like a notification, so that it must not be sent without a check of its user.
 pub fn is_notification(publication: &Publication) -> bool {
-    let (_, channel) = channel_of(publication);
+    is_notification_channel(&channel_of(publication).1)
+}
+
+pub(crate) fn is_notification_channel(channel: &[u8]) -> bool {
     PREFIXES.iter().any(|prefix| channel.starts_with(prefix.as_bytes()))
 }
 

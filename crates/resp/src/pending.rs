@@ -108,6 +108,8 @@ pub(crate) enum ReplyFormat {
     Fixed(Reply),
     /// How many subscribers got a message. Until then its bytes count as a buffered reply, which slows the publisher down.
     Deliveries { sent_bytes: usize },
+    /// The listed names as one text.
+    Lines,
     /// How many names were listed.
     NumberOfNames,
     /// Each of these names with its count.

@@ -23,7 +23,7 @@ use quorate_commands::Reply;
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{CommandResult, Output, Watch};
+use quorate_wire::{CommandResult, Instruction, Output, Program, Watch};
 
 use self::holding::Hold;
 use crate::context::Context;
@@ -87,7 +87,7 @@ impl Pipeline {
     /// The bytes of replies. Those of started requests count for the shard instead.
     #[inline]
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.flow.buffered() + self.output.len()
+        self.flow.buffered() + self.output.len() + self.last.repeats.as_ref().map_or(0, |it| it.bytes())
     }
 
     /// What the last `WATCH` has read, unless it failed.
@@ -107,6 +107,24 @@ impl Pipeline {
     /// Whether a command may be waiting for an element. It is a barrier, and so the last one.
     pub(crate) fn is_blocked(&self) -> bool {
         matches!(self.pending.newest(), Some(Work::One(last)) if matches!(last.operation, Operation::Blocking) && !last.is_done())
+    }
+
+    /// Notes that the current command is a program of a serial keyspace.
+    #[inline]
+    pub(crate) fn note_program(&mut self, program: &Program) {
+        let end = self.pending.next_position() + 1;
+        if program.may_write {
+            self.last.writers_end = end;
+        }
+        if !matches!(program.instructions[..], [Instruction::Command(..)]) {
+            self.last.publishers_end = end;
+        }
+    }
+
+    /// Whether a pending program may write, and none may publish. A message can then follow them through the same queue.
+    pub(crate) fn can_queue_message(&self) -> bool {
+        let oldest = self.pending.positions().start;
+        self.last.writers_end > oldest && self.last.publishers_end <= oldest
     }
 
     pub(crate) fn last_write(&mut self, now: Mono) -> Option<Mono> {

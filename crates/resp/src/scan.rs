@@ -37,7 +37,7 @@ use crate::sections::RingSections;
 const TIME_MAX: Duration = Duration::from_millis(500);
 /// The most full pages that are read in advance.
 const PAGES_AHEAD_MAX: usize = 16;
-/// The most keys that `KEYS` examines, and the bytes of found keys after which a call ends.
+/// The most keys that `KEYS` returns, and the bytes of found keys after which a call ends.
 pub(crate) const KEYS_LISTED_MAX: usize = 100_000;
 const FOUND_BYTES_MAX: usize = 64 << 20;
 /// `RANDOMKEY` chooses among this many keys or more. The first key alone would be as likely as the gap before it is long.
@@ -215,7 +215,7 @@ impl Scan {
         if let Some(range) = &mut self.range {
             return range.next_request().into_iter().collect();
         }
-        self.scanner.want(self.wanted.count.saturating_sub(self.seen));
+        self.scanner.want(self.wanted.count.saturating_sub(self.listed()));
         let requests = std::iter::from_fn(|| self.scanner.next_request());
         let (tickets, bodies) = requests.map(|(ticket, body)| (Some(ticket), body)).unzip();
         self.tickets = tickets;
@@ -282,8 +282,13 @@ impl Scan {
         }
     }
 
+    /// The keys that count towards `COUNT`. `KEYS` examines any number of keys, a few pages at a time, and keeps only the matches.
+    fn listed(&self) -> usize {
+        if self.wanted.reply == ScanReply::Keys { self.found.len() } else { self.seen }
+    }
+
     fn has_enough(&self) -> bool {
-        self.seen >= self.wanted.count || self.found_bytes > FOUND_BYTES_MAX
+        self.listed() >= self.wanted.count || self.found_bytes > FOUND_BYTES_MAX
     }
 
     /// Examines the records of a page. If it ends within its partition, those of its last place wait, as the place may have more.
@@ -357,7 +362,7 @@ impl Scan {
             (_, ScanReply::Count { estimate }) => w.count(estimate),
             (Some(Ok(0)), ScanReply::Keys) => w.bulks(self.found.iter()),
             (Some(Ok(_)), ScanReply::Keys) => w.error(&format!(
-                "UNSUPPORTED KEYS examines at most {KEYS_LISTED_MAX} keys and returns at most {FOUND_BYTES_MAX} bytes \
+                "UNSUPPORTED KEYS returns at most {KEYS_LISTED_MAX} keys and {FOUND_BYTES_MAX} bytes \
                  (keys_listed_max), and there are more. Use SCAN with MATCH."
             )),
             (Some(Ok(cursor)), ScanReply::Page) => {

@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorate_auth::Principal;
+use quorate_types::internal::Limit;
 use quorate_types::{Consistency, Mono, Receipt};
 use quorate_wire::Watch;
 
 use crate::Proto;
+use crate::effects::Counts;
 use crate::key_request::KeyRequest;
 use crate::operation::Operation;
 use crate::seen::SeenKeys;
-use crate::tracking::Tracking;
+use crate::tracking::{Invalidations, Repeats, Tracking};
 use crate::transaction::{Transaction, Watched};
 use crate::unreplicated_writes::UnreplicatedWrites;
 
@@ -40,8 +42,8 @@ pub(crate) struct Session {
     pub(crate) is_causal: bool,
     pub(crate) receipts: bool,
     pub(crate) reply: ReplyMode,
-    /// Whether the client has any subscription.
-    pub(crate) is_subscribed: bool,
+    /// The number of its subscriptions of each kind.
+    pub(crate) subscriptions: [usize; 3],
     /// Set by `CLIENT TRACKING`.
     pub(crate) tracking: Option<Box<Tracking>>,
     /// Between `MULTI` and `EXEC`.
@@ -65,8 +67,12 @@ pub(crate) struct LastResults {
     pub(crate) tokens: BTreeMap<Bytes, Bytes>,
     /// The position and the user of each pending script whose messages go to the audit log, in order.
     pub(crate) audited_scripts: VecDeque<(u64, Principal)>,
-    /// The position and the encoded invalidations of each pending command that has any, in order.
-    pub(crate) invalidations: VecDeque<(u64, Bytes)>,
+    /// The position and the invalidations of each pending command that has any, in order.
+    pub(crate) invalidations: VecDeque<(u64, Invalidations)>,
+    pub(crate) repeats: Option<Box<Repeats>>,
+    /// The position after the last program of a serial keyspace that may write, and after the last that may publish with its reply.
+    pub(crate) writers_end: u64,
+    pub(crate) publishers_end: u64,
     /// The number of replies to operations on one key, which varies the seed of random choices.
     pub(crate) replies: u64,
     pub(crate) receipt: Option<Box<Receipt>>,
@@ -75,6 +81,13 @@ pub(crate) struct LastResults {
 }
 
 impl LastResults {
+    /// Writes invalidations that follow their reply, and keeps them to be repeated.
+    pub(crate) fn invalidate(&mut self, sent: &Invalidations, output: &mut BytesMut, counts: &mut Counts) {
+        sent.write(output);
+        let overflows = self.repeats.get_or_insert_default().add(sent, output);
+        counts.limits.extend(overflows.then_some(Limit::TrackingBytes));
+    }
+
     /// Keeps what `request` has read, if it is a `WATCH`. A key that is watched already keeps its first token.
     pub(crate) fn keep_watch(&mut self, request: &KeyRequest) {
         match &request.operation {
@@ -104,6 +117,11 @@ impl LastResults {
 }
 
 impl Session {
+    #[inline]
+    pub(crate) fn is_subscribed(&self) -> bool {
+        self.subscriptions != [0; 3]
+    }
+
     /// The initial state, also after `RESET`.
     pub(crate) fn new(since_ms: u64) -> Session {
         Session { since_ms, ..Session::default() }

@@ -33,6 +33,12 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The size of the largest string that any key can get.
+    pub(crate) fn string_bytes_max(&self) -> usize {
+        let bytes = self.limits.value_bytes_max;
+        if self.about.is_serial { quorate_serial::string_bytes_max(bytes) } else { bytes }
+    }
+
     /// `standalone` or `cluster`.
     pub(crate) fn mode(&self) -> &'static str {
         if self.cluster.is_some() { "cluster" } else { "standalone" }
@@ -41,6 +47,7 @@ impl Settings {
 
 /// The node and its keyspace, for replies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct ServerInfo {
     /// The node's name in the configuration.
     pub node: String,
@@ -64,6 +71,8 @@ pub struct ServerInfo {
     pub is_serial: bool,
     /// Whether the keyspace is ordered.
     pub is_ordered: bool,
+    /// Whether the cluster is one node with one shard. The runner then knows all keys and subscribers.
+    pub is_alone: bool,
     /// The events that the keyspace announces.
     pub notifications: Notifications,
     /// For the selected keyspace and for that of each database, the number of partitions of which the node holds a copy.
@@ -155,81 +164,5 @@ impl ServerInfo {
         let datacenter = self.datacenters.as_ref().and_then(|datacenters| datacenters.of_members.get(&node));
         let place = datacenter.map_or_else(String::new, |name| format!(" in {name}"));
         self.names.get(&node).map_or_else(|| node.to_string(), |name| format!("{name} {node}{place}"))
-    }
-}
-
-/// The addresses of a connection.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Peer {
-    /// The number of the connection.
-    pub id: u64,
-    /// The client's address.
-    pub addr: String,
-    /// The node's address.
-    pub local_addr: String,
-}
-
-/// The `TYPE` of a connection.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ClientType {
-    /// It has no subscription.
-    #[default]
-    Normal,
-    /// It has a subscription.
-    Subscriber,
-    /// A link between a Redis and its replica. No connection of a node has this type.
-    Replication,
-}
-
-/// A connection, for `CLIENT LIST` and `CLIENT KILL`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClientInfo {
-    /// Its number and addresses.
-    pub peer: Peer,
-    /// Its name, set by the client.
-    pub name: String,
-    /// Its user; empty before it has logged in.
-    pub user: String,
-    /// The name of the client library.
-    pub lib_name: String,
-    /// The version of the client library.
-    pub lib_version: String,
-    /// The number of its database.
-    pub database: usize,
-    /// Whether it is a subscriber.
-    pub client_type: ClientType,
-    /// The protocol version.
-    pub protocol: u8,
-    /// When it was accepted, wall milliseconds.
-    pub since_ms: u64,
-    /// The memory of its commands, replies, subscriptions and messages.
-    pub memory_bytes: usize,
-    /// Its commands, errors, bytes in and bytes out.
-    pub traffic: [u64; 4],
-}
-
-impl ClientInfo {
-    /// Its line in `CLIENT LIST`, at `wall_ms`.
-    pub fn line(&self, wall_ms: u64) -> String {
-        let ClientInfo {
-            peer,
-            name,
-            user,
-            lib_name,
-            lib_version,
-            database,
-            protocol,
-            since_ms,
-            memory_bytes,
-            traffic: [commands, _, bytes_in, bytes_out],
-            ..
-        } = self;
-        let age = wall_ms.saturating_sub(*since_ms) / 1_000;
-        format!(
-            "id={} addr={} laddr={} name={name} age={age} db={database} tot-mem={memory_bytes} user={user} resp={protocol} lib-name={lib_name} lib-ver={lib_version} \
-             tot-net-in={bytes_in} tot-net-out={bytes_out} tot-cmds={commands}\n",
-            peer.id, peer.addr, peer.local_addr
-        )
     }
 }

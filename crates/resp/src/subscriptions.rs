@@ -42,8 +42,8 @@ pub enum SubscriptionChange {
 pub struct Confirmation {
     /// The messages that were waiting, and then a confirmation for each name.
     pub(crate) pushes: Vec<Push>,
-    /// Whether the client has any subscription left.
-    pub(crate) is_subscribed: bool,
+    /// The number of its subscriptions of each kind.
+    pub(crate) counts: [usize; 3],
 }
 
 /// The subscribers of a node, by the numbers of their connections.
@@ -129,10 +129,7 @@ impl Subscriptions {
             }
         }
         self.bytes += subscriber.bytes();
-        Some(Confirmation {
-            pushes,
-            is_subscribed: subscriber.names_by_kind.iter().any(|names| !names.is_empty()),
-        })
+        Some(Confirmation { pushes, counts: subscriber.names_by_kind.each_ref().map(BTreeSet::len) })
     }
 
     /// Forgets the subscriptions and messages of `client`.

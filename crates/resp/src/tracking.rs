@@ -3,13 +3,58 @@
 //! A key can be written through any node, and no node knows who has read it. But a server may invalidate a key at any time, so
 //! each key is invalidated as soon as it was read. The client then keeps nothing that could become stale.
 //!
+//! Some clients store a value only after they have handled the invalidation that follows it. For them, each invalidation is
+//! [repeated](Repeats).
+//!
 //! Invariant: the invalidations of a command follow its whole reply, or that of its `EXEC`, and precede the next reply. Clients
 //! ignore an invalidation that arrives before the value.
 
-use bytes::{Bytes, BytesMut};
-use quorate_commands::{Access, Args, Group, Keys, Spec};
+mod repeats;
 
+use bytes::{Bytes, BytesMut};
+use quorate_commands::{Access, Args, Flag, Group, Keys, Spec};
+
+pub(crate) use self::repeats::Repeats;
 use crate::encode::{Proto, Writer};
+
+/// About the memory of a key besides its bytes, and the size of its push.
+const KEY_OVERHEAD_BYTES: usize = 64;
+
+/// What a client must drop from its cache.
+#[derive(Debug, Default)]
+pub(crate) struct Invalidations {
+    keys: Vec<Bytes>,
+    /// Whether it has read keys that it has not named, so that it must drop all.
+    is_everything: bool,
+    bytes: usize,
+}
+
+impl Invalidations {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty() && !self.is_everything
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn write(&self, output: &mut BytesMut) {
+        write(self.keys.iter().map(Some).chain(self.is_everything.then_some(None)), output);
+    }
+}
+
+/// Writes a push for each key. `None` stands for all keys.
+fn write<'a>(keys: impl Iterator<Item = Option<&'a Bytes>>, output: &mut BytesMut) {
+    let w = &mut Writer::new(output, Proto::Resp3);
+    for key in keys {
+        w.push(2);
+        w.bulk(b"invalidate");
+        match key {
+            Some(key) => w.bulks(std::iter::once(key)),
+            None => w.null(),
+        }
+    }
+}
 
 /// Which reads are tracked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,14 +77,12 @@ pub(crate) struct Tracking {
     pub(crate) has_opted: bool,
     /// Whether it applies to the next one.
     pub(crate) opts_next: bool,
-    /// The encoded invalidations of the current command or transaction.
-    pushes: BytesMut,
-    /// The key of the last of them. Clients often read the expiry of a key and then its value.
-    last_key: Vec<u8>,
+    /// Those of the current command or transaction.
+    noted: Invalidations,
 }
 
 impl Tracking {
-    /// Notes the keys that `command` reads, or declares for its script.
+    /// Notes the keys that `command` reads. A script, and `SORT` with a pattern, can read any key.
     #[cold]
     pub(crate) fn note<Verb>(&mut self, command: &Spec<Verb>, args: &Args<'_>) {
         // As in Redis, no `CLIENT` command uses up a `CLIENT CACHING`.
@@ -48,26 +91,27 @@ impl Tracking {
         if self.has_opted != (self.mode == TrackingMode::OptIn) || !(reads || command.keys == Keys::SCRIPT) {
             return;
         }
+        let noted = &mut self.noted;
+        let has_pattern =
+            || command.has(Flag::FindsKeys) && (2..args.len()).any(|at| args.at(at).contains(&b'*'));
+        noted.is_everything |= command.keys == Keys::SCRIPT || has_pattern();
         for key in command.key_positions(args).map(|at| args.at(at)) {
-            if self.pushes.is_empty() || self.last_key != key {
-                key.clone_into(&mut self.last_key);
-                let w = &mut Writer::new(&mut self.pushes, Proto::Resp3);
-                w.push(2);
-                w.bulk(b"invalidate");
-                w.array(1);
-                w.bulk(key);
+            // Clients often read the expiry of a key and then its value.
+            if noted.keys.last().is_none_or(|last| last != key) {
+                noted.bytes += KEY_OVERHEAD_BYTES + key.len();
+                noted.keys.push(Bytes::copy_from_slice(key));
             }
         }
     }
 
     /// Ends a command or a transaction, and returns its invalidations.
-    pub(crate) fn finish(&mut self) -> Bytes {
-        (self.has_opted, self.last_key) = (std::mem::take(&mut self.opts_next), Vec::new());
-        std::mem::take(&mut self.pushes).freeze()
+    pub(crate) fn finish(&mut self) -> Invalidations {
+        self.has_opted = std::mem::take(&mut self.opts_next);
+        std::mem::take(&mut self.noted)
     }
 
     /// The memory of the invalidations that wait for an `EXEC`.
     pub(crate) fn bytes(&self) -> usize {
-        self.pushes.len()
+        self.noted.bytes
     }
 }

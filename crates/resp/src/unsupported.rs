@@ -145,12 +145,22 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     Refused { parent: "script", names: "debug", why: "there is no debugger for scripts" },
 ];
 
+/// The commands above that Redis 7.2 lacks too. Programs fall back from them if the error says `unknown command`.
+const NEWER: &str = "_ft.* ar* bf.* cf.* cms.* digest ft.* hexpire* hgetex hotkeys hpersist hpexpire* hpttl httl increx json.* search.* \
+    tdigest.* timeseries.* topk.* trimslots ts.* v* xcfgset xidmprecord xnack";
+
 /// The error for argument `at`, if Redis has that name after the words `parent` and Quorate does not.
 pub(crate) fn refusal(parent: &str, args: &Args<'_>, at: usize) -> Option<Error> {
     let has_name = |row: &&Refused| row.parent == parent && is_among(row.names, args.at(at));
     let Refused { why, .. } = UNSUPPORTED.iter().find(has_name)?;
     let name = format!("{parent} {:.64}", args.text(at)).to_uppercase();
-    Some(unsupported(name.trim_start(), why))
+    let is_newer = parent.is_empty() && is_among(NEWER, args.at(at));
+    let why = if is_newer {
+        format!("{why}. As in Redis 7.2, it is an unknown command")
+    } else {
+        (*why).to_owned()
+    };
+    Some(unsupported(name.trim_start(), &why))
 }
 
 /// Whether `name` is one of `names`, which have blanks between them, and may end with `*`.

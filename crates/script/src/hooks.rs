@@ -1,8 +1,8 @@
 //! Makes the virtual machine check the limits. This needs parts of Luau's C interface that mlua does not wrap.
 //!
 //! Luau's own interrupt fires only at calls, at loops and in patterns. That is not enough: one comparison or addition of long
-//! strings takes milliseconds, and a script can have thousands of them in a row. So the time is also checked before each
-//! instruction, and before each function of the library.
+//! strings takes milliseconds, and a script can have thousands of them in a row. So instructions count towards the next check of
+//! the time too, and it is checked before each function of the library.
 //!
 //! Luau raises errors as C++ exceptions, which may pass through `C-unwind` functions.
 
@@ -12,7 +12,7 @@ use mlua::ffi::{self, lua_Debug, lua_State};
 use mlua::{Function, Lua, Result};
 
 use crate::limits::VALUES_MAX;
-use crate::running::{LINE, check_limits, check_time};
+use crate::running::{LINE, check_limits, may_step};
 
 const STOPPED: &CStr = c"the script was stopped";
 
@@ -40,14 +40,14 @@ unsafe extern "C-unwind" fn on_instruction(state: *mut lua_State, position: *mut
         if (*position).currentline > 0 {
             LINE.set((*position).currentline);
         }
-        if check_time().is_err() {
+        if !may_step() {
             raise(state, STOPPED);
         }
     }
 }
 
 unsafe extern "C-unwind" fn on_interrupt(state: *mut lua_State, collector_phase: c_int) {
-    if collector_phase < 0 && check_time().is_err() {
+    if collector_phase < 0 && !may_step() {
         // SAFETY: an interrupt may raise an error unless the garbage collector calls it.
         unsafe { raise(state, STOPPED) }
     }

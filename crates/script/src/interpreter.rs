@@ -3,9 +3,10 @@
 use std::cell::Cell;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_commands::{Allowance, Args, Error, Host, Interpreter, Reply, Script, err};
+use quorate_commands::{Allowance, Args, Error, Host, Interpreter, Receivers, Reply, Script, err};
 use quorate_types::internal::Limit;
 
 use crate::clock::thread_time;
@@ -24,13 +25,20 @@ pub struct Luau {
     limits: Limits,
     writes_all_digits: bool,
     publish_returns_0: bool,
+    receivers: Option<Arc<dyn Receivers>>,
     on_limit: Box<dyn Fn(Limit) + Send>,
 }
 
 impl Luau {
     /// An interpreter that calls `on_limit` for each script that it stops. Its virtual machine is created for the first script.
     pub fn new(limits: Limits, on_limit: impl Fn(Limit) + Send + 'static) -> Luau {
-        Luau { limits, writes_all_digits: false, publish_returns_0: false, on_limit: Box::new(on_limit) }
+        Luau {
+            limits,
+            writes_all_digits: false,
+            publish_returns_0: false,
+            receivers: None,
+            on_limit: Box::new(on_limit),
+        }
     }
 
     /// Lets a number that is used as a string keep all its digits, where Redis writes 14. `tostring` and `cjson` don't change.
@@ -43,6 +51,12 @@ impl Luau {
     #[must_use]
     pub fn with_publish_returning_0(self) -> Luau {
         Luau { publish_returns_0: true, ..self }
+    }
+
+    /// Lets `PUBLISH` in a program return the number that `receivers` knows.
+    #[must_use]
+    pub fn with_receivers(self, receivers: Arc<dyn Receivers>) -> Luau {
+        Luau { receivers: Some(receivers), ..self }
     }
 
     /// The processor time for all scripts and commands of the program of `host`.
@@ -121,6 +135,10 @@ impl Interpreter for Luau {
 
     fn publish_returns_0(&self) -> bool {
         self.publish_returns_0
+    }
+
+    fn receivers(&self) -> Option<Arc<dyn Receivers>> {
+        self.receivers.clone()
     }
 
     fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Error> {

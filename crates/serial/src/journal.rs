@@ -28,6 +28,17 @@ pub fn journal_key(keyspace: KeyspaceId) -> Bytes {
     Bytes::copy_from_slice(&key)
 }
 
+/// `serial_write_bytes_max`. The rest of the journal is for results.
+pub(crate) fn write_bytes_max(value_bytes_max: usize) -> usize {
+    value_bytes_max / 4 * 3
+}
+
+/// The size of the largest string that fits into a journal together with a long key.
+pub fn string_bytes_max(value_bytes_max: usize) -> usize {
+    let bytes = write_bytes_max(value_bytes_max);
+    bytes.saturating_sub(2 * quorate_types::limits::KEY_BYTES_MAX).max(bytes / 2)
+}
+
 /// Whether `key` is that of a journal.
 pub fn is_journal_key(key: &[u8]) -> bool {
     matches!(key.strip_prefix(&RESERVED_KEY_PREFIX), Some([b'j', ..]))

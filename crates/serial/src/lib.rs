@@ -49,7 +49,7 @@ mod runner;
 mod sender;
 
 pub use access::{Access, Accessed};
-pub use journal::{Journal, Parts, is_journal_key, is_part_key, journal_key};
-pub use quorate_commands::{may_block as program_may_block, newer_commands, transaction_start};
-pub use runner::{Attempt, Caller, Context, Execution, Runner, RunnerCounters, RunnerEffect};
+pub use journal::{Journal, Parts, is_journal_key, is_part_key, journal_key, string_bytes_max};
+pub use quorate_commands::{Stored, may_block as program_may_block, newer_commands, transaction_start};
+pub use runner::{Attempt, Caller, Context, Execution, OwnStore, Runner, RunnerCounters, RunnerEffect};
 pub use sender::{Route, Sender, SenderEffect, may_block};

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! idle ─► reading the journal ─► running ⇄ reading guessed keys ─┬─► committing ─┬─► results leave ─► puts
-//!  ▲          ▲ (unless its last commit succeeded)               └─► confirming ─┤   (if nothing could write)
+//!  ▲          ▲ (unless its last commit succeeded)               └─► confirming ─┤   (if nothing was written)
 //!  │          └───────────────── another runner has committed ───────────────────┘
 //! ```
 //!
@@ -29,6 +29,7 @@ mod key_map;
 mod last_journal;
 mod listing;
 mod loan;
+mod own_store;
 mod parts;
 mod puts;
 mod reads;
@@ -53,6 +54,7 @@ pub use self::host::{Caller, Context, RunnerCounters, RunnerEffect};
 use self::inbox::{ADVANCING, Arrived, Inbox};
 use self::last_journal::LastJournal;
 use self::loan::Loan;
+pub use self::own_store::OwnStore;
 use self::parts::{PartChange, Staging};
 use self::puts::{End, Puts};
 use self::reads::{Reads, Wanted};
@@ -473,7 +475,10 @@ impl Runner {
             (self.phase, self.inbox.progress) = (Phase::Executing(ticket, run, Vec::new()), ADVANCING);
             return;
         }
+        let flushed = self.journal.header.times.flushed;
+        exclusive(&mut self.view).own.store = cx.own_store.map(|store| (Arc::clone(store), flushed));
         let wanted = run.execute(cx, &mut self.view);
+        exclusive(&mut self.view).own.store = None;
         self.read(cx, run, wanted, out);
     }
 

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::internal::Limit;
-use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Now, Refusal};
+use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Now, Refusal, mutant};
 use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
 
 use self::flight::{Flight, Runners};
@@ -220,6 +220,25 @@ impl<Ticket> Sender<Ticket> {
         if needs_confirmation && !is_replaced {
             self.last_id.number += 1;
             out.push(SenderEffect::Send(from, Batch::new(self.keyspace, self.last_id, 0, Vec::new())));
+        }
+    }
+
+    /// The runner of this node has run the batch `id`, which has written nothing and is not in the journal. Another copy could still
+    /// run and write, for example pop an element that has arrived since. So these results count only if no such copy exists.
+    pub fn on_unrecorded(
+        &mut self,
+        now: Mono,
+        id: BatchId,
+        results: Vec<WorkResult>,
+        out: &mut Vec<SenderEffect<Ticket>>,
+    ) {
+        let own = self.runners.own;
+        let mut has_copy =
+            self.flight.as_mut().filter(|flight| flight.id == id && flight.may_have_run_elsewhere());
+        mutant!(serial::UnrecordedAnswerTaken => has_copy = None);
+        match has_copy {
+            Some(flight) => flight.on_discarded(own),
+            None => self.on_reply(now, own, id, BatchReply::Ran(results), out),
         }
     }
 

@@ -97,6 +97,10 @@ limits! {
     ScriptCacheBytes = fixed "script_cache_bytes_max", Server "script_cache_bytes_max_hit";
     /// `KEYS` commands refused: `keys_listed_max`.
     KeysListed = fixed "keys_listed_max", Server "resp_keys_listed_max_hit";
+    /// `CLIENT LIST` commands refused: `clients_listed_max`.
+    ClientsListed = fixed "clients_listed_max", Server "resp_clients_listed_max_hit";
+    /// Times that a client with tracking was told to drop its whole cache, because it read so many keys: `tracking_bytes_max`.
+    TrackingBytes = fixed "tracking_bytes_max", Server "resp_tracking_bytes_max_hit";
     /// Commands on collections refused: `collection_reply_bytes_max`.
     CollectionReplyBytes = fixed "collection_reply_bytes_max", Server "resp_collection_reply_bytes_max_hit";
     /// Scans of collections refused: `match_steps_max`.

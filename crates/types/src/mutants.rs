@@ -312,6 +312,7 @@ pub mod serial {
         ReadFromPrepared: "a runner that has prepared its next commit answers reads without reading the journal",
         SnapshotBeforePuts: "the snapshots before a flush do not wait until the journal's writes are in their records",
         SnapshotsNotAwaited: "a truncation or a flush begins as soon as its snapshots are requested",
+        UnrecordedAnswerTaken: "a sender takes the results of a batch that was not committed, although another runner has a copy",
     }
 }
 
@@ -435,6 +436,17 @@ pub mod load {
         ProgramsNotProlonged: "a program whose outcome is open at its deadline gets no more time",
         TurnNeverEnds: "a connection keeps its turn in the start queue for as long as it has requests",
         SerialTakesBudget: "the commands of a busy serial keyspace use up the budget of the other keyspaces",
+    }
+}
+
+/// Bugs of a node that is the only member of its cluster.
+pub mod alone {
+    mutants! {
+        #[non_exhaustive]
+        CheckpointSyncsLowest: "a checkpoint syncs the log only up to the shard that has applied least",
+        JoinWithoutSync: "a node that skips the syncs of atomic writes goes on with that when it gets a peer",
+        StoreBeforeJournal: "a runner prefers the record in its own store to the write in its journal",
+        OwnStoreIgnoresFlush: "a runner takes a record from its own store although a flush has deleted it",
     }
 }
 

@@ -13,6 +13,13 @@ pub enum Broadcast {
     LoadScript(Bytes),
     /// Empties the cache of scripts.
     FlushScripts,
+    /// Lists the Redis clients, each as a line of `CLIENT LIST`. Needs [`PROTOCOL_CLIENT_LISTS`](crate::internal::PROTOCOL_CLIENT_LISTS).
+    ListClients {
+        /// If given: only those that have subscriptions, or only those that have none.
+        subscribers: Option<bool>,
+        /// If given: only those with these ids.
+        ids: Option<Vec<u64>>,
+    },
 }
 
 /// What the name of a subscription means. Each kind has names of its own.
@@ -61,6 +68,9 @@ pub struct BroadcastReply {
 }
 
 impl Broadcast {
+    /// `clients_listed_max`: the bytes of one node's reply to [`Broadcast::ListClients`], which must fit into a frame.
+    pub const CLIENTS_BYTES_MAX: usize = 8 << 20;
+
     /// An estimate of the memory that it takes.
     pub fn bytes(&self) -> usize {
         let content = match self {
@@ -72,6 +82,7 @@ impl Broadcast {
             }
             Broadcast::Channels(_, ChannelRequest::List(_, text)) | Broadcast::LoadScript(text) => text.len(),
             Broadcast::FlushScripts => 0,
+            Broadcast::ListClients { ids, .. } => size_of_val(ids.as_deref().unwrap_or_default()),
         };
         size_of::<Broadcast>() + content
     }

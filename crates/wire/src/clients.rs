@@ -19,7 +19,7 @@ pub enum Traffic {
 
 /// The counts of one connection. Any thread may read them, but only the owner of the connection adds to them.
 #[derive(Debug, Default)]
-pub struct ClientCounters([AtomicU64; 4]);
+pub struct ClientCounters([AtomicU64; 4], AtomicU64);
 
 impl ClientCounters {
     /// Adds `amount`. With one writer, that needs no locked instruction.
@@ -27,6 +27,17 @@ impl ClientCounters {
     pub fn add(&self, what: Traffic, amount: usize) {
         let counter = &self.0[what as usize];
         counter.store(counter.load(Relaxed).wrapping_add(amount as u64), Relaxed);
+    }
+
+    /// Keeps a word that describes the last request. Only the protocol of the connection knows its meaning.
+    #[inline]
+    pub fn set_activity(&self, activity: u64) {
+        self.1.store(activity, Relaxed);
+    }
+
+    /// The last such word, or 0.
+    pub fn activity(&self) -> u64 {
+        self.1.load(Relaxed)
     }
 
     /// The counts so far.

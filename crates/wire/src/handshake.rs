@@ -87,6 +87,8 @@ pub const PROTOCOL_ENTRIES: u16 = 9;
 pub const PROTOCOL_QUOTAS: u16 = 9;
 /// The first protocol in which nodes report slow disks and late peers.
 pub const PROTOCOL_DELAYS: u16 = 10;
+/// The first version in which a node lists the Redis clients of its peers.
+pub const PROTOCOL_CLIENT_LISTS: u16 = 10;
 /// The bit of its topology tag that a [local read](PROTOCOL_LOCAL_READS) inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

@@ -202,7 +202,9 @@ pub mod internal {
     pub use crate::entries::{Decree, SeedReport, TopologyEntries};
     pub use crate::figure::ShownIn;
     pub use crate::handshake::PROTOCOL_UNDELETE;
-    pub use crate::handshake::{PROTOCOL_DELAYS, PROTOCOL_ENTRIES, PROTOCOL_STORED, release_of};
+    pub use crate::handshake::{
+        PROTOCOL_CLIENT_LISTS, PROTOCOL_DELAYS, PROTOCOL_ENTRIES, PROTOCOL_STORED, release_of,
+    };
     pub use crate::keyspace::{Conversion, ConversionReport, KeyEvent, KeyEvents};
     pub use crate::message::{Kind, Message};
     pub use crate::range::{Completeness, RangeAsk, RangePage, RangeRequest, RangeValues};

@@ -78,10 +78,19 @@ impl Database {
         Ok(Reply::OK)
     }
 
-    /// `DBSIZE`. Tokens are spread evenly, so a window that ends early gives an estimate.
+    /// `DBSIZE`. Only the runner of a single node knows it without a scan. Tokens are spread evenly, so a window that ends early gives an estimate.
     pub(crate) fn count_keys(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 1 {
             return Err(wrong_arity("dbsize"));
+        }
+        let used = || self.keys.iter().filter(|(name, _)| !name.starts_with(&RESERVED_KEY_PREFIX));
+        let names = used().map(|(name, _)| &name[..]).collect();
+        let known = self.run.records.count_keys(&names, &|stored| self.live_value(stored).is_some());
+        // A scan is better only if it reaches all keys.
+        if let Some((count, _)) =
+            known.filter(|(count, is_exact)| *is_exact || *count > LISTED_KEYS_MAX as u64)
+        {
+            return Ok(Reply::count(count + used().filter(|(_, key)| key.value.is_some()).count() as u64));
         }
         let window = self.window(Token(0), b"")?;
         let count = self.existing(&window).count() as u128;

@@ -14,6 +14,8 @@ use crate::tree::SortedMap;
 
 /// Trimming with `~` waits until this many entries can go, so that most `XADD`s leave the oldest page alone.
 const TRIM_STEP: usize = 100;
+/// As in Redis, it waits for fewer entries if they have this many bytes.
+const TRIM_STEP_BYTES: usize = 4 << 10;
 /// The `LIMIT` of trimming with `~`, unless one is given.
 const TRIM_LIMIT: u64 = 10_000;
 
@@ -111,7 +113,11 @@ impl Options {
         if self.is_approximate {
             count = first(0..count, all_if_zero(self.limit.unwrap_or(TRIM_LIMIT))).len();
             // Redis also drops its last node, which is not full, if none of its entries stays.
-            count -= if count == len { 0 } else { count % TRIM_STEP };
+            if (1..len).contains(&count) {
+                // The newest entry stands for the size of the oldest, whose page need not be read then.
+                let bytes = stream.last_entry().map_or(0, |entry| entry.words().map(<[u8]>::len).sum());
+                count -= count % (TRIM_STEP_BYTES / bytes.max(1)).clamp(1, TRIM_STEP);
+            }
         }
         stream.remove_oldest(count);
         count

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
+use bytes::Bytes;
 use crc::{Digest, Table};
 use quorate_types::collection::{Collection, Element, Invalid, Kind};
 use quorate_types::key_to_text;
 
 use super::input::CRC;
-use super::stream_output::put_stream;
+use super::stream_output::{ends_newer_redis, put_stream};
 use super::{DATABASE, END, EXPIRY_MS, HASH, LIST, SET, SORTED_SET, STRING};
 use crate::entry::{Entry, Value, invalid};
 use crate::stream::Row;
@@ -18,12 +19,14 @@ pub struct Snapshot {
     digest: Digest<'static, u64, Table<16>>,
     parts: Vec<Value>,
     now_ms: u64,
+    unreadable: Vec<Bytes>,
 }
 
 impl Snapshot {
     /// Writes the beginning of a file whose keys are in `database`. The consumers of its streams count as seen at `now_ms`.
     pub fn begin(out: &mut dyn Write, database: u64, now_ms: u64) -> io::Result<Snapshot> {
-        let mut snapshot = Snapshot { digest: CRC.digest(), parts: Vec::new(), now_ms };
+        let mut snapshot =
+            Snapshot { digest: CRC.digest(), parts: Vec::new(), now_ms, unreadable: Vec::new() };
         let mut header = [&b"REDIS0010"[..], &[DATABASE]].concat();
         put_number(&mut header, database);
         snapshot.put(out, &header)?;
@@ -42,7 +45,7 @@ impl Snapshot {
             if !part.is_last {
                 return Ok(());
             }
-            self.take_parts(&mut typed, part.kind)
+            self.take_parts(&mut typed, &entry.key, part.kind)
                 .ok_or_else(|| refused("a row of its stream is invalid"))?;
         } else {
             put_value(&mut typed, &value.bytes).map_err(|why| refused(&why.to_string()))?;
@@ -58,13 +61,18 @@ impl Snapshot {
         self.put(out, &typed[1..])
     }
 
+    /// The streams so far that Redis 7.0 reads, but on which Redis 8.8 and Valkey 9.1 abort.
+    pub fn unreadable_streams(&self) -> &[Bytes] {
+        &self.unreadable
+    }
+
     /// Writes the end of the file.
     pub fn finish(mut self, out: &mut dyn Write) -> io::Result<()> {
         self.put(out, &[END])?;
         out.write_all(&self.digest.finalize().to_le_bytes())
     }
 
-    fn take_parts(&mut self, out: &mut Vec<u8>, kind: Option<Kind>) -> Option<()> {
+    fn take_parts(&mut self, out: &mut Vec<u8>, key: &Bytes, kind: Option<Kind>) -> Option<()> {
         let parts = std::mem::take(&mut self.parts);
         let elements = parts.iter().flat_map(Value::elements);
         if let Some(kind) = kind {
@@ -75,6 +83,7 @@ impl Snapshot {
             put_collection(out, kind, distinct.into_iter());
         } else {
             let rows: Vec<_> = elements.map(|row| Row::parse(row.member)).collect::<Option<_>>()?;
+            self.unreadable.extend(rows.iter().any(ends_newer_redis).then(|| key.clone()));
             put_stream(out, rows.into_iter(), self.now_ms);
         }
         Some(())

@@ -25,6 +25,11 @@ struct Group<'a> {
     consumers: BTreeMap<&'a [u8], Vec<u128>>,
 }
 
+/// Whether `row` has a word whose size Redis 8.8 encodes differently from Redis 7.0: <https://github.com/redis/redis/pull/15151>.
+pub(super) fn ends_newer_redis(row: &Row<'_>) -> bool {
+    matches!(row, Row::Entry { words, .. } if words.iter().any(|word| matches!(word.len(), 16_378 | 2_097_146)))
+}
+
 /// Appends the type and the content of a stream, whose entries are in their order.
 pub(super) fn put_stream<'a>(out: &mut Vec<u8>, rows: impl Iterator<Item = Row<'a>>, now_ms: u64) {
     let (mut nodes, mut node_bytes) = (Vec::<Vec<Entry<'_>>>::new(), 0);

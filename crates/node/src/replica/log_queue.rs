@@ -114,17 +114,17 @@ impl LogQueue {
         prefetch_after(self.entries.push_back_mut(Entry::Mutation(mutation)));
     }
 
-    /// Appends a vote in the format of `store`, durable under every policy.
+    /// Appends a vote in the format of `store`.
     pub(crate) fn append_vote(&mut self, pending: Box<PendingVote>, store: &Store, log: &mut LogBuffer) {
         let KeyedRecord { keyspace, key, record: vote, .. } = &pending.vote;
         if let Some(record) = &pending.record
             && let Some(chain) = store.chain_to_embed(vote.view(), record.view())
         {
-            log.push_durable(self.new_sequence(), KIND_EMBEDDED_VOTE, |out| {
+            log.push(self.new_sequence(), KIND_EMBEDDED_VOTE, |out| {
                 log::encode_embedded_vote(out, *keyspace, key, record, chain);
             });
         } else {
-            log.push_durable(self.new_sequence(), KIND_VOTE, |out| {
+            log.push(self.new_sequence(), KIND_VOTE, |out| {
                 log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref());
             });
         }

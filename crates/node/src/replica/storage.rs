@@ -13,6 +13,7 @@ use super::log_waits::{LogWait, LogWaits};
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::effects::Effects;
+use crate::effects::LogBuffer;
 use crate::topology::ShardTopology;
 
 /// What the parts of the replica work on. Code outside the replica can change it only through methods.
@@ -22,6 +23,19 @@ pub(crate) struct Storage {
     pub(super) waits: LogWaits,
     pub(super) deferred: DeferredSync,
     pub(super) serial_writes: u64,
+    /// Whether votes and the writes of serial keyspaces are synced under every policy.
+    pub(super) syncs_atomic: bool,
+}
+
+/// Why the disk takes no write, and the limit that a refused write has hit.
+pub(crate) struct DiskRefusal(Refusal, Option<Limit>);
+
+impl DiskRefusal {
+    #[cold]
+    pub(crate) fn count(&self, counters: &mut NodeCounters) -> Refusal {
+        self.1.inspect(|limit| counters.hits.add(*limit));
+        self.0.clone()
+    }
 }
 
 impl Storage {
@@ -39,19 +53,23 @@ impl Storage {
         counters: &mut NodeCounters,
         has_value: impl FnOnce() -> bool,
     ) -> Result<(), Refusal> {
-        self.check_disk_below(SpaceLevel::Exhausted)?;
-        if self.store.disk_room().level == SpaceLevel::Full && has_value() {
-            return Err(Refusal::disk_full());
+        self.disk_refusal(has_value).map_or(Ok(()), |refusal| Err(refusal.count(counters)))
+    }
+
+    /// The same without counting a hit of a limit.
+    #[inline]
+    pub(crate) fn disk_refusal(&self, has_value: impl FnOnce() -> bool) -> Option<DiskRefusal> {
+        if let Err(why) = self.check_disk_below(SpaceLevel::Exhausted) {
+            Some(DiskRefusal(why, None))
+        } else if self.store.disk_room().level == SpaceLevel::Full && has_value() {
+            Some(DiskRefusal(Refusal::disk_full(), None))
+        } else if self.is_stalled() {
+            Some(DiskRefusal(Refusal::disk_stalled(), Some(Limit::DiskStall)))
+        } else if self.store.exceeds_disk_room(self.log.bytes()) {
+            Some(DiskRefusal(Refusal::overloaded(Limit::DiskBacklog), Some(Limit::DiskBacklog)))
+        } else {
+            None
         }
-        if self.is_stalled() {
-            counters.hits.add(Limit::DiskStall);
-            return Err(Refusal::disk_stalled());
-        }
-        if self.store.exceeds_disk_room(self.log.bytes()) {
-            counters.hits.add(Limit::DiskBacklog);
-            return Err(Refusal::overloaded(Limit::DiskBacklog));
-        }
-        Ok(())
     }
 
     /// Refuses a large value unless the disk has four times its size free. The margin of a full disk covers only small ones.
@@ -129,11 +147,24 @@ impl Storage {
         self.store.set_runs(runs);
     }
 
+    /// Lends the store, or takes it back. The replica must not be used in between.
+    pub(crate) fn exchange_store(&mut self, other: &mut Store) {
+        std::mem::swap(&mut self.store, other);
+    }
+
     /// Logs the next ceiling of the clock, if one is needed.
     pub(crate) fn log_ceiling(&mut self, cx: &mut Context) {
         if let Some(ceiling) = cx.clock.ceiling_to_log(cx.now, self.log.next_sequence()) {
             self.log.append_ceiling(ceiling, &mut cx.out.log);
             crash_point!("clock.ceiling_logged");
+        }
+    }
+
+    /// The record that was just appended is a vote or a write of a serial keyspace.
+    #[inline]
+    pub(super) fn sync_atomic(&self, log: &mut LogBuffer) {
+        if self.syncs_atomic {
+            log.require_sync();
         }
     }
 

@@ -196,6 +196,10 @@ impl Marks {
         self.pending.get(&keyspace).map(|(pending, _)| *pending).max(store.truncation(keyspace))
     }
 
+    pub(crate) fn is_sweeping(&self) -> bool {
+        self.sweep_due.is_some()
+    }
+
     pub(crate) fn is_missed(&self, keyspace: KeyspaceId) -> bool {
         matches!(self.pending.get(&keyspace), Some((_, Missed::Yes)))
     }

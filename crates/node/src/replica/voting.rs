@@ -193,6 +193,7 @@ impl Acceptor<'_> {
         }
         self.votes.are_used = true;
         self.storage.log.append_vote(pending, &self.storage.store, &mut out.log);
+        self.storage.sync_atomic(&mut out.log);
     }
 
     /// A vote is durable. If it accepts a record, the store has both already.

@@ -50,7 +50,7 @@ impl LocalReplica {
         // The write leaves the journal when it is acknowledged, and losing it then would tear its transaction.
         if is_serial {
             self.storage.serial_writes += 1;
-            cx.out.log.require_sync();
+            self.storage.sync_atomic(&mut cx.out.log);
         }
     }
 

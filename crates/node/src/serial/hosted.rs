@@ -1,9 +1,10 @@
 //! The sender and the runner of one serial keyspace, on the shard that owns its journal.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::{Liveness as _, RunnerTicket};
-use quorate_serial::{Access, Caller, Runner, RunnerCounters, RunnerEffect, Sender, SenderEffect};
+use quorate_serial::{Access, Caller, OwnStore, Runner, RunnerCounters, RunnerEffect, Sender, SenderEffect};
 use quorate_types::internal::Limit;
 use quorate_types::{BucketId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark, mutant};
 use quorate_wire::internal::KeyEvents;
@@ -12,6 +13,7 @@ use quorate_wire::{Batch, BatchReply, Notifications, SerialMessage, Work, WorkRe
 use super::SerialReport;
 use super::activity::Activity;
 use super::clients::limit_of;
+use super::lent_store::LentStore;
 use super::ranking::Ranking;
 use super::shortage::Shortage;
 use super::steps::{LENDER_SHARD, Steps};
@@ -31,6 +33,8 @@ use crate::requests::Requests;
 const MARK_CHECK_EVERY: Duration = Duration::from_millis(1);
 /// The cache of a runner that only answers peeks.
 const IDLE_CACHE_BYTES_MAX: usize = 256 << 10;
+/// The cache of one that can read the store itself.
+const ALONE_CACHE_BYTES_MAX: usize = 16 << 20;
 
 pub(super) struct Hosted {
     pub(super) id: RunnerId,
@@ -49,6 +53,7 @@ pub(super) struct Hosted {
     /// Whether the runner waits for a ceiling of the clock.
     pub(super) awaits_log: bool,
     ranking: Ranking,
+    lent_store: Option<Arc<LentStore>>,
     shortage: Shortage,
     pub(super) activity: Activity,
 }
@@ -73,6 +78,7 @@ impl Hosted {
             due: cx.now.mono,
             awaits_log: false,
             ranking: Ranking::default(),
+            lent_store: None,
             shortage: Shortage::default(),
             activity: Activity::default(),
         }
@@ -172,7 +178,7 @@ impl Hosted {
     fn poll_runner(
         &mut self,
         cx: &mut Context,
-        replica: &LocalReplica,
+        replica: &mut LocalReplica,
         requests: &mut Requests,
         runners: &[NodeId],
     ) {
@@ -181,23 +187,28 @@ impl Hosted {
         let is_first = runners.first() == Some(&cx.config.node);
         let (are_all_upgraded, clock_skew_max_ms) = (cx.may_store(Feature::Backlogs), cx.clock.skew_max_ms());
         let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
-        let share_max = if self.activity.is_busy(now.mono) { usize::MAX } else { IDLE_CACHE_BYTES_MAX };
+        let can_lend = LentStore::is_possible(cx, replica, keyspace);
+        let busy_max = if can_lend { ALONE_CACHE_BYTES_MAX } else { usize::MAX };
+        let share_max = if self.activity.is_busy(now.mono) { busy_max } else { IDLE_CACHE_BYTES_MAX };
         let notifications = self.notifications(cx);
         let (environment, issue) = requests.environment_and_clock();
         self.awaits_log = false;
-        let stamp = &mut |above: Timestamp| {
-            replica.storage.check_disk(cx.counters, || false)?;
-            issue(cx, above).inspect(|stamp| self.awaits_log = stamp.is_none())
+        let disk_refusal = replica.storage.disk_refusal(|| false);
+        let mut stamp = |above: Timestamp| match &disk_refusal {
+            Some(refusal) => Err(refusal.count(cx.counters)),
+            None => issue(cx, above).inspect(|stamp| self.awaits_log = stamp.is_none()),
         };
         let (value_bytes_max, page_bytes) = (limits.client_value_bytes_max(), limits.serial_page_bytes);
-        self.runner.poll(
-            &mut quorate_serial::Context {
-                has_large_values: replica.store().has_large_values(keyspace),
+        let (has_large_values, hash_seed) =
+            (replica.store().has_large_values(keyspace), replica.store().config().hash_seed);
+        let poll = |own_store: Option<&Arc<dyn OwnStore>>| {
+            let mut context = quorate_serial::Context {
                 cache_bytes_max: limits.serial_cache_bytes_max.min(share_max),
-                hash_seed: replica.store().config().hash_seed,
+                wants_snapshots: limits.announces_deletions,
+                has_large_values,
+                hash_seed,
                 are_all_upgraded,
                 is_protected,
-                wants_snapshots: limits.announces_deletions,
                 clock_skew_max_ms,
                 keyspace,
                 now,
@@ -206,11 +217,19 @@ impl Hosted {
                 is_first,
                 notifications,
                 shortage,
+                own_store,
                 environment,
-                stamp,
-            },
-            &mut self.of_runner,
-        );
+                stamp: &mut stamp,
+            };
+            self.runner.poll(&mut context, &mut self.of_runner);
+        };
+        if can_lend {
+            LentStore::lend(&mut self.lent_store, replica, (keyspace, now.wall_ms), |store| {
+                poll(Some(store));
+            });
+        } else {
+            poll(None);
+        }
         let counted = self.runner.take_counters();
         if counted.pages_missing > 0 {
             self.activity.on_missing_page(now.mono);
@@ -300,6 +319,10 @@ impl Hosted {
                     self.sender.on_reply(cx.now.mono, node, id, reply, &mut self.of_sender);
                     has_news = true;
                 }
+                RunnerEffect::Unrecorded(id, results) => {
+                    self.sender.on_unrecorded(cx.now.mono, id, results, &mut self.of_sender);
+                    has_news = true;
+                }
                 RunnerEffect::Filled(Some(link), keys) => {
                     steps.send(cx, LinkId(link), SerialMessage::Filled(keyspace, keys));
                 }
@@ -307,9 +330,9 @@ impl Hosted {
                     self.sender.on_filled(&keys);
                     has_news = true;
                 }
-                RunnerEffect::Notify(events) => {
-                    let flags = self.notifications(cx);
-                    cx.out.notifications.push(KeyEvents { keyspace, flags, events });
+                RunnerEffect::Notify(events, message) => {
+                    let (flags, message) = (self.notifications(cx), message.map(|it| *it));
+                    cx.out.notifications.push(KeyEvents { keyspace, flags, events, message });
                 }
                 RunnerEffect::Truncate(flushed) => self.truncate(cx, replica, flushed),
                 RunnerEffect::Snapshots { ticket, before, stamp: at, journal, until } => {

@@ -470,6 +470,12 @@ fn keys_sees_earlier_writes_of_its_pipeline_and_refuses_a_large_store() {
     assert_eq!(client.output(), "+OK\r\n*1\r\n$1\r\na\r\n");
     client.sends("KEYS *a\r\n".into());
     let record = quorate_types::Record::tombstone("1.0@00000001".parse().unwrap());
+    let mut entries = vec![("b".into(), record.clone()); crate::scan::KEYS_LISTED_MAX + 1];
+    entries.push(("a".into(), record.clone()));
+    client.answer_with(ResponseBody::Page(PageOutcome::Page { entries, next: None }));
+    client.answer_all();
+    assert!(client.output().contains("$1\r\na\r\n"), "the keys that don't match count towards no limit");
+    client.sends("KEYS *b\r\n".into());
     let entries = vec![("b".into(), record); crate::scan::KEYS_LISTED_MAX + 1];
     client.answer_with(ResponseBody::Page(PageOutcome::Page { entries, next: None }));
     assert!(client.output().contains("(keys_listed_max), and there are more. Use SCAN"));

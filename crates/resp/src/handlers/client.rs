@@ -2,14 +2,17 @@
 
 use quorate_auth::DEFAULT_USER;
 use quorate_commands::{Args, Code, Error, Reply, SYNTAX_ERROR, err, unsupported};
+use quorate_wire::Broadcast;
 
 use crate::call::{Call, Handled};
+use crate::client_info::{Activity, ClientType};
+use crate::context::Context;
 use crate::effects::{AccessEvent, ClientFilter, DriverRequest};
 use crate::encode::Proto;
 use crate::login::Login;
 use crate::pending::ReplyFormat;
 use crate::session::{ReplyMode, Session};
-use crate::settings::{ClientType, REDIS_VERSION};
+use crate::settings::REDIS_VERSION;
 
 const HELLO_WITHOUT_AUTH: Error = Error::fixed(
     Code::NoAuth,
@@ -45,7 +48,10 @@ pub(super) fn set_name(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 pub(super) fn info(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     let mut client = call.context.client_info(call.login.user_name());
     client.memory_bytes = call.pipeline.memory_bytes();
-    let line = client.line(call.context.now.wall_ms);
+    let Context { now, last_command, session, labels, .. } = &*call.context;
+    let flags = [false, false, session.tracking.is_some()];
+    client.activity = Activity { wall_ms: now.wall_ms, command: *last_command, flags }.word();
+    let line = client.line(now.wall_ms, labels);
     call.reply(|w| w.verbatim(&line))
 }
 
@@ -59,6 +65,16 @@ pub(super) fn list(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             filter.ids = Some(ids.collect::<Option<_>>().ok_or("Invalid client ID")?);
         }
         _ => return Err(SYNTAX_ERROR.into()),
+    }
+    let settings = &call.context.settings;
+    // Cluster clients ask each node themselves.
+    if settings.limits.all_clients
+        && settings.cluster.is_none()
+        && filter.client_type != Some(ClientType::Replication)
+    {
+        let subscribers = filter.client_type.map(|wanted| wanted == ClientType::Subscriber);
+        let request = Broadcast::ListClients { subscribers, ids: filter.ids.map(Vec::from_iter) };
+        return call.request_from_driver(DriverRequest::Broadcast(request), ReplyFormat::Lines);
     }
     call.request_from_driver(DriverRequest::Clients(Box::new(filter)), ReplyFormat::AsIs)
 }

@@ -143,7 +143,7 @@ pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         ("maxmemory-policy", policy),
         (notifications::SETTING, about.notifications.to_string()),
         ("port", about.port.to_string()),
-        ("proto-max-bulk-len", limits.argument_bytes_max.to_string()),
+        ("proto-max-bulk-len", call.context.settings.string_bytes_max().to_string()),
         ("save", String::new()),
         (slowlog::THRESHOLD, call.context.slow_commands.threshold_us().to_string()),
         (slowlog::LEN_MAX, call.context.slow_commands.len_max().to_string()),

@@ -8,6 +8,7 @@ use crate::call::{Call, Handled};
 use crate::effects::Names;
 use crate::flush::Flush;
 use crate::pending::{StatusReply, Work};
+use crate::program::Step;
 use crate::range::RangeArguments;
 use crate::scan::{ScanOptions, ScanReply};
 
@@ -35,7 +36,12 @@ pub(super) fn random_key(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     call.start(Work::Deferred(Box::new(call.context.new_scan(ScanOptions::around(random)))))
 }
 
-pub(super) fn db_size(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+pub(super) fn db_size(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let about = &call.context.settings.about;
+    // The status lacks the writes that are only in the journal, and this runner knows both.
+    if about.is_alone && about.is_serial {
+        return super::serial::without_key(call, Step::without_key(args).into());
+    }
     call.start(Work::Deferred(Box::new(Work::Status {
         reply: StatusReply::DbSize,
         taken_over: 0,

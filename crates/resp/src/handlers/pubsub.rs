@@ -11,9 +11,12 @@ use super::help::help;
 use crate::call::Verb::{Handler, Statement, Subcommands};
 use crate::call::{Call, Command, Handled};
 use crate::effects::{DriverRequest, Names};
-use crate::notifications::{authorize_channel, forbidden_keyspace};
+use crate::notifications::{authorize_channel, forbidden_keyspace, is_notification_channel};
 use crate::pending::ReplyFormat;
 use crate::subscriptions::{CHANNELS_LISTED_MAX, SubscriptionChange};
+
+/// A larger message waits for the earlier writes, rather than being copied into their batch.
+const QUEUED_MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "psubscribe" -2 None READ NONE PubSub [Subscribes, WhileSubscribed] "2.0.0" Handler(|call, args| subscribe(call, args, Pattern));
@@ -128,7 +131,17 @@ fn change(call: &mut Call<'_>, change: SubscriptionChange) -> Handled {
 
 fn publish(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
     let request = ChannelRequest::Publish { kind, channel: name(call, args.at(1))?, message: args.bytes(2) };
-    let broadcast = Broadcast::Channels(call.context.settings.about.channels_keyspace(), request);
+    let settings = &call.context.settings;
+    if settings.about.is_alone
+        && settings.about.is_serial
+        && call.pipeline.can_queue_message()
+        && args.at(2).len() <= QUEUED_MESSAGE_BYTES_MAX.min(settings.limits.value_bytes_max)
+        && call.login.may_write(settings.keyspace)
+        && !is_notification_channel(args.at(1))
+    {
+        return super::serial::publish(call, args);
+    }
+    let broadcast = Broadcast::Channels(settings.about.channels_keyspace(), request);
     let format = ReplyFormat::Deliveries { sent_bytes: broadcast.bytes() };
     call.request_in_order(DriverRequest::Broadcast(broadcast), format)
 }

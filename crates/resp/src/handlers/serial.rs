@@ -77,6 +77,15 @@ pub(super) fn request(
     call.start(Work::DeferredOne(Box::new((request, body))))
 }
 
+/// Starts a `PUBLISH` that follows writes. Its runner sends the message at their commit, before anyone can see a later write. So the
+/// later commands need not wait for it, and share that commit.
+pub(super) fn publish(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let mut program = Program::from(Step::without_key(args));
+    // Only the journal keeps a batch that is sent twice from running twice.
+    program.writes = Writes::OnlyDeletes;
+    begin(call, Operation::SmallReply, program)
+}
+
 pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     begin(call, Operation::SmallReply, Step::without_key(args).into())
 }
@@ -138,6 +147,7 @@ fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled
     if let RequestBody::Program { keyspace, key, program } = &mut body {
         // This takes the request straight to the shard that has the queue.
         *key = Some(quorate_serial::journal_key(*keyspace));
+        call.pipeline.note_program(program);
         if !call.login.unaudited().contains(Rights::READ_WRITE) {
             audit_found_keys(call, program);
         }

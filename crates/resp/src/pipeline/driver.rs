@@ -6,7 +6,7 @@
 use bytes::BytesMut;
 use quorate_commands::unsupported;
 use quorate_types::internal::Limit;
-use quorate_wire::BroadcastReply;
+use quorate_wire::{Broadcast, BroadcastReply};
 
 use crate::context::Context;
 use crate::effects::{Counts, DriverReply, DriverRequest, Effects};
@@ -125,6 +125,14 @@ fn error(reply: &DriverReply, format: &ReplyFormat, counts: &mut Counts) -> Opti
                  (subscriptions_max), and long ones count as several: none was added. Use another node"
             )
         }
+        (DriverReply::Broadcast(BroadcastReply { is_truncated: true, .. }), ReplyFormat::Lines) => {
+            counts.limits.push(Limit::ClientsListed);
+            let what = format!(
+                "listing more than {} bytes of the clients of one node (clients_listed_max)",
+                Broadcast::CLIENTS_BYTES_MAX
+            );
+            unsupported(&what, "use TYPE or ID, or unset resp.all_clients").to_string()
+        }
         (DriverReply::Broadcast(BroadcastReply { is_truncated: true, .. }), _) => {
             counts.limits.push(Limit::ChannelsListed);
             let what = format!(
@@ -142,7 +150,12 @@ fn write_reply(reply: &DriverReply, format: &ReplyFormat, context: &Context, w: 
         (DriverReply::Killed(_), ReplyFormat::OneClient) => w.status("OK"),
         (DriverReply::Killed(count), _) => w.count(*count),
         (DriverReply::Clients(clients), _) => {
-            w.verbatim(&clients.iter().map(|client| client.line(context.now.wall_ms)).collect::<String>());
+            w.verbatim(
+                &clients
+                    .iter()
+                    .map(|client| client.line(context.now.wall_ms, context.labels))
+                    .collect::<String>(),
+            );
         }
         (DriverReply::Down(down), ReplyFormat::Cluster(view)) => {
             if let Some(map) = &context.settings.cluster {
@@ -154,6 +167,9 @@ fn write_reply(reply: &DriverReply, format: &ReplyFormat, context: &Context, w: 
         }
         (DriverReply::Broadcast(all), ReplyFormat::Deliveries { .. }) => {
             w.count(all.counts.iter().copied().fold(0, u64::saturating_add));
+        }
+        (DriverReply::Broadcast(all), ReplyFormat::Lines) => {
+            w.verbatim(&String::from_utf8_lossy(&all.names.concat()));
         }
         (DriverReply::Broadcast(all), ReplyFormat::NumberOfNames) => w.count(all.names.len() as u64),
         (DriverReply::Broadcast(all), ReplyFormat::CountOfEach(names)) => {

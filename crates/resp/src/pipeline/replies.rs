@@ -1,6 +1,6 @@
 //! Writes the replies of finished commands, in order.
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use quorate_auth::{Principal, Rights};
 use quorate_commands::{Error, channel_of};
 use quorate_types::internal::Limit;
@@ -11,13 +11,14 @@ use quorate_wire::internal::Traffic;
 use crate::census::estimated_keys;
 use crate::context::Context;
 use crate::effects::{AccessEvent, Counts, Effects, Names};
-use crate::encode::Writer;
+use crate::encode::{Proto, Writer};
 use crate::key_request::KeyRequest;
 use crate::pending::{PendingCommand, StatusReply, Work};
 use crate::pipeline::holding::is_question;
 use crate::pipeline::{Pipeline, is_error};
 use crate::program::broadcast_of;
 use crate::session::LastResults;
+use crate::tracking::Invalidations;
 use crate::{info, kv_replies, outcome};
 
 impl Pipeline {
@@ -43,13 +44,28 @@ impl Pipeline {
         scripts.push_back((position, user));
     }
 
-    /// Sends the encoded `pushes` directly after the reply to the newest command.
-    pub(crate) fn invalidate(&mut self, pushes: Bytes) {
+    /// Sends `pushes` directly after the reply to the newest command.
+    pub(crate) fn invalidate(&mut self, pushes: Invalidations, effects: &mut Effects) {
         if let Some(newest) = self.pending.positions().next_back() {
-            self.flow.buffer(pushes.len());
+            self.flow.buffer(pushes.bytes());
             self.last.invalidations.push_back((newest, pushes));
         } else {
-            self.output.extend_from_slice(&pushes);
+            self.last.invalidate(&pushes, &mut self.output, &mut effects.counts);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn repeats_invalidations(&self) -> bool {
+        self.last.repeats.is_some()
+    }
+
+    /// Repeats the invalidations that are due. A repetition is of no use before the client has taken the value.
+    pub(crate) fn repeat_invalidations(&mut self, context: &Context) {
+        let (output, session) = (&mut self.output, &context.session);
+        if session.tracking.is_none() || session.proto != Proto::Resp3 {
+            self.last.repeats = None;
+        } else if output.len() < context.settings.limits.output_pause_bytes && context.follow_up.is_none() {
+            self.last.repeats.take_if(|repeats| !repeats.write_due(context.now.mono, output));
         }
     }
 
@@ -92,8 +108,8 @@ impl Pipeline {
                 output.truncate(start);
             }
             while let Some((_, pushes)) = replies.last.invalidations.pop_front_if(|(at, _)| *at <= position) {
-                flow.release_bytes(pushes.len());
-                output.extend_from_slice(&pushes);
+                flow.release_bytes(pushes.bytes());
+                replies.last.invalidate(&pushes, output, &mut effects.counts);
             }
             if entry.work.waits_on_purpose() {
                 timing.restart(context.now.mono);

@@ -51,7 +51,7 @@ fn table_of(hash: u64) -> usize {
 }
 
 /// A key that `work` probably uses.
-fn probable_key(work: &Work) -> Option<&[u8]> {
+pub(super) fn probable_key(work: &Work) -> Option<&[u8]> {
     match work {
         Work::Read(key) | Work::Change(key, _) => Some(key),
         Work::Program(program) => match program.instructions.last()? {

@@ -55,6 +55,14 @@ impl Runner {
             run.decide(self.staging.take().expect("its last part is being staged"));
         }
         mutant!(serial::ErrorsUnconfirmed if run.has_only_errors() => return self.succeed(cx.now, *run, out));
+        // Polls of empty queues and attempts at taken locks then end like reads, without a sync.
+        if run.stamp.is_some()
+            && run.leaves_no_trace(&self.view)
+            && !run.needs_its_time(&self.view)
+            && self.upkeep_at(cx.now).is_none_or(|at| at > cx.now.mono)
+        {
+            run.stamp = None;
+        }
         // If commits are refused, reads must still work, and then they don't keep the time.
         if run.stamp.is_none()
             && run.needs_its_time(&self.view)
@@ -238,10 +246,9 @@ impl Runner {
         if run.has_loaded() {
             self.expiry_scan.on_restored_records(now.mono);
         }
-        let events = run.take_events();
-        out.extend((!events.is_empty()).then_some(RunnerEffect::Notify(events)));
+        run.notify(out);
         let announcements = self.announcements.on_run(now.mono, &run);
-        let wall_ms = run.wall_ms;
+        let (wall_ms, is_committed) = (run.wall_ms, run.stamp.is_some());
         for (batch, mut results) in run.into_results() {
             set_mark(&mut results, self.journal.mark());
             for (at, work) in batch.works.iter().enumerate() {
@@ -263,6 +270,8 @@ impl Runner {
             mutant!(serial::SettledEarly => waits = false);
             if waits {
                 self.puts.hold(batch, results);
+            } else if batch.may_write && !is_committed {
+                out.push(RunnerEffect::Unrecorded(batch.id, results));
             } else {
                 out.push(batch.reply(BatchReply::Ran(results)));
             }

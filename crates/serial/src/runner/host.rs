@@ -1,14 +1,17 @@
 //! What a runner gets from the node that hosts it, and what it asks of that node.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_commands::Environment;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp};
 use quorate_wire::internal::{JournalState, KeyEvent};
-use quorate_wire::{BatchId, BatchReply, Notifications};
+use quorate_wire::{BatchId, BatchReply, Notifications, Publication, WorkResult};
 
+use super::own_store::OwnStore;
 use super::step::Execution;
 use crate::access::Access;
-use crate::journal::Times;
+use crate::journal::{Times, write_bytes_max};
 
 /// Where the answer to a batch goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,10 +29,12 @@ pub enum RunnerEffect {
     Access(u64, Access),
     /// Answer a batch.
     Reply(Caller, BatchId, BatchReply),
+    /// Pass these results to [`Sender::on_unrecorded`](crate::Sender::on_unrecorded) of this node.
+    Unrecorded(BatchId, Vec<WorkResult>),
     /// Tell the sender on this link, or the local one, that these keys were written.
     Filled(Option<u64>, Vec<Bytes>),
-    /// Publish these events of a commit.
-    Notify(Vec<KeyEvent>),
+    /// Publish these events of a commit, and then this message.
+    Notify(Vec<KeyEvent>, Option<Box<Publication>>),
     /// Truncate the keyspace up to this timestamp, unless that was done before.
     Truncate(Timestamp),
     /// Have the nodes take snapshots before a flush, and then call [`Runner::on_snapshots`](super::Runner::on_snapshots).
@@ -84,6 +89,8 @@ pub struct Context<'a> {
     pub notifications: Notifications,
     /// Why requests that need more room are refused.
     pub shortage: Option<Refusal>,
+    /// The store of this shard, if it has the only copy of each key. The runner keeps no reference to it after the call.
+    pub own_store: Option<&'a Arc<dyn OwnStore>>,
     /// Runs the scripts.
     pub environment: &'a mut Environment,
     /// Issues a timestamp above the given one. `None`: there will be one after the next sync of the log.
@@ -91,9 +98,8 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// `serial_write_bytes_max`. The rest of the journal is for results.
     pub(super) fn write_bytes_max(&self) -> usize {
-        self.value_bytes_max as usize / 4 * 3
+        write_bytes_max(self.value_bytes_max as usize)
     }
 
     /// The size at which the writes of a large run are cut into parts.

@@ -32,8 +32,10 @@ pub(super) struct Arrived {
     pub(super) caller: Caller,
     pub(super) id: BatchId,
     pub(super) works: Vec<Work>,
-    /// Whether it needs a commit.
+    /// Whether it may need a commit.
     pub(super) may_write: bool,
+    /// Whether it needs none if it writes nothing, because its sender is on this node, and has sent no other copy so far.
+    pub(super) may_stay_unrecorded: bool,
     /// Whether its first request needs a large run.
     pub(super) is_large: bool,
     pub(super) deadline: Mono,
@@ -156,7 +158,17 @@ impl Inbox {
         }
         let (may_write, deadline) =
             (is_fence || works.iter().any(Work::may_write), now + Duration::from_millis(time_left_ms.into()));
-        let batch = Arrived { caller, id, works, may_write, is_large: false, deadline, noticed: now };
+        let may_stay_unrecorded = caller.link.is_none() && !is_fence;
+        let batch = Arrived {
+            caller,
+            id,
+            works,
+            may_write,
+            may_stay_unrecorded,
+            is_large: false,
+            deadline,
+            noticed: now,
+        };
         // Besides a few pauses, a sender waits only for its last batch, and takes an answer to any copy. So this bounds the queue.
         let replaces =
             |other: &Arrived| other.id == id || other.id < id && !other.is_pause() && !batch.is_pause();

@@ -13,7 +13,7 @@ use quorate_types::Token;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hashed<'a> {
     pub(super) hash: u64,
-    key: &'a [u8],
+    pub(super) key: &'a [u8],
 }
 
 impl Hashed<'_> {

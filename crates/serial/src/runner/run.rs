@@ -14,10 +14,8 @@ use quorate_commands::{
 };
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{NodeId, Timestamp, Version, mutant};
-use quorate_wire::internal::KeyEvent;
 use quorate_wire::{Work, WorkResult};
 
-use super::Context;
 use super::cache::PREFETCHED_KEYS;
 use super::expiry_scan::Found;
 use super::inbox::Arrived;
@@ -25,6 +23,7 @@ use super::parts::{PartChange, Staging};
 use super::reads::Wanted;
 use super::step::{ATTEMPTS_MAX, Attempt, Execution, aborted, executed, too_many_runs};
 use super::view::{View, exclusive};
+use super::{Context, RunnerEffect};
 use crate::access::error_of_blocked;
 use crate::journal::{Expiries, Header, Times};
 
@@ -377,6 +376,7 @@ impl Run {
         };
         let mut attempt =
             Attempt::new(database, result.unwrap_or_else(|error| aborted(work, error)), conditions.version);
+        attempt.keep_message(work);
         // A sender of release 0.4.0 would let even a new pop wait for a key of another type.
         if !self.is_upgraded
             && let Some(error) = error_of_blocked(&attempt.result)
@@ -514,8 +514,29 @@ impl Run {
         })
     }
 
-    pub(super) fn take_events(&mut self) -> Vec<KeyEvent> {
-        self.steps.iter_mut().flat_map(|(_, step)| std::mem::take(&mut step.finished.events)).collect()
+    /// Has its events and messages published, in the order of its steps.
+    pub(super) fn notify(&mut self, out: &mut Vec<RunnerEffect>) {
+        let mut events = Vec::new();
+        for (_, step) in &mut self.steps {
+            events.append(&mut step.finished.events);
+            if let Some(message) = step.message.take() {
+                out.push(RunnerEffect::Notify(std::mem::take(&mut events), Some(message)));
+            }
+        }
+        out.extend((!events.is_empty()).then_some(RunnerEffect::Notify(events, None)));
+    }
+
+    /// Whether nothing of it needs a commit: it has neither written nor published, and no script has read the time, which must not
+    /// go back. Each batch must also be one whose sender can discard an answer, which only the first copy from this node is.
+    pub(super) fn leaves_no_trace(&self, view: &View) -> bool {
+        self.purpose == Purpose::Requests
+            && view.uncommitted.is_empty()
+            && !self.batches.is_empty()
+            && self.batches.iter().all(|batch| !batch.may_write || batch.may_stay_unrecorded)
+            && self.steps().all(|step| step.message.is_none() && !step.finished.has_flushed)
+            && self.next_us() == self.first_us
+            && self.rewritten.is_none()
+            && !self.advances_expiries()
     }
 
     /// The latest time at which a key has expired that it may have seen.
@@ -565,8 +586,8 @@ impl Run {
             self.steps.len() - 1
         );
         let Some(stamp) = self.stamp else {
-            let is_read_only =
-                view.uncommitted.is_empty() && self.batches.iter().all(|batch| !batch.may_write);
+            let is_read_only = view.uncommitted.is_empty()
+                && self.batches.iter().all(|batch| !batch.may_write || batch.may_stay_unrecorded);
             return assert!(is_read_only, "a run without a timestamp may write");
         };
         let top = self.before.times.top;

@@ -14,7 +14,7 @@ use quorate_types::Version;
 use quorate_types::collection::has_mark;
 use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_wire::{Executed, Instruction, Output, Program, Work, WorkResult};
+use quorate_wire::{Executed, Instruction, Output, Program, Publication, Work, WorkResult};
 
 use super::Context;
 use super::view::View;
@@ -64,6 +64,8 @@ pub struct Attempt {
     pub(super) written_bytes: usize,
     /// The size of its result.
     pub(super) result_bytes: usize,
+    /// If it is a `PUBLISH` outside a script or a transaction: its message, which the runner sends.
+    pub(super) message: Option<Box<Publication>>,
     /// The processor time, which only a large run measures.
     pub(super) time_used: Duration,
 }
@@ -85,7 +87,14 @@ impl Attempt {
     #[inline]
     pub(super) fn of(result: WorkResult, finished: Finished) -> Attempt {
         let written_bytes = finished.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
-        Attempt { result_bytes: result.bytes(), result, finished, written_bytes, time_used: Duration::ZERO }
+        Attempt {
+            result_bytes: result.bytes(),
+            result,
+            finished,
+            written_bytes,
+            message: None,
+            time_used: Duration::ZERO,
+        }
     }
 
     /// The attempt of a `GET` whose key is known to be absent, or to have a string that has not expired. It involves no guess, page,
@@ -96,11 +105,23 @@ impl Attempt {
         let [Instruction::Command(buffer, spans)] = &program.instructions[..] else { return None };
         let args = Args::new(buffer, 0, spans);
         let key = (args.len() == 2 && args.at(0).eq_ignore_ascii_case(b"get")).then(|| args.at(1))?;
-        let Stored { value, expires_at_ms, .. } = view.get(key)?;
+        let Stored { value, expires_at_ms, .. } = view.get_once(key)?.into_owned();
         let is_plain = !key.starts_with(&RESERVED_KEY_PREFIX)
             && expires_at_ms.is_none_or(|at_ms| at_ms > wall_ms)
             && value.as_ref().is_none_or(|value| value.len() <= PLAIN_BYTES_MAX && !has_mark(value));
-        is_plain.then(|| Attempt::of(replied(value.clone().into()), Finished::default()))
+        is_plain.then(|| Attempt::of(replied(value.into()), Finished::default()))
+    }
+
+    /// Takes the message out of the result of a single command, so that it keeps its place among the events of the commit.
+    #[inline]
+    pub(super) fn keep_message(&mut self, work: Option<&Work>) {
+        if let (WorkResult::Executed(executed), Some(Work::Program(program))) = (&mut self.result, work)
+            && let Output::Finished { publications, .. } = &mut executed.output
+            && program.may_write
+            && matches!(program.instructions[..], [Instruction::Command(..)])
+        {
+            self.message = publications.pop().map(Box::new);
+        }
     }
 
     /// An attempt that has written nothing, and whose `result` does not depend on any guess.

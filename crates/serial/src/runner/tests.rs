@@ -143,6 +143,7 @@ impl Host {
             are_all_upgraded: self.are_all_upgraded,
             notifications: self.notifications,
             shortage: None,
+            own_store: None,
             environment: &mut Environment::default(),
             stamp: &mut |above| Ok(Some(Timestamp(above.0 + u64::from(self.node.0)))),
         };
@@ -167,12 +168,13 @@ impl Host {
                     self.has_loan = true;
                     self.runner.on_lent(1 << 20, Duration::from_secs(10));
                 }
-                Some(RunnerEffect::Notify(events)) => {
+                Some(RunnerEffect::Notify(events, _)) => {
                     self.events
                         .extend(events.iter().map(|it| format!("{} {}", it.name, it.key.escape_ascii())));
                 }
                 Some(RunnerEffect::Release) => self.has_loan = false,
                 Some(RunnerEffect::Reply(_, _, reply)) => self.replies.push(reply),
+                Some(RunnerEffect::Unrecorded(_, results)) => self.replies.push(BatchReply::Ran(results)),
                 None if self.runner.next_timer(self.now) > self.now.mono => return,
                 _ => {}
             }

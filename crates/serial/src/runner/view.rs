@@ -1,19 +1,23 @@
 //! What a runner knows of the records of its keyspace.
 //!
-//! A key is looked up in the writes of the current run, then in those of the journal, then among the stored ones. The cache is right
+//! A key is looked up in the writes of the current run, then in those of the journal, then among the stored ones, and last in the
+//! shard's own store if that is lent. The cache is right
 //! for as long as no other runner commits, and each run ends with a proof that none has.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{Records, Stored};
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Token, Version, mutant};
 use quorate_wire::Work;
 
-use super::cache::Cache;
+use super::cache::{Cache, PREFETCHED_KEYS, probable_key};
 use super::key_map::{Entry, Hashed, KeyMap};
 use super::listing::Listed;
+use super::own_store::OwnReads;
 use crate::journal::write_bytes;
 
 /// States of keys, and their size in a journal.
@@ -64,6 +68,7 @@ pub(super) struct View {
     /// Those that were acknowledged since the last run began. They enter the cache together before the next one.
     newly_stored: States,
     pub(super) cache: Cache,
+    pub(super) own: OwnReads,
     /// When a read last found a value expired, if no commit has followed. The cache does not show that.
     pub(super) expired_ms: u64,
     /// The keys that the current run has found in the records, by the token and the prefix that it has looked for.
@@ -81,7 +86,17 @@ pub(super) fn exclusive(view: &mut Arc<View>) -> &mut View {
 impl Records for View {
     fn get(&self, key: &[u8]) -> Option<&Stored> {
         let key = self.hashed(key);
-        self.uncommitted.by_key.get(key).or_else(|| self.committed_state(key))
+        mutant!(alone::StoreBeforeJournal => return self.uncommitted.by_key.get(key).or_else(|| self.own.get(key)).or_else(|| self.committed_state(key)));
+        self.known(key).or_else(|| self.own.get(key))
+    }
+
+    fn count_keys(&self, others: &BTreeSet<&[u8]>, is_live: &dyn Fn(&Stored) -> bool) -> Option<(u64, bool)> {
+        let (store, flushed) = self.own.store.as_ref()?;
+        let is_counted = |key: &[u8]| !key.starts_with(&RESERVED_KEY_PREFIX) && !others.contains(key);
+        let written = || self.journal_writes().filter(|(key, _)| is_counted(key));
+        let mut left_out = written().map(|(key, _)| &key[..]).chain(others.iter().copied());
+        let (stored, is_exact) = store.count(&mut left_out, *flushed)?;
+        Some((stored + written().filter(|(_, state)| is_live(state)).count() as u64, is_exact))
     }
 
     fn hash_seed(&self) -> u64 {
@@ -108,6 +123,18 @@ impl View {
         Hashed::of(key, self.hash_seed)
     }
 
+    #[inline]
+    fn known(&self, key: Hashed) -> Option<&Stored> {
+        self.uncommitted.by_key.get(key).or_else(|| self.committed_state(key))
+    }
+
+    /// [`Records::get`] for a request that looks at `key` only once.
+    #[inline]
+    pub(super) fn get_once(&self, key: &[u8]) -> Option<Cow<'_, Stored>> {
+        let key = self.hashed(key);
+        self.known(key).map(Cow::Borrowed).or_else(|| self.own.read(key).map(Cow::Owned))
+    }
+
     /// It is called between runs. A new runner may have taken a journal before it learns the seed.
     pub(super) fn set_hash_seed(&mut self, hash_seed: u64) {
         if hash_seed != self.hash_seed {
@@ -125,6 +152,13 @@ impl View {
     /// Loads the states that the first of `works` probably use into the processor's cache.
     pub(super) fn prefetch(&self, works: &[Work]) {
         self.cache.prefetch(works, self.hash_seed);
+        if let Some((store, _)) = self.own.store.as_ref().filter(|_| works.len() > 1) {
+            let (mut tokens, mut count) = ([Token(0); PREFETCHED_KEYS], 0);
+            for key in works.iter().take(PREFETCHED_KEYS).filter_map(probable_key) {
+                (tokens[count], count) = (Token::of(key, self.hash_seed), count + 1);
+            }
+            store.prefetch(&tokens[..count]);
+        }
     }
 
     /// The state of `key` in the journal, unless a majority has stored it.
@@ -211,6 +245,7 @@ impl View {
     /// Bounds the cache. It is called only between runs, so that a run never loses what it has read.
     pub(super) fn evict(&mut self, cache_bytes_max: usize) {
         self.listings.clear();
+        self.own = OwnReads::default();
         self.cache.insert_all(std::mem::take(&mut self.newly_stored).by_key.into_entries());
         self.unstored.by_key.shrink();
         self.cache.shrink_to(cache_bytes_max);

@@ -28,7 +28,7 @@ const KNOWN_SCRIPTS_MAX: usize = 1_024;
 /// What a sender has learned about the runners.
 #[derive(Debug)]
 pub(super) struct Runners {
-    own: NodeId,
+    pub(super) own: NodeId,
     preferred: Option<(NodeId, Mono)>,
     /// The smoothed time until a runner first answers a batch. A slow disk or a long link must not look like a dead runner.
     latency: Duration,
@@ -216,7 +216,8 @@ impl<Ticket> Flight<Ticket> {
         };
         let time_left = self.requests.iter().map(time_left).max().unwrap_or_default().min(TIME_LEFT_MAX);
         let mut batch = Batch::new(keyspace, self.id, time_left.as_millis() as u32, works);
-        batch.is_fence = self.is_fence;
+        // Only the journal can keep two copies from both taking effect.
+        batch.is_fence = self.is_fence || runner == runners.own && self.copies > 1 && self.may_write();
         batch
     }
 
@@ -233,6 +234,16 @@ impl<Ticket> Flight<Ticket> {
             _ => return,
         }
         self.copies = self.copies.saturating_sub(1);
+    }
+
+    /// The copy for this node has written nothing, and its results are discarded. Any further copy must be recorded.
+    pub(super) fn on_discarded(&mut self, own: NodeId) {
+        (self.is_fence, self.copies) = (true, self.copies - 1);
+        self.worker.take_if(|(worker, _)| *worker == own);
+        // The last copy is still awaited. If that fails, this node's runner gets another.
+        let last = self.tried.pop();
+        self.tried.retain(|runner| *runner != own);
+        self.tried.extend(last);
     }
 
     /// Begins again with the first runner. `from` could run the batch, so it gets it again before the requests can fail.

@@ -352,6 +352,8 @@ section! {
         /// Whether FLUSHALL and CONFIG SET notify-keyspace-events cover all databases, as in Redis. Otherwise they cover the
         /// selected one, and log which they have left out.
         all_databases: bool = false; [private, reloadable]
+        /// Whether CLIENT LIST covers all nodes, so that BullMQ finds its workers behind a load balancer.
+        all_clients: bool = false; [private, reloadable]
         /// Names by which clients ask for the primary at `sentinel_addr`. All lead to the same node.
         sentinel_names: SentinelNames = SentinelNames::default(); [private]
         /// Whether `sentinel_addr` also answers without TLS and without a login. It reveals only the addresses of the nodes.
@@ -513,6 +515,9 @@ section! {
         sync: SyncPolicy = SyncPolicy::Always;
         /// Time between two syncs under sync = "interval".
         sync_interval: Duration = millis(10), millis(1) => secs(60);
+        /// Whether atomic commands and serial keyspaces sync each write under every policy. With false, they follow `sync` while
+        /// the cluster has one member, as with Redis' `appendfsync`. A power loss then takes back whole transactions.
+        sync_atomic: bool = true; [private]
         /// Size of a log file. A record can take at most half of it. A node reads two such files when it starts.
         segment_bytes: ByteSize = mib(20), mib(1) => ByteSize(1 << 30);
         /// Size of the log that triggers a checkpoint.

@@ -106,8 +106,10 @@ impl RedisListener {
                 state.counters.resp_connections_accepted.increment();
                 let shard = next.fetch_add(1, Ordering::Relaxed) % state.inboxes.len();
                 let (id, serial) = state.new_redis_connection(shard);
+                // Each node counts from a start of its own, so an id of another node hits no stranger. JavaScript needs it below 2^53.
+                let number = (u64::from(state.identity.node.0) << 20) + serial;
                 let peer =
-                    Peer { id: serial, addr: peer_addr.to_string(), local_addr: local_addr.to_string() };
+                    Peer { id: number, addr: peer_addr.to_string(), local_addr: local_addr.to_string() };
                 let client = NewRedisClient { id, peer, socket, caller, settings, permit };
                 state.inboxes[shard].push(ShardMessage::RedisConnected(Box::new(client)));
             }

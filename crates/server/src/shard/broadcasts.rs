@@ -1,6 +1,6 @@
 //! Sends the broadcasts of a shard's Redis clients to all nodes, and collects the answers.
 //!
-//! A broadcast is a published message or a loaded script. A message takes these steps:
+//! A broadcast is a published message, a loaded script, or a question about subscribers or clients. A message takes these steps:
 //! 1. The publisher's shard sends it to shard 0 of every other node.
 //! 2. Each node, including the publisher's, queues it for its own subscribers, and answers with their number
 //!    (`resp/subscriptions.rs`).
@@ -30,6 +30,7 @@ use quorate_node::{Direction, LinkId, LinkPeer};
 use quorate_resp::{DriverReply, HeldMessages};
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId};
+use quorate_wire::internal::PROTOCOL_CLIENT_LISTS;
 use quorate_wire::{Broadcast, BroadcastReply, PROTOCOL_PROGRAMS, PeerMessage};
 
 use self::deliveries::{ChannelHash, Deliveries};
@@ -64,6 +65,7 @@ pub(crate) struct Broadcasts {
 
 struct Link {
     id: ConnectionId,
+    protocol: u16,
     /// Whether it has not answered since it missed a deadline.
     is_late: bool,
     /// Whether its node is much slower than the others.
@@ -72,6 +74,10 @@ struct Link {
 }
 
 impl Link {
+    fn understands(&self, request: &Broadcast) -> bool {
+        self.protocol >= PROTOCOL_CLIENT_LISTS || !matches!(request, Broadcast::ListClients { .. })
+    }
+
     /// Whether a broadcast waits for its answer. Only a message has a `channel`.
     fn is_awaited(&self, channel: Option<ChannelHash>) -> bool {
         !self.is_late && (!self.is_slow || channel.is_none_or(|it| self.deliveries.has_subscribers(it)))
@@ -139,7 +145,8 @@ impl Broadcasts {
         };
         if peer.shard == 0 && protocol >= PROTOCOL_PROGRAMS {
             self.forget_closed_links(connections);
-            let link = Link { id, is_late: false, is_slow: false, deliveries: Deliveries::default() };
+            let link =
+                Link { id, protocol, is_late: false, is_slow: false, deliveries: Deliveries::default() };
             self.links.entry(peer.node).or_default().push(link);
         }
     }
@@ -267,7 +274,7 @@ impl Broadcasts {
         for (node, link) in links.iter_mut().filter_map(|(node, links)| Some((*node, links.first_mut()?))) {
             if let Some(datacenter) = topology.as_deref().and_then(|it| self.other_datacenter(it, node)) {
                 datacenters.insert(datacenter);
-            } else if self.send_on(link, &message, connections) {
+            } else if link.understands(&request) && self.send_on(link, &message, connections) {
                 awaited.extend(link.is_awaited(channel).then_some(link.id));
                 if let Some(channel) = channel {
                     link.deliveries.on_sent(id, channel, request.bytes());
@@ -364,6 +371,13 @@ impl Broadcasts {
                 self.state.counters.hits.add_many(Limit::ScriptCacheBytes, scripts.take_evictions());
             }
             Broadcast::FlushScripts => self.state.redis_clients.scripts.clear(),
+            Broadcast::ListClients { subscribers, ids } => {
+                return self.state.redis_clients.lines(
+                    *subscribers,
+                    ids.as_deref(),
+                    crate::state::clock::wall_us() / 1_000,
+                );
+            }
         }
         BroadcastReply::default()
     }

@@ -66,7 +66,7 @@ fn execute((run, inbox): QueuedRun, environment: &mut Environment) {
 }
 
 #[cfg(feature = "scripts")]
-fn environment(state: &NodeState) -> Environment {
+fn environment(state: &Arc<NodeState>) -> Environment {
     let mut environment = Environment::default();
     environment.interpreter = Some(super::scripts::interpreter(&state.settings.current(), state));
     environment

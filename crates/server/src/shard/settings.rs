@@ -64,6 +64,7 @@ pub(crate) fn shard_config(
     config.watches.watch_sets_bytes_max /= shards;
     config.watches.watch_streams_bytes_max /= shards;
     config.watches.watch_idle = private.limits.watch_idle;
+    config.syncs_atomic = private.wal.sync_atomic;
     config.syncs_every_write = all.wal.sync == SyncPolicy::Always;
     config
 }
@@ -109,6 +110,7 @@ pub(crate) fn resp_limits(config: &Config) -> quorate_resp::Limits {
             SplitPolicy::All => quorate_resp::Split::All,
         },
         all_databases: config.private.resp.all_databases,
+        all_clients: config.private.resp.all_clients,
         connections_max: resp.connections_max,
         reads_max: resp.reads_max,
         output_pause_bytes: resp.output_pause_bytes.0 as usize,

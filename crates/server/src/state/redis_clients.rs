@@ -6,11 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use quorate_resp::internal::client_line;
 use quorate_resp::{
-    ClientFilter, ClientInfo, CommandTotals, PurgeHorizon, ScriptCache, SlowCommands, Subscriptions,
+    ClientFilter, ClientInfo, ClientType, CommandTotals, PurgeHorizon, ScriptCache, SlowCommands,
+    Subscriptions,
 };
 use quorate_types::Mono;
 use quorate_wire::internal::ClientCounters;
+use quorate_wire::{Broadcast, BroadcastReply};
 
 use crate::connection_id::ConnectionId;
 use crate::mutex::Mutex;
@@ -86,10 +90,33 @@ impl RedisClients {
         let with_memory =
             |(&id, (client, counters)): (&u64, &(ClientInfo, Arc<ClientCounters>))| ClientInfo {
                 traffic: counters.counts(),
+                activity: counters.activity(),
                 memory_bytes: subscriptions.bytes_of(id) + memory.bytes_of(id),
                 ..client.clone()
             };
         clients.iter().filter(|(_, it)| filter.matches(&it.0)).map(with_memory).collect()
+    }
+
+    /// The answer to [`Broadcast::ListClients`].
+    pub(crate) fn lines(
+        &self,
+        subscribers: Option<bool>,
+        ids: Option<&[u64]>,
+        wall_ms: u64,
+    ) -> BroadcastReply {
+        let filter = ClientFilter {
+            client_type: subscribers
+                .map(|wanted| if wanted { ClientType::Subscriber } else { ClientType::Normal }),
+            ids: ids.map(|ids| ids.iter().copied().collect()),
+            ..ClientFilter::default()
+        };
+        let names: Vec<Bytes> = self.list(&filter).iter().map(|it| client_line(it, wall_ms).into()).collect();
+        let is_truncated = names.iter().map(Bytes::len).sum::<usize>() > Broadcast::CLIENTS_BYTES_MAX;
+        BroadcastReply {
+            names: if is_truncated { Vec::new() } else { names },
+            is_truncated,
+            counts: Vec::new(),
+        }
     }
 
     /// The connections that match the filter of `CLIENT KILL`.

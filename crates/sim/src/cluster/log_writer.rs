@@ -9,9 +9,11 @@
 //! - a process without power has no effects.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use quorate_node::internal::{Effects, Event};
 use quorate_store::internal::{Appended, AppendedRecords, LogMarks};
+use quorate_types::Mono;
 use quorate_wal::{Lsn, Underway, Wal};
 
 use super::machine::Host;
@@ -29,6 +31,7 @@ pub(crate) struct LogWriter {
     unsynced: VecDeque<(usize, Appended)>,
     /// The last record for which a shard has requested a sync.
     requested: Lsn,
+    sync_due: Mono,
     has_failed: bool,
 }
 
@@ -41,6 +44,7 @@ impl LogWriter {
             written: Lsn::ZERO,
             unsynced: VecDeque::new(),
             requested: Lsn::ZERO,
+            sync_due: Mono(0),
             has_failed: false,
         }
     }
@@ -122,7 +126,23 @@ impl LogWriter {
         host.occupy_disk(out.log.records().map(|record| record.bytes.len()).sum());
         if self.stage(shard, out).is_err() {
             self.fail(host);
+        } else if host.storage.skips_atomic_syncs {
+            self.write_at_once(host, out);
         }
+    }
+
+    /// Writes the staged records as a node does that syncs once a second. Unlike batches, many such writes can be unsynced together.
+    fn write_at_once(&mut self, host: &mut Host<'_>, out: &Effects) {
+        let (now, last) = (host.kernel.now(), self.wal.last_lsn());
+        let syncs = now >= self.sync_due || out.log.records().any(|record| record.must_be_durable);
+        if syncs {
+            self.sync_due = now + Duration::from_secs(1);
+        }
+        if (if syncs { self.wal.sync_to(last) } else { self.wal.commit_to(last) }).is_err() {
+            return self.fail(host);
+        }
+        self.written = last;
+        self.report(host);
     }
 
     /// Has the records of `shard` synced, now or after the batch that is under way.

@@ -18,7 +18,7 @@ use quorate_types::{
     RangeCount, Siblings, Timestamp,
 };
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Io, Maintenance, Options};
+use quorate_wal::{Io, Maintenance, Options, SyncPolicy};
 use quorate_wire::internal::DerivedFloor;
 use quorate_wire::internal::PROTOCOL_STORED;
 use quorate_wire::{KeyspaceSpec, PROTOCOL_SET_ASIDE};
@@ -94,6 +94,16 @@ pub(crate) struct Start<'a> {
 }
 
 impl Start<'_> {
+    fn log_options(&self, space: Arc<DiskSpace>) -> Options {
+        Options::new(disk::wal_dir(Path::new(DIR)))
+            .shrink_segments()
+            .make_room(Arc::new(move || space.spend_reserve()))
+            .segment_bytes(self.spec.tuning.wal_segment_bytes)
+            .record_bytes_max(self.spec.tuning.record_bytes_max())
+            .sync(if self.storage.skips_atomic_syncs { SyncPolicy::Os } else { SyncPolicy::Always })
+            .maintenance(Maintenance::Inline)
+    }
+
     /// The simulator keeps neither the floor nor the protocols of peers over a restart, as if their files were lost.
     fn floor(&self, store: &Store) -> DerivedFloor {
         if store.embeds_votes() || self.spec.tuning.protocol == PROTOCOL_SET_ASIDE {
@@ -117,6 +127,7 @@ impl Start<'_> {
             config.limits.serial_page_bytes = bytes;
         }
         config.limits.announces_deletions = storage.undelete;
+        config.syncs_atomic = !storage.skips_atomic_syncs;
         if storage.light_checkpoint_interval_ms.is_some() {
             config.clock = config.clock.with_early_idling();
         }
@@ -140,13 +151,7 @@ impl Process {
         let mut space_limits = SpaceLimits::new(spec.tuning.wal_segment_bytes, 0);
         (space_limits.reserve_bytes, space_limits.margin_bytes) = (RESERVE_BYTES, RESERVE_BYTES / 2);
         let space = Arc::new(DiskSpace::new(Arc::clone(&io), dir, space_limits));
-        let reserve = Arc::clone(&space);
-        let wal = Options::new(disk::wal_dir(dir))
-            .shrink_segments()
-            .make_room(Arc::new(move || reserve.spend_reserve()))
-            .segment_bytes(spec.tuning.wal_segment_bytes)
-            .record_bytes_max(spec.tuning.record_bytes_max())
-            .maintenance(Maintenance::Inline);
+        let wal = start.log_options(Arc::clone(&space));
         let (disk, spare) = (disk::new_disk_id(&*io)?, disk::new_disk_id(&*io)?);
         let first = AgreementStart::first(node, disk, initial, entries);
         let options = OpenOptions { identity, shards, hash_seed: initial.ring().seed(), wal };

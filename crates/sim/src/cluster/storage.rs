@@ -40,6 +40,10 @@ pub struct Storage {
     /// Whether `wal.sync` is `always`. Otherwise a shard applies a record once it is written, unless it has asked for a sync.
     /// Only the checks of a serial keyspace allow for that.
     pub syncs_every_write: bool,
+    /// Whether `wal.sync_atomic` is off. It applies from the next start on, and the checks of a plan don't allow for its losses.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub skips_atomic_syncs: bool,
     /// Replicas watch their disk space. At the end of a run, data fills their disks and is given up in this way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub full_disks: Option<Remedy>,
@@ -79,6 +83,7 @@ impl Default for Storage {
             read_us_most: 100,
             lazy_start: true,
             syncs_every_write: true,
+            skips_atomic_syncs: false,
             full_disks: None,
             full_memory: None,
             rotten_hints: None,

@@ -150,7 +150,7 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
     ("undelete-transaction", &["SnapshotBeforePuts"]),
     ("serial-backups", &["PauseOnlyLocal"]),
     ("serial-batch-twice", &["BatchRunsAgain", "OlderBatchRuns"]),
-    ("serial-failure-twice", &["IdleBatchNotRecorded"]),
+    ("serial-failure-twice", &["IdleBatchNotRecorded", "UnrecordedAnswerTaken"]),
     (
         "serial-below-a-seal",
         &["PutAsRepair", "RefusedPutNotRewritten", "TakeoverDropsWrites", "PurgeUnsealed"],

@@ -3,6 +3,7 @@
 // clippy's `allow-unwrap-in-tests` does not cover the plain functions of a test crate.
 #![allow(clippy::unwrap_used)]
 
+mod alone;
 mod backlogs;
 mod changes;
 mod chaos;

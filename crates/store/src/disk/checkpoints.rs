@@ -246,7 +246,10 @@ impl Checkpoints {
             manifest.allow_embedded_votes();
         }
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
-        if let Err(error) = wal.sync_to(manifest.replay_point) {
+        // The run has what each shard has applied. Without the earlier records of the others, that could be a part of a transaction.
+        let mut synced = applied.iter().copied().fold(manifest.replay_point, Lsn::max);
+        mutant!(alone::CheckpointSyncsLowest => synced = manifest.replay_point);
+        if let Err(error) = wal.sync_to(synced) {
             self.discard(run);
             return Err(error.into());
         }

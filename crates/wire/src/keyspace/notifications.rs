@@ -83,6 +83,8 @@ pub struct KeyEvents {
     pub flags: Notifications,
     /// The events.
     pub events: Vec<KeyEvent>,
+    /// The message of a `PUBLISH` that follows them in the commit.
+    pub message: Option<crate::Publication>,
 }
 
 #[cfg(test)]

@@ -106,7 +106,7 @@ fn repair(write: KeyedRecord) -> Mutation {
 fn replica_with(cx: &mut Context, held: &KeyedRecord, shortages: &str) -> LocalReplica {
     let mut store = Store::new(StoreConfig { hash_seed: SEED, shard: 0, shards: 1 });
     store.apply(held.keyspace, held.token, &held.key, &held.record).ready().unwrap();
-    let mut replica = LocalReplica::new(cx.config, store);
+    let mut replica = LocalReplica::new(cx.config, cx.topology.current(), store);
     assert_eq!(replica.write(cx, repair(write_of(b"waiting", 1, Some(1)))), None);
     replica.memory.maintain_store(cx, &mut replica.storage);
     let (mut disk, mut limits) = (DiskRoom::default(), MemoryLimits::default());

@@ -88,7 +88,7 @@ impl RedisClient {
         self.blocked.is_some()
             || self.closing.is_some()
             || self.machine.incomplete_command_bytes() > 0
-            || self.machine.awaits_replicas()
+            || self.machine.needs_ticks()
     }
 
     pub(super) fn holding(&self) -> Holding {

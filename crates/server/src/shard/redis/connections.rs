@@ -88,8 +88,8 @@ pub(crate) struct RedisConnections {
     /// Clients that have left while a command of theirs may be blocked.
     left: Vec<ConnectionId>,
     timeout_check: TimeoutCheck,
-    /// For clients that wait for replicas (`WAIT`).
-    replica_check: TimeoutCheck,
+    /// For clients that wait for replicas (`WAIT`), or get invalidations again.
+    tick_check: TimeoutCheck,
     /// Whether each client is closed after its next replies.
     is_draining: bool,
     /// While the shard is overloaded: how many commands each client may have in progress.
@@ -120,7 +120,7 @@ impl RedisConnections {
             broadcasts: Vec::new(),
             left: Vec::new(),
             timeout_check: TimeoutCheck::default(),
-            replica_check: TimeoutCheck::default(),
+            tick_check: TimeoutCheck::default(),
             is_draining: false,
             share: None,
             serial_share: None,
@@ -302,7 +302,7 @@ impl RedisConnections {
         let is_burst = self.requests.len() >= UNCOUNTED_REQUESTS_MAX;
         client.machine.set_share(self.share, if is_burst { Some(SERIAL_SHARE) } else { self.serial_share });
         client.machine.on_response(self.now, response, &mut self.effects);
-        if self.effects.is_quiet() && !client.machine.awaits_replicas() {
+        if self.effects.is_quiet() && !client.machine.needs_ticks() {
             // The usual case: everything else is done when the replies of this tick are sent.
             client.mark_dirty(id, &mut self.dirty);
         } else {
@@ -357,8 +357,8 @@ impl RedisConnections {
             client.mark_dirty(id, &mut self.dirty);
         }
         let inbox = &self.state.inboxes[self.shard];
-        if client.machine.awaits_replicas() {
-            self.replica_check.schedule_soon(inbox);
+        if client.machine.needs_ticks() {
+            self.tick_check.schedule_soon(inbox);
         }
         if client.machine.incomplete_command_bytes() > 0 {
             self.timeout_check.schedule(inbox, client.machine.limits());

@@ -62,6 +62,7 @@ fn derived(
     settings.limits.value_bytes_max = value_bytes_max as usize;
     settings.limits.argument_bytes_max = value_bytes_max + REQUEST_SLACK_BYTES as u32;
     settings.about.names = members.iter().map(|member| (member.node, member.name.clone())).collect();
+    settings.about.is_alone = members.len() == 1 && state.inboxes.len() == 1;
     let local = state.local_datacenter(&active.topology);
     if let Some(keyspace) = active.topology.keyspace(settings.keyspace) {
         settings.about.has_siblings = keyspace.policy().has_siblings();

@@ -31,6 +31,7 @@ const AGREED: &[&str] = &[
     "limits.script_publish_returns_0",
     "repair.purge_delay",
     "resp.all_databases",
+    "resp.all_clients",
     "resp.cluster",
     "resp.databases",
     "resp.keyspace",

@@ -31,7 +31,7 @@ impl TimeoutCheck {
         self.schedule_after((timeout / CHECKS_PER_TIMEOUT).clamp(EVERY_MIN, EVERY_MAX), inbox);
     }
 
-    /// The same, for a client that waits for replicas.
+    /// The same, for a client that needs frequent ticks.
     pub(super) fn schedule_soon(&mut self, inbox: &Arc<Inbox>) {
         self.schedule_after(SOON, inbox);
     }
@@ -62,7 +62,7 @@ impl RedisConnections {
     /// Checks the timeouts of all clients that have one.
     pub(crate) fn check_timeouts(&mut self) {
         self.timeout_check.cancel();
-        self.replica_check.cancel();
+        self.tick_check.cancel();
         let with_timeout = self.open.iter().filter(|(_, client)| client.has_timeout());
         let with_timeout: Vec<ConnectionId> = with_timeout.map(|(&id, _)| ConnectionId(id)).collect();
         for id in with_timeout {

@@ -1,0 +1,218 @@
+//! What the clients of a single node with a serial keyspace see: its runner reads the store itself, and it may sync once a second.
+//!
+//! `ALONE_SEEDS=1000` runs more seeds.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_commands::instruction;
+use quorate_serial::journal_key;
+use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceSpec, Storage};
+use quorate_types::{Mono, Token};
+use quorate_wire::{Change, NodeSettings, Program, Reply, RequestBody, ResponseBody};
+
+use crate::keyspaces::apply;
+
+/// Enough keys to reach every shard.
+const KEYS: u64 = 8;
+/// The seeds within which each planted bug must be found.
+#[cfg(feature = "mutants")]
+const SEEDS_MAX: u64 = 40;
+
+fn seeds() -> std::ops::RangeInclusive<u64> {
+    1..=crate::number("ALONE_SEEDS").unwrap_or(2)
+}
+
+/// A number below `end` that depends only on the arguments.
+fn draw(seed: u64, step: u64, end: u64) -> u64 {
+    Token::of(&step.to_le_bytes(), seed).0 % end
+}
+
+fn start(seed: u64, shards: usize, storage: Storage) -> Cluster {
+    let keyspaces = vec![KeyspaceSpec { name: "serial-64".to_owned(), n: 1, ..KeyspaceSpec::default() }];
+    let mut cluster =
+        Cluster::start(seed, ClusterSpec { nodes: 1, shards, keyspaces, ..ClusterSpec::default() });
+    cluster.set_storage(storage);
+    cluster.kill(1);
+    restart(&mut cluster);
+    cluster
+}
+
+fn restart(cluster: &mut Cluster) {
+    cluster.restart(1);
+    cluster.run_for(Duration::from_secs(1));
+}
+
+fn syncing_once_a_second() -> Storage {
+    let mut storage = Storage::default();
+    (storage.syncs_every_write, storage.skips_atomic_syncs) = (false, true);
+    storage
+}
+
+fn request(cluster: &Cluster, line: &str) -> RequestBody {
+    let (keyspace, instructions) = (cluster.keyspace(), vec![instruction(line.split(' '))]);
+    let program = Box::new(Program { instructions, may_write: line.contains("SET"), ..Program::default() });
+    RequestBody::Program { keyspace, key: Some(journal_key(keyspace)), program }
+}
+
+fn reply_of(body: &ResponseBody) -> Reply {
+    let ResponseBody::Executed(executed) = body else { panic!("{body:?}") };
+    executed.replies()[0].clone()
+}
+
+fn call(cluster: &mut Cluster, line: &str) -> Reply {
+    let request = cluster.request(request(cluster, line));
+    cluster.send(1, request);
+    loop {
+        cluster.step();
+        if let Some(answer) = cluster.take_responses().pop() {
+            return reply_of(&answer.response.unwrap().body);
+        }
+    }
+}
+
+fn names() -> impl Iterator<Item = String> {
+    (0..KEYS).map(|at| format!("k{at}"))
+}
+
+/// Gives all keys the value `number`, in one transaction.
+fn write_all(cluster: &mut Cluster, number: u64) {
+    let pairs: Vec<_> = names().map(|name| format!("{name} {number}")).collect();
+    assert_eq!(call(cluster, &format!("MSET {}", pairs.join(" "))), Reply::OK);
+}
+
+/// The number of the last transaction, unless the keys differ.
+fn read_all(cluster: &mut Cluster) -> Option<u64> {
+    let Reply::Array(mut values) = call(cluster, &format!("MGET {}", names().collect::<Vec<_>>().join(" ")))
+    else {
+        return None;
+    };
+    values.dedup();
+    match &values[..] {
+        [Reply::Bulk(number)] => String::from_utf8_lossy(number).parse().ok(),
+        [Reply::Null] => Some(0),
+        _ => None,
+    }
+}
+
+/// Whether each of some power cuts takes back only whole transactions, and only those of about the last second.
+fn loses_only_the_last_transactions(seed: u64) -> bool {
+    let mut cluster = start(seed, 1 + seed as usize % 3, syncing_once_a_second());
+    let (mut number, mut acknowledged) = (0, BTreeMap::<Mono, u64>::new());
+    (0..4).all(|cut| {
+        let (writes, checkpoint_before) = (20 + draw(seed, cut, 120), 1 + draw(seed, 10 + cut, 12));
+        for left in (0..writes).rev() {
+            number += 1;
+            write_all(&mut cluster, number);
+            acknowledged.insert(cluster.now().mono, number);
+            if left == checkpoint_before {
+                cluster.begin_checkpoint(1);
+            }
+            cluster.run_for(Duration::from_micros(draw(seed, 100 + number, 4) * draw(seed, number, 10_000)));
+        }
+        let now = cluster.now().mono;
+        let old = acknowledged.iter().rev().find(|(at, _)| now.since(**at) > Duration::from_millis(1_200));
+        let least = old.map_or(0, |(_, number)| *number);
+        cluster.cut_power(1);
+        restart(&mut cluster);
+        let found = read_all(&mut cluster).filter(|found| (least..=number).contains(found));
+        acknowledged = found.map(|found| (Mono(0), found)).into_iter().collect();
+        found.is_some()
+    })
+}
+
+/// Whether a power cut takes back nothing once a second node has joined.
+fn syncs_after_a_join(seed: u64) -> bool {
+    let mut cluster = start(seed, 1, syncing_once_a_second());
+    write_all(&mut cluster, 1);
+    // The new member does not start, so all copies stay here.
+    apply(&mut cluster, 1, 1, Change::Add(vec![NodeSettings::named("n2")]));
+    (2..20).for_each(|number| write_all(&mut cluster, number));
+    cluster.cut_power(1);
+    restart(&mut cluster);
+    read_all(&mut cluster) == Some(19)
+}
+
+/// Whether random commands get the replies of a map. Each waits for the last, or follows it at once in a pipeline.
+fn answers_like_a_map(seed: u64) -> bool {
+    let (mut cluster, mut map) = (start(seed, 1, Storage::default()), BTreeMap::<u64, u64>::new());
+    let mut expected = BTreeMap::new();
+    for step in 0..400 {
+        let key = draw(seed, step, KEYS);
+        let (line, reply) = match draw(seed, 1_000 + step, 20) {
+            0..8 => (format!("SET k{key} {step}"), (map.insert(key, step), Some(Reply::OK)).1),
+            8..15 => (
+                format!("GET k{key}"),
+                Some(map.get(&key).map_or(Reply::Null, |it| Reply::Bulk(it.to_string().into()))),
+            ),
+            15..17 => (format!("EXISTS k{key}"), Some(Reply::Integer(map.contains_key(&key).into()))),
+            17..19 => ("DBSIZE".to_owned(), Some(Reply::count(map.len()))),
+            _ => (String::new(), None),
+        };
+        let body = if reply.is_some() {
+            request(&cluster, &line)
+        } else {
+            map.clear();
+            RequestBody::Truncate { keyspace: cluster.keyspace(), level: None, version: None, force: false }
+        };
+        let request = cluster.request(body);
+        expected.extend(reply.map(|reply| (request.number, reply)));
+        cluster.send(1, request);
+        cluster.run_for(Duration::from_millis([0, 0, 5, 40][draw(seed, 2_000 + step, 4) as usize]));
+    }
+    cluster.run_for(Duration::from_secs(2));
+    assert_eq!(cluster.violations(), [""; 0]);
+    let answers = cluster.take_responses().into_iter().filter(|answer| expected.contains_key(&answer.number));
+    answers
+        .map(|answer| (answer.number, reply_of(&answer.response.unwrap().body)))
+        .collect::<BTreeMap<_, _>>()
+        == expected
+}
+
+#[all_tests::only("long")]
+#[test]
+fn a_power_cut_takes_back_only_whole_transactions_of_the_last_second() {
+    seeds().for_each(|seed| assert!(loses_only_the_last_transactions(seed), "seed {seed}"));
+}
+
+#[test]
+fn each_write_is_synced_again_once_there_is_a_second_member() {
+    seeds().for_each(|seed| assert!(syncs_after_a_join(seed), "seed {seed}"));
+}
+
+#[all_tests::only("long")]
+#[test]
+fn a_runner_that_reads_its_own_store_answers_like_a_map() {
+    seeds().for_each(|seed| assert!(answers_like_a_map(seed), "seed {seed}"));
+}
+
+#[test]
+fn new_keys_need_no_second_run_and_a_request_that_writes_nothing_needs_no_commit() {
+    let mut cluster = start(1, 1, Storage::default());
+    write_all(&mut cluster, 1);
+    cluster.kill(1);
+    restart(&mut cluster);
+    let count = |cluster: &Cluster| ["serial_commits", "serial_reruns"].map(|name| cluster.counters(1)[name]);
+    assert_eq!(read_all(&mut cluster), Some(1));
+    cluster.run_for(Duration::from_secs(2));
+    let before = count(&cluster);
+    for name in names() {
+        assert_eq!(call(&mut cluster, &format!("SET {name} other NX")), Reply::Null);
+    }
+    assert_eq!((count(&cluster), before[1]), (before, 0));
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn each_planted_bug_is_found() {
+    use quorate_types::mutants::alone::{Mutant, with};
+    let is_missed = |bug: &Mutant| {
+        let is_right = match bug {
+            Mutant::CheckpointSyncsLowest => loses_only_the_last_transactions,
+            Mutant::JoinWithoutSync => syncs_after_a_join,
+            _ => answers_like_a_map,
+        };
+        (1..=SEEDS_MAX).all(|seed| with(Some(*bug), || is_right(seed)))
+    };
+    assert_eq!(Mutant::ALL.iter().copied().filter(is_missed).collect::<Vec<_>>(), []);
+}
