@@ -104,6 +104,8 @@ struct Backoff {
     propose_at: Option<Mono>,
     /// A ballot that makes progress is not interrupted before this time.
     quiet_until: Mono,
+    /// When this node last began a ballot, or got a message of one.
+    active_at: Option<Mono>,
 }
 
 /// The agreement of a node, with its links and timers.
@@ -250,24 +252,21 @@ impl AgreementDriver {
         let (node, due) = (self.machine.node(), due.filter(|_| suffice));
         // All nodes would found the cluster or finish a proposal at the same moment.
         let is_only_proposer = due == Some(Due::Wanted) || topology.voters() == [node];
-        let (ballot_time, backoff) = (self.ballot_time(now, peers), self.backoff());
+        let (saves, backoff) = (self.save_time.if_long(now) * BALLOT_SAVES, self.backoff());
         if due.is_none() {
             return (backoff.attempts, backoff.propose_at) = (0, None);
         }
         let first = if is_only_proposer { now } else { now + delay(node, 0) };
         let at = backoff.propose_at.unwrap_or(first).max(backoff.quiet_until);
+        // This is added only now, because it may be the ballot's own save that shows how slow the disks are.
+        let at = backoff.active_at.map_or(at, |active_at| at.max(active_at + saves));
         if now < at {
             return backoff.propose_at = Some(at);
         }
         backoff.attempts += 1;
-        backoff.propose_at = Some(now + ballot_time + delay(node, backoff.attempts));
+        backoff.propose_at = Some(now + ballot_time(peers) + delay(node, backoff.attempts));
+        backoff.active_at = Some(now);
         self.machine.propose(&mut self.effects);
-    }
-
-    /// The time that one ballot spends on the links and the disks. A new ballot within it would only abort that one.
-    fn ballot_time(&self, now: Mono, peers: &Peers) -> Duration {
-        peers.round_trip_max().min(ROUND_TRIP_MAX) * BALLOT_ROUND_TRIPS
-            + self.save_time.if_long(now) * BALLOT_SAVES
     }
 
     /// Reports to peers that have not reported to us, and to all if anything has changed.
@@ -483,9 +482,9 @@ impl Cluster {
             PeerMessage::Gossip(gossip) => return agreement.on_gossip(cx.now.mono, peer, *gossip),
             PeerMessage::Conversion(report) => return agreement.automatic.conversion.insert(peer, *report),
             PeerMessage::Vote(ref vote) if vote.epoch == agreement.machine.topology().epoch() + 1 => {
-                let ballot_time = agreement.ballot_time(cx.now.mono, cx.peers);
                 let (node, backoff) = (agreement.machine.node(), agreement.backoff());
-                backoff.quiet_until = cx.now.mono + ballot_time + delay(node, backoff.attempts + 1);
+                backoff.quiet_until = cx.now.mono + ballot_time(cx.peers) + delay(node, backoff.attempts + 1);
+                backoff.active_at = Some(cx.now.mono);
             }
             PeerMessage::Topology(ref update) => agreement.on_topology_message(peer, update, cx.out),
             _ => {}
@@ -565,6 +564,11 @@ impl Cluster {
             (agreement.active.members().len() > 1).then(|| agreement.gossip.table.next_round() + slack);
         earliest(&[agreement.next_timer(), gossip, self.survey.next_timer()])
     }
+}
+
+/// The time that the messages of one ballot spend on the links. A new ballot within it would only abort that one.
+fn ballot_time(peers: &Peers) -> Duration {
+    peers.round_trip_max().min(ROUND_TRIP_MAX) * BALLOT_ROUND_TRIPS
 }
 
 /// The delay before a proposal: grows with each attempt and differs between nodes.

@@ -21,7 +21,7 @@ use quorate_wire::{
 use self::capacity::Resource;
 use super::conversion::{check_not_cancelled, converts};
 use super::floor::{check_all_upgraded, check_formats};
-use super::{AgreementDriver, Backoff, Cluster};
+use super::{AgreementDriver, BALLOT_SAVES, Backoff, Cluster};
 use crate::checks::wrong_shard;
 use crate::context::Context;
 use crate::counters::NodeCounters;
@@ -40,6 +40,8 @@ struct AdminRequest {
     origin: Origin,
     admin: Admin,
     deadline: Mono,
+    /// Whether the deadline was moved for slow disks.
+    is_extended: bool,
     planned: Option<GoalChange>,
     /// The entries after the planned change, if it sets one.
     entries: Option<TopologyEntries>,
@@ -91,7 +93,14 @@ impl Cluster {
         if admin.applies() && agreement.backoff.attempts > 2 {
             agreement.backoff = Backoff::default();
         }
-        agreement.requests.0.push(AdminRequest { origin, admin, deadline, planned: None, entries: None });
+        agreement.requests.0.push(AdminRequest {
+            origin,
+            admin,
+            deadline,
+            is_extended: false,
+            planned: None,
+            entries: None,
+        });
         agreement.has_changed = true;
         Ok(())
     }
@@ -100,7 +109,12 @@ impl Cluster {
 impl AgreementDriver {
     /// Answers what can be answered. Returns the step of the oldest change that is left.
     pub(super) fn requested_step(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<Decree> {
+        let saves = self.save_time.if_long(cx.now.mono) * BALLOT_SAVES;
         for mut request in std::mem::take(&mut self.requests.0) {
+            // A ballot ends with its request, so on slow disks none would get far enough. It may have to wait for another one first.
+            if request.deadline <= cx.now.mono && !std::mem::replace(&mut request.is_extended, true) {
+                request.deadline = request.deadline + 2 * saves;
+            }
             let reply =
                 self.reply(cx, replica, &mut request).unwrap_or_else(|why| Some(AdminReply::Refused(why)));
             let Some(reply) = reply.or((request.deadline <= cx.now.mono).then_some(AdminReply::Undecided))

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use quorate_commands::instruction;
+use quorate_resp::internal::{Observation, Ranking};
 use quorate_serial::journal_key;
 use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceSpec, node_id};
 use quorate_transport::memory::{Delay, LinkFaults};
@@ -40,6 +41,44 @@ struct Queue {
     lengths: Vec<i64>,
     /// Each runner that the last client's node has chosen after another.
     runners: Vec<NodeId>,
+    sentinels: Sentinels,
+}
+
+/// The ranking of each node, which takes the verdicts of the simulated nodes. Its reports arrive at once.
+struct Sentinels {
+    rankings: [(usize, Ranking); 3],
+    next_check: Mono,
+    /// Each node that the last ranking has named after another.
+    named: Vec<NodeId>,
+}
+
+impl Sentinels {
+    /// The nodes become ready in this order.
+    fn new(nodes: [usize; 3]) -> Sentinels {
+        let rankings = nodes.map(|k| (k, Ranking::new(node_id(k))));
+        Sentinels { rankings, next_check: Mono(0), named: Vec::new() }
+    }
+
+    fn check(&mut self, cluster: &Cluster) {
+        let now = cluster.now();
+        if now.mono < self.next_check {
+            return;
+        }
+        self.next_check = now.mono + Ranking::CHECK_EVERY;
+        let nodes = self.rankings.each_ref().map(|(k, _)| node_id(*k));
+        for (place, own) in nodes.into_iter().enumerate() {
+            let (k, ranking) = &mut self.rankings[place];
+            let started = if self.named.is_empty() { &nodes[..place] } else { &nodes };
+            let peers: &Vec<_> = &started.iter().copied().filter(|peer| *peer != own).collect();
+            let slow = cluster.slow_nodes(*k).concat().first().copied();
+            ranking.check(Observation { now, is_ready: true, peers, slow, silent_after: 2 * SECOND });
+            let report = ranking.own_report();
+            for (_, peer) in self.rankings.iter_mut().filter(|(k, _)| node_id(*k) != own) {
+                peer.on_report(now.mono, own, report.clone());
+            }
+        }
+        self.named.extend(self.rankings[2].1.named().filter(|named| self.named.last() != Some(named)));
+    }
 }
 
 fn seeds() -> std::ops::RangeInclusive<u64> {
@@ -64,7 +103,8 @@ impl Queue {
         let cluster = start(seed, "serial-64");
         let nodes: [usize; 3] = cluster.replicas_of(&journal_key(cluster.keyspace())).try_into().unwrap();
         let clients = clients.iter().map(|place| (nodes[*place], None)).collect();
-        Queue { cluster, nodes, clients, starved: None, lengths: Vec::new(), runners: Vec::new() }
+        let sentinels = Sentinels::new(nodes);
+        Queue { cluster, nodes, clients, starved: None, lengths: Vec::new(), runners: Vec::new(), sentinels }
     }
 
     fn begin(&mut self, slow: Slow, k: usize) {
@@ -102,6 +142,7 @@ impl Queue {
             }
             self.cluster.run_for(STEP);
             self.take_answers(&mut times);
+            self.sentinels.check(&self.cluster);
         }
         assert_eq!(self.cluster.violations(), [""; 0]);
         times.sort_unstable();
@@ -164,10 +205,11 @@ fn has_progress_on_slow_disks(seed: u64, live: usize) -> bool {
     let times = queue.run(25);
     assert!(has_dead_node || queue.verdict(&[0, 1, 2]).is_empty(), "slowness that all share marks no node");
     assert_eq!(queue.runners.len(), 1);
+    assert!(has_dead_node || queue.sentinels.named.len() == 1, "{:?}", queue.sentinels.named);
     times.len() >= 12 * queue.clients.len() && percentile(&times, 50) <= 5 * SYNC
 }
 
-/// Whether the clients of the healthy nodes are fast within 12 s, after one change of the runner.
+/// Whether the clients of the healthy nodes are fast within 12 s, after one change of the runner and of the named node.
 fn leaves_slow_runner(seed: u64, slow: Slow) -> bool {
     let mut queue = Queue::new(seed, &[1, 2]);
     queue.run(1);
@@ -175,7 +217,8 @@ fn leaves_slow_runner(seed: u64, slow: Slow) -> bool {
     queue.run(10);
     let times = queue.run(4);
     assert_eq!(queue.verdict(&[0, 1, 2]), [node_id(queue.nodes[0])], "{slow:?} with seed {seed}");
-    percentile(&times, 90) < FAST && queue.runners == [0, 1].map(|place| node_id(queue.nodes[place]))
+    let expected = [0, 1].map(|place| node_id(queue.nodes[place]));
+    percentile(&times, 90) < FAST && queue.runners == expected && queue.sentinels.named == expected
 }
 
 /// The changes of the runner from a fault that comes and goes, and from its end.
@@ -187,9 +230,13 @@ fn changes_by_flapping(seed: u64) -> usize {
         queue.end(queue.nodes[0]);
         queue.run(4);
     }
-    queue.cluster.run_for(30 * SECOND);
+    for _ in 0..60 {
+        queue.cluster.run_for(Ranking::CHECK_EVERY);
+        queue.sentinels.check(&queue.cluster);
+    }
     queue.run(1);
     assert_eq!(queue.verdict(&[0, 1, 2]), []);
+    assert_eq!(queue.sentinels.named.len(), 2, "the clients of Sentinel move once, and not back");
     queue.runners.len() - 1
 }
 
@@ -201,20 +248,17 @@ fn verdict_on_one_link(seed: u64) -> Vec<Vec<NodeId>> {
     cluster.slow_nodes(3).into_iter().filter(|slow| !slow.is_empty()).collect()
 }
 
-/// Whether an idle cluster with slow disks creates a keyspace within ten saves, if the client tries one node after the other.
+/// Whether an idle cluster with slow disks creates a keyspace at the first request, within six saves of its topology.
 fn changes_topology_on_slow_disks(seed: u64) -> bool {
-    // A real save needs two syncs.
-    let (mut cluster, save) = (start(seed, "default"), 2 * SYNC);
+    // A real save needs two syncs, and may follow one of the log.
+    let (mut cluster, save) = (start(seed, "default"), 3 * SYNC);
     (1..=3).for_each(|k| cluster.slow_disk(k, save));
     let create = ClusterChange::CreateKeyspace { name: "new".to_owned(), edit: KeyspaceEdit::default() };
-    let end = cluster.now().mono + 10 * save;
-    for k in [1, 2, 3].into_iter().cycle() {
-        let reply = cluster.admin(k, Admin::apply(1, create.clone()));
-        if matches!(reply, AdminReply::Applied(_)) || cluster.now().mono > end {
-            break;
-        }
-    }
-    cluster.now().mono <= end
+    let request = cluster.request(RequestBody::Admin(Box::new(Admin::apply(1, create))));
+    cluster.send(1, request);
+    cluster.run_for(6 * save);
+    let answer = cluster.take_responses().pop().map(|answer| answer.response.unwrap().body);
+    matches!(answer, Some(ResponseBody::Admin(reply)) if matches!(*reply, AdminReply::Applied(_)))
 }
 
 /// Returns the number of the request.
