@@ -150,7 +150,7 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
     ("undelete-transaction", &["SnapshotBeforePuts"]),
     ("serial-backups", &["PauseOnlyLocal"]),
     ("serial-batch-twice", &["BatchRunsAgain", "OlderBatchRuns"]),
-    ("serial-failure-twice", &["IdleBatchNotRecorded", "UnrecordedAnswerTaken"]),
+    ("serial-failure-twice", &["IdleBatchNotRecorded"]),
     (
         "serial-below-a-seal",
         &["PutAsRepair", "RefusedPutNotRewritten", "TakeoverDropsWrites", "PurgeUnsealed"],
@@ -176,6 +176,8 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
     ("serial-rivals", &["ReadFromPrepared"]),
     ("serial-stale-runner", &["KeysReadAtOne"]),
 ];
+/// These need an order of events that a plan can't express, so `alone.rs` finds them.
+const FOUND_BY_TESTS: &[&str] = &["UnrecordedAnswerTaken"];
 const SERIAL_SEEDS_MAX: u64 = 30;
 
 fn planted(bug: &str) -> Mutant {
@@ -216,7 +218,8 @@ fn each_bug_of_serial_keyspaces_fails_a_seed_of_its_scenario_that_passes_without
 #[test]
 fn each_bug_that_few_random_plans_can_find_has_a_scenario() {
     let serial = SERIAL_BUGS.iter().flat_map(|(_, bugs)| *bugs);
-    let named: Vec<&str> = BUGS.iter().map(|(_, bug)| bug).chain(serial).copied().collect();
+    let named: Vec<&str> =
+        BUGS.iter().map(|(_, bug)| bug).chain(serial).chain(FOUND_BY_TESTS).copied().collect();
     for mutant in Mutant::all().into_iter().filter(|mutant| mutant.needs_scenario()) {
         assert!(named.contains(&mutant.to_string().as_str()), "{mutant}");
     }
