@@ -1,27 +1,32 @@
 //! Makes the virtual machine check the limits. This needs parts of Luau's C interface that mlua does not wrap.
 //!
-//! Luau's own interrupt fires only at calls, at loops and in patterns. That is not enough: one comparison or addition of long
-//! strings takes milliseconds, and a script can have thousands of them in a row. So instructions count towards the next check of
-//! the time too, and it is checked before each function of the library.
+//! Luau's own interrupt fires only at calls, at loops and in patterns. That is not enough with long strings: one comparison or
+//! addition of them takes milliseconds, and a script can have thousands in a row. So once the machine has allocated a large block,
+//! the time is also checked before each instruction, which makes scripts several times slower. It is always checked before each
+//! function of the library.
 //!
 //! Luau raises errors as C++ exceptions, which may pass through `C-unwind` functions.
 
-use std::ffi::{CStr, c_int};
+use std::ffi::{CStr, c_int, c_void};
 
 use mlua::ffi::{self, lua_Debug, lua_State};
 use mlua::{Function, Lua, Result};
 
 use crate::limits::VALUES_MAX;
-use crate::running::{LINE, check_limits, may_step};
+use crate::running::{LINE, check_limits, check_time};
 
 const STOPPED: &CStr = c"the script was stopped";
+/// With shorter strings, even the longest script can't go on for more than about half a second without an interrupt.
+const LARGE_BYTES_MIN: usize = 4 << 10;
+/// The frames of the library that can lie above the line of a script.
+const LIBRARY_FRAMES_MAX: c_int = 8;
 
 pub(crate) fn install(lua: &Lua) -> Result<()> {
-    // SAFETY: mlua passes a valid state. It uses neither callback, since this crate never calls `set_interrupt`.
+    // SAFETY: mlua passes a valid state. It uses none of these callbacks, since this crate never calls `set_interrupt`.
     unsafe {
         lua.exec_raw((), |state| {
             let callbacks = ffi::lua_callbacks(state);
-            (*callbacks).debugstep = Some(on_instruction);
+            (*callbacks).onallocate = Some(on_allocate);
             (*callbacks).interrupt = Some(on_interrupt);
             ffi::lua_singlestep(state, 1);
         })
@@ -34,20 +39,75 @@ pub(crate) fn checked(lua: &Lua, function: Function) -> Result<Function> {
     unsafe { lua.exec_raw(function, |state| ffi::lua_pushcclosure(state, call_checked, 1)) }
 }
 
-unsafe extern "C-unwind" fn on_instruction(state: *mut lua_State, position: *mut lua_Debug) {
-    // SAFETY: Luau passes valid pointers, and has saved the state of the interpreter as it does wherever an error can occur.
+/// Whether the time is checked before each instruction.
+pub(crate) fn is_stepping(lua: &Lua) -> Result<bool> {
+    let mut is_stepping = false;
+    // SAFETY: mlua passes a valid state.
     unsafe {
-        if (*position).currentline > 0 {
-            LINE.set((*position).currentline);
-        }
-        if !may_step() {
-            raise(state, STOPPED);
+        lua.exec_raw::<()>((), |state| is_stepping = (*ffi::lua_callbacks(state)).debugstep.is_some())?;
+    }
+    Ok(is_stepping)
+}
+
+/// Ends that. A long string must first be collected, because a script that makes an equal one gets it without an allocation.
+pub(crate) fn end_stepping(lua: &Lua) -> Result<()> {
+    lua.gc_collect()?;
+    // SAFETY: mlua passes a valid state.
+    unsafe { lua.exec_raw((), |state| (*ffi::lua_callbacks(state)).debugstep = None) }
+}
+
+/// A handler for `xpcall` that notes the line of an error, and returns the error unchanged.
+pub(crate) fn line_handler(lua: &Lua) -> Result<Function> {
+    unsafe extern "C-unwind" fn handle(state: *mut lua_State) -> c_int {
+        // SAFETY: Luau calls this with the error on the stack, while the frames of the script still exist.
+        unsafe { note_line(state) };
+        1
+    }
+    // SAFETY: the function keeps to the protocol of Luau's C functions.
+    unsafe { lua.create_c_function(handle) }
+}
+
+/// # Safety
+///
+/// Luau must have called the caller with `state`.
+unsafe fn note_line(state: *mut lua_State) {
+    // SAFETY: the caller guarantees the state, and all fields of the position are numbers or pointers.
+    unsafe {
+        let mut position: lua_Debug = std::mem::zeroed();
+        for level in 1..=LIBRARY_FRAMES_MAX {
+            if ffi::lua_getinfo(state, level, c"l".as_ptr(), &raw mut position) != 0
+                && position.currentline > 0
+            {
+                return LINE.set(position.currentline);
+            }
         }
     }
 }
 
+unsafe extern "C-unwind" fn on_allocate(
+    state: *mut lua_State,
+    _: *mut c_void,
+    _: usize,
+    bytes: usize,
+    _: u8,
+    _: c_int,
+    _: c_int,
+) {
+    if bytes >= LARGE_BYTES_MIN {
+        // SAFETY: Luau passes a valid state, and reads this callback anew before each instruction.
+        unsafe { (*ffi::lua_callbacks(state)).debugstep = Some(on_instruction) };
+    }
+}
+
+unsafe extern "C-unwind" fn on_instruction(state: *mut lua_State, _: *mut lua_Debug) {
+    if check_time().is_err() {
+        // SAFETY: Luau has saved the state of the interpreter as it does wherever an error can occur.
+        unsafe { raise(state, STOPPED) }
+    }
+}
+
 unsafe extern "C-unwind" fn on_interrupt(state: *mut lua_State, collector_phase: c_int) {
-    if collector_phase < 0 && !may_step() {
+    if collector_phase < 0 && check_time().is_err() {
         // SAFETY: an interrupt may raise an error unless the garbage collector calls it.
         unsafe { raise(state, STOPPED) }
     }
@@ -56,6 +116,7 @@ unsafe extern "C-unwind" fn on_interrupt(state: *mut lua_State, collector_phase:
 unsafe extern "C-unwind" fn call_checked(state: *mut lua_State) -> c_int {
     // SAFETY: Luau calls this with its arguments on the stack and room for 20 more values. `checked` has set the upvalue.
     unsafe {
+        note_line(state);
         let count = ffi::lua_gettop(state);
         if count as usize > VALUES_MAX {
             raise(state, c"too many arguments");
@@ -84,5 +145,23 @@ unsafe fn raise(state: *mut lua_State, message: &'static CStr) -> ! {
         ffi::lua_rawcheckstack(state, 1);
         ffi::lua_pushliteral(state, message);
         ffi::lua_error(state)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_instruction_is_checked_from_the_first_long_string_on() {
+        let lua = Lua::new();
+        install(&lua).unwrap();
+        let steps_after = |bytes: usize| {
+            lua.create_string(vec![b'x'; bytes]).unwrap();
+            is_stepping(&lua).unwrap()
+        };
+        assert_eq!([100, LARGE_BYTES_MIN, 100].map(steps_after), [false, true, true]);
+        end_stepping(&lua).unwrap();
+        assert_eq!([100, LARGE_BYTES_MIN].map(steps_after), [false, true]);
     }
 }

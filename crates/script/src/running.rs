@@ -12,13 +12,7 @@ use quorate_commands::{Error, Host};
 use crate::clock::thread_time;
 use crate::limits::{Excess, Stop};
 
-/// The clock is read once in so many steps of the virtual machine, because that takes longer than a usual step. A step with
-/// long strings takes milliseconds, so this number bounds how far a script can overrun its time.
-const STEPS_PER_CHECK: u32 = 32;
-
 thread_local! {
-    /// The steps until the clock is read again. It is zero once the script was stopped.
-    static UNCHECKED_STEPS: Cell<u32> = const { Cell::new(0) };
     static HOST: Cell<Option<NonNull<()>>> = const { Cell::new(None) };
     /// The processor time at which the script must end. It is zero once the script was stopped.
     static DEADLINE: Cell<Duration> = const { Cell::new(Duration::MAX) };
@@ -26,7 +20,7 @@ thread_local! {
     static MEMORY_BYTES_MAX: Cell<usize> = const { Cell::new(0) };
     /// Whether the script shares its memory with its commands.
     pub(crate) static IS_LARGE_RUN: Cell<bool> = const { Cell::new(false) };
-    /// The line of the last instruction.
+    /// The line of the last call of the library, or of the error that has ended the script.
     pub(crate) static LINE: Cell<i32> = const { Cell::new(0) };
     /// Whether the script has called `redis.setresp(3)`.
     pub(crate) static USES_RESP3: Cell<bool> = const { Cell::new(false) };
@@ -57,7 +51,6 @@ pub(crate) fn enter<T>(
     IS_LARGE_RUN.set(host.allowance().is_some());
     HOST.set(Some(NonNull::from(host).cast()));
     DEADLINE.set(deadline);
-    UNCHECKED_STEPS.set(0);
     STOP.set(None);
     MEMORY_BYTES_MAX.set(memory_bytes_max);
     USES_RESP3.set(false);
@@ -108,31 +101,19 @@ pub(crate) fn charge(time: Duration) {
     with_host(|host| host.time_used += time);
 }
 
-/// Stops the script and returns an error to raise. Catching it is useless, because every later instruction fails too.
+/// Stops the script and returns an error to raise. Catching it is useless, because every later call and loop fails too.
 #[cold]
 pub(crate) fn stop(reason: Stop) -> mlua::Error {
     STOP.with_borrow_mut(|first| {
         first.get_or_insert(reason);
     });
     DEADLINE.set(Duration::ZERO);
-    UNCHECKED_STEPS.set(0);
     mlua::Error::runtime("the script was stopped")
 }
 
 /// Fails if the script has used up its time, or was stopped for another reason.
 pub(crate) fn check_time() -> mlua::Result<()> {
     if thread_time() < DEADLINE.get() { Ok(()) } else { Err(stop(Stop::Excess(Excess::Time))) }
-}
-
-/// Whether the virtual machine may take its next step.
-#[inline]
-pub(crate) fn may_step() -> bool {
-    if let Some(left) = UNCHECKED_STEPS.get().checked_sub(1) {
-        UNCHECKED_STEPS.set(left);
-        return true;
-    }
-    UNCHECKED_STEPS.set(STEPS_PER_CHECK);
-    check_time().is_ok()
 }
 
 /// Like [`check_time`], and also fails if `bytes` exceed the limit on memory.

@@ -14,6 +14,8 @@ use crate::{bit, errors, hooks, json, library, msgpack, redis, replies, structs}
 
 /// For mlua, a memory limit of zero means none.
 const UNLIMITED: usize = 0;
+/// A full collection can take milliseconds, so scripts that always have large values share one among this many runs.
+const RUNS_PER_COLLECTION: u32 = 256;
 /// How the errors of Luau's own limits end. Redis may be able to run such a script, for example one with many tail calls.
 const LIMITS_OF_LUAU: [&str; 2] = ["stack overflow", "pattern too complex"];
 
@@ -21,8 +23,11 @@ pub(crate) struct Sandbox {
     /// The compiled scripts, by the SHA-1 of their sources.
     functions: BTreeMap<[u8; 20], Function>,
     globals: Table,
-    /// Luau's own `pcall`, which returns the value of an error unchanged.
-    pcall: Function,
+    /// Luau's own `xpcall` and its handler, which return the value of an error unchanged.
+    xpcall: Function,
+    line_handler: Function,
+    /// The runs until it tries to do without the check before each instruction.
+    runs_left: u32,
     json_settings: Rc<Cell<json::Settings>>,
     lua: Lua,
 }
@@ -32,7 +37,7 @@ impl Sandbox {
         let libraries = StdLib::COROUTINE | StdLib::MATH | StdLib::STRING | StdLib::TABLE;
         let lua = Lua::new_with(libraries, LuaOptions::default())?;
         let globals = lua.globals();
-        let pcall = globals.get("pcall")?;
+        let (xpcall, line_handler) = (globals.get("xpcall")?, hooks::line_handler(&lua)?);
         library::restrict(&lua)?;
         let redis = redis::library(&lua)?;
         globals.set("redis", &redis)?;
@@ -46,7 +51,15 @@ impl Sandbox {
         library::complete(&lua)?;
         library::seal(&lua)?;
         hooks::install(&lua)?;
-        Ok(Sandbox { functions: BTreeMap::new(), globals, pcall, json_settings, lua })
+        Ok(Sandbox {
+            functions: BTreeMap::new(),
+            globals,
+            xpcall,
+            line_handler,
+            runs_left: 0,
+            json_settings,
+            lua,
+        })
     }
 
     /// The memory of the machine, including garbage.
@@ -66,19 +79,25 @@ impl Sandbox {
     }
 
     /// Runs a script that was loaded. It must be the running script of this thread.
-    pub(crate) fn run(&self, script: &Script, keys: &[&[u8]], arguments: &[bytes::Bytes]) -> Result<Reply> {
+    pub(crate) fn run(
+        &mut self,
+        script: &Script,
+        keys: &[&[u8]],
+        arguments: &[bytes::Bytes],
+    ) -> Result<Reply> {
+        if self.runs_left == 0 && hooks::is_stepping(&self.lua)? {
+            self.assign(Value::Nil, Value::Nil)?;
+            hooks::end_stepping(&self.lua)?;
+        }
+        self.runs_left = self.runs_left.checked_sub(1).unwrap_or(RUNS_PER_COLLECTION);
         let keys = self.strings(keys.iter())?;
         let arguments = self.strings(arguments.iter())?;
-        self.globals.set_readonly(false);
-        let assigned =
-            self.globals.raw_set("KEYS", keys).and_then(|()| self.globals.raw_set("ARGV", arguments));
-        self.globals.set_readonly(true);
-        assigned?;
+        self.assign(Value::Table(keys), Value::Table(arguments))?;
         self.json_settings.set(json::Settings::default());
 
         // While a limit is set, mlua makes a protected call for each allocation. The code around the script counts for itself.
         self.lua.set_memory_limit(memory_bytes_max().max(1))?;
-        let ended = self.pcall.call(&self.functions[&script.sha]);
+        let ended = self.xpcall.call((&self.functions[&script.sha], &self.line_handler));
         self.lua.set_memory_limit(UNLIMITED)?;
         limit_reply(&self.lua);
 
@@ -91,6 +110,14 @@ impl Sandbox {
                 Ok(Reply::Error(format!("{error} script: {sha}, on @user_script:{line}.")))
             }
         }
+    }
+
+    fn assign(&self, keys: Value, arguments: Value) -> Result<()> {
+        self.globals.set_readonly(false);
+        let assigned =
+            self.globals.raw_set("KEYS", keys).and_then(|()| self.globals.raw_set("ARGV", arguments));
+        self.globals.set_readonly(true);
+        assigned
     }
 
     fn strings(&self, strings: impl ExactSizeIterator<Item: AsRef<[u8]>>) -> Result<Table> {
