@@ -26,6 +26,7 @@ mod flush;
 mod host;
 mod inbox;
 mod key_map;
+mod lacking;
 mod last_journal;
 mod listing;
 mod loan;

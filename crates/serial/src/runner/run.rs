@@ -4,7 +4,7 @@
 //! the first wrong guess keep their results, and the others run again. For example, 50 jobs are added under new keys: one
 //! round trip confirms that none of the 50 keys exists, and nothing runs twice.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use bytes::Bytes;
 use quorate_commands::{
     Allowance, Announcing, Conditions, Database, Finished, Records, Stored, is_due_key, time,
 };
-use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{NodeId, Timestamp, Version, mutant};
 use quorate_wire::{Work, WorkResult};
 
 use super::cache::PREFETCHED_KEYS;
 use super::expiry_scan::Found;
 use super::inbox::Arrived;
+use super::lacking::LackingPages;
 use super::parts::{PartChange, Staging};
 use super::reads::Wanted;
 use super::step::{ATTEMPTS_MAX, Attempt, Execution, aborted, executed, too_many_runs};
@@ -34,9 +34,6 @@ const RUN_TIME: Duration = Duration::from_millis(10);
 const STEP_WRITES_BYTES: usize = 8 << 20;
 /// Single commands don't measure their time, so their number is limited too.
 const RUN_STEPS: usize = 1_024;
-/// A request that lacks a page will run again, and so will all after it. They go on only to find further keys to read, and stop
-/// when this many have lacked just the pages that earlier ones did. Otherwise all pops of a batch would run once for each page.
-const REPEATED_GUESSES_MAX: usize = 16;
 
 /// A request with its batch and its result.
 type Answered<'a> = (&'a Arrived, &'a Work, &'a WorkResult);
@@ -63,23 +60,6 @@ pub(super) enum Purpose {
 enum Verdict {
     Stands,
     NeedsLargeRun,
-}
-
-/// The pages that the requests of one execution have guessed.
-#[derive(Default)]
-struct LackingPages {
-    keys: BTreeSet<Bytes>,
-    /// The requests that have guessed pages, but no new one.
-    repeats: usize,
-}
-
-impl LackingPages {
-    fn add(&mut self, guessed: &[Bytes]) {
-        let pages = || guessed.iter().filter(|key| key.starts_with(&RESERVED_KEY_PREFIX) && !is_due_key(key));
-        let known = self.keys.len();
-        self.keys.extend(pages().cloned());
-        self.repeats += usize::from(self.keys.len() == known && pages().next().is_some());
-    }
 }
 
 #[derive(Debug)]
@@ -189,7 +169,7 @@ impl Run {
                 || written_bytes >= STEP_WRITES_BYTES
                 || cx.environment.time_used() > began + RUN_TIME;
             if !self.steps.is_empty() && (is_long || is_flush || self.purpose == Purpose::Flush)
-                || lacking.repeats >= REPEATED_GUESSES_MAX
+                || lacking.are_all_found()
             {
                 break;
             }

@@ -297,6 +297,7 @@ fn format_1_and_its_limits_stay_until_all_members_are_upgraded_and_never_return(
     host.are_all_upgraded = false;
     let Output::Aborted(error) = host.call(&mut records, &large_write()) else { panic!("it has run") };
     assert!(error.contains("serial_write_bytes_max"), "{error}");
+    host.call(&mut records, "SET k 0");
     assert_eq!(records.journal.value.as_ref().unwrap()[0], 1);
     host.are_all_upgraded = true;
     host.call(&mut records, "SET k 1");
