@@ -43,7 +43,7 @@ async fn change(
     let options = RequestOptions::without_receipt(params.deadline_ms()?);
     let expires_at_ms = match frontend.call(attempt.clone(), options).await?.body {
         // The node reads the key first, and answers with that read if it has nothing to write.
-        read @ ResponseBody::Read(_) => match outcome::read(read)?.record(frontend, keyspace) {
+        read @ ResponseBody::Read(_) => match outcome::read(read)?.record(|| frontend.is_serial(keyspace)) {
             Ok(record) => record.expiry.at_ms,
             Err(why) => return Ok(reply::absent(why)),
         },

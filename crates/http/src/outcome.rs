@@ -14,11 +14,10 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use quorate_types::internal::{Cause, Limit};
-use quorate_types::{KeyspaceId, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
+use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
 use quorate_wire::PageOutcome;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 
-use crate::frontend::Frontend;
 use crate::problem::Problem;
 use crate::retry::Retry;
 
@@ -43,12 +42,12 @@ pub(crate) enum Read {
 
 impl Read {
     /// The record, or why the key has no value, as `X-Kv-Absent` says it.
-    pub(crate) fn record(&self, frontend: &Frontend, keyspace: KeyspaceId) -> Result<&Record, &'static str> {
+    pub(crate) fn record(&self, is_serial: impl FnOnce() -> bool) -> Result<&Record, &'static str> {
         match self {
             Read::Found(record) => Ok(record),
             Read::Deleted(_) => Err("deleted"),
             // A runner does not remember why a key has lost its value.
-            Read::Expired(_) if frontend.is_serial(keyspace) => Err("deleted or expired"),
+            Read::Expired(_) if is_serial() => Err("deleted or expired"),
             Read::Expired(version) if version.is_of_mark() => Err("not cached"),
             Read::Expired(_) => Err("expired"),
             Read::Absent => Err("never written"),

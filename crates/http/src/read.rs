@@ -126,7 +126,7 @@ fn read_response(
         }
         _ => target.format,
     };
-    let mut response = match read.record(frontend, target.keyspace) {
+    let mut response = match read.record(|| frontend.is_serial(target.keyspace)) {
         Ok(record) => found(record, format, headers)?,
         Err(why) => reply::absent(why),
     };
