@@ -106,10 +106,20 @@ fn a_durable_record_enters_the_store_in_one_place() {
 }
 
 #[test]
-fn only_repair_operators_requests_and_the_interpreter_use_trait_objects() {
+fn only_repair_operators_requests_the_interpreter_and_the_lent_store_use_trait_objects() {
     let mut places = places_of("dyn ");
     places.dedup();
-    assert_eq!(places, ["background/repair", "cluster/admin/capacity", "requests", "shard"]);
+    assert_eq!(
+        places,
+        [
+            "background/repair",
+            "cluster/admin/capacity",
+            "requests",
+            "serial/hosted",
+            "serial/lent_store",
+            "shard"
+        ]
+    );
 }
 
 #[test]

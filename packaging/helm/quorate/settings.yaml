@@ -67,6 +67,7 @@ resp:
   "pipeline_bytes_max": {default: "512MiB", range: ["1MiB", "4GiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "commands_bytes_max": {default: "1GiB", range: ["1MiB", "4GiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "all_databases": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
+  "all_clients": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "sentinel_names": {default: "mymaster", expected: "one or more names, with commas between them: \"mymaster, jobs\"", pattern: '[\w.-]{1,64}( *, *[\w.-]{1,64})*'}
   "sentinel_open": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "sentinel_connections_max": {default: 10000, range: [1, 1000000], expected: "a whole number", pattern: '\d+'}
@@ -124,6 +125,7 @@ wal:
   "segment_bytes": {default: "20MiB", range: ["1MiB", "1GiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "wal_bytes_max": {default: "1GiB", range: ["4MiB", "1TiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "inline_sync_below": {default: "300us", range: ["0s", "1s"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
+  "sync_atomic": {default: true, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
 checkpoint:
   "checkpoint_interval": {default: "500ms", range: ["100ms", "1d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "checkpoint_slice_bytes": {default: "256KiB", range: ["4KiB", "64MiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
