@@ -89,7 +89,7 @@ pub const DIFFERENCES: &[Difference] = &[
     unlisted(&["WAITAOF"], AS_IN_7_2, &[], |_, _, theirs| is_error(theirs, "unknown command")),
     difference(
         &["PUBLISH", "SPUBLISH"],
-        "in a script or transaction, the reply is usually 1",
+        "in a script or transaction, the reply is usually 1 if the cluster has several nodes",
         &[],
         |_, ours, theirs| (ours, theirs) == (&Reply::Integer(1), &Reply::Integer(0)),
     ),

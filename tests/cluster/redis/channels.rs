@@ -171,7 +171,7 @@ fn the_audit_log_names_the_keys_of_scripts_and_the_channels_of_messages() {
     // The message belongs to the user that sent the script, though another one has logged in by its commit.
     let login = format!("AUTH support {}", cluster.secret("support"));
     let commands = format!("PUBLISH plain m; EVAL return(redis.call('publish','scripted','m')) 0; {login}");
-    Client::logged_in(&cluster, "admin").check(&commands, ":0; :1; +OK");
+    Client::logged_in(&cluster, "admin").check(&commands, ":0; :0; +OK");
     let lines = || -> Vec<String> {
         let named = |line: &serde_json::Value| {
             let field = ["key", "channel"].into_iter().find(|field| line[field].is_string())?;

@@ -122,6 +122,15 @@ fn approximate_trimming_deletes_a_hundred_entries_at_a_time() {
 }
 
 #[test]
+fn approximate_trimming_keeps_no_large_entries_in_reserve() {
+    let mut keyspace = Keyspace::default();
+    for _ in 0..20 {
+        keyspace.run(&format!("XADD s MAXLEN ~ 5 * a {}", "b".repeat(5_000)));
+    }
+    keyspace.expect("XLEN s -> 5");
+}
+
+#[test]
 fn an_entry_stays_pending_until_the_consumer_that_claimed_it_acknowledges_it() {
     let mut keyspace = Keyspace { wall_ms: 1_000, ..Keyspace::default() };
     keyspace.expect(

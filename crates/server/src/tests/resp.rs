@@ -2,6 +2,7 @@
 
 mod atomic;
 mod bounds;
+mod clients;
 mod deletion;
 mod overload;
 mod pipelines;

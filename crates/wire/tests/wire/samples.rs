@@ -108,6 +108,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("tenants", health::quotas_and_clients());
     add("delays", vec![health::delays()]);
     add("broadcast", broadcast::all());
+    add("list_clients", vec![broadcast::list_clients()]);
     add("confirm", confirm::all());
     add("changed_keys", changed_keys::all());
     add("pause", pauses().into_iter().map(Message::Peer).collect());

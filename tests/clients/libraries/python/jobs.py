@@ -83,6 +83,12 @@ def rq():
     return enqueue, work
 
 
+def fill_rq(first, count, _):
+    enqueue, _ = rq()
+    for number in range(first, first + count):
+        enqueue(number)
+
+
 def huey():
     from huey import RedisHuey
 

@@ -21,3 +21,8 @@ pub fn all() -> Vec<Message> {
         requests.into_iter().map(|request| PeerMessage::Broadcast { id: 7, request: Box::new(request) });
     requests.chain([PeerMessage::BroadcastReply { id: 7, reply }]).map(Message::Peer).collect()
 }
+
+pub fn list_clients() -> Message {
+    let request = Box::new(Broadcast::ListClients { subscribers: Some(true), ids: Some(vec![5]) });
+    Message::Peer(PeerMessage::Broadcast { id: 7, request })
+}
