@@ -247,7 +247,9 @@ impl Checkpoints {
         }
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         // The run has what each shard has applied. Without the earlier records of the others, that could be a part of a transaction.
-        let mut synced = applied.iter().copied().fold(manifest.replay_point, Lsn::max);
+        // No shard has applied a record that is not committed, and such a record may be waiting for the room that this checkpoint frees.
+        let highest = applied.iter().copied().fold(least, Lsn::max).min(wal.committed_lsn());
+        let mut synced = highest.max(manifest.replay_point);
         mutant!(alone::CheckpointSyncsLowest => synced = manifest.replay_point);
         if let Err(error) = wal.sync_to(synced) {
             self.discard(run);
