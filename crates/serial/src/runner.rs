@@ -334,7 +334,7 @@ impl Runner {
         }
         let is_unused = self.upkeep.on_check(cx);
         if matches!(self.phase, Phase::Idle) {
-            exclusive(&mut self.view).evict(cx.cache_bytes_max);
+            exclusive(&mut self.view).evict(cx.cache_bytes_max, cx.cached_write_bytes_min());
             if is_unused {
                 exclusive(&mut self.view).cache = Cache::default();
             }
@@ -365,7 +365,7 @@ impl Runner {
 
     fn begin(&mut self, cx: &mut Context, out: &mut Vec<RunnerEffect>) {
         let now = cx.now.mono;
-        exclusive(&mut self.view).evict(cx.cache_bytes_max);
+        exclusive(&mut self.view).evict(cx.cache_bytes_max, cx.cached_write_bytes_min());
         if self.loan == Loan::InUse && self.staging.is_none() {
             self.loan.release(out);
             mutant!(backlog::AllowanceLeaks if !self.journal.is_current || !self.journal.is_own => drop(out.pop()));

@@ -102,6 +102,11 @@ impl Context<'_> {
         write_bytes_max(self.value_bytes_max as usize)
     }
 
+    /// The smallest write that is worth caching. A small one is read from the own store for less than its eviction would cost.
+    pub(super) fn cached_write_bytes_min(&self) -> usize {
+        if self.own_store.is_some() { 1 << 10 } else { 0 }
+    }
+
     /// The size at which the writes of a large run are cut into parts.
     pub(super) fn part_bytes(&self) -> usize {
         self.value_bytes_max as usize / 8

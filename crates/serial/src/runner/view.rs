@@ -243,10 +243,16 @@ impl View {
     }
 
     /// Bounds the cache. It is called only between runs, so that a run never loses what it has read.
-    pub(super) fn evict(&mut self, cache_bytes_max: usize) {
+    ///
+    /// A stored write of less than `write_bytes_min` enters the cache only to replace an older state.
+    pub(super) fn evict(&mut self, cache_bytes_max: usize, write_bytes_min: usize) {
         self.listings.clear();
         self.own = OwnReads::default();
-        self.cache.insert_all(std::mem::take(&mut self.newly_stored).by_key.into_entries());
+        let mut stored = std::mem::take(&mut self.newly_stored).by_key.into_entries();
+        stored.retain(|it| {
+            write_bytes(&it.key, &it.value) >= write_bytes_min || self.cache.get(it.hashed()).is_some()
+        });
+        self.cache.insert_all(stored);
         self.unstored.by_key.shrink();
         self.cache.shrink_to(cache_bytes_max);
     }
@@ -276,7 +282,7 @@ mod tests {
         view.commit();
         assert!(view.on_stored(b"k", None));
         assert_eq!(view.committed(b"k"), Some(&new));
-        view.evict(usize::MAX);
+        view.evict(usize::MAX, usize::MAX);
         assert_eq!(view.cache.get(view.hashed(b"k")), Some(&new));
     }
 
