@@ -32,11 +32,11 @@ impl Queue {
         Queue { cluster, nodes, length: 0 }
     }
 
-    fn call(&mut self, line: &str) -> Reply {
+    fn call(&mut self, place: usize, line: &str) -> Reply {
         let (keyspace, instructions) = (self.cluster.keyspace(), vec![instruction(line.split(' '))]);
         let program = Box::new(Program { instructions, may_write: true, ..Program::default() });
         let request = RequestBody::Program { keyspace, key: Some(journal_key(keyspace)), program };
-        match self.cluster.call(self.nodes[0], request) {
+        match self.cluster.call(self.nodes[place], request) {
             ResponseBody::Executed(executed) => executed.replies()[0].clone(),
             other => panic!("{other:?}"),
         }
@@ -46,7 +46,7 @@ impl Queue {
     fn push(&mut self) -> u128 {
         let began = self.cluster.now().mono;
         self.length += 1;
-        assert_eq!(self.call("RPUSH jobs a"), Reply::Integer(self.length));
+        assert_eq!(self.call(0, "RPUSH jobs a"), Reply::Integer(self.length));
         self.cluster.now().mono.since(began).as_micros() / SYNC.as_micros()
     }
 
@@ -90,8 +90,9 @@ fn a_push_in_a_row_waits_for_one_sync_also_while_a_node_is_down() {
 #[test]
 fn a_runner_closes_its_last_promise_before_the_replicas_would_also_if_nothing_was_written() {
     let mut queue = Queue::new();
+    // Only a request from another node is committed if it writes nothing.
     for _ in 0..4 {
-        assert_eq!(queue.call("DEL absent"), Reply::Integer(0));
+        assert_eq!(queue.call(1, "DEL absent"), Reply::Integer(0));
     }
     assert_eq!(queue.count("change_rounds_prepared"), 2);
     queue.cluster.run_for(4 * SECOND);
