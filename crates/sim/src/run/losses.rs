@@ -76,6 +76,7 @@ impl LostDisks {
 }
 
 /// The losses of some nodes.
+#[derive(Default)]
 pub(super) struct Losses {
     all: Vec<Loss>,
     /// Whether a majority of the replicas always was more than one.

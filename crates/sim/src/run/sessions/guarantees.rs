@@ -44,7 +44,7 @@ pub(in crate::run) struct Circumstances {
     /// The fewest that the key ever had in a data centre with copies.
     pub replicas: usize,
     pub stand_ins: Option<Span>,
-    /// The members that were set aside, and until when their writes may be lost if no other replica has them.
+    /// The members that were set aside or given up, and until when their writes may be lost if no other replica has them.
     pub set_aside: BTreeMap<NodeId, Mono>,
     pub truncated: Option<Version>,
 }
@@ -94,6 +94,11 @@ impl Operation {
         self.past(all).any(|one| one.begun == write.begun || one.values.contains_key(&write.id()))
     }
 
+    /// The lowest version with which this write was acknowledged or read.
+    fn first_version(&self, all: &[Operation]) -> Option<Version> {
+        all.iter().filter_map(|one| one.values.get(&self.id()).copied()).chain(self.version).min()
+    }
+
     /// A delete without a context deletes what it finds.
     fn may_replace(&self, put: &Operation, all: &[Operation]) -> bool {
         let deletes_all = *self.what() == RequestKind::Delete && self.past(all).next().is_none();
@@ -133,18 +138,30 @@ pub(super) fn broken(all: &[Operation], circumstances: &Circumstances) -> Option
     })
 }
 
+/// Whether only a member that was away after `written` may have had `version`.
+///
+/// docs/concurrency.md: "or with a member that was set aside or replaced automatically"
+fn may_be_lost_with_member(
+    version: Version,
+    written: Mono,
+    all: &[Operation],
+    circumstances: &Circumstances,
+) -> bool {
+    let is_replicated = |one: &Operation| {
+        one.version == Some(version)
+            && one.may_write()
+            && matches!(one.ending, Ending::Answered(_))
+            && one.request.ask.level.required(circumstances.replicas).is_ok_and(|copies| copies > 1)
+    };
+    circumstances.set_aside.get(&version.node) >= Some(&written) && !all.iter().any(is_replicated)
+}
+
 fn goes_back(operation: &Operation, all: &[Operation], circumstances: &Circumstances) -> Option<String> {
     let seen = operation.past(all).filter_map(|one| one.version).max()?;
     let may_be_purged = |one: &Operation| {
         one.may_write()
             && (one.expires() || *one.what() == RequestKind::Delete)
             && one.version.is_none_or(|it| it >= seen)
-    };
-    let is_replicated = |one: &Operation| {
-        one.version == Some(seen)
-            && one.may_write()
-            && matches!(one.ending, Ending::Answered(_))
-            && one.request.ask.level.required(circumstances.replicas).is_ok_and(|copies| copies > 1)
     };
     let is_durable = |one: &Operation| {
         one.version == Some(seen) && one.may_write() && one.is_durable(circumstances, operation)
@@ -155,12 +172,12 @@ fn goes_back(operation: &Operation, all: &[Operation], circumstances: &Circumsta
     let is_right = if operation.may_write() {
         operation.version > Some(seen)
     } else {
-        // docs/concurrency.md: "a session stops waiting for a write that was lost with its disks, or with a member that was set aside"
+        // docs/concurrency.md: "a session stops waiting for a write that was lost with its disks"
         // docs/internals/rare-cases.md: "A purged key has no version, or that of the last truncation of its keyspace."
         operation.version >= Some(seen)
             || (circumstances.losses.during(Span::new(written, operation.span.to))
                 && !all.iter().any(is_durable))
-            || (circumstances.set_aside.get(&seen.node) >= Some(&written) && !all.iter().any(is_replicated))
+            || may_be_lost_with_member(seen, written, all, circumstances)
             || (operation.values.is_empty() && all.iter().any(may_be_purged))
     };
     (!is_right).then(|| format!("has {:?}, though its session had seen {seen} (S3)", operation.version))
@@ -170,7 +187,10 @@ fn wrong_siblings(read: &Operation, all: &[Operation], circumstances: &Circumsta
     let is_last = all.last().is_some_and(|last| last.begun == read.begun);
     let must_reflect = |write: &Operation| {
         let is_durable = write.is_durable(circumstances, read);
-        let has_no_loss = !circumstances.losses.during(Span::new(write.span.from, read.span.to));
+        let has_no_loss = !circumstances.losses.during(Span::new(write.span.from, read.span.to))
+            && write
+                .first_version(all)
+                .is_none_or(|it| !may_be_lost_with_member(it, write.span.from, all, circumstances));
         read.values.contains_key(&write.id())
             || (is_last && is_durable)
             || (read.has_seen(write, all) && (is_durable || has_no_loss))
@@ -194,12 +214,47 @@ fn wrong_siblings(read: &Operation, all: &[Operation], circumstances: &Circumsta
                 .find(|later| !may_return(later) && later.has_seen(put, all) && must_reflect(later))?;
             return Some(format!("returns #{}, which #{} has replaced (S2)", put.id(), later.id()));
         }
-        let version =
-            all.iter().filter_map(|one| one.values.get(&put.id()).copied()).chain(put.version).min();
         let may_be_gone = put.expires()
-            || version <= circumstances.truncated
+            || put.first_version(all) <= circumstances.truncated
             || writes().any(|later| later.may_replace(put, all));
         (must_reflect(put) && !may_be_gone)
             .then(|| format!("lacks #{}, which no write has seen (S1)", put.id()))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_types::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_sibling_that_a_session_has_read_may_vanish_only_with_the_one_member_that_had_it() {
+        let version = Version { timestamp: Timestamp(1), node: NodeId(2) };
+        let operation = |id: u64, level: &str, what: &str, ending: Ending| {
+            let ask = format!("ask = {{ id = {id}, by = 2, key = 'k', level = '{level}', what = {what} }}");
+            Operation { ending, ..Operation::new(toml::from_str(&ask).unwrap(), 2 * id, Mono(id)) }
+        };
+        let is_allowed = |put: Ending, away: &[NodeId]| {
+            let mut all = [
+                operation(1, "QUORUM", "{ put = {} }", put),
+                operation(2, "ONE", "'get'", Ending::Answered(5)),
+                operation(3, "ONE", "'get'", Ending::Answered(7)),
+            ];
+            all[0].version = (put != Ending::Unknown).then_some(version);
+            all[1].values.insert(1, version);
+            let circumstances = Circumstances {
+                has_siblings: true,
+                losses: Losses::default(),
+                replicas: 3,
+                stand_ins: None,
+                set_aside: away.iter().map(|node| (*node, Mono(10))).collect(),
+                truncated: None,
+            };
+            broken(&all, &circumstances).is_none()
+        };
+        assert!(is_allowed(Ending::Unknown, &[NodeId(2)]));
+        assert!(!is_allowed(Ending::Unknown, &[NodeId(3)]));
+        assert!(!is_allowed(Ending::Answered(3), &[NodeId(2)]));
+    }
 }
