@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
@@ -41,6 +42,8 @@ pub(super) struct View {
     resets: u64,
     /// When it began, or was last reset. No cursor of it is older.
     since: Mono,
+    /// When it was first synced after that.
+    listed_at: Option<Mono>,
 }
 
 /// From when on a watcher must know all writes.
@@ -67,6 +70,7 @@ impl View {
             first_synced_by: None,
             resets: 0,
             since: now,
+            listed_at: None,
         }
     }
 
@@ -109,7 +113,7 @@ impl View {
                 WatchEvent::Reset(reason) => {
                     self.check_reset(cx, by, reason);
                     self.records.clear();
-                    self.since = cx.now();
+                    (self.since, self.listed_at) = (cx.now(), None);
                     (self.beginning, self.is_synced, self.resets) =
                         (Beginning::Listing, false, self.resets + 1);
                 }
@@ -118,6 +122,7 @@ impl View {
                         self.keeps_up && cx.must_judge(Rule::W3, self.excuses_for_reset(cx, by));
                     cx.add("watcher synced that must not be reset", must_keep_cursor.into());
                     self.is_synced = true;
+                    self.listed_at.get_or_insert(cx.now());
                     if cx.cluster.topology().is_balanced() {
                         self.first_synced_by.get_or_insert(by);
                     }
@@ -226,9 +231,18 @@ impl View {
         [
             (Excuse::Waiting, !self.keeps_up),
             (Excuse::Faults, !plan.fails_one_replica_at_a_time() && during(Cause::OF_PLAN)),
-            (Excuse::SmallLimits, during(&[Cause::Limit, Cause::Burst])),
+            (Excuse::SmallLimits, during(&[Cause::Limit, Cause::Burst]) || self.has_listed_too_long(cx)),
             (Excuse::Settings, !has_checkpoints || !has_history),
         ]
+    }
+
+    /// Whether an earlier burst has left so many keys that the small pages of a simulation could not list them within `purge_delay`.
+    ///
+    /// docs/internals/rare-cases.md: "A listing takes longer than a cursor lasts."
+    fn has_listed_too_long(&self, cx: &Context<'_>) -> bool {
+        let time = self.listed_at.unwrap_or(cx.now()).since(self.since);
+        cx.timeline.disturbances.first(Cause::Burst) < self.since
+            && time > Duration::from_millis(cx.plan.cluster.tuning.purge_delay_ms)
     }
 
     /// Whether W3 promises that no change of the topology resets it at node `by`, even if all its sources change.
