@@ -469,11 +469,11 @@ fn check_votes(
     // A new expiry carries its value, under the old version.
     let version =
         if Some(record.version) == held.map(Held::version) { record.newest() } else { record.version };
+    // An older value can still carry a newer expiry, which the merge would take.
+    let is_obsolete = Some(version) <= held.map(Held::version) && Some(record.newest()) <= newest;
     match (purpose, promise.filter(|promise| version < *promise)) {
         _ if held.is_some_and(|held| held.is(record.view())) => Ok(()),
-        (Purpose::Hint, _) if Some(version) <= held.map(Held::version) || newest >= promise || !is_open => {
-            Ok(())
-        }
+        (Purpose::Hint, _) if is_obsolete || newest >= promise || !is_open => Ok(()),
         (_, Some(version)) => Err(Refusal::Promised { version }),
         // The record may be that of a change whose vote is purged.
         _ if purpose == Purpose::Hint || Some(record.newest()) >= newest.min(Some(purged)) => Ok(()),

@@ -1,6 +1,7 @@
 //! Combined and direct changes while requests race for their keys. With the feature `mutants`, each planted bug of
 //! `quorate_types::mutants::changes` must break one of these plans.
 
+mod hints;
 mod prepared;
 
 use quorate_sim::plan::Plan;
