@@ -21,6 +21,7 @@ use quorate_wire::internal::{RequestBody, ResponseBody};
 use super::context::Context;
 use super::datacenters::{local_time_max, may_queue};
 use super::recorder::Key;
+use super::requests::Intent;
 use super::retry::{is_read, repeat};
 use super::serial::Serial;
 use super::timeline::Cause;
@@ -179,7 +180,10 @@ pub(super) fn check_write_times(cx: &mut Context<'_>) {
     }
     for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
         let recorded = &cx.recorder.history.ops()[id];
-        let due = recorded.begun + local_time_max(cx);
+        // docs/operations/backup.md: "A deletion waits for the snapshots"
+        let phases = 1 + u32::from(matches!(op.intent, Intent::Truncate) && cx.plan.storage.undelete);
+        let time_max = phases * local_time_max(cx);
+        let due = recorded.begun + time_max;
         let is_late = recorded.answers.first().is_none_or(|answer| answer.at > due);
         let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, cx.span(recorded.begun, Some(due)));
         if op.writes()
@@ -188,10 +192,7 @@ pub(super) fn check_write_times(cx: &mut Context<'_>) {
             && cx.must_judge(Rule::W4, [limits, (Excuse::SmallLimits, may_queue(cx, op)), faults])
         {
             if is_late {
-                cx.fail_key(
-                    &op.key,
-                    format!("#{id} takes more than {:?} beside watchers (W4)", local_time_max(cx)),
-                );
+                cx.fail_key(&op.key, format!("#{id} takes more than {time_max:?} beside watchers (W4)"));
             }
             cx.count("time of a write checked beside watchers");
         }
