@@ -75,6 +75,12 @@ export function enableBrowser() {
   followAddress();
 }
 
+/** A view can be a second older than the keyspace that the address names. This follows the address once a view has it. */
+export function followNewKeyspace() {
+  const isOffered = [...byId("keyspace").children].some((option) => option.textContent === state.keyspace);
+  if (isBrowsing() && !field("keyspace").value && isOffered) followAddress();
+}
+
 function followAddress() {
   if (byId("browser").hidden === isBrowsing()) switchView();
   if (!isBrowsing()) return showState();

@@ -1,7 +1,7 @@
 // Asks for the view of a running cluster once a second, and keeps its history.
 
 import { AccessError, poll, requestJson } from "./api.js";
-import { enableBrowser, rememberKey } from "./browser.js";
+import { enableBrowser, followNewKeyspace, rememberKey } from "./browser.js";
 import { enableDemo } from "./demo.js";
 import { byId, render } from "./dom.js";
 import { draw, drawKey } from "./draw.js";
@@ -83,6 +83,7 @@ async function update() {
   }
   view = next;
   updateKeyForm(view);
+  followNewKeyspace();
   draw(view, table, copies, samples);
   return view;
 }
