@@ -96,7 +96,7 @@ fn a_write_over_http_is_refused_before_it_runs_while_the_answers_to_others_are_u
     let cluster = Cluster::start(1, &format!("{SINGLE}[http]\nbodies_bytes_max = \"8MiB\"\n"));
     let (addr, mut client) = (cluster.http_addr("n1"), Client::new(cluster.resp_addr("n1")));
     assert_eq!(send(addr, "PUT /api/v1/store/page", &"x".repeat(1_000_000)).0, 201);
-    let body = format!(r#"[["INCR","n"]{}]"#, r#",["GET","page"]"#.repeat(8));
+    let body = format!(r#"[["APPEND","page","x"]{}]"#, r#",["GET","page"]"#.repeat(8));
     let request = format!(
         "POST /api/v1/commands HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
@@ -112,5 +112,5 @@ fn a_write_over_http_is_refused_before_it_runs_while_the_answers_to_others_are_u
         stuck.push(stream);
     };
     assert_eq!(&refusal, b"HTTP/1.1 429");
-    client.assert_reply("GET n", &format!("$1\r\n{}\r\n", stuck.len()));
+    client.assert_reply("STRLEN page", &format!(":{}\r\n", 1_000_000 + stuck.len()));
 }
