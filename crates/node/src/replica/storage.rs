@@ -12,8 +12,7 @@ use super::log_queue::LogQueue;
 use super::log_waits::{LogWait, LogWaits};
 use crate::context::Context;
 use crate::counters::NodeCounters;
-use crate::effects::Effects;
-use crate::effects::LogBuffer;
+use crate::effects::{Effects, LogBuffer};
 use crate::topology::ShardTopology;
 
 /// What the parts of the replica work on. Code outside the replica can change it only through methods.

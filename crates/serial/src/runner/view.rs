@@ -1,8 +1,8 @@
 //! What a runner knows of the records of its keyspace.
 //!
 //! A key is looked up in the writes of the current run, then in those of the journal, then among the stored ones, and last in the
-//! shard's own store if that is lent. The cache is right
-//! for as long as no other runner commits, and each run ends with a proof that none has.
+//! shard's own store if that is lent. The cache is right for as long as no other runner commits, and each run ends with a proof that
+//! none has.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
