@@ -2,14 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::sizes::sources;
 use crate::{read, root};
 
-const FOLDERS: [&str; 8] = [
+const FOLDERS: [&str; 9] = [
     ".",
     "docs",
     "docs/internals",
     "docs/internals/adr",
     "docs/operations",
+    "docs/redis",
     "benches",
     "benches/peers",
     "crates/wal",
@@ -53,6 +55,34 @@ fn every_relative_link_resolves() {
     assert!(links.len() > 100, "only {} links found", links.len());
     links.retain(|(page, link)| !resolves(page, link));
     assert!(links.is_empty(), "broken links: {links:#?}");
+}
+
+#[test]
+fn every_page_that_a_message_or_a_comment_names_exists() {
+    let mut files = vec![root().join("cluster.toml"), root().join("docs/operations/alerts.yml")];
+    sources(&root().join("bins"), &mut files);
+    sources(&root().join("crates"), &mut files);
+    let text: String = files.iter().map(read).collect();
+    let words = text.split(|c: char| !c.is_alphanumeric() && !"/-_.#".contains(c));
+    let named = words.filter(|word| word.starts_with("docs/") && word.contains(".md"));
+    let (found, missing): (Vec<_>, Vec<_>) =
+        named.partition(|link| resolves(&root().join("README.md"), link.trim_end_matches('.')));
+    assert!(missing.is_empty(), "these pages do not exist: {missing:#?}");
+    assert!(found.len() > 100, "only {} names found", found.len());
+}
+
+#[test]
+fn the_index_of_the_manual_leads_to_every_page() {
+    for (folder, index) in [("", ""), ("operations/", ""), ("internals/", ""), ("redis/", "redis/")] {
+        let docs = root().join("docs");
+        let links = read(docs.join(index).join("README.md"));
+        for page in pages().iter().filter(|page| page.parent() == Some(&docs.join(folder))) {
+            let path = page.strip_prefix(docs.join(index)).unwrap();
+            let is_listed =
+                path == Path::new("README.md") || links.contains(&format!("]({})", path.display()));
+            assert!(is_listed, "docs/{index}README.md lacks {}", path.display());
+        }
+    }
 }
 
 #[test]

@@ -266,13 +266,13 @@ pub fn every_difference_is_a_row_and_every_row_a_difference() -> Result<(), Fail
     let listed = DIFFERENCES.iter().filter(|difference| difference.is_listed);
     let allowed: BTreeSet<(Vec<String>, String)> =
         listed.map(|difference| (named(difference.commands), difference.reason.to_owned())).collect();
-    let page = include_str!("../../docs/internals/redis-details.md");
+    let page = include_str!("../../docs/redis/commands.md");
     let (_, table) = page.split_once("| commands | what differs, or why |\n|---|---|\n").ok_or("no table")?;
     let rows = table.lines().take_while(|line| line.starts_with('|'));
     let rows: BTreeSet<(Vec<String>, String)> = rows.flat_map(row).collect();
     match allowed.symmetric_difference(&rows).next() {
         None => Ok(()),
-        Some(one) => Err(format!("in redis-details.md or in the tests, not in both: {one:?}").into()),
+        Some(one) => Err(format!("in docs/redis/commands.md or in the tests, not in both: {one:?}").into()),
     }
 }
 

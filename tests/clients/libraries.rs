@@ -1,4 +1,4 @@
-//! Checks each row of the table of libraries in docs/redis.md on four new nodes: with an ordinary keyspace, and with a serial one.
+//! Checks each row of the table of libraries in docs/redis/libraries.md on four new nodes: with an ordinary keyspace, and with a serial one.
 //!
 //! The program in `libraries/<language>` gets the name of a case, and two nodes in `URL` and `OTHER_URL`. It uses the library as
 //! an application would, and prints `ok`. It catches no errors, and its own assertions fail with the words `wrong result`.
@@ -57,7 +57,7 @@ enum Support {
 
 /// The libraries that the manual lists, each once for each kind of keyspace.
 pub fn table() -> Vec<Library> {
-    let lines = include_str!("../../docs/redis.md").lines();
+    let lines = include_str!("../../docs/redis/libraries.md").lines();
     let rows = lines.skip_while(|line| !line.starts_with("| use | library |")).skip(2);
     rows.take_while(|line| line.starts_with('|')).filter_map(Library::parse).flatten().collect()
 }

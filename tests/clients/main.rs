@@ -5,7 +5,7 @@
 //! - **handshakes**: the recorded handshakes are replayed, and must get the same replies;
 //! - **spreading**: cluster clients on four nodes, of which one is killed;
 //! - **applications**: cache back ends, a lock and a rate limiter, likewise;
-//! - **libraries**: each library in the table of docs/redis.md does what the table says;
+//! - **libraries**: each library in the table of docs/redis/libraries.md does what the table says;
 //! - **manual**: the programs of docs/application.md keep working while nodes fail;
 //! - **differential**: random commands and scripts to a node and to a `redis-server`; the replies must be the same. Each command and
 //!   option in its `COMMAND DOCS` must be run or get `UNSUPPORTED`.

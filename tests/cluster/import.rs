@@ -22,7 +22,7 @@ fn every_command_of_the_manual_answers_as_shown() {
 #[all_tests::only("uses redis-server")]
 #[test]
 fn keys_move_from_redis_and_back_as_the_manual_shows() {
-    replay("../../docs/move-from-redis.md");
+    replay("../../docs/redis/move.md");
 }
 
 #[all_tests::only("uses curl")]

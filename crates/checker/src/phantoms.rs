@@ -146,7 +146,7 @@ fn check_one(findings: &mut Findings, register: &Register<'_>, writes: &mut Writ
 
 /// Whether one of the exceptions explains the tombstone `seen`, which has the version of `write`.
 ///
-/// docs/internals/rare-cases.md: "that value becomes a deletion with the same version"
+/// docs/operations/failures.md: "that value becomes a deletion with the same version"
 fn may_be_tombstone(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'_>) -> bool {
     // A mark names no node, so one truncation may end with the mark that another had at first.
     let may_have_had_it = |other: &Write<'_>| {
@@ -172,7 +172,7 @@ fn why_not(register: &Register<'_>, write: Option<&Write<'_>>) -> String {
 /// Whether a round may have proposed `seen`, of which `same_value` are the writes. Only a write or an eviction leads
 /// to a round.
 ///
-/// docs/internals/rare-cases.md: "such a read stores a deletion"
+/// docs/cache.md: "such a read stores a deletion"
 fn round_may_have(register: &Register<'_>, same_value: &[&Write<'_>], seen: &Seen<'_>) -> bool {
     if seen.is_tombstone {
         return register.is_in_cache || register.writes.first().is_some_and(|write| write.begun <= seen.at);
@@ -210,7 +210,7 @@ fn contradiction(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'_>) ->
         return Some(format!("with another value: {value}"));
     }
     let is_other = match write.written {
-        // docs/internals/rare-cases.md: "A value and its expiry have separate versions."
+        // docs/consistency.md: "A value and its expiry have separate versions."
         _ if record.expiry_version.is_some() || register.becomes_serial() => false,
         _ if register.is_in_cache && write.versions().all(|version| version != seen.version) => false,
         Some(Outcome::Written { expires_at_ms, .. }) if *expires_at_ms != record.expires_at_ms => true,

@@ -368,7 +368,7 @@ impl<'a> Register<'a> {
 
     /// Whether the key may have had a round that read no majority of the replicas in this scope.
     ///
-    /// docs/internals/rare-cases.md: "a local write outside the home counts as a write below a majority"
+    /// docs/consistency.md: "a local write outside the home counts as a write below a majority"
     pub(super) fn has_rounds_elsewhere(&self) -> bool {
         !self.quorums.scope.decides_rounds()
             && self.history.ballots(self.key).is_none_or(|all| !all.is_empty())
@@ -393,7 +393,7 @@ impl<'a> Register<'a> {
 
     /// The newest deletion, or value with an expiry, that may have been purged by `at`.
     ///
-    /// docs/internals/rare-cases.md: "A purged key has no version, or that of the last truncation of its keyspace."
+    /// docs/operations/failures.md: "A purged key has no version, or that of the last truncation of its keyspace."
     pub(super) fn purged_by(&self, at: Mono) -> Option<Version> {
         let before = self.purges.partition_point(|(from, _)| *from <= at);
         Some(self.purges[before.checked_sub(1)?].1)
@@ -439,7 +439,7 @@ impl<'a> Register<'a> {
                 Outcome::Found(record) => (Some(record.version), Some(record), ReadKind::Get),
                 Outcome::Deleted { version } => (Some(*version), None, ReadKind::Tombstone),
                 // A serial keyspace reports a deletion like an expired value.
-                // docs/internals/rare-cases.md: "can't tell a deleted key from an expired one"
+                // docs/http.md: "A serial keyspace says `deleted or expired` for the first two."
                 Outcome::NotFound { expired: Some(version) } if self.is_serial_at(answer.at) => {
                     (Some(*version), None, ReadKind::Tombstone)
                 }

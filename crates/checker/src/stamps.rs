@@ -42,7 +42,7 @@ impl Stamps {
         let mut by_disk: BTreeMap<Disk, Vec<Stamp>> = BTreeMap::new();
         for write in register.writes.iter().filter(|write| !write.truncates) {
             let Some((version, answered)) = write.version else { continue };
-            // docs/internals/rare-cases.md: "A write through a node that has just lost its disk can get the version of an earlier
+            // docs/consistency.md: "A write through a node that has just lost its disk can get the version of an earlier
             // write through that node"
             // docs/consistency.md: "A new write of a key gets a version above the one from the future"
             if register.all_losses.of_node(version.node, write.begun, answered) {

@@ -1,4 +1,4 @@
-//! Renders docs/redis.md from the template docs/redis.md in this folder, the table of commands, and the default limits.
+//! Checks that the pages in docs/redis have the tables of all commands, and the default limits.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,9 +9,10 @@ use crate::Limits;
 use crate::call::Command;
 use crate::handlers::table::COMMANDS;
 use crate::limits::{UNAUTHENTICATED_ARGUMENT_BYTES_MAX, UNAUTHENTICATED_ARGUMENTS_MAX};
+use crate::subscriptions::{CHANNELS_LISTED_MAX, CHANNELS_MAX, PATTERNS_MAX};
+use crate::transaction::TRANSACTION_BYTES_MAX;
 use crate::unsupported::{Refused, UNSUPPORTED};
 
-const TEMPLATE: &str = include_str!("docs/redis.md");
 const HEADINGS: &[(Group, &str)] = &[
     (Group::String, "Strings"),
     (Group::Bitmap, "Bits"),
@@ -30,7 +31,7 @@ const HEADINGS: &[(Group, &str)] = &[
     (Group::Connection, "Connection"),
     (Group::Server, "Server"),
 ];
-/// The commands whose syntax or summary differs from Redis in a way that the template does not describe.
+/// The commands whose syntax or summary differs from Redis in a way that no other page describes.
 const DIFFERENT: [&str; 20] = [
     "BITFIELD_RO",
     "CLIENT NO-EVICT",
@@ -54,30 +55,30 @@ const DIFFERENT: [&str; 20] = [
     "WAITAOF",
 ];
 
-fn page() -> String {
+/// The words with which the pages state the limits that this crate defines.
+fn stated_limits() -> Vec<String> {
     let limits = Limits::default();
-    [
-        ("inline_bytes_max", size(limits.inline_bytes_max as usize)),
-        ("unauthenticated_arguments_max", count(&UNAUTHENTICATED_ARGUMENTS_MAX)),
-        ("unauthenticated_argument_bytes_max", size(UNAUTHENTICATED_ARGUMENT_BYTES_MAX as usize)),
-        ("output_bytes_max", size(limits.output_bytes_max)),
-        ("scan_count_max", count(&quorate_commands::SCAN_COUNT_MAX)),
-        ("keys_listed_max", count(&crate::scan::KEYS_LISTED_MAX)),
-        ("change_commands_max", count(&quorate_wire::Command::PER_CHANGE_MAX)),
-        ("transaction_bytes_max", size(crate::transaction::TRANSACTION_BYTES_MAX)),
-        ("subscriptions_max", count(&crate::subscriptions::CHANNELS_MAX)),
-        ("patterns_max", count(&crate::subscriptions::PATTERNS_MAX)),
-        ("channels_listed_max", count(&crate::subscriptions::CHANNELS_LISTED_MAX)),
-        ("channel_bytes_max", size(quorate_wire::ChannelRequest::NAME_BYTES_MAX)),
-        ("script_bytes_max", size(quorate_commands::SCRIPT_BYTES_MAX)),
-        ("script_cache_bytes_max", size(crate::script_cache::CACHE_BYTES_MAX)),
-        ("commands", commands()),
-        ("own_commands", described(|_, command| command.group == Group::Quorate)),
-        ("different_commands", described(|name, _| DIFFERENT.contains(&name))),
-        ("unsupported", unsupported()),
+    let row = |name: &str, default: String| format!("| `{name}` | {default}");
+    let per_change = count(&quorate_wire::Command::PER_CHANGE_MAX);
+    let (channels, patterns) = (count(&CHANNELS_MAX), count(&PATTERNS_MAX));
+    vec![
+        row("resp.output_bytes_max", size(limits.output_bytes_max)),
+        row("keys_listed_max", count(&crate::scan::KEYS_LISTED_MAX) + " keys"),
+        row("transaction_size_max", format!("{per_change} commands, {}", size(TRANSACTION_BYTES_MAX))),
+        row("change_commands_max", per_change + " |"),
+        row("subscriptions_max", format!("{channels} channels, as many sharded ones, {patterns} patterns")),
+        row("channels_listed_max", count(&CHANNELS_LISTED_MAX) + " |"),
+        row("channel_bytes_max", size(quorate_wire::ChannelRequest::NAME_BYTES_MAX)),
+        row("script_bytes_max", size(quorate_commands::SCRIPT_BYTES_MAX)),
+        row("script_cache_bytes_max", size(crate::script_cache::CACHE_BYTES_MAX)),
+        format!("up to {} keys in a call", count(&quorate_commands::SCAN_COUNT_MAX)),
+        format!("An inline command can have {}", size(limits.inline_bytes_max as usize)),
+        format!(
+            "a command can have {} arguments of {} each",
+            count(&UNAUTHENTICATED_ARGUMENTS_MAX),
+            size(UNAUTHENTICATED_ARGUMENT_BYTES_MAX as usize)
+        ),
     ]
-    .iter()
-    .fold(TEMPLATE.to_owned(), |page, (name, text)| page.replace(&format!("{{{{{name}}}}}"), text))
 }
 
 fn size(bytes: usize) -> String {
@@ -149,7 +150,21 @@ fn every_command_that_is_described_as_different_exists() {
 }
 
 #[test]
-fn the_page_for_redis_clients_is_up_to_date() {
-    let page = page();
-    assert_eq!(page, include_str!("../../../docs/redis.md"), "docs/redis.md should be:\n{page}");
+fn the_tables_of_commands_are_up_to_date() {
+    let page = include_str!("../../../docs/redis/commands.md");
+    let own = described(|_, command| command.group == Group::Quorate);
+    for table in [commands(), own, unsupported(), described(|name, _| DIFFERENT.contains(&name))] {
+        assert!(page.contains(&format!("\n\n{table}\n")), "docs/redis/commands.md should have:\n{table}");
+    }
+}
+
+#[test]
+fn the_pages_state_the_default_limits() {
+    let pages = concat!(
+        include_str!("../../../docs/redis/errors.md"),
+        include_str!("../../../docs/redis/transactions.md")
+    );
+    for words in stated_limits() {
+        assert!(pages.contains(&words), "a page in docs/redis should say: {words}");
+    }
 }

@@ -8,7 +8,7 @@
 //! This crate is internal to Quorate: its API may change in any release.
 //!
 //! Values are strings or collections, with an expiry. Commands that block or must be atomic over several keys are refused with
-//! the reason (docs/redis.md, rendered from the table of commands). There are no sockets here: `quorate-server` reads, writes
+//! the reason (docs/redis/commands.md lists them all). There are no sockets here: `quorate-server` reads, writes
 //! and forwards requests.
 //!
 //! # Guaranteed

@@ -28,7 +28,7 @@
 //!
 //! # Not guaranteed
 //!
-//! - The same behaviour as Lua 5.1 in every detail. `docs/redis.md` lists the differences.
+//! - The same behaviour as Lua 5.1 in every detail. `docs/redis/transactions.md` lists the differences.
 //! - Protection from bugs in Luau, which is written in C++ and runs in this process.
 
 mod bit;

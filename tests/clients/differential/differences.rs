@@ -1,4 +1,4 @@
-//! The known differences to the replies of Redis. The listed ones match the rows in docs/internals/redis-details.md.
+//! The known differences to the replies of Redis. The listed ones match the rows in docs/redis/commands.md.
 //! Each reproducible one has commands that show that it still exists.
 
 use crate::reply::Reply;

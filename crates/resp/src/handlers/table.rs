@@ -1,4 +1,4 @@
-//! The table of supported commands. Dispatch, the check of arguments, `COMMAND` and docs/redis.md use it.
+//! The table of supported commands. Dispatch, the check of arguments, `COMMAND` and docs/redis/commands.md use it.
 //!
 //! Invariant: names are lower case and unique, and subcommands are sorted.
 

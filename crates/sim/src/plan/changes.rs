@@ -246,7 +246,7 @@ fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, node: usize) {
 
 /// A node that does not know that it was declared lost answers at ONE by itself. So clients ask for majorities, of at least two replicas.
 ///
-/// docs/consistency.md: "Keep a member stopped once you have declared it lost."
+/// docs/operations/topology.md: "Keep a member stopped once you have declared it lost."
 fn ask_for_majorities(plan: &mut Plan) {
     for step in &mut plan.steps {
         if let Action::Ask(ask) = &mut step.act

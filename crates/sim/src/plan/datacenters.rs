@@ -130,7 +130,7 @@ pub(super) fn levels(draw: &mut Stream, plan: &mut Plan) {
             continue;
         };
         let usage = *usages.entry(ask.key.clone()).or_insert_with(|| {
-            // docs/consistency.md: "The compare-and-set can otherwise miss or erase them."
+            // docs/consistency.md: "it may miss that write, erase it, or see it applied twice"
             let of_changes = [Global, Global, LocalReads, LocalReads, LocalReads, Mixed];
             let of_others = [Global, LocalNear(ask.by), LocalNear(ask.by), LocalAnywhere, LocalReads, Mixed];
             pick(draw, if atomic.contains(&ask.key) { &of_changes } else { &of_others })

@@ -141,7 +141,7 @@ impl Plan {
         let mut draw = Streams::new(self.seed).stream("plan: periodic clients", &[first_id]);
         let (client, space, every_ms) = (clients.client, clients.space, clients.every_ms.max(1));
         let requests = clients.for_ms.min(self.run_ms.saturating_sub(from_ms)).div_ceil(every_ms);
-        // docs/internals/rare-cases.md: "it still accepts requests that need only one replica"
+        // docs/operations/topology.md: "It still serves requests at `ONE`"
         let needs_majority = self.membership.replace_after_ms.is_some()
             || self.steps.iter().any(|step| step.act.gives_up_members());
         for i in 0..requests {

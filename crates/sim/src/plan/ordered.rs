@@ -93,7 +93,7 @@ pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
     if !plan.datacenters.is_default() {
         levels.extend([LocalQuorum, LocalQuorum, LocalQuorum, EachQuorum, LocalOne]);
     }
-    // docs/consistency.md: "Keep a member stopped once you have declared it lost."
+    // docs/operations/topology.md: "Keep a member stopped once you have declared it lost."
     if plan.steps.iter().any(|step| step.act.gives_up_members()) {
         levels.retain(|level| ![One, LocalOne].contains(level));
     }

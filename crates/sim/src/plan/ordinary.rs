@@ -141,8 +141,8 @@ pub(super) fn repair(draw: &mut Stream, plan: &mut Plan) {
 
 /// Keeps the requests within what later stages allow: deadlines that purges wait for, and majorities if a member is declared lost.
 ///
-/// docs/internals/rare-cases.md: "Purges rely on no write taking longer."
-/// docs/consistency.md: "Keep a member stopped once you have declared it lost."
+/// docs/operations/configure.md: "Purges rely on no write taking longer."
+/// docs/operations/topology.md: "Keep a member stopped once you have declared it lost."
 pub(super) fn reconcile(_: &mut Stream, plan: &mut Plan) {
     let deadline_ms = plan.longest_deadline_ms();
     let loses_member = plan.steps.iter().any(|step| step.act.gives_up_members());

@@ -332,7 +332,7 @@ impl AtomicKey {
         let counts = |one: &&Recorded| match one.operation.action {
             _ if one.operation.begun >= until => false,
             Action::Get if one.span().to >= until => false,
-            // docs/internals/rare-cases.md: "may miss a key that the next read still finds, and an atomic command may still build on
+            // docs/cache.md: "may miss a key that the next read still finds, and an atomic command may still build on
             // it"
             Action::Get if is_cache && matches!(one.operation.answer, Some((_, Answer::Value(None)))) => {
                 false

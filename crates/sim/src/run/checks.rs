@@ -343,8 +343,8 @@ impl Run<'_> {
 /// A proposal that is lost leaves none, and a node keeps none for itself. A node whose disk hangs refuses new requests, so it
 /// misses a write of its own only if that was already in its query phase.
 ///
-/// docs/internals/rare-cases.md: "A coordinator keeps no hint for itself."
-/// docs/internals/rare-cases.md: "A proposal of an atomic command that is lost on its way leaves no hint either."
+/// docs/consistency.md: "A coordinator keeps no hint for itself."
+/// docs/consistency.md: "A proposal of an atomic command that is lost on its way leaves no hint either."
 fn may_lack_hint(cx: &Context<'_>, key: &Key) -> bool {
     let missed_own_write = |k| {
         cx.cluster.is_up(k)

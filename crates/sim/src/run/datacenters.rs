@@ -98,7 +98,7 @@ pub(super) fn may_queue(cx: &Context<'_>, op: &Op) -> bool {
 
 /// Whether an operation needs only replicas in the data centre of its coordinator, in every topology of the run.
 ///
-/// docs/internals/rare-cases.md: "In these cases a local request needs more than its level"
+/// docs/consistency.md: "In these cases a local request needs more than its level"
 fn is_local(cx: &Context<'_>, op: &Op) -> bool {
     let near = cx.plan.datacenters.nodes_in(cx.plan.datacenters.of(op.by));
     (op.level.is_local() || matches!(op.level, Consistency::One | Consistency::Quorum))

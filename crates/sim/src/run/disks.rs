@@ -297,7 +297,7 @@ impl Disks {
         let found = cx.cluster.durable_hints(k);
         for (target, before) in hints {
             let now = found.get(&target).copied().unwrap_or(0);
-            // docs/internals/rare-cases.md: "It moves the log to `hints/NODE.damaged`"
+            // docs/operations/storage.md: "It moves the log to `hints/NODE.damaged`"
             if now < before && !cx.cluster.may_have_lost_hints(k) && !had_wrong_data(cx, k) {
                 cx.fail(format!(
                     "n{k} had {before} durable hints for {target}, and has {now} after its restart"

@@ -15,7 +15,7 @@ pub(super) fn is_absent(topology: &Topology, node: NodeId) -> bool {
 
 /// Whether `node` is given up, and may have taken acknowledged writes with it.
 ///
-/// docs/internals/rare-cases.md: "`--lost` and `replace_from_minority` count as the loss of a member's disk. `replace_after` alone does
+/// docs/operations/topology.md: "`--lost` and `replace_from_minority` count as the loss of a member's disk. `replace_after` alone does
 /// so only for writes below a majority."
 pub(super) fn counts_as_lost_disk(cx: &Context<'_>, topology: &Topology, node: NodeId) -> bool {
     let has_single_copy = || {

@@ -48,7 +48,7 @@ impl LostDisks {
     /// Ends the losses whose nodes say that they have caught up.
     ///
     /// docs/operations/failures.md: "The node takes writes at once, and pulls each partition from all other replicas."
-    /// docs/internals/rare-cases.md: "An old copy counts as sound while every peer that knows its later state is down or cut off."
+    /// docs/operations/failures.md: "An old copy counts as sound while every peer that knows its later state is down or cut off."
     pub fn observe(&mut self, cluster: &Cluster) {
         self.open.retain_mut(|(index, is_noticed)| {
             let loss = &mut self.all[*index];
@@ -160,7 +160,7 @@ impl Losses {
     ///
     /// docs/consistency.md: "it survives the loss of `W - 1` disks"
     /// docs/consistency.md: "The order is not guaranteed with stand-ins, while a replaced disk is still catching up"
-    /// docs/internals/rare-cases.md: "only a peer that saw its node go notices that, and not for the last 250 ms"
+    /// docs/operations/failures.md: "only a peer that saw its node go notices that, and not for the last 250 ms"
     pub fn beyond_changes(&self, puts: &[Span]) -> Option<Span> {
         let is_survived = |loss: &Loss| {
             let is_known =

@@ -139,7 +139,7 @@ impl Processes {
             match event {
                 DiskEvent::HintsSetAside => cx.count("hint log set aside"),
                 DiskEvent::ValueLost => cx.count("value lost"),
-                // docs/internals/rare-cases.md: "It removes the record, as after a lost disk."
+                // docs/operations/storage.md: "It removes the record, as after a lost disk."
                 DiskEvent::ValueGivenUp => self.disks.on_loss(cx, k, LossKind::Damaged),
                 DiskEvent::LoadFailed(error) => {
                     cx.count("partition not loaded");

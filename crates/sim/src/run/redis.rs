@@ -289,7 +289,7 @@ impl Group {
 
     /// Until when R2 holds for node `to` of another data centre. That must have copies, and its replicas must take each write.
     ///
-    /// docs/internals/rare-cases.md: "That does not cover `FLUSHDB`, a write whose hint was dropped, one that the replicas there fail
+    /// docs/redis/pubsub.md: "That does not cover `FLUSHDB`, a write whose hint was dropped, one that the replicas there fail
     /// to take"
     fn ordered_until(&self, cx: &Context<'_>, to: usize) -> Mono {
         let near = cx.plan.datacenters.nodes_in(cx.plan.datacenters.of(to));

@@ -194,7 +194,7 @@ fn value(key: &str) -> String {
 
 /// Checks the `reply` to a read of `key`.
 ///
-/// docs/internals/rare-cases.md: "Replicas that have not heard of a drop still acknowledge writes to the dropped keyspace"
+/// docs/operations/topology.md: "Replicas that have not heard of a drop still acknowledge writes to the dropped keyspace"
 fn check(cx: &mut Context<'_>, key: &str, write: Option<Covered>, reply: &str) {
     let (is_absent, newest) = (reply == "$-1", cx.cluster.topology());
     if !is_absent && reply != value(key) {

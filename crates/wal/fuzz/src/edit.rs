@@ -1,5 +1,5 @@
 //! Edits of a log's files, as corruption, an attacker or a bug could make them, optionally with corrected checksums. This
-//! is a second implementation of the format in `docs/internals/formats.md`.
+//! is a second implementation of the format in `FORMAT.md`.
 
 use std::path::PathBuf;
 

@@ -79,7 +79,7 @@ impl Converted {
     /// Checks an entry that node `k` logs in `epoch`.
     pub fn check_entry(&mut self, cx: &mut Context<'_>, (k, epoch): (usize, u64), entry: &LogEntry<'_>) {
         // A node that was declared lost may go on by itself with its old topology.
-        // docs/consistency.md: "Keep a member stopped once you have declared it lost."
+        // docs/operations/topology.md: "Keep a member stopped once you have declared it lost."
         if epoch < self.epoch && cx.topologies[&self.epoch].is_lost(node_id(k)) {
             return;
         }

@@ -129,7 +129,7 @@ impl Journals {
                 let is_returning = |topology: &Arc<Topology>| {
                     aside_in(topology, keyspace) == Some(Aside::Returning(node_id(k)))
                 };
-                // docs/internals/rare-cases.md: "that value becomes a deletion with the same version"
+                // docs/operations/failures.md: "that value becomes a deletion with the same version"
                 let is_outdated = record.value.is_none()
                     && (self.outdated.contains(&k) || cx.topologies.values().any(is_returning));
                 let is_committed = |states: &BTreeSet<(Version, _)>| {

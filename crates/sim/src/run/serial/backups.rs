@@ -99,7 +99,7 @@ impl Backup {
         while self.next_snapshot <= cx.now() {
             let k = self.nodes.last().copied().unwrap_or(self.by);
             // Snapshots of different epochs can both miss a partition that has moved.
-            // docs/internals/rare-cases.md: "partitions move too fast"
+            // docs/operations/backup.md: "partitions move too fast"
             if !cx.cluster.is_up(k) || cx.cluster.topology().epoch() != self.epoch {
                 return false;
             }
@@ -115,7 +115,7 @@ impl Backup {
 
     /// Whether J6 applies to a backup that ends now.
     ///
-    /// docs/internals/rare-cases.md: "It retries four times with up to 5 s"
+    /// docs/operations/backup.md: "It retries four times with up to 5 s"
     /// docs/operations/upgrade.md: "Some features are refused until every member is upgraded, even a member that is down, and others
     /// are weaker meanwhile."
     fn must_be_exact(&self, cx: &mut Context<'_>, requests: &Requests, paused_at: Mono) -> bool {

@@ -23,7 +23,7 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
     }
     let flushes: Vec<Span> =
         operations.iter().filter(|it| it.program.is_flush()).map(time_of_effect).collect();
-    // docs/redis.md: "is lost if the node that runs the keyspace fails at that moment"
+    // docs/redis/pubsub.md: "is lost if the node that runs the keyspace fails at that moment"
     // docs/consistency.md: "A truncation counts as a delete of every key."
     let excuses = |cx: &Context<'_>, span: Span| {
         let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, span);

@@ -173,7 +173,7 @@ fn goes_back(operation: &Operation, all: &[Operation], circumstances: &Circumsta
         operation.version > Some(seen)
     } else {
         // docs/concurrency.md: "a session stops waiting for a write that was lost with its disks"
-        // docs/internals/rare-cases.md: "A purged key has no version, or that of the last truncation of its keyspace."
+        // docs/operations/failures.md: "A purged key has no version, or that of the last truncation of its keyspace."
         operation.version >= Some(seen)
             || (circumstances.losses.during(Span::new(written, operation.span.to))
                 && !all.iter().any(is_durable))

@@ -34,7 +34,7 @@ impl WrongClock {
 
     /// Peers need some time to learn of a correction. Versions stay ahead until the right time has reached them.
     ///
-    /// docs/internals/rare-cases.md: "After a clock was set back or a node has restarted, versions can be ahead of the clocks for a
+    /// docs/cache.md: "After a clock was set back or a node has restarted, versions can be ahead of the clocks for a
     /// while."
     fn matters_during(&self, span: Span) -> bool {
         let Span { from, to } = self.span;

@@ -238,7 +238,7 @@ impl View {
 
     /// Whether an earlier burst has left so many keys that the small pages of a simulation could not list them within `purge_delay`.
     ///
-    /// docs/internals/rare-cases.md: "A listing takes longer than a cursor lasts."
+    /// docs/watch.md: "A listing takes longer than a cursor lasts."
     fn has_listed_too_long(&self, cx: &Context<'_>) -> bool {
         let time = self.listed_at.unwrap_or(cx.now()).since(self.since);
         cx.timeline.disturbances.first(Cause::Burst) < self.since
@@ -247,7 +247,7 @@ impl View {
 
     /// Whether W3 promises that no change of the topology resets it at node `by`, even if all its sources change.
     ///
-    /// docs/internals/rare-cases.md: "The watcher avoids a reset only if it is synced and stays connected, and the new replicas list
+    /// docs/watch.md: "The watcher avoids a reset only if it is synced and stays connected, and the new replicas list
     /// their keys within `purge_delay`"
     fn must_follow_moves(&self, cx: &Context<'_>, by: usize) -> bool {
         let plan = &cx.plan;
