@@ -65,8 +65,8 @@ def nanoseconds_per_element() -> dict[str, float]:
 def write_path(rounds: int) -> None:
     runs = [nanoseconds_per_element() for _ in range(rounds)]
     times = {name: [run[name] for run in runs] for name in runs[0]}
-    rows = ([f"`{name}`", *(f"{figure(of_name):,.0f}" for figure in (median, min, max))] for name, of_name in times.items())
-    print_table(f"Time for one write in ns, from {rounds} runs", ["benchmark", "median", "lowest", "highest"], rows)
+    rows = ([f"`{name}`", f"{median(of_name):,.0f}"] for name, of_name in times.items())
+    print_table("The median time for one write", ["benchmark", "ns"], rows)
 
 
 def main() -> None:

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Measures how long clients of the other nodes wait when one node is killed or frozen, beside etcd and Redis with Sentinel.
 
-The node that fails is the leader of etcd, the primary of Redis, and each node of Quorate in turn. Each trial has a new cluster.
+The node that fails is the leader of etcd, the primary of Redis, the runner of a serial keyspace, and for an ordinary keyspace each node
+in turn. Each trial has a new cluster.
 Two clients for each command send one request at a time. After an error or --timeout seconds, they connect and send it again.
 etcd and redis-server are looked up in PATH.
 """
@@ -9,6 +10,7 @@ etcd and redis-server are looked up in PATH.
 import base64
 import json
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -58,27 +60,43 @@ def connect_etcd(stack: ExitStack, port: int, timeout: float) -> Send:
     return send
 
 
-def start_quorate(options: Options, stack: ExitStack, turn: int) -> Cluster:
-    server, node = Quorate(stack, "Quorate", options.binaries, 3), turn % 3
+def around(processes: list[subprocess.Popen[bytes]], ports: list[int], node: int) -> Cluster:
+    node %= len(ports)
+    return processes[node], ports[:node] + ports[node + 1 :]
+
+
+# Each of these starts a store. The node that will fail comes `distance` after the leader, in the order of the nodes.
+def start_quorate(options: Options, stack: ExitStack, distance: int, settings: str = "") -> Cluster:
+    server = Quorate(stack, "Quorate", options.binaries, 3, settings)
     server.wait_until("all nodes", server.is_healthy)
-    return server.nodes[node], server.ports[:node] + server.ports[node + 1 :]
+    server.call("SET", "ready", "1")
+    runner = re.search(r"runs on n(\d)", server.steer("status"))
+    if settings and not runner:
+        raise Failure("the status names no node that runs the serial keyspace")
+    return around(list(server.nodes.values()), server.ports, (int(runner[1]) if runner else 0) + distance)
 
 
-def start_etcd(_: Options, stack: ExitStack, __: int) -> Cluster:
+def start_serial(options: Options, stack: ExitStack, distance: int) -> Cluster:
+    return start_quorate(options, stack, distance, "serial = true")
+
+
+def start_etcd(_: Options, stack: ExitStack, distance: int) -> Cluster:
     server = Etcd(stack, 3)
-    (node,) = (at for at, port in enumerate(server.ports) if "\netcd_server_is_leader 1" in fetch(port, "/metrics"))
-    return server.processes[node], server.ports[:node] + server.ports[node + 1 :]
+    (leader,) = (at for at, port in enumerate(server.ports) if "\netcd_server_is_leader 1" in fetch(port, "/metrics"))
+    return around(server.processes, server.ports, leader + distance)
 
 
-def start_redis(_: Options, stack: ExitStack, __: int) -> Cluster:
+def start_redis(_: Options, stack: ExitStack, distance: int) -> Cluster:
     server = Sentinel(stack, "redis-server")
-    return server.nodes[0], [server.port] * 2
+    return server.nodes[distance], [server.port] * 2
 
 
-STORES = {
-    "Quorate": (start_quorate, connect_redis, ["GET", "SET", "INCR"]),
-    "etcd": (start_etcd, connect_etcd, ["range", "put"]),
-    "Redis with Sentinel": (start_redis, connect_redis, ["GET", "SET"]),
+# The first command of each store is a write.
+STORES: dict[str, tuple[Callable[[Options, ExitStack, int], Cluster], Connect, list[str]]] = {
+    "Quorate": (start_quorate, connect_redis, ["SET", "GET", "INCR"]),
+    "Quorate, serial": (start_serial, connect_redis, ["SET", "GET"]),
+    "etcd": (start_etcd, connect_etcd, ["put", "range"]),
+    "Redis with Sentinel": (start_redis, connect_redis, ["SET", "GET"]),
 }
 
 
@@ -109,7 +127,7 @@ def trial(options: Options, store: str, fault: signal.Signals, turn: int) -> dic
     """The longest wait and the errors of each command."""
     start, connect, commands = STORES[store]
     with ExitStack() as stack, ThreadPoolExecutor(2 * len(commands)) as threads:
-        process, ports = start(options, stack, turn)
+        process, ports = start(options, stack, turn if start is start_quorate else 0)
         fault_at = time.monotonic() + 1
         clients = {it: [threads.submit(keep_asking, options, connect, port, it, fault_at) for port in ports] for it in commands}
         time.sleep(max(0, fault_at - time.monotonic()))

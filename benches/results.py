@@ -2,6 +2,7 @@
 """Measures the tables of RESULTS.md and of the log's README again. CONTRIBUTING.md lists what must be installed.
 
 A measured section ends with a block of scripts from this folder and their output. This runs the scripts, and replaces the output.
+Without --sections, it leaves out those with a command that is marked `# long`.
 A page is saved after each section. A section that fails stays as it was, the others are still measured, and the status is 1.
 """
 
@@ -18,7 +19,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = [ROOT / "benches/RESULTS.md", ROOT / "crates/wal/README.md"]
-SECTION = re.compile(r"^## (?P<title>[^\n]+)\n(?:(?!^## ).)*?^```sh\n(?P<commands>benches/.*?)^```\n(?P<output>.*?)(?=^\n## |\Z)", re.M | re.S)
+SECTION = re.compile(r"^##+ (?P<title>[^\n]+)\n(?:(?!^##).)*?^```sh\n(?P<commands>benches/.*?)^```\n(?P<output>.*?)(?=^\n##|\Z)", re.M | re.S)
 
 
 def sections(page: str) -> dict[str, re.Match[str]]:
@@ -28,9 +29,9 @@ def sections(page: str) -> dict[str, re.Match[str]]:
 
 def tables_of(command: str, folders: dict[str, Path]) -> str:
     """Runs a command with `folders` in place of the words that stand for them."""
-    script, *words = shlex.split(command)
+    script, *words = shlex.split(command, comments=True)
     arguments = [sys.executable, str(ROOT / script), *(str(folders.get(word, word)) for word in words)]
-    with subprocess.Popen(arguments, stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(arguments, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
         try:
             output, _ = process.communicate()
         finally:
@@ -41,17 +42,18 @@ def tables_of(command: str, folders: dict[str, Path]) -> str:
     return re.sub(r"\n## \w+\n", "", output)
 
 
-def processor() -> str:
-    """Sections can be measured on different machines, so each names its own."""
+def origin(binaries: Path) -> str:
+    """Sections can be measured with different releases and machines, so each names its own."""
+    release = subprocess.check_output([binaries / "replica", "--version"], text=True).split()[1]
     models = re.findall(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.M)
-    return f"{os.cpu_count()} cores of {models[0] if models else platform.machine()}"
+    return f"Measured with Quorate {release} on {os.cpu_count()} cores of {models[0] if models else platform.machine()}."
 
 
 def measure(path: Path, name: str, folders: dict[str, Path]) -> None:
     tables = "".join(tables_of(command, folders) for command in sections(path.read_text())[name]["commands"].splitlines())
     page = path.read_text()
     start, end = sections(page)[name].span("output")
-    path.write_text(f"{page[:start]}\nMeasured on {processor()}.\n\n{tables.strip()}\n{page[end:]}")
+    path.write_text(f"{page[:start]}\n{origin(folders['target/release'])}\n\n{tables.strip()}\n{page[end:]}")
     print(tables)
 
 
@@ -64,7 +66,8 @@ def main() -> None:
     parser.add_argument("binaries", type=Path, help="the folder with replica and kvctl, such as target/release")
     parser.add_argument("--redis", type=Path, help="the folder with redis-server and redis-benchmark; default: look in PATH")
     parser.add_argument("--cassandra", type=Path, help="the folder with the packages of Cassandra: see peers/README.md")
-    parser.add_argument("--sections", nargs="+", choices=list(known), default=list(known), help="default: all")
+    usual = [name for name, section in known.items() if "# long" not in section["commands"]]
+    parser.add_argument("--sections", nargs="+", choices=list(known), default=usual, help="default: all but the long ones")
     options = parser.parse_args()
     for folder in (options.binaries, options.redis, options.cassandra):
         if folder and not folder.is_dir():

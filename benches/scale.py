@@ -323,8 +323,8 @@ class JobsAndSessions:
 
     def rows(self) -> Iterator[list[object]]:
         cluster, began = self.cluster, time.monotonic()
-        for _ in range(10):
-            self.work(self.options.minutes * 6)
+        for _ in range(5):
+            self.work(self.options.minutes * 12)
             records = cluster.metric("store_keys") + cluster.metric("store_tombstones")
             counts = (f"{number:,.0f}" for number in (self.job_count, self.session_count, self.failed, records))
             sizes = (f"{size / 2**20:.1f}" for size in (cluster.metric("store_index_bytes"), max(cluster.resident_bytes())))

@@ -12,7 +12,7 @@ from statistics import median
 
 from bursts import VALUE, Bursts, Options, in_turn, print_table, run, with_ratios
 from queues import Clients, stop
-from servers import HOST, Peer, Server, free_port, wait_for
+from servers import HOST, Peer, Quorate, Server, free_port, wait_for
 
 KEYS = 1_000_000
 DATABASES = 4
@@ -86,11 +86,12 @@ def costs(options: Options, stack: ExitStack) -> None:
         for server in in_turn(options, servers):
             results[server].append(load(server))
         rows.append([label, *with_ratios([median(values) for values in results.values()], 0)])
-    fresh = start_both(options, stack)
+    fresh = [*start_both(options, stack), Quorate(stack, "Quorate", options.binaries)]
     for server in fresh:
         server.fill("key", [VALUE] * KEYS)
     time.sleep(5)
-    rows.append([f"memory for {KEYS:,} keys, MiB", *with_ratios([server.resident_bytes()[0] / 2**20 for server in fresh], 0)])
+    of_redis, of_serial, of_ordinary = with_ratios([server.resident_bytes()[0] / 2**20 for server in fresh], 0)
+    rows += [[f"memory for {KEYS:,} keys, MiB", of_redis, of_serial], ["the same in an ordinary keyspace", of_redis, of_ordinary]]
     print_table("One server that syncs once a second (ratio to Redis)", ["", "Redis", "Quorate"], rows)
 
 

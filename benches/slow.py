@@ -3,28 +3,29 @@
 
 The slow node is the leader or a follower. The clients use the other nodes, and those of Redis ask a sentinel for the primary.
 Requests are due at a fixed rate, and their time counts from then. etcd and redis-server are looked up in PATH.
+--plot names an SVG file for the latency over time beside a slow leader.
 """
 
 import itertools
 import random
-import re
 import signal
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from http.client import HTTPException
 
 from bursts import Options, print_table, run
-from failover import GIVE_UP_SECONDS, KEYS, RETRY_SECONDS, Cluster, Connect, connect_etcd, connect_redis
-from sentinel import Sentinel
-from servers import Etcd, Failure, Quorate, fetch
+from failover import GIVE_UP_SECONDS, KEYS, RETRY_SECONDS, STORES
+from plot import draw
+from servers import Failure
 
 RATE = 100
 CLIENTS = 64
-# Requests count from this long after the fault has begun.
+HEALTHY_SECONDS = 3
+# Requests count for the table from this long after the fault has begun.
 SETTLE_SECONDS = 12
 STOPPED_SECONDS, RUNNING_SECONDS = 0.45, 0.05
 TIMEOUT_SECONDS = 2
@@ -32,43 +33,8 @@ TIMEOUT_SECONDS = 2
 ROLES = {"leader": 0, "follower": 1}
 
 
-def around(processes: list[subprocess.Popen[bytes]], ports: list[int], leader: int, role: int) -> Cluster:
-    node = (leader + role) % len(ports)
-    return processes[node], ports[:node] + ports[node + 1 :]
-
-
-def start_quorate(options: Options, stack: ExitStack, role: int, settings: str = "") -> Cluster:
-    server = Quorate(stack, "Quorate", options.binaries, 3, settings)
-    server.wait_until("all nodes", server.is_healthy)
-    server.call("SET", "ready", "1")
-    runner = re.search(r"runs on n(\d)", server.steer("status"))
-    return around(list(server.nodes.values()), server.ports, int(runner[1]) if runner else 0, role)
-
-
-def start_serial(options: Options, stack: ExitStack, role: int) -> Cluster:
-    return start_quorate(options, stack, role, "serial = true")
-
-
-def start_etcd(_: Options, stack: ExitStack, role: int) -> Cluster:
-    server = Etcd(stack, 3)
-    (leader,) = (at for at, port in enumerate(server.ports) if "\netcd_server_is_leader 1" in fetch(port, "/metrics"))
-    return around(server.processes, server.ports, leader, role)
-
-
-def start_redis(_: Options, stack: ExitStack, role: int) -> Cluster:
-    server = Sentinel(stack, "redis-server")
-    return server.nodes[role], [server.port]
-
-
-STORES: dict[str, tuple[Callable[[Options, ExitStack, int], Cluster], Connect, str]] = {
-    "Quorate": (start_quorate, connect_redis, "SET"),
-    "Quorate, serial": (start_serial, connect_redis, "SET"),
-    "etcd": (start_etcd, connect_etcd, "put"),
-    "Redis with Sentinel": (start_redis, connect_redis, "SET"),
-}
-
-
 def starve(process: subprocess.Popen[bytes], is_over: threading.Event) -> None:
+    is_over.wait(HEALTHY_SECONDS)
     while not is_over.wait(RUNNING_SECONDS):
         process.send_signal(signal.SIGSTOP)
         time.sleep(STOPPED_SECONDS)
@@ -77,7 +43,7 @@ def starve(process: subprocess.Popen[bytes], is_over: threading.Event) -> None:
 
 def keep_writing(store: str, port: int, schedule: Iterator[float]) -> list[tuple[float, float]]:
     """Takes the next request whenever it is free. Returns when each was due, and how many ms later it succeeded."""
-    (_, connect, command), times, send = STORES[store], [], None
+    (_, connect, (command, *_)), times, send = STORES[store], [], None
     with ExitStack() as connection:
         for due in schedule:
             time.sleep(max(0, due - time.monotonic()))
@@ -96,28 +62,42 @@ def keep_writing(store: str, port: int, schedule: Iterator[float]) -> list[tuple
     return times
 
 
-def trial(options: Options, store: str, role: int) -> list[str]:
-    """The p50, p99 and p99.9 in ms."""
+def trial(options: Options, store: str, role: int) -> list[tuple[float, float]]:
+    """For each request, how many seconds after the beginning of the fault it was due, and its latency in ms."""
     with ExitStack() as stack, ThreadPoolExecutor(CLIENTS + 1) as threads:
         process, ports = STORES[store][0](options, stack, role)
         began, is_over = time.monotonic(), threading.Event()
-        schedule = iter([began + at / RATE for at in range(int((SETTLE_SECONDS + options.seconds) * RATE))])
+        schedule = iter([began + at / RATE for at in range(int((HEALTHY_SECONDS + SETTLE_SECONDS + options.seconds) * RATE))])
         starver = threads.submit(starve, process, is_over)
         try:
             clients = [threads.submit(keep_writing, store, port, schedule) for port in itertools.islice(itertools.cycle(ports), CLIENTS)]
-            times = sorted(ms for client in clients for due, ms in client.result() if due >= began + SETTLE_SECONDS)
+            return [(due - began - HEALTHY_SECONDS, ms) for client in clients for due, ms in client.result()]
         finally:
             is_over.set()
             starver.result()
+
+
+def percentiles(requests: list[tuple[float, float]]) -> list[str]:
+    times = sorted(ms for due, ms in requests if due >= SETTLE_SECONDS)
     return [f"{times[int(share * (len(times) - 1))]:,.1f}" for share in (0.5, 0.99, 0.999)]
+
+
+def slowest(requests: list[tuple[float, float]]) -> list[tuple[float, float]]:
+    """The middle of each half second, and the latency of the slowest request that was due in it."""
+    halves = itertools.groupby(sorted(requests), key=lambda request: request[0] // 0.5)
+    return [(half / 2 + 0.25, max(ms for _, ms in of_half)) for half, of_half in halves]
 
 
 def latency(options: Options, _: ExitStack) -> None:
     """one trial for each store and role, which is measured for --seconds"""
-    rows = [[store, *(cell for role in ROLES.values() for cell in trial(options, store, role))] for store in STORES]
+    trials = {(store, role): trial(options, store, distance) for store in STORES for role, distance in ROLES.items()}
+    rows = [[store, *(cell for role in ROLES for cell in percentiles(trials[store, role]))] for store in STORES]
     head = ["", *(f"slow {role}: {share}" for role in ROLES for share in ("p50", "p99", "p99.9"))]
     print_table(f"The latency in ms of {RATE} writes a second, for {options.seconds:g} s", head, rows)
+    if options.plot:
+        title = "The slowest write of each half second, while the leader is stopped for nine tenths of the time"
+        options.plot.write_text(draw(title, {store: slowest(trials[store, "leader"]) for store in STORES}))
 
 
 if __name__ == "__main__":
-    run(__doc__, [latency], seconds=30.0)
+    run(__doc__, [latency], seconds=30.0, plot=None)

@@ -51,9 +51,10 @@ def start_peers(options: Options, stack: ExitStack) -> list[Server]:
     return peers
 
 
-def start_builds(options: Options, stack: ExitStack, nodes: int, settings: str = "") -> list[Quorate]:
+def start_builds(options: Options, stack: ExitStack, nodes: int, is_serial: bool = False) -> list[Quorate]:
     builds = {"Quorate": options.binaries, "earlier build": options.earlier}
-    suffix = f", {nodes} nodes" if nodes > 1 else ""
+    suffix = ", serial" * is_serial + f", {nodes} nodes" * (nodes > 1)
+    settings = "serial = true" if is_serial else ""
     return [Quorate(stack, name + suffix, binaries, nodes, settings) for name, binaries in builds.items() if binaries]
 
 
@@ -82,9 +83,14 @@ def send_pipelined(server: Server, commands: bytes) -> None:
 
 
 def table(options: Options, stack: ExitStack) -> None:
-    """GET, SET and INCR on one and on three nodes, and pipelined writes of one key (about four minutes)"""
+    """GET, SET and INCR in both kinds of keyspace, on one and on three nodes (about five minutes)"""
+    peers, shapes = start_peers(options, stack), itertools.product((1, 3), (False, True))
+    compare(options, [*peers, *(build for shape in shapes for build in start_builds(options, stack, *shape))])
+
+
+def one_key(options: Options, stack: ExitStack) -> None:
+    """pipelined writes of one key, and of many keys"""
     servers = [*start_peers(options, stack), *start_builds(options, stack, 1), *start_builds(options, stack, 3)]
-    compare(options, servers)
     rows = []
     for command, *value in [["INCR"], ["SET", VALUE]]:
         many = [encode([command, f"{command}:{number}", *value]) for number in range(PIPELINED_WRITES)]
@@ -94,12 +100,6 @@ def table(options: Options, stack: ExitStack) -> None:
         rows += [[command, f"{PIPELINED_WRITES:,}", *of_many], [command, "1", *of_one]]
     title = f"Time in ms for {PIPELINED_WRITES:,} pipelined commands on one connection (ratio to many keys)"
     print_table(title, ["command", "keys", *(server.name for server in servers)], rows)
-
-
-def serial(options: Options, stack: ExitStack) -> None:
-    """GET, SET and INCR in a serial keyspace, on one and on three nodes"""
-    peers = start_peers(options, stack)
-    compare(options, [*peers, *(build for nodes in (1, 3) for build in start_builds(options, stack, nodes, "serial = true"))])
 
 
 def send_while_paused(server: Server, clients: Sequence[Connection], batches: Sequence[bytes], pipeline: int) -> None:
@@ -139,20 +139,6 @@ def shards(options: Options, stack: ExitStack) -> None:
         one, eight = (server.processor_seconds() - seconds for server, seconds in zip(servers, before))
         rows.append([command, pipeline, f"{eight / one:.2f}", f"{8 * one / eight:.1f}"])
     print_table("Eight shards, as a multiple of one", ["command", "pipeline", "processor time", "predicted rate on 16 cores"], rows)
-
-
-def memory(options: Options, stack: ExitStack) -> None:
-    """memory per key; for Quorate, the median of three nodes that are filled in turn"""
-    keys, own_bytes = 1_000_000, 16 + len(VALUE)
-    servers = [*start_peers(options, stack), *(build for _ in range(3) for build in start_builds(options, stack, 1))]
-    sizes: dict[str, list[float]] = {server.name: [] for server in servers}
-    for server in servers:
-        server.fill("key", [VALUE] * keys)
-        time.sleep(SETTLE_SECONDS)
-        sizes[server.name].append(server.resident_bytes()[0] / keys)
-    title = f"Resident bytes of the process per key, for {keys:,} keys and values of {own_bytes} bytes together"
-    row = with_ratios([median(of_server) for of_server in sizes.values()], 1)
-    print_table(f"{title} (ratio to {servers[0].name})", list(sizes), [row])
 
 
 def list_by_scan(server: Quorate, prefix: str) -> int:
@@ -266,5 +252,5 @@ def compression(options: Options, _: ExitStack) -> None:
 
 
 if __name__ == "__main__":
-    parts = [table, serial, scan, compression, memory, shards]
+    parts = [table, one_key, scan, compression, shards]
     run(__doc__, parts, 1, earlier=None, peers=list(PEERS), loads=LOADS, keys=300_000, rounds=7, seconds=0.55)

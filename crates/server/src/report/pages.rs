@@ -43,12 +43,18 @@ fn heading(group: Group) -> &'static str {
     }
 }
 
-/// Renders docs/metrics.md.
-pub(super) fn page() -> String {
-    include_str!("metrics.md")
-        .replace("{{metrics}}", &metrics())
-        .replace("{{labels}}", &labels())
-        .replace("{{reasons}}", &reasons())
+/// docs/metrics.md with its generated parts renewed. Each lies between two texts of the page.
+pub(super) fn page(held: &str) -> String {
+    let parts = [
+        ("Labels are in braces.\n", metrics(), "\n## Labels"),
+        ("| label | values |\n|---|---|\n", labels(), "\n## Reasons"),
+        ("| what to do |\n|---|---|---|---|---|---|\n", reasons(), "\n## Alerts"),
+    ];
+    parts.into_iter().fold(held.to_owned(), |page, (before, part, after)| {
+        let (head, rest) = page.split_once(before).expect(before);
+        let (_, tail) = rest.split_once(after).expect(after);
+        [head, before, &part, after, tail].concat()
+    })
 }
 
 fn metrics() -> String {

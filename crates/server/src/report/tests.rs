@@ -124,7 +124,7 @@ fn alert_rules_ask_for_metrics_and_label_values_that_exist() {
 fn the_page_the_rules_and_the_dashboard_match_the_tables() {
     let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     let files = [
-        ("metrics.md", pages::page()),
+        ("metrics.md", pages::page(&std::fs::read_to_string(docs.join("metrics.md")).unwrap())),
         ("operations/alerts.yml", pages::rules()),
         ("../packaging/helm/quorate/alerts.yml", pages::rules()),
         ("operations/dashboard.json", pages::dashboard()),

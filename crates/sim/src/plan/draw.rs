@@ -362,7 +362,7 @@ fn keep_a_majority_of_disks(_: &mut Stream, plan: &mut Plan, features: Features)
         Action::Fault(fault) => fault.damaged_node().is_none_or(|node| Some(node) == victim),
         action => victim.is_some() || !action.gives_up_members(),
     });
-    // docs/operations/failures.md: "only a peer that saw its node go notices that, and not for the last 250 ms"
+    // docs/operations/failures.md: "Nobody notices the loss of the last 250 ms."
     // docs/operations/failures.md: "An old copy counts as sound while every peer that knows its later state is down or cut off."
     let is_save = |step: &&Step| matches!(step.act, Action::Fault(Fault::SaveDisk { .. }));
     let saves: Vec<_> = plan.steps.iter().filter(is_save).map(|step| step.at_ms..=step.at_ms + 250).collect();

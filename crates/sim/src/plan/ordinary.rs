@@ -141,7 +141,7 @@ pub(super) fn repair(draw: &mut Stream, plan: &mut Plan) {
 
 /// Keeps the requests within what later stages allow: deadlines that purges wait for, and majorities if a member is declared lost.
 ///
-/// docs/operations/configure.md: "Purges rely on no write taking longer."
+/// docs/operations/configure.md: "Purges rely on no write taking longer"
 /// docs/operations/topology.md: "Keep a member stopped once you have declared it lost."
 pub(super) fn reconcile(_: &mut Stream, plan: &mut Plan) {
     let deadline_ms = plan.longest_deadline_ms();

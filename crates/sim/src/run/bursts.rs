@@ -252,7 +252,7 @@ impl Running {
     /// a backup in its keyspace.
     ///
     /// docs/queues.md: "`KEYS` and `SCAN` in a script scan the keyspace while other commands wait."
-    /// docs/operations/backup.md: "`kvctl` pauses those while the nodes take snapshots"
+    /// docs/operations/backup.md: "`kvctl` pauses their writes while the nodes take snapshots"
     fn meets_slow_commands(&self, cx: &Context<'_>) -> bool {
         let is_serial = cx.plan.serial_space() == Some(self.burst.space);
         cx.plan.has_serial_clients(&[SerialKind::Scripts])

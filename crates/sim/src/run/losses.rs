@@ -160,7 +160,7 @@ impl Losses {
     ///
     /// docs/consistency.md: "it survives the loss of `W - 1` disks"
     /// docs/consistency.md: "The order is not guaranteed with stand-ins, while a replaced disk is still catching up"
-    /// docs/operations/failures.md: "only a peer that saw its node go notices that, and not for the last 250 ms"
+    /// docs/operations/failures.md: "Nobody notices the loss of the last 250 ms."
     pub fn beyond_changes(&self, puts: &[Span]) -> Option<Span> {
         let is_survived = |loss: &Loss| {
             let is_known =

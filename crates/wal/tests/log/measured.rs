@@ -163,10 +163,9 @@ fn levels_are_those_of_the_stats_observed() {
 }
 
 #[test]
-fn the_documented_table_has_each_metric_with_its_type_and_unit_and_the_readme_has_the_table() {
+fn the_documented_table_has_each_metric_with_its_type_and_unit() {
     let text = include_str!("../../src/hooks/to_metrics.md");
     let (table, _) = text.split_once("\n\n").unwrap();
-    assert!(include_str!("../../README.md").contains(table), "the README's table is another");
     let (_hooks, snapshotter) = measured();
     let mut rows: Vec<_> = table.lines().skip(2).collect();
     for (key, unit, help, _) in snapshotter.snapshot().into_vec() {

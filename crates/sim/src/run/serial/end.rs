@@ -204,7 +204,7 @@ pub(super) fn check_answer(
     let is_paused = *body == ResponseBody::Refused(Refusal::DeadlinePassed)
         && all.iter().any(|other| pause_after(other, sent.0) > deadline / 2);
     // docs/queues.md: "During such a request, scans and requests from HTTP clients, `kvctl` and the Rust client can time out."
-    // docs/operations/backup.md: "`kvctl` pauses those while the nodes take snapshots"
+    // docs/operations/backup.md: "`kvctl` pauses their writes while the nodes take snapshots"
     let may_time_out = !program.uses_redis_connection()
         && (cx.plan.has_large_runs() || is_paused || 2 * far_time(cx) > deadline);
     if cx.must_judge(Rule::J5, [limits, faults, (Excuse::Waiting, may_time_out)]) && !is_expected {
