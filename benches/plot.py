@@ -11,7 +11,9 @@ COLOURS = ["#0072b2", "#009e73", "#e69f00", "#d55e00"]
 def draw(title: str, curves: dict[str, list[tuple[float, float]]]) -> str:
     """A point has the seconds since the fault began, and a latency in ms. The scale begins at 1 ms."""
     seconds, latencies = zip(*(point for curve in curves.values() for point in curve))
-    first, last, decades = math.floor(min(seconds)), math.ceil(max(seconds)), max(1, math.ceil(math.log10(max(latencies))))
+    first: int = math.floor(min(seconds))
+    last: int = math.ceil(max(seconds))
+    decades = max(1, math.ceil(math.log10(max(latencies))))
 
     def x(at: float) -> int:
         return round(LEFT + (RIGHT - LEFT) * (at - first) / (last - first))
