@@ -1,6 +1,6 @@
 //! What every manifest says: read from the files, because `cargo metadata` leaves it out.
 
-use crate::{folders, root, toml_of};
+use crate::{folders, toml_of};
 
 #[test]
 fn no_library_takes_part_in_benches_by_itself() {
