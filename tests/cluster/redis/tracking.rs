@@ -20,7 +20,7 @@ impl Tracking {
         client.send(commands);
         for expected in replies.split("; ") {
             let mut replies = std::iter::repeat_with(|| client.reply());
-            let reply = replies.find(|reply| reply == expected || !pushes.contains(reply)).unwrap();
+            let reply = replies.find(|reply| reply == expected || !pushes.contains(reply)).expect("a reply");
             assert!(matches(&reply, expected), "{reply} is not {expected}");
             pushes.extend(reply.starts_with('>').then_some(reply));
         }
