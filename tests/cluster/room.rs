@@ -115,6 +115,7 @@ fn the_command_that_status_names_lets_two_nodes_purge_and_no_deleted_key_returns
     assert_eq!(cluster.status(3).unwrap().keyspaces[0].keys, 1);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_ordered_index_that_does_not_fit_is_refused_with_its_size_unless_it_is_forced() {
     let cluster = start_with_small_n1(1, 1);

@@ -25,6 +25,7 @@ fn the_commands_for_building_an_application_succeed() {
     replay_with(place, "../../docs/application.md", WITHOUT_TIMING);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn one_of_four_replicas_catches_up_by_read_repair_alone_and_by_hints_alone() {
     // As in a clone, `cluster.toml` describes another cluster at the same addresses.

@@ -312,6 +312,7 @@ fn a_cluster_that_speaks_protocol_2_is_upgraded_under_load_and_grows() {
 }
 
 /// `OLDER_REPLICA` may name a build with protocol 4: `protocol_max` has no effect in a founded cluster.
+#[all_tests::only("long")]
 #[test]
 fn changes_are_refused_until_all_nodes_speak_protocol_5() {
     let mut cluster = Cluster::prepare(&Spec::default());

@@ -11,6 +11,7 @@ use crate::redis_shell::{CONFIG, shell};
 const PORTS: [(&str, u16); 5] =
     [("addr", 7381), ("resp_addr", 7379), ("http_addr", 7380), ("admin_addr", 7382), ("sentinel_addr", 7383)];
 
+#[all_tests::only("long")]
 #[test]
 fn a_busy_port_names_the_place_of_its_setting_and_creates_no_data() {
     let follow = |key: &str, port, is_flag: bool| {

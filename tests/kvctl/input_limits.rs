@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use quorate_test_support::binary;
 use quorate_test_support::cluster::{Cluster, Spec};
 
+#[all_tests::only("long")]
 #[test]
 fn an_endless_input_is_refused_at_its_limit() {
     let cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });

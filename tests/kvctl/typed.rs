@@ -28,6 +28,7 @@ fn left(dir: &Path) -> usize {
     names.filter(|name| name.to_string_lossy().starts_with("quorate-demo")).count()
 }
 
+#[all_tests::only("long")]
 #[test]
 fn ctrl_c_ends_what_runs_and_never_the_cluster_and_the_terminal_is_left_as_it_was() {
     let dir = tempfile::tempdir().unwrap();

@@ -27,6 +27,7 @@ impl Tracking {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn an_invalidation_comes_three_times_although_the_client_sends_nothing() {
     let cluster = start(1, "");

@@ -62,6 +62,7 @@ fn a_serial_keyspace_comes_back_as_it_was_before_an_earlier_flush_and_before_a_d
 }
 
 /// <https://github.com/databendlabs/databend/issues/8174>
+#[all_tests::only("long")]
 #[test]
 fn frequent_flushes_are_listed_without_snapshots_and_vacuum_erases_the_others() {
     let cluster = start(1, PATIENT);

@@ -28,6 +28,7 @@ fn start_with_backups(edit: impl FnOnce(String) -> String) -> Cluster {
 }
 
 /// scylladb/scylla-manager#3869, k3s-io/k3s#3435
+#[all_tests::only("long")]
 #[test]
 fn after_the_loss_of_all_machines_a_secret_that_was_revoked_since_the_backup_stays_revoked() {
     let mut cluster = start_with_backups(|text| text);

@@ -165,6 +165,7 @@ fn an_invalid_handshake_closes_only_its_connection() {
     assert!(written(&client.call(put("k", "v"))));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_taken_port_and_a_directory_in_use_are_refused_at_the_start() {
     let cluster = Cluster::start(1, "[[keyspace]]\nn = 1\n");

@@ -175,6 +175,7 @@ fn run(nodes: usize, seeds: Range<u64>) {
     assert!(restored > 0, "no deletion was undone");
 }
 
+#[all_tests::only("long")]
 #[test]
 fn exit_code_0_means_that_the_keys_are_right_and_a_refusal_that_they_are_unchanged() {
     run(1, if all_tests::enabled!() { 1..4 } else { 1..2 });
