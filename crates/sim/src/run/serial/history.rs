@@ -92,12 +92,19 @@ impl Operation {
         if after == *model { Ok(()) } else { Err("it would have written".to_owned()) }
     }
 
+    /// Whether it writes a value or an element that begins with its id.
+    fn writes_its_id(&self) -> bool {
+        let mut words = self.program.commands.iter().flat_map(|command| command.split(' '));
+        words.any(|word| leading_number(word) == Some(self.id))
+    }
+
     fn version(&self) -> Option<Version> {
         if let Outcome::Ran(_, version) = self.outcome { version } else { None }
     }
 }
 
 /// A write with an unknown outcome.
+#[derive(Clone)]
 struct Uncertain<'a> {
     operation: &'a Operation,
     /// The length of [`ORDER`] before it, if a reply has shown it there.
@@ -141,7 +148,13 @@ pub(super) fn check(
     calm: &[Range<Mono>],
     wake_within: Duration,
 ) -> Result<usize, String> {
-    let (mut search, mut order) = (Search::new(operations, commits.clone()), Err(String::new()));
+    // Most unknown writes whose values nobody has read have never run, and their combinations can exhaust the search. So it first
+    // does without them. An order that it finds that way is valid for all requests.
+    let mut search = Search::new(operations, commits.clone());
+    let (all, read) = (search.uncertain.clone(), numbers_in_replies(&search.answered));
+    search.uncertain.retain(|it| !it.operation.writes_its_id() || read.contains(&it.operation.id));
+    let mut order = search.find_order();
+    search.uncertain = all;
     for delay_max in DELAYS {
         search.delay_max = delay_max;
         order = order.or_else(|_| search.find_order());
@@ -358,6 +371,19 @@ impl Prefix {
     fn placed(&self) -> usize {
         self.admitted - self.open.len()
     }
+}
+
+fn leading_number(word: &str) -> Option<u64> {
+    word.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+}
+
+/// The numbers with which the values and elements in all replies begin.
+fn numbers_in_replies(answered: &[&Operation]) -> BTreeSet<u64> {
+    let replies = answered.iter().flat_map(|it| match &it.outcome {
+        Outcome::Ran(replies, _) => &replies[..],
+        _ => &[],
+    });
+    replies.flat_map(|reply| reply.split([' ', '[', ','])).filter_map(leading_number).collect()
 }
 
 /// Where replies have shown each transaction in [`ORDER`], by its id.
