@@ -20,9 +20,9 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 /// The oldest protocol that this build speaks.
 pub const PROTOCOL_MIN: u16 = 1;
 /// The newest protocol that this build speaks.
-pub const PROTOCOL_MAX: u16 = 10;
+pub const PROTOCOL_MAX: u16 = 11;
 /// The newest protocol whose nodes store something that older ones can't read. Finishing an upgrade raises the floor to it.
-pub const PROTOCOL_STORED: u16 = 9;
+pub const PROTOCOL_STORED: u16 = 11;
 /// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
 pub const PROTOCOL_TRACED: u16 = 2;
 /// The first protocol in which nodes truncate keyspaces and compare their copies.
@@ -89,6 +89,8 @@ pub const PROTOCOL_QUOTAS: u16 = 9;
 pub const PROTOCOL_DELAYS: u16 = 10;
 /// The first version in which a node lists the Redis clients of its peers.
 pub const PROTOCOL_CLIENT_LISTS: u16 = 10;
+/// The first protocol in which a data file can hold a value with siblings.
+pub const PROTOCOL_SIBLINGS_ON_DISK: u16 = 11;
 /// The bit of its topology tag that a [local read](PROTOCOL_LOCAL_READS) inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
@@ -97,8 +99,16 @@ pub const IS_FOUNDED: u16 = 1 << 14;
 
 /// The first release that speaks `protocol`.
 pub fn release_of(protocol: u64) -> &'static str {
-    const NEWEST_OF_EACH: [(u64, &str); 7] =
-        [(2, "0.1.0"), (5, "0.2.0"), (6, "0.3.0"), (7, "0.4.0"), (8, "0.5.0"), (9, "0.6.0"), (10, "0.7.0")];
+    const NEWEST_OF_EACH: [(u64, &str); 8] = [
+        (2, "0.1.0"),
+        (5, "0.2.0"),
+        (6, "0.3.0"),
+        (7, "0.4.0"),
+        (8, "0.5.0"),
+        (9, "0.6.0"),
+        (10, "0.7.0"),
+        (11, "0.8.0"),
+    ];
     NEWEST_OF_EACH.iter().find(|(newest, _)| protocol <= *newest).map_or("a later release", |(_, name)| name)
 }
 

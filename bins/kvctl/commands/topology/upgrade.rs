@@ -1,7 +1,7 @@
 //! `upgrade`: the release of each member, and the finish.
 
 use quorate_status::ClusterStatus;
-use quorate_wire::internal::{PROTOCOL_ENTRIES, PROTOCOL_STORED};
+use quorate_wire::internal::{PROTOCOL_ENTRIES, PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED};
 use quorate_wire::{ClusterChange, Figure, PROTOCOL_SET_ASIDE};
 use serde_json::json;
 
@@ -14,12 +14,13 @@ use crate::output::exit::Exit;
 use crate::output::table::{Side, Table};
 
 /// What needs the floor of each protocol.
-const STORED: [(u16, &str); 2] = [
+const STORED: [(u16, &str); 3] = [
     (
         PROTOCOL_SET_ASIDE,
         "smaller counters, large requests, purges without a member, notifications by CONFIG SET",
     ),
     (PROTOCOL_ENTRIES, "shared users, quotas"),
+    (PROTOCOL_SIBLINGS_ON_DISK, "eviction of values with siblings to disk"),
 ];
 
 /// Shows or finishes the upgrade.
