@@ -449,7 +449,7 @@ impl Starter<'_> {
         threads.others.push(("the hint thread", thread));
         let (topology, states) = mpsc::channel();
         let node = Arc::clone(state);
-        let save = move || topology::save_all(&node, &states);
+        let save = move |memory| topology::save_all(&node, &states, memory);
         threads.others.push(("the topology thread", state.spawn("topology", save)?));
         let (io, dir, erasures) = (Arc::clone(self.io), &self.setup.data_dir, &state.storage.erasures);
         let eraser = Eraser::open(io, dir, state.identity.node, state.clock.now(), erasures);
@@ -473,9 +473,10 @@ impl Starter<'_> {
             let pair = Arc::new(ThreadPair::new(Arc::clone(state), runtime()?));
             for (name, task) in [("shard", Some(thread.into_task())), ("standby", None)] {
                 let pair = Arc::clone(&pair);
-                threads
-                    .others
-                    .push(("a shard", state.spawn(&format!("{name}-{index}"), move || pair.run(task))?));
+                threads.others.push((
+                    "a shard",
+                    state.spawn(&format!("{name}-{index}"), move |memory| pair.run(task, memory))?,
+                ));
             }
         }
         Ok((AdminCommands { state: Arc::clone(state), checkpoints }, opening))

@@ -30,6 +30,9 @@ use crate::order::Bounds;
 
 /// Most bytes of values on their way from the disk; further fetches wait.
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+/// With little memory the limit is this part of the memory for keys, but at least [`IN_FLIGHT_BYTES_MIN`].
+const IN_FLIGHT_PART: usize = 32;
+const IN_FLIGHT_BYTES_MIN: usize = 256 << 10;
 /// What a fetch counts as at least.
 const FETCH_BYTES_MIN: usize = 4 << 10;
 /// How often a write that needs a value waits for the next [`Store::check_damage`] after an I/O error.
@@ -127,6 +130,12 @@ pub(crate) struct FetchedValues {
 }
 
 impl Fetch {
+    /// About the memory that its result takes.
+    #[doc(hidden)]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Reads from disk. Blocking. Damage is noted in its run: see [`Runs::take_damage`].
     pub fn run(self) -> Fetched {
         let Fetch { ticket, bytes, runs, job } = self;
@@ -371,8 +380,10 @@ impl Store {
     /// Appends the reads that should begin now. Call it again when one has ended.
     pub fn take_fetches(&mut self, out: &mut Vec<Fetch>) {
         self.continue_loading();
+        let share = self.cache.limits.index_bytes_max / IN_FLIGHT_PART;
+        let bytes_max = share.clamp(IN_FLIGHT_BYTES_MIN, IN_FLIGHT_BYTES_MAX);
         let Fetches { queued, in_flight_bytes, .. } = &mut self.fetches;
-        while let Some(fetch) = queued.pop_front_if(|_| *in_flight_bytes < IN_FLIGHT_BYTES_MAX) {
+        while let Some(fetch) = queued.pop_front_if(|_| *in_flight_bytes < bytes_max) {
             *in_flight_bytes += fetch.bytes;
             out.push(fetch);
         }

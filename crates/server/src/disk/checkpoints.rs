@@ -19,6 +19,7 @@ use super::context;
 use super::merges::MergeThread;
 use crate::error::StartError;
 use crate::inbox::message::{ChangesRequest, ShardMessage, TakenChanges};
+use crate::release_memory::ThreadMemory;
 use crate::state::NodeState;
 use crate::state::disk_space::DiskSpaceMonitor;
 
@@ -84,7 +85,7 @@ impl CheckpointThread {
         let checkpoints = Arc::new(Mutex::new(checkpoints));
         let ((requests, received), (published, publications)) = (mpsc::channel(), mpsc::channel());
         let merges = MergeThread::new(Arc::clone(state), Arc::clone(&checkpoints), eraser);
-        let merges = state.spawn("merge", move || merges.run(&publications))?;
+        let merges = state.spawn("merge", move |memory| merges.run(&publications, memory))?;
         let writer = Writer {
             state: Arc::clone(state),
             checkpoints,
@@ -93,7 +94,7 @@ impl CheckpointThread {
             reported: None,
             disk_space: DiskSpaceMonitor::default(),
         };
-        let writer = state.spawn("checkpoint", move || writer.run(&received))?;
+        let writer = state.spawn("checkpoint", move |memory| writer.run(&received, memory))?;
         Ok(CheckpointThread { requests: CheckpointRequests(requests), threads: vec![writer, merges] })
     }
 
@@ -139,11 +140,11 @@ struct Writer {
 }
 
 impl Writer {
-    fn run(mut self, requests: &mpsc::Receiver<Option<AfterCheckpoint>>) {
+    fn run(mut self, requests: &mpsc::Receiver<Option<AfterCheckpoint>>, mut memory: ThreadMemory) {
         let mut wait = Duration::ZERO;
         while !self.state.run_state.is_stopped() {
             self.disk_space.check(&self.state, self.checkpointer.failure());
-            let request = requests.recv_timeout(wait);
+            let request = memory.receive(requests, wait);
             match request {
                 Ok(Some(_)) => {
                     self.reported = None;

@@ -26,6 +26,7 @@ use tracing::{error, warn};
 use super::context;
 use crate::error::StartError;
 use crate::inbox::message::ShardMessage;
+use crate::release_memory::ThreadMemory;
 use crate::state::NodeState;
 
 /// Sends commands to the thread, which ends when the last of these is dropped.
@@ -67,14 +68,14 @@ impl HintThread {
     ) -> Result<(JoinHandle<()>, HintQueue, HintsOpening), StartError> {
         let ((queue, batches), (report, opened)) = (mpsc::channel(), mpsc::channel());
         let (node, io, dir) = (Arc::clone(state), Arc::clone(io), data_dir.to_owned());
-        let run = move || match open(&node, &io, &dir) {
+        let run = move |memory| match open(&node, &io, &dir) {
             Ok(logs) => {
                 let mut keeper = HintKeeper::new(logs, node.inboxes.len());
                 let mut thread =
                     HintThread { state: node, full: BTreeSet::new(), published: BTreeMap::new() };
                 keeper.drain_events().for_each(|event| thread.report(event));
                 drop(report.send(Ok(())));
-                thread.run(keeper, &batches);
+                thread.run(keeper, &batches, memory);
             }
             Err(failure) => drop(report.send(Err(failure))),
         };
@@ -82,10 +83,10 @@ impl HintThread {
     }
 
     /// Runs until every shard has dropped its queue. If the node is killed, the logs are not flushed.
-    fn run(mut self, mut keeper: HintKeeper, batches: &mpsc::Receiver<Commands>) {
+    fn run(mut self, mut keeper: HintKeeper, batches: &mpsc::Receiver<Commands>, mut memory: ThreadMemory) {
         let mut wait = Duration::ZERO;
         loop {
-            let first = match batches.recv_timeout(wait) {
+            let first = match memory.receive(batches, wait) {
                 Err(RecvTimeoutError::Disconnected) => break,
                 received => received.ok(),
             };

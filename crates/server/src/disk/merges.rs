@@ -14,6 +14,7 @@ use tracing::{error, info, warn};
 
 use super::checkpoints::announce_runs;
 use super::context;
+use crate::release_memory::ThreadMemory;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 
@@ -55,7 +56,7 @@ impl MergeThread {
     }
 
     /// `published` gets a message for each checkpoint; the thread ends with its sender.
-    pub(super) fn run(mut self, published: &Receiver<()>) {
+    pub(super) fn run(mut self, published: &Receiver<()>, mut memory: ThreadMemory) {
         lower_priority();
         while self.state.run_state.may_run() {
             let mut events = Vec::new();
@@ -64,7 +65,7 @@ impl MergeThread {
                 self.report(event);
             }
             self.check_directory();
-            match published.recv_timeout(due.since(self.state.clock.mono())) {
+            match memory.receive(published, due.since(self.state.clock.mono())) {
                 Ok(()) => self.compactor.on_checkpoint(self.state.clock.mono()),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,

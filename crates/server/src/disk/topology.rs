@@ -11,6 +11,7 @@ use quorate_node::internal::Event;
 use tracing::error;
 
 use crate::inbox::message::ShardMessage;
+use crate::release_memory::ThreadMemory;
 use crate::state::NodeState;
 
 /// The time between two attempts while the disk fails.
@@ -20,8 +21,8 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 pub(crate) type TopologyQueue = mpsc::Sender<TopologyState>;
 
 /// Saves `states` until every shard has dropped its queue. While that fails, tries again with the newest one.
-pub(crate) fn save_all(node: &NodeState, states: &mpsc::Receiver<TopologyState>) {
-    for first in states {
+pub(crate) fn save_all(node: &NodeState, states: &mpsc::Receiver<TopologyState>, mut memory: ThreadMemory) {
+    while let Ok(first) = memory.receive(states, Duration::MAX) {
         let mut state = states.try_iter().last().unwrap_or(first);
         if node.shutdown.is_killed() {
             return;
@@ -32,7 +33,7 @@ pub(crate) fn save_all(node: &NodeState, states: &mpsc::Receiver<TopologyState>)
             if !std::mem::replace(&mut is_logged, true) {
                 error!(%failure, "can't save the topology: until that works, this node does not vote on the next one");
             }
-            match states.recv_timeout(AGAIN_AFTER) {
+            match memory.receive(states, AGAIN_AFTER) {
                 Ok(newer) => state = newer,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,

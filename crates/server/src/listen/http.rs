@@ -13,7 +13,6 @@ use tracing::error;
 
 use crate::error::StartError;
 use crate::listen::bound::Bound;
-use crate::release_memory::report_pace;
 use crate::state::NodeState;
 use crate::state::thread::runtime;
 
@@ -43,11 +42,8 @@ impl HttpThread {
         let (end, ended) = mpsc::channel();
         let (node, frontend) = (Arc::clone(state), Arc::new(server));
         let server = Arc::clone(&frontend);
-        let thread = state.spawn(name, move || {
-            runtime.block_on(async {
-                if let Some(release) = node.release_memory {
-                    tokio::spawn(report_pace(release));
-                }
+        let thread = state.spawn(name, move |memory| {
+            memory.block_on(&runtime, async {
                 node.first_dials.done().await;
                 match tokio::net::TcpListener::from_std(listener) {
                     Ok(listener) => server.serve(listener, stopped).await,

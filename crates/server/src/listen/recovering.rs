@@ -22,6 +22,7 @@ use crate::listen::bound::{ACCEPT_PAUSE, Bound};
 use crate::listen::redis::send_last;
 use crate::listen::thread::ListenerThread;
 use crate::metrics::request_labels::Protocol;
+use crate::release_memory::ThreadMemory;
 use crate::state::security::Security;
 use crate::state::thread::{runtime, spawn};
 
@@ -48,7 +49,7 @@ pub(crate) fn start<'a>(
         let listener = bound.listener.try_clone().map_err(StartError::Thread)?;
         runtime.spawn(accept_all(listener, protocol, Arc::clone(security), Arc::clone(&permits)));
     }
-    ListenerThread::of(runtime, |run| spawn(format!("{name}-recovering"), run))
+    ListenerThread::of(runtime, |run| spawn(format!("{name}-recovering"), || run(ThreadMemory::new(None))))
 }
 
 async fn accept_all(

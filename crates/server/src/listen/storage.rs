@@ -15,6 +15,7 @@ use tracing::{debug, error, warn};
 use crate::disk::snapshots::Snapshots;
 use crate::error::StartError;
 use crate::inbox::new_connection::NativeClient;
+use crate::release_memory::ThreadMemory;
 use crate::report::hot_keys;
 use crate::state::NodeState;
 use crate::state::storage_queue::StorageJob;
@@ -35,7 +36,8 @@ impl StorageThread {
         open: impl FnOnce() -> Snapshots + Send + 'static,
     ) -> Result<StorageThread, StartError> {
         let node = Arc::clone(state);
-        let thread = state.spawn("storage", move || run(&node, &open()))?;
+        // It only starts the others, which end with their work or wait in a runtime.
+        let thread = state.spawn("storage", move |_| run(&node, &open()))?;
         Ok(StorageThread { state: Arc::clone(state), thread })
     }
 
@@ -76,7 +78,7 @@ fn serve(state: &NodeState, snapshots: &Snapshots, connection: Detached, client:
         return;
     };
     let mut session = Session { state, client, snapshots, temporary: None };
-    runtime.block_on(async {
+    ThreadMemory::new(state.release_memory).block_on(&runtime, async {
         tokio::select! {
             biased;
             () = state.storage_queue.closed() => None,

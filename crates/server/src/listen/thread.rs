@@ -17,7 +17,7 @@ use crate::listen::bound::Bound;
 use crate::listen::native::NativeListener;
 use crate::listen::redis::{RedisListener, RedisListenerShared};
 use crate::listen::{referrals, sentinel};
-use crate::release_memory::report_pace;
+use crate::release_memory::ThreadMemory;
 use crate::state::NodeState;
 use crate::state::thread::runtime;
 
@@ -56,9 +56,6 @@ impl ListenerThread {
         if state.referrals.is_on {
             tokio::spawn(referrals::follow(Arc::clone(state)));
         }
-        if let Some(release) = state.release_memory {
-            tokio::spawn(report_pace(release));
-        }
         let node = Arc::clone(state);
         tokio::spawn(async move { node.storage.budget.follow_limits().await });
         tokio::spawn(also);
@@ -69,12 +66,12 @@ impl ListenerThread {
     /// Runs the tasks of `runtime` in the thread that `spawn` starts.
     pub(crate) fn of(
         runtime: Runtime,
-        spawn: impl FnOnce(Box<dyn FnOnce() + Send>) -> Result<JoinHandle<()>, StartError>,
+        spawn: impl FnOnce(Box<dyn FnOnce(ThreadMemory) + Send>) -> Result<JoinHandle<()>, StartError>,
     ) -> Result<ListenerThread, StartError> {
         // Nothing is ever sent: the sender is dropped.
         let (end, ended) = oneshot::channel();
-        let thread = spawn(Box::new(move || {
-            let _ = runtime.block_on(ended);
+        let thread = spawn(Box::new(move |memory| {
+            let _ = memory.block_on(&runtime, ended);
             runtime.shutdown_timeout(BLOCKED_FOR_MAX);
         }))?;
         Ok(ListenerThread { end: Some(end), thread: Some(thread) })

@@ -14,7 +14,7 @@ use quorate_node::LargeRun;
 use tracing::warn;
 
 use crate::inbox::message::ShardMessage;
-use crate::release_memory::Pace;
+use crate::release_memory::{Pace, ThreadMemory};
 use crate::state::{NodeState, QueuedRun};
 
 /// The interpreter and its memory are given up after this time without work.
@@ -34,17 +34,17 @@ pub(super) fn submit(state: &Arc<NodeState>, shard: usize, run: LargeRun) {
 /// The queue of a new thread. It is closed if the thread can't be started.
 fn start(state: &Arc<NodeState>) -> Sender<QueuedRun> {
     let ((queue, tasks), node) = (channel(), Arc::downgrade(state));
-    if let Err(error) = state.spawn("executor", move || serve(&node, &tasks)) {
+    if let Err(error) = state.spawn("executor", move |memory| serve(&node, &tasks, memory)) {
         warn!(%error, "no thread for a large request: its shard waits meanwhile; raise the limit on threads");
     }
     queue
 }
 
-fn serve(node: &Weak<NodeState>, tasks: &Receiver<QueuedRun>) {
+fn serve(node: &Weak<NodeState>, tasks: &Receiver<QueuedRun>, mut memory: ThreadMemory) {
     // The attempts of a run follow each other closely, so they share an interpreter with its compiled scripts.
     let mut current: Option<(u64, Environment)> = None;
     loop {
-        let task = if current.is_some() { tasks.recv_timeout(IDLE_AFTER).ok() } else { tasks.recv().ok() };
+        let task = memory.receive(tasks, if current.is_some() { IDLE_AFTER } else { Duration::MAX }).ok();
         let Some(state) = node.upgrade() else { return };
         let Some(task) = task else {
             current = None;

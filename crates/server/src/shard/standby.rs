@@ -20,6 +20,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 
 use crate::mutex::Mutex;
+use crate::release_memory::ThreadMemory;
 use crate::state::NodeState;
 
 /// A commit blocks its shard for twice this time at most.
@@ -67,9 +68,10 @@ impl ThreadPair {
         ThreadPair { state, runtime, suspended: Mutex::default(), ended: Condvar::new() }
     }
 
-    /// Runs one of the threads until the node stops. The one without the task begins as the standby.
-    pub(crate) fn run(&self, mut task: Option<Task>) {
-        while let Some(mut active) = task.or_else(|| self.stand_by()) {
+    /// Runs one of the threads until the node stops. The one without the task begins as the standby. The active one releases its
+    /// memory in the event loop, after that has shrunk its buffers.
+    pub(crate) fn run(&self, mut task: Option<Task>, mut memory: ThreadMemory) {
+        while let Some(mut active) = task.or_else(|| self.stand_by(&mut memory)) {
             if !self.run_until_commit(&mut active) {
                 let _checked_by_standby = self.suspended.lock();
                 return self.ended.notify_all();
@@ -99,13 +101,16 @@ impl ThreadPair {
     }
 
     /// Waits until a commit takes too long, and returns the task. `None`: the node stops.
-    fn stand_by(&self) -> Option<Task> {
-        let mut suspended = self.suspended.lock();
-        while !self.state.run_state.is_stopped() {
-            let seen = suspended.commit;
-            suspended =
-                self.ended.wait_timeout(suspended, CHECK_EVERY).unwrap_or_else(PoisonError::into_inner).0;
-            if let Some(task) = suspended.take_if_in(seen) {
+    fn stand_by(&self, memory: &mut ThreadMemory) -> Option<Task> {
+        let is_running = || !self.state.run_state.is_stopped();
+        while is_running() {
+            let task = memory.wait(|_| {
+                let suspended = self.suspended.lock();
+                let seen = suspended.commit;
+                let woken = self.ended.wait_timeout_while(suspended, CHECK_EVERY, |_| is_running());
+                woken.unwrap_or_else(PoisonError::into_inner).0.take_if_in(seen)
+            });
+            if let Some(task) = task {
                 self.state.counters.log_commits_taken_over.increment();
                 return Some(task);
             }

@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use crate::error::StartError;
+use crate::release_memory::ThreadMemory;
 use crate::state::NodeState;
 
 /// A runtime for one thread.
@@ -20,17 +21,18 @@ pub(crate) fn spawn<T: Send + 'static>(
 }
 
 impl NodeState {
-    /// Starts the node's thread `name`.
+    /// Starts the node's thread `name`. It must wait for work through its [`ThreadMemory`], or it keeps all memory that it once used.
     pub(crate) fn spawn(
         self: &Arc<Self>,
         name: &str,
-        run: impl FnOnce() + Send + 'static,
+        run: impl FnOnce(ThreadMemory) + Send + 'static,
     ) -> Result<JoinHandle<()>, StartError> {
         let name = format!("{}-{name}", self.identity.name);
         let guard = PanicGuard { thread: name.clone(), state: Arc::downgrade(self) };
+        let memory = ThreadMemory::new(self.release_memory);
         spawn(name, move || {
             let _guard = guard;
-            run();
+            run(memory);
         })
     }
 }
@@ -68,7 +70,7 @@ mod tests {
         let text = "[cluster]\nname = \"t\"\n[[node]]\nid = \"n1\"\naddr = \"127.0.0.1:7381\"\n[[keyspace]]\nn = 1\n";
         let options = StartOptions { listen: Some("127.0.0.1:0".to_owned()), ..StartOptions::default() };
         let replica = Replica::start(&Config::parse(text, dir.path()).unwrap(), "n1", &options).unwrap();
-        assert!(replica.state.spawn("shard", || panic!("an invariant")).unwrap().join().is_err());
+        assert!(replica.state.spawn("shard", |_| panic!("an invariant")).unwrap().join().is_err());
         let why = replica.failed().borrow().clone().unwrap();
         assert!(why.starts_with("thread n1-shard panicked") && why.contains("report the line"), "{why}");
         assert!(replica.state.shutdown.is_killed());
