@@ -96,8 +96,8 @@ pub struct Agreement {
     announced: BTreeMap<NodeId, DiskMark>,
     /// Whether all voters run a release that can begin a new lineage, as far as is known.
     may_begin_lineage: bool,
-    /// The founders that speak the protocol of this release, and have no data of an older one.
-    empty_founders: BTreeSet<NodeId>,
+    /// The founders that know entries and have no data of an older release, with their protocols.
+    empty_founders: BTreeMap<NodeId, u16>,
     proposer: Option<Proposer>,
     wanted: Option<Decree>,
     /// The topology after the step that was last checked: usually that step is decided next.
@@ -123,7 +123,7 @@ impl Agreement {
             state,
             is_disk_proven: false,
             may_begin_lineage: true,
-            empty_founders: BTreeSet::new(),
+            empty_founders: BTreeMap::new(),
             proposer: None,
             wanted: None,
             next: None,
@@ -175,8 +175,8 @@ impl Agreement {
         self.may_begin_lineage &= !self.topology().voters().contains(&peer);
     }
 
-    /// Sets the nodes that have no data of an older release. If all founders are among them, the cluster gets this release's floor.
-    pub fn set_empty_founders(&mut self, nodes: impl Iterator<Item = NodeId>) {
+    /// Sets the nodes that have no data of an older release, with their protocols. If all founders are among them, the cluster gets a floor.
+    pub fn set_empty_founders(&mut self, nodes: impl Iterator<Item = (NodeId, u16)>) {
         self.empty_founders = nodes.collect();
     }
 
@@ -458,9 +458,10 @@ impl Agreement {
             for member in &mut goal.members {
                 member.disk = disks.iter().find(|(node, _)| *node == member.node).map(|(_, disk)| *disk);
             }
-            let is_new = !self.topology().is_founded()
-                && disks.iter().all(|(node, _)| self.empty_founders.contains(node));
-            let entries = is_new.then(|| self.topology().entries_when_finished());
+            // A founder that is not empty has no protocol here, and `None` is the minimum.
+            let oldest = disks.iter().map(|(node, _)| self.empty_founders.get(node)).min().flatten();
+            let oldest = oldest.filter(|_| !self.topology().is_founded());
+            let entries = oldest.map(|protocol| self.topology().entries_when_founded(*protocol));
             return Some(Decree { step: Step::Found(Box::new(goal)), entries });
         }
         let is_unregistered = self.topology().member(node).is_some_and(|own| own.disk != Some(disk));

@@ -59,7 +59,7 @@ use crate::effects::Effects;
 use crate::event::{LinkId, LinkPeer};
 use crate::outcome::Outcome;
 use crate::peers::Peers;
-use crate::peers::protocol::Feature;
+use crate::peers::protocol::{Feature, Protocol};
 use crate::replica::LocalReplica;
 use crate::timers::earliest;
 
@@ -84,7 +84,8 @@ const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 struct LinkedPeer {
     /// Messages go to the last one: the newest, or that of its last message. Others may be closed at its end.
     links: Vec<LinkId>,
-    has_start_reports: bool,
+    /// That of its newest link.
+    protocol: u16,
     floor: DerivedFloor,
     /// What it has reported of its disk since the first of these links came up.
     disk: PeerDisk,
@@ -189,7 +190,7 @@ impl AgreementDriver {
             recorded: self.machine.recorded(peer),
             asks: linked.disk != PeerDisk::Accepted,
         };
-        PeerMessage::Topology(Box::new(if linked.has_start_reports {
+        PeerMessage::Topology(Box::new(if Protocol(linked.protocol).has(Feature::StartReports) {
             TopologyMessage::DisksAndStart(report, self.disk.start_report_for(&self.machine, linked.log_end))
         } else {
             TopologyMessage::Disks(report)
@@ -439,7 +440,7 @@ impl Cluster {
         agreement.disk.on_link(cx.now.mono);
         let linked = agreement.linked.entry(peer.node).or_default();
         linked.links.push(link);
-        linked.has_start_reports = cx.peers.links().has(link, Feature::StartReports);
+        linked.protocol = cx.peers.links().protocol_of(link).unwrap_or(Protocol::OLDEST).0;
         agreement.machine.set_peers(agreement.linked.keys().copied());
         cx.out.sends.push((link, agreement.report(peer.node)));
         cx.out.sends.push((link, agreement.gossip_with_contacts()));

@@ -399,9 +399,10 @@ impl Starter<'_> {
         let owner = settings::identity(config, setup.node, &setup.name);
         let saved = opened.topology.clone().expect("the options have a default");
         let dir = DataDir::new(Arc::clone(self.io), &setup.data_dir, owner, saved);
-        let protocol_max = config.private.cluster.protocol_max;
+        agreement.protocol_max = config.private.cluster.protocol_max;
         agreement.floor =
-            dir.floor.derive(agreement.topology(), &opened.stores, &dir.protocols, protocol_max);
+            dir.floor.derive(agreement.topology(), &opened.stores, &dir.protocols, agreement.protocol_max);
+        dir.floor.note_upgrade(agreement.topology());
         let shard = |(index, store)| {
             let config = shard_config(config, &identity, index, count);
             Shard::with_agreement(config, &agreement, store, opened.clock_start)

@@ -31,10 +31,13 @@ fn start(spec: &Spec, launch: &Launch) -> Cluster {
     cluster
 }
 
+fn offering(protocol: &str) -> Launch {
+    Launch { environment: vec![(PROTOCOL_MAX.into(), protocol.into())], ..Launch::default() }
+}
+
 /// Each node speaks `protocol` until its next start.
 fn founded_with(protocol: &str, nodes: usize) -> Cluster {
-    let old = Launch { environment: vec![(PROTOCOL_MAX.into(), protocol.into())], ..Launch::default() };
-    let mut cluster = start(&Spec { nodes, n: nodes, shards: 2, ..Spec::default() }, &old);
+    let mut cluster = start(&Spec { nodes, n: nodes, shards: 2, ..Spec::default() }, &offering(protocol));
     (1..=nodes).for_each(|k| *cluster.launch(k) = Launch::default());
     cluster
 }
@@ -96,17 +99,50 @@ fn new_formats_wait_for_the_finish_which_needs_every_member_upgraded_but_not_run
 }
 
 #[test]
+fn a_founder_of_protocol_10_keeps_the_floor_at_9_and_the_finish_waits_for_it() {
+    let mut cluster = Cluster::prepare(&Spec { nodes: 3, shards: 2, ..Spec::default() });
+    *cluster.launch(3) = offering("10");
+    cluster.start_all();
+    await_floor(&cluster, 9);
+    cluster.kill_all();
+    // These times belong to the founding and to an earlier upgrade.
+    std::fs::write(cluster.data_dir(1).join("floor"), "empty 1000\n").unwrap();
+    std::fs::write(cluster.data_dir(2).join("upgrade"), "9 1000\n").unwrap();
+    cluster.spawn_together(&[1, 2]);
+    await_output(
+        &cluster,
+        "upgrade",
+        "n3…down…0.7.0…go back to 0.6.0…finish`: eviction of values with siblings",
+    );
+    await_output(&cluster, "upgrade finish --yes", "start or upgrade n3");
+    assert!(!cluster.attempt("status").stdout.contains("the upgrade began"));
+    assert!(cluster.text("data/n2/upgrade").starts_with("11 "));
+    std::fs::write(cluster.data_dir(3).join("upgrade"), "11 1000\n").unwrap();
+    cluster.start_all();
+    await_output(&cluster, "status", "WARN  the upgrade began");
+    cluster.await_that("the upgrade is finished", || cluster.attempt("upgrade finish --yes").code == 0);
+    await_floor(&cluster, 11);
+}
+
+#[test]
+fn a_single_node_that_offers_protocol_10_has_quotas_and_can_go_back() {
+    let cluster = founded_with("10", 1);
+    await_floor(&cluster, 9);
+    cluster.run("keyspace create jobs --keys-max 100");
+}
+
+#[test]
 fn a_new_cluster_refuses_an_empty_older_node_by_name_and_a_joining_node_gets_the_floor() {
-    let mut cluster = founded_with("9", 3);
+    let mut cluster = founded_with("11", 3);
     cluster.destroy(3);
-    cluster.set_variable(3, PROTOCOL_MAX, "8");
+    cluster.set_variable(3, PROTOCOL_MAX, "10");
     cluster.spawn(3);
-    await_output(&cluster, "status", "n3 is refused: it runs 0.5.0, and the cluster needs 0.6.0");
+    await_output(&cluster, "status", "n3 is refused: it runs 0.7.0, and the cluster needs 0.8.0");
     cluster.destroy(3);
     *cluster.launch(3) = Launch { has_no_file: true, ..Launch::default() };
     cluster.set_flags(3, "--join @.1:7381");
     cluster.spawn(3);
-    await_floor(&cluster, 9);
+    await_floor(&cluster, 11);
     assert!(!cluster.run("status").stdout.contains("upgrade"));
 }
 
@@ -146,7 +182,7 @@ fn a_client_cannot_raise_the_floor_but_an_operator_can_and_it_never_falls() {
 }
 
 #[test]
-fn after_the_finish_a_kvctl_of_0_5_is_told_to_upgrade_when_it_begins_a_backup() {
+fn after_the_finish_an_older_kvctl_is_told_to_upgrade_when_it_begins_a_backup() {
     let mut cluster = founded_with("8", 1);
     restart_all(&mut cluster);
     let call = |protocol_max, request: &StorageRequest| {
@@ -160,21 +196,56 @@ fn after_the_finish_a_kvctl_of_0_5_is_told_to_upgrade_when_it_begins_a_backup() 
     let read = StorageRequest::Read { name: "s".into(), file: "topology".into(), offset: 0, bytes: 1 };
     assert!(matches!(call(8, &read), StorageReply::Read { .. }));
     cluster.run("upgrade finish --yes");
-    await_floor(&cluster, 9);
-    let advice = "this kvctl is too old to read the cluster's snapshots; upgrade it to 0.6.0 or later";
+    await_floor(&cluster, 11);
+    let advice = "this kvctl is too old to read the cluster's snapshots; upgrade it to 0.8.0 or later";
     for request in [&StorageRequest::Create { name: None }, &read] {
-        assert_eq!(call(8, request), StorageReply::Failed(StorageFailureKind::Invalid.because(advice)));
+        for protocol in 8..=10 {
+            assert_eq!(
+                call(protocol, request),
+                StorageReply::Failed(StorageFailureKind::Invalid.because(advice))
+            );
+        }
     }
     assert!(matches!(call(8, &StorageRequest::List), StorageReply::Snapshots(_)));
-    assert!(matches!(call(9, &read), StorageReply::Read { .. }));
+    assert!(matches!(call(11, &read), StorageReply::Read { .. }));
+}
+
+/// The exit code and the errors of a backup with the `kvctl` that `variable` names.
+fn back_up(cluster: &Cluster, variable: &str) -> (Option<i32>, String) {
+    let mut kvctl = Command::new(released(variable).program.expect("a path"));
+    kvctl.args(["--endpoints", &cluster.addr(1), "backup", "--to"]).arg(cluster.file("backups"));
+    let output = kvctl.output().expect("kvctl starts");
+    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+fn assert_kvctl_is_too_old(cluster: &Cluster, variable: &str) {
+    let (code, error) = back_up(cluster, variable);
+    assert!(code == Some(2) && error.contains("upgrade it to 0.8.0") && !error.contains("--skip"), "{error}");
 }
 
 #[test]
-#[ignore = "KVCTL_0_5 and KVCTL_0_6 must name the `kvctl` of those releases: .ci/nightly builds them"]
-fn the_kvctl_of_0_6_backs_up_this_release_and_that_of_0_5_says_that_it_is_too_old() {
+#[ignore = "KVCTL_0_5 must name the `kvctl` of release 0.5.0: .ci/nightly builds one"]
+fn the_kvctl_of_0_5_says_that_it_is_too_old() {
+    assert_kvctl_is_too_old(&founded_with("11", 3), "KVCTL_0_5");
+}
+
+#[test]
+#[ignore = "KVCTL_0_6 must name the `kvctl` of release 0.6.0: .ci/nightly builds one"]
+fn the_kvctl_of_0_6_backs_up_this_release_until_the_finish() {
+    assert_backups_until_the_finish("KVCTL_0_6");
+}
+
+#[test]
+#[ignore = "KVCTL_0_7 must name the `kvctl` of release 0.7.0: .ci/nightly builds one"]
+fn the_kvctl_of_0_7_backs_up_this_release_until_the_finish() {
+    assert_backups_until_the_finish("KVCTL_0_7");
+}
+
+fn assert_backups_until_the_finish(variable: &str) {
     let spec =
         Spec { nodes: 3, shards: 2, more: "[limits]\nrequest_deadline = \"30s\"\n", ..Spec::default() };
-    let mut cluster = start(&spec, &Launch::default());
+    let mut cluster = start(&spec, &offering("10"));
+    restart_all(&mut cluster);
     let addr = cluster.listener(1, 7379);
     for [name, flags, write, _] in KINDS {
         cluster.run(&format!("keyspace create {name} {flags} --wait"));
@@ -182,16 +253,11 @@ fn the_kvctl_of_0_6_backs_up_this_release_and_that_of_0_5_says_that_it_is_too_ol
     }
     cluster.run("keyspace alter jobs --keys-max 100 --wait");
     cluster.run("truncate default --yes");
-    let back_up = |variable| {
-        let mut kvctl = Command::new(released(variable).program.expect("a path"));
-        kvctl.args(["--endpoints", &cluster.addr(1), "backup", "--to"]).arg(cluster.file("backups"));
-        let output = kvctl.output().expect("kvctl starts");
-        (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
-    };
-    let (code, error) = back_up("KVCTL_0_5");
-    assert!(code == Some(2) && error.contains("upgrade it to 0.6.0") && !error.contains("--skip"), "{error}");
-    let (code, error) = back_up("KVCTL_0_6");
+    let (code, error) = back_up(&cluster, variable);
     assert_eq!(code, Some(0), "{error}");
+    cluster.run("upgrade finish --yes");
+    await_floor(&cluster, 11);
+    assert_kvctl_is_too_old(&cluster, variable);
 
     cluster.kill_all();
     let copy = start(&spec, &Launch::default());
@@ -234,8 +300,36 @@ fn release_0_5_is_upgraded_goes_back_and_is_upgraded_for_good_under_load() {
 
 #[test]
 #[ignore = "REPLICA_0_6 must name the `replica` of release 0.6.0: .ci/nightly builds one"]
-fn release_0_6_is_upgraded_goes_back_and_is_upgraded_again_under_load() {
-    up_back_and_up(&released("REPLICA_0_6"), &KINDS);
+fn release_0_6_is_upgraded_goes_back_and_is_upgraded_for_good_under_load() {
+    let old = released("REPLICA_0_6");
+    assert_no_way_back(up_back_and_up(&old, &KINDS), old);
+}
+
+#[test]
+#[ignore = "REPLICA_0_7 must name the `replica` of release 0.7.0: .ci/nightly builds one"]
+fn release_0_7_is_upgraded_goes_back_and_is_upgraded_for_good_under_load() {
+    let old = released("REPLICA_0_7");
+    assert_no_way_back(up_back_and_up(&old, &KINDS), old);
+}
+
+#[test]
+#[ignore = "REPLICA_0_7 must name the `replica` of release 0.7.0: .ci/nightly builds one"]
+fn release_0_7_founds_a_cluster_with_this_one_and_prevents_the_finish() {
+    let mut cluster = Cluster::prepare(&Spec { nodes: 3, shards: 2, ..Spec::default() });
+    *cluster.launch(3) = released("REPLICA_0_7");
+    cluster.start_all();
+    await_floor(&cluster, 9);
+    await_output(&cluster, "upgrade finish --yes", "start or upgrade n3");
+    await_output(&cluster, "upgrade finish --yes --coordinator n3", "only a running node of this release");
+}
+
+/// Adds one more sibling to a key of `carts`, and checks that it still has all `earlier` ones.
+fn add_sibling(cluster: &Cluster, earlier: &mut Vec<String>) {
+    let value = format!("item-{}", earlier.len());
+    cluster.run(&format!("put ann {value} --keyspace carts --timeout 30s"));
+    earlier.push(value);
+    let cart = cluster.attempt("get ann --keyspace carts --timeout 30s");
+    assert!(earlier.iter().all(|value| cart.stdout.contains(value)), "{earlier:?}: {cart:?}");
 }
 
 /// Writes through one node after the other until the load is over. Returns the numbers that were acknowledged.
@@ -272,6 +366,7 @@ fn up_back_and_up(old: &Launch, kinds: &[[&str; 4]]) -> Cluster {
                 .await_that(&format!("{name} takes writes"), || count.load(Ordering::Relaxed) >= 2 * NODES);
         }
     };
+    let mut siblings = Vec::new();
     let written: Vec<_> = std::thread::scope(|scope| {
         let over = load.start(scope);
         let writers: Vec<_> = kinds
@@ -281,15 +376,20 @@ fn up_back_and_up(old: &Launch, kinds: &[[&str; 4]]) -> Cluster {
             .collect();
         for launch in [&new, old, &new] {
             await_all_kinds(&cluster);
+            add_sibling(&cluster, &mut siblings);
             for k in 1..=NODES {
                 load.restart(&mut cluster, k, launch.clone());
                 await_all_kinds(&cluster);
             }
         }
         cluster.run("upgrade finish --yes");
-        await_floor(&cluster, 9);
+        await_floor(&cluster, 11);
         (1..=NODES).for_each(|k| cluster.await_eq(|| manifest_version(&cluster, k), &3));
+        add_sibling(&cluster, &mut siblings);
+        // This node writes the new formats when it stops, and reads them when it starts.
+        load.restart(&mut cluster, NODES, new.clone());
         await_all_kinds(&cluster);
+        add_sibling(&cluster, &mut siblings);
         drop(over);
         writers.into_iter().map(|writer| writer.join().expect("no panic")).collect()
     });

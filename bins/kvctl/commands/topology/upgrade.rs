@@ -2,7 +2,7 @@
 
 use quorate_status::ClusterStatus;
 use quorate_wire::internal::{PROTOCOL_ENTRIES, PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED};
-use quorate_wire::{ClusterChange, Figure, PROTOCOL_SET_ASIDE};
+use quorate_wire::{ClusterChange, Figure, LabelledFigure, PROTOCOL_SET_ASIDE};
 use serde_json::json;
 
 use super::report::AdminSession;
@@ -11,6 +11,7 @@ use crate::cluster::cluster_status::gather;
 use crate::cluster::session::Session;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
+use crate::output::problem::Problem;
 use crate::output::table::{Side, Table};
 
 /// What needs the floor of each protocol.
@@ -30,10 +31,22 @@ pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>)
     let (Some(UpgradeVerb::Finish { yes }), false) = (&args.verb, is_finished(&cluster)) else {
         return Ok(screen.show(&render(&cluster))?);
     };
-    // An older node could not say which members are missing.
-    let upgraded = cluster.statuses.iter().flatten().filter(|node| Figure::ProtocolFloor.of(node).is_some());
-    let best = upgraded.max_by_key(|node| node.peers.iter().filter(|peer| peer.alive).count());
+    // An older node could not say which members are missing, or would finish only the upgrade to its own release.
+    let unfinished =
+        cluster.statuses.iter().flatten().filter(|node| Figure::UpgradeUnfinishedSeconds.of(node).is_some());
+    let best = unfinished.clone().max_by_key(|node| {
+        let has_this_release = LabelledFigure::Version.of(node, env!("CARGO_PKG_VERSION")).is_some();
+        (has_this_release, node.peers.iter().filter(|peer| peer.alive).count())
+    });
     admin.coordinator = admin.coordinator.or(best.map(|node| node.node));
+    let has_effect = unfinished.clone().any(|node| Some(node.node) == admin.coordinator);
+    if !has_effect && cluster.floor() >= Some(PROTOCOL_ENTRIES.into()) {
+        let problem = Problem::refused(
+            "only a running node of this release can finish the upgrade",
+            "start or upgrade all nodes",
+        );
+        return Err(problem.answer("upgrade", "nothing was changed").into());
+    }
     let how = ChangeArgs { dry_run: false, wait: false, yes: *yes, force: true };
     admin.change(ClusterChange::FinishUpgrade, how, screen).await
 }

@@ -39,8 +39,17 @@ impl Topology {
 
     /// Its entries with the floor of this release.
     pub(crate) fn entries_when_finished(&self) -> TopologyEntries {
+        self.entries_with_floor(PROTOCOL_STORED)
+    }
+
+    /// Its entries with a floor that admits the oldest founder, which speaks `protocol` and knows entries.
+    pub(crate) fn entries_when_founded(&self, protocol: u16) -> TopologyEntries {
+        self.entries_with_floor(if protocol >= PROTOCOL_STORED { PROTOCOL_STORED } else { PROTOCOL_ENTRIES })
+    }
+
+    fn entries_with_floor(&self, floor: u16) -> TopologyEntries {
         let mut entries = self.entries.clone();
-        entries.set(FLOOR, &PROTOCOL_STORED);
+        entries.set(FLOOR, &floor);
         entries
     }
 

@@ -79,6 +79,7 @@ pub(super) struct DiskCheck {
     durable: u64,
     spare: Option<DiskId>,
     pub(super) floor: DerivedFloor,
+    pub(super) protocol_max: u16,
 }
 
 impl DiskCheck {
@@ -90,6 +91,7 @@ impl DiskCheck {
             durable: start.log_ends.latest(),
             spare: start.spare,
             floor: start.floor,
+            protocol_max: start.protocol_max,
         };
         if machine.topology().voters() == [machine.node()] {
             check.begin_serving(machine);

@@ -25,10 +25,12 @@ impl AgreementDriver {
         let floors = self
             .linked
             .iter()
-            .map(|(node, linked)| (*node, linked.floor))
-            .chain([(self.machine.node(), self.disk.floor)]);
+            .map(|(node, linked)| (*node, linked.floor, linked.protocol))
+            .chain([(self.machine.node(), self.disk.floor, self.disk.protocol_max)]);
         self.machine.set_empty_founders(
-            floors.filter(|(_, floor)| *floor == DerivedFloor::Empty).map(|(node, _)| node),
+            floors
+                .filter(|(_, floor, _)| *floor == DerivedFloor::Empty)
+                .map(|(node, _, protocol)| (node, protocol)),
         );
     }
 
@@ -52,7 +54,7 @@ impl AgreementDriver {
 /// Refuses the change to `next` if a member could not decode that, or if it must wait for the finish.
 pub(super) fn check_formats(cx: &Context, current: &Topology, next: &Topology) -> Result<(), ChangeRefused> {
     if next.floor() > current.floor() {
-        return check_all_upgraded(cx, current, Feature::Entries, "the new formats");
+        return check_all_upgraded(cx, current, Feature::LatestFormats, "the new formats");
     }
     let (before, after) = (Protocol(current.protocol_min()), Protocol(next.protocol_min()));
     let is_new = |feature| after.has(feature) && !before.has(feature);

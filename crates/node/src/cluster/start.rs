@@ -22,6 +22,9 @@ pub struct AgreementStart {
     pub(super) edits: Vec<KeyspaceSpec>,
     /// What the driver has derived from the data directory.
     pub floor: DerivedFloor,
+    /// The newest protocol that the driver offers to other founders.
+    #[doc(hidden)]
+    pub protocol_max: u16,
 }
 
 impl AgreementStart {
@@ -78,7 +81,15 @@ impl AgreementStart {
         let current = settings(configured);
         let edits = configured.iter().filter(|spec| saved.configured.get(&spec.id) != current.get(&spec.id));
         let edits = edits.cloned().collect();
-        Ok(AgreementStart { edits, saved, log_ends, lost_records, spare, floor: DerivedFloor::None })
+        Ok(AgreementStart {
+            edits,
+            saved,
+            log_ends,
+            lost_records,
+            spare,
+            floor: DerivedFloor::None,
+            protocol_max: quorate_wire::PROTOCOL_MAX,
+        })
     }
 
     /// For a configuration without entries: removing the last one must not restore the defaults.

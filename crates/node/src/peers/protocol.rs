@@ -56,6 +56,8 @@ pub(crate) enum Feature {
     LargeBatches,
     /// Their topology has entries, and they store no new format before the upgrade is finished.
     Entries,
+    /// They read all that this release stores.
+    LatestFormats,
     /// They take snapshots before a truncation or a drop.
     Undelete,
     /// They report slow disks and late peers, and rank runners by the verdict.
@@ -100,6 +102,7 @@ impl Protocol {
             Feature::LargeBatches => wire::PROTOCOL_LARGE_BATCHES,
             Feature::ExactScans => wire::PROTOCOL_EXACT_SCANS,
             Feature::Entries => wire::internal::PROTOCOL_ENTRIES,
+            Feature::LatestFormats => wire::internal::PROTOCOL_STORED,
             Feature::Undelete => wire::internal::PROTOCOL_UNDELETE,
             Feature::Delays => wire::internal::PROTOCOL_DELAYS,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,

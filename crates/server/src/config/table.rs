@@ -139,7 +139,7 @@ section! {
         join_timeout: Duration = secs(60), millis(0) => secs(86_400); [private]
         /// Newest protocol version that this node offers its peers until the cluster is founded. Set it to 2, the version of
         /// release 0.1.0, to postpone the founding of an upgraded cluster. Its members can't change until then. With 8, a new
-        /// cluster admits nodes of 0.5.0 until `kvctl upgrade finish`.
+        /// cluster admits nodes of 0.5.0, and with 10 those of 0.6.0 and 0.7.0, until `kvctl upgrade finish`.
         protocol_max: u16 = PROTOCOL_MAX, PROTOCOL_TRACED => PROTOCOL_MAX; [private]
     }
 }

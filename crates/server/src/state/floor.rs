@@ -1,4 +1,5 @@
-//! The file `floor`, which keeps a node's [`DerivedFloor`] and the time of its upgrade. Older releases ignore it.
+//! The file `floor`, which keeps a node's [`DerivedFloor`] and the time of its first upgrade, and the file `upgrade`, which
+//! keeps the time of a later one. Older releases ignore the files that they don't know.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use quorate_node::Topology;
 use quorate_store::Store;
 use quorate_wal::Io;
 use quorate_wire::PROTOCOL_SET_ASIDE;
-use quorate_wire::internal::{DerivedFloor, PROTOCOL_STORED};
+use quorate_wire::internal::{DerivedFloor, PROTOCOL_ENTRIES, PROTOCOL_STORED};
 use tracing::warn;
 
 use super::clock::wall_ms;
@@ -15,6 +16,7 @@ use super::peer_protocols::PeerProtocols;
 use crate::mutex::Mutex;
 
 const FILE: &str = "floor";
+const UPGRADE_FILE: &str = "upgrade";
 const WORDS: [(DerivedFloor, &str); 3] =
     [(DerivedFloor::None, "none"), (DerivedFloor::Empty, "empty"), (DerivedFloor::Protocol8, "0.5.0")];
 
@@ -25,21 +27,23 @@ pub(crate) struct Floor {
     /// `None` until the first start of this release has derived it.
     derived: Mutex<Option<DerivedFloor>>,
     since_ms: u64,
+    /// When the first release that stores the formats of this one has started here.
+    upgraded_ms: u64,
 }
 
 impl Floor {
-    /// Reads the file in `dir`. A damaged one counts as missing.
+    /// Reads the files in `dir`. A damaged one counts as missing.
     pub(crate) fn open(io: Arc<dyn Io>, dir: &Path) -> Floor {
-        let saved = io.read(&dir.join(FILE), 64).ok().and_then(|text| {
-            let (word, since_ms) = str::from_utf8(&text).ok()?.trim().split_once(' ')?;
-            Some((WORDS.iter().find(|(_, known)| *known == word)?.0, since_ms.parse().ok()?))
-        });
+        let saved = read_word_and_time(&*io, &dir.join(FILE))
+            .and_then(|(word, since_ms)| Some((WORDS.iter().find(|(_, known)| *known == word)?.0, since_ms)));
+        let upgraded_ms = read_upgrade(&*io, dir).unwrap_or_else(wall_ms);
         let (derived, since_ms) = saved.unzip();
         Floor {
             io,
             dir: dir.to_owned(),
             derived: Mutex::new(derived),
             since_ms: since_ms.unwrap_or_else(wall_ms),
+            upgraded_ms,
         }
     }
 
@@ -62,7 +66,7 @@ impl Floor {
             // The cluster has gone back to 0.5.0, and from there further.
             Some(DerivedFloor::Protocol8) if has_older => DerivedFloor::None,
             Some(floor) => floor,
-            None if is_empty && protocol_max >= PROTOCOL_STORED => DerivedFloor::Empty,
+            None if is_empty && protocol_max >= PROTOCOL_ENTRIES => DerivedFloor::Empty,
             // A single node has no peer that could show its release. 0.5.0 was the first to write this file.
             None if is_alone && self.io.read(&self.dir.join("last-erasure"), 64).is_ok() => {
                 DerivedFloor::Protocol8
@@ -85,6 +89,16 @@ impl Floor {
         }
     }
 
+    /// Saves the time at which an upgrade began here, if the cluster has finished an earlier one. Blocks on the disk.
+    pub(crate) fn note_upgrade(&self, topology: &Topology) {
+        if (1..PROTOCOL_STORED).contains(&topology.floor()) && read_upgrade(&*self.io, &self.dir).is_none() {
+            let text = format!("{PROTOCOL_STORED} {}\n", self.upgraded_ms);
+            if let Err(failure) = self.io.replace(&self.dir.join(UPGRADE_FILE), text.as_bytes()) {
+                warn!(%failure, "can't save when the upgrade began; a restart forgets it");
+            }
+        }
+    }
+
     /// The oldest protocol that a node of this cluster may speak.
     pub(crate) fn protocol(&self, topology: &Topology) -> u16 {
         self.derived.lock().unwrap_or_default().protocol().max(topology.protocol_min())
@@ -93,8 +107,22 @@ impl Floor {
     /// For how long the upgrade has been unfinished, if it is.
     pub(crate) fn unfinished_seconds(&self, topology: &Topology) -> Option<u64> {
         let is_unfinished = topology.is_founded() && topology.floor() < PROTOCOL_STORED;
-        is_unfinished.then(|| wall_ms().saturating_sub(self.since_ms) / 1_000)
+        // With a floor in the topology, the time in the file `floor` is that of the founding or of a finished upgrade.
+        let began_ms = if topology.floor() == 0 { self.since_ms } else { self.upgraded_ms };
+        is_unfinished.then(|| wall_ms().saturating_sub(began_ms) / 1_000)
     }
+}
+
+fn read_word_and_time(io: &dyn Io, path: &Path) -> Option<(String, u64)> {
+    let text = io.read(path, 64).ok()?;
+    let (word, time_ms) = str::from_utf8(&text).ok()?.trim().split_once(' ')?;
+    Some((word.to_owned(), time_ms.parse().ok()?))
+}
+
+/// The time in the file `upgrade`, unless it is that of an upgrade to other formats.
+fn read_upgrade(io: &dyn Io, dir: &Path) -> Option<u64> {
+    let (protocol, began_ms) = read_word_and_time(io, &dir.join(UPGRADE_FILE))?;
+    (protocol.parse() == Ok(PROTOCOL_STORED)).then_some(began_ms)
 }
 
 /// Whether there is not one record: the data directory is new, emptied, or the wrong one.

@@ -20,7 +20,7 @@ use quorate_types::{
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options, SyncPolicy};
 use quorate_wire::internal::DerivedFloor;
-use quorate_wire::internal::PROTOCOL_STORED;
+use quorate_wire::internal::PROTOCOL_ENTRIES;
 use quorate_wire::{KeyspaceSpec, PROTOCOL_SET_ASIDE};
 
 use super::disk_threads::SharedDisk;
@@ -108,7 +108,7 @@ impl Start<'_> {
     fn floor(&self, store: &Store) -> DerivedFloor {
         if store.embeds_votes() || self.spec.tuning.protocol == PROTOCOL_SET_ASIDE {
             DerivedFloor::Protocol8
-        } else if self.protocol >= PROTOCOL_STORED {
+        } else if self.protocol >= PROTOCOL_ENTRIES {
             DerivedFloor::Empty
         } else {
             DerivedFloor::None
@@ -173,6 +173,7 @@ impl Process {
         let agreement = AgreementStart::new(&topology, ends.clone(), spare, Some(initial), entries);
         let mut agreement = agreement.expect("its checksum is right, so a node wrote it");
         agreement.floor = start.floor(&opened.stores[0]);
+        agreement.protocol_max = start.protocol;
         let shard = |(shard, store)| {
             let config = start.shard_config(node, opened.generation, shard, shards);
             let mut shard = Shard::with_agreement(config, &agreement, store, opened.clock_start);

@@ -125,7 +125,8 @@ fn released_rows_keep_their_places_and_a_new_one_follows_with_a_new_protocol() {
     ];
     let (old, new) = ROWS.split_at(released.len());
     assert_eq!(old, released);
-    let unreleased = released[released.len() - 1].1 + 1..=PROTOCOL_STORED;
+    // Release 0.7.0 speaks protocol 10, and has added no option.
+    let unreleased = 11..=PROTOCOL_STORED;
     assert!(
         new.iter().all(|(_, protocol)| unreleased.contains(protocol)),
         "{new:?} must be in {unreleased:?}"
