@@ -6,6 +6,7 @@ mod data_0_3;
 mod data_0_4;
 mod data_0_5;
 mod data_0_6;
+mod data_0_7;
 mod interfaces;
 mod replies;
 

@@ -8,7 +8,7 @@ use quorate_store::disk::snapshot;
 use quorate_test_support::cluster::{Cluster, Launch};
 use quorate_test_support::connection::Connection;
 use quorate_wal::StdIo;
-use quorate_wire::internal::KeptSnapshot;
+use quorate_wire::internal::{KeptSnapshot, UnkeptDeletion};
 
 use super::data_0_2::restore;
 use super::replies::{assert_same_lines, replies};
@@ -35,13 +35,19 @@ fn assert_removed_logins_are_refused(cluster: &Cluster) {
     }
 }
 
-/// Dates the snapshots of node `k` to now, because a node deletes them after a year at the latest.
-fn renew_snapshots(cluster: &Cluster, k: usize) {
+/// Dates the snapshots and the other deletions of node `k` to now, because a node forgets them after a year at the latest.
+pub(super) fn renew_snapshots(cluster: &Cluster, k: usize) {
     let (dir, created_ms) =
         (cluster.data_dir(k), UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as u64);
     for kept in snapshot::sweep_undescribed(&StdIo, &dir, KeptSnapshot::decode).expect("listed") {
         let kept = KeptSnapshot { created_ms, ..kept };
         snapshot::describe(&StdIo, &dir, &kept.name, &kept.encode()).expect("written");
+    }
+    if let Some(mut unkept) = snapshot::read_unkept(&StdIo, &dir, UnkeptDeletion::decode_all).expect("read") {
+        for one in &mut unkept {
+            one.noted_ms = created_ms;
+        }
+        snapshot::publish_unkept(&StdIo, &dir, &UnkeptDeletion::encode_all(&unkept)).expect("written");
     }
 }
 
@@ -55,6 +61,19 @@ fn what_release_0_6_0_stored_gives_the_same_replies_and_keeps_its_users_and_quot
     assert_eq!(redis.redis(&format!("AUTH admin {SECRET}")).unwrap(), "+OK");
     assert_eq!(redis.redis("SELECT 2").unwrap(), "+OK");
     cluster.await_that("db2 is at its quota", || redis.redis("SET k101 v").unwrap().starts_with("-OOM"));
+    assert_only_siblings_wait(&cluster, " --user admin --secret-file @admin.secret");
+}
+
+/// The floor is 9, and the upgrade has just begun, however old the data is. `login` has flags for `kvctl`.
+pub(super) fn assert_only_siblings_wait(cluster: &Cluster, login: &str) {
+    let shown = cluster.run(&format!("upgrade{login}")).stdout;
+    let expected = "can go back to 0.6.0\nthese wait for `kvctl upgrade finish`: eviction of values with siblings to disk\n";
+    assert!(shown.ends_with(expected), "{shown}");
+    let status = cluster.attempt(&format!("status{login}")).stdout;
+    assert!(
+        status.contains("the upgrade is not finished") && !status.contains("the upgrade began"),
+        "{status}"
+    );
 }
 
 #[all_tests::only("long")]
@@ -83,7 +102,11 @@ fn the_backup_of_release_0_6_0_is_restored_with_its_users() {
 
 #[test]
 fn the_single_node_for_redis_of_release_0_6_0_gives_the_same_replies() {
-    let mut cluster = unpacked();
+    assert_single_node_replies(unpacked(), include_str!("../../released/0.6.0/reads-of-redis.txt"));
+}
+
+/// Starts `replica --redis` on the directory `redis`, and compares its replies with `replies-of-redis.txt`.
+pub(super) fn assert_single_node_replies(mut cluster: Cluster, reads: &str) {
     std::fs::remove_dir_all(cluster.data_dir(1)).unwrap();
     std::fs::rename(cluster.file("redis"), cluster.data_dir(1)).unwrap();
     // The shell removes `--node n1`, which `--redis` does not allow.
@@ -91,6 +114,5 @@ fn the_single_node_for_redis_of_release_0_6_0_gives_the_same_replies() {
     *cluster.launch(1) = Launch { before, has_no_file: true, ..Launch::default() };
     cluster.set_flags(1, "--redis --resp-addr @.1:7339 --http-addr @.1:7330");
     cluster.spawn(1);
-    let reads = include_str!("../../released/0.6.0/reads-of-redis.txt");
     assert_same_lines(&replies(&cluster, reads), &cluster.text("replies-of-redis.txt"));
 }

@@ -36,7 +36,7 @@ fn help_of(verb: &str) -> String {
 #[test]
 fn kvctl_has_the_verbs_and_flags_of_all_releases() {
     let mut helps = BTreeMap::new();
-    for line in listed!("kvctl-flags.txt", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0") {
+    for line in listed!("kvctl-flags.txt", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0") {
         let (verb, flag) = line.rsplit_once(' ').unwrap_or(("", line));
         let help = helps.entry(verb).or_insert_with(|| help_of(verb));
         assert!(help.split_whitespace().any(|word| word == flag), "kvctl {line} is gone");
