@@ -30,6 +30,8 @@ SERIAL_VALUE_BYTES_MAX = 780_000
 IDLE_SHARE = 0.08
 # The time that an idle node gets to return what it has above its budget.
 RELEASE_SECONDS = 5
+# The size of the hot set, as a share of the budget.
+HOT_SHARE = 0.1
 # How often each node is asked for the hot set before its reads from disk are counted.
 WARMING_READS = 2
 COLD_KEYS_MAX = 200
@@ -114,7 +116,7 @@ class Steps:
         sizes = draw_sizes(options.multiple * self.budget, SERIAL_VALUE_BYTES_MAX if kind == "serial" else VALUE_BYTES_MAX)
         self.documents = (DocumentsWithSiblings if kind == "siblings" else Documents)(self.cluster, self.cluster.ports, sizes)
         self.hot = set[int]()
-        room = self.budget // 10
+        room = HOT_SHARE * self.budget
         for number, size in enumerate(sizes):
             if size <= room:
                 self.hot.add(number)
@@ -248,6 +250,8 @@ def steps(options: Options, _: ExitStack) -> None:
     """the memory and the reads from disk of three nodes after each step from a load to a join, for each of --kinds"""
     if not options.kinds or set(options.kinds) - set(KINDS):
         raise Failure(f"--kinds takes some of: {' '.join(KINDS)}")
+    if options.multiple < 2 * HOT_SHARE:
+        raise Failure(f"--multiple must be at least {2 * HOT_SHARE}, so that there are keys beside the hot set")
     failed = []
     for kind in options.kinds:
         try:
