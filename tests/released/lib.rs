@@ -113,3 +113,7 @@ mod release_0_5 { mod items; mod programs; }
 #[rustfmt::skip]
 #[path = "0.6.0"]
 mod release_0_6 { mod items; mod programs; }
+
+#[rustfmt::skip]
+#[path = "0.7.0"]
+mod release_0_7 { mod items; mod programs; }

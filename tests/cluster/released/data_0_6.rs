@@ -107,8 +107,8 @@ fn the_single_node_for_redis_of_release_0_6_0_gives_the_same_replies() {
 
 /// Starts `replica --redis` on the directory `redis`, and compares its replies with `replies-of-redis.txt`.
 pub(super) fn assert_single_node_replies(mut cluster: Cluster, reads: &str) {
-    std::fs::remove_dir_all(cluster.data_dir(1)).unwrap();
-    std::fs::rename(cluster.file("redis"), cluster.data_dir(1)).unwrap();
+    std::fs::remove_dir_all(cluster.data_dir(1)).expect("removed");
+    std::fs::rename(cluster.file("redis"), cluster.data_dir(1)).expect("renamed");
     // The shell removes `--node n1`, which `--redis` does not allow.
     let before = ["sh", "-c", r#"shift 2; exec "$0" "$@""#].map(Into::into).to_vec();
     *cluster.launch(1) = Launch { before, has_no_file: true, ..Launch::default() };
