@@ -10,6 +10,8 @@ use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, mutant};
 use quorate_wire::internal::DerivedFloor;
 use quorate_wire::{DiskMark, KeyspaceOptions, KeyspaceSpec};
 
+use crate::peers::protocol::Protocol;
+
 /// The state with which a node joins the agreement.
 #[derive(Clone, Debug)]
 pub struct AgreementStart {
@@ -88,7 +90,7 @@ impl AgreementStart {
             lost_records,
             spare,
             floor: DerivedFloor::None,
-            protocol_max: quorate_wire::PROTOCOL_MAX,
+            protocol_max: Protocol::NEWEST.0,
         })
     }
 

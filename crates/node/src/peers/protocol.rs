@@ -74,6 +74,8 @@ pub(crate) struct Protocol(pub(crate) u16);
 impl Protocol {
     /// What a peer is assumed to speak if it has not said so.
     pub(crate) const OLDEST: Protocol = Protocol(wire::PROTOCOL_MIN);
+    /// That of this release.
+    pub(crate) const NEWEST: Protocol = Protocol(wire::PROTOCOL_MAX);
 
     #[inline]
     pub(crate) fn has(self, feature: Feature) -> bool {
