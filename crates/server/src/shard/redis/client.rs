@@ -29,6 +29,8 @@ const MEMORY_STEP_BYTES: usize = 16 << 10;
 /// The node reads ahead for a client only while the others have fewer bytes buffered. More means that it can't keep up, and then
 /// buffering only takes time from the commands.
 const READ_AHEAD_BESIDE_BYTES_MAX: usize = 2 << 20;
+/// Reading ahead takes at most this part of `commands_bytes_max`. The rest is for clients that can't go on without more bytes.
+const READ_AHEAD_PART: usize = 4;
 
 /// A change of a keyspace on which the members are agreeing.
 pub(super) struct Changing {
@@ -117,7 +119,11 @@ impl RedisClient {
         let reads = wants && (!is_paused || machine.discards_input() || self.partial_command.has_space(max));
         // It has commands to go on with, and its next responses bring it here again.
         let can_wait = || is_paused && !machine.discards_input() && !machine.reads_no_replies();
-        if reads && !(can_wait() && self.partial_command.bytes_of_others() > READ_AHEAD_BESIDE_BYTES_MAX) {
+        let has_enough = || {
+            self.partial_command.bytes_of_others() > READ_AHEAD_BESIDE_BYTES_MAX
+                || !self.partial_command.has_space(max / READ_AHEAD_PART)
+        };
+        if reads && !(can_wait() && has_enough()) {
             self.read_control.resume();
         } else {
             self.read_control.pause();

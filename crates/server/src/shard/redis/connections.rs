@@ -237,7 +237,13 @@ impl RedisConnections {
         clients.set(id, facts, counters);
         let read_control = Arc::new(ReadControl::default());
         let inbox = Arc::clone(&self.state.inboxes[self.shard]);
-        let reader = Reader { id, inbox, control: Arc::clone(&read_control) };
+        let reader = Reader {
+            id,
+            inbox,
+            control: Arc::clone(&read_control),
+            buffered: Arc::clone(&clients.partial_commands),
+            enough_bytes: machine.limits().commands_bytes_max / 2,
+        };
         let client = RedisClient {
             machine,
             tracked,

@@ -17,10 +17,13 @@ use tokio::sync::Notify;
 use crate::connection_id::ConnectionId;
 use crate::inbox::Inbox;
 use crate::inbox::message::ShardMessage;
+use crate::state::partial_commands::PartialCommands;
 
 /// The buffer of a read doubles while reads fill it.
 const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES_MAX: usize = 128 << 10;
+/// The most that is read at once while the node has enough input.
+const SLOW_READ_BYTES: usize = 16 << 10;
 
 /// Pauses the reader.
 #[derive(Debug, Default)]
@@ -56,6 +59,9 @@ pub(super) struct Reader {
     pub(super) id: ConnectionId,
     pub(super) inbox: Arc<Inbox>,
     pub(super) control: Arc<ReadControl>,
+    /// The buffered commands of all clients. With `enough_bytes` of them, it reads in small steps.
+    pub(super) buffered: Arc<PartialCommands>,
+    pub(super) enough_bytes: usize,
 }
 
 impl Reader {
@@ -75,6 +81,10 @@ impl Reader {
             tokio::task::coop::consume_budget().await;
             self.control.until_resumed().await;
             socket.readable().await?;
+            let is_slowed = wanted >= SLOW_READ_BYTES && self.buffered.bytes() >= self.enough_bytes;
+            if is_slowed {
+                wanted = SLOW_READ_BYTES;
+            }
             let mut buffer = BytesMut::with_capacity(wanted);
             let read = match socket.try_read_buf(&mut buffer) {
                 Ok(0) => return Ok(()),
@@ -92,6 +102,11 @@ impl Reader {
             };
             let item = ShardMessage::RedisBytes { connection: self.id, bytes: buffer.freeze() };
             self.inbox.push_frames(item, read).await;
+            // Only the shard can pause it, so that must see these bytes first. Otherwise many clients would each get so far
+            // ahead that some are closed for their memory.
+            if is_slowed {
+                tokio::task::yield_now().await;
+            }
         }
     }
 }
