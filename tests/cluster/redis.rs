@@ -3,6 +3,7 @@
 mod channels;
 mod conversion;
 mod databases;
+mod memory;
 mod notifications;
 mod programs;
 mod script_keys;

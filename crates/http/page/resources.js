@@ -17,8 +17,13 @@ const toneOf = (share) => (share >= BAD_SHARE ? "bad" : share >= WARN_SHARE ? "w
 /** @param {View} view @param {string} id */
 export const resourcesOf = (view, id) => view.details?.nodes.find((node) => node.id === id);
 
+/** A node of an older release leaves out the keys of cached values. @param {Resources} node */
+const keyBytes = (node) => node.keys_memory_bytes ?? node.index_bytes;
+
 /** The cache fills the budget by design, so only the keys decide the colour. @param {Resources} node */
-function memoryBar({ memory_bytes_max: budget, process_resident_bytes: used, index_bytes: keys, keys_memory_percent }) {
+function memoryBar(node) {
+  const { memory_bytes_max: budget, process_resident_bytes: used, keys_memory_percent } = node;
+  const keys = keyBytes(node);
   if (!budget || keys === null) return null;
   const tone = toneOf((keys_memory_percent ?? 0) / 100);
   return bar(budget, [tone, keys], [`${tone} faint`, (used ?? keys) - keys]);
@@ -65,12 +70,15 @@ function card(title, headline, picture, facts) {
 
 /** @param {Resources} node */
 function memory(node) {
-  const { process_resident_bytes: used, memory_bytes_max: budget, index_bytes: keys, cache_bytes: values } = node;
+  const { process_resident_bytes: used, memory_bytes_max: budget, index_bytes: index, cache_bytes: cache } = node;
+  const keys = keyBytes(node);
+  const values = keys === null || index === null || cache === null ? null : Math.max(0, index + cache - keys);
   return card("Memory", `${size(used)} of ${size(budget)}`, memoryBar(node), [
     ["Keys and versions", size(keys)],
     ["Cached values", size(values)],
     ["Buffers and other", used !== null && keys !== null && values !== null && size(used - keys - values)],
     ["Limit for keys", node.keys_memory_percent !== null && `${percent(node.keys_memory_percent)} used`],
+    ["More keys that fit", node.keys_that_fit != null && `about ${count(node.keys_that_fit)}`],
   ]);
 }
 

@@ -124,6 +124,8 @@ interface Resources {
   memory_bytes_max: number | null;
   process_resident_bytes: number | null;
   index_bytes: number | null;
+  keys_memory_bytes: number | null;
+  keys_that_fit: number | null;
   keys_memory_percent: number | null;
   cache_bytes: number | null;
   cache_hits: number | null;

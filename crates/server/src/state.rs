@@ -161,11 +161,14 @@ impl NodeState {
         topology_log::warn_if_no_member(&identity, &active.topology);
         let peers_count =
             active.topology.members().iter().filter(|member| member.node != identity.node).count();
+        let storage = Storage::new(config, shards);
         let limits = InboxLimits {
-            frame_bytes_max: config.limits.link_queue_bytes_max.0 as usize,
+            frame_bytes_max: storage
+                .budget
+                .inbox_bytes_max()
+                .min(config.limits.link_queue_bytes_max.0 as usize),
             batches_max: config.limits.shard_queue_max,
         };
-        let storage = Storage::new(config, shards);
         let state = NodeState {
             settings: NodeSettings::new(config, security.policy.subscribe()),
             large_collections: large_collections::LargeCollections::default(),

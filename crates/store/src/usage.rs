@@ -31,6 +31,7 @@ pub(crate) struct Usage {
     /// The part of `cache_bytes` for expired values.
     pub expired_cached_bytes: u64,
     pub saved_bytes: u64,
+    records: u64,
     large_bytes: u64,
     above_small: u64,
 }
@@ -61,6 +62,7 @@ impl Usage {
             cache_bytes: combine(self.cache_bytes, other.cache_bytes),
             expired_cached_bytes: combine(self.expired_cached_bytes, other.expired_cached_bytes),
             saved_bytes: combine(self.saved_bytes, other.saved_bytes),
+            records: combine(self.records, other.records),
             large_bytes: combine(self.large_bytes, other.large_bytes),
             above_small: combine(self.above_small, other.above_small),
         }
@@ -80,6 +82,7 @@ impl Keyspace {
             cache_bytes: records.bytes(Pool::Cache) as u64,
             expired_cached_bytes: counts.expiries.passed().cached_bytes,
             saved_bytes: counts.saved_bytes as u64,
+            records: counts.totals.keys + counts.totals.tombstones,
             large_bytes: counts.large_bytes,
             above_small: counts.above_small,
         }
@@ -128,6 +131,12 @@ impl Store {
         let all: u64 = plain.clone().map(|(_, bytes)| bytes).sum();
         let ratio = stored.min(all) as f64 / all.max(1) as f64;
         plain.map(move |(id, bytes)| (id, (bytes as f64 * ratio) as u64))
+    }
+
+    /// The number of its keys and tombstones.
+    #[doc(hidden)]
+    pub fn records(&self) -> u64 {
+        self.keyspaces.usage().records
     }
 
     /// The total size of its values above 1 MiB.

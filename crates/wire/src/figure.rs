@@ -86,9 +86,17 @@ figures! {
     /// The same, but 0 if the system does not tell.
     ProcessBytes = "process_bytes" [Storage],
     ProcessPeakBytes = "process_peak_bytes" [Status],
+    /// What the process has had outside its stores for ten seconds or more.
+    MemoryOverheadBytes = "memory_overhead_bytes" [Storage, Metrics],
+    /// The same, only if it lowers the limit for keys below 70 % of the budget.
+    ExcessiveOverheadBytes = "excessive_overhead_bytes" [Status],
     IndexBytes = "index_bytes" [Details, Storage, Metrics, Dashboard],
     OrderedIndexBytes = "ordered_index_bytes" [Metrics],
     Indexing = "indexing" [Status],
+    /// What the keys need, whether their values are cached or not.
+    KeysMemoryBytes = "keys_memory_bytes" [Details, Storage, Metrics, Dashboard],
+    /// How many more keys of the present average size fit. It is missing while there are none.
+    KeysThatFit = "keys_that_fit" [Details, Storage, Dashboard],
     KeysMemoryPercent = "keys_memory_percent" [Status, Dashboard],
     /// `kvctl restore --into` compares a backup with this, and with `ValuesDiskFreeBytes`.
     KeysMemoryFreeBytes = "keys_memory_free_bytes" [Status],

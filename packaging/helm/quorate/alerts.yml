@@ -234,6 +234,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Keys and versions take most of memory_bytes_max; soon new keys are refused."
           action: "Raise the limit, delete keys, or add nodes."
+      - alert: QuorateMemoryOverhead
+        expr: "quorate_health_reason{reason=\"memory-overhead\"} == 1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Buffers, connections and free memory of the allocator keep more than 5/16 of the budget, and at least 64 MiB. The cache and the keys get less."
+          action: "Look for clients that hold memory with `kvctl clients` and CLIENT LIST, or raise memory_bytes_max. A restart frees the rest."
       - alert: QuorateMemoryBudgetLowered
         expr: "quorate_health_reason{reason=\"memory-budget-lowered\"} == 1"
         for: 1h

@@ -67,6 +67,18 @@ export async function fifty_nodes_are_drawn_with_their_problems_first() {
   await screenshot(page, "fifty-nodes");
 }
 
+export async function a_long_warning_with_commands_stays_on_one_line() {
+  const { url } = await replica();
+  const view = await viewOf(url);
+  view.verdict = { word: "degraded", reasons: ["delete keys, run `kvctl truncate`, or add nodes; ".repeat(10)] };
+  const page = await open(url, async (blank) => {
+    await blank.route("**/api/v1/view*", (route) => route.fulfill({ json: view }));
+  });
+  await shows(page, "#reasons code", /^kvctl truncate/);
+  const box = await page.locator("#reasons").boundingBox();
+  assert.ok(box && box.height < 30, `it is ${box?.height} pixels high`);
+}
+
 export async function ten_viewers_share_one_view_and_a_hidden_tab_asks_for_none() {
   const { url } = await replica();
   await eventually(async () => {

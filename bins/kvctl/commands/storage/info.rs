@@ -45,13 +45,16 @@ fn render(node: &str, numbers: &[(String, u64)]) -> Answer {
             format!("damage found {}, {} not repaired yet", counted(found, "time"), counted(lost, "value"))
         }
     };
+    // The key of a cached value is stored with it. A node of an older release does not report that part.
+    let key_bytes = number(Figure::KeysMemoryBytes).max(number(Figure::IndexBytes));
+    let value_bytes = (number(Figure::IndexBytes) + number(Figure::CacheBytes)).saturating_sub(key_bytes);
     let mut lines = vec![
         format!(
-            "memory      {}{limit}: index {}, changed {}, cache {}; hit rate {} %",
+            "memory      {}{limit}: keys {}, changed {}, cache {}; hit rate {} %",
             size(Figure::ProcessBytes),
-            size(Figure::IndexBytes),
+            bytes(key_bytes),
             size(Figure::ChangedBytes),
-            size(Figure::CacheBytes),
+            bytes(value_bytes),
             shown(hit_rate.map(|rate| rate * 100.0))
         ),
         format!(
@@ -65,6 +68,9 @@ fn render(node: &str, numbers: &[(String, u64)]) -> Answer {
         ),
         format!("checkpoint  {checkpoint}; scrub {} %, {damage}", number(Figure::ScrubPercent)),
     ];
+    if let Some(keys) = Figure::KeysThatFit.in_report(numbers) {
+        lines.insert(1, format!("room        for about {} of that size", counted(keys, "more key")));
+    }
     let (erased_ms, loading) = (number(Figure::LastErasureMs), number(Figure::PartitionsLoading));
     if erased_ms > 0 {
         lines.push(format!("erased      values that were deleted before {}", time(erased_ms)));
@@ -92,6 +98,8 @@ mod tests {
             ("memory_bytes_max", 1 << 30),
             ("process_bytes", 812 << 20),
             ("index_bytes", 610 << 20),
+            ("keys_memory_bytes", 630 << 20),
+            ("keys_that_fit", 2_000_000),
             ("changed_bytes", 21 << 20),
             ("cache_bytes", 181 << 20),
             ("hits", 941),
@@ -110,7 +118,8 @@ mod tests {
         let answer = render("n1", &numbers.map(|(name, value)| (name.to_owned(), value)));
         assert_eq!(
             answer.text,
-            "memory      812.0 MiB of 1.0 GiB: index 610.0 MiB, changed 21.0 MiB, cache 181.0 MiB; hit rate 94.1 %\n\
+            "memory      812.0 MiB of 1.0 GiB: keys 630.0 MiB, changed 21.0 MiB, cache 161.0 MiB; hit rate 94.1 %\n\
+             room        for about 2,000,000 more keys of that size\n\
              disk        13.0 GiB in 14 data files, 1.3 × live data; log 3.0 MiB; 5.1 B written per byte; 1 snapshot\n\
              checkpoint  400.0ms ago, took 18.0ms; scrub 61 %, no damage\n"
         );

@@ -85,9 +85,18 @@ impl<'a> Readings<'a> {
             Figure::ProcessResidentBytes => process::resident_bytes()?,
             Figure::ProcessBytes => process::resident_bytes().unwrap_or_default(),
             Figure::ProcessPeakBytes => process::peak_bytes()?,
+            Figure::MemoryOverheadBytes => storage.lasting_overhead_bytes(),
+            Figure::ExcessiveOverheadBytes => {
+                Some(storage.lasting_overhead_bytes()).filter(|bytes| storage.budget.is_excessive(*bytes))?
+            }
             Figure::IndexBytes => storage.sum(|it| it.memory.index_bytes),
             Figure::OrderedIndexBytes => storage.sum(|it| it.ordered_index_bytes),
             Figure::Indexing => storage.sum(|it| it.is_indexing_since_start.into()).min(1),
+            Figure::KeysMemoryBytes => self.key_bytes(),
+            Figure::KeysThatFit => {
+                let bytes_per_key = self.key_bytes().checked_div(storage.sum(|it| it.records))?;
+                free_key_bytes(&self.fullness)?.checked_div(bytes_per_key)?
+            }
             Figure::KeysMemoryPercent => self.worst(|it| it.key_bytes * 100 / it.key_bytes_max.max(1)),
             Figure::KeysMemoryFreeBytes => free_key_bytes(&self.fullness)?,
             Figure::DeadKeysMemoryPercent => {
@@ -174,6 +183,10 @@ impl<'a> Readings<'a> {
 
     fn total(&self, of: fn(&ShardStatus) -> u64) -> u64 {
         self.shards.iter().map(of).sum()
+    }
+
+    fn key_bytes(&self) -> u64 {
+        self.fullness.iter().map(|shard| shard.key_bytes).sum()
     }
 
     /// The value of the shard for which it is highest.

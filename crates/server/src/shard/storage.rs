@@ -15,6 +15,7 @@ use crate::inbox::message::{ChangesRequest, TakenChanges};
 use crate::release_memory::Pace;
 use crate::shard::log::ShardLog;
 use crate::state::NodeState;
+use crate::state::memory_budget::Overhead;
 use crate::state::process::resident_bytes;
 use crate::state::storage::ShardStorage;
 
@@ -37,8 +38,8 @@ pub(crate) struct StoreDriver {
     measure_due: Mono,
     /// The memory that was lent to a large run at the last measurement.
     lent_bytes: u64,
-    /// The memory of the process outside the stores, at the last measurement without a large run.
-    other_bytes: u64,
+    /// It is measured only while there is no large run.
+    overhead: Overhead,
     log_lost_due: Mono,
 }
 
@@ -53,7 +54,7 @@ impl StoreDriver {
             is_indexing_since_start: true,
             measure_due: Mono(0),
             lent_bytes: 0,
-            other_bytes: 0,
+            overhead: Overhead::default(),
             log_lost_due: Mono(0),
         }
     }
@@ -67,7 +68,7 @@ impl StoreDriver {
         }
         (self.measure_due, self.lent_bytes) = (now + MEASURE_EVERY, lent_bytes);
         self.report(state, index, shard);
-        self.set_limits(state, shard);
+        self.set_limits(now, state, shard);
         let lost = shard.store().lost_values();
         if !lost.is_empty() && now >= self.log_lost_due {
             self.log_lost_due = now + LOG_LOST_EVERY;
@@ -85,7 +86,7 @@ impl StoreDriver {
         true
     }
 
-    fn set_limits(&mut self, state: &NodeState, shard: &mut Shard) {
+    fn set_limits(&mut self, now: Mono, state: &NodeState, shard: &mut Shard) {
         let (storage, budget) = (&state.storage, &state.storage.budget);
         let resident_bytes = resident_bytes().unwrap_or_default();
         // The allocator keeps freed memory for a second. Loading can fill the budget in less time, so it begins to release earlier.
@@ -96,14 +97,14 @@ impl StoreDriver {
             release(Pace::Quiet);
         }
         let other_bytes = resident_bytes.saturating_sub(storage.store_bytes());
-        if self.lent_bytes == 0 {
-            self.other_bytes = other_bytes;
-            shard.set_memory_limits(budget.limits(other_bytes));
+        let run_bytes = if self.lent_bytes == 0 {
+            self.overhead.measure(now, other_bytes);
+            0
         } else {
             // A run can grow faster than it is measured, so the cache makes room for all of its allowance in advance.
-            let run_bytes = self.lent_bytes.max(other_bytes.saturating_sub(self.other_bytes));
-            shard.set_memory_limits(budget.limits_while_lent(self.other_bytes, run_bytes));
-        }
+            self.lent_bytes.max(other_bytes.saturating_sub(self.overhead.bytes))
+        };
+        shard.set_memory_limits(budget.limits(self.overhead, run_bytes));
         let held_bytes = storage.unevictable_bytes() + state.redis_clients.memory_bytes() as u64;
         shard.set_serial_memory(
             budget.serial_work_bytes_max(held_bytes),
@@ -166,6 +167,8 @@ impl StoreDriver {
             memory: store.memory(),
             ordered_index_bytes: store.ordered_index_bytes() as usize,
             is_indexing_since_start: self.is_indexing_since_start,
+            records: store.records() as usize,
+            lasting_overhead_bytes: self.overhead.lasting_bytes(),
             fullness: shard.fullness(),
             log_wait: shard.log_wait(),
             pending: self.pending,
@@ -187,5 +190,5 @@ fn is_indexing(shard: &Shard) -> bool {
 
 /// Half of the changes at which writes wait.
 fn early_checkpoint_at(state: &NodeState) -> usize {
-    state.storage.budget.limits(0).changes_bytes_max / 2
+    state.storage.budget.limits(Overhead::default(), 0).changes_bytes_max / 2
 }

@@ -1,7 +1,8 @@
 //! How much memory a node may use, and what that leaves for its stores.
 //!
 //! The budget is for the whole process. Whatever else is resident (buffers, connections, the allocator's free memory) is measured,
-//! and taken from the stores' share.
+//! and taken from the stores' share. The cache follows that *overhead* at once. The limit for keys follows only the part that
+//! lasts, so that a burst of requests does not make the node refuse new keys.
 
 use std::cell::Cell;
 use std::io;
@@ -10,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_store::MemoryLimits;
+use quorate_types::Mono;
 use tracing::info;
 
 /// A smaller budget would not hold the process itself.
@@ -20,6 +22,37 @@ const CLIENTS_BYTES_MIN: u64 = 16 << 20;
 const CHANGES_BYTES_MAX: u64 = 64 << 20;
 /// The least default of `serial_work_bytes_max`. A small run may use as much.
 const SERIAL_WORK_BYTES_MIN: u64 = 32 << 20;
+
+/// Overhead lasts if it was never less in this period and the one before.
+const OVERHEAD_PERIOD: Duration = Duration::from_secs(10);
+/// The least limit of a shard's inbox.
+const INBOX_BYTES_MIN: u64 = 1 << 20;
+
+/// The memory of the process outside the stores.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Overhead {
+    /// At the last measurement.
+    pub(crate) bytes: u64,
+    /// The least measurements of the last and of the current period.
+    least: [u64; 2],
+    period_end: Option<Mono>,
+}
+
+impl Overhead {
+    pub(crate) fn measure(&mut self, now: Mono, bytes: u64) {
+        self.bytes = bytes;
+        if self.period_end.is_none_or(|end| now >= end) {
+            self.least = [self.period_end.map_or(bytes, |_| self.least[1]), bytes];
+            self.period_end = Some(now + OVERHEAD_PERIOD);
+        }
+        self.least[1] = self.least[1].min(bytes);
+    }
+
+    /// It falls at once, and rises only when the overhead has stayed.
+    pub(crate) fn lasting_bytes(&self) -> u64 {
+        self.least[0].min(self.least[1])
+    }
+}
 
 /// The budget of this process. It follows the limit of its container, which can change while it runs.
 #[derive(Debug)]
@@ -136,23 +169,31 @@ impl MemoryBudget {
         usize::try_from(self.bytes() / 32 / self.shards).unwrap_or(usize::MAX)
     }
 
-    /// The limits of each shard during a large run, before which `other_bytes` were not in a store. The cache alone gives up
-    /// the `run_bytes`, so that a run does not cause the refusal of new keys.
-    pub(crate) fn limits_while_lent(&self, other_bytes: u64, run_bytes: u64) -> MemoryLimits {
-        MemoryLimits { bytes_max: self.limits(other_bytes + run_bytes).bytes_max, ..self.limits(other_bytes) }
+    /// The bytes that the connections of a shard may have received before it has handled them.
+    pub(crate) fn inbox_bytes_max(&self) -> usize {
+        usize::try_from((self.bytes() / 64 / self.shards).max(INBOX_BYTES_MIN)).unwrap_or(usize::MAX)
     }
 
-    /// The limits of each shard, if `other_bytes` of the process are not in a store.
-    pub(crate) fn limits(&self, other_bytes: u64) -> MemoryLimits {
+    /// Whether so much lasting overhead leaves the keys less than the 70 % of the budget that the manual promises.
+    pub(crate) fn is_excessive(&self, lasting_bytes: u64) -> bool {
+        lasting_bytes > self.bytes() / 16 * 5
+    }
+
+    /// The limits of each shard. The cache alone gives up the `run_bytes` of a large run, so that a run does not cause the refusal
+    /// of new keys.
+    pub(crate) fn limits(&self, overhead: Overhead, run_bytes: u64) -> MemoryLimits {
         let budget = self.bytes();
         let changes = (budget / 16).min(CHANGES_BYTES_MAX);
-        // Changed values stay in memory until their run is written. A burst of requests alone does not refuse new keys.
-        let reserved = (other_bytes + 2 * changes).min(budget / 2);
+        // Changed values stay in memory until their run is written.
+        let wanted = overhead.lasting_bytes() + 2 * changes;
+        // Clients may fill 15/16 of the limit, so reserving a quarter leaves them 70 % of the budget. They also leave the last
+        // sixteenth to the overhead. Only more than that lowers the limit further.
+        let granted = overhead.lasting_bytes().saturating_sub(budget / 16).clamp(budget / 4, budget / 2);
         let share = |bytes: u64| usize::try_from(bytes / self.shards).unwrap_or(usize::MAX);
         MemoryLimits {
             // Room for what the process gains between two measurements.
-            bytes_max: share(budget.saturating_sub(other_bytes + changes / 2)),
-            index_bytes_max: share(budget - reserved),
+            bytes_max: share(budget.saturating_sub(overhead.bytes + run_bytes + changes / 2)),
+            index_bytes_max: share(budget - wanted.min(granted)),
             changes_bytes_max: share(changes),
         }
     }
@@ -192,6 +233,12 @@ mod tests {
     use super::*;
 
     const GIB: u64 = 1 << 30;
+
+    fn lasting(mib: u64) -> Overhead {
+        let mut overhead = Overhead::default();
+        overhead.measure(Mono(0), mib << 20);
+        overhead
+    }
 
     fn budget(configured: u64, files: &[(&str, &str)]) -> u64 {
         let all = [files, &[("/proc/meminfo", "MemTotal:       16777216 kB\nMemFree: 1 kB\n")]].concat();
@@ -257,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_large_run_takes_its_memory_from_the_cache_and_not_from_the_keys() {
-        let limits = MemoryBudget::new(GIB, 2, |_| None).limits_while_lent(24 << 20, 256 << 20);
+        let limits = MemoryBudget::new(GIB, 2, |_| None).limits(lasting(24), 256 << 20);
         assert_eq!((limits.bytes_max >> 20, limits.index_bytes_max >> 20), (356, 436));
     }
 
@@ -268,9 +315,33 @@ mod tests {
     }
 
     #[test]
-    fn other_memory_shrinks_the_cache_but_leaves_half_for_the_index() {
-        let limits = |other_mib: u64| MemoryBudget::new(GIB, 2, |_| None).limits(other_mib << 20);
+    fn lasting_overhead_shrinks_the_cache_but_leaves_half_for_the_index() {
+        let limits = |mib| MemoryBudget::new(GIB, 2, |_| None).limits(lasting(mib), 0);
         assert_eq!((limits(24).bytes_max >> 20, limits(24).index_bytes_max >> 20), (484, 436));
         assert_eq!((limits(2_000).bytes_max, limits(2_000).index_bytes_max >> 20), (0, 256));
+    }
+
+    #[test]
+    fn the_keys_get_seven_tenths_of_any_budget_unless_the_overhead_is_excessive() {
+        for budget_mib in [128, 200, 1_024, 65_536] {
+            let budget = MemoryBudget::new(budget_mib << 20, 1, |_| Some("MemTotal: 99999999 kB".to_owned()));
+            for mib in 0..budget_mib {
+                let for_clients = budget.limits(lasting(mib), 0).index_bytes_max as u64 / 16 * 15;
+                let has_share = for_clients * 10 >= budget.bytes() * 7;
+                assert!(has_share || budget.is_excessive(mib << 20), "{mib} of {budget_mib} MiB");
+            }
+        }
+    }
+
+    #[test]
+    fn overhead_lowers_the_limit_for_keys_only_when_it_lasts_and_gives_it_back_at_once() {
+        let budget = MemoryBudget::new(GIB, 1, |_| None);
+        let mut overhead = Overhead::default();
+        let limits = [(0, 24), (10, 464), (19, 464), (20, 464), (21, 24)].map(|(second, mib): (u64, u64)| {
+            overhead.measure(Mono(0) + Duration::from_secs(second), mib << 20);
+            let limits = budget.limits(overhead, 0);
+            (limits.bytes_max >> 20, limits.index_bytes_max >> 20)
+        });
+        assert_eq!(limits, [(968, 872), (528, 872), (528, 872), (528, 624), (968, 872)]);
     }
 }

@@ -7,6 +7,7 @@ use quorate_node::{Fullness, LogWait};
 use quorate_store::MemoryUse;
 use quorate_store::disk::Checkpoints;
 use quorate_store::internal::{Erasures, PendingChanges};
+use quorate_types::Mono;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wire::SnapshotSummary;
 use tokio::sync::watch;
@@ -15,6 +16,9 @@ use crate::config::Config;
 use crate::mutex::Mutex;
 use crate::state::clock::wall_ms;
 use crate::state::memory_budget::MemoryBudget;
+
+/// A node at its limit has room whenever a few keys are purged. That is logged only once it has lasted for this time.
+const ROOM_LOGGED_AFTER: Duration = Duration::from_secs(3);
 
 /// The node's memory budget, and the latest figures about its memory and disk.
 pub(crate) struct Storage {
@@ -30,6 +34,8 @@ pub(crate) struct Storage {
     disk: Mutex<DiskStorage>,
     /// Whether the last message about the disk has said that it is slow or hangs.
     is_logged_as_slow: AtomicBool,
+    /// When memory was last found full, unless the log has said since that it no longer is.
+    full_at: Mutex<Option<Mono>>,
 }
 
 /// The part of one shard.
@@ -39,6 +45,10 @@ pub(crate) struct ShardStorage {
     pub(crate) ordered_index_bytes: usize,
     /// Whether it has not yet indexed the keyspaces that were ordered at the start.
     pub(crate) is_indexing_since_start: bool,
+    /// Keys and tombstones.
+    pub(crate) records: usize,
+    /// That of the whole process, as this shard has measured it.
+    pub(crate) lasting_overhead_bytes: u64,
     pub(crate) fullness: Fullness,
     pub(crate) log_wait: LogWait,
     pub(crate) pending: PendingChanges,
@@ -78,6 +88,7 @@ impl Storage {
             shards: (0..shards).map(|_| Mutex::default()).collect(),
             disk: Mutex::default(),
             is_logged_as_slow: AtomicBool::new(false),
+            full_at: Mutex::default(),
         }
     }
 
@@ -124,6 +135,44 @@ impl Storage {
             (true, false) => tracing::info!("the disk keeps up with writes again"),
             _ => {}
         }
+    }
+
+    /// Logs when the node begins and ceases to refuse new keys.
+    pub(crate) fn log_full_memory(&self, now: Mono) {
+        let shards = self.fullness();
+        let mut full_at = self.full_at.lock();
+        if !shards.iter().any(|shard| (1..=shard.key_bytes).contains(&shard.key_bytes_max)) {
+            if full_at.take_if(|at| now.since(*at) >= ROOM_LOGGED_AFTER).is_some() {
+                tracing::info!("there is memory for new keys again");
+            }
+            return;
+        }
+        if full_at.replace(now).is_some() {
+            return;
+        }
+        let sum = |of: fn(&Fullness) -> u64| shards.iter().map(of).fold(0, u64::saturating_add);
+        let key_bytes = sum(|shard| shard.key_bytes);
+        let dead_key_bytes = sum(|shard| shard.dead_key_bytes);
+        let cause = if self.budget.is_excessive(self.lasting_overhead_bytes()) {
+            "buffers, connections and the program itself leave too little of it. Raise memory_bytes_max, or see `kvctl clients`"
+        } else if dead_key_bytes > key_bytes / 4 {
+            "deleted and expired keys wait for their purge. `kvctl status` says if something holds it back"
+        } else {
+            "the keys fill it. Delete keys, raise memory_bytes_max, or add nodes"
+        };
+        tracing::warn!(
+            key_bytes,
+            dead_key_bytes,
+            key_bytes_max = sum(|shard| shard.key_bytes_max),
+            overhead_bytes = self.lasting_overhead_bytes(),
+            memory_bytes_max = self.budget.bytes(),
+            "memory is full, and new keys are refused: {cause}"
+        );
+    }
+
+    /// What the process has had outside its stores for some time.
+    pub(crate) fn lasting_overhead_bytes(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.lock().lasting_overhead_bytes).max().unwrap_or(0)
     }
 
     /// The memory of all stores.

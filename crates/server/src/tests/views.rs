@@ -154,6 +154,8 @@ fn a_node_reports_every_figure_that_does_not_depend_on_its_state_or_its_machine(
         Figure::CatchUpSecondsLeft,
         Figure::UpgradeUnfinishedSeconds,
         Figure::MemoryBudgetLoweredTo,
+        Figure::ExcessiveOverheadBytes,
+        Figure::KeysThatFit,
         Figure::KeysMemoryFreeBytes,
         Figure::LastBackupAgeSeconds,
         Figure::DiskAvailableBytes,

@@ -9,7 +9,9 @@ use crate::text::{bytes, counted};
 
 /// The share of their memory that keys may take without a warning.
 const KEYS_PERCENT_WARN: u64 = 80;
-/// The same for the quota of a keyspace.
+/// Less overhead is usual for a node under load, however small its budget is.
+const OVERHEAD_BYTES_WARN: u64 = 64 << 20;
+/// The share of its quota that a keyspace may use without a warning.
 const QUOTA_PERCENT_WARN: u64 = 80;
 /// So many refusals by a limit of a serial keyspace suggest that a library repeats a request. The alert has this number too.
 const SERIAL_REFUSALS_WARN: u64 = 3;
@@ -32,6 +34,15 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "Keys and versions take most of memory_bytes_max; soon new keys are refused.",
         action: "Raise the limit, delete keys, or add nodes.",
         check: Check::Node(memory_fills),
+    },
+    Reason {
+        name: "memory-overhead",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateMemoryOverhead", "10m"),
+        meaning: "Buffers, connections and free memory of the allocator keep more than 5/16 of the budget, and at least 64 MiB. The cache and the keys get less.",
+        action: "Look for clients that hold memory with `kvctl clients` and CLIENT LIST, or raise memory_bytes_max. A restart frees the rest.",
+        check: Check::Node(memory_overhead),
     },
     Reason {
         name: "memory-budget-lowered",
@@ -100,6 +111,16 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Node(serial_requests_refused),
     },
 ];
+
+fn memory_overhead(node: &NodeStatus) -> Option<String> {
+    let overhead = nonzero(node, Figure::ExcessiveOverheadBytes).filter(|it| *it >= OVERHEAD_BYTES_WARN)?;
+    Some(format!(
+        "{} keeps {} in buffers and connections, which its cache and its keys lack: see `kvctl clients`, raise \
+         memory_bytes_max, or restart it",
+        node.name,
+        bytes(overhead)
+    ))
+}
 
 fn budget_lowered(node: &NodeStatus) -> Option<String> {
     let (name, budget) = (&node.name, bytes(nonzero(node, Figure::MemoryBudgetLoweredTo)?));

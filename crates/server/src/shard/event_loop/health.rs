@@ -21,6 +21,7 @@ impl ShardLoop {
         self.share_settings();
         self.share_delays();
         self.state.storage.log_slow_disk();
+        self.state.storage.log_full_memory(now.mono);
         let own = status::merged(&self.state, &[]);
         let found = Reason::all().filter(|reason| reason.applies_to(&own));
         let names: Vec<String> = found.map(|reason| reason.name.to_owned()).collect();
