@@ -37,9 +37,10 @@ use crate::sections::RingSections;
 const TIME_MAX: Duration = Duration::from_millis(500);
 /// The most full pages that are read in advance.
 const PAGES_AHEAD_MAX: usize = 16;
-/// The most keys that `KEYS` returns, and the bytes of found keys after which a call ends.
-pub(crate) const KEYS_LISTED_MAX: usize = 100_000;
-const FOUND_BYTES_MAX: usize = 64 << 20;
+/// The most keys that `DBSIZE` counts itself, and that a call reads as a range.
+const SMALL_STORE_KEYS: usize = 100_000;
+/// The limit `keys_listed_max`: the size of a reply after which a call ends. It holds a million names of 64 bytes.
+pub(crate) const REPLY_BYTES_MAX: usize = 72 << 20;
 /// `RANDOMKEY` chooses among this many keys or more. The first key alone would be as likely as the gap before it is long.
 const RANDOM_CHOICES: usize = 16;
 
@@ -63,8 +64,7 @@ pub(crate) struct Scan {
     tickets: Vec<Option<ScanTicket>>,
     /// When the call ends.
     until: Mono,
-    found: Vec<Bytes>,
-    found_bytes: usize,
+    found: Found,
     seen: usize,
     /// How many of the keys that it has seen have an expiry.
     expiring: u64,
@@ -73,6 +73,29 @@ pub(crate) struct Scan {
     end: Option<Result<u64, String>>,
     /// The limit that has ended it with an error.
     exceeded: Option<Limit>,
+}
+
+/// The keys that a call has found. They share one buffer, because a short key is smaller than an allocation of its own.
+#[derive(Debug, Default)]
+struct Found {
+    bytes: Vec<u8>,
+    lengths: Vec<u32>,
+    /// Their size in a reply.
+    reply_bytes: usize,
+}
+
+impl Found {
+    fn push(&mut self, key: &[u8]) {
+        self.bytes.extend_from_slice(key);
+        self.lengths.push(key.len() as u32);
+        let digits = key.len().max(1).ilog10() as usize + 1;
+        self.reply_bytes += "$\r\n\r\n".len() + digits + key.len();
+    }
+
+    fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        let mut rest = &self.bytes[..];
+        self.lengths.iter().map(move |len| rest.split_off(..*len as usize).expect("the lengths add up"))
+    }
 }
 
 /// The arguments of the command.
@@ -111,7 +134,7 @@ impl ScanOptions {
         ScanOptions {
             cursor: None,
             pattern: None,
-            count: KEYS_LISTED_MAX + 1,
+            count: SMALL_STORE_KEYS + 1,
             type_name: None,
             range: None,
             reply,
@@ -128,7 +151,7 @@ impl ScanOptions {
     pub(crate) fn range_of_pattern(&self) -> Option<RangeArguments> {
         let prefix = glob::literal_prefix(self.pattern.as_ref()?);
         // `COUNT` is only a hint, and one whole page costs far less than a scan of the ring.
-        let limit = self.count.clamp(PAGE_ENTRIES_MAX as usize, KEYS_LISTED_MAX);
+        let limit = self.count.clamp(PAGE_ENTRIES_MAX as usize, SMALL_STORE_KEYS);
         let range = || RangeArguments {
             keys: KeyRange::default().with_prefix(prefix),
             limit,
@@ -171,8 +194,7 @@ impl Scan {
             unfinished: Vec::new(),
             tickets: Vec::new(),
             until: Mono::default(),
-            found: Vec::new(),
-            found_bytes: 0,
+            found: Found::default(),
             seen: 0,
             expiring: 0,
             match_steps: glob::STEPS_MAX,
@@ -282,13 +304,13 @@ impl Scan {
         }
     }
 
-    /// The keys that count towards `COUNT`. `KEYS` examines any number of keys, a few pages at a time, and keeps only the matches.
+    /// The keys that count towards `COUNT`. `KEYS` examines any number of keys, a few pages at a time, and only the size of its reply ends it.
     fn listed(&self) -> usize {
-        if self.wanted.reply == ScanReply::Keys { self.found.len() } else { self.seen }
+        if self.wanted.reply == ScanReply::Keys { 0 } else { self.seen }
     }
 
     fn has_enough(&self) -> bool {
-        self.listed() >= self.wanted.count || self.found_bytes > FOUND_BYTES_MAX
+        self.listed() >= self.wanted.count || self.found.reply_bytes > REPLY_BYTES_MAX
     }
 
     /// Examines the records of a page. If it ends within its partition, those of its last place wait, as the place may have more.
@@ -345,9 +367,7 @@ impl Scan {
             (self.end, self.exceeded) = (Some(Err(PATTERN_TOO_SLOW.to_string())), Some(Limit::MatchSteps));
         }
         if matches? {
-            self.found_bytes += key.len();
-            // A copy, as the key may share its buffer with the values of its page.
-            self.found.push(Bytes::copy_from_slice(key));
+            self.found.push(key);
         }
         Some(())
     }
@@ -362,8 +382,8 @@ impl Scan {
             (_, ScanReply::Count { estimate }) => w.count(estimate),
             (Some(Ok(0)), ScanReply::Keys) => w.bulks(self.found.iter()),
             (Some(Ok(_)), ScanReply::Keys) => w.error(&format!(
-                "UNSUPPORTED KEYS returns at most {KEYS_LISTED_MAX} keys and {FOUND_BYTES_MAX} bytes \
-                 (keys_listed_max), and there are more. Use SCAN with MATCH."
+                "UNSUPPORTED KEYS returns at most {REPLY_BYTES_MAX} bytes of keys (keys_listed_max), and there are more. \
+                 Use SCAN with MATCH."
             )),
             (Some(Ok(cursor)), ScanReply::Page) => {
                 w.array(2);
@@ -391,7 +411,7 @@ impl Scan {
 
     /// Bytes of the keys found.
     pub(crate) fn found_bytes(&self) -> usize {
-        self.found_bytes + self.range.as_ref().map_or(0, RangeScan::bytes)
+        self.found.reply_bytes + self.range.as_ref().map_or(0, RangeScan::bytes)
     }
 
     pub(crate) fn count(&self, counts: &mut Counts) {

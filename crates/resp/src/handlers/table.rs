@@ -123,7 +123,7 @@ const OWN: &[Command] = commands! {
         "Returns information and statistics of this node; without the `observe` permission, only the sections that clients need to connect.";
     "keys" 2 Read READ NONE Generic [InTransactions, SerialPrograms, FindsKeys] "1.0.0" Handler(keyspace::keys);
         "KEYS pattern"
-        "Returns the matching keys, if they are not too many (keys_listed_max); with resp.cluster, of this node's part of the ring.";
+        "Returns the matching keys, if the reply is not too large (keys_listed_max); with resp.cluster, of this node's part of the ring.";
     "kv.consistency" -1 None LOGIN NONE Quorate "0.1.0" Handler(kv::consistency);
         "KV.CONSISTENCY [READ level] [WRITE level]"
         "Sets how many replicas must answer the reads and writes of this connection; without arguments, shows it.";
