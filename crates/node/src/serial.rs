@@ -29,6 +29,7 @@ mod clients;
 mod hosted;
 mod lender;
 mod lent_store;
+mod loading;
 mod ranking;
 mod shortage;
 mod steps;
@@ -37,13 +38,14 @@ mod transfers;
 use std::collections::BTreeMap;
 
 use quorate_coordinator::{Origin, RunnerTicket};
-use quorate_serial::{Accessed, Caller, Route, SenderEffect, journal_key};
-use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, Refusal, Timestamp, TruncationMark};
+use quorate_serial::{Access, Accessed, Caller, Route, SenderEffect, journal_key};
+use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark};
 use quorate_wire::internal::{JournalState, Request, RequestBody, ResponseBody};
 use quorate_wire::{Batch, BatchReply, SerialMessage, Work, WorkResult};
 
 use self::hosted::Hosted;
 use self::lender::Lender;
+use self::loading::WaitingAccesses;
 use self::steps::{LENDER_SHARD, Steps};
 use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Form, Recipient, RunnerId, SerialStep, Ticket};
@@ -78,6 +80,7 @@ pub(crate) struct Serial {
     hosted: BTreeMap<KeyspaceId, Hosted>,
     steps: Steps,
     lender: Lender,
+    waiting: WaitingAccesses,
     /// The number of the last message from each link.
     received: BTreeMap<LinkId, u64>,
     /// The epoch of the topology that `hosted` follows.
@@ -160,9 +163,7 @@ impl Serial {
                 SerialStep::Submit(ticket, work, route) => self.submit(cx, ticket, work, route),
                 SerialStep::Answer(ticket, result) => self.answer(cx, replica, requests, *ticket, result),
                 SerialStep::Access(ticket, access) => {
-                    if let Err(why) = requests.start_access(cx, replica, ticket, access) {
-                        self.on_accessed(replica, ticket, ResponseBody::Refused(why));
-                    }
+                    self.start_access(cx, replica, requests, ticket, access)
                 }
                 SerialStep::Accessed(ticket, accessed) => {
                     if let Some(hosted) = self.touch(ticket.keyspace) {
@@ -186,6 +187,31 @@ impl Serial {
             }
         }
         self.steps.reuse(steps);
+    }
+
+    fn start_access(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        requests: &mut Requests,
+        ticket: RunnerTicket,
+        access: Access,
+    ) {
+        if replica.store().is_loading()
+            && let Some(partition) = partition_of(cx, ticket.keyspace, &access)
+            && !replica.storage.load_partition(partition)
+        {
+            self.waiting.push(partition, ticket, access);
+        } else if let Err(why) = requests.start_access(cx, replica, ticket, access) {
+            self.on_accessed(replica, ticket, ResponseBody::Refused(why));
+        }
+    }
+
+    /// The store may have loaded further partitions.
+    pub(crate) fn on_partitions_loaded(&mut self, cx: &Context, replica: &LocalReplica) {
+        for (ticket, access) in self.waiting.take_loaded(replica) {
+            self.steps.push(cx.config.shard, SerialStep::Access(ticket, access));
+        }
     }
 
     fn lend(&mut self, runner: Option<RunnerId>) {
@@ -457,6 +483,14 @@ impl Serial {
                     .or_insert_with(|| Hosted::new(cx, id, partition, keyspace.entry.cleared));
             }
         }
+    }
+}
+
+fn partition_of(cx: &Context, keyspace: KeyspaceId, access: &Access) -> Option<PartitionId> {
+    match access {
+        Access::Read(key) | Access::Put(key, _) => Some(cx.topology.partition_of(key)),
+        Access::Scan(scan) => cx.topology.partition_for(scan),
+        Access::ReadJournal | Access::Commit { .. } => Some(cx.topology.partition_of(&journal_key(keyspace))),
     }
 }
 

@@ -10,7 +10,6 @@ use quorate_coordinator::{
     WriteVersion,
 };
 use quorate_serial::{Access, journal_key};
-use quorate_types::internal::Limit;
 use quorate_types::{
     BucketId, Consistency, KeyspaceId, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant,
 };
@@ -28,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Requests {
-    /// Starts an access whose key belongs to this shard. Unless it is refused, it ends with an `Outcome::Accessed`.
+    /// Starts an access whose partition belongs to this shard, and is loaded. Unless it is refused, it ends with an `Outcome::Accessed`.
     pub(crate) fn start_access(
         &mut self,
         cx: &mut Context,
@@ -41,7 +40,7 @@ impl Requests {
             Access::Commit { .. } => {
                 (journal_key(ticket.keyspace), Consistency::Linearizable, COMMIT_TIMEOUT)
             }
-            Access::Scan(scan) => return self.start_scan(cx, replica, ticket, (**scan).clone()),
+            Access::Scan(scan) => return self.start_scan(cx, ticket, (**scan).clone()),
             Access::Read(key) | Access::Put(key, _) => (key.clone(), Consistency::Quorum, TIMEOUT),
         };
         mutant!(serial::KeysReadAtOne if matches!(access, Access::Read(_)) => level = Consistency::One);
@@ -50,9 +49,6 @@ impl Requests {
         let bucket = BucketId { keyspace: ticket.keyspace, partition: token.partition() };
         let step = cx.peers.distance_max() + cx.peers.sync_time(cx.topology.current(), bucket);
         let deadline = cx.now.mono + timeout + 3 * step;
-        if !replica.storage.load_partition(token.partition()) {
-            return Err(Refusal::overloaded(Limit::Loading));
-        }
         let (owner, keyspace, level) = (Owner::Runner(ticket), ticket.keyspace, Some(level));
         let head = Head { owner, keyspace, key, token, level, deadline, want_receipt: false };
         match access {
@@ -103,19 +99,10 @@ impl Requests {
         }
     }
 
-    fn start_scan(
-        &mut self,
-        cx: &Context,
-        replica: &mut LocalReplica,
-        ticket: RunnerTicket,
-        scan: RequestBody,
-    ) -> Result<(), Refusal> {
+    fn start_scan(&mut self, cx: &Context, ticket: RunnerTicket, scan: RequestBody) -> Result<(), Refusal> {
         let RequestBody::Scan { keyspace, partition, start, limit, level, scope } = scan else {
             unreachable!("a scanner sends only scans")
         };
-        if !replica.storage.load_partition(partition) {
-            return Err(Refusal::overloaded(Limit::Loading));
-        }
         let (owner, deadline) =
             (Owner::Runner(ticket), cx.now.mono + TIMEOUT + 3 * cx.peers.detector().distance_max());
         self.begin_page(

@@ -14,6 +14,7 @@ use super::SerialReport;
 use super::activity::Activity;
 use super::clients::limit_of;
 use super::lent_store::LentStore;
+use super::loading::Offers;
 use super::ranking::Ranking;
 use super::shortage::Shortage;
 use super::steps::{LENDER_SHARD, Steps};
@@ -53,6 +54,7 @@ pub(super) struct Hosted {
     /// Whether the runner waits for a ceiling of the clock.
     pub(super) awaits_log: bool,
     ranking: Ranking,
+    offers: Offers,
     lent_store: Option<Arc<LentStore>>,
     shortage: Shortage,
     pub(super) activity: Activity,
@@ -78,6 +80,7 @@ impl Hosted {
             due: cx.now.mono,
             awaits_log: false,
             ranking: Ranking::default(),
+            offers: Offers::default(),
             lent_store: None,
             shortage: Shortage::default(),
             activity: Activity::default(),
@@ -87,7 +90,8 @@ impl Hosted {
     /// Gives a batch to the runner, unless another node would serve it better.
     pub(super) fn on_batch(&mut self, cx: &Context, replica: &LocalReplica, caller: Caller, batch: Batch) {
         let refusal = replica.draining().map(|_| Refusal::ShuttingDown);
-        match refusal.or_else(|| replica.store().is_loading().then(|| Refusal::overloaded(Limit::Loading))) {
+        let is_unready = replica.store().is_loading() && !self.offers.accept(caller.node, batch.id);
+        match refusal.or_else(|| is_unready.then(|| Refusal::overloaded(Limit::Loading))) {
             Some(why) if !batch.works.is_empty() && self.runners(cx, replica).len() > 1 => {
                 // The request that ends a pause would be refused too.
                 self.runner.end_pause(cx.now.mono);

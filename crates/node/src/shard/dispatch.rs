@@ -230,6 +230,7 @@ impl Shard {
             if !self.replica.store().is_loading() {
                 self.notify(now, JobResult::Loaded, out);
             }
+            self.serial.on_partitions_loaded(&self.shared.context(now, out), &self.replica);
             for event in self.deferred.take_loaded(&self.shared.context(now, out), &mut self.replica) {
                 self.handle(now, event, out);
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId, Refusal};
 use quorate_wire::{Batch, BatchId, BatchReply, WorkResult};
 
@@ -98,6 +99,8 @@ pub(super) struct Flight<Ticket> {
     /// Why the last runner has not run it.
     failure: Option<WorkResult>,
     was_handed_back: bool,
+    /// The runners that have refused it because they are loading. Each gets it once more if no other runs it, and then takes it.
+    loading: Vec<NodeId>,
 }
 
 impl<Ticket> Flight<Ticket> {
@@ -124,6 +127,7 @@ impl<Ticket> Flight<Ticket> {
             silences: 0,
             failure,
             was_handed_back: false,
+            loading: Vec::new(),
         }
     }
 
@@ -181,7 +185,11 @@ impl<Ticket> Flight<Ticket> {
         }
         let preferred = runners.preferred.filter(|(node, until)| now < *until && replicas.contains(node));
         let mut order = preferred.map(|(node, _)| node).into_iter().chain(replicas.iter().copied());
-        let Some(runner) = order.find(|runner| !self.tried.contains(runner)) else {
+        let is_offered_once = |runner: &NodeId| {
+            self.loading.contains(runner) && self.tried.iter().filter(|it| *it == runner).count() == 1
+        };
+        let untried = order.clone().find(|runner| !self.tried.contains(runner));
+        let Some(runner) = untried.or_else(|| order.find(is_offered_once)) else {
             // Only now is it certain that the requests have not run. Otherwise it goes round again until their deadlines.
             if self.copies == 0 {
                 return Some(
@@ -225,7 +233,12 @@ impl<Ticket> Flight<Ticket> {
     pub(super) fn on_failure(&mut self, now: Mono, from: NodeId, reply: BatchReply, runners: &mut Runners) {
         self.on_link_lost(now, from);
         match reply {
-            BatchReply::NotRun(why) => self.failure = Some(why),
+            BatchReply::NotRun(why) => {
+                let is_loading =
+                    matches!(&why, WorkResult::Refused(it) if it.limit() == Some(Limit::Loading));
+                self.loading.extend((is_loading && !self.loading.contains(&from)).then_some(from));
+                self.failure = Some(why);
+            }
             BatchReply::UnknownScript => {
                 runners.scripts.1.clear();
                 self.tried.retain(|runner| *runner != from);

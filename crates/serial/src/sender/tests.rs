@@ -543,3 +543,17 @@ fn batches_follow_a_new_ranking_and_leave_a_runner_that_has_taken_over_after_thr
     run_at(&mut node, A, 2_999);
     run_at(&mut node, B, 1);
 }
+
+#[test]
+fn a_batch_that_no_runner_takes_is_offered_once_more_to_those_that_are_loading() {
+    let loading = WorkResult::Refused(Refusal::overloaded(Limit::Loading));
+    let mut node = Node::new();
+    node.submit(1, "SET k 1");
+    // Runners of older releases refuse the second offer too.
+    for (runner, why) in [(A, &loading), (B, &UNAVAILABLE), (C, &loading), (A, &loading), (C, &loading)] {
+        let batch = node.sent_to(runner, 0);
+        node.reply(runner, &batch, BatchReply::NotRun(why.clone()));
+    }
+    assert_eq!(node.poll_after(0), None);
+    assert_eq!(node.answers, [(1, loading)]);
+}

@@ -31,6 +31,7 @@ mod released;
 mod reports;
 mod scans;
 mod scenarios;
+mod serial_starts;
 mod shipped;
 mod slow;
 mod testkit;

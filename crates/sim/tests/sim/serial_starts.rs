@@ -1,0 +1,75 @@
+//! What the clients of a serial keyspace see while its nodes load their partitions.
+
+use std::time::Duration;
+
+use quorate_commands::instruction;
+use quorate_serial::journal_key;
+use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceSpec, Storage};
+use quorate_wire::{Program, Reply, RequestBody, ResponseBody};
+
+const NODES: [usize; 3] = [1, 2, 3];
+/// Enough partitions that their loading outlasts the requests.
+const KEYS: usize = 600;
+
+fn call(cluster: &mut Cluster, node: usize, line: &str) -> Reply {
+    let keyspace = cluster.keyspace();
+    let instructions = vec![instruction(line.split(' '))];
+    let program = Box::new(Program { instructions, may_write: line.contains("SET"), ..Program::default() });
+    let request =
+        cluster.request(RequestBody::Program { keyspace, key: Some(journal_key(keyspace)), program });
+    cluster.send(node, request);
+    loop {
+        cluster.step();
+        match cluster.take_responses().pop().map(|answer| answer.response.unwrap().body) {
+            Some(ResponseBody::Executed(executed)) => return executed.replies()[0].clone(),
+            Some(other) => panic!("{line} at node {node}: {other:?}"),
+            None => {}
+        }
+    }
+}
+
+/// A cluster whose `restarted` nodes are loading from slow disks. The key `k7` has the value 7, and so on.
+fn loading_cluster(shards: usize, restarted: &[usize]) -> Cluster {
+    let keyspaces = vec![KeyspaceSpec { name: "serial".to_owned(), ..KeyspaceSpec::default() }];
+    let mut cluster =
+        Cluster::start(1, ClusterSpec { nodes: 3, shards, keyspaces, ..ClusterSpec::default() });
+    let pairs: Vec<String> = (0..KEYS).map(|key| format!("k{key} {key}")).collect();
+    assert_eq!(call(&mut cluster, 1, &format!("MSET {}", pairs.join(" "))), Reply::OK);
+    cluster.run_for(Duration::from_secs(1));
+    let mut storage = Storage::default();
+    storage.read_us_most = 150_000;
+    restarted.iter().for_each(|node| cluster.checkpoint(*node));
+    restarted.iter().for_each(|node| cluster.kill(*node));
+    cluster.set_storage(storage);
+    restarted.iter().for_each(|node| cluster.restart(*node));
+    cluster.run_for(Duration::from_millis(500));
+    cluster
+}
+
+#[test]
+fn requests_wait_only_for_their_own_partitions_if_all_runners_are_loading() {
+    for shards in [1, 2] {
+        let mut cluster = loading_cluster(shards, &NODES);
+        for node in NODES {
+            assert_eq!(
+                call(&mut cluster, node, &format!("GETSET k{node} new")),
+                Reply::Bulk(node.to_string().into())
+            );
+        }
+        assert_eq!(call(&mut cluster, 1, "GET k3"), Reply::Bulk("new".into()));
+        assert!(NODES.iter().all(|node| cluster.is_loading(*node)));
+        assert!(cluster.violations().is_empty(), "{:?}", cluster.violations());
+    }
+}
+
+#[test]
+fn the_only_runner_that_is_loaded_gets_the_requests() {
+    for (ready, restarted) in [(1, [2, 3]), (2, [1, 3])] {
+        let mut cluster = loading_cluster(1, &restarted);
+        assert_eq!(call(&mut cluster, 3, "GETSET k7 new"), Reply::Bulk("7".into()));
+        for node in restarted {
+            assert!(cluster.is_loading(node));
+            assert_eq!(cluster.counters(node)["serial_commits"], 0, "node {ready} is ready");
+        }
+    }
+}
