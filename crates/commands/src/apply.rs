@@ -7,6 +7,7 @@ use quorate_types::collection::has_mark;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest};
 
+use crate::records::Need;
 use crate::state::KeyState;
 
 impl KeyState {
@@ -103,6 +104,14 @@ fn needs_string(command: &Command) -> bool {
         Command::ExpiresAt | Command::Expire(_) | Command::ExpireIf(..) => false,
         _ => true,
     }
+}
+
+/// What `commands` need of their key. A change of the expiry needs the value, because it writes the record again.
+pub(crate) fn need_of(commands: &[Command]) -> Need {
+    let needs_value = |command: &Command| {
+        needs_string(command) || matches!(command, Command::Expire(_) | Command::ExpireIf(..))
+    };
+    if commands.iter().any(needs_value) { Need::Value } else { Need::Summary }
 }
 
 fn count(number: u64) -> CommandResult {

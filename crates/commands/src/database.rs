@@ -3,6 +3,9 @@
 //! A [`Database`] loads each key that a command names into a [`KeyState`], and writes nothing itself: [`Database::finish`] returns
 //! what has changed. It never waits for a record. One that the runner has not read is *guessed* to be absent, and the runner
 //! discards the run if that was wrong.
+//!
+//! A command such as `DEL`, `EXISTS` or `SET` opens its key only for the [`Summary`] of the record. The runner then need not keep
+//! the value, and the run does not count it. A later command that needs the value opens the key again.
 
 mod counting;
 mod due;
@@ -37,7 +40,7 @@ pub use self::listing::{check_flush, listed_keys_max, listed_prefix};
 pub use self::watches::{is_absent_token, transaction_start};
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};
-use crate::records::{Conditions, Records, Stored};
+use crate::records::{Conditions, Guess, Need, Records, Stored, Summary};
 use crate::state::KeyState;
 use crate::tree::{Blank, Large, Run, Tree};
 use crate::usage::{ACCESS_STEPS, RECORD_BYTES};
@@ -52,7 +55,7 @@ pub struct Finished {
     /// The new state of each record that it has written.
     pub writes: Vec<(Bytes, Stored)>,
     /// The records that it took for absent without knowing.
-    pub guessed: Vec<Bytes>,
+    pub guessed: Vec<Guess>,
     /// Further unread records that it or the next requests will probably need, the most urgent first. No result rests on them.
     pub ahead: Vec<Bytes>,
     /// How many ids it has used for new pages.
@@ -91,7 +94,7 @@ pub struct Database {
     absent: BTreeSet<Bytes>,
     /// Stands for the key of commands that have none, and provides the random numbers of scripts.
     keyless: KeyState,
-    guessed: Vec<Bytes>,
+    guessed: Vec<Guess>,
     /// The window of the last `SCAN`.
     scanned: Option<Arc<Window>>,
     blocked: Option<Box<Blocked>>,
@@ -140,8 +143,8 @@ impl Database {
     ) -> Result<Reply, Error> {
         self.keys.others = std::mem::take(keys);
         let result = run(&mut self);
-        for name in &self.guessed {
-            self.keys.remove(name);
+        for guess in &self.guessed {
+            self.keys.remove(&guess.key);
         }
         *keys = self.keys.others;
         result
@@ -163,11 +166,12 @@ impl Database {
     /// The version of the value of the key `name`, if it has one. This reads no pages, and counts against no limit.
     pub fn peek(&mut self, name: &[u8]) -> Result<Option<Version>, Error> {
         check_name(name)?;
-        let Some(stored) = self.run.records.get(name) else {
-            self.guessed.push(Bytes::copy_from_slice(name));
+        let Some(summary) = self.run.records.summary(name) else {
+            // The command that follows a peek needs the value.
+            self.guessed.push(Guess::of_value(Bytes::copy_from_slice(name)));
             return Ok(None);
         };
-        Ok(self.live_value(stored).and(stored.version))
+        Ok(summary.version().filter(|_| self.is_live(summary)))
     }
 
     /// Has the pages read ahead that follow those which its queues have missed.
@@ -190,9 +194,17 @@ impl Database {
         self.blocked = None;
     }
 
-    /// The key `name`, which is loaded if this is its first use. The empty key has no record, and never exists.
+    /// The key `name` with its value.
     pub(crate) fn key(&mut self, name: &[u8]) -> Result<&mut KeyState, Error> {
-        if self.keys.get(name).is_some() {
+        self.open(name, Need::Value)
+    }
+
+    /// The key `name`, which is loaded if this is its first use. The empty key has no record, and never exists.
+    pub(crate) fn open(&mut self, name: &[u8], need: Need) -> Result<&mut KeyState, Error> {
+        if let Some(key) = self.keys.get(name) {
+            if key.is_summary && need == Need::Value {
+                self.load_value(name);
+            }
             return Ok(self.keys.get_mut(name).expect("it was just found"));
         }
         if name.is_empty() {
@@ -208,6 +220,8 @@ impl Database {
         }
         let (name, key) = if let Some(name) = self.absent.take(name) {
             (name.clone(), self.state_of(&name, self.run.records.get(&name)))
+        } else if need == Need::Summary {
+            self.load_summary(Bytes::copy_from_slice(name))
         } else {
             self.load(Bytes::copy_from_slice(name))
         };
@@ -280,7 +294,7 @@ impl Database {
     #[inline]
     fn load(&mut self, name: Bytes) -> (Bytes, KeyState) {
         let stored = self.run.records.get(&name);
-        self.guessed.extend(stored.is_none().then(|| name.clone()));
+        self.guessed.extend(stored.is_none().then(|| Guess::of_value(name.clone())));
         self.run.count(|usage| {
             usage.read += stored.and_then(|it| it.value.as_ref()).map_or(0, |value| name.len() + value.len());
             usage.other += RECORD_BYTES + 2 * name.len();
@@ -289,13 +303,49 @@ impl Database {
         (name, key)
     }
 
+    /// The same for a command that needs only the summary. No value counts as read, unless it is a head.
+    #[inline]
+    fn load_summary(&mut self, name: Bytes) -> (Bytes, KeyState) {
+        let summary = self.run.records.summary(&name);
+        self.guessed.extend(summary.is_none().then(|| Guess { key: name.clone(), need: Need::Summary }));
+        let head_bytes = summary.filter(|it| it.head().is_some()).and_then(Summary::value_bytes);
+        self.run.count(|usage| {
+            usage.read += head_bytes.unwrap_or(0);
+            usage.other += RECORD_BYTES + 2 * name.len();
+        });
+        (name, self.state_of_summary(summary))
+    }
+
+    /// Replaces the key `name`, which was made of a summary, by its whole state.
+    fn load_value(&mut self, name: &[u8]) {
+        // The record is counted again.
+        self.run.count(|usage| usage.other -= RECORD_BYTES + 2 * name.len());
+        let (_, key) = self.load(Bytes::copy_from_slice(name));
+        *self.keys.get_mut(name).expect("its summary was loaded") = key;
+    }
+
+    #[inline]
+    fn state_of_summary(&self, summary: Option<Summary<'_>>) -> KeyState {
+        let mut key = self.blank_key();
+        let Some(summary) = summary else { return KeyState { is_summary: true, ..key } };
+        key.versions = summary.version().zip(summary.version());
+        if self.is_live(summary) {
+            key.value = Some(Bytes::new());
+            key.expires_at_ms = summary.expires_at_ms();
+            key.is_summary = true;
+        }
+        key
+    }
+
     #[inline]
     fn state_of(&self, name: &Bytes, stored: Option<&Stored>) -> KeyState {
         let mut key = self.blank_key();
         let Some(stored) = stored else { return key };
         key.versions = stored.version.zip(stored.version);
-        if let Some((value, expires_at_ms)) = self.live_value(stored) {
-            (key.value, key.expires_at_ms) = (Some(value.clone()), expires_at_ms);
+        if self.is_live(stored.summary())
+            && let Some(value) = &stored.value
+        {
+            (key.value, key.expires_at_ms) = (Some(value.clone()), stored.summary().expires_at_ms());
             if Head::parse(value).is_some()
                 && let Some(large) = Large::open(&Tree::new(self.run.clone(), name.clone()), value)
             {
@@ -305,15 +355,14 @@ impl Database {
         key
     }
 
-    /// The value in `stored` and its expiry, unless that has passed.
-    fn live_value<'s>(&self, stored: &'s Stored) -> Option<(&'s Bytes, Option<u64>)> {
-        let head = stored.value.as_deref().and_then(Head::parse);
-        let expires_at_ms = head.map_or(stored.expires_at_ms, |head| head.expires_at_ms);
-        if let Some(at_ms) = expires_at_ms.filter(|at_ms| *at_ms <= self.run.conditions.wall_ms) {
+    /// Whether the record has a value whose expiry has not passed.
+    #[inline]
+    fn is_live(&self, summary: Summary<'_>) -> bool {
+        if let Some(at_ms) = summary.expires_at_ms().filter(|at_ms| *at_ms <= self.run.conditions.wall_ms) {
             self.expired_ms.set(self.expired_ms.get().max(at_ms));
-            return None;
+            return false;
         }
-        Some((stored.value.as_ref()?, expires_at_ms))
+        summary.value_bytes().is_some()
     }
 }
 

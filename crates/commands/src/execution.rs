@@ -8,6 +8,7 @@ use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::{Changed, Command, ExpiryRequest, Reply};
 
 use crate::allowance::Allowance;
+use crate::apply::need_of;
 use crate::args::{Args, OwnedArgs};
 use crate::database::{Database, STOPPED, check_name, redis_words};
 use crate::error::Error;
@@ -60,7 +61,7 @@ impl Database {
         }
         let words = commands.iter().filter(|_| self.records_events()).find_map(redis_words);
         let before = self.before_write(words.map(|_| name).into_iter());
-        let key = self.key(name)?;
+        let key = self.open(name, need_of(commands))?;
         let based_on = key.versions.map(|(_, last)| last);
         let results = key.run_all(commands);
         let version = if key.is_written { Some(written) } else { based_on.filter(|_| key.value.is_some()) };
@@ -150,6 +151,7 @@ impl Database {
     }
 
     fn run(&mut self, command: &Spec<Parse>, statement: Statement, name: &[u8]) -> Result<Reply, Error> {
-        run_statement(command, statement, self.key(name)?)
+        let key = self.open(name, statement.need())?;
+        run_statement(command, statement, key)
     }
 }

@@ -94,7 +94,7 @@ pub use questions::{Question, may_ask};
 pub use quorate_interchange::aof::has_payload;
 pub use quorate_wire::{Publication, Reply, Script};
 pub use read_cache::ReadCache;
-pub use records::{Conditions, Records, Stored};
+pub use records::{Conditions, Guess, Need, Records, Stored, Summary};
 pub use replay::{Replay, is_log};
 pub use scan_arguments::{Cursor, SCAN_COUNT_MAX, ScanArguments};
 pub use slices::{Selection, Slice};

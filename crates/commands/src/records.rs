@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use quorate_types::internal::Head;
 use quorate_types::{Timestamp, Token, Version};
 
 use crate::allowance::Allowance;
@@ -19,10 +20,89 @@ pub struct Stored {
     pub version: Option<Version>,
 }
 
+impl Stored {
+    /// Its summary.
+    #[inline]
+    pub fn summary(&self) -> Summary<'_> {
+        Summary::new(self, 0)
+    }
+}
+
+/// All that is known of a record without its value. It has the value only if that is a head, which has the expiry of its collection,
+/// and names the pages that a deletion must free.
+#[derive(Clone, Copy, Debug)]
+pub struct Summary<'a> {
+    state: &'a Stored,
+    dropped_bytes: u32,
+}
+
+impl<'a> Summary<'a> {
+    /// The summary of `state`, from which a value of `dropped_bytes` was removed unless that is 0.
+    #[inline]
+    pub fn new(state: &'a Stored, dropped_bytes: u32) -> Summary<'a> {
+        Summary { state, dropped_bytes }
+    }
+
+    /// The version of the value or the tombstone.
+    pub fn version(self) -> Option<Version> {
+        self.state.version
+    }
+
+    /// The size of the value, or `None` if it is absent or deleted.
+    pub(crate) fn value_bytes(self) -> Option<usize> {
+        let dropped = (self.dropped_bytes > 0).then_some(self.dropped_bytes as usize);
+        self.state.value.as_ref().map(Bytes::len).or(dropped)
+    }
+
+    pub(crate) fn head(self) -> Option<Head<'a>> {
+        Head::parse(self.state.value.as_ref()?)
+    }
+
+    /// When the record expires. That of a head never does.
+    pub(crate) fn record_expires_at_ms(self) -> Option<u64> {
+        self.state.expires_at_ms
+    }
+
+    /// When the key expires.
+    pub(crate) fn expires_at_ms(self) -> Option<u64> {
+        self.head().map_or(self.state.expires_at_ms, |head| head.expires_at_ms)
+    }
+}
+
+/// What a command needs of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// Only its [`Summary`].
+    Summary,
+    /// Its value too.
+    Value,
+}
+
+/// A record that a run has taken for absent without knowing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Guess {
+    /// Its key.
+    pub key: Bytes,
+    /// What the next attempt needs of it.
+    pub need: Need,
+}
+
+impl Guess {
+    /// The guess of a record whose value is needed.
+    pub fn of_value(key: Bytes) -> Guess {
+        Guess { key, need: Need::Value }
+    }
+}
+
 /// The records that a runner knows.
 pub trait Records: Debug + Send + Sync {
-    /// The state of `key`, or `None` if it has not been read.
+    /// The state of `key`, or `None` if it has not been read, or only for its summary.
     fn get(&self, key: &[u8]) -> Option<&Stored>;
+
+    /// The summary of `key`, or `None` if it has not been read.
+    fn summary(&self, key: &[u8]) -> Option<Summary<'_>> {
+        self.get(key).map(Stored::summary)
+    }
 
     /// What a scan for the keys with `prefix` has found from the token `from` on, in the order of the ring, and further keys with that
     /// prefix which the records may lack. `None` if there was no such scan.

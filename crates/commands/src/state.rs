@@ -20,6 +20,7 @@ pub const WRONG_TYPE: Error =
 
 /// A key while commands run on it.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct KeyState {
     /// The value, or `None` if the key is absent, deleted or expired.
     ///
@@ -51,6 +52,8 @@ pub struct KeyState {
     pub draws: Cell<u64>,
     /// In a serial keyspace, the size with which the value counts among the writes of its run.
     pub counted_bytes: usize,
+    /// In a serial keyspace, whether it was made of a summary and not written since. An empty value then stands for the real one.
+    pub is_summary: bool,
 }
 
 impl KeyState {
@@ -361,6 +364,7 @@ impl KeyState {
         self.value = value.filter(|_| at_ms.is_none_or(|at| at > self.wall_ms));
         self.expires_at_ms = at_ms.filter(|_| self.value.is_some());
         (self.versions, self.is_written, self.is_validated) = (None, true, false);
+        self.is_summary = false;
         self.chunks.take();
         CommandResult::Done
     }

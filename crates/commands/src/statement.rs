@@ -10,10 +10,11 @@ use quorate_wire::{
     Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest, Reply, Writes,
 };
 
-use crate::apply::is_unconditional;
+use crate::apply::{is_unconditional, need_of};
 use crate::args::{Args, needs_serial};
 use crate::database::Database;
 use crate::error::{Code, Error};
+use crate::records::Need;
 use crate::state::{KeyState, WRONG_TYPE};
 
 /// Parses arguments whose number the command's row allows.
@@ -136,6 +137,20 @@ impl Statement {
             Statement::Write(write) => write.writes,
             Statement::Across(across) => across.writes,
             Statement::Atomic(atomic) => atomic.commands.iter().map(of_command).max().unwrap_or_default(),
+        }
+    }
+
+    /// What it needs of its key in a serial keyspace.
+    pub(crate) fn need(&self) -> Need {
+        match self {
+            Statement::Read(Read { part: Part::Expiry, .. })
+            | Statement::Put(..)
+            | Statement::PutEach(_)
+            | Statement::CountExisting(_)
+            | Statement::Delete
+            | Statement::Unlink => Need::Summary,
+            Statement::Atomic(atomic) => need_of(&atomic.commands),
+            _ => Need::Value,
         }
     }
 

@@ -25,6 +25,7 @@ mod expiry_scan;
 mod flush;
 mod host;
 mod inbox;
+mod kept;
 mod key_map;
 mod lacking;
 mod last_journal;
@@ -34,6 +35,7 @@ mod own_store;
 mod parts;
 mod puts;
 mod reads;
+mod room;
 mod run;
 mod step;
 mod upkeep;
@@ -463,10 +465,11 @@ impl Runner {
         if let Some(sealed) = self.puts.sealed().filter(|_| stamp.is_some() && run.allowance().is_none()) {
             run.rewrite(&self.view, sealed);
         }
-        self.reads.on_new_run(run.allowance());
+        self.reads.on_new_run(cx, run.allowance());
         let view = exclusive(&mut self.view);
         view.set_hash_seed(cx.hash_seed);
         view.is_protected = cx.is_protected;
+        view.own.small_bytes_max = cx.page_bytes;
         self.execute(cx, run, out);
     }
 
@@ -501,13 +504,11 @@ impl Runner {
         if run.confirm_guesses(&self.view) {
             return self.end_run(cx, run, out);
         }
-        if self.reads.are_too_large() {
-            if let Some(allowance) = run.allowance() {
-                run.refuse_reads(allowance);
-                return self.end_run(cx, run, out);
-            }
-            run.take_no_further_request();
+        if let Some(allowance) = run.allowance().filter(|_| self.reads.room.is_exceeded()) {
+            run.refuse_reads(allowance);
+            return self.end_run(cx, run, out);
         }
+        run.has_read_enough = !self.reads.room.admits_later_read(0);
         self.counters.wrong_guesses += 1;
         self.execute(cx, run, out);
     }

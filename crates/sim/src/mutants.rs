@@ -9,7 +9,7 @@ use std::fmt;
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
     aside, backlog, cache, chains, conversion, datacenters, digests, erasure, load, majorities, old_disks,
-    programs, ranges, redis, returns, serial, watches,
+    programs, ranges, redis, returns, serial, summaries, watches,
 };
 use quorate_wal::mutants as log;
 
@@ -67,6 +67,7 @@ const LISTS: &[List] = &[
     list!(redis, "redis,datacenters", true),
     list!(cache, "cache", true),
     list!(serial, "serial", true),
+    list!(summaries, "serial,no-backlog,no-ordinary", false),
     list!(backlog, "backlog", true),
     list!(aside, "absence", true),
     list!(conversion, "conversion", true),

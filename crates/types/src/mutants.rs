@@ -439,6 +439,15 @@ pub mod load {
     }
 }
 
+/// Bugs of a runner that keeps only the summary of a record.
+pub mod summaries {
+    mutants! {
+        #[non_exhaustive]
+        SummaryServedAsValue: "a command that needs a value gets the record from which it was dropped",
+        DroppedHeadLeaksPages: "a head is dropped like any other value, so its pages stay when its key is deleted",
+    }
+}
+
 /// Bugs of a node that is the only member of its cluster.
 pub mod alone {
     mutants! {

@@ -108,8 +108,8 @@ impl LocalKeyspace {
                 break (output, finished);
             }
             let known = Arc::get_mut(&mut fetched).expect("the database is dropped");
-            for key in finished.guessed {
-                known.0.insert(key.clone(), self.fetch(&key)?);
+            for guess in finished.guessed {
+                known.0.insert(guess.key.clone(), self.fetch(&guess.key)?);
             }
         };
         let sizes = finished

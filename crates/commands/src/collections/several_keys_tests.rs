@@ -93,7 +93,8 @@ fn the_first_run_of_a_command_asks_for_all_its_keys() {
         "BITOP NOT a b",
         "SORT a STORE b",
     ] {
-        let mut guessed = Keyspace::default().run(line).1.guessed;
+        let mut guessed: Vec<_> =
+            Keyspace::default().run(line).1.guessed.into_iter().map(|guess| guess.key).collect();
         guessed.sort();
         assert_eq!(guessed, ["a", "b"], "{line}");
     }

@@ -18,7 +18,7 @@ use quorate_wire::internal::KeyEvent;
 use super::Database;
 use crate::chunks::Chunks;
 use crate::members::Members;
-use crate::records::Conditions;
+use crate::records::{Conditions, Guess, Need};
 use crate::state::KeyState;
 use crate::tree::{Due, Inner, PageChanges, Subtree, due_key};
 
@@ -115,15 +115,13 @@ impl Database {
 
     /// Deletes the key `name` if it has a head that has expired, and returns how much work that was.
     fn free_if_expired(&mut self, name: &[u8]) -> usize {
-        // Other values are not loaded, because a few large ones would exceed the limit on reads, each time again.
         let run = self.run.clone();
-        let Some(stored) = run.records.get(name) else {
-            self.guessed.push(Bytes::copy_from_slice(name));
+        let Some(summary) = run.records.summary(name) else {
+            self.guessed.push(Guess { key: Bytes::copy_from_slice(name), need: Need::Summary });
             return READ_WEIGHT;
         };
         mutant!(serial::FreeingDeletesNewValue => _ = self.key(name).map(|key| key.write(None, ExpiryRequest::Never)));
-        let head = stored.value.as_deref().and_then(Head::parse);
-        let Some((head, at_ms)) = head.and_then(|head| Some((head, head.expires_at_ms?))) else {
+        let Some((head, at_ms)) = summary.head().and_then(|head| Some((head, head.expires_at_ms?))) else {
             return READ_WEIGHT;
         };
         if at_ms > run.conditions.wall_ms {

@@ -75,8 +75,8 @@ impl Database {
                 let was_written = std::mem::take(&mut key.is_written);
                 return Before { name, life: Life::new(key.value.as_ref(), key.expires_at_ms), was_written };
             }
-            let live = self.run.records.get(name).and_then(|stored| self.live_value(stored));
-            let life = live.map_or(Life::Absent, |(value, expiry)| Life::new(Some(value), expiry));
+            let live = self.run.records.summary(name).filter(|summary| self.is_live(*summary));
+            let life = live.map_or(Life::Absent, |it| it.expires_at_ms().map_or(Life::Lasting, Life::Until));
             Before { name, life, was_written: false }
         };
         names.map(before).collect()

@@ -10,14 +10,13 @@
 
 use bytes::Bytes;
 use quorate_types::Timestamp;
-use quorate_types::internal::Head;
 use quorate_wire::internal::KeyEvent;
 
 use super::due::FREED_PAGES_MAX;
 use super::{Database, Stored};
 use crate::chunks::Chunks;
-use crate::records::Conditions;
-use crate::tree::Due;
+use crate::records::{Conditions, Guess, Need, Summary};
+use crate::tree::{Due, Run};
 
 /// A change of one entry rewrites at most about this many pages of `due`.
 const PAGES_PER_ENTRY: usize = 8;
@@ -28,14 +27,15 @@ impl Database {
     /// Gives entries to the first of `names`, which may have got their expiries before notifications were switched on. Returns how
     /// many it has handled, which is at least one if there are any.
     pub fn list_expiring(&mut self, names: &[Bytes]) -> usize {
+        let run = self.run.clone();
         let mut left = FREED_PAGES_MAX;
         for (handled, name) in names.iter().enumerate() {
             if left == 0 {
                 return handled;
             }
-            let (stored, weight) = self.look_at(name, FREED_PAGES_MAX);
+            let (live, weight) = self.look_at(&run, name, FREED_PAGES_MAX);
             // One that has expired meanwhile may have been announced already.
-            if let Some(at_ms) = stored.expires_at_ms.filter(|_| self.live_value(&stored).is_some()) {
+            if let Some(at_ms) = live.and_then(Summary::record_expires_at_ms) {
                 self.set_entry(name, Some(at_ms));
             }
             left = left.saturating_sub(weight);
@@ -49,9 +49,10 @@ impl Database {
         if self.events.announcing.listed_since != Some(since) {
             return self.entry_weight(name, work_max);
         }
-        let (stored, weight) = self.look_at(name, work_max);
-        if self.live_value(&stored).is_some() {
-            self.set_entry(name, stored.expires_at_ms);
+        let run = self.run.clone();
+        let (live, weight) = self.look_at(&run, name, work_max);
+        if let Some(summary) = live {
+            self.set_entry(name, summary.record_expires_at_ms());
         } else {
             self.cleanup.expired.push(KeyEvent { name: "expired", key: Bytes::copy_from_slice(name) });
         }
@@ -63,14 +64,14 @@ impl Database {
         if self.events.announcing.listed_since.is_none() {
             return;
         }
-        let old = self.run.records.get(name).cloned().unwrap_or_default();
-        let is_live = self.live_value(&old).is_some();
-        if !is_live && old.value.as_deref().and_then(Head::parse).is_some() {
+        let old = self.run.records.summary(name);
+        let is_live = old.is_some_and(|old| self.is_live(old));
+        if !is_live && old.and_then(Summary::head).is_some() {
             self.cleanup.expired.push(KeyEvent { name: "expired", key: name.clone() });
         } else if !is_live {
             self.cleanup.absent.push(name.clone());
         }
-        match (old.expires_at_ms.filter(|_| is_live), new.expires_at_ms) {
+        match (old.and_then(Summary::record_expires_at_ms).filter(|_| is_live), new.expires_at_ms) {
             (None, None) => {}
             (Some(old_ms), Some(new_ms)) if old_ms <= new_ms => {}
             (_, new_ms) => self.set_entry(name, new_ms),
@@ -95,14 +96,14 @@ impl Database {
         }
     }
 
-    /// The record `name`, and its share of `work_max`. It is not loaded, because large values would exceed the limit on reads.
-    fn look_at(&mut self, name: &[u8], work_max: usize) -> (Stored, usize) {
-        let stored = self.run.records.get(name).cloned().unwrap_or_else(|| {
-            self.guessed.push(Bytes::copy_from_slice(name));
-            Stored::default()
-        });
-        let read_weight = stored.value.as_ref().map_or(0, Bytes::len) * work_max / READ_BYTES_MAX;
-        (stored, read_weight.max(self.entry_weight(name, work_max)))
+    /// The summary of the key `name` if that exists, and its share of `work_max`. A large value takes long to read, although it is not kept.
+    fn look_at<'r>(&mut self, run: &'r Run, name: &[u8], work_max: usize) -> (Option<Summary<'r>>, usize) {
+        let summary = run.records.summary(name);
+        if summary.is_none() {
+            self.guessed.push(Guess { key: Bytes::copy_from_slice(name), need: Need::Summary });
+        }
+        let read_weight = summary.and_then(Summary::value_bytes).unwrap_or(0) * work_max / READ_BYTES_MAX;
+        (summary.filter(|summary| self.is_live(*summary)), read_weight.max(self.entry_weight(name, work_max)))
     }
 
     /// The share of `work_max` that the entry of `name` has, so that all fit into a quarter of the journal.

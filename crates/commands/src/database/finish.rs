@@ -9,6 +9,7 @@ use quorate_types::mutant;
 
 use super::{Database, Finished, Stored};
 use crate::chunks::Chunks;
+use crate::records::{Guess, Summary};
 use crate::state::KeyState;
 use crate::tree::{Large, PageId, due_key, is_due_key};
 use crate::usage::Usage;
@@ -57,11 +58,12 @@ impl Database {
             finished.lacks_page = progress.damage.is_some();
         }
         if !progress.guessed.is_empty() {
-            self.guessed.extend(progress.guessed.iter().map(|id| Bytes::copy_from_slice(&id.key())));
+            self.guessed
+                .extend(progress.guessed.iter().map(|id| Guess::of_value(Bytes::copy_from_slice(&id.key()))));
         }
         let mut ahead = std::mem::take(&mut progress.ahead);
         if !ahead.is_empty() {
-            let mut seen: BTreeSet<_> = self.guessed.iter().cloned().collect();
+            let mut seen: BTreeSet<_> = self.guessed.iter().map(|guess| guess.key.clone()).collect();
             ahead.retain(|key| seen.insert(key.clone()));
         }
         (finished.guessed, finished.ahead) = (self.guessed, ahead);
@@ -116,6 +118,7 @@ impl Database {
 
     /// The record of a key that was written. Its pages are added to those of the run.
     fn finish_key(&mut self, key: &mut KeyState) -> Stored {
+        assert!(!key.is_summary, "a summary would be written as an empty value");
         key.end_sequence();
         let large = match key.chunks.take().map(|chunks| *chunks) {
             Some(Chunks::Large(large)) => Some(*large),
@@ -137,7 +140,7 @@ impl Database {
     /// Notes what must be freed, now or later, because the key `name` becomes `new`. `kept` are the keys whose stored pages are
     /// still used, possibly under another name.
     fn list_due(&mut self, name: &Bytes, new: &Stored, kept: &BTreeSet<Bytes>) {
-        let old = self.run.records.get(name).and_then(|old| Head::parse(old.value.as_ref()?));
+        let old = self.run.records.summary(name).and_then(Summary::head);
         let mut dropped = old.filter(|_| !kept.contains(name));
         mutant!(serial::OverwriteLeaksPages if new.value.is_some() => dropped = None);
         if let Some(head) = dropped {
@@ -155,9 +158,9 @@ impl Database {
     fn needs_room(&self, writes: &[(Bytes, Stored)]) -> bool {
         let (mut before, mut after) = (0, 0);
         for (name, new) in writes.iter().filter(|(name, _)| !is_due_key(name)) {
-            let bytes = |stored: &Stored| stored.value.as_ref().map_or(0, |value| name.len() + value.len());
-            before += self.run.records.get(name).map_or(0, bytes);
-            after += bytes(new);
+            let bytes = |summary: Summary<'_>| summary.value_bytes().map_or(0, |bytes| name.len() + bytes);
+            before += self.run.records.summary(name).map_or(0, bytes);
+            after += bytes(new.summary());
         }
         after > before + if self.has_drained { DRAINING_GROWTH_BYTES_MAX } else { 0 }
     }

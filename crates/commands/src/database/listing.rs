@@ -18,6 +18,7 @@ use crate::allowance::Allowance;
 use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
 use crate::error::Error;
 use crate::glob::{self, PATTERN_TOO_SLOW};
+use crate::records::{Guess, Need};
 use crate::scan_arguments::{Cursor, SCAN_COUNT_DEFAULT, ScanArguments};
 use crate::usage::RECORD_BYTES;
 
@@ -72,7 +73,7 @@ impl Database {
         }
         self.has_flushed = true;
         for name in self.load_matching(b"*", "Send FLUSHDB on its own")? {
-            self.key(&name)?.write(None, ExpiryRequest::Never);
+            self.open(&name, Need::Summary)?.write(None, ExpiryRequest::Never);
             self.count_key(&name);
         }
         Ok(Reply::OK)
@@ -85,7 +86,7 @@ impl Database {
         }
         let used = || self.keys.iter().filter(|(name, _)| !name.starts_with(&RESERVED_KEY_PREFIX));
         let names = used().map(|(name, _)| &name[..]).collect();
-        let known = self.run.records.count_keys(&names, &|stored| self.live_value(stored).is_some());
+        let known = self.run.records.count_keys(&names, &|stored| self.is_live(stored.summary()));
         // A scan is better only if it reaches all keys.
         if let Some((count, _)) =
             known.filter(|(count, is_exact)| *is_exact || *count > LISTED_KEYS_MAX as u64)
@@ -157,7 +158,7 @@ impl Database {
         Ok(Reply::Array(vec![Reply::Bulk(next.to_string().into()), Reply::Array(found)]))
     }
 
-    /// Loads all keys that match `pattern`, and returns their names. `advice` is for the error if they are too many.
+    /// Loads the summaries of all keys that match `pattern`, and returns their names. `advice` is for the error if they are too many.
     fn load_matching(&mut self, pattern: &[u8], advice: &str) -> Result<Vec<Bytes>, Error> {
         let window = self.window(Token(0), glob::literal_prefix(pattern))?;
         if window.until.is_some() {
@@ -166,7 +167,7 @@ impl Database {
         let (mut found, mut steps) = (Vec::new(), self.run.work_max(glob::STEPS_MAX));
         for (_, name) in window.keys {
             if glob::matches_within(pattern, &name, &mut steps).ok_or(PATTERN_TOO_SLOW)?
-                && self.key(&name)?.value.is_some()
+                && self.open(&name, Need::Summary)?.value.is_some()
             {
                 found.push(name);
             }
@@ -178,8 +179,8 @@ impl Database {
     fn window(&mut self, from: Token, prefix: &[u8]) -> Result<Window, Error> {
         let records = &self.run.records;
         let (scanned, known) = records.keys_with_prefix(from, prefix).unwrap_or_else(|| {
-            self.guessed
-                .push([&RESERVED_KEY_PREFIX[..], &[TAG], &from.0.to_be_bytes(), prefix].concat().into());
+            let key = [&RESERVED_KEY_PREFIX[..], &[TAG], &from.0.to_be_bytes(), prefix].concat();
+            self.guessed.push(Guess::of_value(key.into()));
             (&[], Vec::new())
         });
         let hash_seed = records.hash_seed();
@@ -208,7 +209,7 @@ impl Database {
     fn is_listed_key_live(&self, name: &[u8]) -> bool {
         match self.keys.get(name) {
             Some(key) => key.value.is_some(),
-            None => self.run.records.get(name).is_none_or(|stored| self.live_value(stored).is_some()),
+            None => self.run.records.summary(name).is_none_or(|summary| self.is_live(summary)),
         }
     }
 }

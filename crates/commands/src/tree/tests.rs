@@ -59,9 +59,9 @@ impl Keyspace {
             (self.last, self.runs) = (database.finish(), runs);
             let cache = &mut Arc::get_mut(&mut self.cache).expect("the run has released the records").0;
             let read = |name: &Bytes| (name.clone(), self.records.get(name).cloned().unwrap_or_default());
-            cache.extend(self.last.guessed.iter().map(read));
+            cache.extend(self.last.guessed.iter().map(|guess| read(&guess.key)));
             cache.extend(self.last.ahead.iter().filter(|_| self.reads_ahead).map(read));
-            if self.last.guessed.iter().any(|name| self.records.contains_key(name)) {
+            if self.last.guessed.iter().any(|guess| self.records.contains_key(&guess.key)) {
                 continue;
             }
             assert!(self.last.refusal.is_none() || self.last.writes.is_empty());

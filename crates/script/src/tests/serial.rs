@@ -124,7 +124,7 @@ fn a_large_run_pushes_and_publishes_more_than_a_small_one() {
 #[test]
 fn a_script_that_fails_after_a_guess_asks_for_all_its_keys() {
     let (_, finished, _) = run(Size::Small, "return 1 + redis.call('get', KEYS[1])");
-    assert_eq!(finished.guessed, ["a"]);
+    assert_eq!(finished.guessed.iter().map(|guess| &guess.key).collect::<Vec<_>>(), ["a"]);
     assert_eq!(finished.ahead, ["b", "c"]);
     for source in ["return redis.call('get', KEYS[1])", "return 1 + false"] {
         assert_eq!(run(Size::Small, source).1.ahead, [""; 0], "{source}");

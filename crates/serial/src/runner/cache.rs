@@ -10,11 +10,9 @@ use quorate_commands::{Args, Stored};
 use quorate_types::prefetch;
 use quorate_wire::{Instruction, Work};
 
+use super::kept::Kept;
 use super::key_map::{Entry, Hashed, KeyMap};
-use crate::journal::write_bytes;
 
-/// About what an entry takes besides its size in a journal.
-const OVERHEAD_BYTES: usize = 128;
 /// The keys are spread over so many tables, so that the growth of one does not hold the shard up.
 const TABLES: usize = 64;
 /// The keys that one call prefetches.
@@ -26,7 +24,7 @@ const PREFETCH_BYTES_MIN: usize = 2 << 20;
 
 #[derive(Debug)]
 struct Cached {
-    state: Stored,
+    kept: Kept,
     /// It is atomic because a request has only a shared reference, and may run on another thread.
     is_used: AtomicBool,
 }
@@ -38,11 +36,6 @@ pub(super) struct Cache {
     bytes: usize,
     /// A table, and a position in it.
     hand: (usize, usize),
-}
-
-/// The memory that `state` takes in a cache.
-pub(super) fn cached_bytes(key: &[u8], state: &Stored) -> usize {
-    OVERHEAD_BYTES + write_bytes(key, state)
 }
 
 /// The table of a key. The tables themselves use the lowest and the highest bits of the hash.
@@ -67,10 +60,10 @@ pub(super) fn probable_key(work: &Work) -> Option<&[u8]> {
 
 impl Cache {
     #[inline]
-    pub(super) fn get(&self, key: Hashed) -> Option<&Stored> {
+    pub(super) fn get(&self, key: Hashed) -> Option<&Kept> {
         let cached = self.tables.get(table_of(key.hash))?.get(key)?;
         cached.is_used.store(true, Ordering::Relaxed);
-        Some(&cached.state)
+        Some(&cached.kept)
     }
 
     /// Loads a state for each of the first [`PREFETCHED_KEYS`] of `works` into the processor's cache.
@@ -88,22 +81,23 @@ impl Cache {
         let entries = hashes.map(|hash| self.tables[table_of(hash?)].probable_entry(hash?));
         let entries = || entries.iter().copied().flatten();
         entries().for_each(prefetch);
-        let values = || entries().filter_map(|entry| entry.value.state.value.as_ref());
+        let values = || entries().filter_map(|entry| entry.value.kept.whole()?.value.as_ref());
         entries().filter_map(|entry| entry.key.first()).for_each(prefetch);
         values().for_each(|value| prefetch(&value[..value.len().min(PREFETCHED_BYTES_MAX)]));
         // `Bytes` does not expose the address of its reference count, so the count is loaded by reading it.
         black_box(values().map(Bytes::is_unique).map(usize::from).sum::<usize>());
     }
 
-    pub(super) fn insert(&mut self, Entry { hash, key, value: state }: Entry<Stored>) {
+    pub(super) fn insert(&mut self, Entry { hash, key, value }: Entry<impl Into<Kept>>) {
+        let kept: Kept = value.into();
         if self.tables.is_empty() {
             self.tables.resize_with(TABLES, KeyMap::default);
         }
         let key_bytes = key.len();
-        self.bytes += cached_bytes(&key, &state);
-        let value = Cached { state, is_used: AtomicBool::new(true) };
+        self.bytes += kept.bytes(&key);
+        let value = Cached { kept, is_used: AtomicBool::new(true) };
         if let Some(old) = self.tables[table_of(hash)].insert(Entry { hash, key, value }) {
-            self.bytes -= key_bytes + cached_bytes(&[], &old.state);
+            self.bytes -= key_bytes + old.kept.bytes(&[]);
         }
     }
 
@@ -127,7 +121,7 @@ impl Cache {
                 self.hand.1 += 1;
             } else {
                 let removed = table.remove(at);
-                self.bytes -= cached_bytes(&removed.key, &removed.value.state);
+                self.bytes -= removed.value.kept.bytes(&removed.key);
             }
         }
     }
@@ -136,6 +130,7 @@ impl Cache {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runner::kept::cached_bytes;
 
     #[test]
     fn a_key_that_is_used_outlasts_any_number_of_others() {
@@ -144,7 +139,11 @@ mod tests {
         cache.insert(Entry::new("busy".into(), state.clone(), 0));
         for number in 0..1_000 {
             cache.insert(Entry::new(format!("{number:04}").into(), state.clone(), 0));
-            assert_eq!(cache.get(Hashed::of(b"busy", 0)), Some(&state), "after {number} others");
+            assert_eq!(
+                cache.get(Hashed::of(b"busy", 0)).and_then(Kept::whole),
+                Some(&state),
+                "after {number} others"
+            );
             cache.shrink_to(10 * entry_bytes);
         }
         assert_eq!(
@@ -152,6 +151,6 @@ mod tests {
             (10, 10 * entry_bytes)
         );
         cache.shrink_to(0);
-        assert_eq!(cache.get(Hashed::of(b"busy", 0)), None);
+        assert!(cache.get(Hashed::of(b"busy", 0)).is_none());
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_commands::is_due_key;
+use quorate_commands::{Guess, is_due_key};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 
 const REPEATS_MAX: usize = 16;
@@ -20,8 +20,9 @@ pub(super) struct LackingPages {
 }
 
 impl LackingPages {
-    pub(super) fn add(&mut self, guessed: &[Bytes]) {
-        let pages = || guessed.iter().filter(|key| key.starts_with(&RESERVED_KEY_PREFIX) && !is_due_key(key));
+    pub(super) fn add(&mut self, guessed: &[Guess]) {
+        let keys = || guessed.iter().map(|guess| &guess.key);
+        let pages = || keys().filter(|key| key.starts_with(&RESERVED_KEY_PREFIX) && !is_due_key(key));
         let known = self.keys.len();
         self.keys.extend(pages().cloned());
         self.repeats += usize::from(self.keys.len() == known && pages().next().is_some());

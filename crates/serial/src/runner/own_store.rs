@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use quorate_commands::Stored;
+use quorate_commands::{Need, Stored};
 use quorate_types::{Timestamp, Token, mutant};
 
-use super::cache::cached_bytes;
+use super::kept::Kept;
 use super::key_map::Hashed;
 
 /// Beyond this size, the keys of a run are guessed, so that the limits on reads apply to them.
@@ -34,7 +34,7 @@ pub trait OwnStore: Debug + Send + Sync {
 #[derive(Debug)]
 struct Node {
     key: Bytes,
-    state: Stored,
+    kept: Kept,
     children: [OnceLock<Box<Node>>; 4],
 }
 
@@ -43,6 +43,8 @@ struct Node {
 pub(super) struct OwnReads {
     /// With the time of the last flush.
     pub(super) store: Option<(Arc<dyn OwnStore>, Timestamp)>,
+    /// A value up to this size is kept even if only its summary is needed.
+    pub(super) small_bytes_max: usize,
     root: OnceLock<Box<Node>>,
     bytes: AtomicUsize,
 }
@@ -59,19 +61,21 @@ impl OwnReads {
         Some(if is_flushed { Stored::default() } else { state })
     }
 
-    /// The state of `key`. It stays right for the whole run, because only puts change the store, and their keys are found earlier.
+    /// What is needed of `key`. It stays right for the whole run, because only puts change the store, and their keys are found earlier.
     #[inline]
-    pub(super) fn get(&self, hashed: Hashed) -> Option<&Stored> {
+    pub(super) fn get(&self, hashed: Hashed, need: Need) -> Option<&Kept> {
         let (mut place, mut bits) = (&self.root, hashed.hash);
         while let Some(node) = place.get() {
-            if node.key == hashed.key {
-                return Some(&node.state);
+            // A node can't change, so a key whose value is needed after its summary gets a second one.
+            if node.key == hashed.key && (need == Need::Summary || node.kept.whole().is_some()) {
+                return Some(&node.kept);
             }
             (place, bits) = (&node.children[bits as usize % 4], bits.rotate_right(2));
         }
         let state = (self.bytes.load(Ordering::Relaxed) < RUN_BYTES_MAX).then(|| self.read(hashed))??;
-        self.bytes.fetch_add(cached_bytes(hashed.key, &state), Ordering::Relaxed);
-        let node = Node { key: Bytes::copy_from_slice(hashed.key), state, children: Default::default() };
-        Some(&place.get_or_init(|| Box::new(node)).state)
+        let kept = Kept::at_most(state, if need == Need::Value { usize::MAX } else { self.small_bytes_max });
+        self.bytes.fetch_add(kept.bytes(hashed.key), Ordering::Relaxed);
+        let node = Node { key: Bytes::copy_from_slice(hashed.key), kept, children: Default::default() };
+        Some(&place.get_or_init(|| Box::new(node)).kept)
     }
 }

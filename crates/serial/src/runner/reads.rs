@@ -3,20 +3,22 @@
 //! All reads end before their run does, so no answer can replace a newer state in the cache.
 //!
 //! The size of a value is unknown until it is read. So the number of concurrent reads grows with each small value, and shrinks
-//! after a large one.
+//! after a large one. The [`Room`] of the run bounds what is kept of them.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Allowance, Stored, listed_prefix};
+use quorate_commands::{Allowance, Guess, Need, Stored, listed_prefix};
 use quorate_types::{KeyspaceId, Mono, Now, ReadOutcome, Refusal, Timestamp, mutant};
 use quorate_wire::WorkResult;
 use quorate_wire::internal::ResponseBody;
 
-use super::cache::cached_bytes;
 use super::host::Tickets;
+use super::kept::cached_bytes;
 use super::listing::Listing;
+use super::room::{Demand, Room};
 use super::view::View;
 use super::{Context, RunnerEffect};
 use crate::access::{Access, stored};
@@ -25,8 +27,6 @@ const WINDOW_MIN: usize = 4;
 const WINDOW_MAX: usize = 128;
 /// The window aims at this many bytes in flight.
 const WINDOW_BYTES: usize = 4 << 20;
-/// A small run that has read this much goes on with its first request alone. It is a little more than one request may read.
-const RUN_BYTES_MAX: usize = 40 << 20;
 const AHEAD_BYTES_MAX: usize = 1 << 20;
 /// A read that an overloaded or starting shard has refused is tried again after this time, a limited number of times in a row.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -38,7 +38,9 @@ const PREFIXES_MAX: usize = 256;
 #[derive(Debug)]
 pub(super) struct Wanted {
     /// Those that it has taken for absent, in the order of its requests.
-    pub(super) guessed: Vec<Bytes>,
+    pub(super) guessed: Vec<Guess>,
+    /// How many of them are of the first request that has guessed.
+    pub(super) first: usize,
     /// Those on which no result rests, so that it does no harm if they can't be read.
     pub(super) ahead: Vec<Bytes>,
 }
@@ -46,35 +48,36 @@ pub(super) struct Wanted {
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     unsent: VecDeque<Bytes>,
+    /// The keys of the later requests, which are read only while the run has room for them.
+    later: VecDeque<Bytes>,
     sent: BTreeMap<u64, Bytes>,
     /// The keys to read ahead. They wait for the guessed ones, whose sizes are the best estimate of their own.
     ahead: Vec<Bytes>,
     /// While it reads ahead: how many further bytes may arrive.
     ahead_bytes_left: Option<usize>,
-    /// The keys that were sent since these reads began. Several requests may have guessed one key.
-    asked: BTreeSet<Bytes>,
+    /// What is needed of each key. Several requests may have guessed one key.
+    demands: BTreeMap<Bytes, Demand>,
     /// The scan for the guesses that stand for all keys with a prefix.
     listing: Option<Listing>,
     window: usize,
-    /// What the current run has read, and what it had before these reads began.
-    run_bytes: (usize, usize),
+    pub(super) room: Room,
     retry_at: Option<Mono>,
     retries: u32,
     /// The keys whose reads have timed out once in this run.
     timed_out: BTreeSet<Bytes>,
-    allowance: Option<Allowance>,
 }
 
 impl Reads {
-    pub(super) fn on_new_run(&mut self, allowance: Option<Allowance>) {
-        (self.run_bytes, self.retries, self.allowance) = ((0, 0), 0, allowance);
+    pub(super) fn on_new_run(&mut self, cx: &Context, allowance: Option<Allowance>) {
+        self.room.on_new_run(cx, allowance);
+        self.retries = 0;
         self.timed_out.clear();
     }
 
     /// Begins to read, in the order of the guesses, so that the first request is served first.
     pub(super) fn begin(&mut self, keyspace: KeyspaceId, wanted: Wanted) {
         let (mut prefixes, mut start) = (BTreeMap::new(), None);
-        for key in wanted.guessed {
+        for (at, Guess { key, need }) in wanted.guessed.into_iter().enumerate() {
             match listed_prefix(&key) {
                 Some((from, prefix))
                     if prefixes.len() < PREFIXES_MAX && *start.get_or_insert(from) == from =>
@@ -82,40 +85,62 @@ impl Reads {
                     prefixes.insert(key, prefix);
                 }
                 Some(_) => {}
-                None => self.unsent.push_back(key),
+                None => self.queue(key, Demand { need, is_later: at >= wanted.first }),
             }
         }
         (self.ahead, self.ahead_bytes_left) = (wanted.ahead, None);
-        self.listing = start
-            .and_then(|from| Listing::new(keyspace, from, prefixes.into_iter().collect(), self.allowance));
-        self.run_bytes.1 = self.run_bytes.0;
+        self.listing = start.and_then(|from| {
+            Listing::new(keyspace, from, prefixes.into_iter().collect(), self.room.allowance)
+        });
+        self.room.on_new_reads();
+    }
+
+    /// Has `key` read, unless an earlier request wants it too.
+    fn queue(&mut self, key: Bytes, demand: Demand) {
+        match self.demands.entry(key.clone()) {
+            Entry::Occupied(mut earlier) => earlier.get_mut().need = demand.need.max(earlier.get().need),
+            Entry::Vacant(place) => {
+                place.insert(demand);
+                if demand.is_later { &mut self.later } else { &mut self.unsent }.push_back(key);
+            }
+        }
     }
 
     /// Sends what the window allows. Returns whether the reads have ended.
     pub(super) fn poll(&mut self, cx: &Context, tickets: &mut Tickets, out: &mut Vec<RunnerEffect>) -> bool {
         let (now, window_max) = (cx.now.mono, if cx.has_large_values { WINDOW_MAX / 16 } else { WINDOW_MAX });
         self.retry_at.take_if(|at| *at <= now);
-        // A small run may have read for other requests before, which must not keep its first one from ending.
-        let earlier_bytes = if self.allowance.is_some() { 0 } else { self.run_bytes.1 };
-        if self.run_bytes.0 - earlier_bytes > self.bytes_max() || self.ahead_bytes_left == Some(0) {
-            (self.unsent, self.ahead) = Default::default();
-        } else if self.unsent.is_empty() && self.sent.is_empty() && !self.ahead.is_empty() {
-            (self.unsent, self.ahead_bytes_left) =
-                (std::mem::take(&mut self.ahead).into(), Some(AHEAD_BYTES_MAX));
+        if !self.room.admits_later_read(0) {
+            self.later.clear();
+        }
+        if self.room.is_exceeded() || self.ahead_bytes_left == Some(0) {
+            (self.unsent, self.later, self.ahead) = Default::default();
+        } else if self.unsent.is_empty()
+            && self.later.is_empty()
+            && self.sent.is_empty()
+            && !self.ahead.is_empty()
+        {
+            for key in std::mem::take(&mut self.ahead) {
+                self.queue(key, Demand { need: Need::Value, is_later: false });
+            }
+            self.ahead_bytes_left = Some(AHEAD_BYTES_MAX);
         }
         while self.retry_at.is_none()
             && self.sent.len() < self.window.clamp(WINDOW_MIN, window_max)
-            && let Some(key) = self.unsent.pop_front()
+            && let Some(key) = self.next_key()
         {
-            if self.asked.insert(key.clone()) {
-                self.sent.insert(tickets.ask(Access::Read(key.clone()), out), key);
-            }
+            self.sent.insert(tickets.ask(Access::Read(key.clone()), out), key);
         }
         let have_ended = self.unsent.is_empty() && self.sent.is_empty() && self.listing.is_none();
         if have_ended {
-            (self.unsent, self.ahead, self.asked) = Default::default();
+            (self.unsent, self.later, self.ahead, self.demands) = Default::default();
         }
         have_ended
+    }
+
+    fn next_key(&mut self) -> Option<Bytes> {
+        let has_room = self.room.admits_later_read(self.sent.len());
+        self.unsent.pop_front().or_else(|| self.later.pop_front_if(|_| has_room))
     }
 
     /// Continues the scan, and puts what it has found into `view` at its end. Returns the guesses for which it has failed.
@@ -142,15 +167,6 @@ impl Reads {
         self.retry_at
     }
 
-    fn bytes_max(&self) -> usize {
-        self.allowance.map_or(RUN_BYTES_MAX, |allowance| allowance.bytes)
-    }
-
-    /// Whether the run has read more than it may keep.
-    pub(super) fn are_too_large(&self) -> bool {
-        self.run_bytes.0 > self.bytes_max()
-    }
-
     pub(super) fn has(&self, ticket: u64) -> bool {
         self.sent.contains_key(&ticket) || self.listing.as_ref().is_some_and(|listing| listing.has(ticket))
     }
@@ -172,14 +188,22 @@ impl Reads {
         }
         mutant!(backlog::ReadAheadFailsRequest => self.ahead_bytes_left = None);
         match stored(body) {
-            Ok(state) => {
+            Ok(mut state) => {
                 let bytes = cached_bytes(&key, &state);
                 self.window = (self.window.max(WINDOW_MIN) + 1).min(WINDOW_MAX).min(WINDOW_BYTES / bytes);
-                (self.run_bytes.0, self.retries) = (self.run_bytes.0 + bytes, 0);
+                self.retries = 0;
                 self.ahead_bytes_left = self.ahead_bytes_left.map(|left| left.saturating_sub(bytes));
                 let mut is_flushed = state.version.is_some_and(|version| version.timestamp <= flushed);
                 mutant!(serial::FlushIgnored => is_flushed &= state.value.is_none());
-                view.remember(key, if is_flushed { Stored::default() } else { state });
+                if is_flushed {
+                    state = Stored::default();
+                } else if state.version.is_none() {
+                    // A value may have expired and been purged since its summary was read. A request that has used the summary
+                    // and then guessed the value must run again, so that guess must not count as right.
+                    state.version = view.version_read(&key);
+                }
+                let kept = self.room.keep(&key, state, self.demands[&key]);
+                view.remember(key, kept);
                 return None;
             }
             // The others might take as long to fail, and the requests would wait for them.
@@ -195,7 +219,6 @@ impl Reads {
             }
             Err(why) => return Some((key, why)),
         }
-        self.asked.remove(&key);
         self.unsent.push_front(key);
         None
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Allowance, Announcing, Conditions, Database, Finished, Records, Stored, is_due_key, time,
+    Allowance, Announcing, Conditions, Database, Finished, Guess, Records, Stored, is_due_key, time,
 };
 use quorate_types::{NodeId, Timestamp, Version, mutant};
 use quorate_wire::{Work, WorkResult};
@@ -89,6 +89,8 @@ pub(super) struct Run {
     attempts: (usize, u32),
     /// The steps from this one on are left for a later run.
     end: usize,
+    /// Whether it has read so much that only its first step may still guess.
+    pub(super) has_read_enough: bool,
 }
 
 impl Run {
@@ -126,6 +128,7 @@ impl Run {
             unreadable: BTreeMap::new(),
             attempts: (0, 1),
             end: RUN_STEPS,
+            has_read_enough: false,
         }
     }
 
@@ -186,7 +189,12 @@ impl Run {
             }
             // The snapshots before a program's flush must have the writes of all earlier requests, so those are committed first.
             let follows_requests = step.finished.has_flushed && !self.request_steps().is_empty();
-            if follows_requests || !view.has_room_for(step.written_bytes, self.journal_bytes_max(cx)) {
+            let reads_too_much =
+                self.has_read_enough && self.has_steps() && !step.finished.guessed.is_empty();
+            if follows_requests
+                || reads_too_much
+                || !view.has_room_for(step.written_bytes, self.journal_bytes_max(cx))
+            {
                 break;
             }
             if step.written_bytes > 0 {
@@ -287,8 +295,9 @@ impl Run {
 
     fn wanted(&mut self) -> Wanted {
         let guessed = self.steps().flat_map(|step| &step.finished.guessed).cloned().collect();
+        let first = self.steps().map(|step| step.finished.guessed.len()).find(|it| *it > 0).unwrap_or(0);
         let ahead = self.steps.iter_mut().flat_map(|(_, step)| std::mem::take(&mut step.finished.ahead));
-        Wanted { guessed, ahead: ahead.collect() }
+        Wanted { guessed, first, ahead: ahead.collect() }
     }
 
     /// Those of the next step.
@@ -317,7 +326,7 @@ impl Run {
         }
         let Times { top, written, flushed } = self.before.times;
         if let (None, Purpose::Parts(change)) = (work, &self.purpose) {
-            let guessed = change.lacking(self.before.parts, view).into_iter().collect();
+            let guessed = change.lacking(self.before.parts, view).map(Guess::of_value).into_iter().collect();
             let writes = change.writes(self.before.parts, view, conditions.version);
             return Attempt::of(
                 WorkResult::Settled { written, flushed },
@@ -379,7 +388,7 @@ impl Run {
         conditions: &Conditions,
     ) -> Verdict {
         let guessed = &attempt.finished.guessed;
-        let mut failure = guessed.iter().find_map(|key| self.unreadable.get(key));
+        let mut failure = guessed.iter().find_map(|guess| self.unreadable.get(&guess.key));
         mutant!(backlog::ReadAheadFailsRequest => failure = self.unreadable.values().next());
         if let Some(why) = failure {
             *attempt = Attempt::failed(why.clone());
@@ -400,7 +409,7 @@ impl Run {
     /// The guessed keys were read, as far as the limits allow. Returns whether all guesses were right; otherwise it must be
     /// executed again.
     pub(super) fn confirm_guesses(&mut self, view: &View) -> bool {
-        let was_right = |key: &Bytes| view.committed(key) == Some(&Stored::default());
+        let was_right = |guess: &Guess| view.committed(&guess.key) == Some(&Stored::default());
         let mut right = self.steps().take_while(|step| step.finished.guessed.iter().all(was_right)).count();
         mutant!(serial::WrongGuessKept => right = self.steps.len());
         mutant!(backlog::DiscardedResultUsed if self.allowance().is_some() => right = self.steps.len());
@@ -410,11 +419,6 @@ impl Run {
         self.steps.iter_mut().for_each(|(_, step)| step.finished.guessed = Vec::new());
         self.attempts = (right, if self.attempts.0 == right { self.attempts.1 + 1 } else { 2 });
         are_all_right
-    }
-
-    /// So much was read that the run ends after the requests that have results, or else after the first.
-    pub(super) fn take_no_further_request(&mut self) {
-        self.end = self.end.min(self.steps.len().max(1));
     }
 
     /// Whether the journal is too full for its first step.

@@ -1,3 +1,5 @@
+mod summaries;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
@@ -20,6 +22,7 @@ struct Records {
     /// The size of all journals that were committed.
     committed_bytes: usize,
     put_bytes: usize,
+    reads: usize,
 }
 
 impl Records {
@@ -34,7 +37,10 @@ impl Records {
             };
         match access {
             Access::ReadJournal => ResponseBody::Read(read(Some(&self.journal))),
-            Access::Read(key) => ResponseBody::Read(read(self.others.get(&key))),
+            Access::Read(key) => {
+                self.reads += 1;
+                ResponseBody::Read(read(self.others.get(&key)))
+            }
             Access::Commit { value, replaces, .. } if replaces == self.journal.version => {
                 self.commits += 1;
                 self.committed_bytes += value.len();
@@ -118,9 +124,18 @@ impl Host {
     }
 
     fn submit(&mut self, line: &str) {
-        let (instructions, may_write) =
-            (vec![instruction(line.split(' ').map(str::as_bytes))], line.contains("SET"));
-        let works = vec![Work::Program(Box::new(Program { instructions, may_write, ..Program::default() }))];
+        self.submit_batch(&[line]);
+    }
+
+    /// Each line is a request, whose commands are separated by semicolons.
+    fn submit_batch(&mut self, lines: &[&str]) {
+        let work = |line: &&str| {
+            let instructions =
+                line.split("; ").map(|it| instruction(it.split(' ').map(str::as_bytes))).collect();
+            let may_write = line.contains("SET") || line.contains("DEL");
+            Work::Program(Box::new(Program { instructions, may_write, ..Program::default() }))
+        };
+        let works = lines.iter().map(work).collect();
         self.batches += 1;
         let batch = Batch::new(KeyspaceId(1), BatchId::new(Generation(1), self.batches), 2_000, works);
         self.runner.on_batch(self.now.mono, Caller { node: self.node, link: None }, batch, &mut Vec::new());

@@ -9,12 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{Records, Stored};
+use quorate_commands::{Need, Records, Stored, Summary};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Token, Version, mutant};
 use quorate_wire::Work;
 
 use super::cache::{Cache, PREFETCHED_KEYS, probable_key};
+use super::kept::Kept;
 use super::key_map::{Entry, Hashed, KeyMap};
 use super::listing::Listed;
 use super::own_store::OwnReads;
@@ -86,8 +87,16 @@ pub(super) fn exclusive(view: &mut Arc<View>) -> &mut View {
 impl Records for View {
     fn get(&self, key: &[u8]) -> Option<&Stored> {
         let key = self.hashed(key);
-        mutant!(alone::StoreBeforeJournal => return self.uncommitted.by_key.get(key).or_else(|| self.own.get(key)).or_else(|| self.committed_state(key)));
-        self.known(key).or_else(|| self.own.get(key))
+        let own = || self.own.get(key, Need::Value)?.whole();
+        mutant!(alone::StoreBeforeJournal => return self.uncommitted.by_key.get(key).or_else(own).or_else(|| self.committed_state(key)));
+        self.known(key).or_else(own)
+    }
+
+    fn summary(&self, key: &[u8]) -> Option<Summary<'_>> {
+        let key = self.hashed(key);
+        let written = self.uncommitted.by_key.get(key).or_else(|| self.recently_committed(key));
+        let read = || self.cache.get(key).or_else(|| self.own.get(key, Need::Summary));
+        written.map(Stored::summary).or_else(|| read().map(Kept::summary))
     }
 
     fn count_keys(&self, others: &BTreeSet<&[u8]>, is_live: &dyn Fn(&Stored) -> bool) -> Option<(u64, bool)> {
@@ -145,8 +154,14 @@ impl View {
     }
 
     /// Caches the state that a majority has.
-    pub(super) fn remember(&mut self, key: Bytes, state: Stored) {
+    pub(super) fn remember(&mut self, key: Bytes, state: impl Into<Kept>) {
         self.cache.insert(Entry::new(key, state, self.hash_seed));
+    }
+
+    /// The version that `key` had when it was read, if that was done before.
+    pub(super) fn version_read(&self, key: &[u8]) -> Option<Version> {
+        let key = self.hashed(key);
+        self.cache.get(key).or_else(|| self.own.get(key, Need::Summary))?.summary().version()
     }
 
     /// Loads the states that the first of `works` probably use into the processor's cache.
@@ -173,7 +188,13 @@ impl View {
 
     #[inline]
     fn committed_state(&self, key: Hashed) -> Option<&Stored> {
-        let stored = || self.newly_stored.by_key.get(key).or_else(|| self.cache.get(key));
+        self.recently_committed(key).or_else(|| self.cache.get(key)?.whole())
+    }
+
+    /// The committed state of `key` if that has not entered the cache yet.
+    #[inline]
+    fn recently_committed(&self, key: Hashed) -> Option<&Stored> {
+        let stored = || self.newly_stored.by_key.get(key);
         mutant!(serial::JournalIgnored => return stored());
         self.unstored.by_key.get(key).or_else(stored)
     }
@@ -283,7 +304,7 @@ mod tests {
         assert!(view.on_stored(b"k", None));
         assert_eq!(view.committed(b"k"), Some(&new));
         view.evict(usize::MAX, usize::MAX);
-        assert_eq!(view.cache.get(view.hashed(b"k")), Some(&new));
+        assert_eq!(view.cache.get(view.hashed(b"k")).and_then(Kept::whole), Some(&new));
     }
 
     #[test]

@@ -105,6 +105,8 @@ pub enum SerialKind {
     Oversized,
     /// Scripts that fail because their first key is absent, and never use their other keys.
     UnusedKeys,
+    /// Questions whether keys exist. Some name so many absent keys that they displace the others from the runner's cache.
+    Existence,
 }
 
 impl SerialClients {

@@ -95,7 +95,15 @@ fn a_large_run_reads_and_returns_more_than_a_small_one() {
     let mut keyspace = Keyspace::new(1_024);
     let names = keyspace.add_large_values(40);
     assert_eq!(len_of(&keyspace.call_large(&format!("MGET {names}"))), 40);
-    assert_eq!(keyspace.call_large(&format!("DEL {names} absent absent")), Reply::Integer(40));
+}
+
+#[test]
+fn values_that_are_only_deleted_or_asked_about_count_against_no_limit() {
+    let mut keyspace = Keyspace::new(1_024);
+    let names = keyspace.add_large_values(40);
+    assert_eq!(keyspace.call(&format!("EXISTS {names}")), Reply::Integer(40));
+    let reply = keyspace.call_within(allowance(100_000), &format!("DEL {names} absent absent"));
+    assert_eq!(reply, Reply::Integer(40));
     assert!(keyspace.records.is_empty());
 }
 

@@ -64,6 +64,9 @@ impl Model {
             // The native protocol does not say whether the key existed.
             ["DELETE", key] => _ = self.0.remove(key),
             ["DEL", key] => return Ok(u8::from(self.0.remove(key).is_some()).to_string()),
+            ["EXISTS", ref keys @ ..] => {
+                return Ok(keys.iter().filter(|key| self.get(key).is_some()).count().to_string());
+            }
             [SORTED_KEYS, "s*"] => return Ok(array(self.0.keys().filter(|key| key.starts_with('s')))),
             // No client writes its keys.
             [REQUIRE, ..] => return Err("-ERR"),

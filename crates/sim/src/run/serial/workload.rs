@@ -139,6 +139,7 @@ impl Program {
         let reads = [
             "GET ",
             "MGET ",
+            "EXISTS ",
             "LRANGE ",
             "LLEN ",
             "HGETALL ",
@@ -243,6 +244,7 @@ pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Prog
         SerialKind::Transactions => return transaction(draw, id),
         SerialKind::Expiry => return expiry(draw, id),
         SerialKind::Bulk => return bulk(id),
+        SerialKind::Existence => return existence(draw, id),
         SerialKind::Reads if draw.one_in(6) => return Program::read_all(),
         SerialKind::Bursts => {
             let bytes = pick(draw, &[1, 1, 600]);
@@ -313,6 +315,20 @@ fn transaction(draw: &mut Stream, id: u64) -> Program {
 fn bulk(id: u64) -> Program {
     let pairs = STRINGS.map(|key| format!("{key} {id:0BULK_VALUE_BYTES$}"));
     Program::of([format!("APPEND {ORDER} {id},"), format!("MSET {}", pairs.join(" "))])
+}
+
+/// A transaction may go on to read the key whose summary it has used.
+fn existence(draw: &mut Stream, id: u64) -> Program {
+    let list = pick(draw, &LISTS);
+    match draw.below(4) {
+        0 => Program::of([format!("EXISTS {list}"), format!("LRANGE {list} 0 -1")]),
+        1 => Program::of([format!("EXISTS {} {ORDER} {MIXED} hash zset {}", string(draw), LISTS.join(" "))]),
+        _ => {
+            // A cache counts the bytes of keys, so a few long ones displace as much as many short ones.
+            let keys: Vec<String> = (0..16).map(|at| format!("absent-{id}-{at:0400}")).collect();
+            Program::of([format!("EXISTS {}", keys.join(" "))])
+        }
+    }
 }
 
 /// These keys get only writes that replace them, because the model does not know whether they have expired.
