@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Allowance, Guess, Need, Stored, listed_prefix};
+use quorate_commands::{Allowance, Finished, Guess, Need, Stored, listed_prefix};
 use quorate_types::{KeyspaceId, Mono, Now, ReadOutcome, Refusal, Timestamp, mutant};
 use quorate_wire::WorkResult;
 use quorate_wire::internal::ResponseBody;
@@ -35,14 +35,26 @@ const RETRIES_MAX: u32 = 25;
 const PREFIXES_MAX: usize = 256;
 
 /// The records that a run asks for.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Wanted {
     /// Those that it has taken for absent, in the order of its requests.
     pub(super) guessed: Vec<Guess>,
     /// How many of them are of the first request that has guessed.
-    pub(super) first: usize,
+    first: usize,
     /// Those on which no result rests, so that it does no harm if they can't be read.
-    pub(super) ahead: Vec<Bytes>,
+    ahead: Vec<Bytes>,
+}
+
+impl Wanted {
+    /// Adds the records of the next request, and takes those that it suggests.
+    pub(super) fn and(mut self, request: &mut Finished) -> Wanted {
+        if self.guessed.is_empty() {
+            self.first = request.guessed.len();
+        }
+        self.guessed.extend_from_slice(&request.guessed);
+        self.ahead.append(&mut request.ahead);
+        self
+    }
 }
 
 #[derive(Debug, Default)]

@@ -294,10 +294,7 @@ impl Run {
     }
 
     fn wanted(&mut self) -> Wanted {
-        let guessed = self.steps().flat_map(|step| &step.finished.guessed).cloned().collect();
-        let first = self.steps().map(|step| step.finished.guessed.len()).find(|it| *it > 0).unwrap_or(0);
-        let ahead = self.steps.iter_mut().flat_map(|(_, step)| std::mem::take(&mut step.finished.ahead));
-        Wanted { guessed, first, ahead: ahead.collect() }
+        self.steps.iter_mut().fold(Wanted::default(), |wanted, (_, step)| wanted.and(&mut step.finished))
     }
 
     /// Those of the next step.
