@@ -191,6 +191,7 @@ impl Cluster {
             Cluster::new(plan.seed, spec, listed, plan.membership, datacenters, LinkFaults::default());
         cluster.storage.set_aside_after_ms = plan.storage.set_aside_after_ms;
         cluster.storage.replace_from_minority = plan.storage.replace_from_minority;
+        cluster.storage.runner_cache_bytes = plan.storage.runner_cache_bytes;
         cluster.storage.undelete = plan.storage.undelete;
         cluster.storage.light_checkpoint_interval_ms = plan.storage.light_checkpoint_interval_ms;
         if let Some(older) = &plan.older {

@@ -67,7 +67,7 @@ const LISTS: &[List] = &[
     list!(redis, "redis,datacenters", true),
     list!(cache, "cache", true),
     list!(serial, "serial", true),
-    list!(summaries, "serial,no-backlog,no-ordinary", false),
+    list!(summaries, "serial,no-ordinary,no-faults,no-changes", false),
     list!(backlog, "backlog", true),
     list!(aside, "absence", true),
     list!(conversion, "conversion", true),

@@ -54,7 +54,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "return-set-aside", "return-short-log", "ring-add-remove",
     "rot-repaired", "rwn-grid", "secondary-promotes", "serial-backups", "serial-batch-twice", "serial-below-a-seal",
     "serial-clocks-set-back", "serial-failure-twice", "serial-flush", "serial-late-acknowledgement", "serial-pages",
-    "serial-prepared", "serial-rivals", "serial-stale-runner", "session-after-purge", "session-at-one",
+    "serial-prepared", "serial-rivals", "serial-small-cache", "serial-stale-runner", "session-after-purge", "session-at-one",
     "sloppy-ends-without-a-stand-in", "sloppy-then-permanent", "snapshot-plus-log", "split-majority", "split-stale-at-one",
     "stale-own-version", "three-of-four",
     "tombstone-not-revived", "truncation-in-a-cut", "truncation-under-changes", "undelete", "undelete-serial",

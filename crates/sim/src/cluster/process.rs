@@ -126,6 +126,9 @@ impl Start<'_> {
         {
             config.limits.serial_page_bytes = bytes;
         }
+        if let Some(bytes) = storage.runner_cache_bytes {
+            config.limits.serial_cache_bytes_max = bytes;
+        }
         config.limits.announces_deletions = storage.undelete;
         config.syncs_atomic = !storage.skips_atomic_syncs;
         if storage.light_checkpoint_interval_ms.is_some() {

@@ -56,6 +56,9 @@ pub struct Storage {
     /// The longest time that an execution of a large run takes; `None`: a millisecond. Most take far less.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub execution_ms_most: Option<u64>,
+    /// The size of the cache of a runner; `None`: it follows from the size of the journal. It applies from the next start on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runner_cache_bytes: Option<usize>,
     /// A member that is missed for so long is set aside, however few keys are dead; `None`: none is. It applies from the next start on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set_aside_after_ms: Option<u64>,
@@ -88,6 +91,7 @@ impl Default for Storage {
             full_memory: None,
             rotten_hints: None,
             execution_ms_most: None,
+            runner_cache_bytes: None,
             set_aside_after_ms: None,
             replace_from_minority: None,
             undelete: false,

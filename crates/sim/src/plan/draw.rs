@@ -104,11 +104,7 @@ stages! {
     "serial keyspace" [Serial Ordinary] serial_keyspace,
     "serial clients" [Serial !Backlog] call!(serial::clients),
     "sets and streams" [Serial !Backlog] call!(serial::collection_clients),
-    "existence" [Serial !Backlog] |draw, plan, _| {
-        if draw.one_in(2) {
-            plan.add_serial_clients(0, SerialClients::new(60, vec![SerialKind::Existence]));
-        }
-    },
+    "small cache of the runner" [Serial !Backlog !Datacenters !Lasting] call!(serial::small_cache),
     "undelete" [Undelete] |_, plan, _| plan.storage.undelete = true,
     "flushes to undo" [Undelete Serial !Backlog] |_, plan, _| {
         plan.add_serial_clients(0, SerialClients::new(2_000, vec![SerialKind::Flushes]));

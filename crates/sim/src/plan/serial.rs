@@ -105,7 +105,7 @@ pub enum SerialKind {
     Oversized,
     /// Scripts that fail because their first key is absent, and never use their other keys.
     UnusedKeys,
-    /// Questions whether keys exist. Some name so many absent keys that they displace the others from the runner's cache.
+    /// Writes of long strings, and questions whether keys exist, also before a read of the same key.
     Existence,
 }
 
@@ -224,6 +224,17 @@ pub(super) fn collection_clients(draw: &mut Stream, plan: &mut Plan) {
         if !draw.one_in(3) {
             plan.add_serial_clients(0, SerialClients::new(60, vec![kind]));
         }
+    }
+}
+
+/// In half of the plans, the runner's cache holds only a few keys, so that it often reads a key only for its summary.
+pub(super) fn small_cache(draw: &mut Stream, plan: &mut Plan) {
+    if draw.one_in(2) {
+        plan.storage.runner_cache_bytes = Some(pick(draw, &[1 << 10, 4 << 10]));
+        plan.add_serial_clients(
+            0,
+            SerialClients::new(40, vec![SerialKind::Existence, SerialKind::Existence, SerialKind::Large]),
+        );
     }
 }
 

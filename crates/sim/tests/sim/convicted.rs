@@ -174,6 +174,7 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
     ),
     ("serial-prepared", &["NextPromisedOnlyHere", "NextNotLogged", "NextUsedTwice"]),
     ("serial-rivals", &["ReadFromPrepared"]),
+    ("serial-small-cache", &["SummaryServedAsValue", "DroppedHeadLeaksPages"]),
     ("serial-stale-runner", &["KeysReadAtOne"]),
 ];
 /// These need an order of events that a plan can't express, so `alone.rs` finds them.

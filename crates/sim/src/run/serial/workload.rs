@@ -317,17 +317,14 @@ fn bulk(id: u64) -> Program {
     Program::of([format!("APPEND {ORDER} {id},"), format!("MSET {}", pairs.join(" "))])
 }
 
-/// A transaction may go on to read the key whose summary it has used.
+/// Its strings are larger than a small page, so a runner drops them if it needs only their summaries.
 fn existence(draw: &mut Stream, id: u64) -> Program {
-    let list = pick(draw, &LISTS);
+    let string = string(draw);
+    let other = pick(draw, &[LISTS[0], ORDER, MIXED, "hash", "zset"]);
     match draw.below(4) {
-        0 => Program::of([format!("EXISTS {list}"), format!("LRANGE {list} 0 -1")]),
-        1 => Program::of([format!("EXISTS {} {ORDER} {MIXED} hash zset {}", string(draw), LISTS.join(" "))]),
-        _ => {
-            // A cache counts the bytes of keys, so a few long ones displace as much as many short ones.
-            let keys: Vec<String> = (0..16).map(|at| format!("absent-{id}-{at:0400}")).collect();
-            Program::of([format!("EXISTS {}", keys.join(" "))])
-        }
+        0 => Program::of([format!("SET {string} {id:0300}")]),
+        1 => Program::of([format!("EXISTS {string}"), format!("GET {string}")]),
+        _ => Program::of([format!("EXISTS {string} {other}")]),
     }
 }
 
