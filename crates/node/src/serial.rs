@@ -163,7 +163,7 @@ impl Serial {
                 SerialStep::Submit(ticket, work, route) => self.submit(cx, ticket, work, route),
                 SerialStep::Answer(ticket, result) => self.answer(cx, replica, requests, *ticket, result),
                 SerialStep::Access(ticket, access) => {
-                    self.start_access(cx, replica, requests, ticket, access)
+                    self.start_access(cx, replica, requests, ticket, access);
                 }
                 SerialStep::Accessed(ticket, accessed) => {
                     if let Some(hosted) = self.touch(ticket.keyspace) {

@@ -38,10 +38,16 @@ fn loading_cluster(shards: usize, restarted: &[usize]) -> Cluster {
     cluster.run_for(Duration::from_secs(1));
     let mut storage = Storage::default();
     storage.read_us_most = 150_000;
-    restarted.iter().for_each(|node| cluster.checkpoint(*node));
-    restarted.iter().for_each(|node| cluster.kill(*node));
+    for node in restarted {
+        cluster.checkpoint(*node);
+    }
+    for node in restarted {
+        cluster.kill(*node);
+    }
     cluster.set_storage(storage);
-    restarted.iter().for_each(|node| cluster.restart(*node));
+    for node in restarted {
+        cluster.restart(*node);
+    }
     cluster.run_for(Duration::from_millis(500));
     cluster
 }
