@@ -4,13 +4,14 @@
 //! allocator: GET with a pipeline of 16 takes twice the CPU time there. mimalloc releases the memory of a burst only after ten
 //! thousand slow allocations of a thread, so idle threads call it.
 //!
-//! mimalloc keeps each size of block from 84 to 512 KiB in pages of 4 MiB, for each thread, and returns only a page that is entirely
-//! free. A few cached values of such sizes would keep most of a small budget. So these blocks come from the system's allocator,
-//! which joins free neighbours, and returns the gaps between the others.
+//! Blocks of 10 KiB to 1 MiB are an exception (`medium.rs`).
 //!
 //! Only the store needs huge pages, and requests them (`store/chunk.rs`). Elsewhere a page of 2 MiB stays resident as long as a
 //! part of it is used. If the system uses them for all memory (`always` in `/sys/kernel/mm/transparent_hugepage/enabled`), they are
 //! switched off until the node is so large that this does not matter.
+
+#[cfg(feature = "mimalloc")]
+mod medium;
 
 use quorate_server::ReleaseMemory;
 
@@ -25,21 +26,20 @@ pub(crate) fn begin() {
     #[cfg(all(feature = "mimalloc", target_os = "linux"))]
     mimalloc::huge_pages::begin();
     #[cfg(all(feature = "mimalloc", target_env = "gnu"))]
-    mimalloc::glibc::begin();
+    medium::glibc::begin();
 }
 
 #[cfg(feature = "mimalloc")]
 mod mimalloc {
-    use std::alloc::{GlobalAlloc, Layout, System};
-    use std::ops::RangeInclusive;
+    use std::alloc::{GlobalAlloc, Layout};
 
     use ::mimalloc::MiMalloc;
     use quorate_server::Pace;
 
+    use super::medium;
+
     /// Every block of mimalloc has at least this alignment.
     const BLOCK_ALIGNMENT: usize = 8;
-    /// The sizes that the system's allocator serves. mimalloc rounds a size up, so they begin below 84 KiB.
-    const SYSTEM_BYTES: RangeInclusive<usize> = (80 << 10) + 1..=512 << 10;
 
     /// [`MiMalloc`] always asks for an aligned block, which takes nearly twice the instructions of an ordinary one.
     struct Allocator;
@@ -47,19 +47,13 @@ mod mimalloc {
     #[global_allocator]
     static ALLOCATOR: Allocator = Allocator;
 
-    #[inline]
-    fn is_of_system(bytes: usize) -> bool {
-        SYSTEM_BYTES.contains(&bytes)
-    }
-
-    // SAFETY: all blocks have the alignment of their layouts. The size alone decides which allocator has a block, and a block is
-    // freed and resized with the size that it has. mimalloc treats its aligned and its ordinary blocks alike.
+    // SAFETY: all blocks have the alignment of their layouts. The size decides whether a block is medium, and a block is freed and
+    // resized with the size that it has. The others come from mimalloc, which treats its aligned and its ordinary blocks alike.
     unsafe impl GlobalAlloc for Allocator {
         #[inline]
         unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-            if is_of_system(layout.size()) {
-                // SAFETY: the caller has met the same conditions.
-                return unsafe { System.alloc(layout) };
+            if medium::is_medium(layout.size()) {
+                return medium::allocate(layout);
             }
             if layout.align() <= BLOCK_ALIGNMENT {
                 // SAFETY: it accepts any size.
@@ -71,49 +65,41 @@ mod mimalloc {
 
         #[inline]
         unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-            // SAFETY: as above.
-            unsafe {
-                if is_of_system(layout.size()) {
-                    System.alloc_zeroed(layout)
-                } else {
-                    MiMalloc.alloc_zeroed(layout)
-                }
+            if medium::is_medium(layout.size()) {
+                return medium::allocate_zeroed(layout);
             }
+            // SAFETY: as above.
+            unsafe { MiMalloc.alloc_zeroed(layout) }
         }
 
         #[inline]
         unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
-            // SAFETY: as above.
-            unsafe {
-                if is_of_system(layout.size()) || is_of_system(bytes) {
-                    return resize_large(block, layout, bytes);
-                }
-                MiMalloc.realloc(block, layout, bytes)
+            if medium::is_medium(layout.size()) || medium::is_medium(bytes) {
+                // SAFETY: as above.
+                return unsafe { move_block(block, layout, bytes) };
             }
+            // SAFETY: as above.
+            unsafe { MiMalloc.realloc(block, layout, bytes) }
         }
 
         #[inline]
         unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-            // SAFETY: as above.
-            unsafe {
-                if is_of_system(layout.size()) {
-                    System.dealloc(block, layout)
-                } else {
-                    MiMalloc.dealloc(block, layout)
-                }
+            if medium::is_medium(layout.size()) {
+                // SAFETY: a block of this size is from `medium`.
+                return unsafe { medium::free(block, layout) };
             }
+            // SAFETY: as above.
+            unsafe { MiMalloc.dealloc(block, layout) }
         }
     }
 
-    /// [`GlobalAlloc::realloc`], with its conditions, if the old or the new size is the system's.
+    /// [`GlobalAlloc::realloc`] by a copy, with the same conditions.
+    #[cold]
     #[inline(never)]
-    unsafe fn resize_large(block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+    unsafe fn move_block(block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
         // SAFETY: the caller guarantees that `block` has `layout`, and that `bytes` is a valid size with its alignment. The copy
         // fits into both blocks, which are distinct.
         unsafe {
-            if is_of_system(layout.size()) && is_of_system(bytes) {
-                return System.realloc(block, layout, bytes);
-            }
             let new = Allocator.alloc(Layout::from_size_align_unchecked(bytes, layout.align()));
             if !new.is_null() {
                 new.copy_from_nonoverlapping(block, layout.size().min(bytes));
@@ -128,35 +114,9 @@ mod mimalloc {
         // SAFETY: takes no pointer, frees no memory in use, and may be called by any thread at any time.
         unsafe { libmimalloc_sys::mi_collect(pace == Pace::Quiet) }
         #[cfg(target_env = "gnu")]
-        glibc::release_memory(pace);
+        medium::glibc::release_memory(pace);
         #[cfg(target_os = "linux")]
         huge_pages::check();
-    }
-
-    #[cfg(target_env = "gnu")]
-    pub(super) mod glibc {
-        use super::{Pace, SYSTEM_BYTES};
-
-        /// With one heap, any thread reuses and releases what another has freed. It keeps its free memory until that is released,
-        /// because new pages cost more than the copy of a value.
-        pub(crate) fn begin() {
-            let mapped_from = 2 * *SYSTEM_BYTES.end() as i32;
-            for (option, value) in [
-                (libc::M_ARENA_MAX, 1),
-                (libc::M_MMAP_THRESHOLD, mapped_from),
-                (libc::M_TRIM_THRESHOLD, 64 << 20),
-            ] {
-                // SAFETY: it takes no pointer, and no other thread runs yet. If it fails, the node keeps more free memory.
-                unsafe { libc::mallopt(option, value) };
-            }
-        }
-
-        pub(super) fn release_memory(pace: Pace) {
-            if pace == Pace::Quiet {
-                // SAFETY: it takes no pointer, frees no memory in use, and may be called by any thread.
-                unsafe { libc::malloc_trim(0) };
-            }
-        }
     }
 
     #[cfg(target_os = "linux")]
