@@ -294,7 +294,7 @@ metrics! {
         "The memory that the process may use: `memory_bytes_max`, or its default for this machine or container.";
     Store Gauge "quorate_store_index_bytes" = Of(Figure::IndexBytes),
         "Memory that can't be evicted: keys and versions of values on disk, tombstones, small values, siblings.";
-    Store Gauge "quorate_store_keys_memory_bytes" = Of(Figure::KeysMemoryBytes),
+    Store Gauge "quorate_keys_memory_bytes" = Of(Figure::KeysMemoryBytes),
         "Memory that the keys need, whether their values are cached or not. Plan for at most 70 % of the budget.";
     Store Gauge "quorate_memory_overhead_bytes" = Of(Figure::MemoryOverheadBytes),
         "Memory that the process has had for ten seconds or more beside keys and values: buffers, connections and the program.";

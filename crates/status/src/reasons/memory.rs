@@ -197,3 +197,19 @@ fn memory_fills(node: &NodeStatus) -> Option<String> {
         )
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overhead_is_named_with_its_size_unless_it_is_usual_for_a_small_node() {
+        let reason = |mib: u64| {
+            let mut node = crate::sample::cluster(1, &[]).statuses.remove(0).unwrap();
+            node.counters.push(Figure::ExcessiveOverheadBytes.entry(mib << 20));
+            memory_overhead(&node)
+        };
+        assert_eq!(reason(63), None);
+        assert!(reason(400).unwrap().starts_with("n1 keeps 400.0 MiB in buffers and connections"));
+    }
+}
