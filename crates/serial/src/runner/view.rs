@@ -94,6 +94,7 @@ impl Records for View {
 
     fn summary(&self, key: &[u8]) -> Option<Summary<'_>> {
         let key = self.hashed(key);
+        mutant!(alone::StoreBeforeJournal if self.uncommitted.by_key.get(key).is_none() && self.own.store.is_some() => return self.own.get(key, Need::Summary).map(Kept::summary));
         let written = self.uncommitted.by_key.get(key).or_else(|| self.recently_committed(key));
         let read = || self.cache.get(key).or_else(|| self.own.get(key, Need::Summary));
         written.map(Stored::summary).or_else(|| read().map(Kept::summary))
