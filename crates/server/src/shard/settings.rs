@@ -9,6 +9,9 @@ use crate::config::{ByteSize, Config, NodeConfig, SplitPolicy, SyncPolicy};
 use crate::state::NodeIdentity;
 use crate::state::memory_budget::MemoryBudget;
 
+/// What one link may have unacknowledged however small the budget is: twice the writes that a Redis client has in progress.
+const LINK_OUTSTANDING_BYTES_MIN: usize = 16 << 20;
+
 /// The settings of shard `shard` of `shards`.
 pub(crate) fn shard_config(
     all: &Config,
@@ -41,6 +44,10 @@ pub(crate) fn shard_config(
     config.limits.serial_time_max = private.limits.serial_time_max;
     config.limits.announces_deletions = true;
     config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
+    // A replica that falls behind keeps these writes in memory, as this node does. Further ones wait on disk, as hints.
+    config.limits.link_outstanding_bytes_max =
+        within_memory(all, ByteSize(config.limits.link_outstanding_bytes_max as u64))
+            .max(LINK_OUTSTANDING_BYTES_MIN);
     config.limits.hints_pending_max = hints.hints_pending_max.div_ceil(shards) as u64;
     config.liveness.ping_every = liveness.ping_every;
     config.liveness.silent_after = liveness.silent_after;
