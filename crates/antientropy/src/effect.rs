@@ -1,7 +1,7 @@
 //! The output of anti-entropy, and the answers to it.
 
 use bytes::Bytes;
-use quorate_types::{AsOf, BucketId, NodeId, PageStart, Record, Refusal, Timestamp};
+use quorate_types::{AsOf, BucketId, CausalContext, NodeId, PageStart, Record, Refusal, Siblings, Timestamp};
 use quorate_wire::{BucketSummary, Difference, FullIf, Outline, Outlined, PageResult, ReadResult, Stage};
 
 /// An action for the shard.
@@ -40,6 +40,13 @@ pub enum Effect {
         /// The newest chain of its key.
         chain: Option<quorate_types::EncodedChain>,
     },
+    /// Delete some siblings of a key in the local replica, through the log. Answered like `Apply`.
+    DeleteSiblings {
+        /// The pull that it belongs to.
+        pull: u64,
+        /// Which ones.
+        purged: PurgedSiblings,
+    },
     /// Seal a bucket, through the log. Answered by [`AntiEntropy::on_sealed`](crate::AntiEntropy::on_sealed).
     Seal {
         /// Identifies the seal.
@@ -58,6 +65,30 @@ pub enum Effect {
     },
     /// A pull has ended.
     Pulled(Pulled),
+}
+
+/// The siblings of a key that a complete replica has deleted and purged. An older disk may still have them, perhaps not in memory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PurgedSiblings {
+    /// The bucket of the key.
+    pub bucket: BucketId,
+    /// The key.
+    pub key: Bytes,
+    /// Up to when that replica has purged the bucket.
+    pub through: Timestamp,
+    /// What it has seen of the key since.
+    pub seen: CausalContext,
+}
+
+impl PurgedSiblings {
+    /// The record that deletes them from `own`, if that has any.
+    pub fn deletion(&self, mut own: Siblings) -> Option<Record> {
+        let (before, version) = (own.values.len(), own.context.version()?);
+        // That replica had every sibling up to its purge. One that it no longer knows was deleted.
+        own.values.retain(|one| one.version.timestamp > self.through || self.seen.contains(one.dot));
+        (own.values.len() < before).then(|| own.into_record(version))
+    }
 }
 
 /// The result of applying a pulled record.

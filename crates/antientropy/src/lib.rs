@@ -44,7 +44,7 @@ mod status;
 mod tests;
 mod window;
 
-pub use effect::{Answer, Applied, Effect, PullScope, Pulled, Request, Source};
+pub use effect::{Answer, Applied, Effect, PullScope, Pulled, PurgedSiblings, Request, Source};
 pub use machine::{AntiEntropy, RepairConfig};
 pub use replica::{HeldRecord, Replica};
 pub use status::{BucketReport, RepairStatus};

@@ -226,6 +226,7 @@ impl AntiEntropy {
                 {
                     out.push(Effect::Apply { pull, bucket, key, record, chain: chain.take() });
                 }
+                self.pulls.take_deletions(pull, out);
             }
             (None, _) => {}
         }

@@ -16,7 +16,7 @@ use quorate_types::{
 };
 use quorate_wire::{FullIf, Outline, Outlined, PageResult, ReadResult};
 
-use crate::effect::{Answer, Applied, PullScope, Request, Source};
+use crate::effect::{Answer, Applied, PullScope, PurgedSiblings, Request, Source};
 use crate::replica::Replica;
 
 /// Most reads in flight per pull.
@@ -54,6 +54,8 @@ pub(crate) struct Pull {
     open: usize,
     /// Records that wait for the log.
     pub(crate) applying: usize,
+    /// Those of them that the shard must still be asked for.
+    pub(crate) purged_siblings: Vec<PurgedSiblings>,
     has_failed: bool,
     /// Whether the replica refused because it is incomplete.
     pub(crate) is_source_behind: bool,
@@ -107,6 +109,7 @@ impl Pull {
             keys,
             open: 0,
             applying: 0,
+            purged_siblings: Vec::new(),
             has_failed: false,
             is_source_behind: false,
             listed: BTreeSet::new(),
@@ -212,13 +215,10 @@ impl Pull {
                 self.fail()
             }
             (Answer::Read(ReadResult::Record(record)), Some(key)) => {
-                let deleted = self
-                    .without_purged_siblings(replica, &key, record.as_ref())
-                    .map(|left| (key.clone(), left));
-                let mut found =
-                    self.unpurged(replica, record.map(|record| (key, record)).into_iter().collect());
-                found.extend(deleted);
-                found
+                if replica.has_siblings(self.bucket, &key) {
+                    self.delete_purged_siblings(key.clone(), record.as_ref());
+                }
+                self.unpurged(replica, record.map(|record| (key, record)).into_iter().collect())
             }
             (Answer::Read(ReadResult::Digest(_)), Some(key)) => {
                 self.keys.push_back((key, FullIf::Always));
@@ -374,7 +374,7 @@ impl Pull {
             replica.held(bucket, &theirs.key).is_none_or(|ours| {
                 let is_newer =
                     as_of.is_later(ours.newest) || (ours.is_of_one_write && ours.newest > theirs.newest);
-                ours.digest != theirs.digest && (!is_newer || replica.siblings(bucket, &theirs.key).is_some())
+                ours.digest != theirs.digest && (!is_newer || replica.has_siblings(bucket, &theirs.key))
             })
         };
         let full = FullIf::UpTo(SMALL_VALUE_BYTES);
@@ -383,34 +383,32 @@ impl Pull {
         let mut purged = purged;
         mutant!(aside::DeletesUpToSeal => purged = self.sealed);
         mutant!(aside::KeepsPurgedKeys => deleted.clear());
-        let deletion = |key: &Bytes| match replica.siblings(bucket, key) {
-            Some(_) => self.without_purged_siblings(replica, key, None),
-            // A later expiry does not bring a value back. The deletion gets the version of that value, so it beats no later write.
-            None => replica
+        for key in deleted.extract_if(.., |key| replica.has_siblings(bucket, key)) {
+            self.delete_purged_siblings(key, None);
+        }
+        // A later expiry does not bring a value back. The deletion gets the version of that value, so it beats no later write.
+        let deletion = |key: &Bytes| {
+            replica
                 .value_version(bucket, key)
                 .filter(|version| version.timestamp <= purged)
-                .map(Record::tombstone),
+                .map(Record::tombstone)
         };
         deleted.into_iter().filter_map(|key| deletion(&key).map(|record| (key, record))).collect()
     }
 
-    /// The record of a restored disk without the siblings that a complete replica has deleted and purged, if it has any.
-    fn without_purged_siblings(
-        &self,
-        replica: &dyn Replica,
-        key: &[u8],
-        theirs: Option<&Record>,
-    ) -> Option<Record> {
-        mutant!(PurgedSiblingsRestored => return None);
-        if self.scope != PullScope::Everything(Source::Complete) {
-            return None;
+    /// Has a restored disk delete the siblings of `key` that a complete replica, which has the record `theirs`, has purged.
+    fn delete_purged_siblings(&mut self, key: Bytes, theirs: Option<&Record>) {
+        mutant!(PurgedSiblingsRestored => return);
+        if self.scope == PullScope::Everything(Source::Complete) && self.purged > Timestamp(0) {
+            let seen = theirs.map(|record| Siblings::of(record.view()).context).unwrap_or_default();
+            self.purged_siblings.push(PurgedSiblings {
+                bucket: self.bucket,
+                key,
+                through: self.purged,
+                seen,
+            });
+            self.applying += 1;
         }
-        let held = replica.siblings(self.bucket, key)?;
-        let (mut ours, theirs) =
-            (Siblings::of(held.view()), theirs.map(|record| Siblings::of(record.view())).unwrap_or_default());
-        let before = ours.values.len();
-        ours.values.retain(|one| one.version.timestamp > self.purged || theirs.context.contains(one.dot));
-        (ours.values.len() < before).then(|| ours.into_record(held.version))
     }
 }
 

@@ -167,6 +167,12 @@ impl Pulls {
         Some((pull.bucket, pull.on_answer(replica, request.key, answer)))
     }
 
+    /// Asks for the deletions of siblings that the last answer to `pull` has shown to be needed.
+    pub(crate) fn take_deletions(&mut self, pull: u64, out: &mut Vec<Effect>) {
+        let all = self.active.get_mut(&pull).into_iter().flat_map(|it| it.purged_siblings.drain(..));
+        out.extend(all.map(|purged| Effect::DeleteSiblings { pull, purged }));
+    }
+
     pub(crate) fn on_unanswered(&mut self, request: &PullRequest) {
         self.window.release(request.reservation, None);
         if let Some(pull) = self.active.get_mut(&request.pull) {

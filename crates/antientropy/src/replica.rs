@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{AsOf, BucketId, NodeId, PartitionId, RangeCount, Record, Timestamp, Version};
+use quorate_types::{AsOf, BucketId, NodeId, PartitionId, RangeCount, Timestamp, Version};
 
 /// A summary of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,9 +108,9 @@ pub trait Replica {
     /// The stored record of `key`.
     fn held(&self, bucket: BucketId, key: &[u8]) -> Option<HeldRecord>;
 
-    /// The stored record of `key`, if it has siblings.
-    fn siblings(&self, _bucket: BucketId, _key: &[u8]) -> Option<Record> {
-        None
+    /// Whether the stored record of `key` has siblings.
+    fn has_siblings(&self, _bucket: BucketId, _key: &[u8]) -> bool {
+        false
     }
 
     /// Up to when it is sealed: older writes that are not stored are refused as too late.

@@ -123,7 +123,7 @@ impl Bench {
                     self.machine.on_sealed(self.now, ticket, &Bucket, &mut effects);
                 }
                 Effect::Purge { .. } => self.purged_at = self.purged_at.or(Some(self.now.mono)),
-                Effect::Apply { .. } => self.applied += 1,
+                Effect::Apply { .. } | Effect::DeleteSiblings { .. } => self.applied += 1,
                 Effect::Reply { .. } | Effect::Pulled(_) => {}
             }
         }

@@ -68,7 +68,7 @@ counters! {
     values_unreadable,
     /// Unreadable values that were copied from another replica.
     values_restored,
-    /// Corrupt values that no other replica had: their records were removed.
+    /// Corrupt values that no other replica had. Their records were removed, or their siblings replaced by those of the others.
     values_given_up,
     /// Writes to peers that were never answered, or whose link ended.
     writes_lost,

@@ -11,7 +11,7 @@ use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark,
 };
 use quorate_wire::internal::{Request, ResponseBody};
-use quorate_wire::{Admin, ChangesReply, Promise, WatchRequest};
+use quorate_wire::{Admin, ChangesReply, IssuedDot, Promise, WatchRequest};
 
 use crate::cross_shard::{ActiveTopology, FormerCopies};
 use crate::deletion::{Deleter, PlannedDeletion};
@@ -26,6 +26,8 @@ pub(crate) enum Outcome {
     Page(PageReply),
     /// The local replica answered a proposal of the coordinator.
     Voted(ReadHandle, Result<Promise, Refusal>),
+    /// The local replica answered the write with this number, whose dot had to wait.
+    Dot(u64, Box<Result<IssuedDot, Refusal>>),
     /// The local replica reported changed keys to a watch that this shard of the node serves.
     Changed(usize, Box<ChangesReply>),
     /// The coordinator has a write for the replicas in the data centre of this node.

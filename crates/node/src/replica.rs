@@ -25,7 +25,8 @@ pub(crate) mod reads;
 pub(crate) mod recent_promises;
 pub(crate) mod room;
 pub(crate) mod seals;
-mod siblings;
+mod sibling_eviction;
+pub(crate) mod siblings;
 mod storage;
 pub(crate) mod streams;
 pub(crate) mod truncation;
@@ -50,6 +51,7 @@ use self::log_waits::LogWaits;
 use self::memory::Memory;
 use self::reads::{Reader, Reads, Waiting};
 use self::seals::Seals;
+use self::siblings::Issuer;
 use self::storage::Storage;
 use self::streams::Streams;
 use self::truncation::Marks;
@@ -71,7 +73,7 @@ pub(crate) const READ_AHEAD: usize = 32;
 enum Stall {
     /// A checkpoint must take the changes.
     Checkpoint,
-    /// It merges with a value on disk, which is rare.
+    /// It merges with a value on disk.
     Value(Ticket),
     /// It is a large purge or drop, whose next part follows in the next tick. Reads are answered in between.
     NextPart,
@@ -109,6 +111,8 @@ fn syncs_atomic(config: &ShardConfig, topology: &Topology) -> bool {
 pub(crate) enum Applied {
     /// It applied a write, which may now be acknowledged.
     Write(Waiter),
+    /// It skipped a write, because the siblings of its key can't be read. The replay of the log may still apply it.
+    Skipped(Waiter),
     /// It applied another entry, and reported any result as an outcome.
     Other,
     /// No entry is durable, or the next one must wait.
@@ -180,6 +184,11 @@ impl LocalReplica {
     pub(crate) fn acceptor(&mut self) -> Acceptor<'_> {
         let LocalReplica { votes, storage, backlog, reads, memory, damage, .. } = self;
         Acceptor { votes, storage, backlog, reads, headroom: memory.headroom(), damage }
+    }
+
+    pub(crate) fn issuer(&mut self) -> Issuer<'_> {
+        let LocalReplica { dots, storage, reads, memory, .. } = self;
+        Issuer { dots, store: &mut storage.store, reads, memory }
     }
 
     /// Whether this node can take more data. Its other shards are assumed to be as full as this one.
@@ -291,9 +300,9 @@ impl LocalReplica {
         }
         let merged = entry.record().map(|(of, record)| match entry {
             Entry::Vote(_) => {
-                store.apply_accepted(of.keyspace, of.token, &of.key, of.record.view(), record.view())
+                store.apply_accepted(of.keyspace, of.token, &of.key, of.record.view(), record.view()).map(Ok)
             }
-            _ => store.apply(of.keyspace, of.token, &of.key, record),
+            _ => store.try_apply(of.keyspace, of.token, &of.key, record.view()),
         });
         if let Some(Access::Pending(ticket)) = merged {
             self.stall = Some(Stall::Value(ticket));
@@ -310,10 +319,15 @@ impl LocalReplica {
             return Applied::Nothing;
         }
         match self.storage.log.next_durable().expect("it was durable above") {
+            Entry::Mutation(mutation) if matches!(merged, Some(Access::Ready(Err(_)))) => {
+                cx.counters.values_unreadable += 1;
+                return Applied::Skipped(mutation.waiter);
+            }
             Entry::Mutation(mutation) => {
+                self.dots.on_applied(&self.storage.store, &mutation.write);
                 cx.counters.applied += 1;
                 cx.counters.applied_changed +=
-                    u64::from(matches!(merged, Some(Access::Ready(Merge::Changed))));
+                    u64::from(matches!(merged, Some(Access::Ready(Ok(Merge::Changed)))));
                 crash_point!("write.applied");
                 return Applied::Write(mutation.waiter);
             }
@@ -410,7 +424,8 @@ impl LocalReplica {
         match self.reads.take_waiting(ticket) {
             Some(Waiting::Read(read)) => self.reader().retry(cx, read),
             Some(Waiting::Promise(pending)) => self.acceptor().answer_promise_again(cx, pending),
-            None => {}
+            Some(Waiting::Dot(pending)) => self.issuer().answer(cx, *pending),
+            None => self.memory.on_fetched(ticket),
         }
         self.stall.take_if(|stall| *stall == Stall::Value(ticket)).is_some()
     }

@@ -422,7 +422,7 @@ impl Shard {
         let cx = &mut self.shared.context(now, out);
         self.requests.sessions_mut().on_tick(now.mono);
         self.jobs.repair.measure_load(cx.counters, now.mono);
-        self.replica.dots.expire_dots(&self.replica.storage, now);
+        self.replica.issuer().expire_dots(now.mono);
         self.poll_jobs(now, Schedule::Periodic, out);
         let cx = &mut self.shared.context(now, out);
         self.replica.run_periodic(cx);

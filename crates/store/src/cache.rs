@@ -15,6 +15,7 @@
 mod expired;
 
 use quorate_types::{KeyspaceId, Token, mutant};
+use smallvec::SmallVec;
 
 use self::expired::ExpiredSearch;
 use crate::bucket::HashedKey;
@@ -60,7 +61,7 @@ impl Default for MemoryLimits {
 /// The memory of a store, and how well it serves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryUse {
-    /// What can't be evicted: keys and versions of cold records, tombstones, small values, siblings, votes, and the
+    /// What can't be evicted: keys and versions of cold records, tombstones, small values, votes, and the
     /// tables of many keyspaces.
     pub index_bytes: usize,
     /// Records whose values can be evicted, now or after the next checkpoint.
@@ -155,10 +156,10 @@ impl Keyspace {
     pub fn evict(&mut self, hashed: HashedKey<'_>, heat: Heat) -> usize {
         let bytes = |it: &Keyspace| it.records.bytes(Pool::Index) + it.records.bytes(Pool::Cache);
         let before = bytes(self);
-        let mut stub = [0; held::STUB_BYTES];
+        let mut stub = SmallVec::new();
         let stub = &mut stub;
         self.convert(hashed, move |held| {
-            *stub = held.stub();
+            *stub = held.whole_stub();
             Some(Held { heat, ..held.with(stub, Residency::Cold) })
         });
         before.saturating_sub(bytes(self))

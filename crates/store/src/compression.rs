@@ -59,7 +59,7 @@ impl Compressor {
     /// Writes the compressed value to `buffer`, and returns whether it is worth keeping.
     fn compress(&mut self, held: Held<'_>, buffer: &mut Vec<u8>) -> bool {
         let value = held.record.value.unwrap_or_default();
-        if held.residency != Residency::Cached || value.len() < VALUE_BYTES_MIN {
+        if held.residency != Residency::Cached || value.len() < VALUE_BYTES_MIN || held.has_siblings() {
             return false;
         }
         buffer.resize(STUB_BYTES + block::get_maximum_output_size(value.len()), 0);

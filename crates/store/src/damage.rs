@@ -5,7 +5,7 @@
 //! with that part.
 //!
 //! A value that can't be read is *lost*: its record stays, so the store never shows an older one, until the owner restores the value
-//! from another replica, or the key is written again.
+//! from another replica, or the key is written again. Lost [siblings](crate::siblings) take no write, because it would replace them unseen.
 //!
 //! Invariant: after an I/O error, a value's run stays until it can be read or replaced. The exception is a write that needs the
 //! value, and holds up all later writes: it waits only for some seconds.
@@ -44,7 +44,7 @@ pub struct LostValue {
 }
 
 impl LostValue {
-    fn hashed(&self) -> HashedKey<'_> {
+    pub(crate) fn hashed(&self) -> HashedKey<'_> {
         HashedKey { token: self.token, key: &self.key }
     }
 }
@@ -103,6 +103,14 @@ impl Store {
     /// The values that could not be read, and why.
     pub fn lost_values(&self) -> &BTreeMap<LostValue, Unreadable> {
         &self.damage.lost
+    }
+
+    /// Whether the key has siblings that could not be read. No write can merge with them.
+    #[doc(hidden)]
+    pub fn has_lost_siblings(&self, keyspace: KeyspaceId, token: Token, key: &Bytes) -> bool {
+        !self.damage.lost.is_empty()
+            && self.damage.lost.contains_key(&LostValue { keyspace, token, key: key.clone() })
+            && self.held(keyspace, token, key).is_some_and(Held::has_siblings)
     }
 
     /// Takes a lost value from another replica's record; whether that has it.

@@ -55,6 +55,7 @@ pub use legacy::image::CheckpointRun;
 pub use legacy::open;
 pub use legacy::part::{BLOCK_BYTES_MAX, PartDone, PartWriter, SLICE_BYTES_MAX};
 pub use legacy::preamble::Preamble;
+pub(crate) use manifest::Format;
 pub use manifest::{Manifest, PartSummary};
 pub use merge::{MergeStep, Merger, lock_checkpoints};
 pub use recovery::{OpenOptions, Opened, RecoveryReport, open_lazily, wal_dir};

@@ -11,8 +11,9 @@ use quorate_types::{PartitionId, RecordRef, Timestamp, Token, value_hash};
 
 use crate::bucket::HashedKey;
 use crate::error::Damage;
-use crate::held::{Held, Residency, STUB_BYTES, stub_of};
+use crate::held::{Held, Residency, stub_of};
 use crate::packed::{self, read_u32, read_u64};
+use crate::siblings::has_stub_length;
 
 const HEAD_BYTES: usize = 4;
 const KIND_BITS: u32 = 3;
@@ -78,7 +79,7 @@ impl<'a> Entry<'a> {
             Kind::Marks | Kind::Removed => return Err(Damage::Fields),
             _ => match (kind, packed::parse_with_chain(body).map_err(Damage::Entry)?) {
                 (Kind::Pinned, (key, ..)) | (Kind::Value, (key, RecordRef { value: Some(_), .. }, _)) => key,
-                (_, (key, RecordRef { value: Some(stub), .. }, _)) if stub.len() == STUB_BYTES => key,
+                (_, (key, record, _)) if has_stub_length(record) => key,
                 _ => return Err(Damage::Fields),
             },
         };
@@ -126,9 +127,17 @@ impl<'a> Entry<'a> {
         }
         let value = packed::value_of(self.body);
         let head = &self.body[..self.body.len() - value.len()];
-        write_head(out, Kind::Cold, head.len() + STUB_BYTES);
-        out.extend_from_slice(head);
-        out.extend_from_slice(&stub_of(value_hash(value), value.len()));
+        let mut write = |stub: &[u8]| {
+            write_head(out, Kind::Cold, head.len() + stub.len());
+            out.extend_from_slice(head);
+            out.extend_from_slice(stub);
+        };
+        // Most records can't have siblings, and need not be unpacked.
+        if packed::has_expiry_version(self.body) {
+            write(&self.held().expect("it has a value").whole_stub());
+        } else {
+            write(&stub_of(value_hash(value), value.len()));
+        }
     }
 }
 

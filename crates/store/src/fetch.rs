@@ -16,12 +16,12 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_types::{BucketId, KeyspaceId, PageStart, PartitionId, Record, Token, rarely};
+use quorate_types::{BucketId, KeyspaceId, PageStart, PartitionId, Record, RecordRef, Token, rarely};
 
 use crate::bucket::HashedKey;
 use crate::cache::Heat;
 use crate::damage::LostValue;
-use crate::disk::{Runs, ValueReader};
+use crate::disk::{Format, Runs, ValueReader};
 use crate::error::DiskError;
 use crate::held::{self, Held, Residency};
 use crate::loading::{Loaded, PartitionReader};
@@ -230,7 +230,8 @@ impl<'a> AvailableValues<'a> {
             return Some(Ok(record));
         }
         let with = |value| Record { version: held.version(), value: Some(value), expiry: held.expiry() };
-        Some(self.value(hashed, held)?.map(with))
+        let record = self.value(hashed, held)?.map(with);
+        Some(record.map(|record| self.store.shortened(self.keyspace, record.view()).unwrap_or(record)))
     }
 
     /// The values of `records` that are only in runs, with one allocation for their keys.
@@ -421,14 +422,26 @@ impl Store {
         }
     }
 
-    /// Caches `value` if the key's record is cold and has this hash.
+    /// A fetched record without the siblings that the last truncation hides; `None` if it has no such siblings.
+    #[inline]
+    fn shortened(&self, keyspace: KeyspaceId, record: RecordRef<'_>) -> Option<Record> {
+        record.has_siblings().then(|| self.truncation(keyspace)?.over_siblings(record))?
+    }
+
+    /// Caches `value` if the key's record is cold and has this hash. If a truncation shortens it, that is a change.
     pub(crate) fn admit(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>, hash: u64, value: &[u8]) {
+        let is_wanted = |held: &Held<'_>| held.is_cold() && held.value_hash() == Some(hash);
+        if self.truncation(keyspace).is_some()
+            && let Some(held) = self.unchecked(keyspace, hashed).filter(is_wanted)
+            && let Some(left) = self.shortened(keyspace, held.with(value, Residency::Cached).record)
+        {
+            return self.replace(keyspace, hashed, Some(Held::new(left.view(), Residency::Cached, 0)));
+        }
         let Some(keyspace) = self.keyspaces.get_mut(&keyspace) else { return };
         self.cache.wake();
         keyspace.convert(hashed, |held| {
             let heat = self.cache.heat_after_fetch(held.heat);
-            let is_wanted = held.is_cold() && held.value_hash() == Some(hash);
-            is_wanted.then(|| Held { heat, ..held.with(value, Residency::Cached) })
+            is_wanted(&held).then(|| Held { heat, ..held.with(value, Residency::Cached) })
         });
     }
 
@@ -436,6 +449,7 @@ impl Store {
     pub fn set_runs(&mut self, runs: Runs) {
         self.unpublished.release(runs.checkpoint());
         self.damage.on_published(&runs);
+        self.changes.evicts_siblings = runs.format() >= Format::ColdSiblings;
         self.runs = runs;
         self.cache.wake();
     }

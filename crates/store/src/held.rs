@@ -5,13 +5,18 @@
 //!                                          and in a compressed one: hash u64 | length u24 | LZ4 block
 //! ```
 //!
+//! The stub of a record with [siblings](crate::siblings) may go on with a list of them.
+//!
 //! Invariants:
 //! - `checkpoint` is that of the record's last change: the run that covers this number has the record, or will have it;
-//! - a *pinned* record is never cold: tombstones, small values, siblings and votes. Merging the last two needs their values.
+//! - a *pinned* record is never cold: tombstones, small values and votes, and siblings until the directory has their format.
 
-use bytes::BufMut;
+use bytes::{BufMut, Bytes};
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::{Expiry, Merge, RecordKind, RecordRef, Timestamp, TruncationMark, Version, value_hash};
+use quorate_types::{
+    Expiry, Merge, Record, RecordKind, RecordRef, Timestamp, TruncationMark, Version, value_hash,
+};
+use smallvec::SmallVec;
 
 use crate::cache::Heat;
 use crate::digest::KeyDigest;
@@ -49,9 +54,9 @@ pub struct Held<'a> {
     pub(crate) chain: &'a [u8],
 }
 
-/// A merge needs the value of a cold record.
+/// The answer depends on the value of a cold record.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ValueNeeded;
+pub struct ValueNeeded;
 
 impl<'a> Held<'a> {
     /// The write that set the value or deleted it.
@@ -79,7 +84,7 @@ impl<'a> Held<'a> {
         self.record.value.is_none()
     }
 
-    /// The whole record, if it is in memory and not compressed. One with siblings always is.
+    /// The whole record, if it is in memory and not compressed.
     pub fn resident(self) -> Option<RecordRef<'a>> {
         (!self.has_stub()).then_some(self.record)
     }
@@ -95,9 +100,20 @@ impl<'a> Held<'a> {
     /// The bytes of its chain and of its value, or of the value's stub, that stay in memory after an eviction.
     pub(crate) fn unevictable_bytes(self) -> usize {
         let bytes = self.record.value.map_or(0, <[u8]>::len);
-        let is_pinned =
-            bytes <= PINNED_BYTES_MAX || !RecordKind::of(self.version(), self.expiry()).merges_by_version();
-        packed::chain_len(self.chain) + if is_pinned { bytes } else { STUB_BYTES }
+        let kept = match RecordKind::of(self.version(), self.expiry()) {
+            RecordKind::Plain if bytes <= PINNED_BYTES_MAX => bytes,
+            RecordKind::Plain => STUB_BYTES,
+            _ => self.unevictable_bytes_of_siblings(),
+        };
+        packed::chain_len(self.chain) + kept
+    }
+
+    /// Its record with an empty value in place of its own, for a caller that asks only whether the key exists and until when.
+    /// `None` with siblings, whose versions and expiries are in the value.
+    #[doc(hidden)]
+    pub fn without_value(self) -> Option<Record> {
+        let value = self.record.value.map(|_| Bytes::new());
+        (!self.has_siblings()).then_some(Record { version: self.version(), value, expiry: self.expiry() })
     }
 
     /// The [`value_hash`] of its value; `None` for a tombstone.
@@ -133,8 +149,10 @@ impl<'a> Held<'a> {
     #[inline]
     pub(crate) fn new(record: RecordRef<'a>, residency: Residency, checkpoint: u64) -> Held<'a> {
         let is_small = record.value.is_none_or(|value| value.len() <= PINNED_BYTES_MAX);
+        // Deleted siblings are a tombstone, and only the value shows whether a record with their mark has siblings at all.
+        let is_marked = || record.expiry.marks_siblings(record.version);
         let must_pin = residency == Residency::Cached
-            && (is_small || !RecordKind::of(record.version, record.expiry).merges_by_version());
+            && (is_small || is_marked() && (record.is_deleted() || !record.has_siblings()));
         let residency = if must_pin { Residency::Pinned } else { residency };
         Held { record, residency, heat: Heat::default(), checkpoint, chain: &[] }
     }
@@ -149,7 +167,7 @@ impl<'a> Held<'a> {
         self.residency == Residency::Cold
     }
 
-    fn has_stub(self) -> bool {
+    pub(crate) fn has_stub(self) -> bool {
         matches!(self.residency, Residency::Cold | Residency::Compressed)
     }
 
@@ -164,9 +182,18 @@ impl<'a> Held<'a> {
         stored.map_or(0, |stored| self.value_bytes() - stored.len())
     }
 
-    /// What stands for its value in a cold record.
+    /// What stands for its value in a cold record without siblings.
     pub(crate) fn stub(self) -> [u8; STUB_BYTES] {
         stub_of(self.value_hash().unwrap_or_default(), self.value_bytes())
+    }
+
+    /// What stands for its value in a cold record of any kind.
+    pub(crate) fn whole_stub(self) -> SmallVec<[u8; STUB_BYTES]> {
+        let mut stub = SmallVec::from_buf(self.stub());
+        if self.has_siblings() {
+            self.list_older_siblings(&mut stub);
+        }
+        stub
     }
 
     /// The same record with its value or its stub, and without its chain.
@@ -188,8 +215,8 @@ impl<'a> Held<'a> {
 
     /// The merge of this cold or compressed record with `incoming`; `None` if that changes nothing.
     pub(crate) fn merge_cold(self, incoming: RecordRef<'_>) -> Result<Option<RecordRef<'_>>, ValueNeeded> {
-        if !incoming.kind().merges_by_version() {
-            return Err(ValueNeeded);
+        if self.has_siblings() || incoming.has_siblings() {
+            return if self.is(incoming) { Ok(None) } else { Err(ValueNeeded) };
         }
         let mut merged = RecordRef { value: None, ..self.record };
         let _: Merge = merged.merge(RecordRef { value: None, ..incoming });

@@ -1,9 +1,8 @@
 //! Lists keys without their values. Keys and versions are always in memory, so such a listing does not wait for the disk.
 //!
 //! A record gets an empty value in place of its own, and a tombstone stays one. So the listings of several replicas merge to the
-//! same versions and expiry as their records. Siblings are always listed whole, because their versions are in the value.
+//! same versions and expiry as their records. Siblings are always listed whole, and fetched for that, because their versions are in the value.
 
-use quorate_types::RecordRef;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 
 use crate::held::{Held, Residency};
@@ -32,8 +31,7 @@ impl ListedValues {
                 held.expiry().at_ms.is_none() && !key.starts_with(&RESERVED_KEY_PREFIX)
             }
         };
-        let is_whole =
-            is_wanted || held.is_tombstone() || held.resident().is_some_and(RecordRef::has_siblings);
+        let is_whole = is_wanted || held.is_tombstone() || held.has_siblings();
         if is_whole { held } else { held.with(&[], Residency::Pinned) }
     }
 }

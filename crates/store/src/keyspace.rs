@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use quorate_types::{
-    KeyspaceId, Merge, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, Token, TruncationMark, mutant,
+    KeyspaceId, Merge, PARTITIONS, PartitionId, RecordRef, Timestamp, Token, TruncationMark, mutant,
 };
 
 pub(crate) use self::buckets::Buckets;
@@ -27,6 +27,7 @@ use crate::history::Horizons;
 use crate::memory::StoreConfig;
 use crate::ordered_index::OrderedIndex;
 use crate::prefetch;
+use crate::siblings::Rewrite;
 use crate::slab::{Slab, Slot};
 
 pub(crate) struct Keyspace {
@@ -49,6 +50,7 @@ pub(crate) struct Keyspace {
     swept: usize,
     pub slicing: Arc<Slicing>,
     pub compressor: Compressor,
+    pub rewrite: Rewrite,
     pub displaced: Displaced,
     pub ordered_index: Option<Box<OrderedIndex>>,
     /// False from its first vote on. Its digests are then computed on demand.
@@ -74,6 +76,7 @@ impl Keyspace {
             swept: 0,
             slicing,
             compressor: Compressor::default(),
+            rewrite: Rewrite::after(None),
             displaced: Displaced::default(),
             ordered_index: None,
             keeps_digests: true,
@@ -93,10 +96,10 @@ impl Keyspace {
         self.buckets.latest_mut(bucket).raise_to(incoming);
         if let Some(mark) = self.mark {
             let Some(left) = mark.over(incoming.record) else { return Ok(Merge::Unchanged) };
-            if let Some(newer) = mark.over_siblings(left) {
+            incoming.record = left;
+            if let Some(newer) = incoming.shortened_by(mark) {
                 return self.apply(bucket, hashed, Held { record: newer.view(), ..incoming }, changes);
             }
-            incoming.record = left;
             self.count_slice(bucket, hashed.token);
         }
         *self.buckets.filter_mut(bucket) |= filter_bit(hashed.token);
@@ -128,11 +131,11 @@ impl Keyspace {
                 shared.displaced.add(hashed.key, held);
             }
             let Some(left) = held.over(mark) else { continue };
-            let siblings = mark.and_then(|mark| mark.over_siblings(left.record));
-            let record = siblings.as_ref().map_or(left.record, Record::view);
-            bucket.insert(hashed, Held { record, ..left }, &mut shared);
+            let shortened = mark.and_then(|mark| left.shortened_by(mark));
+            let left = left.or_shortened(shortened.as_ref());
+            bucket.insert(hashed, left, &mut shared);
             filter |= filter_bit(hashed.token);
-            latest.raise_to(Held { record, ..left });
+            latest.raise_to(left);
             if let Some(inserted) = &mut inserted {
                 inserted.push(hashed);
             }

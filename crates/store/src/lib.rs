@@ -117,6 +117,7 @@ mod purge;
 mod range_page;
 mod scan;
 mod sharing;
+mod siblings;
 mod slab;
 #[cfg(test)]
 mod testing;
@@ -149,6 +150,7 @@ pub mod internal {
     pub use crate::disk::small_files::SmallFile;
     pub use crate::disk::snapshot::refill::{Refill, replaced_dirs};
     pub use crate::eviction::{CacheUsage, SampledRecord};
+    pub use crate::held::ValueNeeded;
     pub use crate::keys::ListedValues;
     pub use crate::maintenance::{
         Appended, AppendedRecords, CheckpointStep, Checkpointer, Compactor, CompactorEvent, DiskContext,
@@ -157,4 +159,5 @@ pub mod internal {
     };
     pub use crate::order::Bounds;
     pub use crate::range_page::{RangeBounds, RangeRecords};
+    pub use crate::siblings::RewriteStep;
 }

@@ -16,8 +16,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_types::{KeyspaceId, PARTITIONS, PartitionId, Record, RecordRef, Token, crash_point, mutant};
 
+use crate::bucket::HashedKey;
 use crate::counts::Totals;
-use crate::disk::{Contents, KeyspaceSummary, Runs};
+use crate::disk::{Contents, Format, KeyspaceSummary, Runs};
 use crate::entry::Kind;
 use crate::fetch::{Job, Unreadable};
 use crate::held::Held;
@@ -149,6 +150,7 @@ impl Store {
         store.changes.checkpoint = runs.checkpoint() + 1;
         // After a start, merges keep all truncated records with embedded votes until a checkpoint has released them.
         store.changes.is_needed = runs.embeds_votes() && store.truncations().next().is_some();
+        store.changes.evicts_siblings = runs.format() >= Format::ColdSiblings;
         store.runs = runs;
         store
     }
@@ -304,9 +306,11 @@ impl Store {
         let seed = self.config.hash_seed;
         match entry {
             LogEntry::Mutation { keyspace, key, record } => {
-                if let Access::Pending(ticket) = self.apply_view(keyspace, Token::of(key, seed), key, record)
-                {
-                    return Access::Pending(ticket);
+                let token = Token::of(key, seed);
+                match self.try_apply(keyspace, token, key, record) {
+                    Access::Pending(ticket) => return Access::Pending(ticket),
+                    Access::Ready(Err(_)) => self.note_unmerged(keyspace, HashedKey { token, key }),
+                    Access::Ready(Ok(_)) => {}
                 }
             }
             LogEntry::Vote { keyspace, key, vote, record: Some(record) } => {

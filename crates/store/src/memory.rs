@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_types::{
     BucketId, KeyspaceId, Merge, PARTITIONS, PageStart, PartitionId, Record, RecordRef, Timestamp, Token,
-    TruncationMark,
+    TruncationMark, mutant,
 };
 
 use self::keyspaces::Keyspaces;
@@ -52,6 +52,16 @@ impl<T> Access<T> {
         match self {
             Access::Ready(answer) => Some(answer),
             Access::Pending(_) => None,
+        }
+    }
+
+    /// The same with `change` applied to the answer.
+    #[doc(hidden)]
+    #[inline]
+    pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Access<U> {
+        match self {
+            Access::Ready(answer) => Access::Ready(change(answer)),
+            Access::Pending(ticket) => Access::Pending(ticket),
         }
     }
 }
@@ -134,8 +144,9 @@ impl Store {
     ///
     /// Copies the record into the slab. Allocates once in thousands of calls, and for each large record.
     ///
-    /// [`Access::Pending`], with nothing applied, only if a cold value stays and its expiry changes, or it becomes a sibling.
-    /// After an I/O error it stays pending for up to 20 calls of [`Store::check_damage`]; then the value counts as lost.
+    /// [`Access::Pending`], with nothing applied, only if a cold value stays and its expiry changes, or siblings are merged with it.
+    /// After an I/O error it stays pending for up to 20 calls of [`Store::check_damage`]; then the value counts as lost. Lost siblings
+    /// stay unchanged.
     #[inline]
     pub fn apply(
         &mut self,
@@ -155,9 +166,21 @@ impl Store {
         key: &[u8],
         incoming: RecordRef<'_>,
     ) -> Access<Merge> {
+        self.try_apply(keyspace, token, key, incoming).map(|merge| merge.unwrap_or(Merge::Unchanged))
+    }
+
+    /// [`Store::apply_view`] with an error if nothing was applied because the siblings of the key can't be read.
+    #[doc(hidden)]
+    pub fn try_apply(
+        &mut self,
+        keyspace: KeyspaceId,
+        token: Token,
+        key: &[u8],
+        incoming: RecordRef<'_>,
+    ) -> Access<Result<Merge, Unreadable>> {
         let hashed = HashedKey { token, key };
         match self.merge(keyspace, hashed, incoming, Residency::Cached, &[]) {
-            Some(merge) => Access::Ready(merge),
+            Some(merge) => Access::Ready(Ok(merge)),
             None => self.merge_with_value(keyspace, hashed, incoming),
         }
     }
@@ -203,8 +226,13 @@ impl Store {
         id: KeyspaceId,
         hashed: HashedKey<'_>,
         incoming: RecordRef<'_>,
-    ) -> Access<Merge> {
+    ) -> Access<Result<Merge, Unreadable>> {
         let held = self.unchecked(id, hashed).expect("the merge found a cold record");
+        let has_siblings = held.has_siblings();
+        mutant!(cold::MergeDropsColdSiblings if has_siblings => {
+            self.replace(id, hashed, None);
+            return self.try_apply(id, hashed.token, hashed.key, incoming);
+        });
         let (wanted, stub) = (Wanted::of(hashed, held), held.stub());
         let mut lost = held.with(&stub, Residency::Cold);
         lost.record.expiry = incoming.expiry;
@@ -220,13 +248,14 @@ impl Store {
         self.fetches.retries = 0;
         match fetched {
             Ok(value) => self.admit(id, hashed, wanted.hash, &value),
+            Err(why) if has_siblings => return Access::Ready(Err(why)),
             Err(_) if !incoming.kind().merges_by_version() => self.replace(id, hashed, None),
             Err(_) => {
                 self.replace(id, hashed, Some(lost));
-                return Access::Ready(Merge::Changed);
+                return Access::Ready(Ok(Merge::Changed));
             }
         }
-        self.apply_view(id, hashed.token, hashed.key, incoming)
+        self.try_apply(id, hashed.token, hashed.key, incoming)
     }
 
     /// Deletes all records of `keyspace` up to `mark`, including those that arrive later. Idempotent. O(1): records are

@@ -7,7 +7,7 @@
 //! Invariant: an outline equals the one that is computed from all records, which is what older releases send.
 
 use bytes::Bytes;
-use quorate_types::{AsOf, BucketId, ListedKey, RangeCount, RecordRef, Siblings, Token};
+use quorate_types::{AsOf, BucketId, ListedKey, RangeCount, RecordRef, Token};
 
 use crate::bucket::{Bucket, HashedKey, Slice};
 use crate::digest::{BucketDigest, record_digest};
@@ -33,18 +33,17 @@ pub fn key_digest(key: &[u8], record: RecordRef<'_>) -> u64 {
     record_digest(key, record) as u64
 }
 
-fn has_later_sibling(record: RecordRef<'_>, as_of: AsOf) -> bool {
-    record.has_siblings() && as_of.is_later(record.version.timestamp)
+fn has_later_sibling(held: Held<'_>, as_of: AsOf) -> bool {
+    held.has_siblings() && as_of.is_later(held.version().timestamp)
 }
 
 /// What a record adds to a digest; `None` if it is left out. A later write does not replace all siblings, so the earlier ones count.
 fn digest_as_of(key: &[u8], held: Held<'_>, as_of: AsOf) -> Option<u128> {
-    if !has_later_sibling(held.record, as_of) {
+    if !has_later_sibling(held, as_of) {
         return as_of.includes(held.record).then(|| held.digest(key));
     }
-    let siblings = Siblings::of(held.record).values.into_iter().map(|sibling| sibling.to_record());
-    let earlier = siblings.filter(|sibling| as_of.includes(sibling.view()));
-    let digest = earlier.map(|sibling| record_digest(key, sibling.view())).reduce(u128::wrapping_add);
+    let earlier = held.older_siblings().filter(|sibling| as_of.includes(sibling.record));
+    let digest = earlier.map(|sibling| sibling.digest(key)).reduce(u128::wrapping_add);
     digest.or(as_of.includes(held.record).then_some(0))
 }
 
@@ -106,7 +105,7 @@ impl Store {
             let digest = &mut digests[usize::from(range)];
             digest.add(slice.summary.digest.0);
             for (key, held) in keyspace.read_slice(slice, notes) {
-                if !as_of.includes(held.record) || has_later_sibling(held.record, as_of) {
+                if !as_of.includes(held.record) || has_later_sibling(held, as_of) {
                     digest.subtract(held.digest(key));
                     digest.add(digest_as_of(key, held, as_of).unwrap_or(0));
                 }

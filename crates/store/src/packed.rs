@@ -22,7 +22,7 @@ const EXPIRY_VERSION: u8 = 2;
 const EXPIRES: u8 = 4;
 const CHAIN: u8 = 8;
 const FLAGS_KNOWN: u8 = TOMBSTONE | EXPIRY_VERSION | EXPIRES | CHAIN;
-const VERSION_BYTES: usize = 12;
+pub(crate) const VERSION_BYTES: usize = 12;
 
 /// The bytes that [`write`] will write for `key` and `record`.
 pub(crate) fn len(key: &[u8], record: RecordRef<'_>) -> usize {
@@ -121,6 +121,12 @@ pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
     split_key(&bytes[head_len(bytes[0])..]).expect("a bucket holds only what this module packed").0
 }
 
+/// Whether the expiry of the record in `bytes` has a version of its own, as that of siblings always has.
+#[inline]
+pub(crate) fn has_expiry_version(bytes: &[u8]) -> bool {
+    bytes[0] & EXPIRY_VERSION != 0
+}
+
 /// The value in `bytes` that [`write_with_chain`] wrote; empty for a tombstone.
 #[inline]
 pub(crate) fn value_of(bytes: &[u8]) -> &[u8] {
@@ -166,7 +172,7 @@ fn split_chain(bytes: &[u8]) -> Result<(&[u8], &[u8]), EntryInvalid> {
 }
 
 #[inline]
-fn version_bytes(version: Version) -> [u8; VERSION_BYTES] {
+pub(crate) fn version_bytes(version: Version) -> [u8; VERSION_BYTES] {
     let mut bytes = [0; VERSION_BYTES];
     bytes[..8].copy_from_slice(&version.timestamp.0.to_le_bytes());
     bytes[8..].copy_from_slice(&version.node.0.to_le_bytes());
@@ -174,7 +180,7 @@ fn version_bytes(version: Version) -> [u8; VERSION_BYTES] {
 }
 
 #[inline]
-fn read_version(bytes: &[u8]) -> Version {
+pub(crate) fn read_version(bytes: &[u8]) -> Version {
     Version::new(Timestamp(read_u64(bytes)), NodeId(read_u32(&bytes[8..])))
 }
 

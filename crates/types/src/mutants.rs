@@ -557,6 +557,17 @@ pub mod one_source {
     }
 }
 
+/// Bugs in the treatment of records whose values are on disk.
+pub mod cold {
+    mutants! {
+        #[non_exhaustive]
+        DotFromColdRecord: "a replica issues a dot as if siblings on disk did not exist",
+        MergeDropsColdSiblings: "a write replaces the siblings on disk instead of merging with them",
+        PurgeSkipsColdSiblings: "a restored disk keeps siblings on disk that the other replicas have deleted and purged",
+        ColdValueProposedEmpty: "a round that has left the value out proposes the record again without it",
+    }
+}
+
 /// Bugs in the erasure of deleted values.
 pub mod erasure {
     mutants! {

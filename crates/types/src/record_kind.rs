@@ -1,4 +1,4 @@
-//! The kinds of records, and what depends on the kind: how records merge, whether they may be evicted, and what a client sees.
+//! The kinds of records, and what depends on the kind: how records merge, and what a client sees.
 //!
 //! Logs, hints and digests treat all records alike. The kind is marked in the version of the expiry, so it is also known for a
 //! record whose value is on disk or of which only a digest was sent.
@@ -23,7 +23,7 @@ impl RecordKind {
         if expiry.marks_siblings(version) { RecordKind::Siblings } else { RecordKind::Plain }
     }
 
-    /// Whether a newer version replaces an older one. If not, a merge needs both values, so the store never evicts them.
+    /// Whether a newer version replaces an older one. If not, a merge needs both values.
     #[inline]
     pub fn merges_by_version(self) -> bool {
         match self {

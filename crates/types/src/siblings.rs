@@ -65,6 +65,22 @@ impl TruncationMark {
     }
 }
 
+impl<'a> RecordRef<'a> {
+    /// Each of its siblings as a record under last write wins, without a copy. A record of another kind has none.
+    #[doc(hidden)]
+    pub fn each_sibling(self) -> impl Iterator<Item = RecordRef<'a>> {
+        let encoded = self.value.filter(|_| self.has_siblings());
+        let list = encoded.and_then(|bytes| postcard::take_from_bytes(&bytes[HEADER.len()..]).ok());
+        let (count, mut rest): (usize, &[u8]) = list.unwrap_or_default();
+        (0..count).map_while(move |_| {
+            let fields: (Version, Dot, &[u8], Option<u64>);
+            (fields, rest) = postcard::take_from_bytes(rest).ok()?;
+            let (version, _, value, at_ms) = fields;
+            Some(RecordRef { version, value: Some(value), expiry: Expiry { version, at_ms } })
+        })
+    }
+}
+
 impl Siblings {
     /// The state in `record`, with copies of its values. Any other record counts as a write that replaces older ones
     /// of its kind.
@@ -130,8 +146,14 @@ impl Siblings {
     /// Removes the values that `mark` hides; whether there were any. Their dots go too: such a write may come again with a
     /// version above the mark, and must not count as replaced.
     fn truncate(&mut self, mark: TruncationMark) -> bool {
+        self.forget(|version| version.timestamp <= mark.0)
+    }
+
+    /// Removes the values with these versions and their dots, as if they had never arrived; whether there were any.
+    #[doc(hidden)]
+    pub fn forget(&mut self, is_forgotten: impl Fn(Version) -> bool) -> bool {
         let before = self.values.len();
-        for hidden in self.values.extract_if(.., |sibling| sibling.version.timestamp <= mark.0) {
+        for hidden in self.values.extract_if(.., |sibling| is_forgotten(sibling.version)) {
             self.context.remove(hidden.dot);
         }
         self.values.len() < before

@@ -9,14 +9,17 @@
 //! - the record is given up only if its value is corrupt and every other replica has answered with an older one or none. Without
 //!   other replicas it stays, and reads of it are refused, until an operator gives it up;
 //! - a newer record of another replica is never stored from here. While an open promise keeps it out, promises are answered with
-//!   it: else no round might get a majority.
+//!   it: else no round might get a majority;
+//! - lost siblings take no write, so the other replicas move on. They are replaced by the merge of all other copies, which has
+//!   every write that this replica has acknowledged together with another.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
-use quorate_store::LostValue;
-use quorate_types::{Mono, NodeId, Version};
+use quorate_store::{Held, LostValue};
+use quorate_types::internal::Cause;
+use quorate_types::{Mono, NodeId, Record, Version};
 use quorate_wire::{ChainedRecord, FullIf, PeerMessage, ReadResult};
 
 use super::Job;
@@ -46,6 +49,15 @@ struct ValueFetch {
     unanswered: usize,
     /// Whether all answers so far were older.
     are_all_older: bool,
+    /// If the lost record has siblings: the answers so far.
+    siblings: Option<OtherSiblings>,
+}
+
+#[derive(Debug)]
+struct OtherSiblings {
+    merged: Option<Record>,
+    /// Whether each other replica has sent its record, or can't read it either.
+    is_complete: bool,
 }
 
 impl Job for LostValueFetches {
@@ -74,10 +86,9 @@ impl Job for LostValueFetches {
             bytes += held.value_bytes();
             bytes - held.value_bytes() < LOST_BYTES_MAX
         });
-        let next: Vec<_> = fitting.map(|(lost, held)| (lost.clone(), held.version())).collect();
-        self.last = next.last().map(|(lost, _)| lost.clone());
-        for (lost, version) in next {
-            self.ask_for_value(cx, lost, version);
+        for (lost, held) in fitting {
+            self.last = Some(lost.clone());
+            self.ask_for_value(cx, lost.clone(), held);
         }
     }
 
@@ -90,18 +101,21 @@ impl Job for LostValueFetches {
 
 impl LostValueFetches {
     fn on_unanswered(&mut self, number: u32) {
+        if let Some(siblings) = self.open.get_mut(&number).and_then(|fetch| fetch.siblings.as_mut()) {
+            siblings.is_complete = false;
+        }
         self.on_answered(number, |_| false);
     }
 
-    /// `is_older`: whether the other replica lacks this version and all newer ones. Returns the value if all do.
+    /// `is_older`: whether the other replica lacks this version and all newer ones. Returns the fetch if that was its last answer.
     fn on_answered(&mut self, number: u32, is_older: impl FnOnce(Version) -> bool) -> Option<ValueFetch> {
         let fetch = self.open.get_mut(&number)?;
         fetch.are_all_older &= is_older(fetch.version);
         fetch.unanswered -= 1;
-        (fetch.unanswered == 0).then(|| self.open.remove(&number))?.filter(|fetch| fetch.are_all_older)
+        (fetch.unanswered == 0).then(|| self.open.remove(&number))?
     }
 
-    fn ask_for_value(&mut self, cx: &mut Context, lost: LostValue, version: Version) {
+    fn ask_for_value(&mut self, cx: &mut Context, lost: LostValue, held: Held<'_>) {
         let (topology, partition) = (cx.topology.current(), lost.token.partition());
         let Some(placement) = topology.keyspace(lost.keyspace) else { return };
         let others = placement.replica_sets(partition).replicas();
@@ -116,7 +130,10 @@ impl LostValueFetches {
             PendingRead { deadline: cx.now.mono + ANSWER_WAIT, kind: ReadKind::LostValue(self.last_number) };
         // An absent replica is not asked, but it may have the value.
         let are_all_older = !cx.awaits_one_of(placement.replicas(partition));
-        let fetch = ValueFetch { lost, version, unanswered: others.len(), are_all_older };
+        let siblings =
+            held.has_siblings().then_some(OtherSiblings { merged: None, is_complete: are_all_older });
+        let fetch =
+            ValueFetch { lost, version: held.version(), unanswered: others.len(), are_all_older, siblings };
         self.open.insert(self.last_number, fetch);
         for to in others {
             let (key, full, time_left_ms) = (key.clone(), FullIf::Always, ANSWER_WAIT.as_millis() as u32);
@@ -145,20 +162,32 @@ impl LostValueFetches {
         result: ReadResult,
     ) {
         let answer = match result {
-            ReadResult::Record(record) => ChainedRecord { record, chain: None },
-            ReadResult::Chained(chained) => *chained,
+            ReadResult::Record(record) => Some(ChainedRecord { record, chain: None }),
+            ReadResult::Chained(chained) => Some(*chained),
+            ReadResult::Refused(why) if why.cause() == Cause::ValueUnreadable => None,
             _ => return self.on_unanswered(number),
         };
-        let theirs = answer.record.as_ref().map(|record| record.version);
-        if let Some(fetch) = self.open.get(&number) {
+        let theirs = answer.as_ref().map(|answer| answer.record.as_ref().map(|record| record.version));
+        if let Some((fetch, answer)) = self.open.get_mut(&number).zip(answer) {
+            if let Some((OtherSiblings { merged, .. }, record)) =
+                fetch.siblings.as_mut().zip(answer.record.as_ref())
+            {
+                merged.get_or_insert_with(|| record.clone()).merge(record);
+            }
             replica.damage.restore(&mut replica.storage, cx.counters, &fetch.lost, fetch.version, answer);
         }
-        let store = replica.store();
-        if let Some(ValueFetch { lost, version, .. }) = self.on_answered(number, |ours| theirs < Some(ours))
-            && store.held(lost.keyspace, lost.token, &lost.key).is_some_and(|held| held.version() == version)
-            && !cx.topology.is_only_copy(&lost)
-        {
-            replica.storage.give_up_value(cx.counters, &lost);
+        let ended = self.on_answered(number, |ours| theirs.is_some_and(|theirs| theirs < Some(ours)));
+        let Some(ValueFetch { lost, version, are_all_older, siblings, .. }) = ended else { return };
+        let held = replica.store().held(lost.keyspace, lost.token, &lost.key);
+        if held.is_none_or(|held| held.version() != version) || cx.topology.is_only_copy(&lost) {
+            return;
+        }
+        match siblings {
+            Some(OtherSiblings { merged, is_complete: true }) if merged.is_some() || !are_all_older => {
+                replica.damage.restore_siblings(&mut replica.storage, cx, lost, merged.as_ref());
+            }
+            _ if are_all_older => _ = replica.storage.give_up_value(cx.counters, &lost),
+            _ => {}
         }
     }
 }

@@ -16,9 +16,10 @@ mod view;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_antientropy::{Answer, AntiEntropy, Applied, Effect, Replica, Request, Source};
+use quorate_antientropy::{Answer, AntiEntropy, Applied, Effect, PurgedSiblings, Replica, Request, Source};
 use quorate_coordinator::{IfBehind, WriteResult};
 use quorate_store::log::PartitionMark;
+use quorate_store::{Access, Ticket};
 use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp};
 use quorate_wire::{
     Compare, CompareSum, Difference, DifferenceKind, Inventory, OutlineRequest, Outlined, PeerMessage, Stage,
@@ -65,6 +66,8 @@ pub(crate) struct Repair {
     last_request: u64,
     /// First requests of pulls that wait for this replica, and until when.
     waiting: Vec<(LinkId, OutlineRequest, Mono)>,
+    /// The deletions of siblings that wait for the disk, each with its pull.
+    deletions: BTreeMap<Ticket, (u64, PurgedSiblings)>,
     effects: Vec<Effect>,
     /// When the load was last measured, and the requests until then.
     load: (Mono, u64),
@@ -81,6 +84,7 @@ impl Job for Repair {
             requests: BTreeMap::new(),
             last_request: 0,
             waiting: Vec::new(),
+            deletions: BTreeMap::new(),
             effects: Vec::new(),
             load: (Mono(0), 0),
             is_busy: false,
@@ -138,6 +142,11 @@ impl Job for Repair {
             }),
             JobResult::Transferred(bucket) => {
                 self.transfers.on_durable(cx, replica, &mut self.machine, *bucket);
+            }
+            JobResult::Fetched(ticket) => {
+                if let Some((pull, purged)) = self.deletions.remove(ticket) {
+                    self.delete_siblings(cx, replica, pull, purged);
+                }
             }
             JobResult::MovedAway(bucket) => self.machine.cancel_pulls(*bucket),
             _ => {}
@@ -398,12 +407,11 @@ impl Repair {
             Effect::Reply { to, result } => self.reply_compared(cx, to, result),
             Effect::Apply { pull, bucket, key, record, chain } => {
                 let (keyspace, token) = (bucket.keyspace, cx.topology.ring().token(&key));
-                match replica.append_pulled(cx, pull, KeyedRecord { keyspace, token, key, record }, chain) {
-                    Ok(true) => {}
-                    Ok(false) => self.machine.on_applied(pull, Applied::Unchanged),
-                    Err(_) => self.machine.on_applied(pull, Applied::Never),
-                }
+                let appended =
+                    replica.append_pulled(cx, pull, KeyedRecord { keyspace, token, key, record }, chain);
+                self.on_appended(pull, &appended);
             }
+            Effect::DeleteSiblings { pull, purged } => self.delete_siblings(cx, replica, pull, purged),
             Effect::Seal { ticket, bucket, through } => {
                 let mark = PartitionMark { keyspace: bucket.keyspace, partition: bucket.partition, through };
                 match replica.storage.check_log() {
@@ -417,6 +425,29 @@ impl Repair {
                 cx.notify_jobs(JobResult::PurgeAgreed(PartitionMark { keyspace, partition, through }));
             }
             Effect::Pulled(pulled) => self.transfers.on_source_pulled(cx, replica, &mut self.machine, pulled),
+        }
+    }
+
+    /// Reports a pulled record that is not in the log. The others are reported when they are applied.
+    fn on_appended(&mut self, pull: u64, appended: &Result<bool, Refusal>) {
+        match appended {
+            Ok(true) => {}
+            Ok(false) => self.machine.on_applied(pull, Applied::Unchanged),
+            Err(_) => self.machine.on_applied(pull, Applied::Never),
+        }
+    }
+
+    /// Deletes the `purged` siblings of a key, once its value is in memory. The pull is not complete before that.
+    fn delete_siblings(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        pull: u64,
+        purged: PurgedSiblings,
+    ) {
+        match replica.append_deletion_of(cx, pull, &purged) {
+            Access::Ready(appended) => self.on_appended(pull, &appended),
+            Access::Pending(ticket) => drop(self.deletions.insert(ticket, (pull, purged))),
         }
     }
 

@@ -62,6 +62,8 @@ pub(crate) enum Feature {
     Undelete,
     /// They report slow disks and late peers, and rank runners by the verdict.
     Delays,
+    /// They read the stubs of siblings from their disks.
+    SiblingsOnDisk,
 }
 
 /// Their programs can have every Redis command of this release.
@@ -107,6 +109,7 @@ impl Protocol {
             Feature::LatestFormats => wire::internal::PROTOCOL_STORED,
             Feature::Undelete => wire::internal::PROTOCOL_UNDELETE,
             Feature::Delays => wire::internal::PROTOCOL_DELAYS,
+            Feature::SiblingsOnDisk => wire::internal::PROTOCOL_SIBLINGS_ON_DISK,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first

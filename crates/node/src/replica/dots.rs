@@ -133,7 +133,7 @@ impl Dots {
         range
     }
 
-    /// The store has dropped records of a partition that may exist elsewhere.
+    /// The store has dropped records of a partition that may exist elsewhere, or can't show one now.
     pub(crate) fn forget(&mut self, partition: PartitionId) {
         if self.last > Timestamp(0) {
             self.forgotten.insert(partition, self.last);
@@ -143,6 +143,16 @@ impl Dots {
     /// A truncation has removed dots from the store. Their writes may come again, with a later version.
     pub(crate) fn on_truncated(&mut self) {
         self.truncated = self.last;
+    }
+
+    /// Removes the dots of one key that have arrived in the store, whose context `held` returns.
+    pub(super) fn remove_arrived(&mut self, key: &KeyOfDots, held: impl FnOnce() -> CausalContext) {
+        let Some(dots) = self.in_flight.get_mut(key) else { return };
+        let held = held();
+        dots.retain(|one| !held.contains(one.range.last()));
+        if dots.is_empty() {
+            self.in_flight.remove(key);
+        }
     }
 
     /// Removes the dots that have arrived in the store, whose contexts `held` returns, and those that are overdue.

@@ -2,12 +2,13 @@
 
 use quorate_membership::Placement;
 use quorate_store::disk::SpaceLevel;
-use quorate_store::{Changes, Store};
+use quorate_store::{Changes, Store, Ticket};
 use quorate_types::{BucketId, Mono};
 use quorate_wire::{Health, PeerMessage};
 
 use super::compression::MemoryCompression;
 use super::headroom::Headroom;
+use super::sibling_eviction::SiblingEviction;
 use super::storage::Storage;
 use crate::config::ShardConfig;
 use crate::context::Context;
@@ -28,6 +29,7 @@ pub(crate) struct Memory {
     is_disk_full: bool,
     headroom: Headroom,
     compression: MemoryCompression,
+    siblings: SiblingEviction,
     /// Whether the store has the ordered indexes that the topology asks for, and no others.
     are_indexes_current: bool,
     /// Whether memory or disk ever had a limit. Until then peers need no reports.
@@ -44,6 +46,7 @@ impl Memory {
             is_disk_full: false,
             headroom: Headroom::new(config),
             compression: MemoryCompression::default(),
+            siblings: SiblingEviction::default(),
             are_indexes_current: false,
             is_limited: false,
             applied: (0, Mono(0)),
@@ -74,7 +77,7 @@ impl Memory {
     /// Converts and evicts values, builds or frees ordered indexes, and starts the reads from disk of this tick.
     pub(crate) fn maintain_store(&mut self, cx: &mut Context, storage: &mut Storage) {
         let store = &mut storage.store;
-        self.has_work = self.compression.convert(cx.topology.current(), store);
+        self.has_work = self.compression.convert(cx.topology.current(), store) | self.siblings.step(store);
         if !self.are_indexes_current {
             let ordered = cx.topology.current().keyspaces().filter(|keyspace| keyspace.spec().is_ordered());
             store.set_ordered(&ordered.map(Placement::id).collect::<Vec<_>>());
@@ -101,6 +104,7 @@ impl Memory {
     /// Frees the store's buffers if nothing was written for [`Changes::KEPT_FOR`], and measures the free room.
     pub(super) fn run_periodic(&mut self, cx: &Context, store: &mut Store) {
         self.compression.run_periodic();
+        self.siblings.run_periodic(cx, store);
         store.set_time(cx.now.wall_ms);
         let (applied, since) = self.applied;
         if applied != cx.counters.applied {
@@ -110,6 +114,10 @@ impl Memory {
         }
         let lost = cx.topology.current().members().iter().filter(|member| member.state.is_lost());
         self.headroom.measure(cx.now, store, lost.count());
+    }
+
+    pub(super) fn on_fetched(&mut self, ticket: Ticket) {
+        self.siblings.on_fetched(ticket);
     }
 
     /// Tells the peer on an inbound link how much room this shard has, and which members it can't reach.

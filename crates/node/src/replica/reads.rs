@@ -21,6 +21,7 @@ use super::further::{fill_page, with_further};
 use super::incoming::Incoming;
 use super::log_queue::PendingVote;
 use super::recent_promises::RecentPromises;
+use super::siblings::PendingDot;
 use super::truncation::{Marks, send_mark};
 use crate::context::Context;
 use crate::counters::NodeCounters;
@@ -67,6 +68,7 @@ pub(super) enum DelayedRead {
 pub(super) enum Waiting {
     Read(DelayedRead),
     Promise(Box<PendingVote>),
+    Dot(Box<PendingDot>),
 }
 
 /// The reads that are not answered yet.
@@ -89,6 +91,16 @@ impl Reads {
 
     pub(crate) fn has_queued(&self) -> bool {
         !self.queued.is_empty()
+    }
+
+    /// Refuses a read if too many wait for the disk.
+    #[inline]
+    pub(super) fn check_room(&self, counters: &mut NodeCounters) -> Result<(), Refusal> {
+        if self.waiting.len() < DISK_READS_MAX {
+            return Ok(());
+        }
+        counters.hits.add(Limit::DiskReads);
+        Err(Refusal::overloaded(Limit::DiskReads))
     }
 
     pub(super) fn wait_for(&mut self, ticket: Ticket, waiting: Waiting) {
@@ -139,7 +151,7 @@ impl Reader<'_> {
         if let Some(digest) = self.cold_digest(read) {
             return Some(ReadResult::Digest(digest));
         }
-        let may_wait = self.check_disk_reads(cx.counters);
+        let may_wait = self.reads.check_room(cx.counters);
         match may_wait.map(|()| self.store.get(read.keyspace, read.token, &read.key)) {
             Ok(Access::Ready(Ok(mut record))) => {
                 mutant!(ReplicaJudgesExpiry => record.take_if(|record| record.is_expired(cx.now.wall_ms)));
@@ -186,15 +198,6 @@ impl Reader<'_> {
         };
         // A chain is sent only with its record.
         self.store.vote(*keyspace, *token, key).is_none().then_some(digest)
-    }
-
-    #[inline]
-    fn check_disk_reads(&self, counters: &mut NodeCounters) -> Result<(), Refusal> {
-        if self.reads.waiting.len() < DISK_READS_MAX {
-            return Ok(());
-        }
-        counters.hits.add(Limit::DiskReads);
-        Err(Refusal::overloaded(Limit::DiskReads))
     }
 
     /// A record of the store with its chain, or only its digest if `full` allows that.
@@ -292,7 +295,7 @@ impl Reader<'_> {
         }
         let bucket = BucketId { keyspace: read.ask.keyspace, partition: read.ask.partition };
         let readable = self.check_readable(cx, bucket, read.ask.if_behind);
-        if let Err(why) = readable.and_then(|()| self.check_disk_reads(cx.counters)) {
+        if let Err(why) = readable.and_then(|()| self.reads.check_room(cx.counters)) {
             return self.reply_page(cx, &read, PageResult::Refused(why));
         }
         let result = match fill_page(cx, self.store, &read.ask) {

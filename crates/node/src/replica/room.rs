@@ -10,6 +10,7 @@
 //! | a value does not fit into a record of the log | refused | refused | refused |
 //! | [memory](super::headroom) is nearly full | taken | taken, but moves pause | a promise for a new key is refused |
 //! | memory is full | a value for a new key is refused | the same, unless a purge waits for it | the same promise is refused |
+//! | … with siblings | also one that adds to what can't be evicted | the same | |
 //! | … in a serial keyspace | a new key, even its deletion, is refused if the others suffice | as in other keyspaces | taken |
 //!
 //! *The others suffice* if the other replicas are a majority with room. A write of a serial keyspace is already committed, and must
@@ -25,7 +26,9 @@
 use quorate_store::{Held, Store};
 use quorate_types::internal::Limit;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_types::{EncodedChain, KeyedRecord, KeyspaceId, Record, RecordKind, Refusal, Timestamp, Token};
+use quorate_types::{
+    EncodedChain, KeyedRecord, KeyspaceId, Record, RecordKind, Refusal, Siblings, Timestamp, Token,
+};
 use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, Proposal};
 
 use super::headroom::Headroom;
@@ -86,7 +89,7 @@ pub(super) fn check_memory(
     } else {
         write.record.value.is_some()
     };
-    if may_refuse { check_has_value(cx, store, write.keyspace, write.token, &write.key) } else { Ok(()) }
+    if may_refuse { check_needs_no_memory(cx, store, write) } else { Ok(()) }
 }
 
 /// Refuses a pulled record that there is no room for. Serial keyspaces need no exception, because no runner waits for a pull.
@@ -123,7 +126,43 @@ pub(super) fn check_pulled(
     if is_awaited || !memory.is_index_full() || write.record.value.is_none() {
         return Ok(());
     }
-    check_has_value(cx, store, write.keyspace, write.token, &write.key)
+    check_needs_no_memory(cx, store, write)
+}
+
+/// Refuses a record because memory is full, unless its key has a value here, and it adds no siblings to that.
+///
+/// Siblings on disk are not fetched for this. The replica that issues the dot of a write has them, and judges it in the same way.
+fn check_needs_no_memory(cx: &mut Context, store: &Store, write: &KeyedRecord) -> Result<(), Refusal> {
+    let KeyedRecord { keyspace, token, key, record } = write;
+    check_has_value(cx, store, *keyspace, *token, key)?;
+    let held = store.held(*keyspace, *token, key).and_then(Held::resident);
+    let Some((before, after)) = held.and_then(|held| Some((held, held.combined(record.view())?))) else {
+        return Ok(());
+    };
+    let [before, after] = [before, after.view()].map(|record| value_lengths(&Siblings::of(record)));
+    check_siblings_stay_small(cx, store, &before, &after)
+}
+
+/// The length of each value.
+pub(super) fn value_lengths(siblings: &Siblings) -> Vec<usize> {
+    siblings.values.iter().map(|sibling| sibling.value.len()).collect()
+}
+
+/// Refuses a write because memory is full, if it leaves more of a key in memory. `before` and `after` are the lengths of the key's values.
+pub(super) fn check_siblings_stay_small(
+    cx: &mut Context,
+    store: &Store,
+    before: &[usize],
+    after: &[usize],
+) -> Result<(), Refusal> {
+    // Fewer values are always taken, since resolving siblings is the way out.
+    let size =
+        |lengths: &[usize]| (lengths.len(), if store.evicts_siblings() { 0 } else { lengths.iter().sum() });
+    if size(after) <= size(before) {
+        return Ok(());
+    }
+    cx.counters.hits.add(Limit::MemoryBytes);
+    Err(Refusal::memory_full())
 }
 
 /// Refuses a proposal for which the log or the disk has no room.

@@ -13,7 +13,6 @@ use super::log_waits::{LogWait, LogWaits};
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::effects::{Effects, LogBuffer};
-use crate::topology::ShardTopology;
 
 /// What the parts of the replica work on. Code outside the replica can change it only through methods.
 pub(crate) struct Storage {
@@ -198,15 +197,9 @@ impl Storage {
         self.store.get_page(bucket, start, limit, bytes_max)
     }
 
-    /// Removes a record at an operator's request, if its value is still lost and is the only copy. Returns whether it did.
-    pub(crate) fn give_up_only_copy(
-        &mut self,
-        topology: &ShardTopology,
-        counters: &mut NodeCounters,
-        lost: &LostValue,
-    ) -> bool {
+    /// Removes a record at an operator's request, if its value is still lost. Returns whether it did.
+    pub(crate) fn give_up_only_copy(&mut self, counters: &mut NodeCounters, lost: &LostValue) -> bool {
         let is_removed = self.store.lost_values().contains_key(lost)
-            && topology.is_only_copy(lost)
             && self.store.is_loaded(lost.token.partition())
             && self.store.remove_lost_value(lost);
         counters.values_given_up += u64::from(is_removed);

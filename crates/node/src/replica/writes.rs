@@ -1,6 +1,8 @@
 //! Admits the writes of this shard itself, and pulled records, to the log.
 
+use quorate_antientropy::PurgedSiblings;
 use quorate_coordinator::WriteResult;
+use quorate_store::Access;
 use quorate_store::log::PartitionMark;
 use quorate_types::{
     BucketId, EncodedChain, KeyVote, KeyedRecord, NodeId, Refusal, Timestamp, crash_point, mutant,
@@ -9,6 +11,8 @@ use quorate_wire::Purpose;
 
 use super::log_queue::VoteWaiter;
 use super::order::{Sender, check_order};
+use super::reads::unreadable;
+use super::siblings::{check_mergeable, fetch_for_merge};
 use super::voting::votes_purged;
 use super::{LocalReplica, room};
 use crate::context::Context;
@@ -46,6 +50,7 @@ impl LocalReplica {
     #[inline]
     pub(super) fn append_write(&mut self, cx: &mut Context, mutation: Mutation) {
         let is_serial = cx.topology.is_serial(mutation.write.keyspace);
+        fetch_for_merge(&mut self.storage.store, &mutation.write);
         self.storage.log.append(mutation, &mut cx.out.log);
         // The write leaves the journal when it is acknowledged, and losing it then would tear its transaction.
         if is_serial {
@@ -79,6 +84,7 @@ impl LocalReplica {
         {
             return Ok(false);
         }
+        check_mergeable(cx, self.store(), &write)?;
         room::check_pulled(cx, &self.storage, &mut self.memory, &write, chain.as_ref())?;
         // An incomplete replica does not vote, so no round may be able to end the promises of its old disk.
         let is_incomplete = self.incoming.is_pending(write.bucket())
@@ -91,9 +97,33 @@ impl LocalReplica {
             let vote = KeyedRecord { record: KeyVote::closed(chain.ballot, Some(chain)), ..write };
             self.acceptor().append_vote(vote, Some(write.record), VoteWaiter::Pull(pull), cx.out);
         } else {
+            fetch_for_merge(&mut self.storage.store, &write);
             self.storage.log.append(Mutation { write, purpose: Purpose::Repair, waiter }, &mut cx.out.log);
         }
         Ok(true)
+    }
+
+    /// [`LocalReplica::append_pulled`] of the deletion of `purged` siblings. If it is pending, call it again after that fetch.
+    pub(crate) fn append_deletion_of(
+        &mut self,
+        cx: &mut Context,
+        pull: u64,
+        purged: &PurgedSiblings,
+    ) -> Access<Result<bool, Refusal>> {
+        let (keyspace, key) = (purged.bucket.keyspace, purged.key.clone());
+        let (store, token) = (&mut self.storage.store, cx.topology.ring().token(&key));
+        let held = store.held(keyspace, token, &key);
+        mutant!(cold::PurgeSkipsColdSiblings if held.is_some_and(|held| held.resident().is_none()) => return Access::Ready(Ok(false)));
+        if held.is_none_or(|held| held.merged_versions().all(|version| version.timestamp > purged.through)) {
+            return Access::Ready(Ok(false));
+        }
+        Access::Ready(match store.get_siblings(keyspace, token, &key) {
+            Access::Pending(ticket) => return Access::Pending(ticket),
+            Access::Ready(Err(_)) => Err(unreadable(cx.counters)),
+            Access::Ready(Ok(own)) => purged.deletion(own).map_or(Ok(false), |record| {
+                self.append_pulled(cx, pull, KeyedRecord { keyspace, token, key, record }, None)
+            }),
+        })
     }
 
     /// Sends a record that this node kept for `owner`, which may be this node. Returns the result if it is known at once.
@@ -155,6 +185,7 @@ impl LocalReplica {
             return Err(Refusal::CatchingUp.for_older());
         }
         room::check_memory(cx, self.store(), &self.memory, write)?;
+        check_mergeable(cx, self.store(), write)?;
         if purpose == Purpose::StandIn {
             return self.seals.stand_in(cx, write, self.storage.log.next_sequence()).map(|()| true);
         }

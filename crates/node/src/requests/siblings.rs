@@ -7,7 +7,7 @@
 //! Any node can issue a dot. A replica is preferred, because it keeps the key's context short and can check the limits.
 //! With its dot, the write is stamped, sent and hinted like any other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_types::internal::Limit;
@@ -19,20 +19,18 @@ use crate::context::Context;
 use crate::peers::RemoteRead;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
+use crate::replica::siblings::{DOT_WAIT, PendingDot};
 use crate::slow::WaitedFor;
-use crate::waiter::{PendingRead, ReadKind};
+use crate::waiter::{PendingRead, ReadKind, ReplyTo};
 
-/// How long a write waits for a replica's dot, beyond the round trip, before this node issues one.
-const DOT_WAIT: Duration = Duration::from_millis(250);
-
-/// The writes that wait for a dot from another node.
+/// The writes that wait for a dot, from another node or from the disk of this one.
 #[derive(Debug, Default)]
 pub(super) struct SiblingWrites {
     waiting: BTreeMap<u64, PendingWrite>,
     waiting_bytes: u64,
     last_number: u64,
-    /// Those of `waiting` whose replica will not answer.
-    unanswered: Vec<u64>,
+    /// When writes stop waiting for their replica, each with its number. Some have their dot already.
+    unanswered: BTreeSet<(Mono, u64)>,
 }
 
 impl SiblingWrites {
@@ -41,11 +39,26 @@ impl SiblingWrites {
     }
 
     pub(super) fn on_unanswered(&mut self, number: u64) {
-        self.unanswered.push(number);
+        self.unanswered.insert((Mono(0), number));
     }
 
     pub(super) fn next_timer(&self) -> Option<Mono> {
-        self.unanswered.first().map(|_| Mono(0))
+        self.unanswered.first().map(|(at, _)| *at)
+    }
+
+    /// Keeps the write that has got the last number. Returns until when it waits, which is for at most `wait`.
+    fn keep(&mut self, cx: &Context, pending: PendingWrite, wait: Duration) -> Result<Mono, Refusal> {
+        let limits = &cx.config.coordinator;
+        if self.waiting.len() >= limits.requests_max {
+            return Err(Refusal::overloaded(Limit::Requests));
+        }
+        if self.waiting_bytes + pending.write.bytes() > limits.request_bytes_max {
+            return Err(Refusal::overloaded(Limit::RequestBytes));
+        }
+        self.waiting_bytes += pending.write.bytes();
+        let until = cx.now.mono + wait.min(pending.write.head.deadline.since(cx.now.mono) / 4);
+        self.waiting.insert(self.last_number, pending);
+        Ok(until)
     }
 }
 
@@ -69,23 +82,20 @@ impl Requests {
             return Ok(());
         }
         let (request, partition) = (dot_request(&pending), pending.write.head.token.partition());
+        self.siblings.last_number += 1;
+        let number = self.siblings.last_number;
         let Some(to) = remote_issuer(cx, BucketId { keyspace: request.keyspace, partition }) else {
-            let issued = replica.dots.issue_dot(cx, &replica.storage, request)?;
-            return self.write_with_dot(cx, replica, pending, issued);
+            let asked = PendingDot::new(request, ReplyTo::Coordinator(number), cx.now.mono);
+            if let Some(issued) = replica.issuer().issue(cx, asked) {
+                return self.write_with_dot(cx, replica, pending, issued);
+            }
+            let until = self.siblings.keep(cx, pending, DOT_WAIT)?;
+            self.siblings.unanswered.insert((until, number));
+            return Ok(());
         };
-        let (writes, limits) = (&mut self.siblings, &cx.config.coordinator);
-        if writes.waiting.len() >= limits.requests_max {
-            return Err(Refusal::overloaded(Limit::Requests));
-        }
-        if writes.waiting_bytes + pending.write.bytes() > limits.request_bytes_max {
-            return Err(Refusal::overloaded(Limit::RequestBytes));
-        }
-        writes.last_number += 1;
-        writes.waiting_bytes += pending.write.bytes();
-        let wait = DOT_WAIT + cx.peers.round_trip(to).unwrap_or_default();
-        let deadline = cx.now.mono + wait.min(pending.write.head.deadline.since(cx.now.mono) / 4);
-        let sent = PendingRead { deadline, kind: ReadKind::Dot(writes.last_number) };
-        writes.waiting.insert(writes.last_number, pending);
+        let deadline =
+            self.siblings.keep(cx, pending, DOT_WAIT + cx.peers.round_trip(to).unwrap_or_default())?;
+        let sent = PendingRead { deadline, kind: ReadKind::Dot(number) };
         let read = RemoteRead::new(to, partition, sent);
         self.ask_replica(cx, read, |id, _| PeerMessage::IssueDot { id, request: Box::new(request) });
         Ok(())
@@ -107,31 +117,33 @@ impl Requests {
         self.siblings.waiting_bytes -= pending.write.bytes();
         pending.record_if_slow(cx, None, WaitedFor::Earlier);
         let origin = pending.origin();
-        let issued = match result {
-            Err(why) if !why.is_too_many_siblings() => {
-                replica.dots.issue_dot(cx, &replica.storage, dot_request(&pending))
-            }
-            answer => answer,
-        };
-        if let Err(why) = issued.and_then(|issued| self.write_with_dot(cx, replica, pending, issued)) {
+        if let Err(why) = self.write_with_dot(cx, replica, pending, result) {
             self.sessions.refuse(cx, origin, why);
         }
     }
 
     /// Continues the writes whose replica did not answer.
     pub(crate) fn issue_unanswered_dots(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
-        for number in std::mem::take(&mut self.siblings.unanswered) {
+        while let Some(&(_, number)) = self.siblings.unanswered.first().filter(|(at, _)| *at <= cx.now.mono) {
+            self.siblings.unanswered.pop_first();
             self.on_dot(cx, replica, number, Err(Refusal::Unreachable));
         }
     }
 
+    /// Continues a write with the `answer` of a replica. If that has issued no dot and hit no limit, this node issues one.
     fn write_with_dot(
         &mut self,
         cx: &mut Context,
-        replica: &LocalReplica,
+        replica: &mut LocalReplica,
         mut pending: PendingWrite,
-        issued: IssuedDot,
+        answer: Result<IssuedDot, Refusal>,
     ) -> Result<(), Refusal> {
+        let issued = match answer {
+            Err(why) if !why.is_too_many_siblings() && !why.is_memory_full() => {
+                replica.issuer().issue_at_once(cx, dot_request(&pending))?
+            }
+            answer => answer?,
+        };
         pending.above = issued.context.version();
         let causal = pending.causal.get_or_insert_default();
         (causal.context, causal.dot) = (issued.context, Some(issued.dot));

@@ -245,15 +245,16 @@ impl Shard {
         self.shared.topology.is_outdated(bucket)
     }
 
-    /// Whether no other node holds the partition of `lost`. A node to which the partition is moving does not hold it yet.
+    /// Whether no other node holds the partition of `lost`, or can read its siblings. A node to which the partition is moving does not
+    /// hold it yet.
     pub fn is_only_copy(&self, lost: &LostValue) -> bool {
-        self.shared.topology.is_only_copy(lost)
+        self.replica.damage.is_only_copy(&self.shared.topology, lost)
     }
 
     /// Removes a record at an operator's request, if its value is still lost and is the only copy. Returns whether it did.
     /// The next checkpoint makes that durable.
     pub fn give_up_only_copy(&mut self, lost: &LostValue) -> bool {
-        self.replica.storage.give_up_only_copy(&self.shared.topology, &mut self.shared.counters, lost)
+        self.is_only_copy(lost) && self.replica.storage.give_up_only_copy(&mut self.shared.counters, lost)
     }
 
     /// How far this node's clock is ahead of most others, milliseconds, if that is too far to accept new writes.

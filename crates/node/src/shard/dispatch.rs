@@ -15,11 +15,12 @@ use crate::deletion::Deleter;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::outcome::{JobResult, Outcome};
+use crate::replica::siblings::PendingDot;
 use crate::replica::streams::Requester;
 use crate::replica::truncation::send_held_marks;
 use crate::replica::{Applied, READ_AHEAD};
 use crate::undelete::Undelete;
-use crate::waiter::{ReadKind, Waiter};
+use crate::waiter::{ReadKind, ReplyTo, Waiter};
 
 /// What the result of a write needs is prefetched so many results earlier.
 const PREFETCH_DISTANCE: usize = 4;
@@ -76,6 +77,7 @@ impl Shard {
             Outcome::Read(reply) => self.requests.on_read_reply(cx, reply),
             Outcome::Page(reply) => self.requests.on_page_reply(cx, reply),
             Outcome::Voted(handle, result) => self.requests.on_vote(cx, cx.config.node, handle, result),
+            Outcome::Dot(number, result) => self.requests.on_dot(cx, &mut self.replica, number, *result),
             Outcome::Changed(shard, reply) => self.watches.on_local_reply(shard, reply),
             Outcome::Forward(to, write) => {
                 self.forwards.with(&mut self.replica, &mut self.jobs.hints).forward(cx, to, write);
@@ -201,6 +203,13 @@ impl Shard {
                     }
                     Applied::Write(waiter) => {
                         self.on_write_result(now, node, waiter, WriteResult::Acked, out);
+                    }
+                    Applied::Skipped(waiter) => {
+                        self.on_write_result(now, node, waiter, WriteResult::Lost, out);
+                        if let Waiter::Peer(write) = waiter {
+                            // No message says that a write may or may not be applied, but the end of its link does.
+                            self.close_link(now, write.link, out);
+                        }
                     }
                     Applied::Other => {
                         if let Some(later) = self.replica.log().direct_change_at(PREFETCH_DISTANCE) {
@@ -486,8 +495,7 @@ impl Shard {
                 self.serial.on_message(cx, replica, link, peer, *message);
             }
             PeerMessage::IssueDot { id, request } => {
-                let result = Box::new(replica.dots.issue_dot(cx, &replica.storage, *request));
-                out.sends.push((link, PeerMessage::DotIssued { id, result }));
+                replica.issuer().answer(cx, PendingDot::new(*request, ReplyTo::Link(link, id), cx.now.mono));
             }
             PeerMessage::Compare(compare) => self.jobs.repair.on_compare(cx, replica, link, &compare),
             PeerMessage::CompareSum(sum) => self.jobs.repair.on_compare_sum(cx, replica, link, &sum),

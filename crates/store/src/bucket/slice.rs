@@ -6,7 +6,7 @@
 //! - each slot's [note](crate::due) has its record's cell, and is *recent* if the record is newer than the bucket's seal.
 
 use hashbrown::HashTable;
-use quorate_types::{Record, Timestamp, Token, TruncationMark, mutant, prefetch};
+use quorate_types::{Timestamp, Token, TruncationMark, mutant, prefetch};
 
 use super::{Counted, HashedKey, Shared};
 use crate::changes::Changes;
@@ -219,8 +219,8 @@ impl Slice {
                 unused.push(*slot);
                 return false;
             };
-            let siblings = mark.over_siblings(left.record);
-            let left = Held { record: siblings.as_ref().map_or(left.record, Record::view), ..left };
+            let shortened = left.shortened_by(mark);
+            let left = left.or_shortened(shortened.as_ref());
             self.summary.add(Summary::of(left, shared.summand(key, left)));
             shared.counts.add(key, left);
             if left.record != held.record || is_chain_hidden {

@@ -242,9 +242,7 @@ impl Checkpoints {
             checkpoint,
             ..self.manifest.clone()
         };
-        if self.taken.iter().any(|taken| taken.changes.raises_format) {
-            manifest.allow_embedded_votes();
-        }
+        self.taken.iter().for_each(|taken| manifest.raise_format(taken.changes.format));
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         // The run has what each shard has applied. Without the earlier records of the others, that could be a part of a transaction.
         // No shard has applied a record that is not committed, and such a record may be waiting for the room that this checkpoint frees.

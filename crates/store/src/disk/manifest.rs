@@ -4,7 +4,7 @@
 //! - it is replaced as a whole, after everything it names is durable and before anything it no longer names is removed;
 //! - the log is durable up to the replay point, and the checkpoint holds all up to it;
 //! - generation and clock ceiling never fall;
-//! - it has version 3 before the log or a run has an embedded vote.
+//! - it has a [`Format`] before the log or a run uses that.
 
 use std::path::{Path, PathBuf};
 
@@ -16,14 +16,29 @@ use super::catalog::Catalog;
 use super::envelope::{self, Kind};
 use crate::error::DiskError;
 
-const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: 3, bytes_max: 64 << 20 };
-/// The same fields as version 3, for a directory without embedded votes.
-const KIND_WITH_SEPARATE_VOTES: Kind = Kind { version: 2, ..KIND };
+const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: Format::ColdSiblings as u32, bytes_max: 64 << 20 };
 /// The manifest of release 0.1.0, which names the parts of an image and has no catalog.
 const KIND_OF_IMAGE: Kind = Kind { version: 1, ..KIND };
 
-/// Stands for version 3 in [`Manifest::parts`], because that released struct can get no further field. No real part is empty.
-const EMBEDDED_VOTES: PartSummary = PartSummary { bytes: 0, records: 0, crc: 0 };
+/// [`Manifest::parts`] has one of these for each version after 2, because that released struct can get no further field. No real
+/// part is empty.
+const FORMAT_STEP: PartSummary = PartSummary { bytes: 0, records: 0, crc: 0 };
+
+/// What the log and the runs may have; each format includes the earlier ones. Its number is the version of the manifest, whose
+/// fields are the same in all of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Format {
+    #[default]
+    SeparateVotes = 2,
+    /// Records with [embedded votes](crate::memory::votes).
+    EmbeddedVotes = 3,
+    /// Stubs of [siblings](crate::siblings).
+    ColdSiblings = 4,
+}
+
+impl Format {
+    const ALL: [Format; 3] = [Format::SeparateVotes, Format::EmbeddedVotes, Format::ColdSiblings];
+}
 
 /// The contents of the manifest file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +53,7 @@ pub struct Manifest {
     pub generation: Generation,
     /// The checkpoint's number; 0 before the first.
     pub checkpoint: u64,
-    /// The parts of a full image, by shard. With a [`Catalog`] of runs there is none in version 2, and one empty part in version 3.
+    /// The parts of a full image, by shard. With a [`Catalog`] of runs there is none in version 2, and one more empty part in each later version.
     pub parts: Vec<PartSummary>,
 }
 
@@ -66,12 +81,19 @@ impl Manifest {
 
     /// Whether the log and the runs may have [embedded votes](crate::memory::votes).
     pub(crate) fn embeds_votes(&self) -> bool {
-        self.parts == [EMBEDDED_VOTES]
+        self.format() >= Format::EmbeddedVotes
     }
 
-    /// Makes it a manifest of version 3. It must have a catalog.
-    pub(super) fn allow_embedded_votes(&mut self) {
-        self.parts = vec![EMBEDDED_VOTES];
+    pub(super) fn format(&self) -> Format {
+        let steps = self.parts.iter().filter(|part| **part == FORMAT_STEP).count();
+        Format::ALL[steps.min(Format::ALL.len() - 1)]
+    }
+
+    /// Gives it at least this format. It must have a catalog.
+    pub(super) fn raise_format(&mut self, format: Format) {
+        if format > self.format() {
+            self.parts = vec![FORMAT_STEP; format as usize - Format::SeparateVotes as usize];
+        }
     }
 
     pub(crate) fn publish(
@@ -80,11 +102,7 @@ impl Manifest {
         dir: &Path,
         catalog: Option<&Catalog>,
     ) -> Result<(), DiskError> {
-        let kind = match catalog {
-            Some(_) if self.embeds_votes() => KIND,
-            Some(_) => KIND_WITH_SEPARATE_VOTES,
-            None => KIND_OF_IMAGE,
-        };
+        let kind = catalog.map_or(KIND_OF_IMAGE, |_| Kind { version: self.format() as u32, ..KIND });
         envelope::publish(io, &Manifest::path(dir), kind, &self.encode(catalog))
     }
 
@@ -114,9 +132,9 @@ impl Manifest {
         let parts =
             (0..rest.try_get_u16_le().ok()?).map(|_| decode_part(&mut rest)).collect::<Option<_>>()?;
         let mut manifest = Manifest { log_id, replay_point, clock_ceiling, generation, checkpoint, parts };
-        if version == KIND.version {
-            manifest.allow_embedded_votes();
-        }
+        manifest.raise_format(
+            Format::ALL.into_iter().find(|format| *format as u32 == version).unwrap_or_default(),
+        );
         let catalog = if version == KIND_OF_IMAGE.version { None } else { Some(Catalog::decode(&mut rest)?) };
         rest.is_empty().then_some((manifest, catalog))
     }
@@ -159,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_2_and_3_are_frozen_because_they_are_on_disk() {
+    fn versions_2_to_4_are_frozen_because_they_are_on_disk() {
         let manifest = Manifest {
             log_id: LogId::new(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10),
             replay_point: Lsn::new(77),
@@ -192,12 +210,16 @@ mod tests {
         };
         let payload = manifest.encode(Some(&catalog));
         assert_eq!(
-            envelope::wrap(KIND_WITH_SEPARATE_VOTES, &payload),
+            envelope::wrap(Kind { version: 2, ..KIND }, &payload),
             include_bytes!("../../tests/golden/manifest2.bin")
         );
-        let (raised, _) = Manifest::decode(3, &payload).unwrap();
-        assert_eq!((manifest.embeds_votes(), raised.embeds_votes()), (false, true));
-        assert_eq!(raised.encode(Some(&catalog)), payload, "version 3 has the same fields");
+        for (version, format) in
+            [(2, Format::SeparateVotes), (3, Format::EmbeddedVotes), (4, Format::ColdSiblings)]
+        {
+            let (raised, _) = Manifest::decode(version, &payload).unwrap();
+            assert_eq!((raised.format(), raised.embeds_votes()), (format, version > 2));
+            assert_eq!(raised.encode(Some(&catalog)), payload, "version {version} has the same fields");
+        }
         assert_eq!(Manifest::decode(2, &payload), Some((manifest, Some(catalog))));
         assert!((0..payload.len()).all(|end| Manifest::decode(2, &payload[..end]).is_none()));
         assert_eq!(run.name(), "0000000004-000000000000abcd.run");

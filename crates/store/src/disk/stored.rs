@@ -85,7 +85,7 @@ pub fn for_each_selected(
                 visit(bucket, Stored::LostValue(entry.hashed.key, held.version()))
             }
             Some(held) => {
-                let siblings = mark.and_then(|mark| mark.over_siblings(held.record));
+                let siblings = mark.and_then(|mark| held.shortened_by(mark));
                 visit(
                     bucket,
                     Stored::Record(entry.hashed.key, siblings.as_ref().map_or(held.record, Record::view)),

@@ -19,6 +19,7 @@ use quorate_types::{
 
 use super::{Access, Store, StoreConfig};
 use crate::bucket::{HashedKey, Slice};
+use crate::disk::Format;
 use crate::disk::SpaceLevel;
 use crate::due::Notes;
 use crate::held::{Held, Residency, closed_vote};
@@ -144,7 +145,7 @@ impl Store {
     /// Whether the key will have the version and the value of `record` after a merge, and does not have them yet.
     fn replaces_value(&self, keyspace: KeyspaceId, hashed: HashedKey<'_>, record: RecordRef<'_>) -> bool {
         let held = self.held(keyspace, hashed.token, hashed.key);
-        held.is_none_or(|held| held.version() < record.version && held.record.kind().merges_by_version())
+        held.is_none_or(|held| held.version() < record.version && !held.has_siblings())
     }
 
     /// Updates the keyspace `id` of votes for one that will be embedded. Returns false if that vote must be separate.
@@ -280,15 +281,6 @@ impl Store {
     /// once [`Store::set_runs`] has brought that checkpoint.
     #[doc(hidden)]
     pub fn raise_format(&mut self) {
-        if self.changes.is_recording() && !self.embeds_votes() && !self.changes.raises_format {
-            (self.changes.raises_format, self.changes.is_needed) = (true, true);
-        }
-    }
-
-    /// Whether [`Store::raise_format`] waits for a checkpoint to begin.
-    #[doc(hidden)]
-    #[inline]
-    pub fn awaits_format(&self) -> bool {
-        self.changes.is_needed && self.changes.raises_format && !self.embeds_votes()
+        self.raise_format_to(Format::EmbeddedVotes);
     }
 }

@@ -5,10 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_antientropy::{HeldRecord, Replica};
 use quorate_serial::is_journal_key;
-use quorate_store::Store;
-use quorate_types::{
-    AsOf, BucketId, NodeId, PartitionId, RangeCount, Record, RecordKind, Timestamp, Version, mutant,
-};
+use quorate_store::{Held, Store};
+use quorate_types::{AsOf, BucketId, NodeId, PartitionId, RangeCount, Timestamp, Version, mutant};
 
 use super::transfers::Transfers;
 use crate::peers::Peers;
@@ -154,9 +152,8 @@ impl Replica for ShardReplica<'_> {
         })
     }
 
-    fn siblings(&self, bucket: BucketId, key: &[u8]) -> Option<Record> {
-        let record = self.store.view(bucket.keyspace, self.topology.ring().token(key), key).ready()??;
-        (record.kind() == RecordKind::Siblings).then(|| record.to_record())
+    fn has_siblings(&self, bucket: BucketId, key: &[u8]) -> bool {
+        self.store.held(bucket.keyspace, self.topology.ring().token(key), key).is_some_and(Held::has_siblings)
     }
 
     fn sealed(&self, bucket: BucketId) -> Timestamp {

@@ -69,7 +69,7 @@ impl Reader<'_> {
             return Err(Refusal::overloaded(Limit::Indexing));
         }
         let completeness = self.completeness(cx, keyspace)?;
-        self.check_disk_reads(cx.counters)?;
+        self.reads.check_room(cx.counters)?;
         // The internal keys of a serial keyspace are next to each other, so a range skips them at no cost.
         let around = keyspace.spec().is_serial().then(|| ask.range.around_prefix(&RESERVED_KEY_PREFIX));
         let parts = around.as_ref().map_or(std::slice::from_ref(&ask.range), |parts| parts);
