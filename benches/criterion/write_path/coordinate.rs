@@ -101,6 +101,7 @@ impl Writing {
             level: None,
             deadline: self.now.mono + Duration::from_secs(2),
             want_receipt: false,
+            needs_value: true,
         };
         ClientWrite { head, value: Some(self.value.clone()), part: RecordPart::Both, expires_at_ms: None }
     }

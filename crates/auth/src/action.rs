@@ -80,7 +80,9 @@ impl<'a> Action<'a> {
 /// The name of a request in the audit log, and the rights that it needs.
 pub(crate) fn verb_and_needs(body: &RequestBody) -> (&'static str, Rights) {
     match body {
-        RequestBody::Get { .. } | RequestBody::CausalGet { .. } => ("get", Rights::READ),
+        RequestBody::Get { .. } | RequestBody::Exists { .. } | RequestBody::CausalGet { .. } => {
+            ("get", Rights::READ)
+        }
         RequestBody::Put { .. } | RequestBody::CausalWrite { value: Some(_), .. } => ("put", Rights::WRITE),
         RequestBody::Delete { .. } | RequestBody::CausalWrite { .. } => ("delete", Rights::WRITE),
         RequestBody::Expire { .. } => ("expire", Rights::WRITE),

@@ -78,7 +78,13 @@ pub(crate) fn later_by(base: Version, us: u64) -> Version {
 impl ClientChange {
     /// A client's commands. `id` is that of an earlier attempt, or [`SENT_ONCE`].
     #[inline]
-    pub fn of_commands(head: Head, commands: Vec<Command>, id: Option<Version>) -> ClientChange {
+    pub fn of_commands(mut head: Head, commands: Vec<Command>, id: Option<Version>) -> ClientChange {
+        // Any other owner may get the record with its answer.
+        if let ([Command::Delete(Condition::Always | Condition::Exists)], Owner::Client(_)) =
+            (&commands[..], head.owner)
+        {
+            head.needs_value = false;
+        }
         let kind = if id == Some(SENT_ONCE) { ChangeKind::SentOnce } else { ChangeKind::Change(id) };
         let work = if commands.is_empty() { Work::Nothing } else { Work::Commands(commands) };
         ClientChange::new(head, work, kind)
@@ -164,7 +170,7 @@ impl ClientChange {
     /// A read whose newest record only a round can bring to enough replicas. That of a watch has `findings`.
     pub(crate) fn of_read(head: Head, findings: Option<Findings>) -> ClientChange {
         let work = findings.map_or(Work::Nothing, |findings| Work::Confirm(Box::new(findings)));
-        ClientChange::new(head, work, ChangeKind::Read)
+        ClientChange::new(Head { needs_value: true, ..head }, work, ChangeKind::Read)
     }
 
     /// A round without commands, which ends open promises and gives all replicas the newest record with its chain.
@@ -174,7 +180,8 @@ impl ClientChange {
         deadline: Mono,
     ) -> ClientChange {
         let (owner, level) = (Owner::Nobody, Some(level));
-        let head = Head { owner, keyspace, key, token, level, deadline, want_receipt: false };
+        let head =
+            Head { owner, keyspace, key, token, level, deadline, want_receipt: false, needs_value: true };
         ClientChange::new(head, Work::Nothing, ChangeKind::Change(None))
     }
 

@@ -113,13 +113,15 @@ pub struct Head {
     pub deadline: Mono,
     /// Whether the answer includes a receipt.
     pub want_receipt: bool,
+    /// Whether the answer depends on the stored value. If not, the replicas need not read their disks for it.
+    pub needs_value: bool,
 }
 
 impl Head {
     /// The head of a client's request at the keyspace's default level, without a receipt.
     pub fn new(origin: Origin, keyspace: KeyspaceId, key: Bytes, token: Token, deadline: Mono) -> Head {
         let owner = Owner::Client(origin);
-        Head { owner, keyspace, key, token, level: None, deadline, want_receipt: false }
+        Head { owner, keyspace, key, token, level: None, deadline, want_receipt: false, needs_value: true }
     }
 
     /// The origin of a request that only clients make, such as a put or a direct read.

@@ -6,6 +6,8 @@
 //! Replicas return what they store: only this node's clock decides,
 //! at the moment of the answer, whether a value has expired.
 //!
+//! A read that does not need the value asks all of them for digests, and is answered from those if they are equal.
+//!
 //! Suppose that a failed write left version 2 on A, while B and C have version 1. A read at QUORUM asks A and B, and finds
 //! version 2. If it answered at once, a later read of B and C would go back to version 1. So *blocking* repair first writes
 //! version 2 to B, and answers only when as many replicas hold it as the level needs (CASSANDRA-10726, -14740). *Background*

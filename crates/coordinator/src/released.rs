@@ -37,6 +37,7 @@ macro_rules! head {
             level: $request.level.map(Into::into),
             deadline: $request.deadline,
             want_receipt: $request.want_receipt,
+            needs_value: true,
         }
     };
 }

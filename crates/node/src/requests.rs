@@ -87,7 +87,7 @@ impl Arrival {
         level: Option<Consistency>,
     ) -> Result<Head, Refusal> {
         let (Arrival { owner, deadline, want_receipt }, token) = (self, cx.topology.checked_key(&key)?);
-        Ok(Head { owner, keyspace, key, token, level, deadline, want_receipt })
+        Ok(Head { owner, keyspace, key, token, level, deadline, want_receipt, needs_value: true })
     }
 }
 
@@ -303,9 +303,10 @@ impl Requests {
         request: Request,
     ) -> Result<(), Refusal> {
         let arrival @ Arrival { owner, deadline, .. } = Arrival::new(cx.now, Owner::Client(origin), &request);
+        let needs_value = !matches!(request.body, RequestBody::Exists { .. });
         match request.body {
-            RequestBody::Get { keyspace, key, level } => {
-                self.begin_read(cx, arrival.head(cx, keyspace, key, level)?);
+            RequestBody::Get { keyspace, key, level } | RequestBody::Exists { keyspace, key, level } => {
+                self.begin_read(cx, Head { needs_value, ..arrival.head(cx, keyspace, key, level)? });
             }
             RequestBody::CausalGet { keyspace, key, level, context } => {
                 let read = arrival.head(cx, keyspace, key, level)?;

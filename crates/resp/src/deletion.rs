@@ -66,7 +66,7 @@ impl AtomicPlan {
     }
 
     fn read(self, key: Bytes, options: RequestOptions) -> RequestBody {
-        RequestOptions { read: Some(self.level), ..options }.get(key)
+        RequestOptions { read: Some(self.level), ..options }.exists(key)
     }
 }
 
@@ -107,7 +107,7 @@ impl Deletion {
         options: RequestOptions,
     ) -> (Deletion, RequestBody) {
         let (step, request) = match plan {
-            None => (Step::Counting, options.get(key)),
+            None => (Step::Counting, options.exists(key)),
             Some(plan) if plan.needs_more(options) => (Step::Reading(plan), plan.read(key, options)),
             Some(plan) => (Step::Changing(plan, None), change(key, options, None)),
         };
@@ -190,7 +190,7 @@ impl Deletion {
                 if reason.is_memory_full() || reason.cause().scope() == Scope::Request =>
             {
                 self.step = Step::Counting;
-                Some(options.get(key))
+                Some(options.exists(key))
             }
             _ => None,
         }

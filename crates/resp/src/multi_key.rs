@@ -57,8 +57,8 @@ impl ForEach {
     ) -> (Operation, RequestBody) {
         match self {
             ForEach::Get => (Operation::Get, options.get(key)),
-            ForEach::Exists => (Operation::Exists, options.get(key)),
-            ForEach::Unlink => (Operation::Del(Box::new(Deletion::UNLINK)), options.get(key)),
+            ForEach::Exists => (Operation::Exists, options.exists(key)),
+            ForEach::Unlink => (Operation::Del(Box::new(Deletion::UNLINK)), options.exists(key)),
             ForEach::Del(plan) => {
                 let (deletion, request) = Deletion::begin(plan, key, options);
                 (Operation::Del(Box::new(deletion)), request)

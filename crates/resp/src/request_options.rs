@@ -25,6 +25,14 @@ impl RequestOptions {
         RequestBody::Get { keyspace: self.keyspace, key, level: self.read }
     }
 
+    /// A read whose answer may lack the value.
+    pub(crate) fn exists(self, key: Bytes) -> RequestBody {
+        if self.is_in_session {
+            return self.causal_get(key, Box::default());
+        }
+        RequestBody::Exists { keyspace: self.keyspace, key, level: self.read }
+    }
+
     pub(crate) fn put(self, key: Bytes, value: Bytes, expiry: ExpiryRequest) -> RequestBody {
         if self.is_in_session {
             return self.causal_write(key, Some(value), expiry, Box::default());

@@ -21,6 +21,7 @@ mod control;
 mod datacenters;
 mod disk_threads;
 mod disks;
+mod evicted;
 mod executions;
 mod hint_writer;
 mod inspect;

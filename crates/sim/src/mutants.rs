@@ -8,8 +8,8 @@ use std::fmt;
 
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
-    aside, backlog, cache, chains, conversion, datacenters, digests, erasure, load, majorities, old_disks,
-    programs, ranges, redis, returns, serial, summaries, watches,
+    aside, backlog, cache, chains, cold, conversion, datacenters, digests, erasure, load, majorities,
+    old_disks, programs, ranges, redis, returns, serial, summaries, watches,
 };
 use quorate_wal::mutants as log;
 
@@ -60,6 +60,7 @@ const LISTS: &[List] = &[
     list!(cluster, "crashes", false),
     list!(programs, "atomic,faults", false),
     list!(erasure, "erasure,faults,no-corruption", false),
+    list!(cold, "sessions,cold-values,crashes", false),
     list!(log, "crashes,no-repair", false, OF_THE_LOG, "wal::"),
     list!(datacenters, "datacenters", true),
     list!(watches, "watchers", true),
@@ -88,6 +89,9 @@ const NEEDS: &[(&[&str], &str)] = &[
     (&["OldValueInRange"], "returns,repair,ordered,no-faults,no-changes"),
     (&["ForkUnexplained"], "returns,serial,no-ordinary,no-faults,no-changes"),
     (&["MarkIgnoresRounds"], "truncations,faults,no-crashes,no-changes,no-atomic"),
+    (&["DotFromCold", "MergeDropsCold"], "sessions,cold-values,faults"),
+    (&["PurgeSkipsCold"], "sessions,cold-values,repair,faults,no-crashes,no-changes"),
+    (&["ColdValueProposed"], "atomic,cold-values,faults"),
     (&["NoHintFor", "HintDeleted", "FailedHint"], "faults,no-crashes,no-repair,no-changes"),
     (&["Truncation"], "truncations,crashes"),
     (&["Sibling", "Dots", "Session"], "sessions,crashes"),

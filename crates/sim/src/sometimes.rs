@@ -105,6 +105,7 @@ pub const OF_WATCHERS: &[&str] = &[
     "value watched",
     "deletion watched",
     "siblings watched",
+    "read answered without its value",
     "change of an expiry watched",
     "watcher paused",
     "watcher stalled",

@@ -110,8 +110,7 @@ impl<'a> Held<'a> {
 
     /// Its record with an empty value in place of its own, for a caller that asks only whether the key exists and until when.
     /// `None` with siblings, whose versions and expiries are in the value.
-    #[doc(hidden)]
-    pub fn without_value(self) -> Option<Record> {
+    pub(crate) fn without_value(self) -> Option<Record> {
         let value = self.record.value.map(|_| Bytes::new());
         (!self.has_siblings()).then_some(Record { version: self.version(), value, expiry: self.expiry() })
     }

@@ -397,6 +397,20 @@ impl Store {
         self.record_of(keyspace, held).map_or(Access::Pending(NO_FETCH), |record| Access::Ready(Some(record)))
     }
 
+    /// [`Store::read`] with an empty value in place of the real one, which may be on disk. Only siblings are read as usual.
+    #[doc(hidden)]
+    pub fn read_without_value(
+        &self,
+        keyspace: KeyspaceId,
+        token: Token,
+        key: &[u8],
+    ) -> Access<Option<Record>> {
+        match self.held(keyspace, token, key).map(Held::without_value) {
+            Some(None) => self.read(keyspace, token, key),
+            record => Access::Ready(record.flatten()),
+        }
+    }
+
     /// [`Store::read`] without a copy. A compressed value is [`Access::Pending`] too.
     pub fn view(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<RecordRef<'_>>> {
         match self.held(keyspace, token, key) {

@@ -184,6 +184,9 @@ impl sealed::Body for PeerMessage {
             Self::Outlined { id, result } => out.put(&(id, result)),
             Self::Propose { id, tag, proposal, time_left_ms } => {
                 out.put(&(id, tag, proposal, time_left_ms))?;
+                if proposal.omits_value {
+                    out.put(&true)?;
+                }
                 proposal.next.map_or(Ok(()), |next| out.put(&next))
             }
             Self::ProposeReply { id, result } => out.put(&(id, result)),

@@ -204,7 +204,7 @@ pub mod internal {
     pub use crate::handshake::PROTOCOL_UNDELETE;
     pub use crate::handshake::{
         PROTOCOL_CLIENT_LISTS, PROTOCOL_DELAYS, PROTOCOL_ENTRIES, PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED,
-        release_of,
+        PROTOCOL_WITHOUT_VALUES, release_of,
     };
     pub use crate::keyspace::{Conversion, ConversionReport, KeyEvent, KeyEvents};
     pub use crate::message::{Kind, Message};

@@ -124,6 +124,7 @@ impl PeerMessage {
                 handshake::PROTOCOL_START_REPORTS
             }
             M::Gossip(_) | M::Topology(_) | M::Vote(_) => handshake::PROTOCOL_TOPOLOGY,
+            M::Propose { proposal, .. } if proposal.omits_value => handshake::PROTOCOL_WITHOUT_VALUES,
             M::Propose { proposal, .. } if proposal.next.is_some() => handshake::PROTOCOL_FEWER_SYNCS,
             M::Propose { .. } | M::ProposeReply { .. } => handshake::PROTOCOL_CHANGES,
             M::IssueDot { .. } | M::DotIssued { .. } => handshake::PROTOCOL_CHANGES,

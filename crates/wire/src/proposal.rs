@@ -26,6 +26,9 @@ pub struct Proposal {
     /// A later ballot that the replica promises once it has accepted. It needs protocol 8, and is encoded at the end of the message.
     #[serde(skip)]
     pub next: Option<Version>,
+    /// Whether the promise may have an empty value in place of the real one. It needs protocol 11, and is encoded in the same place.
+    #[serde(skip)]
+    pub omits_value: bool,
 }
 
 /// Both phases of a round in one request. The proposer's own replica has promised the ballot, and forms a quorum with the receiver.
@@ -64,7 +67,7 @@ impl CombinedProposal {
             Record { version: ballot, value, expiry: Expiry { version: ballot, at_ms: expires_at_ms } };
         let accept =
             ChainedRecord { record: Some(record), chain: Some(EncodedChain { ballot, bytes: chain }) };
-        Proposal { keyspace, key, ballot, accept: Some(accept), next: None }
+        Proposal { keyspace, key, ballot, accept: Some(accept), next: None, omits_value: false }
     }
 }
 

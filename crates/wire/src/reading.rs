@@ -55,6 +55,12 @@ impl ReadDigest {
         }
     }
 
+    /// Its record, with an empty value unless it is a tombstone.
+    #[doc(hidden)]
+    pub fn without_value(&self) -> Record {
+        Record { version: self.version, value: (!self.tombstone).then(Bytes::new), expiry: self.expiry }
+    }
+
     /// The newer of the two versions in it, as [`Record::newest`].
     pub fn newest(&self) -> Version {
         self.version.max(self.expiry.version)

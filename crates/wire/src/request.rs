@@ -223,6 +223,16 @@ pub enum RequestBody<B = Bytes> {
     Range(Box<RangeRequest>),
     /// The users of a node that has `auth.shared`. Needs protocol 9.
     Users,
+    /// A `Get` for a client that asks only whether the key exists, and until when. The answer may have an empty value in place of the
+    /// real one, so that no replica need read its disk. Needs protocol 11.
+    Exists {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The key.
+        key: B,
+        /// How many replicas must answer.
+        level: Option<Consistency>,
+    },
     /// Runs a program atomically, at most once. This and `Settle` have a message type of their own. They must stay the last
     /// variants, so that they take no number.
     #[serde(skip)]

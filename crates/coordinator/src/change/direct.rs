@@ -100,7 +100,10 @@ impl DirectChanges {
         context.load().add_bytes(&mut waiter.charge, value.map_or(0, Bytes::len) as u64);
         context.wake(deadline, slot);
         let key = waiter.change.head.key.clone();
-        Some((slot.into(), Proposal { keyspace, key, ballot, accept: Some(accept), next: None }))
+        Some((
+            slot.into(),
+            Proposal { keyspace, key, ballot, accept: Some(accept), next: None, omits_value: false },
+        ))
     }
 
     /// The proposal is durable, or was refused before anything was logged.

@@ -112,6 +112,8 @@ pub(super) struct Rounds {
     is_contended: bool,
     /// Whether a program has called `TIME`, so that ballots leave a microsecond for each.
     reads_time: bool,
+    /// Whether the replicas may send an empty value in place of theirs, because all requests only delete.
+    omits_value: bool,
     /// For the bytes of the value.
     charge: Charge,
 }
@@ -124,7 +126,6 @@ impl Rounds {
             token: first.change.head.token,
             plan: *plan,
             tracker: Tracker::new(context, plan.quorum),
-            batch: vec![first],
             queue: VecDeque::new(),
             checked: Mono(0),
             phase: Phase::Waiting,
@@ -143,7 +144,9 @@ impl Rounds {
             failures: (0, None),
             is_contended: false,
             reads_time: false,
+            omits_value: !first.change.head.needs_value,
             charge: Charge::default(),
+            batch: vec![first],
         }
     }
 
@@ -159,6 +162,10 @@ impl Rounds {
 
     pub(super) fn has_phase(&self) -> bool {
         self.handle.is_some()
+    }
+
+    fn has_value(&self) -> bool {
+        self.newest.held.record.as_ref().is_some_and(|record| record.value.is_some())
     }
 
     fn value_bytes(&self) -> usize {
@@ -213,6 +220,7 @@ impl Rounds {
         self.plan =
             plan_round(step.context, step.live, self.plan.bucket, level).map_err(NotServed::Rejected)?;
         self.fill_batch();
+        self.omits_value = self.batch.iter().all(|waiter| !waiter.change.head.needs_value);
         let (required, alive) = (self.plan.quorum.required, self.plan.quorum.count(self.plan.alive));
         if alive >= required {
             return Ok(());
@@ -340,6 +348,7 @@ impl Rounds {
             ballot,
             accept: accept.cloned(),
             next: self.next,
+            omits_value: self.omits_value && accept.is_none(),
         })
     }
 
@@ -474,6 +483,13 @@ impl Rounds {
         }
         let Some(draft) = self.draft(step, Some(ballot)) else { return };
         if draft.has_passed(ballot) {
+            return self.stamp(step);
+        }
+        // A round that deletes nothing proposes the record that it has found, and an empty value must not take the place of that one.
+        let mut lacks_value = self.omits_value && !draft.writes() && self.has_value();
+        mutant!(cold::ColdValueProposedEmpty => lacks_value = false);
+        if lacks_value {
+            self.omits_value = false;
             return self.stamp(step);
         }
         mutant!(MadeWithoutMajority if draft.has_already_applied() && !draft.writes() => return self.succeed(step));

@@ -112,6 +112,14 @@ impl MergedRecord {
         winner.map(|index| self.digests.remove(index).0)
     }
 
+    /// The record without its value, if all that have `answered` sent the same digest. Siblings have their expiries in the value.
+    pub(super) fn agreed_without_value(&self, answered: ReplicaMask) -> Option<Record> {
+        let (_, first) = self.digests.first()?;
+        let equal = self.digests.iter().filter(|(_, digest)| digest == first).map(|&(member, _)| member);
+        let is_plain = RecordKind::of(first.version, first.expiry).merges_by_version();
+        (is_plain && self.newest.is_none() && answered == equal.collect()).then(|| first.without_value())
+    }
+
     fn own_digest(&mut self) -> Option<ReadDigest> {
         let newest = self.newest.as_ref()?;
         Some(*self.digest.get_or_insert_with(|| ReadDigest::of(newest)))

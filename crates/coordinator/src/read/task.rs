@@ -164,7 +164,11 @@ impl ReadTask {
         let Some(member) = self.progress.next(&self.tracker) else { return false };
         let digests_only = rarely!("read.digests_only");
         let digest_above = if digests_only { 0 } else { context.shared.config.digest_above_bytes };
-        let full = self.progress.full(&self.tracker, reason, digest_above);
+        let full = if self.head.needs_value {
+            self.progress.full(&self.tracker, reason, digest_above)
+        } else {
+            FullIf::UpTo(0)
+        };
         self.ask(context, slot, member, full);
         true
     }
@@ -276,7 +280,21 @@ impl ReadTask {
         }
     }
 
+    /// The result of a read that needs no value, if the digests settle it. Any difference takes the usual steps, because a repair
+    /// needs the value.
+    fn agreed_without_value(&self) -> Option<Record> {
+        let may_omit = !self.head.needs_value && self.tracker.complete_beside_incomplete().is_none();
+        may_omit.then(|| self.merged.agreed_without_value(self.tracker.answered))?
+    }
+
     fn decide(&mut self, context: &mut Context, slot: Slot) {
+        if let agreed @ Some(_) = self.agreed_without_value() {
+            self.answer(context, agreed);
+            return match self.policy {
+                ReadRepairPolicy::Background => self.begin_comparing(context, slot),
+                ReadRepairPolicy::Blocking | ReadRepairPolicy::Off => self.phase = Phase::Over,
+            };
+        }
         if self.reporters.is_some_and(|reporters| !reporters.and(self.tracker.waiting).is_empty())
             || self.fetch_winner(context, slot)
             || (self.session.is_some() && self.waits_for_session(context, slot))
@@ -376,6 +394,10 @@ impl ReadTask {
     }
 
     fn compare(&mut self, context: &mut Context, slot: Slot) {
+        if self.agreed_without_value().is_some() {
+            self.phase = Phase::Over;
+            return;
+        }
         if self.fetch_winner(context, slot) {
             return;
         }

@@ -47,7 +47,8 @@ impl Reads {
         let WatchRead { keyspace, token, key, reporters, epoch } = read;
         let (owner, level, deadline) =
             (Owner::Watch(number), Some(Consistency::LocalQuorum), context.now.mono + TIMEOUT);
-        let read = Head { owner, keyspace, key, token, level, deadline, want_receipt: false };
+        let read =
+            Head { owner, keyspace, key, token, level, deadline, want_receipt: false, needs_value: true };
         let planned = plan(context, live, &PlanRequest::of(&read, Operation::Watch));
         let Some(plan) = planned.ok().filter(|_| context.shared.topology.epoch() >= epoch) else {
             return context.end_read(owner, ReadEnd::Refused(Refusal::Unreachable), None, None);

@@ -152,6 +152,7 @@ impl Harness {
             level: Some(level.into()),
             deadline: self.deadline(),
             want_receipt: self.want_receipt,
+            needs_value: true,
         }
     }
 

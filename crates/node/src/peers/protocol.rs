@@ -64,6 +64,8 @@ pub(crate) enum Feature {
     Delays,
     /// They read the stubs of siblings from their disks.
     SiblingsOnDisk,
+    /// They leave the value out of a promise if they are asked to.
+    PromisesWithoutValues,
 }
 
 /// Their programs can have every Redis command of this release.
@@ -110,6 +112,7 @@ impl Protocol {
             Feature::Undelete => wire::internal::PROTOCOL_UNDELETE,
             Feature::Delays => wire::internal::PROTOCOL_DELAYS,
             Feature::SiblingsOnDisk => wire::internal::PROTOCOL_SIBLINGS_ON_DISK,
+            Feature::PromisesWithoutValues => wire::internal::PROTOCOL_WITHOUT_VALUES,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first
@@ -126,6 +129,9 @@ impl Protocol {
             PeerMessage::ReadPage { scope, .. } if !self.has(Feature::Order) => *scope = None,
             PeerMessage::ReadPage { scope: Some(scope), .. } if !self.has(Feature::KeyScans) => {
                 scope.content = wire::ScanContent::Records;
+            }
+            PeerMessage::Propose { proposal, .. } if !self.has(Feature::PromisesWithoutValues) => {
+                proposal.omits_value = false;
             }
             _ => {}
         }

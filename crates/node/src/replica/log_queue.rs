@@ -315,6 +315,8 @@ impl PendingVote {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum VoteWaiter {
     Proposer(ReplyTo<ReadHandle>),
+    /// A proposer that only deletes, so that its promise needs no value.
+    Deleter(ReplyTo<ReadHandle>),
     /// The local coordinator, for a change without a round.
     Direct(ReadHandle),
     /// The combined proposal with this id on this link.
@@ -329,8 +331,14 @@ pub(crate) enum VoteWaiter {
 
 impl VoteWaiter {
     pub(super) fn is_peer(self) -> bool {
-        use VoteWaiter::{BeforeNextBallot, Combined, Proposer};
-        matches!(self, Proposer(ReplyTo::Link(..)) | BeforeNextBallot(ReplyTo::Link(..)) | Combined(..))
+        use VoteWaiter::{BeforeNextBallot, Combined, Deleter, Proposer};
+        matches!(
+            self,
+            Proposer(ReplyTo::Link(..))
+                | Deleter(ReplyTo::Link(..))
+                | BeforeNextBallot(ReplyTo::Link(..))
+                | Combined(..)
+        )
     }
 }
 

@@ -187,7 +187,7 @@ impl Reader<'_> {
     /// The digest of a value on disk, if that is enough: then only one replica reads its disk for a request.
     #[inline]
     fn cold_digest(&self, LocalRead { keyspace, token, key, full, .. }: &LocalRead) -> Option<ReadDigest> {
-        let FullIf::UpTo(_) = full else { return None };
+        let FullIf::UpTo(bytes_max) = full else { return None };
         let held = self.store.held(*keyspace, *token, key).filter(|held| held.resident().is_none())?;
         let digest = ReadDigest {
             version: held.version(),
@@ -196,8 +196,9 @@ impl Reader<'_> {
             tombstone: false,
             hash: held.value_hash()?,
         };
-        // A chain is sent only with its record.
-        self.store.vote(*keyspace, *token, key).is_none().then_some(digest)
+        // A chain is sent only with its record, so one that would be sent from memory is fetched.
+        (digest.value_bytes > *bytes_max || self.store.vote(*keyspace, *token, key).is_none())
+            .then_some(digest)
     }
 
     /// A record of the store with its chain, or only its digest if `full` allows that.

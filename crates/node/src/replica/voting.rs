@@ -137,7 +137,7 @@ impl Acceptor<'_> {
             self.votes.pauses.check(cx.now.mono, proposal.keyspace)?;
             room::check_memory_for_promise(cx, &self.storage.store, self.headroom, token, &proposal)?;
         }
-        let Proposal { keyspace, key, ballot, accept, next } = proposal;
+        let Proposal { keyspace, key, ballot, accept, next, omits_value } = proposal;
         let (vote, record) = match accept {
             Some(ChainedRecord { record, chain }) => (KeyVote::closed(ballot, chain), record),
             None => (KeyVote::open(ballot), None),
@@ -149,6 +149,7 @@ impl Acceptor<'_> {
         }
         match next {
             Some(next) => self.accept_and_promise(cx, vote, record, next, reply),
+            None if omits_value => self.append_vote(vote, record, VoteWaiter::Deleter(reply), cx.out),
             None => self.append_vote(vote, record, VoteWaiter::Proposer(reply), cx.out),
         }
         Ok(())
@@ -214,22 +215,28 @@ impl Acceptor<'_> {
         self.end_vote(cx, &pending, Ok(Promise::default()));
     }
 
-    /// Answers a durable promise with the key's record, once its value is in memory.
+    /// Answers a durable promise with the key's record, once its value is in memory if that is needed.
     fn answer_promise(&mut self, cx: &mut Context, pending: Box<PendingVote>) {
         let KeyedRecord { keyspace, token, ref key, record: ref vote } = pending.vote;
-        let held = match self.storage.store.get(keyspace, token, key) {
-            Access::Pending(ticket) => {
-                return self.reads.wait_for(ticket, Waiting::Promise(pending));
-            }
-            Access::Ready(Ok(record)) => Ok(ChainedRecord { record, chain: None }),
-            Access::Ready(Err(_)) => {
-                // A newer record of another replica is kept only for a promise that the store shows.
-                self.votes.store_promises(self.storage);
-                self.damage
-                    .newer_than_lost(&self.storage.store, &pending.vote)
-                    .ok_or_else(|| unreadable(cx.counters))
-            }
+        let store = &mut self.storage.store;
+        let found = match pending.waiter {
+            VoteWaiter::Deleter(_) => store.read_without_value(keyspace, token, key).ready(),
+            _ => None,
         };
+        let held =
+            match found.map_or_else(|| store.get(keyspace, token, key), |record| Access::Ready(Ok(record))) {
+                Access::Pending(ticket) => {
+                    return self.reads.wait_for(ticket, Waiting::Promise(pending));
+                }
+                Access::Ready(Ok(record)) => Ok(ChainedRecord { record, chain: None }),
+                Access::Ready(Err(_)) => {
+                    // A newer record of another replica is kept only for a promise that the store shows.
+                    self.votes.store_promises(self.storage);
+                    self.damage
+                        .newer_than_lost(&self.storage.store, &pending.vote)
+                        .ok_or_else(|| unreadable(cx.counters))
+                }
+            };
         let result = held.and_then(|ChainedRecord { record, chain }| match record {
             Some(record) if record.newest().timestamp >= vote.newest().timestamp => {
                 Err(Refusal::Promised { version: record.newest() })
@@ -261,7 +268,9 @@ impl Acceptor<'_> {
             self.backlog.remove_peer_write(pending.bytes());
         }
         match pending.waiter {
-            VoteWaiter::Proposer(reply) | VoteWaiter::NextBallot(reply) => reply_vote(cx, reply, result),
+            VoteWaiter::Proposer(reply) | VoteWaiter::Deleter(reply) | VoteWaiter::NextBallot(reply) => {
+                reply_vote(cx, reply, result);
+            }
             VoteWaiter::Direct(handle) => reply_vote(cx, ReplyTo::Coordinator(handle), result),
             VoteWaiter::Combined(link, id) => cx.peers.send_accepted(link, id, cx.out),
             VoteWaiter::Pull(pull) => {

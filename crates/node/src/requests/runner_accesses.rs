@@ -50,7 +50,8 @@ impl Requests {
         let step = cx.peers.distance_max() + cx.peers.sync_time(cx.topology.current(), bucket);
         let deadline = cx.now.mono + timeout + 3 * step;
         let (owner, keyspace, level) = (Owner::Runner(ticket), ticket.keyspace, Some(level));
-        let head = Head { owner, keyspace, key, token, level, deadline, want_receipt: false };
+        let head =
+            Head { owner, keyspace, key, token, level, deadline, want_receipt: false, needs_value: true };
         match access {
             Access::ReadJournal | Access::Read(_) => {
                 mutant!(serial::RoundOnRecord => self.start_empty_round(cx, KeyId { keyspace, token, key: head.key.clone() }));

@@ -37,7 +37,9 @@ pub(super) fn work_of(
     let target = target_of(&request.body);
     let set = |value, expiry| Command::Set { value, expiry, condition: Condition::Always };
     let (form, work) = match request.body {
-        RequestBody::Get { key, .. } | RequestBody::CausalGet { key, .. } => (Form::Read, Work::Read(key)),
+        RequestBody::Get { key, .. }
+        | RequestBody::Exists { key, .. }
+        | RequestBody::CausalGet { key, .. } => (Form::Read, Work::Read(key)),
         RequestBody::Put { key, value, expiry, .. } => {
             (Form::Write, Work::Change(key, vec![set(value, expiry)]))
         }

@@ -108,7 +108,13 @@ pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 /// Starts an operation whose first request is a read.
 fn get(call: &mut Call<'_>, operation: Operation, key: Bytes) -> Handled {
     let options = call.context.request_options();
-    call.begin(operation, key, options, |key| options.get(key))
+    let only_exists = matches!(operation, Operation::Read(Read { part: Part::Expiry, .. }));
+    call.begin(
+        operation,
+        key,
+        options,
+        |key| if only_exists { options.exists(key) } else { options.get(key) },
+    )
 }
 
 /// Starts one request for each key. `MGET` replies with an array even for one key.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_coordinator::Counters;
 use quorate_node::{ActiveTopology, NodeCounters, Queue, Topology};
 use quorate_store::disk::RecoveryReport;
@@ -15,6 +16,7 @@ use quorate_types::failpoints::Point;
 use quorate_types::internal::Hits;
 use quorate_types::{
     BucketId, KeyVote, KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId, Record, RecordRef, Timestamp,
+    Version,
 };
 use quorate_wal::testkit::Fired;
 use quorate_wire::MemberState;
@@ -236,12 +238,20 @@ impl Cluster {
             token,
             key,
         )?;
+        if held.has_siblings() {
+            return Some(self.replicas[k].machine.evicted.record(held));
+        }
         let cold = || {
             let value = held.value_hash().and_then(|hash| self.invariants.logged().value(hash));
             let value = value.expect("a value on disk was logged").clone();
             Record { version: held.version(), value: Some(value), expiry: held.expiry() }
         };
         Some(held.resident().map_or_else(cold, RecordRef::to_record))
+    }
+
+    /// The value that any replica has logged for a key with `version`.
+    pub(crate) fn logged_value(&self, key: &[u8], version: Version) -> Option<Bytes> {
+        self.invariants.logged().value_of(self.topology().ring().token(key), version).cloned()
     }
 
     /// What replica `k`, which runs, holds.
@@ -254,7 +264,15 @@ impl Cluster {
             let may_differ = purged > Timestamp(0) && has_votes;
             (
                 bucket,
-                (if may_differ { 0 } else { process.replayed_digest(&self.spec, bucket) }, sealed, purged),
+                (
+                    if may_differ {
+                        0
+                    } else {
+                        process.replayed_digest(&self.spec, &self.replicas[k].machine, bucket)
+                    },
+                    sealed,
+                    purged,
+                ),
             )
         });
         all.filter(|(_, state)| *state != (0, Timestamp(0), Timestamp(0))).collect()
@@ -482,8 +500,11 @@ impl Cluster {
         let mut digests = Vec::new();
         for space in &self.spec.keyspaces {
             for partition in PartitionId::all() {
-                let digest =
-                    running.replayed_digest(&self.spec, BucketId { keyspace: space.id(), partition });
+                let digest = running.replayed_digest(
+                    &self.spec,
+                    &self.replicas[k].machine,
+                    BucketId { keyspace: space.id(), partition },
+                );
                 digests.extend_from_slice(&digest.to_le_bytes());
             }
         }

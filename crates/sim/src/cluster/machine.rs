@@ -17,6 +17,7 @@ use quorate_wal::testkit::SimIo;
 use serde::{Deserialize, Serialize};
 
 use super::capacity::{Capacity, transfer_time, weight};
+use super::evicted::EvictedSiblings;
 use super::tasks::{ShardId, Task, Work};
 use super::{ClusterSpec, Storage, Tuning, node_id};
 use crate::clocks::WallClock;
@@ -68,6 +69,7 @@ pub(crate) struct Machine {
     random: Stream,
     points: Points,
     pub wall: WallClock,
+    pub evicted: EvictedSiblings,
 }
 
 /// Events for a shard's next tick.
@@ -113,6 +115,7 @@ impl Machine {
             random: streams.stream("sync", &[k as u64]),
             points: Points { failpoints, ..Points::default() },
             wall: WallClock::default(),
+            evicted: EvictedSiblings::default(),
         }
     }
 

@@ -14,8 +14,8 @@ use quorate_store::hints::HintLogs;
 use quorate_store::internal::{Compactor, Eraser, Erasures};
 use quorate_store::{DiskError, LostValue, MemoryLimits, Store, record_digest};
 use quorate_types::{
-    AsOf, BucketId, CausalContext, ClusterId, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId,
-    RangeCount, Siblings, Timestamp,
+    AsOf, BucketId, CausalContext, ClusterId, Generation, KeyspaceId, NodeId, Now, PartitionId, RangeCount,
+    Siblings, Timestamp,
 };
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options, SyncPolicy};
@@ -438,7 +438,12 @@ impl Process {
 
     /// The digest of what a replay must reproduce of a bucket. It may apply a truncation earlier than the shard did, and then
     /// lacks the dots of truncated siblings. A purge that came before the truncation then also drops the expiries that it has left.
-    pub fn replayed_digest(&self, spec: &ClusterSpec, BucketId { keyspace, partition }: BucketId) -> u128 {
+    pub fn replayed_digest(
+        &self,
+        spec: &ClusterSpec,
+        machine: &Machine,
+        BucketId { keyspace, partition }: BucketId,
+    ) -> u128 {
         let store = self.store_of(partition);
         let has_siblings = spec.keyspaces.iter().any(|space| space.has_siblings() && space.id() == keyspace);
         let purged = store.purged(keyspace, partition);
@@ -449,12 +454,15 @@ impl Process {
             let as_of = AsOf::stamped(Timestamp(u64::MAX), purged);
             return store.recomputed_outline(BucketId { keyspace, partition }, as_of, RangeCount::WHOLE)[0].0;
         }
-        let page = store.page(keyspace, partition, PageStart::First, usize::MAX, usize::MAX).ready();
-        let digests =
-            page.expect("siblings are never on disk only").entries.into_iter().map(|(key, record)| {
-                let values = Siblings { context: CausalContext::default(), ..Siblings::of(record.view()) };
-                record_digest(&key, values.into_record(record.version).view())
-            });
+        let digests = store.records_of(keyspace, partition).map(|(key, held)| {
+            let record = machine.evicted.record(held);
+            // A record on disk loses its truncated siblings only when it is fetched.
+            let values = Siblings::of(record.view()).visible(0, store.truncation(keyspace)).values;
+            record_digest(
+                key,
+                Siblings { values, context: CausalContext::default() }.into_record(record.version).view(),
+            )
+        });
         digests.fold(0, u128::wrapping_add)
     }
 }

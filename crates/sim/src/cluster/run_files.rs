@@ -144,6 +144,7 @@ impl RunFiles {
                 let shard = &mut shards[next];
                 let (applied, ceiling) =
                     (log.replay_point(next, shard.applied_through()), shard.clock_ceiling());
+                host.machine.evicted.note(shard);
                 let changes = shard.take_changes(self.checkpointer.take_spare());
                 self.checkpoints().add(changes, applied, ceiling);
                 // Writes may have waited for this.

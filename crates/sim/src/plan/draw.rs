@@ -95,6 +95,7 @@ stages! {
     "changes of data centres" [Datacenters] call!(datacenters::changes),
     "writes during moves" [Ordinary] call!(combinations::writes_during_moves),
     "sessions" [Sessions] call!(sessions::requests),
+    "purged siblings" [Sessions ColdValues Repair Faults !Changes] call!(sessions::purged_siblings),
     "levels in data centres" [Datacenters] call!(datacenters::levels),
     "cold values" [ColdValues] call!(storage::cold_values),
     "erasures" [Erasure] call!(storage::erasures),

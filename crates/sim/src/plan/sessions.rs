@@ -11,6 +11,7 @@ use crate::random::{Stream, pick};
 
 /// The first id of random requests.
 const IDS: u64 = 3_000_000;
+const PURGED_IDS: u64 = 3_900_000;
 const VALUE_BYTES_MAX: usize = 64 << 10;
 
 /// A request with all that its `client` has seen of the key.
@@ -109,6 +110,39 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
+/// If purges are quick: siblings are deleted and purged, and then a node returns with a disk that still has them.
+pub(super) fn purged_siblings(draw: &mut Stream, plan: &mut Plan) {
+    let space = plan.cluster.keyspaces.iter().position(KeyspaceSpec::has_siblings);
+    let Some(space) = space.filter(|_| 6 * plan.cluster.tuning.purge_delay_ms <= plan.run_ms) else { return };
+    let put = || RequestKind::Put { ttl_ms: None, bytes: 0 };
+    let run_ms = plan.run_ms;
+    for (key, first_id) in (0..4).zip((PURGED_IDS..).step_by(3)) {
+        let mut asks = vec![(0, run_ms / 20, put()), (0, run_ms / 4, RequestKind::Delete)];
+        // The other replicas then have a record again, which knows nothing of the first value.
+        asks.extend(draw.one_in(2).then_some((1, run_ms * 3 / 4, put())));
+        for ((client, at_ms, what), id) in asks.into_iter().zip(first_id..) {
+            let ask = ClientRequest::new(
+                id,
+                plan.random_node(draw),
+                format!("purged-{key}"),
+                Consistency::All,
+                what,
+            );
+            let act = Action::Session(ClientRequest { client, space, ..ask }.into());
+            plan.steps.push(Step { at_ms: at_ms + draw.below(run_ms / 20), act });
+        }
+    }
+    if !plan.faults().any(|(_, fault)| matches!(fault, Fault::OldDisk { .. })) {
+        let node = plan.random_node(draw);
+        add_old_disk(plan, node);
+    }
+}
+
+fn add_old_disk(plan: &mut Plan, node: usize) {
+    plan.add_fault(plan.run_ms / 5, Fault::SaveDisk { node });
+    plan.add_fault(plan.run_ms * 4 / 5, Fault::OldDisk { node, back: Restart::default() });
+}
+
 /// Returns its index.
 fn add_keyspace(draw: &mut Stream, plan: &mut Plan) -> usize {
     let (space, node) = (plan.cluster.keyspaces.len(), plan.random_node(draw));
@@ -119,8 +153,7 @@ fn add_keyspace(draw: &mut Stream, plan: &mut Plan) -> usize {
         let what = Change::Alter { space, n: None, sloppy: Some(true) };
         plan.steps.push(Step { at_ms: 0, act: Action::Change { by: node, what } });
     } else if !plan.has_changes() && !plan.converges_by_hints() && draw.one_in(4) {
-        plan.add_fault(plan.run_ms / 5, Fault::SaveDisk { node });
-        plan.add_fault(plan.run_ms * 4 / 5, Fault::OldDisk { node, back: Restart::default() });
+        add_old_disk(plan, node);
     }
     space
 }

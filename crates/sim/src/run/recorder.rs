@@ -182,7 +182,12 @@ impl Recorder {
 
     /// The operation of an answer, and what the answer says.
     pub fn identify(&self, answer: &ClientResponse) -> Option<(usize, Outcome)> {
-        Some((*self.sent.get(&(answer.session, answer.number))?, outcome(answer.response.as_ref()?)))
+        Some((self.op_of(answer)?, outcome(answer.response.as_ref()?)))
+    }
+
+    /// The operation that `answer` belongs to.
+    pub fn op_of(&self, answer: &ClientResponse) -> Option<usize> {
+        self.sent.get(&(answer.session, answer.number)).copied()
     }
 
     /// Records an answer of which the run knows more than its response says.

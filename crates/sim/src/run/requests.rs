@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_node::Topology;
-use quorate_types::{Consistency, PageStart, PartitionId, Version};
+use quorate_types::{Consistency, PageStart, PartitionId, ReadOutcome, Version};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, ScanScope};
 
@@ -16,7 +16,7 @@ use super::given_up::{may_be_answered_by_absent, without_promise};
 use super::recorder::{Key, Recorder, retry_version};
 use crate::cluster::responses::ClientResponse;
 use crate::history::{self, Outcome, Value};
-use crate::plan::{ClientRequest, Expect, RequestKind};
+use crate::plan::{ClientRequest, Expect, FIRST_CURRENT_SEED, RequestKind};
 use crate::rules::Rule;
 
 /// Clients other than those of the plan.
@@ -191,6 +191,8 @@ impl Requests {
             check_explanation(cx, &key, answer);
             return None;
         }
+        let completed = with_value(cx, answer);
+        let answer = completed.as_ref().unwrap_or(answer);
         if let Some((op, outcome)) =
             cx.plan.membership.replace_after_ms.and_then(|_| cx.recorder.identify(answer))
             && !self.expected.contains_key(&op)
@@ -300,10 +302,34 @@ impl Requests {
     }
 }
 
+/// Whether a get is sent without asking for its value. Where values are evicted, those of random plans through every other node are.
+fn omits_value(cx: &Context<'_>, op: &Op) -> bool {
+    let is_drawn = !cx.plan.is_scenario() && cx.plan.seed >= FIRST_CURRENT_SEED;
+    is_drawn
+        && matches!(op.intent, Intent::Get)
+        && op.by.is_multiple_of(2)
+        && cx.plan.storage.memory_bytes_max.is_some()
+}
+
+/// The answer to such a get with the value of the version that it names, so that it is judged like any other.
+fn with_value(cx: &mut Context<'_>, answer: &ClientResponse) -> Option<ClientResponse> {
+    let op =
+        &cx.recorder.ops[cx.recorder.op_of(answer).filter(|op| omits_value(cx, &cx.recorder.ops[*op]))?];
+    let mut answer = answer.clone();
+    let ResponseBody::Read(ReadOutcome::Found { record }) = &mut answer.response.as_mut()?.body else {
+        return None;
+    };
+    record.value.take_if(|value| value.is_empty())?;
+    record.value = Some(cx.cluster.logged_value(op.key.name.as_bytes(), record.version)?);
+    cx.count("read answered without its value");
+    Some(answer)
+}
+
 fn body(cx: &Context<'_>, op: &Op, expiry: ExpiryRequest, version: Option<Version>) -> RequestBody {
     let keyspace = cx.plan.cluster.keyspaces[op.key.space].id();
     let (key, level) = (Bytes::copy_from_slice(op.key.name.as_bytes()), Some(op.level));
     match &op.intent {
+        Intent::Get if omits_value(cx, op) => RequestBody::Exists { keyspace, key, level },
         Intent::Get => RequestBody::Get { keyspace, key, level },
         Intent::Page { limit } => {
             // Half of the scans offer the key's partition as a further one. The distance keeps it in the same one of up to four shards.

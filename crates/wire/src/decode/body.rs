@@ -173,10 +173,13 @@ impl<'a> Body<'a> {
 
     fn proposal(&mut self) -> Result<PeerMessage, WireError> {
         let (id, tag, mut proposal, time_left_ms): (_, _, Box<crate::Proposal>, _) = self.take()?;
-        if !self.rest.is_empty() {
+        if !self.rest.is_empty() && proposal.accept.is_some() {
             let next: quorate_types::Version = self.take()?;
-            self.check_encoding(proposal.accept.is_some() && next.timestamp > proposal.ballot.timestamp)?;
+            self.check_encoding(next.timestamp > proposal.ballot.timestamp)?;
             proposal.next = Some(next);
+        } else if !self.rest.is_empty() {
+            proposal.omits_value = self.take()?;
+            self.check_encoding(proposal.omits_value)?;
         }
         Ok(PeerMessage::Propose { id, tag, proposal, time_left_ms })
     }
@@ -337,10 +340,10 @@ impl<'a> Body<'a> {
     }
 
     fn request_body(&self, body: &RequestBody<&'a Slice>) -> Result<RequestBody, WireError> {
+        use RequestBody::{Exists, Get};
         Ok(match *body {
-            RequestBody::Get { keyspace, key, level } => {
-                RequestBody::Get { keyspace, key: self.key(key)?, level }
-            }
+            Get { keyspace, key, level } => Get { keyspace, key: self.key(key)?, level },
+            Exists { keyspace, key, level } => Exists { keyspace, key: self.key(key)?, level },
             RequestBody::Put { keyspace, key, value, level, expiry, version } => {
                 let (key, value) = (self.key(key)?, self.value(value)?);
                 RequestBody::Put { keyspace, key, value, level, expiry, version }

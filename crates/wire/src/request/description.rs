@@ -9,8 +9,8 @@ use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, Version};
 
 use super::ExpiryRequest;
 use super::RequestBody::{
-    self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Expire, Explain, Get, Outline, Page,
-    Program, Put, Range, Repair, Ring, Scan, Settle, Status, Truncate, Unwatch, Users, Watch,
+    self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Exists, Expire, Explain, Get, Outline,
+    Page, Program, Put, Range, Repair, Ring, Scan, Settle, Status, Truncate, Unwatch, Users, Watch,
 };
 use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_REPAIR};
 
@@ -42,6 +42,7 @@ impl<B> RequestBody<B> {
     pub fn target(&self) -> Target<'_, B> {
         match self {
             Get { keyspace, key, .. }
+            | Exists { keyspace, key, .. }
             | Put { keyspace, key, .. }
             | Delete { keyspace, key, .. }
             | Expire { keyspace, key, .. }
@@ -88,7 +89,9 @@ impl<B> RequestBody<B> {
         default: impl FnOnce() -> Option<Consistency>,
     ) -> (Verb, Option<Consistency>) {
         match self {
-            Get { level, .. } | CausalGet { level, .. } => (Verb::Get, level.or_else(default)),
+            Get { level, .. } | Exists { level, .. } | CausalGet { level, .. } => {
+                (Verb::Get, level.or_else(default))
+            }
             Put { level, .. } | CausalWrite { value: Some(_), level, .. } => {
                 (Verb::Put, level.or_else(default))
             }
@@ -113,6 +116,7 @@ impl<B> RequestBody<B> {
         match self {
             Scan { scope, .. } if scope.content == crate::ScanContent::Keys => crate::PROTOCOL_KEY_SCANS,
             Range(_) => crate::PROTOCOL_RANGES,
+            Exists { .. } => crate::handshake::PROTOCOL_WITHOUT_VALUES,
             _ if self.verb_and_level(|| None).1.is_some_and(Consistency::uses_datacenters) => {
                 PROTOCOL_DATACENTERS
             }
@@ -149,7 +153,7 @@ macro_rules! write_fields {
         match $body {
             Put { version, expiry, .. } | CausalWrite { version, expiry, .. } | Expire { version, expiry, .. } => Some((version, Some(expiry))),
             Delete { version, .. } | Truncate { version, .. } | Change { id: version, .. } => Some((version, None)),
-            Get { .. } | CausalGet { .. } | Page { .. } | Scan { .. } | Explain { .. } | Outline { .. } => None,
+            Get { .. } | Exists { .. } | CausalGet { .. } | Page { .. } | Scan { .. } | Explain { .. } | Outline { .. } => None,
             Range(_) | Watch(_) | Unwatch { .. } => None,
             // These are never sent again.
             Program { .. } | Settle { .. } => None,

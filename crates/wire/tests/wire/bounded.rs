@@ -106,7 +106,14 @@ fn a_next_ballot_is_refused_unless_it_follows_an_accepted_one() {
     let accept = Some(ChainedRecord::default());
     for (accept, next_ms, is_valid) in [(accept.clone(), 6, true), (accept, 5, false), (None, 6, false)] {
         let (ballot, next) = (samples::version(5), Some(samples::version(next_ms)));
-        let proposal = Box::new(Proposal { keyspace: KeyspaceId(1), key: "k".into(), ballot, accept, next });
+        let proposal = Box::new(Proposal {
+            keyspace: KeyspaceId(1),
+            key: "k".into(),
+            ballot,
+            accept,
+            next,
+            omits_value: false,
+        });
         let frame = frame_of(&PeerMessage::Propose { id: 1, tag: 1, proposal, time_left_ms: 1 }).unwrap();
         assert_eq!(decode(frame).next().unwrap().is_ok(), is_valid);
     }

@@ -3,6 +3,8 @@
 //! Only the nearest replica, the *source*, sends a large value. The others send digests, and count as holders if theirs is that of
 //! the record. So the answer still rests on a record that a majority holds. If a digest shows a value that the source does not
 //! send, all replicas are read in full. A round would serve too, but it needs room on their disks.
+//!
+//! Deletions ask only whether the key exists, so they have no source, and each digest stands for its record.
 
 use std::time::Duration;
 
@@ -22,6 +24,9 @@ impl Rounds {
         if self.batch.iter().any(Waiter::needs_all_chains) {
             return self.read(step, Phase::Reading, FullIf::Always, None);
         }
+        if self.omits_value {
+            return self.read(step, Phase::Reading, FullIf::UpTo(0), None);
+        }
         let of_member =
             |member: &u8| distance(step.context, step.live, self.plan.quorum.replicas.node(*member));
         let source = self.plan.alive.iter().min_by_key(of_member);
@@ -32,6 +37,9 @@ impl Rounds {
         if matches!(self.phase, Phase::Confirming(_)) {
             // The confirmation of a base needs only versions.
             let held = ChainedRecord { record: Some(Record::tombstone(digest.newest())), chain: None };
+            self.on_reply(step, from, Ok(Promise { held, ..Promise::default() }));
+        } else if self.phase == Phase::Reading && self.omits_value {
+            let held = ChainedRecord { record: Some(digest.without_value()), chain: None };
             self.on_reply(step, from, Ok(Promise { held, ..Promise::default() }));
         } else if self.phase == Phase::Reading
             && let Some(member) = self.tracker.receive(step.context, from)

@@ -150,7 +150,7 @@ fn offer(cx: &mut Context, replica: &mut LocalReplica, source: &str, write: Keye
         "accept" | "prepare" => {
             let ballot = record.version;
             let accept = (source == "accept").then_some(ChainedRecord { record: Some(record), chain: None });
-            let proposal = Proposal { keyspace, key, ballot, accept, next: None };
+            let proposal = Proposal { keyspace, key, ballot, accept, next: None, omits_value: false };
             replica.acceptor().vote(cx, token, proposal, ReplyTo::Link(LINK, 0));
             cx.out.sends.iter().find_map(|(_, message)| match message {
                 PeerMessage::ProposeReply { result, .. } => result.clone().err(),

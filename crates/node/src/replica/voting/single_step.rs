@@ -37,10 +37,12 @@ impl Acceptor<'_> {
         }
         let vote = store.vote(keyspace, token, key);
         let recent = self.votes.recent.get(keyspace, token, key).map(|promise| promise.ballot);
-        let mut held = ChainedRecord {
-            record: store.read(keyspace, token, key).ready()?,
-            chain: vote.and_then(KeyVote::chain),
+        let record = if head.needs_value {
+            store.read(keyspace, token, key)
+        } else {
+            store.read_without_value(keyspace, token, key)
         };
+        let mut held = ChainedRecord { record: record.ready()?, chain: vote.and_then(KeyVote::chain) };
         let mut is_applied = true;
         for (record, pending) in self.votes.unapplied.records_of(&self.storage.log, keyspace, token, key)? {
             is_applied = false;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use quorate_ring::Ring;
 use quorate_store::log::LogEntry;
-use quorate_types::{BucketId, KeyspaceId, NodeId, RecordRef, Timestamp, Version, value_hash};
+use quorate_types::{BucketId, KeyspaceId, NodeId, RecordRef, Timestamp, Token, Version, value_hash};
 
 use crate::cluster::node_id;
 use crate::cluster::tasks::ShardId;
@@ -21,6 +21,8 @@ pub(crate) struct Logged {
     ceilings: BTreeMap<ShardId, Ceilings>,
     /// All values by hash, so that inspection never reads a disk.
     values: BTreeMap<u64, Bytes>,
+    /// The hash of the value that each version of a key has.
+    hashes: BTreeMap<(Token, Version), u64>,
     /// The buckets for which each node has logged anything, and whether they hold votes.
     buckets: BTreeMap<usize, BTreeMap<BucketId, bool>>,
     /// The newest version or promise that each node has logged in a bucket, and that when it last dropped the bucket.
@@ -64,7 +66,8 @@ impl Logged {
             }
             LogEntry::Truncation { .. } => return,
         };
-        let partition = ring.token(key).partition();
+        let token = ring.token(key);
+        let partition = token.partition();
         note(keyspace, partition, false);
         if let Some(version) = promise.max(record.map(RecordRef::newest)) {
             let newest = self.newest_in.entry((shard.0, BucketId { keyspace, partition })).or_insert(version);
@@ -72,7 +75,9 @@ impl Logged {
         }
         let Some(record) = record else { return };
         if let Some(value) = record.value {
-            self.values.entry(value_hash(value)).or_insert_with(|| Bytes::copy_from_slice(value));
+            let hash = value_hash(value);
+            self.values.entry(hash).or_insert_with(|| Bytes::copy_from_slice(value));
+            self.hashes.insert((token, record.version), hash);
         }
         self.on_appended(shard, through, (keyspace, Bytes::copy_from_slice(key)), record.newest());
     }
@@ -84,6 +89,10 @@ impl Logged {
 
     pub fn value(&self, hash: u64) -> Option<&Bytes> {
         self.values.get(&hash)
+    }
+
+    pub fn value_of(&self, token: Token, version: Version) -> Option<&Bytes> {
+        self.value(*self.hashes.get(&(token, version))?)
     }
 
     pub fn buckets(&self, k: usize) -> impl Iterator<Item = (&BucketId, &bool)> {

@@ -83,7 +83,8 @@ pub fn of_peers() -> Vec<PeerMessage> {
     };
     let held = ChainedRecord { record: Some(record()), chain: Some(chain.encode(ballot)) };
     let propose = |accept, next| {
-        let proposal = Box::new(Proposal { keyspace: KS, key: "k".into(), ballot, accept, next });
+        let proposal =
+            Box::new(Proposal { keyspace: KS, key: "k".into(), ballot, accept, next, omits_value: false });
         PeerMessage::Propose { id: 5, tag: 0x77, proposal, time_left_ms: 900 }
     };
     let page =
