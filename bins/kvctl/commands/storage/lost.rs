@@ -21,7 +21,8 @@ pub fn list(links: &[Arc<Link>], names: &Names) -> Result<Answer, Answer> {
     let losses = lost::find(links).map_err(failed("lost list", "nothing has changed"))?;
     let keys: Vec<_> = keys_of(&losses).collect();
     let advice = if keys.iter().any(|(_, key)| key.is_only_copy) {
-        "Write these keys again, or delete those without another replica with `kvctl lost give-up`.\n"
+        "Write these keys again, or delete those without another replica with `kvctl lost give-up`. A key with siblings \
+         takes a write only after that.\n"
     } else {
         ""
     };

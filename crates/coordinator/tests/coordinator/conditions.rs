@@ -59,7 +59,14 @@ fn a_silent_source_delays_only_one_request() {
     assert_eq!(harness.wait_ms(80), ALL_WHOLE);
     harness.holds(1, &record);
     assert_eq!(harness.holds(2, &record), ["[Unmet]"]);
-    assert_eq!(delete_if(&mut harness, Condition::Exists)[..2], ["read r0 up to 4096", "read r1 whole"]);
+    let sent = delete_if(&mut harness, Condition::Equals("other".into()));
+    assert_eq!(sent[..2], ["read r0 up to 4096", "read r1 whole"]);
+}
+
+#[test]
+fn a_deletion_asks_no_replica_for_the_value() {
+    let sent = delete_if(&mut Harness::new(KeyspacePolicy::default()), Condition::Exists);
+    assert_eq!(sent, ["read r0 up to 0", "read r1 up to 0", "read r2 up to 0"]);
 }
 
 #[test]

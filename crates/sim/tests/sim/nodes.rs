@@ -3,6 +3,7 @@
 mod agreeing;
 mod answering;
 mod clocks;
+mod cold;
 mod expiring;
 mod faults;
 mod handoff;

@@ -14,5 +14,6 @@ mod merges;
 mod migration;
 mod model;
 mod node;
+mod siblings;
 mod space;
 mod votes;

@@ -127,9 +127,9 @@ fn an_ordinary_request_cannot_carry_a_program() {
         request[1] = Kind::Request.version();
         decode(framed(&request)).next().unwrap()
     };
-    // Request 6 asks for the ring, and 21 would be a program.
+    // Request 6 asks for the ring, and 22 would be a program.
     assert!(decoded(&[1, 1, 0, 6]).is_ok());
-    assert!(matches!(decoded(&[1, 1, 0, 21, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
+    assert!(matches!(decoded(&[1, 1, 0, 22, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
 }
 
 #[test]

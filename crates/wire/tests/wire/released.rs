@@ -10,7 +10,8 @@ use crate::samples;
 
 /// Without the requests that were added after the released enum was frozen.
 fn released_samples() -> impl Iterator<Item = (String, internal::Message)> {
-    samples::all().into_iter().filter(|(name, _)| !name.starts_with("range.") && !name.starts_with("users."))
+    let is_later = |name: &str| ["range.", "users.", "without_value."].iter().any(|it| name.starts_with(it));
+    samples::all().into_iter().filter(move |(name, _)| !is_later(name))
 }
 
 fn requests() -> impl Iterator<Item = (internal::RequestBody, RequestBody)> {

@@ -119,6 +119,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("range", ranges::all());
     add("undelete", undelete::all());
     add("users", users::all());
+    add("without_value", changes::without_value());
     named
 }
 

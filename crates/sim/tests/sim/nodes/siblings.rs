@@ -32,14 +32,14 @@ pub fn causal_put_body(value: &str, context: CausalContext, expiry: ExpiryReques
     }
 }
 
-fn put(cluster: &mut Cluster, node: usize, value: &str, context: CausalContext) -> CausalContext {
+pub fn put(cluster: &mut Cluster, node: usize, value: &str, context: CausalContext) -> CausalContext {
     match cluster.call(node, causal_put_body(value, context, ExpiryRequest::Never)) {
         ResponseBody::SiblingWritten { context, .. } => *context,
         other => panic!("{other:?}"),
     }
 }
 
-fn get(cluster: &mut Cluster, node: usize) -> Siblings {
+pub fn get(cluster: &mut Cluster, node: usize) -> Siblings {
     let body = RequestBody::CausalGet {
         keyspace: keyspace(),
         key: "k".into(),
@@ -52,7 +52,7 @@ fn get(cluster: &mut Cluster, node: usize) -> Siblings {
     }
 }
 
-fn values(cluster: &mut Cluster, node: usize) -> Vec<bytes::Bytes> {
+pub fn values(cluster: &mut Cluster, node: usize) -> Vec<bytes::Bytes> {
     get(cluster, node).values.into_iter().map(|sibling| sibling.value).collect()
 }
 

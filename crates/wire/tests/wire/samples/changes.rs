@@ -120,3 +120,25 @@ pub fn combined() -> Vec<Message> {
         .map(Message::Peer)
         .into()
 }
+
+/// A read and a prepare that need no value.
+pub fn without_value() -> Vec<Message> {
+    let body = RequestBody::Exists { keyspace: KS, key: "k".into(), level: None };
+    let proposal = Proposal {
+        keyspace: KS,
+        key: "k".into(),
+        ballot: version(1000),
+        accept: None,
+        next: None,
+        omits_value: true,
+    };
+    vec![
+        request(body),
+        Message::Peer(PeerMessage::Propose {
+            id: 5,
+            tag: 0x77,
+            proposal: Box::new(proposal),
+            time_left_ms: 900,
+        }),
+    ]
+}
