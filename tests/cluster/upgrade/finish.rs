@@ -384,7 +384,7 @@ fn up_back_and_up(old: &Launch, kinds: &[[&str; 4]]) -> Cluster {
         }
         cluster.run("upgrade finish --yes");
         await_floor(&cluster, 11);
-        (1..=NODES).for_each(|k| cluster.await_eq(|| manifest_version(&cluster, k), &3));
+        (1..=NODES).for_each(|k| cluster.await_eq(|| manifest_version(&cluster, k), &4));
         add_sibling(&cluster, &mut siblings);
         // This node writes the new formats when it stops, and reads them when it starts.
         load.restart(&mut cluster, NODES, new.clone());
