@@ -293,7 +293,7 @@ metrics! {
     Store Gauge "quorate_memory_max_bytes" = Of(Figure::MemoryBytesMax),
         "The memory that the process may use: `memory_bytes_max`, or its default for this machine or container.";
     Store Gauge "quorate_store_index_bytes" = Of(Figure::IndexBytes),
-        "Memory that can't be evicted: keys and versions of values on disk, tombstones, small values, siblings.";
+        "Memory that can't be evicted: keys and versions of values on disk, tombstones, small values.";
     Store Gauge "quorate_keys_memory_bytes" = Of(Figure::KeysMemoryBytes),
         "Memory that the keys need, whether their values are cached or not. Plan for at most 70 % of the budget.";
     Store Gauge "quorate_memory_overhead_bytes" = Of(Figure::MemoryOverheadBytes),
