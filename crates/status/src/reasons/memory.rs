@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn overhead_is_named_with_its_size_unless_it_is_usual_for_a_small_node() {
         let reason = |mib: u64| {
-            let mut node = crate::sample::cluster(1, &[]).statuses.remove(0).unwrap();
+            let mut node = crate::sample::cluster(3, &[]).statuses.remove(0).unwrap();
             node.counters.push(Figure::ExcessiveOverheadBytes.entry(mib << 20));
             memory_overhead(&node)
         };
