@@ -251,10 +251,10 @@ impl StartQueue {
         if self.is_room_unused { 2 } else { 0 }
     }
 
-    /// When [`StartQueue::take_overdue`] must be called.
+    /// When [`StartQueue::take_overdue`] must be called. An empty queue needs no call, and has no timer.
     #[inline]
     pub fn next_timer(&self) -> Option<Mono> {
-        self.overdue_check
+        self.overdue_check.filter(|_| !self.is_empty())
     }
 
     /// While requests wait: how many commands a Redis connection needs to have in progress to use its turns.

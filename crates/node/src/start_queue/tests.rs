@@ -165,6 +165,21 @@ fn only_requests_of_other_clients_than_redis_are_refused_and_long_before_their_d
     assert!(!queue.is_empty());
 }
 
+/// The event loop looks for overdue requests only while some wait, so it would never sleep again.
+#[test]
+fn no_timer_is_left_when_the_last_waiting_request_has_started() {
+    let mut queue = queue(1);
+    let first = offer(&mut queue, redis(1), 2, at(0))[0];
+    offer(&mut queue, NATIVE, 1, at(0));
+    assert!(queue.next_timer().is_some());
+    queue.finish(&first);
+    while let Some(next) = queue.start_next(at(1), |_| true) {
+        queue.finish(&next.origin);
+    }
+    assert!(queue.is_empty());
+    assert_eq!(queue.next_timer(), None);
+}
+
 #[test]
 fn the_time_that_a_request_has_waited_counts_for_its_deadline_unless_it_is_from_redis() {
     let mut queue = queue(1);
