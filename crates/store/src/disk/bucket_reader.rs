@@ -21,6 +21,8 @@ use crate::error::{Damage, DiskError};
 
 /// A window ends with the entry that reaches this size.
 const WINDOW_BYTES: usize = 64 << 10;
+/// The buffer that a run keeps between two buckets. A merge that is behind has dozens of runs, and most lack the next bucket.
+const KEPT_BYTES_MAX: usize = 8 << 10;
 
 /// Which form of the sections is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,7 +181,7 @@ impl Cursor {
     fn close(&mut self) {
         self.blocks.close();
         self.entries.clear();
-        self.entries.shrink_to(2 * WINDOW_BYTES);
+        self.entries.shrink_to(KEPT_BYTES_MAX);
         self.progress = Progress::default();
     }
 
