@@ -102,7 +102,7 @@ fn the_fields_of_parts_and_jobs_are_private() {
 
 #[test]
 fn a_durable_record_enters_the_store_in_one_place() {
-    assert_eq!(places_of("store.apply("), ["replica"]);
+    assert_eq!([places_of("store.try_apply("), places_of("store.apply(")].concat(), ["replica"]);
 }
 
 #[test]

@@ -17,9 +17,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    Actor, CausalContext, Dot, DotRange, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp,
-    Token, Version, mutant, value_hash,
+    Actor, CausalContext, Dot, DotRange, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId, Siblings,
+    Timestamp, Token, Version, mutant, value_hash,
 };
+use quorate_wire::DotRequest;
+
+use crate::waiter::ReplyTo;
 
 /// How long a dot is remembered if its write does not arrive in the store.
 const IN_FLIGHT_FOR: Duration = Duration::from_secs(5);
@@ -27,6 +30,26 @@ const IN_FLIGHT_FOR: Duration = Duration::from_secs(5);
 const CLOCK_BACK_MS_MAX: u64 = 5_000;
 
 pub(crate) type KeyOfDots = (Token, KeyspaceId, Bytes);
+
+/// How long a write waits for a replica's dot, beyond the round trip, before its coordinator issues one.
+pub(crate) const DOT_WAIT: Duration = Duration::from_millis(250);
+
+/// A request for a dot, which may have to wait for the disk.
+#[derive(Debug)]
+pub(crate) struct PendingDot {
+    pub(super) request: DotRequest,
+    /// A peer, or the write of this shard with this number.
+    pub(super) reply: ReplyTo<u64>,
+    pub(super) until: Mono,
+    /// What this node keeps of the key as a stand-in, once that is read. No range depends on it, so it may be outdated.
+    pub(super) stood_in: Option<Siblings>,
+}
+
+impl PendingDot {
+    pub(crate) fn new(request: DotRequest, reply: ReplyTo<u64>, now: Mono) -> PendingDot {
+        PendingDot { request, reply, until: now + DOT_WAIT, stood_in: None }
+    }
+}
 
 /// A dot whose write was not seen in the store yet.
 #[derive(Clone, Copy, Debug)]

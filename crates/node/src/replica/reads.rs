@@ -17,11 +17,11 @@ use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, ReadDigest, R
 
 use self::range::RangeAsker;
 use super::READ_AHEAD;
+use super::dots::PendingDot;
 use super::further::{fill_page, with_further};
 use super::incoming::Incoming;
 use super::log_queue::PendingVote;
 use super::recent_promises::RecentPromises;
-use super::siblings::PendingDot;
 use super::truncation::{Marks, send_mark};
 use crate::context::Context;
 use crate::counters::NodeCounters;

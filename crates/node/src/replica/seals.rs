@@ -11,13 +11,13 @@
 use std::time::Duration;
 
 use quorate_store::Store;
+use quorate_store::internal::ValueNeeded;
 use quorate_store::log::PartitionMark;
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{KeyedRecord, Now, RecordKind, Refusal, Timestamp, mutant};
+use quorate_types::{KeyedRecord, Now, RecordKind, Refusal, Sibling, Siblings, Timestamp, mutant};
 use quorate_wire::{PeerMessage, Purpose};
 
 use super::incoming::Incoming;
-use super::siblings::are_siblings_late;
 use super::storage::Storage;
 use crate::context::Context;
 use crate::effects::Effects;
@@ -240,6 +240,28 @@ pub(crate) fn oldest_for_stand_in(cx: &Context) -> Timestamp {
 
 pub(crate) fn before(now: Now, time: Duration) -> Timestamp {
     Timestamp::from_parts(now.wall_ms.saturating_sub(time.as_millis() as u64), 0)
+}
+
+/// Whether a record with siblings is too late: it has a value from before the seal that this replica has not seen, or
+/// has purged. Unlike under last write wins, a newer record of the key does not make that harmless.
+///
+/// Of a record on disk only the current siblings are known, so one that was replaced counts as late too. Leaving out such a record
+/// loses nothing that repair does not bring.
+fn are_siblings_late(store: &Store, write: &KeyedRecord, purpose: Purpose) -> bool {
+    let KeyedRecord { keyspace, token, key, record } = write;
+    let (sealed, mark) = (store.sealed(*keyspace, token.partition()), store.truncation(*keyspace));
+    if purpose != Purpose::Repair && record.version.timestamp > sealed {
+        return false;
+    }
+    let own = store.held(*keyspace, *token, key).map(|held| (held, held.siblings()));
+    let is_seen = |one: &Sibling| match &own {
+        Some((_, Ok(siblings))) => siblings.context.contains(one.dot),
+        Some((held, Err(ValueNeeded))) => held.merged_versions().any(|version| version == one.version),
+        None => false,
+    };
+    let visible = Siblings::of(record.view()).visible(sealed.wall_ms(), mark).values;
+    store.is_sealed(*keyspace, *token, key, record.version)
+        || visible.iter().any(|one| one.version.timestamp <= sealed && !is_seen(one))
 }
 
 #[cfg(test)]

@@ -1,10 +1,8 @@
-//! What a replica does for keys with siblings: it issues dots, checks the limits, and recognises late records.
+//! What a replica does for keys with siblings: it issues dots, checks the limits, and prepares merges.
 //!
 //! The siblings of a key may be on disk. A dot waits for them, because they show which dots of the key exist. If they can't be read
 //! in time, it is issued *alone*: its range has no other dot, as on a node that is no replica. That is always correct, but makes the
 //! context longer, and the limits go unchecked.
-
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_store::internal::ValueNeeded;
@@ -12,37 +10,17 @@ use quorate_store::{Access, Store};
 use quorate_types::internal::Limit;
 use quorate_types::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
 use quorate_types::{
-    BucketId, CausalContext, KeyedRecord, Mono, Refusal, Sibling, Siblings, Token, TruncationMark, mutant,
+    BucketId, CausalContext, KeyedRecord, Mono, Refusal, Siblings, Token, TruncationMark, mutant,
 };
-use quorate_wire::{DotRequest, IssuedDot, PeerMessage, Purpose};
+use quorate_wire::{DotRequest, IssuedDot, PeerMessage};
 
-use super::dots::Dots;
+use super::dots::{Dots, PendingDot};
 use super::memory::Memory;
 use super::reads::{Reads, Waiting, unreadable};
 use super::room;
 use crate::context::Context;
 use crate::outcome::Outcome;
 use crate::waiter::ReplyTo;
-
-/// How long a write waits for a replica's dot, beyond the round trip, before its coordinator issues one.
-pub(crate) const DOT_WAIT: Duration = Duration::from_millis(250);
-
-/// A request for a dot, which may have to wait for the disk.
-#[derive(Debug)]
-pub(crate) struct PendingDot {
-    request: DotRequest,
-    /// A peer, or the write of this shard with this number.
-    reply: ReplyTo<u64>,
-    until: Mono,
-    /// What this node keeps of the key as a stand-in, once that is read. No range depends on it, so it may be outdated.
-    stood_in: Option<Siblings>,
-}
-
-impl PendingDot {
-    pub(crate) fn new(request: DotRequest, reply: ReplyTo<u64>, now: Mono) -> PendingDot {
-        PendingDot { request, reply, until: now + DOT_WAIT, stood_in: None }
-    }
-}
 
 /// What issuing a dot needs of the replica, borrowed for one step.
 pub(crate) struct Issuer<'a> {
@@ -223,26 +201,4 @@ pub(super) fn fetch_for_merge(store: &mut Store, write: &KeyedRecord) {
     {
         let _ = store.get(*keyspace, *token, key);
     }
-}
-
-/// Whether a record with siblings is too late: it has a value from before the seal that this replica has not seen, or
-/// has purged. Unlike under last write wins, a newer record of the key does not make that harmless.
-///
-/// Of a record on disk only the current siblings are known, so one that was replaced counts as late too. Leaving out such a record
-/// loses nothing that repair does not bring.
-pub(super) fn are_siblings_late(store: &Store, write: &KeyedRecord, purpose: Purpose) -> bool {
-    let KeyedRecord { keyspace, token, key, record } = write;
-    let (sealed, mark) = (store.sealed(*keyspace, token.partition()), store.truncation(*keyspace));
-    if purpose != Purpose::Repair && record.version.timestamp > sealed {
-        return false;
-    }
-    let own = store.held(*keyspace, *token, key).map(|held| (held, held.siblings()));
-    let is_seen = |one: &Sibling| match &own {
-        Some((_, Ok(siblings))) => siblings.context.contains(one.dot),
-        Some((held, Err(ValueNeeded))) => held.merged_versions().any(|version| version == one.version),
-        None => false,
-    };
-    let visible = Siblings::of(record.view()).visible(sealed.wall_ms(), mark).values;
-    store.is_sealed(*keyspace, *token, key, record.version)
-        || visible.iter().any(|one| one.version.timestamp <= sealed && !is_seen(one))
 }

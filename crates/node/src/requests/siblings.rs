@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::peers::RemoteRead;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
-use crate::replica::siblings::{DOT_WAIT, PendingDot};
+use crate::replica::dots::{DOT_WAIT, PendingDot};
 use crate::slow::WaitedFor;
 use crate::waiter::{PendingRead, ReadKind, ReplyTo};
 

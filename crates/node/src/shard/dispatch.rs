@@ -15,7 +15,7 @@ use crate::deletion::Deleter;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::outcome::{JobResult, Outcome};
-use crate::replica::siblings::PendingDot;
+use crate::replica::dots::PendingDot;
 use crate::replica::streams::Requester;
 use crate::replica::truncation::send_held_marks;
 use crate::replica::{Applied, READ_AHEAD};
