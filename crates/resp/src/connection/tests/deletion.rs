@@ -45,8 +45,8 @@ fn response(name: &str) -> ResponseBody {
 
 fn describe(request: &RequestBody) -> String {
     match request {
-        RequestBody::Get { level: None, .. } => "get".to_owned(),
-        RequestBody::Get { level: Some(level), .. } => format!("get {level}"),
+        RequestBody::Exists { level: None, .. } => "get".to_owned(),
+        RequestBody::Exists { level: Some(level), .. } => format!("get {level}"),
         RequestBody::CausalGet { level: Some(level), .. } => format!("session get {level}"),
         RequestBody::Change { id: None, .. } => "change".to_owned(),
         RequestBody::Change { .. } => "same change".to_owned(),

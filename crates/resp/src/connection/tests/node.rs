@@ -305,6 +305,13 @@ impl TestClient {
     fn executed(&mut self, body: RequestBody) -> ResponseBody {
         match body {
             RequestBody::Get { key, .. } => ResponseBody::Read(self.read(&key)),
+            RequestBody::Exists { key, .. } => {
+                let mut outcome = self.read(&key);
+                if let ReadOutcome::Found { record } = &mut outcome {
+                    record.value = Some(Bytes::new());
+                }
+                ResponseBody::Read(outcome)
+            }
             RequestBody::Put { key, value, level, expiry, version, .. } => {
                 (self.write_level, self.write_version) = (level, version);
                 let kept = self.records.get(&key).map(|record| record.expiry);

@@ -23,7 +23,7 @@ fn reads_of_a_key_share_a_request_only_if_it_is_sent_after_they_arrived() {
     client.call("SET k old");
     client.sends("GET k\r\nSTRLEN k\r\nMGET k k\r\n".into());
     client.sends("GET k\r\n".into());
-    client.sends("EXISTS k\r\nKV.GET k LEVEL ALL\r\n".into());
+    client.sends("STRLEN k\r\nKV.GET k LEVEL ALL\r\n".into());
     assert_eq!(client.waiting.len(), 1);
     client.answer(0);
     assert_eq!(client.output(), "$3\r\nold\r\n:3\r\n*2\r\n$3\r\nold\r\n$3\r\nold\r\n");

@@ -158,7 +158,7 @@ fn a_replica_with_damaged_siblings_acknowledges_no_write_and_gets_the_merge_of_t
     damage(&mut cluster, node);
     put(&mut cluster, node, "second", CausalContext::default());
     assert_eq!(cluster.counter(node, "applied"), 1);
-    cluster.run_until(10 * SECOND, |cluster| cluster.counter(node, "values_restored") == 1);
+    cluster.run_until(10 * SECOND, |cluster| cluster.counter(node, "values_given_up") == 1);
     assert_eq!(cluster.copy(node, "k"), cluster.copy(cluster.replicas("k")[1], "k"));
     assert_eq!(values(&mut cluster, node), ["second", &long]);
 }
