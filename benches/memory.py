@@ -30,6 +30,7 @@ SERIAL_VALUE_BYTES_MAX = 780_000
 IDLE_SHARE = 0.08
 # The time that an idle node gets to return what it has above its budget.
 RELEASE_SECONDS = 5
+REPORT_SECONDS = 0.05
 # The size of the hot set, as a share of the budget.
 HOT_SHARE = 0.1
 # How often each node is asked for the hot set before its reads from disk are counted.
@@ -183,11 +184,19 @@ class Steps:
             time.sleep(0.2)
         return most
 
+    def misses(self) -> float:
+        """A shard reports its figures when it next runs, at most once in `REPORT_SECONDS`."""
+        time.sleep(2 * REPORT_SECONDS)
+        for port in self.cluster.ports:
+            with self.cluster.connect(port) as connection:
+                connection.require([["PING"]])
+        return self.cluster.metric("store_cache_misses_total", self.cluster.nodes)
+
     def disk_reads(self, work: Work, numbers: Sequence[int], ports: Sequence[int] = ()) -> float:
         """The values that all nodes together read from disk, for each request."""
-        before = self.cluster.metric("store_cache_misses_total", self.cluster.nodes)
+        before = self.misses()
         self.documents.send(work, numbers, ports)
-        return (self.cluster.metric("store_cache_misses_total", self.cluster.nodes) - before) / len(numbers)
+        return (self.misses() - before) / len(numbers)
 
     def hot_disk_reads(self) -> float:
         hot = list(self.hot)
