@@ -409,14 +409,16 @@ impl<'a> Register<'a> {
     /// deleted value.
     pub(super) fn may_be_purged(&self, before: &StoredRecord, copy: &ReplicaCopy) -> bool {
         has_nothing(copy)
-            && (Some(before.version) <= self.purged_by(copy.at) || self.may_be_ruled_out(before))
+            && (Some(before.version) <= self.purged_by(copy.at) || self.may_be_ruled_out(before, copy.at))
     }
 
-    /// Whether a later round may have found the key empty, and replaced `record` by a tombstone that was never observed.
-    fn may_be_ruled_out(&self, record: &StoredRecord) -> bool {
+    /// Whether a later round may have found the key empty, deleted or expired, and replaced `record` by that state, which was
+    /// purged by `at` and never observed. No acknowledged write may be newer than what it has found.
+    fn may_be_ruled_out(&self, record: &StoredRecord, at: Mono) -> bool {
+        let is_purged = |write: &Write<'_>| Some(self.last_version(write)) <= self.purged_by(at);
         let last_ballot = self.history.ballots(self.key).and_then(|ballots| ballots.last());
         last_ballot > Some(&record.newest().timestamp)
-            && self.writes.iter().all(|write| write.acks.is_empty())
+            && self.writes.iter().all(|write| write.acks.is_empty() || is_purged(write))
     }
 
     /// Its replicas, if all of them were read at the end; `None`: the history does not tell.
