@@ -439,7 +439,7 @@ impl Cluster {
 
     /// Replaces the data on the disk of replica `k`, which is down.
     pub fn restore_disk(&mut self, k: usize, image: &DiskImage) {
-        self.invariants.on_old_disk(k);
+        self.invariants.on_old_disk(&self.replicas, k);
         self.replicas[k].replace_disk(image);
     }
 

@@ -234,8 +234,12 @@ impl Invariants {
         self.observed.topologies.forget(k);
     }
 
-    pub fn on_old_disk(&mut self, k: usize) {
+    /// docs/operations/failures.md: "The loss of later writes is noticed only by a peer that was running when the node stopped."
+    pub fn on_old_disk(&mut self, replicas: &Replicas, k: usize) {
         self.observed.topologies.on_old_disk(k);
+        if !(1..=replicas.machines().len()).any(|other| replicas[other].is_up()) {
+            self.journals.forget_newest();
+        }
     }
 
     pub fn on_started(&mut self, now: Mono, replicas: &Replicas, k: usize) {

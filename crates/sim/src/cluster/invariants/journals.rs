@@ -106,6 +106,11 @@ impl Journals {
         }
     }
 
+    /// The newest commit may be lost, so the next journal need not follow it.
+    pub fn forget_newest(&mut self) {
+        self.newest = None;
+    }
+
     pub fn on_disk_lost(&mut self, k: usize) {
         self.outdated.insert(k);
     }
