@@ -23,7 +23,7 @@ use quorate_commands::Reply;
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{CommandResult, Instruction, Output, Program, Watch};
+use quorate_wire::{CommandResult, Output, Program, Watch};
 
 use self::holding::Hold;
 use crate::context::Context;
@@ -112,19 +112,14 @@ impl Pipeline {
     /// Notes that the current command is a program of a serial keyspace.
     #[inline]
     pub(crate) fn note_program(&mut self, program: &Program) {
-        let end = self.pending.next_position() + 1;
         if program.may_write {
-            self.last.writers_end = end;
-        }
-        if !matches!(program.instructions[..], [Instruction::Command(..)]) {
-            self.last.publishers_end = end;
+            self.last.writers_end = self.pending.next_position() + 1;
         }
     }
 
-    /// Whether a pending program may write, and none may publish. A message can then follow them through the same queue.
+    /// Whether a pending program may write. A message can then follow it through the same queue.
     pub(crate) fn can_queue_message(&self) -> bool {
-        let oldest = self.pending.positions().start;
-        self.last.writers_end > oldest && self.last.publishers_end <= oldest
+        self.last.writers_end > self.pending.positions().start
     }
 
     pub(crate) fn last_write(&mut self, now: Mono) -> Option<Mono> {

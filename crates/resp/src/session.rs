@@ -70,9 +70,8 @@ pub(crate) struct LastResults {
     /// The position and the invalidations of each pending command that has any, in order.
     pub(crate) invalidations: VecDeque<(u64, Invalidations)>,
     pub(crate) repeats: Option<Box<Repeats>>,
-    /// The position after the last program of a serial keyspace that may write, and after the last that may publish with its reply.
+    /// The position after the last program of a serial keyspace that may write.
     pub(crate) writers_end: u64,
-    pub(crate) publishers_end: u64,
     /// The number of replies to operations on one key, which varies the seed of random choices.
     pub(crate) replies: u64,
     pub(crate) receipt: Option<Box<Receipt>>,

@@ -334,9 +334,9 @@ impl Hosted {
                     self.sender.on_filled(&keys);
                     has_news = true;
                 }
-                RunnerEffect::Notify(events, message) => {
-                    let (flags, message) = (self.notifications(cx), message.map(|it| *it));
-                    cx.out.notifications.push(KeyEvents { keyspace, flags, events, message });
+                RunnerEffect::Notify(events, first_write) => {
+                    let flags = self.notifications(cx);
+                    cx.out.notifications.push(KeyEvents { keyspace, flags, events, first_write });
                 }
                 RunnerEffect::Truncate(flushed) => self.truncate(cx, replica, flushed),
                 RunnerEffect::Snapshots { ticket, before, stamp: at, journal, until } => {

@@ -77,11 +77,11 @@ pub(super) fn request(
     call.start(Work::DeferredOne(Box::new((request, body))))
 }
 
-/// Starts a `PUBLISH` that follows writes. Its runner sends the message at their commit, before anyone can see a later write. So the
-/// later commands need not wait for it, and share that commit.
+/// Starts a `PUBLISH` that follows writes as a program, whose message leaves with its reply. So the later commands need not wait for
+/// it, and share the commit of those writes.
 pub(super) fn publish(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let mut program = Program::from(Step::without_key(args));
-    // Only the journal keeps a batch that is sent twice from running twice.
+    // As a write, it fails with the others of its batch.
     program.writes = Writes::OnlyDeletes;
     begin(call, Operation::SmallReply, program)
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::Environment;
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp};
+use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp, Version};
 use quorate_wire::internal::{JournalState, KeyEvent};
-use quorate_wire::{BatchId, BatchReply, Notifications, Publication, WorkResult};
+use quorate_wire::{BatchId, BatchReply, Notifications, WorkResult};
 
 use super::own_store::OwnStore;
 use super::step::Execution;
@@ -33,8 +33,8 @@ pub enum RunnerEffect {
     Unrecorded(BatchId, Vec<WorkResult>),
     /// Tell the sender on this link, or the local one, that these keys were written.
     Filled(Option<u64>, Vec<Bytes>),
-    /// Publish these events of a commit, and then this message.
-    Notify(Vec<KeyEvent>, Option<Box<Publication>>),
+    /// Publish these events of a commit, with their [place](quorate_wire::internal::KeyEvents::first_write) among its answers.
+    Notify(Vec<KeyEvent>, Option<Version>),
     /// Truncate the keyspace up to this timestamp, unless that was done before.
     Truncate(Timestamp),
     /// Have the nodes take snapshots before a flush, and then call [`Runner::on_snapshots`](super::Runner::on_snapshots).

@@ -362,7 +362,6 @@ impl Run {
         };
         let mut attempt =
             Attempt::new(database, result.unwrap_or_else(|error| aborted(work, error)), conditions.version);
-        attempt.keep_message(work);
         // A sender of release 0.4.0 would let even a new pop wait for a key of another type.
         if !self.is_upgraded
             && let Some(error) = error_of_blocked(&attempt.result)
@@ -495,26 +494,28 @@ impl Run {
         })
     }
 
-    /// Has its events and messages published, in the order of its steps.
+    /// Has its events published, in the order of its steps. Those that follow a message name the version of their first step.
     pub(super) fn notify(&mut self, out: &mut Vec<RunnerEffect>) {
-        let mut events = Vec::new();
-        for (_, step) in &mut self.steps {
-            events.append(&mut step.finished.events);
-            if let Some(message) = step.message.take() {
-                out.push(RunnerEffect::Notify(std::mem::take(&mut events), Some(message)));
+        let (mut events, mut first, mut follows_message) = (Vec::new(), None, false);
+        for (number, step) in &mut self.steps {
+            if !step.finished.events.is_empty() && std::mem::take(&mut follows_message) {
+                out.extend((!events.is_empty()).then(|| RunnerEffect::Notify(std::mem::take(&mut events), first)));
+                first = self.stamp.map(|stamp| Version::new(stamp, NodeId(*number)));
             }
+            events.append(&mut step.finished.events);
+            follows_message |= step.publishes();
         }
-        out.extend((!events.is_empty()).then_some(RunnerEffect::Notify(events, None)));
+        out.extend((!events.is_empty()).then_some(RunnerEffect::Notify(events, first)));
     }
 
-    /// Whether nothing of it needs a commit: it has neither written nor published, and no script has read the time, which must not
-    /// go back. Each batch must also be one whose sender can discard an answer, which only the first copy from this node is.
+    /// Whether nothing of it needs a commit: it has not written, and no script has read the time, which must not go back.
+    /// Each batch must also be one whose sender can discard an answer, which only the first copy from this node is.
     pub(super) fn leaves_no_trace(&self, view: &View) -> bool {
         self.purpose == Purpose::Requests
             && view.uncommitted.is_empty()
             && !self.batches.is_empty()
             && self.batches.iter().all(|batch| !batch.may_write || batch.may_stay_unrecorded)
-            && self.steps().all(|step| step.message.is_none() && !step.finished.has_flushed)
+            && self.steps().all(|step| !step.finished.has_flushed)
             && self.next_us() == self.first_us
             && self.rewritten.is_none()
             && !self.advances_expiries()

@@ -14,7 +14,7 @@ use quorate_types::Version;
 use quorate_types::collection::has_mark;
 use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_wire::{Executed, Instruction, Output, Program, Publication, Work, WorkResult};
+use quorate_wire::{Executed, Instruction, Output, Program, Work, WorkResult};
 
 use super::Context;
 use super::view::View;
@@ -64,8 +64,6 @@ pub struct Attempt {
     pub(super) written_bytes: usize,
     /// The size of its result.
     pub(super) result_bytes: usize,
-    /// If it is a `PUBLISH` outside a script or a transaction: its message, which the runner sends.
-    pub(super) message: Option<Box<Publication>>,
     /// The processor time, which only a large run measures.
     pub(super) time_used: Duration,
 }
@@ -92,7 +90,6 @@ impl Attempt {
             result,
             finished,
             written_bytes,
-            message: None,
             time_used: Duration::ZERO,
         }
     }
@@ -112,16 +109,9 @@ impl Attempt {
         is_plain.then(|| Attempt::of(replied(value.into()), Finished::default()))
     }
 
-    /// Takes the message out of the result of a single command, so that it keeps its place among the events of the commit.
-    #[inline]
-    pub(super) fn keep_message(&mut self, work: Option<&Work>) {
-        if let (WorkResult::Executed(executed), Some(Work::Program(program))) = (&mut self.result, work)
-            && let Output::Finished { publications, .. } = &mut executed.output
-            && program.may_write
-            && matches!(program.instructions[..], [Instruction::Command(..)])
-        {
-            self.message = publications.pop().map(Box::new);
-        }
+    /// Whether its result has messages, which the connection of its client will send.
+    pub(super) fn publishes(&self) -> bool {
+        matches!(&self.result, WorkResult::Executed(executed) if !executed.publications().is_empty())
     }
 
     /// An attempt that has written nothing, and whose `result` does not depend on any guess.

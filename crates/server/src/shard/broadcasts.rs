@@ -10,6 +10,7 @@
 //! expiring keys (`commands/database/events.rs`), and publishes them after the commit.
 //!
 //! Invariants:
+//! - the messages of a connection, also those of its programs, are queued by that connection, in the order of its commands;
 //! - a broadcast is sent at most once to each node, and to none of an older release, which has no subscribers or scripts;
 //! - the broadcasts of a shard reach a node in order, because they use the same link until that is closed;
 //! - a node that misses a deadline is not waited for until it answers again, so a frozen node delays publishers only once;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use quorate_types::KeyspaceId;
+use quorate_types::{KeyspaceId, Version};
 use serde::{Deserialize, Serialize};
 
 /// The flag of each bit: first the classes of events, and then the two kinds of channels. `e`, `d` and `a` have no events here,
@@ -74,7 +74,7 @@ pub struct KeyEvent {
     pub key: Bytes,
 }
 
-/// The events of one commit, in their order.
+/// Events of one commit, in their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyEvents {
     /// The keyspace.
@@ -83,8 +83,15 @@ pub struct KeyEvents {
     pub flags: Notifications,
     /// The events.
     pub events: Vec<KeyEvent>,
-    /// The message of a `PUBLISH` that follows them in the commit.
-    pub message: Option<crate::Publication>,
+    /// The version of their first write, if an earlier request of the commit publishes a message. That leaves with its answer.
+    pub first_write: Option<Version>,
+}
+
+impl KeyEvents {
+    /// Whether they must be published before the answer to a program that has `written` this version, or nothing.
+    pub fn precede(&self, written: Option<Version>) -> bool {
+        self.first_write.is_none_or(|first| written.is_some_and(|it| it.timestamp == first.timestamp && it >= first))
+    }
 }
 
 #[cfg(test)]

@@ -56,9 +56,6 @@ impl ShardLoop {
                 inbox.push(ShardMessage::Event(Box::new(Event::ConnectionClosed { connection })));
             }
         }
-        for events in self.effects.notifications.drain(..) {
-            self.redis.notify(&events);
-        }
         self.broadcasts.advance(self.now.mono, self.shard.delays(), &mut self.redis, &mut self.connections);
         self.connections.flush();
         self.redis.flush();
@@ -75,7 +72,9 @@ impl ShardLoop {
         }
     }
 
+    /// Sends the responses, and among them the keyspace notifications, so that these keep their order with the messages of programs.
     fn send_responses(&mut self) {
+        let mut notifications = std::mem::take(&mut self.effects.notifications).into_iter().peekable();
         let mut responses = std::mem::take(&mut self.effects.answers);
         let mut slow = std::mem::take(&mut self.effects.slow);
         let mut slow_requests = slow.drain(..).peekable();
@@ -83,8 +82,13 @@ impl ShardLoop {
             if let Some(slow) = slow_requests.next_if(|slow| slow.origin == origin) {
                 self.log_slow(&slow, &response.body);
             }
+            let written = || if let ResponseBody::Executed(it) = &response.body { it.version } else { None };
+            while let Some(events) = notifications.next_if(|events| events.precede(written())) {
+                self.redis.notify(&events);
+            }
             self.respond(origin, response);
         }
+        notifications.for_each(|events| self.redis.notify(&events));
         drop(slow_requests);
         (self.effects.answers, self.effects.slow) = (responses, slow);
     }

@@ -40,8 +40,7 @@ impl RedisConnections {
         let resp = &self.state.settings.at_start().resp;
         let name = self.state.info.keyspace_name(events.keyspace);
         let channels = KeyspaceId::of_name(&resp.keyspace);
-        let notifications = publications_of(events, &name, &resp.databases.all(&resp.keyspace));
-        for publication in notifications.chain(events.message.clone()) {
+        for publication in publications_of(events, &name, &resp.databases.all(&resp.keyspace)) {
             // No write has to arrive first, because a serial keyspace is read through its runner in every data centre.
             let request = broadcast_of(&publication, channels);
             self.broadcasts.push(NewBroadcast { request, requester: None, last_write: None });
