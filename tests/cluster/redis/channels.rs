@@ -190,3 +190,20 @@ fn the_audit_log_names_the_keys_of_scripts_and_the_channels_of_messages() {
     ];
     assert_eq!(lines(), expected);
 }
+
+#[test]
+fn messages_that_share_a_commit_keep_their_order_with_each_other_with_events_and_with_subscriptions() {
+    let mut cluster = prepare(1, PATIENT);
+    cluster.set_variable(1, "KV__SERVER__SHARDS", "1");
+    cluster.edit_config(|text| text.replacen("[[keyspace]]\n", "[[keyspace]]\nserial = true\n", 1));
+    cluster.start_all();
+    let [mut client, mut observer] = [1; 2].map(|k| Client::at(&cluster, k));
+    client.check("CONFIG SET notify-keyspace-events E$", "+OK");
+    observer.check("PSUBSCRIBE *", "*[psubscribe * :1]");
+    client.check(
+        "SET a 1; PUBLISH c b; MULTI; SET c 1; PUBLISH c d; EXEC; SET e 1; PUBLISH c f; SUBSCRIBE c",
+        "+OK; :1; +OK; +QUEUED; +QUEUED; *[+OK :1]; +OK; :1; *[subscribe c :1]",
+    );
+    observer.expect("…:set a]; …c b]; …:set c]; …c d]; …:set e]; …c f]");
+    client.check("UNSUBSCRIBE", "*[unsubscribe c :0]");
+}

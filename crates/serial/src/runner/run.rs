@@ -499,7 +499,9 @@ impl Run {
         let (mut events, mut first, mut follows_message) = (Vec::new(), None, false);
         for (number, step) in &mut self.steps {
             if !step.finished.events.is_empty() && std::mem::take(&mut follows_message) {
-                out.extend((!events.is_empty()).then(|| RunnerEffect::Notify(std::mem::take(&mut events), first)));
+                out.extend(
+                    (!events.is_empty()).then(|| RunnerEffect::Notify(std::mem::take(&mut events), first)),
+                );
                 first = self.stamp.map(|stamp| Version::new(stamp, NodeId(*number)));
             }
             events.append(&mut step.finished.events);

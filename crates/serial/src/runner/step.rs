@@ -85,13 +85,7 @@ impl Attempt {
     #[inline]
     pub(super) fn of(result: WorkResult, finished: Finished) -> Attempt {
         let written_bytes = finished.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
-        Attempt {
-            result_bytes: result.bytes(),
-            result,
-            finished,
-            written_bytes,
-            time_used: Duration::ZERO,
-        }
+        Attempt { result_bytes: result.bytes(), result, finished, written_bytes, time_used: Duration::ZERO }
     }
 
     /// The attempt of a `GET` whose key is known to be absent, or to have a string that has not expired. It involves no guess, page,

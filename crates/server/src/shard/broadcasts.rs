@@ -191,7 +191,8 @@ impl Broadcasts {
         redis: &mut RedisConnections,
         connections: &mut ConnectionTable,
     ) {
-        for new in redis.take_broadcasts() {
+        let (broadcasts, changes) = redis.take_broadcasts();
+        for new in broadcasts {
             self.forget_closed_links(connections);
             for (node, links) in &mut self.links {
                 links[0].is_slow = delays.is_slow(*node);
@@ -212,6 +213,9 @@ impl Broadcasts {
         if !self.waiting.is_empty() {
             self.forget_closed_links(connections);
             self.send_waiting(now, connections);
+        }
+        for (requester, change) in changes {
+            redis.finish_change(requester, change);
         }
         if !self.held.is_empty() {
             self.send_held(now, connections);

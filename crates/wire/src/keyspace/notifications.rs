@@ -90,7 +90,8 @@ pub struct KeyEvents {
 impl KeyEvents {
     /// Whether they must be published before the answer to a program that has `written` this version, or nothing.
     pub fn precede(&self, written: Option<Version>) -> bool {
-        self.first_write.is_none_or(|first| written.is_some_and(|it| it.timestamp == first.timestamp && it >= first))
+        self.first_write
+            .is_none_or(|first| written.is_some_and(|it| it.timestamp == first.timestamp && it >= first))
     }
 }
 

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::{ActiveTopology, NumberHasher, SERIAL_SHARE};
 use quorate_resp::internal::{Connection, Effects};
-use quorate_resp::{DriverReply, DriverRequest};
+use quorate_resp::{DriverReply, DriverRequest, SubscriptionChange};
 use quorate_transport::Socket;
 use quorate_types::internal::Limit;
 use quorate_types::{Mono, Now, SessionId};
@@ -85,6 +85,8 @@ pub(crate) struct RedisConnections {
     left_out: HashMap<&'static str, LogLimiter>,
     requests: Vec<(Origin, Request)>,
     broadcasts: Vec<NewBroadcast>,
+    /// The changes of subscriptions that wait for those broadcasts, which may have earlier messages of the same clients.
+    postponed: Vec<(Requester, SubscriptionChange)>,
     /// Clients that have left while a command of theirs may be blocked.
     left: Vec<ConnectionId>,
     timeout_check: TimeoutCheck,
@@ -118,6 +120,7 @@ impl RedisConnections {
             left_out: HashMap::new(),
             requests: Vec::new(),
             broadcasts: Vec::new(),
+            postponed: Vec::new(),
             left: Vec::new(),
             timeout_check: TimeoutCheck::default(),
             tick_check: TimeoutCheck::default(),
@@ -181,9 +184,9 @@ impl RedisConnections {
         self.held.next_timer()
     }
 
-    /// The broadcasts of commands since the last call, in order.
-    pub(crate) fn take_broadcasts(&mut self) -> Vec<NewBroadcast> {
-        std::mem::take(&mut self.broadcasts)
+    /// The broadcasts of commands since the last call, in order, and the changes of subscriptions that must follow them.
+    pub(crate) fn take_broadcasts(&mut self) -> (Vec<NewBroadcast>, Vec<(Requester, SubscriptionChange)>) {
+        (std::mem::take(&mut self.broadcasts), std::mem::take(&mut self.postponed))
     }
 
     /// The requests of commands since the last call. Return the buffer with [`RedisConnections::reuse`].
@@ -405,10 +408,12 @@ impl RedisConnections {
                 self.switch(id, &self.state.settings.current().resp.keyspace);
                 DriverReply::Selected
             }
+            DriverRequest::Subscriptions(change) if self.broadcasts.is_empty() => {
+                self.change_subscriptions(id, change)
+            }
             DriverRequest::Subscriptions(change) => {
-                let confirmation = self.state.redis_clients.subscriptions.lock().change(id.0, change);
-                self.enforce_memory_limit();
-                DriverReply::Subscriptions(confirmation)
+                self.postponed.push(((id, number), change));
+                return None;
             }
             DriverRequest::OwnChannels(request) => {
                 DriverReply::Broadcast(self.state.answer_for_channels(&request))

@@ -2,14 +2,14 @@
 //! as these read them.
 
 use quorate_resp::internal::is_notification;
-use quorate_resp::{broadcast_of, publications_of};
+use quorate_resp::{DriverReply, SubscriptionChange, broadcast_of, publications_of};
 use quorate_types::KeyspaceId;
 use quorate_types::internal::Limit;
 use quorate_wire::Broadcast;
 use quorate_wire::internal::{KeyEvents, Response, ResponseBody};
 use tracing::warn;
 
-use super::{NewBroadcast, RedisConnections};
+use super::{NewBroadcast, RedisConnections, Requester};
 use crate::connection_id::ConnectionId;
 
 impl RedisConnections {
@@ -44,6 +44,24 @@ impl RedisConnections {
             // No write has to arrive first, because a serial keyspace is read through its runner in every data centre.
             let request = broadcast_of(&publication, channels);
             self.broadcasts.push(NewBroadcast { request, requester: None, last_write: None });
+        }
+    }
+
+    pub(super) fn change_subscriptions(
+        &mut self,
+        id: ConnectionId,
+        change: SubscriptionChange,
+    ) -> DriverReply {
+        let confirmation = self.state.redis_clients.subscriptions.lock().change(id.0, change);
+        self.enforce_memory_limit();
+        DriverReply::Subscriptions(confirmation)
+    }
+
+    /// Makes a change that has waited for earlier broadcasts, unless its client has left.
+    pub(crate) fn finish_change(&mut self, requester: Requester, change: SubscriptionChange) {
+        if self.is_open(requester.0) {
+            let reply = self.change_subscriptions(requester.0, change);
+            self.on_driver_reply(requester, &reply);
         }
     }
 
