@@ -90,6 +90,8 @@ pub(crate) enum NotQueued {
          (`kvctl keyspace alter NAME --serial`)"
     )]
     NotWatchedKey,
+    #[error("WATCH and its transaction must be in one database")]
+    WatchedElsewhere,
     #[error("it follows a WATCH that failed")]
     WatchFailed,
     #[error("value is too large (value_bytes_max = {0})")]

@@ -26,7 +26,9 @@ pub(super) fn multi(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
         }
         Some(Watched::Key(watched, key)) if watched == keyspace => open.watch(key),
         Some(Watched::Keys(watched)) if watched == keyspace => {}
-        Some(_) => open.abort(Some(&NotQueued::NotWatchedKey)),
+        Some(Watched::Key(..) | Watched::Keys(_)) => open.abort(Some(&NotQueued::WatchedElsewhere)),
+        Some(Watched::Refused) if open.takes_any_keys() => open.abort(Some(&NotQueued::WatchFailed)),
+        Some(Watched::Refused) => open.abort(Some(&NotQueued::NotWatchedKey)),
     }
     call.context.session.transaction = Some(Box::new(open));
     call.ok()
