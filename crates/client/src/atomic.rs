@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_types::{Key, Version};
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Changed, Command, CommandError, CommandResult, Condition};
+use quorate_wire::{Changed, Command, CommandError, CommandResult, Condition, ExpiryRequest};
 
 use crate::client::keyspace;
 use crate::{Client, ClientError, Options, Reply};
@@ -57,7 +57,10 @@ impl Client {
         self.run_commands(key.into(), commands, options, |changed| conditional(&changed)).await
     }
 
-    /// Adds `by` to a decimal integer, 0 if `key` has no value, and returns the sum. Keeps the expiry.
+    /// Adds `by` to a decimal integer, 0 if `key` has no value, and returns the sum.
+    ///
+    /// The expiry of `options` applies only if this creates the counter, so one call counts within a window. An existing counter
+    /// keeps its expiry, or stays without one.
     ///
     /// With a [`CommandError`] nothing was written.
     pub async fn increment(
@@ -67,11 +70,18 @@ impl Client {
         options: &Options,
     ) -> Result<Reply<Result<i64, CommandError>>, ClientError> {
         let sum = |changed: Changed| match changed.results[..] {
-            [CommandResult::Integer(sum)] => Some(Ok(sum)),
-            [CommandResult::Failed(error)] => Some(Err(error)),
+            [.., CommandResult::Integer(sum)] => Some(Ok(sum)),
+            [.., CommandResult::Failed(error)] => Some(Err(error)),
             _ => None,
         };
-        self.run_commands(key.into(), vec![Command::Increment(by)], options, sum).await
+        let create = |expiry| Command::Set { value: "0".into(), expiry, condition: Condition::Absent };
+        let commands = match options.expiry {
+            ExpiryRequest::Never => vec![Command::Increment(by)],
+            ttl @ ExpiryRequest::TtlMs(1..) => vec![create(ttl), Command::Increment(by)],
+            // An expiry that has passed leaves no value, and the increment would then begin a counter that never expires.
+            expiry => vec![create(expiry), create(ExpiryRequest::TtlMs(1)), Command::Increment(by)],
+        };
+        self.run_commands(key.into(), commands, options, sum).await
     }
 
     /// Runs `commands` on `key` in one atomic step. Needs a majority of its replicas, whatever the level.

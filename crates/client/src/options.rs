@@ -6,6 +6,21 @@ use quorate_types::{Consistency, KeyspaceId, Level, NodeId, Version};
 use quorate_wire::ExpiryRequest;
 
 /// Options of a request. The default: levels of the keyspace, no receipt, any coordinator, safe retries.
+///
+/// A call ignores the options that mean nothing to it, so that a program can pass the same ones to all calls.
+///
+/// | option | applies to | ignored by |
+/// |---|---|---|
+/// | [`keyspace`](Self::keyspace) | all calls on keys, and `truncate` | reports, `repair`, `outline`, changes of the topology |
+/// | [`level`](Self::level), [`consistency`](Self::consistency) | `get`, `put`, `delete`, `truncate`, `page`, scans, `range`, `get_all`, `replace`, `resolve`, sessions | all others. Conditional writes, `increment`, `atomically`, `watch` and `mirror` always use a majority |
+/// | [`ttl`](Self::ttl), [`expires_at_ms`](Self::expires_at_ms) | the value that `put`, `create`, `update`, `replace`, `resolve` or a session writes; a counter that `increment` creates | all others. The commands of `atomically` have their own expiries |
+/// | [`version`](Self::version) | all writes of keys, and `truncate` | all others |
+/// | [`with_receipt`](Self::with_receipt) | the [`Reply`](crate::Reply) of a read or write, and its error | reports, changes of the topology, `watch`, `mirror`. Scans and `range` have a receipt only in an error |
+/// | [`without_room_check`](Self::without_room_check) | changes of the topology, and their dry runs | all others |
+/// | [`deadline`](Self::deadline), [`excluding_connection_time`](Self::excluding_connection_time), [`coordinator`](Self::coordinator), [`without_retries`](Self::without_retries) | all calls | |
+///
+/// A deadline is for one request. So it begins again with each page of a scan or range, with each answer to a watch or mirror, and
+/// with the write of `resolve`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     pub(crate) keyspace: Option<KeyspaceId>,
@@ -105,14 +120,14 @@ impl Options {
         self
     }
 
-    /// For puts: the time to live of the value.
+    /// Sets the time to live of a written value, or of a new counter.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Options {
         self.expiry = ExpiryRequest::TtlMs(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         self
     }
 
-    /// For puts: when the value expires, milliseconds since the Unix epoch.
+    /// Sets when a written value or a new counter expires, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn expires_at_ms(mut self, at_ms: u64) -> Options {
         self.expiry = ExpiryRequest::AtMs(at_ms);

@@ -68,8 +68,9 @@ impl Task {
             .map_err(|reason| ClientError::Rejected { reason, trail: Box::default() })?;
         let failover = Failover::new(&client.inner, options);
         let deadline = options.deadline.unwrap_or(client.inner.config().deadline);
-        let options =
-            Options::default().without_retries().deadline(deadline + Duration::from_millis(WAIT_MS.into()));
+        let options = Options { excludes_connecting: options.excludes_connecting, ..Options::default() }
+            .without_retries()
+            .deadline(deadline + Duration::from_millis(WAIT_MS.into()));
         Ok(Task { client: client.clone(), options, watcher, failover, reported, failures: 0 })
     }
 
