@@ -1,5 +1,6 @@
 //! The client and its requests.
 
+use std::fmt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
@@ -26,10 +27,20 @@ use crate::{ClientConfig, Scan, ScanOptions};
 const DEFAULT_KEYSPACE: &str = "default";
 
 /// A client of a cluster. Cheap to clone; all clones share the connections.
+///
+/// Keys and values are anything that becomes [`Bytes`], such as a literal, a `String` or a `Vec<u8>`. Pass a borrowed `&str` or
+/// `&[u8]` as `key.to_owned()`.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) inner: Arc<Inner>,
     _follower: Arc<AbortOnDrop>,
+}
+
+/// Shows no credentials.
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("endpoints", &self.inner.config().endpoints).finish_non_exhaustive()
+    }
 }
 
 struct AbortOnDrop(AbortHandle);

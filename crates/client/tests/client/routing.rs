@@ -134,3 +134,9 @@ async fn a_client_that_reaches_only_one_of_many_nodes_writes_all_keys() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_debug_text_of_a_client_has_only_its_endpoints() {
+    let client = Fakes::new(2).await.client().await;
+    assert_eq!(format!("{client:?}"), r#"Client { endpoints: ["n1:7381", "n2:7381"], .. }"#);
+}
