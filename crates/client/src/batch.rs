@@ -8,6 +8,7 @@ use quorate_wire::internal::{Request, RequestBody, ResponseBody};
 use tokio::time::Instant;
 
 use crate::client::{Client, keyspace};
+use crate::limits;
 use crate::options::Options;
 
 impl Client {
@@ -27,6 +28,7 @@ impl Client {
         let send = |(key, value, options): (Bytes, Bytes, Options)| {
             let Options { level, expiry, version, deadline, .. } = options;
             let body = RequestBody::Put { keyspace: keyspace(&options), key, value, level, expiry, version };
+            limits::check(&body).ok()?;
             let node = match options.coordinator {
                 Some(number) => routing.node(number)?,
                 None => routing.pick(routing.target_of(&body), 0, |node| {

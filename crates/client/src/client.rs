@@ -21,7 +21,7 @@ use crate::error::ClientError;
 use crate::inner::Inner;
 use crate::options::Options;
 use crate::slowness::avoid_slow_node;
-use crate::{ClientConfig, Scan, ScanOptions};
+use crate::{ClientConfig, Scan, ScanOptions, limits};
 
 /// The keyspace of requests that name none.
 const DEFAULT_KEYSPACE: &str = "default";
@@ -370,6 +370,7 @@ impl Client {
         options: &Options,
         value: impl FnOnce(ResponseBody) -> Option<T>,
     ) -> Result<Reply<T>, ClientError> {
+        limits::check(&body)?;
         let target = self.inner.routing().target_of(&body);
         let Reply { value: body, receipt, coordinator, attempts } =
             Call::new(&self.inner, target, body, options).run().await?;

@@ -190,7 +190,7 @@ fn time_left_ms(left: Duration) -> u32 {
     u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
-fn payload_bytes(body: &RequestBody) -> usize {
+pub(crate) fn payload_bytes(body: &RequestBody) -> usize {
     match body {
         RequestBody::Change { commands, .. } => commands.iter().map(Command::bytes).sum(),
         other => other.value().map_or(0, bytes::Bytes::len),

@@ -194,8 +194,8 @@ pub enum ClientError {
     /// Invalid key; nothing was sent.
     #[error(transparent)]
     Key(#[from] KeyInvalid),
-    /// The request does not fit in a frame; nothing was sent.
-    #[error("the request can't be sent: {0}")]
+    /// The request is too large for any node, or has a field that none accepts; nothing was sent.
+    #[error("the request can't be sent, so nothing was written: {}", unencodable_text(.0))]
     Unencodable(WireError),
     /// Unknown coordinator; nothing was sent.
     #[error("the cluster has no node {node}")]
@@ -231,6 +231,11 @@ pub enum ClientError {
         /// All attempts.
         trail: Box<Trail>,
     },
+}
+
+fn unencodable_text(error: &WireError) -> String {
+    let WireError::FrameTooLarge { bytes, bytes_max } = error else { return error.to_string() };
+    format!("its values have {bytes} bytes; a whole request has at most {bytes_max} bytes")
 }
 
 fn cause_text(trail: &Trail) -> String {

@@ -50,6 +50,12 @@
 //! again as requests are accepted. Retries and new requests share that limit, and wait in the client. A node that accepts none
 //! gets a pause, which doubles from [`ClientConfig::backoff`] to [`ClientConfig::backoff_max`].
 //!
+//! # Sizes
+//!
+//! A request that is too large fails alone, and writes nothing. The client does not send what no node accepts: a key above 32 KiB
+//! ([`ClientError::Key`]), a put above 8 MiB or a request above 16 MiB ([`ClientError::Unencodable`]). A node refuses any other value
+//! above its `value_bytes_max`, and more than 1,024 commands ([`ClientError::Rejected`]).
+//!
 //! # Changes of the cluster
 //!
 //! The client fetches members, addresses and keyspaces every 5 s, and when a node can't be reached. Until then an outdated ring
@@ -104,6 +110,7 @@ mod discovery;
 mod downgrade;
 mod error;
 mod inner;
+mod limits;
 mod lineage;
 mod mirror;
 mod node;

@@ -7,6 +7,7 @@ mod changes;
 mod deadlines;
 mod distances;
 mod fake;
+mod limits;
 mod options;
 mod overload;
 mod retries;
