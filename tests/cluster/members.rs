@@ -3,8 +3,9 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 
-use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
+use quorate_test_support::cluster::{Cluster, PATIENCE, Spec, is_replica};
 use quorate_test_support::http::request;
+use quorate_test_support::pattern::matches;
 use quorate_types::Level;
 
 use crate::joining::listed;
@@ -196,4 +197,50 @@ fn a_sloppy_keyspace_takes_writes_without_their_replicas_and_hands_them_over() {
         (1..=2).all(|k| cluster.counter(k, "stand_in_records") == Some(0))
     });
     cluster.assert_keys(3);
+}
+
+#[test]
+fn stand_ins_alone_do_not_claim_that_a_key_was_never_written_and_the_status_warns() {
+    let mut cluster =
+        Cluster::prepare(&Spec { nodes: 3, n: 1, keyspace: "sloppy = true", ..Spec::default() });
+    let http = cluster.at(7380);
+    cluster
+        .edit_config(|text| text.replace("id = \"n1\"\n", &format!("id = \"n1\"\nhttp_addr = \"{http}\"\n")));
+    cluster.start_all();
+    cluster.await_members(&[1, 2, 3]);
+    cluster.change("keyspace create carts -n 1 --sloppy --conflict siblings --yes");
+    cluster.change("keyspace create emptied -n 1 --sloppy --yes");
+    cluster.run("truncate emptied --yes");
+    let key_of = |k| (0..99).map(|i| format!("k{i}")).find(|key| is_replica(&cluster.explain(1, key), k));
+    let (unwritten, key) = (key_of(1).unwrap(), key_of(3).unwrap());
+    for keyspace in ["default", "carts", "emptied"] {
+        cluster.run(&format!("put -k {keyspace} {key} v"));
+    }
+    cluster.kill(3);
+    (1..=2).for_each(|k| cluster.await_peers_up(k, 1));
+    let absence = |request: String| {
+        let mut connection = connect(&http);
+        write!(connection.get_mut(), "{request} HTTP/1.0\r\nhost: {http}\r\n\r\n").expect("sent");
+        connection.lines().find_map(|line| Some(line.ok()?.strip_prefix("x-kv-absent: ")?.to_owned()))
+    };
+    for keyspace in ["default", "carts", "emptied"] {
+        let why = absence(format!("GET /api/v1/store/{key}?keyspace={keyspace}"));
+        assert_eq!(why.as_deref(), Some("replicas are down"), "{keyspace}");
+    }
+    assert_eq!(absence(format!("DELETE /api/v1/expiry?key={key}")).as_deref(), Some("replicas are down"));
+    assert_eq!(absence(format!("GET /api/v1/store/{unwritten}")).as_deref(), Some("never written"));
+    assert!(
+        cluster.attempt(&format!("get {key}")).stderr.contains("0 of 1 replicas answered, so it may exist")
+    );
+    assert!(cluster.attempt(&format!("ttl {key}")).stderr.contains("stood in for replicas that are down"));
+
+    let status = cluster.attempt("status").stdout;
+    assert!(
+        matches(&status, "…degraded…WARN  keyspace default: … partitions have no replica that is up…"),
+        "{status}"
+    );
+    assert!(!status.contains("OK    keyspace"), "{status}");
+    assert_eq!(request(&http, "GET /health/ready").0, 200);
+    cluster.run(&format!("del {key}"));
+    assert_eq!(absence(format!("GET /api/v1/store/{key}")).as_deref(), Some("deleted"));
 }

@@ -39,15 +39,18 @@ pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
     let (key, (reply, elapsed_us)) = (&args.key.0, read(session, args, "get").await?);
     let newest = got(key, &reply.clone().map(|values| values.newest), &session.names, elapsed_us);
     let mut answer = siblings::answer(newest, key, &reply.value, &session.names);
-    let stand_ins = session.names.list(reply.receipt.iter().flat_map(|receipt| receipt.stand_ins()));
-    if !stand_ins.is_empty() {
-        answer.note.extend([
-            "kvctl: ",
-            &stand_ins,
-            " stood in for replicas that are down; those may have a newer value\n",
-        ]);
-    }
+    answer.note += &stand_ins_note(reply.receipt.as_deref(), &session.names);
     Ok(answer)
+}
+
+/// Empty unless stand-ins have answered a read.
+fn stand_ins_note(receipt: Option<&Receipt>, names: &Names) -> String {
+    match names.list(receipt.into_iter().flat_map(Receipt::stand_ins)) {
+        none if none.is_empty() => none,
+        nodes => {
+            format!("kvctl: {nodes} stood in for replicas that are down; those may have a newer value\n")
+        }
+    }
 }
 
 /// Prints the time until the value of a key expires, by the clock of this machine. Of siblings, that is the newest value.
@@ -56,7 +59,12 @@ pub async fn ttl(session: &Session, args: &Get) -> Result<Answer, Answer> {
     let mut fields = reply_json("ttl", key, &reply, &session.names, elapsed_us);
     let Read::Found(record) = &reply.value.newest else {
         fields["result"] = json!("not_found");
-        return Err(Answer::failure(Exit::No, fields, format!("kvctl: key {} not found\n", quoted_key(key))));
+        let note = stand_ins_note(reply.receipt.as_deref(), &session.names);
+        return Err(Answer::failure(
+            Exit::No,
+            fields,
+            format!("kvctl: key {} not found\n{note}", quoted_key(key)),
+        ));
     };
     let left_ms = record.expiry.at_ms.map(|at_ms| at_ms.saturating_sub(wall_ms()));
     fields["result"] = json!("found");
@@ -133,7 +141,8 @@ fn not_found(key: &[u8], expired: Option<Version>, receipt: Option<&Receipt>, na
     let who = receipt.map_or_else(String::new, |receipt| {
         let (answered, replicas) =
             (receipt.answered.len() - receipt.stand_ins().count(), receipt.replicas.len());
-        format!(" ({answered} of {replicas} replicas answered, none has it)")
+        let verdict = if answered == 0 { "so it may exist" } else { "none has it" };
+        format!(" ({answered} of {replicas} replicas answered, {verdict})")
     });
     match expired {
         Some(version) => format!(

@@ -152,6 +152,9 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
     let state = if cluster.behind().is_empty() && !has_aside { "up" } else { "up and complete" };
     for covered in cluster.coverage().iter().filter(|covered| covered.lacking == 0) {
         let keyspace = covered.keyspace;
+        if cluster.partitions_without_replica(keyspace) > 0 {
+            continue;
+        }
         let copies = covered.spec.map_or_else(
             || format!("n={}", keyspace.n),
             |spec| format!("{} home={}", spec.copies(), spec.options.home.as_deref().unwrap_or("none")),

@@ -178,7 +178,7 @@ impl Context<'_> {
         findings: Option<Findings>,
     ) {
         match owner {
-            Owner::Write { number, .. } => self.out.push(Effect::ReadFirst { number, end }),
+            Owner::Write { number, .. } => self.out.push(Effect::ReadFirst { number, end, receipt }),
             Owner::Watch(number) => {
                 let result = Box::new(WatchReadResult::new(end, findings.unwrap_or_default()));
                 self.out.push(Effect::WatchRead { number, result });

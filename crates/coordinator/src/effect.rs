@@ -1,7 +1,7 @@
 //! The output of a coordinator.
 
 use bytes::Bytes;
-use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Token, Version};
+use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Receipt, Token, Version};
 use quorate_wire::internal::{RangeAsk, Response, ResponseBody};
 use quorate_wire::{CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, ScanScope};
 
@@ -113,6 +113,8 @@ pub enum Effect {
         number: u64,
         /// The result.
         end: ReadEnd,
+        /// Who has answered, if the client has asked for that.
+        receipt: Option<Box<Receipt>>,
     },
     /// The read of a watch has ended.
     WatchRead {

@@ -40,13 +40,16 @@ async fn change(
     let (keyspace, key, level) = (params.keyspace(frontend)?, params.required_key()?, params.level()?);
     let expire = RequestBody::Expire { keyspace, key, expiry, read: level, write: level, version: None };
     let attempt = params.with_version(expire)?;
-    let options = RequestOptions::without_receipt(params.deadline_ms()?);
-    let expires_at_ms = match frontend.call(attempt.clone(), options).await?.body {
+    let options = RequestOptions::with_receipt(params.deadline_ms()?);
+    let answer = frontend.call(attempt.clone(), options).await?;
+    let expires_at_ms = match answer.body {
         // The node reads the key first, and answers with that read if it has nothing to write.
-        read @ ResponseBody::Read(_) => match outcome::read(read)?.record(|| frontend.is_serial(keyspace)) {
-            Ok(record) => record.expiry.at_ms,
-            Err(why) => return Ok(reply::absent(why)),
-        },
+        read @ ResponseBody::Read(_) => {
+            match outcome::read(read)?.record(answer.receipt.as_deref(), || frontend.is_serial(keyspace)) {
+                Ok(record) => record.expiry.at_ms,
+                Err(why) => return Ok(reply::absent(why)),
+            }
+        }
         write => outcome::written(&attempt, write)?.expires_at_ms,
     };
     let mut response = reply::empty(StatusCode::NO_CONTENT);

@@ -42,9 +42,14 @@ pub(crate) enum Read {
 
 impl Read {
     /// The record, or why the key has no value, as `X-Kv-Absent` says it.
-    pub(crate) fn record(&self, is_serial: impl FnOnce() -> bool) -> Result<&Record, &'static str> {
+    pub(crate) fn record(
+        &self,
+        receipt: Option<&Receipt>,
+        is_serial: impl FnOnce() -> bool,
+    ) -> Result<&Record, &'static str> {
         match self {
             Read::Found(record) => Ok(record),
+            _ if is_unknown(self.version(), receipt) => Err(REPLICAS_DOWN),
             Read::Deleted(_) => Err("deleted"),
             // A runner does not remember why a key has lost its value.
             Read::Expired(_) if is_serial() => Err("deleted or expired"),
@@ -62,6 +67,16 @@ impl Read {
             Read::Absent => None,
         }
     }
+}
+
+/// `X-Kv-Absent` if the absence [is unknown](is_unknown).
+pub(crate) const REPLICAS_DOWN: &str = "replicas are down";
+
+/// Whether a read with stand-ins has found no write of the key, but at most the `version` of a truncation. The replicas that are
+/// down may then have a value.
+pub(crate) fn is_unknown(version: Option<Version>, receipt: Option<&Receipt>) -> bool {
+    version.is_none_or(Version::is_of_mark)
+        && receipt.is_some_and(|receipt| receipt.stand_ins().next().is_some())
 }
 
 /// The result of the write `attempt`.

@@ -5,7 +5,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::collection::{has_mark, type_name};
 use quorate_types::internal::Cause;
-use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Record};
+use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Receipt, Record};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
@@ -67,7 +67,9 @@ impl KeyRead {
             {
                 reply::empty(StatusCode::NOT_MODIFIED)
             }
-            ResponseBody::Siblings(found) => siblings::response(&found, self.format, &names),
+            ResponseBody::Siblings(found) => {
+                siblings::response(&found, self.format, &names, reply.receipt.as_deref())
+            }
             ResponseBody::Refused(why) if why.cause() == Cause::BehindSession => {
                 return Err(stale(frontend, self).await);
             }
@@ -80,7 +82,7 @@ impl KeyRead {
             body => {
                 let read = outcome::read(body)
                     .map_err(|problem| outcome::with_cause(problem, reply.receipt.as_deref()))?;
-                read_response(frontend, self, &read, headers)?
+                read_response(frontend, self, &read, reply.receipt.as_deref(), headers)?
             }
         };
         if let Some(receipt) = reply.receipt {
@@ -118,6 +120,7 @@ fn read_response(
     frontend: &Frontend,
     target: &KeyRead,
     read: &Read,
+    receipt: Option<&Receipt>,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     let format = match read {
@@ -126,7 +129,7 @@ fn read_response(
         }
         _ => target.format,
     };
-    let mut response = match read.record(|| frontend.is_serial(target.keyspace)) {
+    let mut response = match read.record(receipt, || frontend.is_serial(target.keyspace)) {
         Ok(record) => found(record, format, headers)?,
         Err(why) => reply::absent(why),
     };

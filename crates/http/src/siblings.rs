@@ -2,20 +2,27 @@
 
 use axum::http::{HeaderName, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use quorate_types::{NodeId, Sibling, Siblings};
+use quorate_types::{NodeId, Receipt, Sibling, Siblings};
 use serde_json::{Value, json};
 
 use crate::accept::Format;
 use crate::context::CONTEXT;
 use crate::names::Names;
+use crate::outcome::{REPLICAS_DOWN, is_unknown};
 use crate::problem::Problem;
 use crate::reply::{self, ReadBody, Text};
 
 const COUNT: HeaderName = HeaderName::from_static("x-kv-siblings");
 
 /// The answer to a `GET`.
-pub(crate) fn response(siblings: &Siblings, format: Format, names: &Names) -> Response {
+pub(crate) fn response(
+    siblings: &Siblings,
+    format: Format,
+    names: &Names,
+    receipt: Option<&Receipt>,
+) -> Response {
     let mut response = match (&siblings.values[..], format) {
+        ([], _) if is_unknown(siblings.context.version(), receipt) => reply::absent(REPLICAS_DOWN),
         ([], _) if siblings.context.version().is_some() => reply::absent("deleted"),
         ([], _) => reply::absent("never written"),
         ([newest, ..], Format::Json) => {

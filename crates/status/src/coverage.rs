@@ -102,6 +102,19 @@ impl ClusterStatus {
         all
     }
 
+    /// How many partitions of a sloppy keyspace have no replica that is up. Stand-ins take their requests, but lack their keys.
+    pub fn partitions_without_replica(&self, keyspace: &RingKeyspace) -> usize {
+        if !self.placement(keyspace).is_some_and(|placement| placement.policy().sloppy) {
+            return 0;
+        }
+        let lines = self.lines();
+        let serving = lines.iter().filter(|line| line.serves_peers && !line.membership.is_lost());
+        let up: Vec<NodeId> = serving.map(|line| line.node.node).collect();
+        let has_none =
+            |partition: &_| !self.holders(keyspace, *partition).iter().any(|node| up.contains(node));
+        if up.len() == lines.len() { 0 } else { PartitionId::all().filter(has_none).count() }
+    }
+
     /// The nodes of `up`, without those that all nodes of the data centre `name` see down.
     fn reach<'a, 'b>(&self, name: &'a str, up: &[NodeId], behind: &'b [NodeId]) -> Reach<'a, 'b> {
         let mut is_reached: BTreeMap<NodeId, bool> = BTreeMap::new();

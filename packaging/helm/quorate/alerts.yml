@@ -10,6 +10,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Some partitions have fewer replicas that can answer than the levels of their keyspace need."
           action: "Start the missing nodes. Until then clients can use a lower level."
+      - alert: QuorateOnlyStandIns
+        expr: "quorate_health_reason{reason=\"only-stand-ins\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Some partitions of a sloppy keyspace have no replica that is up. Stand-ins take writes, but reads don't find the earlier keys."
+          action: "Start the missing nodes. Until then, a key that is not found may exist; a read at ALL fails instead."
       - alert: QuoratePeerDown
         expr: "quorate_peer_alive == 0"
         for: 1m

@@ -18,8 +18,10 @@ use std::collections::BTreeMap;
 
 use quorate_coordinator::{Head, Origin, Owner, ReadEnd, ReadReply, RecordPart, SlowRequest};
 use quorate_types::internal::Limit;
-use quorate_types::{Consistency, KeyspaceId, ReadOutcome, Record, Refusal, Trace, WriteOutcome, mutant};
-use quorate_wire::internal::ResponseBody;
+use quorate_types::{
+    Consistency, KeyspaceId, ReadOutcome, Receipt, Record, Refusal, Trace, WriteOutcome, mutant,
+};
+use quorate_wire::internal::{Response, ResponseBody};
 use quorate_wire::{ExpiryRequest, ReadResult};
 
 use super::causal::deleted_by;
@@ -73,7 +75,7 @@ impl Requests {
         self.reading_first.last_number += 1;
         let number = self.reading_first.last_number;
         let owner = Owner::Write { number, tag: pending.origin().tag };
-        let read = Head { owner, level, want_receipt: false, ..pending.write.head.clone() };
+        let read = Head { owner, level, ..pending.write.head.clone() };
         let seen = pending.causal.as_ref().map(|causal| Box::new(causal.context.clone()));
         self.reading_first.writes.insert(number, pending);
         self.coordinator.start_causal_read(cx.now, cx.peers, read, seen, &mut self.effects);
@@ -104,6 +106,7 @@ impl Requests {
         replica: &mut LocalReplica,
         number: u64,
         end: ReadEnd,
+        receipt: Option<Box<Receipt>>,
     ) {
         // A write that has become a change does not wait for its read.
         let Some(mut pending) = self.reading_first.writes.remove(&number) else { return };
@@ -116,7 +119,13 @@ impl Requests {
                 ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. } => (None, None),
                 _ => return self.sessions.respond(cx, origin, failed_put(outcome)),
             },
-            other => return self.sessions.respond(cx, origin, other.into()),
+            other => {
+                return self.sessions.send(
+                    cx,
+                    origin,
+                    Response { number: origin.number, body: other.into(), receipt },
+                );
+            }
         };
         let started = if pending.is_looked_up {
             // Memory is full, so a put continues only if its key has a value.

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_wire::{Figure, LabelledFigure, NodeStatus, PeerStatus};
+use quorate_types::PARTITIONS;
+use quorate_wire::{Figure, LabelledFigure, NodeStatus, PeerStatus, RingKeyspace};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::cluster::{ClusterStatus, NodeHealth, NodeSummary};
@@ -19,6 +20,15 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "Some partitions have fewer replicas that can answer than the levels of their keyspace need.",
         action: "Start the missing nodes. Until then clients can use a lower level.",
         check: Check::Cluster(too_few_replicas),
+    },
+    Reason {
+        name: "only-stand-ins",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateOnlyStandIns", "1m"),
+        meaning: "Some partitions of a sloppy keyspace have no replica that is up. Stand-ins take writes, but reads don't find the earlier keys.",
+        action: "Start the missing nodes. Until then, a key that is not found may exist; a read at ALL fails instead.",
+        check: Check::Cluster(only_stand_ins),
     },
     Reason {
         name: "node-down",
@@ -171,6 +181,21 @@ fn too_few_replicas(cluster: &ClusterStatus) -> Vec<String> {
     let shortage =
         |covered: &Coverage<'_>| Some(format!("keyspace {}: {}", covered.keyspace.name, covered.shortage()?));
     cluster.coverage().iter().filter_map(shortage).collect()
+}
+
+fn only_stand_ins(cluster: &ClusterStatus) -> Vec<String> {
+    let case = |keyspace: &RingKeyspace| {
+        let partitions = cluster.partitions_without_replica(keyspace) as u64;
+        (partitions > 0).then(|| {
+            format!(
+                "keyspace {}: {} of {} partitions have no replica that is up, so reads don't find their earlier keys; start the missing nodes",
+                keyspace.name,
+                count(partitions),
+                count(PARTITIONS as u64)
+            )
+        })
+    };
+    cluster.view.keyspaces.iter().filter_map(case).collect()
 }
 
 fn nodes_down(cluster: &ClusterStatus) -> Vec<String> {
