@@ -203,7 +203,8 @@ impl Importer<'_> {
             let (key, first) = (entry.key.clone(), first.clone());
             let is_admitted = self.admit(line, &mut entry, now_ms, screen)?;
             let rehearsal = self.args.dry_run.then(|| Transactions::rehearsal(self.value_bytes_max));
-            let upload = rehearsal.or_else(|| self.serial.clone()).filter(|_| is_admitted).map(Upload::new);
+            let upload = rehearsal.or_else(|| self.serial.clone()).filter(|_| is_admitted);
+            let upload = upload.map(|keyspace| Upload::new(keyspace, &entry.key));
             return Box::pin(self.begin(line, key, &first, upload)).await;
         }
         if !self.admit(line, &mut entry, now_ms, screen)? {

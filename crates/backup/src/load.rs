@@ -1,16 +1,18 @@
 //! Writes the keys of a backup into a running cluster, as a client does.
 //!
 //! Values keep their expiry and get new versions. Deleted keys are not written, and other keys of the cluster stay.
-//! A serial keyspace is copied as a whole by [`serial`] if all of it goes into an empty serial one. [`keys`] writes everything else.
+//! A serial keyspace is copied by [`serial`] if all of it goes into an empty serial one. [`keys`] writes everything else.
 //!
 //! Invariant: a dry run and a real one make the same checks, and the real one writes nothing unless all of them pass.
 
 mod conversion;
 mod keys;
+mod overlap;
 mod serial;
 mod survey;
 mod target;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +20,7 @@ use quorate_client::{Client, Options};
 use quorate_status::ClusterStatus;
 use quorate_wire::{KeyspaceEdit, KeyspaceSpec};
 
-pub(crate) use self::serial::is_journal;
+pub(crate) use self::serial::{is_journal, unused_key};
 use self::survey::Survey;
 use self::target::Target;
 use crate::archive::Archive;
@@ -55,7 +57,7 @@ pub struct LoadOptions {
 pub enum Existing {
     /// It writes nothing if there are any.
     Refuse,
-    /// It writes nothing if the backup has one of them too.
+    /// It writes nothing if the backup has one of them with another value. So it can be repeated after an interruption.
     RefuseOverlap,
     /// It overwrites those that the backup has.
     Replace,
@@ -151,7 +153,7 @@ impl<'a> Load<'a> {
             summary: Summary::of(&loader.sources),
             selected: survey.selected,
             written: written.keys,
-            existing: written.existing.count,
+            existing: written.existing.count + written.equal,
             left_out,
             warnings,
         }
@@ -172,6 +174,8 @@ struct Loader<'a> {
 struct Written {
     keys: u64,
     existing: Examples,
+    /// Those that had the value of the backup already.
+    equal: u64,
     refused: Examples,
 }
 
@@ -192,10 +196,11 @@ impl Loader<'_> {
             }
             Box::pin(self.create(id, edit, survey, &mut written)).await?;
         }
+        let mut uncopied = BTreeMap::new();
         for spec in self.keyspaces.iter().filter(|spec| self.target.copied.contains(&spec.id)) {
-            Box::pin(self.copy_serial(spec, &survey.damage, &mut written)).await?;
+            uncopied.insert(spec.id, Box::pin(self.copy_serial(spec, &survey.damage, &mut written)).await?);
         }
-        self.write_keys(survey, &mut written).await?;
+        self.write_keys(survey, &uncopied, &mut written).await?;
         for (id, quotas) in later {
             Box::pin(self.alter(id, quotas)).await?;
         }

@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use quorate_commands::pages_below;
 use quorate_interchange::Value;
 use quorate_types::KeyspaceId;
 use quorate_types::internal::Head;
@@ -21,9 +22,9 @@ pub(crate) struct Pages(Option<(KeyspaceId, Arc<Mutex<LocalKeyspace>>)>);
 
 /// A large collection or a stream that is ready to be read.
 pub(crate) struct Large<'a> {
-    keyspace: Transactions,
-    key: &'a bytes::Bytes,
-    head: Head<'a>,
+    pub(crate) keyspace: Transactions,
+    pub(crate) key: &'a bytes::Bytes,
+    pub(crate) head: Head<'a>,
 }
 
 impl Pages {
@@ -35,15 +36,43 @@ impl Pages {
         key: &'a bytes::Bytes,
         head: Head<'a>,
     ) -> Result<Large<'a>, Error> {
+        let pages = self.of(sources, spec)?;
+        // The caller decides whether it has expired.
+        let lasting = Head::new(head.kind, head.len, None, head.roots).encode();
+        pages.lock().expect("a panic ends the process").insert(key, &lasting, None).map_err(of_temporary)?;
+        Ok(Large { keyspace: Transactions::Local(pages), key, head })
+    }
+
+    /// Whether `accept` is true for the key and the bytes of each page below `head` that exists. It stops at the first other one.
+    pub(crate) fn all_below(
+        &mut self,
+        sources: &[Arc<Source>],
+        spec: &KeyspaceSpec,
+        head: Head<'_>,
+        mut accept: impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<bool, Error> {
+        let mut unread: Vec<_> = head.roots.into_iter().flat_map(pages_below).collect();
+        while let Some(key) = unread.pop() {
+            let stored = self.of(sources, spec)?.lock().expect("a panic ends the process").fetch(&key);
+            let Some(page) = stored.map_err(of_temporary)?.value else { continue };
+            if !accept(&key, &page) {
+                return Ok(false);
+            }
+            unread.extend(pages_below(&page));
+        }
+        Ok(true)
+    }
+
+    fn of(
+        &mut self,
+        sources: &[Arc<Source>],
+        spec: &KeyspaceSpec,
+    ) -> Result<Arc<Mutex<LocalKeyspace>>, Error> {
         let pages = match self.0.take().filter(|(id, _)| *id == spec.id) {
             Some((_, pages)) => pages,
             None => Arc::new(Mutex::new(collect(sources, spec)?)),
         };
-        // The caller decides whether it has expired.
-        let lasting = Head::new(head.kind, head.len, None, head.roots).encode();
-        pages.lock().expect("a panic ends the process").insert(key, &lasting, None).map_err(of_temporary)?;
-        self.0 = Some((spec.id, Arc::clone(&pages)));
-        Ok(Large { keyspace: Transactions::Local(pages), key, head })
+        Ok(Arc::clone(&self.0.insert((spec.id, pages)).1))
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) use self::events::redis_words;
 use self::keys::Keys;
 use self::listing::Window;
 pub use self::listing::{check_flush, listed_keys_max, listed_prefix};
-pub use self::watches::{is_absent_token, transaction_start};
+pub use self::watches::{flushed_in_token, is_absent_token, transaction_start};
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};
 use crate::records::{Conditions, Guess, Need, Records, Stored, Summary};
@@ -79,7 +79,7 @@ pub struct Finished {
     pub time_us: u64,
     /// The notifications that must follow its commit.
     pub events: Vec<KeyEvent>,
-    /// Whether it has written records of a backup, whose expiries `due` does not list.
+    /// Whether it has written records of a backup, whose expiries `due` lists only for heads.
     pub has_loaded: bool,
     /// Whether it has run `FLUSHDB` or `FLUSHALL`.
     pub has_flushed: bool,

@@ -80,8 +80,8 @@ pub use args::{
 pub use builtins::Builtin;
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
 pub use database::{
-    Announcing, Database, Finished, check_flush, is_absent_token, listed_keys_max, listed_prefix,
-    transaction_start,
+    Announcing, Database, Finished, check_flush, flushed_in_token, is_absent_token, listed_keys_max,
+    listed_prefix, transaction_start,
 };
 pub use error::{Code, Error, Reason};
 pub use expiry::expiry_option;
@@ -104,4 +104,4 @@ pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statemen
 pub use streams::is_map_of_streams;
 pub use strings::string_argument;
 pub use table::{COMMANDS, call, call_in_sequence, call_on_empty_key, find};
-pub use tree::{Cursors, check_pages, due_key, is_due_key};
+pub use tree::{Cursors, check_pages, due_key, is_due_key, pages_below};

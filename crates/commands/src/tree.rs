@@ -35,6 +35,7 @@ pub use self::check::check_pages;
 pub use self::cursors::Cursors;
 pub(crate) use self::due::Due;
 pub use self::due::{due_key, is_due_key};
+pub use self::inner::pages_below;
 pub(crate) use self::inner::{Inner, PageId, Subtree};
 pub(crate) use self::large::{Large, PageChanges};
 use self::run::Fault;

@@ -1,5 +1,6 @@
 //! A flush, a truncation or a drop is logged with its client, and `kvctl undelete` brings its keys back.
 
+mod interrupted;
 mod model;
 
 use quorate_test_support::cluster::Cluster;

@@ -60,6 +60,9 @@ impl Restoration<'_> {
         let (existing, incomplete) = match (args.if_absent, args.replace) {
             (true, _) => (Existing::Keep, "some keys may be written; repeat the command"),
             (false, true) => (Existing::Replace, "some keys may be written; repeat the command"),
+            (false, false) if self.by_default != Existing::Refuse => {
+                (self.by_default, "some keys may be written; repeat the command")
+            }
             (false, false) => {
                 (self.by_default, "some keys may be written; repeat the command with --if-absent")
             }

@@ -15,6 +15,8 @@ use super::transactions::{check_write, write_bytes};
 
 /// The least memory that a key takes beside its own bytes.
 const KEY_OVERHEAD_BYTES: u64 = 40;
+/// The first protocol whose nodes list the expiry of a head that `KV.LOAD` writes.
+const PROTOCOL_LOADED_EXPIRIES: u64 = 11;
 
 /// The limits and the free room of the nodes that have answered.
 pub struct Capacity {
@@ -58,6 +60,11 @@ impl Capacity {
 
     pub(crate) fn value_bytes_max(&self) -> usize {
         self.value_bytes_max.map_or(VALUE_BYTES_MAX, |bytes| bytes as usize)
+    }
+
+    /// Whether all members free the pages of a head from `KV.LOAD` when it has expired.
+    pub(crate) fn frees_loaded_heads(&self) -> bool {
+        self.cluster.floor() >= Some(PROTOCOL_LOADED_EXPIRIES)
     }
 
     /// Whether all members run and no copies move, so that a keyspace can become serial.

@@ -86,7 +86,7 @@ impl LocalKeyspace {
         Ok(())
     }
 
-    fn fetch(&mut self, key: &[u8]) -> io::Result<Stored> {
+    pub(crate) fn fetch(&mut self, key: &[u8]) -> io::Result<Stored> {
         let Some(slot) = self.slots.get(key) else { return Ok(Stored::default()) };
         let mut value = vec![0; slot.bytes as usize];
         self.file.seek(SeekFrom::Start(slot.offset))?;

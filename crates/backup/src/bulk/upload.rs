@@ -2,6 +2,7 @@
 //!
 //! Each step is a transaction that watches the temporary key and gives it a new, later expiry. So an interrupted import leaves
 //! nothing for long, a repeated step is applied once, and the expiry tells whether a step with an unknown outcome was applied.
+//! The name of the temporary key follows from the key, so a repeated import deletes what an interrupted one has left.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher as _, RandomState};
@@ -9,6 +10,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use bytes::Bytes;
 use quorate_commands::{instruction, transaction_start};
 use quorate_interchange::{Part, Value, stream};
+use quorate_types::Token;
 use quorate_types::collection::{Collection, Kind, score_text};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_wire::{Instruction, Output, Reply};
@@ -23,8 +25,8 @@ const STEP_BYTES_MAX: usize = 256 << 10;
 const STEP_ELEMENTS_MAX: usize = 512;
 /// How often one step is sent.
 const ATTEMPTS_MAX: usize = 200;
-/// How long the temporary key outlives its last step.
-const LIFETIME_MS: u64 = 3_600_000;
+/// The temporary key outlives its last step by at least this time, and less than twice as long.
+const LIFETIME_MS_MIN: u64 = 1_800_000;
 
 /// Makes a whole collection that may be too large for one write its own only part. As pages it can take several times its size.
 pub fn split_if_large(value: &mut Value, value_bytes_max: usize) {
@@ -51,14 +53,27 @@ pub struct Upload {
     applied_ms: i64,
     /// The latest expiry of any step that was sent.
     sent_ms: i64,
+    /// It is random, so that two uploads of one key don't take each other's steps for their own.
+    lifetime_ms: u64,
     step_elements: usize,
+    /// Whether somebody else has changed the temporary key.
+    is_taken_over: bool,
 }
 
 impl Upload {
-    /// Sends nothing yet.
-    pub fn new(transactions: Transactions) -> Upload {
-        let temporary = format!("kvctl-import-{:016x}", RandomState::new().hash_one(wall_ms())).into();
-        Upload { transactions, temporary, applied_ms: ABSENT, sent_ms: 0, step_elements: STEP_ELEMENTS_MAX }
+    /// Sends nothing yet. An earlier upload of `key` that is still running fails when this one begins.
+    pub fn new(transactions: Transactions, key: &[u8]) -> Upload {
+        let temporary = format!("kvctl-import-{:016x}", Token::of(key, 0).0).into();
+        let lifetime_ms = LIFETIME_MS_MIN + RandomState::new().hash_one(wall_ms()) % LIFETIME_MS_MIN;
+        Upload {
+            transactions,
+            temporary,
+            applied_ms: ABSENT,
+            sent_ms: 0,
+            lifetime_ms,
+            step_elements: STEP_ELEMENTS_MAX,
+            is_taken_over: false,
+        }
     }
 
     /// Appends a part of a collection or of a stream.
@@ -68,6 +83,9 @@ impl Upload {
         else {
             return Err(Failure::Rejected("one of its parts has no elements".to_owned()));
         };
+        if self.sent_ms == 0 {
+            self.transactions.run(&[instruction([b"DEL", &self.temporary[..]])]).await?;
+        }
         while !elements.is_empty() {
             let (mut rest, mut count, mut bytes) = (elements, 0, 0);
             let step = rest.take_while(|element| {
@@ -75,7 +93,7 @@ impl Upload {
                 count == 1 || (count <= self.step_elements && bytes <= STEP_BYTES_MAX)
             });
             let mut commands = commands(kind, &self.temporary, step).map_err(Failure::Rejected)?;
-            self.sent_ms = (self.sent_ms + 1).max((wall_ms() + LIFETIME_MS).cast_signed());
+            self.sent_ms = (self.sent_ms + 1).max((wall_ms() + self.lifetime_ms).cast_signed());
             commands.push(instruction([
                 b"PEXPIREAT",
                 &self.temporary[..],
@@ -94,7 +112,7 @@ impl Upload {
 
     /// Moves the value to `key` with the command `rename`, which is `RENAME` or `RENAMENX`.
     pub async fn finish(
-        &self,
+        &mut self,
         rename: &str,
         key: &[u8],
         expires_at_ms: Option<u64>,
@@ -120,15 +138,15 @@ impl Upload {
         Ok(if is_kept { Stored::ExistingKept } else { Stored::Written })
     }
 
-    /// Deletes what has been built. If that fails, it expires.
+    /// Deletes what has been built, unless a later upload has taken over. If that fails, it expires.
     pub async fn discard(self) {
-        if self.sent_ms > 0 {
+        if !self.is_taken_over {
             let _ = self.transactions.run_once(&[instruction([b"DEL", &self.temporary[..]])]).await;
         }
     }
 
     /// Runs a step after which the temporary key has the expiry `after_ms`. `None`: it was applied, but its replies were lost.
-    async fn apply(&self, commands: &[Instruction], after_ms: i64) -> Result<Option<Output>, Failure> {
+    async fn apply(&mut self, commands: &[Instruction], after_ms: i64) -> Result<Option<Output>, Failure> {
         let inspect = ["WATCH", "PEXPIRETIME"].map(|name| instruction([name.as_bytes(), &self.temporary]));
         let (mut patience, mut may_be_applied) = (Patience::default(), false);
         for _ in 0..ATTEMPTS_MAX {
@@ -152,6 +170,7 @@ impl Upload {
                 }
             }
         }
+        self.is_taken_over = true;
         Err(Failure::Rejected(
             "its temporary key was deleted or changed meanwhile; import it again".to_owned(),
         ))

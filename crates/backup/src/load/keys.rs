@@ -1,10 +1,12 @@
 //! Writes the keys of a backup one by one, while clients use the keyspace. Each key appears whole or not at all.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_commands::instruction;
 use quorate_interchange::{Entry as Small, Value};
+use quorate_types::KeyspaceId;
 use quorate_types::collection::has_mark;
 use quorate_wire::{Output, Reply};
 
@@ -63,7 +65,7 @@ impl Loader<'_> {
         pages: &mut Pages,
         keyspace: Transactions,
     ) -> Result<Result<(Stored, usize), Stopped<Failure>>, Error> {
-        let (mut upload, mut bytes) = (Upload::new(keyspace), 0);
+        let (mut upload, mut bytes) = (Upload::new(keyspace, &entry.key), 0);
         let mut add = async |part: Value| {
             bytes += part.bytes.len();
             upload.add(&part).await
@@ -85,10 +87,15 @@ impl Loader<'_> {
         Ok(stored.map(|stored| (stored, bytes)))
     }
 
-    /// Writes all keyspaces that are not copied as a whole, without the keys that `survey` has reported.
-    pub(super) async fn write_keys(&self, survey: &Survey, written: &mut Written) -> Result<(), Error> {
+    /// Writes the keys that `survey` has not reported. Of a keyspace that was copied, it writes only the `uncopied` ones.
+    pub(super) async fn write_keys(
+        &self,
+        survey: &Survey,
+        uncopied: &BTreeMap<KeyspaceId, BTreeSet<Bytes>>,
+        written: &mut Written,
+    ) -> Result<(), Error> {
         let mut keyspaces = self.keyspaces.clone();
-        keyspaces.retain(|spec| !self.target.copied.contains(&spec.id));
+        keyspaces.retain(|spec| uncopied.get(&spec.id).is_none_or(|keys| !keys.is_empty()));
         let destinations = self
             .target
             .specs
@@ -98,10 +105,13 @@ impl Loader<'_> {
             (destinations.collect::<BTreeMap<_, _>>(), Writes::default(), Pages::default());
         let mut records = Records::of(&self.sources, &keyspaces, Damage::default())?;
         while let Some(entry) = records.next()? {
-            if !self.is_selected(&entry) || survey.excludes(&entry) {
+            let is_copied = uncopied.get(&entry.keyspace).is_some_and(|keys| !keys.contains(&entry.key));
+            if is_copied || !self.is_selected(&entry) || survey.excludes(&entry) {
                 continue;
             }
             match self.prepare(&entry) {
+                // Any other value would have stopped the restore.
+                Some(_) if self.target.present.has(&entry) => written.equal += 1,
                 Some(Prepared::Small(small)) => {
                     while let Some(Finished { label, result, .. }) = writes.make_room(&small).await {
                         self.count(label, result.map_err(Failure::Cluster), written)?;
@@ -146,6 +156,8 @@ impl Loader<'_> {
                 keyspace.run_once(&[instruction([b"EXISTS", &entry.key[..]])]).await
             && replies == [Reply::Integer(1)]
         {
+            // An interrupted restore may have built a part of it.
+            Upload::new(keyspace, &entry.key).discard().await;
             return Ok(Ok(Stored::ExistingKept));
         }
         let uploaded = self.upload(entry, value, pages, keyspace).await?;

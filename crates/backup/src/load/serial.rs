@@ -1,80 +1,109 @@
-//! Copies the records of a serial keyspace as they are into an empty one, with the pages of its large collections.
+//! Copies the keys of a serial keyspace as they are into an empty one, with the pages of its large collections.
 //!
-//! The pages come first, so that no client finds a head without them. The list of pages that are due to be freed comes last, because
-//! the cluster begins to work on it at once. The journal is left out: the backup was made when its writes were in their records.
+//! Invariant: a head and all its pages are written in one transaction, so no interruption leaves a page without its key. The pages
+//! keep their ids, which is safe because each is written once, and only for a key that nobody has written since the last flush.
+//! Any other key, and a collection that is too large for a transaction, is left to [`keys`](super::keys), which builds new pages.
 //!
-//! Clients may write meanwhile. So each transaction watches its keys, and fails after a flush, which has deleted the pages.
+//! Clients may write meanwhile. So each transaction watches its keys, and fails after a flush.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_commands::{instruction, is_absent_token, is_due_key, transaction_start};
+use quorate_commands::{instruction, transaction_start};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_wire::{Instruction, KeyspaceSpec, Output, Reply};
 
-use super::{Existing, Loader, Written, check_no_new_damage, options};
+use super::{Loader, Written, check_no_new_damage, options};
 use crate::bulk::{Patience, Transactions, check_write, replies, write_bytes};
 use crate::clock::wall_ms;
 use crate::damage::Damage;
 use crate::error::{Error, Refused};
+use crate::pages::Pages;
 use crate::records::{Entry, Records};
 
-/// The most records in one transaction, and their most bytes, unless one alone has more.
-const BATCH_RECORDS_MAX: usize = 512;
+/// The most keys in one transaction, and their most bytes, unless one alone has more.
+const BATCH_KEYS_MAX: usize = 512;
 const BATCH_BYTES_MAX: usize = 256 << 10;
 /// A node refuses a page from more than a minute in the future. This leaves half of that for the difference to its clock.
 const AHEAD_MS_MAX: u64 = 30_000;
 /// The byte after the reserved prefix in the key of the journal.
 const JOURNAL_TAG: u8 = b'j';
 
+/// A key with all its records.
+pub(super) struct WholeKey {
+    key: Bytes,
+    commands: Vec<Instruction>,
+    /// What they count in a transaction.
+    bytes: usize,
+    /// The size of their keys and values.
+    pub(super) data_bytes: usize,
+}
+
 impl Loader<'_> {
-    /// `known` is the damage that the survey has found.
+    /// `entry` with its pages, or `None` if it can't be copied in one transaction.
+    pub(super) fn whole_key(&self, entry: &Entry, pages: &mut Pages) -> Result<Option<WholeKey>, Error> {
+        let (Entry { key, record, .. }, capacity) = (entry, &self.target.capacity);
+        let mut whole = WholeKey { key: key.clone(), commands: Vec::new(), bytes: 0, data_bytes: 0 };
+        let mut add = |key: &[u8], value: &[u8], at_ms: u64| {
+            whole.commands.push(instruction([b"KV.LOAD", key, value, at_ms.to_string().as_bytes()]));
+            whole.bytes += write_bytes(key, value);
+            whole.data_bytes += key.len() + value.len();
+            check_write(whole.bytes, capacity.value_bytes_max()).is_ok()
+        };
+        let mut fits =
+            add(key, record.value.as_deref().unwrap_or_default(), record.expiry.at_ms.unwrap_or(0));
+        if let Some(head) = entry.head() {
+            let spec = entry.spec(&self.keyspaces);
+            fits &= (head.expires_at_ms.is_none() || capacity.frees_loaded_heads())
+                && pages.all_below(&self.sources, spec, head, |key, page| add(key, page, 0))?;
+        }
+        Ok(fits.then_some(whole))
+    }
+
+    /// Returns the keys that it has left out. `known` is the damage that the survey has found.
     pub(super) async fn copy_serial(
         &self,
         spec: &KeyspaceSpec,
         known: &Damage,
         written: &mut Written,
-    ) -> Result<(), Error> {
+    ) -> Result<BTreeSet<Bytes>, Error> {
         let name = &self.target.specs[&spec.id].name;
         let (options, only) = (options(self.args).keyspace(name), std::slice::from_ref(spec));
         let transactions = Transactions::new(self.client, Some(name), options);
-        let unused = tokens(&transactions, vec![format!("kvctl-probe-{}", wall_ms()).into()]).await?;
-        let value_bytes_max = self.target.capacity.value_bytes_max();
-        let mut batch = Batch { transactions, unused, records: Vec::new(), bytes: 0, value_bytes_max };
-        let mut due = None;
-        for are_internal in [true, false] {
-            let mut records = Records::of(&self.sources, only, Damage::default())?;
-            while let Some(entry) = records.next()? {
-                let values = entry.values(wall_ms());
-                // The pages of an expired head are freed only through that head.
-                let is_wanted =
-                    entry.is_internal(only) == are_internal && (!values.is_empty() || entry.head().is_some());
-                if !is_wanted || is_journal(&entry.key) {
-                    continue;
-                }
-                if is_due_key(&entry.key) {
-                    due = Some(load_command(&entry));
-                    continue;
-                }
-                let record = Unsent {
-                    command: load_command(&entry),
-                    name: entry.name(only),
-                    watched: (!are_internal && self.args.existing != Existing::Replace)
-                        .then(|| entry.key.clone()),
-                    is_counted: !are_internal && !values.is_empty(),
-                };
-                batch.add(record, size(&entry), written).await?;
+        let unused = unused_key(&transactions).await?;
+        let mut batch = Batch { transactions, unused, keys: Vec::new(), left_out: BTreeSet::new() };
+        let mut records = Records::of(&self.sources, only, Damage::default())?;
+        let (mut pages, mut first, mut bytes) = (Pages::default(), String::new(), 0);
+        while let Some(entry) = records.next()? {
+            if entry.is_internal(only) || entry.values(wall_ms()).is_empty() {
+                continue;
             }
-            batch.send(written).await?;
-            check_no_new_damage(known, records)?;
+            let Some(whole) = self.whole_key(&entry, &mut pages)? else {
+                batch.left_out.insert(entry.key);
+                continue;
+            };
+            bytes += whole.bytes;
+            if batch.keys.len() == BATCH_KEYS_MAX
+                || bytes > BATCH_BYTES_MAX
+                || check_write(bytes, self.target.capacity.value_bytes_max()).is_err()
+            {
+                written.keys += batch.send(&first).await?;
+                bytes = whole.bytes;
+            }
+            if batch.keys.is_empty() {
+                first = entry.name(only);
+            }
+            batch.keys.push(whole);
         }
-        // It is not repeated, because the list may have changed by then.
-        let commands: Vec<_> = [transaction_start(batch.unused.iter())].into_iter().chain(due).collect();
-        match batch.transactions.run_once(&commands).await? {
-            Output::WatchFailed => Err(Refused::FlushedMeanwhile.into()),
-            output => replies(output).map(drop).map_err(refused),
-        }
+        written.keys += batch.send(&first).await?;
+        check_no_new_damage(known, records).map(|()| batch.left_out)
     }
+}
+
+/// A key that nobody writes, with its token. Only a flush changes that, and each key has it until it is written.
+pub(crate) async fn unused_key(keyspace: &Transactions) -> Result<(Bytes, Bytes), Error> {
+    let mut tokens = tokens(keyspace, vec![format!("kvctl-probe-{}", wall_ms()).into()]).await?;
+    Ok(tokens.pop_first().expect("each key has a token"))
 }
 
 /// The token of each of `keys`, with which a transaction can watch it.
@@ -97,97 +126,57 @@ pub(super) async fn tokens(
 
 /// Whether a cluster with this limit takes the record as it is.
 pub(super) fn can_copy(entry: &Entry, value_bytes_max: usize) -> bool {
+    let bytes = write_bytes(&entry.key, entry.record.value.as_deref().unwrap_or_default());
     !entry.is_lost
-        && check_write(size(entry), value_bytes_max).is_ok()
+        && check_write(bytes, value_bytes_max).is_ok()
         && entry.record.version.timestamp.wall_ms() <= wall_ms() + AHEAD_MS_MAX
-}
-
-fn size(entry: &Entry) -> usize {
-    write_bytes(&entry.key, entry.record.value.as_deref().unwrap_or_default())
 }
 
 pub(crate) fn is_journal(key: &[u8]) -> bool {
     matches!(key.strip_prefix(&RESERVED_KEY_PREFIX), Some([JOURNAL_TAG, ..]))
 }
 
-fn load_command(Entry { key, record, .. }: &Entry) -> Instruction {
-    let at_ms = record.expiry.at_ms.unwrap_or(0).to_string();
-    instruction([b"KV.LOAD", &key[..], record.value.as_deref().unwrap_or_default(), at_ms.as_bytes()])
-}
-
 fn refused(why: String) -> Error {
     Refused::Transaction(why).into()
 }
 
-/// A record that waits for its transaction.
-struct Unsent {
-    command: Instruction,
-    name: String,
-    /// Its key, if a value of a client must stay.
-    watched: Option<Bytes>,
-    /// Whether it is a key with a value.
-    is_counted: bool,
-}
-
 struct Batch {
     transactions: Transactions,
-    /// A key that nobody writes, with its token at the start. Only a flush changes that.
-    unused: BTreeMap<Bytes, Bytes>,
-    records: Vec<Unsent>,
-    bytes: usize,
-    value_bytes_max: usize,
+    /// The [`unused_key`] at the start.
+    unused: (Bytes, Bytes),
+    keys: Vec<WholeKey>,
+    /// Those of all batches so far.
+    left_out: BTreeSet<Bytes>,
 }
 
 impl Batch {
-    async fn add(&mut self, record: Unsent, size: usize, written: &mut Written) -> Result<(), Error> {
-        let bytes = self.bytes + size;
-        if self.records.len() == BATCH_RECORDS_MAX
-            || bytes > BATCH_BYTES_MAX
-            || check_write(bytes, self.value_bytes_max).is_err()
-        {
-            self.send(written).await?;
-        }
-        self.bytes += size;
-        self.records.push(record);
-        Ok(())
+    /// Returns how many keys it has written. `first` names the batch in an error.
+    async fn send(&mut self, first: &str) -> Result<u64, Error> {
+        self.commit()
+            .await
+            .map_err(|cause| Error::Batch { first: first.to_owned(), cause: Box::new(cause) })?;
+        Ok(self.keys.drain(..).count() as u64)
     }
 
-    async fn send(&mut self, written: &mut Written) -> Result<(), Error> {
-        let Some(first) = self.records.first().map(|record| record.name.clone()) else { return Ok(()) };
-        self.commit(written).await.map_err(|cause| Error::Batch { first, cause: Box::new(cause) })?;
-        written.keys += self.records.drain(..).filter(|record| record.is_counted).count() as u64;
-        self.bytes = 0;
-        Ok(())
-    }
-
-    /// Removes the records whose keys clients have written, and commits the others. Each conflict removes at least one.
-    async fn commit(&mut self, written: &mut Written) -> Result<(), Error> {
-        let (mut patience, mut may_be_applied, mut first) = (Patience::default(), false, None);
-        loop {
-            let watched = self.records.iter().filter_map(|record| record.watched.clone());
-            let now =
-                tokens(&self.transactions, self.unused.keys().cloned().chain(watched).collect()).await?;
-            if self.unused.iter().any(|(key, token)| now[key] != *token) {
+    /// Leaves out the keys that clients have written, and commits the others. Each conflict removes at least one.
+    async fn commit(&mut self) -> Result<(), Error> {
+        let (mut patience, mut may_be_applied, (unused, unwritten)) =
+            (Patience::default(), false, &self.unused);
+        while !self.keys.is_empty() {
+            let watched = self.keys.iter().map(|whole| &whole.key).chain([unused]);
+            let mut now = tokens(&self.transactions, watched.cloned().collect()).await?;
+            if now[unused] != unwritten {
                 return Err(Refused::FlushedMeanwhile.into());
             }
-            let first = &*first.get_or_insert_with(|| now.clone());
-            let is_written = |record: &Unsent| {
-                record
-                    .watched
-                    .as_ref()
-                    .is_some_and(|key| !is_absent_token(&now[key]) || now[key] != first[key])
-            };
-            // Then an attempt whose outcome was unknown has written them.
-            if may_be_applied && self.records.iter().all(is_written) {
-                return Ok(());
+            now.retain(|_, token| token == unwritten);
+            // Then an attempt whose outcome was unknown has written them all.
+            if may_be_applied && now.len() == 1 {
+                break;
             }
-            for record in self.records.extract_if(.., |record| is_written(record)) {
-                written.existing.add(record.name);
-            }
-            let watched =
-                self.records.iter().filter_map(|record| now.get_key_value(record.watched.as_ref()?));
-            let mut commands = vec![transaction_start(self.unused.iter().chain(watched))];
-            commands.extend(self.records.iter().map(|record| record.command.clone()));
+            let written = self.keys.extract_if(.., |whole| !now.contains_key(&whole.key));
+            self.left_out.extend(written.map(|whole| whole.key));
+            let mut commands = vec![transaction_start(now.iter())];
+            commands.extend(self.keys.iter().flat_map(|whole| &whole.commands).cloned());
             match self.transactions.run_once(&commands).await {
                 Ok(Output::WatchFailed) => {}
                 Ok(output) => return replies(output).map(drop).map_err(refused),
@@ -197,5 +186,6 @@ impl Batch {
                 }
             }
         }
+        Ok(())
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use quorate_types::{KeyspaceId, Token};
+use quorate_types::KeyspaceId;
 
 use super::keys::Prepared;
 use super::{Loader, serial};
-use crate::bulk::{Failure, Need, Stopped, Transactions, entry_of};
+use crate::bulk::{Failure, Need, Stopped, Transactions};
 use crate::clock::wall_ms;
 use crate::coverage::Gap;
 use crate::damage::Damage;
@@ -28,7 +28,7 @@ pub(crate) struct Survey {
     unusable: BTreeSet<(KeyspaceId, bytes::Bytes)>,
     /// The keys that are written before their new keyspace becomes serial.
     pub(crate) before_conversion: BTreeSet<(KeyspaceId, bytes::Bytes)>,
-    /// The keys that the cluster has too, if that stops the restore.
+    /// The keys that have other values in the cluster, if that stops the restore.
     pub(super) overlap: Examples,
     refused: Examples,
     unreadable: Examples,
@@ -73,7 +73,7 @@ impl Loader<'_> {
         let mut records = Records::of(&self.sources, &self.keyspaces, damage)?;
         while let Some(entry) = records.next()? {
             if self.target.copied.contains(&entry.keyspace) {
-                self.survey_copy(&entry, &mut survey);
+                self.survey_copy(&entry, &mut pages, &mut survey).await?;
             } else if self.is_selected(&entry) {
                 self.survey_key(&entry, &mut pages, &mut survey).await?;
             }
@@ -81,17 +81,18 @@ impl Loader<'_> {
         Ok(Survey { damage: records.into_damage(), ..survey })
     }
 
-    fn survey_copy(&self, entry: &Entry, survey: &mut Survey) {
-        if serial::is_journal(&entry.key) {
-            return;
-        }
-        let (capacity, live) = (&self.target.capacity, entry_of(&entry.key, &entry.values(wall_ms())));
-        if !serial::can_copy(entry, capacity.value_bytes_max()) {
+    async fn survey_copy(&self, entry: &Entry, pages: &mut Pages, survey: &mut Survey) -> Result<(), Error> {
+        let capacity = &self.target.capacity;
+        if !serial::is_journal(&entry.key) && !serial::can_copy(entry, capacity.value_bytes_max()) {
             survey.not_whole.insert(entry.keyspace);
-        } else if !live.values.is_empty() {
-            survey.selected += u64::from(self.is_selected(entry));
-            capacity.add(&mut survey.need, &self.target.specs[&entry.keyspace], &entry.key, live.bytes());
+        } else if self.is_selected(entry) && !entry.values(wall_ms()).is_empty() {
+            let Some(whole) = self.whole_key(entry, pages)? else {
+                return self.survey_key(entry, pages, survey).await;
+            };
+            survey.selected += 1;
+            capacity.add(&mut survey.need, &self.target.specs[&entry.keyspace], &entry.key, whole.data_bytes);
         }
+        Ok(())
     }
 
     async fn survey_key(&self, entry: &Entry, pages: &mut Pages, survey: &mut Survey) -> Result<(), Error> {
@@ -101,7 +102,7 @@ impl Loader<'_> {
         }
         let Some(prepared) = self.prepare(entry) else { return Ok(()) };
         survey.selected += 1;
-        if self.target.present.contains(&(entry.keyspace, Token::of(&entry.key, 0))) {
+        if self.target.present.has(entry) && !Box::pin(self.is_restored(entry, pages)).await? {
             survey.overlap.add(name());
         }
         let size = match prepared {

@@ -7,11 +7,12 @@ use quorate_client::{Client, ClientError, ScanOptions};
 use quorate_commands::{due_key, instruction, is_absent_token};
 use quorate_membership::Topology;
 use quorate_status::ClusterStatus;
-use quorate_types::{ConflictPolicy, KeyspaceId, Refusal, Token};
+use quorate_types::{ConflictPolicy, KeyspaceId, Refusal};
 use quorate_wire::{
     Change, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyMember,
 };
 
+use super::overlap::Present;
 use super::serial::tokens;
 use super::{Existing, LoadOptions, destination, options, prefix};
 use crate::bulk::{Capacity, Transactions};
@@ -26,8 +27,8 @@ pub(crate) struct Target {
     pub(crate) specs: BTreeMap<KeyspaceId, KeyspaceSpec>,
     /// The serial keyspaces of the backup that are copied as a whole.
     pub(crate) copied: BTreeSet<KeyspaceId>,
-    /// With [`Existing::RefuseOverlap`], the hashes of its keys, each with the id that its keyspace has in the backup.
-    pub(crate) present: BTreeSet<(KeyspaceId, Token)>,
+    /// Its keys, with [`Existing::RefuseOverlap`].
+    pub(super) present: Present,
     pub(crate) warnings: Vec<Warning>,
     /// Why it can't take the keys.
     pub(crate) problems: Vec<Error>,
@@ -55,7 +56,7 @@ impl Target {
             creations: BTreeMap::new(),
             specs: BTreeMap::new(),
             copied: BTreeSet::new(),
-            present: BTreeSet::new(),
+            present: Present::default(),
             warnings: Vec::new(),
             problems: Vec::new(),
             topology: Topology::of_view(report.topology.clone(), None).ok(),
@@ -142,9 +143,11 @@ impl Target {
             Ok(())
         } else if args.existing == Existing::RefuseOverlap {
             let options = options(args).keyspace(&theirs.name);
-            let mut scan = client.scan_keys(prefix(args).to_vec(), ScanOptions::default(), &options);
+            let mut scan = client.scan_prefix(prefix(args).to_vec(), ScanOptions::default(), &options);
             while let Some(page) = scan.next().await {
-                self.present.extend(page?.entries.iter().map(|(key, _)| (ours.id, Token::of(key, 0))));
+                for (key, record) in &page?.entries {
+                    self.present.add(ours.id, key, record);
+                }
             }
             Ok(())
         } else if args.existing == Existing::Refuse && has_keys(client, &theirs.name, args).await? {

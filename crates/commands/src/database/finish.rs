@@ -90,6 +90,11 @@ impl Database {
             self.follow_expiry(name, &stored);
             writes.push((name.clone(), stored));
         }
+        for (name, stored) in &self.loaded {
+            if let Some(at_ms) = stored.summary().head().and_then(|head| head.expires_at_ms) {
+                self.cleanup.list_key(name, at_ms);
+            }
+        }
         if let Some(mut due) = self.update_due() {
             writes.push((due_key(), self.finish_key(&mut due)));
         }

@@ -51,7 +51,8 @@ impl Database {
     }
 
     /// `KV.LOAD key value expires-at-ms`, where 0 means no expiry. It writes a record of a backup as it is, even a page, a head or
-    /// `due`, and frees nothing. Only `kvctl restore` sends it, to a keyspace that was empty when it began.
+    /// `due`, and frees nothing. The expiry of a head is listed in `due`. Only `kvctl restore` sends it, to a keyspace that was empty
+    /// when it began.
     pub(crate) fn load_record(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 4 {
             return Err(wrong_arity("kv.load"));

@@ -5,7 +5,7 @@
 //! because their connection handles these two commands.
 
 use bytes::{BufMut, Bytes};
-use quorate_types::mutant;
+use quorate_types::{Timestamp, mutant};
 use quorate_wire::{Instruction, Reply};
 
 use super::Database;
@@ -23,6 +23,11 @@ pub fn transaction_start<'a>(watched: impl Iterator<Item = (&'a Bytes, &'a Bytes
 /// Whether `token` is that of a key without a value. After a write, a deletion and a purge, that key has the same token again.
 pub fn is_absent_token(token: &[u8]) -> bool {
     token.first() == Some(&0)
+}
+
+/// The timestamp of the last flush before `token` was made.
+pub fn flushed_in_token(token: &[u8]) -> Option<Timestamp> {
+    Some(Timestamp(u64::from_be_bytes(*token.get(1..)?.first_chunk()?)))
 }
 
 impl Database {

@@ -66,6 +66,11 @@ pub(crate) struct Subtree {
     pub(crate) id: PageId,
 }
 
+/// The keys of the children of `page`, which may be a root. A leaf or an invalid page has none.
+pub fn pages_below(page: &[u8]) -> impl Iterator<Item = Bytes> {
+    Inner::subtrees(page).map(|child| Bytes::copy_from_slice(&child.id.key()))
+}
+
 /// A child of an inner page that is being written.
 #[derive(Clone, Debug)]
 pub(super) struct Child<Separator> {

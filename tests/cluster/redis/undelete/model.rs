@@ -111,8 +111,8 @@ impl Model<'_> {
         let ran = self.cluster.attempt(&format!("undelete db1{at}{flag} --timeout 30s"));
         println!("undelete{at}{flag}: {ran:?}");
         let is_kept = self.listed().iter().any(|one| one["time"] == time && one["why_not_kept"].is_null());
-        let conflicts =
-            self.is_serial && flag.is_empty() && old.keys().any(|key| self.keys.contains_key(key));
+        let differs = |(key, value)| self.keys.get(key).is_some_and(|now| now != value);
+        let conflicts = self.is_serial && flag.is_empty() && old.iter().any(differs);
         // On a slow machine, a deletion may not wait for its snapshots.
         let was_slow = ran.stderr.contains("--partial") || ran.stderr.contains("too late");
         assert!(if ran.code == 0 { !conflicts } else { conflicts || !is_kept || was_slow });

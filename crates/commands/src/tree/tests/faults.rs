@@ -147,6 +147,18 @@ fn loading_all_records_reproduces_a_keyspace() {
 }
 
 #[test]
+fn the_pages_of_a_loaded_head_are_freed_when_it_expires() {
+    let (mut source, mut target) = (with_sorted_set(), Keyspace::new(100));
+    source.call("PEXPIRE k 5000");
+    let load = |(name, stored): (&Bytes, &Stored)| {
+        OwnedArgs::from_iter([&b"KV.LOAD"[..], name, stored.value.as_ref().unwrap(), b"0"])
+    };
+    let records = source.records.iter().filter(|(name, _)| !is_due_key(name));
+    target.transaction(&records.map(load).collect::<Vec<_>>());
+    assert_eq!(check_pages(&target.records), Ok(Some(6_000)));
+}
+
+#[test]
 fn the_checker_finds_pages_that_are_unused_or_shared() {
     let intact = with_sorted_set().records;
     let (mut leaked, mut shared) = (intact.clone(), intact.clone());
