@@ -4,17 +4,25 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use quorate_client::{Client, ClientError, Options, Read};
+use quorate_commands::flushed_in_token;
 use quorate_store::disk::snapshot::{Stored, for_each_selected};
-use quorate_types::{KeyspaceId, NodeId, PARTITIONS, TruncationMark};
+use quorate_types::{KeyspaceId, NodeId, PARTITIONS, Refusal, Timestamp, TruncationMark};
 use quorate_wire::internal::{Deletion, JournalState, KeptSnapshot, UnkeptDeletion};
 use quorate_wire::{Figure, StorageFailureKind, StorageReply, StorageRequest};
 
+use crate::bulk::Transactions;
 use crate::contents::Contents;
 use crate::error::Error;
 use crate::link::Link;
-use crate::load::is_journal;
+use crate::load::{is_journal, unused_key};
 use crate::parallel::{each, partition};
 use crate::source::Source;
+
+/// The first protocol whose nodes announce each deletion, also one that gets no snapshot.
+const PROTOCOL_ALL_DELETIONS: u16 = 10;
+/// A truncation or a drop usually sets its mark within this time. A later mark may be that of another deletion.
+const MARK_DELAY_MS_MAX: u64 = 2_000;
 
 /// A deletion that some nodes know of.
 #[non_exhaustive]
@@ -90,6 +98,65 @@ impl Deleted {
     pub fn open(&self) -> Result<Contents, Error> {
         let sources = each(&self.snapshots, |(link, name)| self.source(link, name));
         Contents::of_readable(sources, Some(&self.deletion.keyspace))
+    }
+
+    /// Why a later deletion than this one, the last in the list, may be missing from it. `contents` are those of its snapshots.
+    ///
+    /// Nodes up to 0.6.0 don't announce a deletion that gets no snapshot. One of them may have been a member unless the topology ruled
+    /// that out. If it has been upgraded since, only the mark of its deletion remains. A flush of an empty keyspace leaves the same.
+    pub fn doubt(
+        &self,
+        contents: &Contents,
+        links: &[Arc<Link>],
+        last_mark: impl FnOnce() -> Result<Option<Timestamp>, Error>,
+    ) -> Option<String> {
+        if contents
+            .sources
+            .iter()
+            .any(|source| source.saved.topology.protocol_min() >= PROTOCOL_ALL_DELETIONS)
+        {
+            return None;
+        }
+        for link in links {
+            match link.report().map(|report| Figure::UnkeptDeletions.in_report(&report)) {
+                Ok(Some(_)) => {}
+                Ok(None) => return Some(format!("{} runs 0.6.0 or earlier", link.node)),
+                Err(_) => {
+                    return Some(format!("{} does not answer, and may run 0.6.0 or earlier", link.node));
+                }
+            }
+        }
+        let Deletion { at, is_drop, journal, .. } = self.deletion;
+        let is_own = |mark: Timestamp| {
+            let is_commit = journal != JournalState::Absent && !is_drop;
+            if is_commit { mark <= at } else { mark.wall_ms() <= at.wall_ms() + MARK_DELAY_MS_MAX }
+        };
+        match last_mark() {
+            Ok(mark) if mark.map_or(is_drop, is_own) => None,
+            Ok(_) => {
+                Some("the keyspace may have been emptied again while a node ran 0.6.0 or earlier".to_owned())
+            }
+            Err(error) => {
+                Some(format!("a node may have run 0.6.0 or earlier, and the keyspace can't be read: {error}"))
+            }
+        }
+    }
+
+    /// Up to which timestamp its keyspace is deleted now; `None` if that does not exist.
+    pub async fn last_mark(&self, client: &Client, options: Options) -> Result<Option<Timestamp>, Error> {
+        let (name, options) = (&self.deletion.keyspace, options.keyspace(&self.deletion.keyspace));
+        let keyspace = Transactions::new(client, Some(name), options.clone());
+        let version = match client.get(format!("kvctl-probe-{}", self.deletion.at.0), &options).await {
+            Err(ClientError::Rejected { reason: Refusal::UnknownKeyspace, .. }) => return Ok(None),
+            Ok(_) if keyspace.is_serial().await? => {
+                return Ok(flushed_in_token(&unused_key(&keyspace).await?.1));
+            }
+            read => match read?.value {
+                Read::Deleted { version } => Some(version),
+                _ => None,
+            },
+        };
+        Ok(Some(version.map_or(Timestamp(0), |version| version.timestamp)))
     }
 
     fn source(&self, link: &Arc<Link>, name: &str) -> Result<Source, Error> {

@@ -305,6 +305,53 @@ fn release_0_6_is_upgraded_goes_back_and_is_upgraded_for_good_under_load() {
     assert_no_way_back(up_back_and_up(&old, &KINDS), old);
 }
 
+/// `undelete default` must demand `--at` for this reason, and leave the key `k` absent.
+fn assert_undelete_needs_a_time(cluster: &Cluster, why: &str) {
+    let refused = cluster.attempt("undelete default");
+    assert!(matches(&refused.stderr, &format!("…may not be listed…{why}…`--at …")), "{refused:?}");
+    assert_eq!((refused.code, cluster.attempt("get k").code), (2, 1));
+}
+
+#[test]
+#[ignore = "REPLICA_0_6 must name the `replica` of release 0.6.0: .ci/nightly builds one"]
+fn a_flush_that_release_0_6_has_not_announced_is_not_passed_over() {
+    let mut cluster =
+        start(&Spec { nodes: 3, keyspace: "serial = true", ..Spec::default() }, &released("REPLICA_0_6"));
+    let upgrade = |cluster: &mut Cluster, k| {
+        *cluster.launch(k) = Launch::default();
+        cluster.kill(k);
+        cluster.spawn(k);
+        cluster.await_members(&[1, 2, 3]);
+    };
+    // It announces no flush of a script.
+    for command in ["SET k earlier", "FLUSHDB", "SET k later", "EVAL \"redis.call('FLUSHDB')\" 0"] {
+        assert!(!redis(&cluster.listener(1, 7379), "0", command).unwrap().starts_with('-'), "{command}");
+    }
+    (2..=3).for_each(|k| upgrade(&mut cluster, k));
+    assert_undelete_needs_a_time(&cluster, "n1 runs 0.6.0");
+    upgrade(&mut cluster, 1);
+    assert_undelete_needs_a_time(&cluster, "emptied again");
+}
+
+#[test]
+fn undelete_needs_a_time_if_a_node_of_release_0_6_could_have_flushed_again() {
+    let mut cluster = founded_with("9", 3);
+    let send = |cluster: &Cluster, command| redis(&cluster.listener(1, 7379), "0", command).unwrap();
+    cluster.run("keyspace alter default --serial --yes --timeout 30s");
+    assert_eq!([send(&cluster, "SET k v"), send(&cluster, "FLUSHDB")], ["+OK"; 2]);
+    cluster.run("undelete default --dry-run");
+    cluster.kill(3);
+    assert_undelete_needs_a_time(&cluster, "n3 does not answer");
+    cluster.spawn(3);
+    cluster.await_members(&[1, 2, 3]);
+    // The flush of an empty keyspace leaves the same traces as one that was not announced.
+    assert_eq!(send(&cluster, "FLUSHDB"), "+OK");
+    assert_undelete_needs_a_time(&cluster, "emptied again");
+    let listed = cluster.run("undelete -o json").json();
+    cluster.run(&format!("undelete default --at {}", listed["deletions"][0]["time"].as_str().unwrap()));
+    assert_eq!(cluster.run("get k").stdout, "v\n");
+}
+
 #[test]
 #[ignore = "REPLICA_0_7 must name the `replica` of release 0.7.0: .ci/nightly builds one"]
 fn release_0_7_is_upgraded_goes_back_and_is_upgraded_for_good_under_load() {

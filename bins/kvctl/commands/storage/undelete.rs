@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::path::Path;
 
-use quorate_backup::{Deleted, Existing};
+use quorate_backup::{Contents, Deleted, Existing};
+use quorate_client::Options;
 use quorate_wire::internal::{Deletion, JournalState};
 use serde_json::json;
 
@@ -26,7 +27,8 @@ const SAME_COMMAND_MS: u64 = 2_000;
 
 /// Lists all deletions, or brings back the keys of the one that `args` name.
 pub fn run(args: &Undelete, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
-    let (links, session) = connect_on(&runtime()?, cli, here, &Nodes::default())?;
+    let runtime = runtime()?;
+    let (links, session) = connect_on(&runtime, cli, here, &Nodes::default())?;
     let (mut all, error) = Deleted::list(&links);
     let Some(keyspace) = &args.keyspace else {
         // Each deletion is on all nodes that were up, so one answer is enough.
@@ -56,15 +58,16 @@ pub fn run(args: &Undelete, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> 
             writeln!(screen.err, "kvctl: `--at {at}` chooses an earlier deletion of {keys}")?;
         }
     }
-    if let Err(why) = &chosen.kept_until_ms {
-        let problem = format!("the deletion at {} was not kept: {why}", time(deletion.at.wall_ms()));
-        return Err(Problem::refused(problem, SOURCES).answer(VERB, UNCHANGED).into());
-    }
-    if deletion.journal == JournalState::Unstored && !args.partial {
-        let problem = "the last writes before this deletion were not stored in time, so the snapshots may have parts of transactions";
-        return Err(Problem::refused(problem, "--partial writes what they have")
-            .answer(VERB, UNCHANGED)
-            .into());
+    let contents = open(chosen, args)?;
+    let (last, options) = (&all[all.len() - 1], Options::default().deadline(session.timeout));
+    let last_mark = || runtime.block_on(last.last_mark(&session.client, options));
+    if args.at.is_none()
+        && let Some(why) = last.doubt(&contents, &links, last_mark)
+    {
+        let (at, keys) = (time(deletion.at.wall_ms()), counted(deletion.keys, "key"));
+        let advice = format!("`--at {at}` chooses the last listed deletion, of {keys}");
+        let problem = format!("the latest deletion may not be listed, because {why}");
+        return Err(Problem::refused(problem, advice).answer(VERB, UNCHANGED).into());
     }
     let restore = Restore {
         renamed: args.renamed.clone(),
@@ -75,10 +78,7 @@ pub fn run(args: &Undelete, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> 
         dry_run: args.dry_run,
         ..Restore::default()
     };
-    let (contents, cluster) = (
-        chosen.open().map_err(failed(VERB, UNCHANGED))?,
-        session.view.map(|view| view.cluster_name).unwrap_or_default(),
-    );
+    let cluster = session.view.map(|view| view.cluster_name).unwrap_or_default();
     // In a serial keyspace, a queue that was created since would hide the old one.
     let by_default =
         if deletion.journal == JournalState::Absent { Existing::Keep } else { Existing::RefuseOverlap };
@@ -88,6 +88,19 @@ pub fn run(args: &Undelete, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> 
         here,
         screen,
     )
+}
+
+/// The keyspace before the deletion `chosen`, if that was kept.
+fn open(chosen: &Deleted, args: &Undelete) -> Result<Contents, Answer> {
+    if let Err(why) = &chosen.kept_until_ms {
+        let problem = format!("the deletion at {} was not kept: {why}", time(chosen.deletion.at.wall_ms()));
+        return Err(Problem::refused(problem, SOURCES).answer(VERB, UNCHANGED));
+    }
+    if chosen.deletion.journal == JournalState::Unstored && !args.partial {
+        let problem = "the last writes before this deletion were not stored in time, so the snapshots may have parts of transactions";
+        return Err(Problem::refused(problem, "--partial writes what they have").answer(VERB, UNCHANGED));
+    }
+    chosen.open().map_err(failed(VERB, UNCHANGED))
 }
 
 /// The last of `all`, or the best attempt of the same command.
