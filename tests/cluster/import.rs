@@ -90,6 +90,33 @@ fn a_dry_run_rejects_what_the_real_one_does_and_writes_nothing() {
 }
 
 #[test]
+fn of_two_records_whose_keys_are_equal_only_once_joined_the_later_is_rejected_each_time() {
+    let cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
+    let rejects = cluster.folder().join("rejects");
+    // The third is an ordinary duplicate of the first.
+    let records = [["user:7", "cart", "1"], ["user", "7:cart", "2"], ["user:7", "cart", "3"]];
+    let item = |[pk, sk, v]: [&str; 3]| json!({ "pk": { "S": pk }, "sk": { "S": sk }, "v": { "S": v } });
+    let sources = [
+        json!({ "Items": records.map(item) }).to_string(),
+        json!(records.map(|[pk, sk, v]| json!({ "pk": pk, "sk": sk, "v": v }))).to_string(),
+        format!("pk,sk,v\n{}", records.map(|record| record.join(",")).join("\n")),
+    ];
+    let flags = ["--key", "pk", "--key", "sk", "--value", "v", "--rejects", rejects.to_str().unwrap()];
+    for source in sources {
+        let ran = cluster.kvctl_in(&[&["import", "-"], &flags[..]].concat(), source.as_bytes());
+        assert_eq!(
+            (ran.status.code(), &*String::from_utf8_lossy(&ran.stdout)),
+            (Some(8), "2 records imported, 1 with the key of an earlier one, 1 rejected\n")
+        );
+        assert!(
+            String::from_utf8_lossy(&ran.stderr).contains(r#"its parts are "user", "7:cart""#),
+            "{ran:?}"
+        );
+        assert_eq!(cluster.get(1, "user:7:cart", Level::One).unwrap().as_deref(), Some("3"));
+    }
+}
+
+#[test]
 fn rejects_are_counted_by_reason_and_no_text_of_the_source_acts_on_the_terminal() {
     let cluster = Cluster::start(&Spec { nodes: 3, ..Spec::default() });
     let rejects = cluster.folder().join("rejects");

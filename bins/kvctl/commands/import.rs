@@ -3,6 +3,7 @@
 //! Every record is counted once: as imported, existing, expired, deleted or rejected. What is wrong with one record rejects
 //! that record. What would go wrong with all others too, such as a missing permission, a quota or a full disk, ends the import.
 
+mod collisions;
 mod duplicates;
 mod forecast;
 mod manifest;
@@ -29,6 +30,7 @@ use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
 use quorate_wire::Figure;
 use serde_json::json;
 
+use self::collisions::Collisions;
 use self::duplicates::Duplicates;
 use self::forecast::Forecast;
 use self::reasons::{Reasons, harmless};
@@ -70,6 +72,7 @@ pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -
         writes: Writes::default(),
         counts: Counts::default(),
         duplicates: Duplicates::new(),
+        collisions: Collisions::default(),
         rejects: Rejects::new(rejects_path(args)?),
         caveats: Reasons::default(),
     };
@@ -132,6 +135,7 @@ struct Importer<'a> {
     writes: Writes<u64>,
     counts: Counts,
     duplicates: Duplicates,
+    collisions: Collisions,
     rejects: Rejects,
     caveats: Reasons,
     forecast: Forecast,
@@ -237,7 +241,7 @@ impl Importer<'_> {
             return Ok(false);
         }
         entry.key = self.prefixed(std::mem::take(&mut entry.key));
-        if let Err(reason) = self.check(entry) {
+        if let Err(reason) = self.check(entry).and_then(|()| self.collisions.check(entry)) {
             return self.reject(line, Some(&entry.key), &reason, &key::to_text(&entry.key)).map(|()| false);
         }
         if let Some(caveat) = entry.caveat {
@@ -374,7 +378,8 @@ impl Importer<'_> {
             "imported": imported, "duplicates": duplicates, "existing": existing, "expired": expired, "deleted": deleted, "rejected": rejected,
         });
         answer.json["rejects"] = json!((rejected > 0).then(|| self.rejects.path().to_string_lossy()));
-        answer.note.extend(self.duplicates.caveat().map(|caveat| format!("kvctl: {caveat}\n")));
+        let caveats = self.duplicates.caveat().into_iter().chain(self.collisions.caveat());
+        answer.note.extend(caveats.map(|caveat| format!("kvctl: {caveat}\n")));
         answer.json["evicted_in_source"] = json!(evicted);
         answer.json["rejected_by_reason"] = self.rejects.reasons.json();
         answer.json["warnings"] = self.caveats.json();

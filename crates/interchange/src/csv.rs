@@ -139,7 +139,9 @@ impl<'a> Table<'a> {
         };
         sink(
             row.line,
-            Event::of_record(read, &self.charset.text(&row.text), || self.columns.key(&cells).ok()),
+            Event::of_record(read, &self.charset.text(&row.text), || {
+                self.columns.key(&cells).ok().map(|keyed| keyed.key.into())
+            }),
         )
     }
 

@@ -20,12 +20,14 @@ pub struct Entry {
     pub values: Vec<Value>,
     /// Why an application may not be able to use the key as it did in the source.
     pub caveat: Option<&'static str>,
+    /// The columns or fields that were joined to the key, if other ones could give the same key. Otherwise it is empty.
+    pub ambiguous_parts: Vec<Vec<u8>>,
 }
 
 impl Entry {
     /// An entry with these fields.
     pub fn new(key: impl Into<Bytes>, values: impl Into<Vec<Value>>) -> Entry {
-        Entry { key: key.into(), values: values.into(), caveat: None }
+        Entry { key: key.into(), values: values.into(), caveat: None, ambiguous_parts: Vec::new() }
     }
 
     /// The length of the key and all values.
@@ -198,11 +200,16 @@ pub(crate) fn record_too_long(line: u64) -> io::Error {
     ))
 }
 
-/// The key that is made of the columns or fields `parts`.
-pub(crate) fn joined_key(parts: impl Iterator<Item = Result<Vec<u8>, String>>) -> Result<Vec<u8>, String> {
-    match &mut parts.collect::<Result<Vec<_>, _>>()?[..] {
-        [only] => Ok(std::mem::take(only)),
-        parts if parts.iter().any(Vec::is_empty) => Err("a part of its key is empty".to_owned()),
-        parts => Ok(parts.join(&b':')),
+/// An entry without values, whose key is made of the columns or fields `parts`.
+pub(crate) fn joined_key(parts: impl Iterator<Item = Result<Vec<u8>, String>>) -> Result<Entry, String> {
+    let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
+    if let [only] = &mut parts[..] {
+        return Ok(Entry::new(std::mem::take(only), []));
     }
+    if parts.iter().any(Vec::is_empty) {
+        return Err("a part of its key is empty".to_owned());
+    }
+    let entry = Entry::new(parts.join(&b':'), []);
+    let is_ambiguous = parts.iter().any(|part| part.contains(&b':'));
+    Ok(if is_ambiguous { Entry { ambiguous_parts: parts, ..entry } } else { entry })
 }

@@ -87,9 +87,9 @@ impl<'a> Columns<'a> {
         }
     }
 
-    pub(super) fn key(&self, cells: &[Content<'_>]) -> Result<Vec<u8>, String> {
+    pub(super) fn key(&self, cells: &[Content<'_>]) -> Result<Entry, String> {
         if self.mapping == Mapping::Export && cells.len() >= export::COLUMNS.len() {
-            return export::key(cells);
+            return export::key(cells).map(|key| Entry::new(key, []));
         }
         joined_key(self.key.iter().map(|at| self.cell(cells, *at)))
     }
@@ -119,7 +119,8 @@ impl<'a> Columns<'a> {
         let expiry = self.expiry.map_or(Ok(None), |(at, expiry)| {
             expiry.at_ms(&String::from_utf8_lossy(cells[at].as_deref().unwrap_or_default()))
         })?;
-        let mut entry = Entry::new(self.key(cells)?, [Value::new(checked_string(value)?, expiry)]);
+        let mut entry = self.key(cells)?;
+        entry.values = vec![Value::new(checked_string(value)?, expiry)];
         entry.caveat = self.key.iter().find_map(|at| key_caveat(cells[*at].as_deref()?));
         Ok(entry)
     }

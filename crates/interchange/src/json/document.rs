@@ -12,13 +12,11 @@ const WRAPPERS: [&str; 7] =
 pub(super) fn entry(object: &Object<'_>, text: &str, options: &TextOptions) -> Result<Entry, String> {
     let value =
         options.value.as_deref().map_or_else(|| Ok(text.to_owned()), |path| text_of(object.find(path)?))?;
-    Ok(Entry::new(
-        key(object, options)?,
-        [Value::new(checked_string(value.into())?, expiry(object, options)?)],
-    ))
+    let keyed = key(object, options)?;
+    Ok(Entry { values: vec![Value::new(checked_string(value.into())?, expiry(object, options)?)], ..keyed })
 }
 
-pub(super) fn key(object: &Object<'_>, options: &TextOptions) -> Result<Vec<u8>, String> {
+pub(super) fn key(object: &Object<'_>, options: &TextOptions) -> Result<Entry, String> {
     joined_key(options.key.iter().map(|path| scalar(path, object.find(path)?).map(String::into_bytes)))
 }
 

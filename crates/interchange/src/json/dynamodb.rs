@@ -36,13 +36,14 @@ pub(super) fn entry(item: &Object<'_>, options: &TextOptions) -> Result<Entry, S
         Some(path) => binary(item, path).unwrap_or_else(|| text_of(plain.find(path)?).map(Vec::from))?,
         None => text.clone().into(),
     };
-    Ok(Entry::new(
-        key(item, options)?,
-        [Value::new(checked_string(value)?, document::expiry(&plain, options)?)],
-    ))
+    let keyed = key(item, options)?;
+    Ok(Entry {
+        values: vec![Value::new(checked_string(value)?, document::expiry(&plain, options)?)],
+        ..keyed
+    })
 }
 
-pub(super) fn key(item: &Object<'_>, options: &TextOptions) -> Result<Vec<u8>, String> {
+pub(super) fn key(item: &Object<'_>, options: &TextOptions) -> Result<Entry, String> {
     let part = |name: &String| {
         binary(item, name)
             .unwrap_or_else(|| document::scalar(name, &plain(item.find(name)?, 0)?).map(Vec::from))

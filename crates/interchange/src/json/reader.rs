@@ -148,7 +148,7 @@ impl Reader<'_> {
                 return self.listing.on_line(line, &object, text, sink);
             }
             Shape::Records => Event::of_record(document::entry(&object, text, options), text, || {
-                document::key(&object, options).ok()
+                document::key(&object, options).ok().map(|keyed| keyed.key.into())
             }),
             Shape::Object => Event::of_record(pair(&object), text, || object.names().next().map(Vec::from)),
             Shape::Etcd => {
@@ -158,7 +158,7 @@ impl Reader<'_> {
                 Event::of_record(stores::consul_entry(&object), text, || stores::consul_key(&object).ok())
             }
             Shape::Dynamodb => Event::of_record(dynamodb::entry(&object, options), text, || {
-                dynamodb::key(&object, options).ok()
+                dynamodb::key(&object, options).ok().map(|keyed| keyed.key.into())
             }),
         };
         sink(line, event)
