@@ -8,6 +8,7 @@ mod generator;
 pub mod moves;
 pub mod notifications;
 mod peer;
+pub mod pipelines;
 pub mod scripts;
 mod several_keys;
 mod streams;

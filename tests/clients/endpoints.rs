@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use quorate_test_support::cluster::Cluster;
+use quorate_test_support::cluster::{Cluster, Launch};
 
 use crate::secured::Secured;
 
@@ -68,6 +68,20 @@ pub fn start_serial(page_bytes: &str) -> (Cluster, String) {
         .replace("[limits]\n", &format!("[limits]\nserial_page_bytes = \"{page_bytes}\"\n"));
     let cluster = Cluster::start_config(&config, 1);
     let endpoint = first_of(&cluster);
+    (cluster, endpoint)
+}
+
+/// A `replica --redis` with these environment variables, and its address.
+pub fn start_in_place_of_redis(variables: &[(&str, &str)]) -> (Cluster, String) {
+    let mut cluster = Cluster::prepare_shipped(&config(1, ""), 1);
+    // The shell removes `--node n1`, which `--redis` does not allow.
+    let before = ["sh", "-c", r#"shift 2; exec "$0" "$@""#].map(Into::into).to_vec();
+    let environment = variables.iter().map(|(name, value)| (name.into(), value.into())).collect();
+    *cluster.launch(1) = Launch { before, environment, has_no_file: true, ..Launch::default() };
+    let (endpoint, http) = (first_of(&cluster), cluster.at(7601));
+    cluster.launch(1).arguments =
+        ["--redis", "--resp-addr", &endpoint, "--http-addr", &http].map(Into::into).into();
+    cluster.spawn(1);
     (cluster, endpoint)
 }
 

@@ -197,6 +197,16 @@ impl Suite {
                 name("keyspace_notifications_are_those_of_redis"),
                 differential::notifications::events_are_those_of_redis,
             ),
+            self.trial(
+                "redis-server",
+                name("all_short_pipelines_run_on_a_single_node_as_in_redis"),
+                differential::pipelines::on_a_single_node,
+            ),
+            self.trial(
+                "redis-server",
+                name("all_short_pipelines_run_on_three_nodes_as_in_redis"),
+                differential::pipelines::on_three_nodes,
+            ),
             self.trial("redis-server", name("the_keys_of_random_commands_move_in_and_out"), moves),
             self.trial("redis-server", name("generated_scripts_run_as_in_redis"), scripts),
             self.trial(
