@@ -494,20 +494,9 @@ impl Run {
         })
     }
 
-    /// Has its events published, in the order of its steps. Those that follow a message name the version of their first step.
+    /// Has its events published, in the order of its steps.
     pub(super) fn notify(&mut self, out: &mut Vec<RunnerEffect>) {
-        let (mut events, mut first, mut follows_message) = (Vec::new(), None, false);
-        for (number, step) in &mut self.steps {
-            if !step.finished.events.is_empty() && std::mem::take(&mut follows_message) {
-                out.extend(
-                    (!events.is_empty()).then(|| RunnerEffect::Notify(std::mem::take(&mut events), first)),
-                );
-                first = self.stamp.map(|stamp| Version::new(stamp, NodeId(*number)));
-            }
-            events.append(&mut step.finished.events);
-            follows_message |= step.publishes();
-        }
-        out.extend((!events.is_empty()).then_some(RunnerEffect::Notify(events, first)));
+        super::step::notify(&mut self.steps, self.stamp, out);
     }
 
     /// Whether nothing of it needs a commit: it has not written, and no script has read the time, which must not go back.

@@ -10,14 +10,14 @@ use bytes::Bytes;
 use quorate_commands::{
     Announcing, Args, Code, Conditions, Cursors, Database, Environment, Error, Finished, Records, Stored,
 };
-use quorate_types::Version;
 use quorate_types::collection::has_mark;
 use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
+use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::{Executed, Instruction, Output, Program, Work, WorkResult};
 
-use super::Context;
 use super::view::View;
+use super::{Context, RunnerEffect};
 use crate::access::replied;
 use crate::journal::write_bytes;
 
@@ -104,7 +104,7 @@ impl Attempt {
     }
 
     /// Whether its result has messages, which the connection of its client will send.
-    pub(super) fn publishes(&self) -> bool {
+    fn publishes(&self) -> bool {
         matches!(&self.result, WorkResult::Executed(executed) if !executed.publications().is_empty())
     }
 
@@ -149,6 +149,22 @@ impl Attempt {
             .with_limit(Limit::ChangeResultBytes)
         })
     }
+}
+
+/// Has the events of the numbered `steps` of a commit published. Those that follow a message name the version of their first step.
+pub(super) fn notify(steps: &mut [(u32, Attempt)], stamp: Option<Timestamp>, out: &mut Vec<RunnerEffect>) {
+    let (mut events, mut first, mut follows_message) = (Vec::new(), None, false);
+    for (number, step) in steps {
+        if !step.finished.events.is_empty() && std::mem::take(&mut follows_message) {
+            out.extend(
+                (!events.is_empty()).then(|| RunnerEffect::Notify(std::mem::take(&mut events), first)),
+            );
+            first = stamp.map(|stamp| Version::new(stamp, NodeId(*number)));
+        }
+        events.append(&mut step.finished.events);
+        follows_message |= step.publishes();
+    }
+    out.extend((!events.is_empty()).then_some(RunnerEffect::Notify(events, first)));
 }
 
 /// A record can't be cut into parts, so each must fit into the journal.
