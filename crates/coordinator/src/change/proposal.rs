@@ -186,9 +186,15 @@ impl Draft {
             return Earlier::Unknown;
         }
         let Some(id) = waiter.change.kind.id() else { return Earlier::NotMade };
+        let has_expired = || waiter.expires_at_ms().is_some_and(|at_ms| at_ms <= self.state.wall_ms);
         match (chain.changes.iter().find(|made| made.id == id), waiter.change.kind) {
             (Some(made), _) => Earlier::Made(repeated(made.version.unwrap_or(id), made.number)),
             (None, ChangeKind::Put(put)) => self.earlier_put(put),
+            // An expire is sent only after it has read a value, and a replica may have taken it. If it ran again, it would answer
+            // that there is no key, although it may have removed the key itself.
+            (None, ChangeKind::Part(_)) if self.state.value.is_none() && has_expired() => {
+                Earlier::Made(repeated(id, None))
+            }
             _ if id.timestamp <= chain.horizon.max(repeatable) => Earlier::Unknown,
             _ => Earlier::NotMade,
         }

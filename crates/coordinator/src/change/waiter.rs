@@ -292,7 +292,7 @@ impl Waiter {
     }
 
     /// The expiry of a write that became a change.
-    fn expires_at_ms(&self) -> Option<u64> {
+    pub(super) fn expires_at_ms(&self) -> Option<u64> {
         use quorate_wire::ExpiryRequest::AtMs;
         match *self.change.commands() {
             [Command::Set { expiry: AtMs(at), .. } | Command::Expire(AtMs(at))] => Some(at),
