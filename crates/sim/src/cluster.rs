@@ -555,12 +555,14 @@ impl Cluster {
     }
 
     /// Checks that node `k`, which has started, has kept its promises.
-    pub(crate) fn check_promises(&mut self, k: usize) {
+    #[doc(hidden)]
+    pub fn check_promises(&mut self, k: usize) {
         self.invariants.check_promises(self.kernel.now(), &self.replicas, k);
     }
 
     /// Tells the invariants that node `k` has lost its promises and its topology with its disk.
-    pub(crate) fn on_disk_lost(&mut self, k: usize) {
+    #[doc(hidden)]
+    pub fn on_disk_lost(&mut self, k: usize) {
         self.invariants.on_disk_lost(k);
     }
 

@@ -9,7 +9,7 @@ use std::fmt;
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
     aside, backlog, cache, chains, cold, conversion, datacenters, digests, erasure, load, majorities,
-    old_disks, programs, ranges, redis, returns, serial, summaries, watches,
+    old_disks, programs, ranges, redis, returns, sequences, serial, summaries, watches,
 };
 use quorate_wal::mutants as log;
 
@@ -78,6 +78,7 @@ const LISTS: &[List] = &[
     list!(majorities, "splits,returns,no-faults,no-changes", true),
     list!(digests, "atomic,faults", true),
     list!(chains, "atomic,faults,no-crashes,no-changes", true),
+    list!(sequences, "atomic,faults,no-crashes,no-changes", true),
 ];
 
 /// The features that bugs need in place of those of their list. A word stands for all bugs whose names contain it, and the first

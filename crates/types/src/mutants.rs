@@ -395,6 +395,15 @@ pub mod chains {
     }
 }
 
+/// Bugs that random plans have found once in thousands of seeds, and that a short sequence on one key shows.
+pub mod sequences {
+    mutants! {
+        #[non_exhaustive]
+        PurgedAttemptMadeAgain: "a coordinator repeats a change whenever the rounds of the chain lack its attempt",
+        HintedExpiryIgnoresPromise: "a hint with an older value passes an open promise although its expiry is newer",
+    }
+}
+
 /// Bugs in watches.
 pub mod watches {
     mutants! {

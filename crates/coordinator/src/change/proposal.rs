@@ -160,6 +160,9 @@ impl Draft {
     /// replicas that know of no purge. So the puts of the chain count too, and an old attempt that is not found may have been made.
     fn earlier(&self, waiter: &mut Waiter, repeatable: Timestamp) -> Earlier {
         mutant!(ChangeMadeAgain => return Earlier::NotMade);
+        mutant!(sequences::PurgedAttemptMadeAgain
+            if !waiter.attempts.iter().any(|attempt| self.chain.rounds.contains(&attempt.ballot))
+            => return self.earlier_by_id(waiter, repeatable));
         let is_in_chain = |attempt: &&Attempt| {
             mutant!(chains::AttemptAmongPutsMissed => return self.chain.rounds.contains(&attempt.ballot));
             self.chain.rounds.contains(&attempt.ballot) || self.chain.bases.listed.contains(&attempt.ballot)

@@ -478,6 +478,8 @@ fn check_votes(
     // A new expiry carries its value, under the old version.
     let version =
         if Some(record.version) == held.map(Held::version) { record.newest() } else { record.version };
+    mutant!(sequences::HintedExpiryIgnoresPromise
+        if purpose == Purpose::Hint && Some(version) <= held.map(Held::version) => return Ok(()));
     // An older value can still carry a newer expiry, which the merge would take.
     let is_obsolete = Some(version) <= held.map(Held::version) && Some(record.newest()) <= newest;
     match (purpose, promise.filter(|promise| version < *promise)) {

@@ -67,6 +67,7 @@ const BUGS: &[(&str, &str)] = &[
     ("monotonic-read-without-its-repair", "RepairNotAwaited"),
     ("ours-duplicated-put", "DuplicateRestamped"),
     ("ours-attempt-loses-its-chain", "AttemptAmongPutsMissed"),
+    ("ours-attempt-loses-its-chain", "PurgedAttemptMadeAgain"),
     ("ours-attempt-overwritten-without-its-chain", "OldAttemptMadeAgain"),
     ("ours-old-disk-repeats-a-version", "VersionRepeated"),
     ("ours-old-disk-repeats-a-future-version", "VersionRepeated"),
@@ -177,8 +178,8 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
     ("serial-small-cache", &["SummaryServedAsValue", "DroppedHeadLeaksPages"]),
     ("serial-stale-runner", &["KeysReadAtOne"]),
 ];
-/// These need an order of events that a plan can't express, so `alone.rs` finds them.
-const FOUND_BY_TESTS: &[&str] = &["UnrecordedAnswerTaken"];
+/// These need an order of events that a plan can't express, so `alone.rs` and `sequences.rs` find them.
+const FOUND_BY_TESTS: &[&str] = &["UnrecordedAnswerTaken", "HintedExpiryIgnoresPromise"];
 const SERIAL_SEEDS_MAX: u64 = 30;
 
 fn planted(bug: &str) -> Mutant {

@@ -31,6 +31,7 @@ mod released;
 mod reports;
 mod scans;
 mod scenarios;
+mod sequences;
 mod serial_starts;
 mod shipped;
 mod slow;
