@@ -7,7 +7,9 @@ use std::time::Duration;
 use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, ReadOutcome, Receipt, Record, Refusal, TruncationMark};
+use quorate_types::{
+    KeyspaceId, Mono, NodeId, Now, ReadOutcome, Receipt, Record, Refusal, TruncationMark, mutant,
+};
 use quorate_wire::Decision;
 use quorate_wire::internal::{Response, ResponseBody};
 
@@ -113,13 +115,17 @@ impl Context<'_> {
         &mut self.shared.load
     }
 
-    /// What `read` returns for the newest record of its key.
+    /// What `read` returns for the newest record of its key. A runner gets an expired one too, and judges it by the time of its run.
     #[inline]
     pub(crate) fn read_outcome(&mut self, read: &Head, newest: Option<Record>) -> ReadOutcome {
+        let judges_expiry = || {
+            mutant!(summaries::ReadJudgesExpiry => return true);
+            !matches!(read.owner, Owner::Runner(_))
+        };
         let mut outcome = match newest {
             None => ReadOutcome::NotFound { expired: None },
             Some(Record { value: None, version, .. }) => ReadOutcome::Deleted { version },
-            Some(record) if record.is_expired(self.now.wall_ms) => {
+            Some(record) if record.is_expired(self.now.wall_ms) && judges_expiry() => {
                 ReadOutcome::NotFound { expired: Some(record.version) }
             }
             Some(record) => ReadOutcome::Found { record },

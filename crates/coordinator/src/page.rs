@@ -53,9 +53,17 @@ pub(crate) struct PageTask {
 
 /// The time by which a page judges expiries. In a serial keyspace, a client's page has just waited for the runner, whose clock
 /// also decides for `GET`.
+///
+/// The runner itself judges by the time of its run. So its pages omit only what has been expired for `purge_delay`, which an old
+/// disk may have kept after the others have [purged](crate::purged) it.
 pub(crate) fn expiry_time_ms(context: &Context, keyspace: KeyspaceId, owner: Owner) -> u64 {
+    mutant!(summaries::ScanJudgesExpiry if matches!(owner, Owner::Runner(_)) => return context.now.wall_ms);
     match (context.shared.runner_times.get(&keyspace), owner) {
         (Some(&Some(wall_ms)), Owner::Client(_)) if is_serial(context, keyspace) => wall_ms,
+        (_, Owner::Runner(_)) => {
+            let purge_delay = 3 * context.shared.config.repeat_within;
+            context.now.wall_ms.saturating_sub(purge_delay.as_millis() as u64)
+        }
         _ => context.now.wall_ms,
     }
 }

@@ -23,9 +23,9 @@ pub enum Access {
         /// Whether another commit will follow soon, so that the replicas should promise its ballot now.
         prepares_next: bool,
     },
-    /// Read a key at `QUORUM`.
+    /// Read a key at `QUORUM`, also if it has expired.
     Read(Bytes),
-    /// Read this page of a scan.
+    /// Read this page of a scan, with the keys that have expired recently.
     Scan(Box<RequestBody>),
     /// Put a committed state on a majority. It keeps its version, and only acknowledgements count.
     Put(Bytes, Stored),
@@ -34,7 +34,7 @@ pub enum Access {
 /// The end of an [`Access`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accessed {
-    /// What a client would have got for the same request.
+    /// What a client would have got for the same request, apart from expiries.
     pub body: ResponseBody,
     /// A put with a later timestamp is above all seals that the key's shard knows of.
     pub sealed: Timestamp,

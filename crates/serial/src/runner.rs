@@ -16,6 +16,7 @@
 //! - only committed states are put into records, each with the version that it was committed with;
 //! - a write leaves the journal only after a majority has acknowledged exactly its version, or with a flush;
 //! - each commit has a timestamp above that of the journal it replaces, so later states have higher versions;
+//! - a run judges every expiry by its own time, whether the key comes from the cache, the own store, a read or a scan;
 //! - a batch that is answered `NotRun` was never part of a commit that may have succeeded.
 
 mod announcements;
@@ -496,7 +497,7 @@ impl Runner {
 
     fn continue_reads(&mut self, cx: &mut Context, mut run: Box<Run>, out: &mut Vec<RunnerEffect>) {
         let (flushed, view) = (self.journal.header.times.flushed, exclusive(&mut self.view));
-        run.unreadable.extend(self.reads.poll_listing(flushed, &mut self.tickets, view, out));
+        run.unreadable.extend(self.reads.poll_listing((flushed, run.wall_ms), &mut self.tickets, view, out));
         if !self.reads.poll(cx, &mut self.tickets, out) {
             self.phase = Phase::ReadingKeys(run);
             return;

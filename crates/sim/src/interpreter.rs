@@ -1,4 +1,4 @@
-//! The interpreter of simulated nodes. It knows ten scripts, and needs neither Lua nor a clock.
+//! The interpreter of simulated nodes. It knows twelve scripts, and needs neither Lua nor a clock.
 
 use std::time::Duration;
 
@@ -17,6 +17,10 @@ pub(crate) const ROUTE: &str = "ROUTE";
 pub(crate) const ROUTE_AND_ABORT: &str = "ROUTE-AND-ABORT";
 /// In a serial keyspace: returns the keys that match its argument, sorted.
 pub(crate) const SORTED_KEYS: &str = "SORTED-KEYS";
+/// Writes a string and a list whose names begin with its key. Both expire after as many milliseconds as its argument says.
+pub(crate) const WRITE_PAIR: &str = "WRITE-PAIR";
+/// Returns `EXISTS` of that string, `LLEN` of that list and `GET` of the string. With a pattern as its argument, `KEYS` comes first.
+pub(crate) const READ_PAIR: &str = "READ-PAIR";
 /// The lists between which these scripts move elements.
 pub(crate) const LISTS: [&str; 3] = ["l0", "l1", "l2"];
 
@@ -41,7 +45,7 @@ const FLOOD_ELEMENT: &[u8] = &[b'f'; 2_000];
 /// How many of so many `arguments` are keys, if `source` is a script of a serial keyspace.
 pub(crate) fn keys_of_script(source: &str, arguments: usize) -> Option<usize> {
     match source {
-        ROUTE | ROUTE_AND_ABORT | SORTED_KEYS | FLOOD | SPIN => Some(1),
+        ROUTE | ROUTE_AND_ABORT | SORTED_KEYS | WRITE_PAIR | READ_PAIR | FLOOD | SPIN => Some(1),
         MOVE_ALL | FINISH => Some(2),
         REQUIRE => Some(arguments),
         _ => None,
@@ -67,6 +71,25 @@ fn route(from: &[u8], host: &mut Host<'_>) -> Result<Reply, Error> {
         call(&[b"RPUSH", route_of(element).as_bytes(), element])?;
     }
     Ok(popped)
+}
+
+/// Runs `script` if it is [`WRITE_PAIR`] or [`READ_PAIR`].
+fn run_pair_script(script: &Script, host: &mut Host<'_>) -> Option<Result<Reply, Error>> {
+    let words: Vec<_> = script.arguments.iter().map(|word| String::from_utf8_lossy(word)).collect();
+    let (string, list) = words.first().map(|name| (format!("{name}-string"), format!("{name}-list")))?;
+    let commands = match (str::from_utf8(&script.source).ok()?, &words[1..]) {
+        (WRITE_PAIR, [ms]) => vec![
+            format!("SET {string} {:0300} PX {ms}", 0),
+            format!("RPUSH {list}{}", " element-of-a-pair".repeat(20)),
+            format!("PEXPIRE {list} {ms}"),
+        ],
+        (READ_PAIR, patterns) => (patterns.iter().map(|pattern| format!("KEYS {pattern}")))
+            .chain([format!("EXISTS {string}"), format!("LLEN {list}"), format!("GET {string}")])
+            .collect(),
+        _ => return None,
+    };
+    let call = |command: &String| host.call(&command.split(' ').collect::<OwnedArgs>().args());
+    Some(commands.iter().map(call).collect::<Result<_, _>>().map(Reply::Array))
 }
 
 /// Adds `time` to that of the script, which fails if it has taken too long.
@@ -136,7 +159,7 @@ pub(crate) struct ListScripts;
 
 impl Interpreter for ListScripts {
     fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Error> {
-        if let Some(result) = run_timed_script(script, host) {
+        if let Some(result) = run_timed_script(script, host).or_else(|| run_pair_script(script, host)) {
             return result;
         }
         if script.source.starts_with(ROUTE.as_bytes()) {

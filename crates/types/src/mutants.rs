@@ -454,6 +454,8 @@ pub mod summaries {
         #[non_exhaustive]
         SummaryServedAsValue: "a command that needs a value gets the record from which it was dropped",
         DroppedHeadLeaksPages: "a head is dropped like any other value, so its pages stay when its key is deleted",
+        ReadJudgesExpiry: "a read for a runner judges an expiry by the time at which it ends",
+        ScanJudgesExpiry: "a page for a runner judges expiries by the time at which it ends",
     }
 }
 

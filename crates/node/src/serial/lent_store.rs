@@ -64,12 +64,12 @@ impl OwnStore for LentStore {
     fn get(&self, token: Token, key: &[u8]) -> Option<Stored> {
         match self.store.read(self.keyspace, token, key) {
             Access::Ready(None) => Some(Stored::default()),
-            Access::Ready(Some(record)) if !record.is_expired(self.wall_ms) => Some(Stored {
+            Access::Ready(Some(record)) => Some(Stored {
                 value: record.value,
                 expires_at_ms: record.expiry.at_ms,
                 version: Some(record.version),
             }),
-            _ => None,
+            Access::Pending(_) => None,
         }
     }
 

@@ -66,7 +66,8 @@ impl ExpiryScan {
         while scan.found.len() < KEYS_MAX {
             match scan.scanner.next_page() {
                 Some(Ok(page)) => {
-                    let expiring = page.entries.iter().filter(|(_, record)| record.expiry.at_ms.is_some());
+                    let expiring =
+                        page.entries.iter().filter(|(_, it)| it.expiry.at_ms > Some(cx.now.wall_ms));
                     scan.found.extend(expiring.map(|(key, _)| Bytes::copy_from_slice(key)));
                 }
                 Some(Err(())) => {

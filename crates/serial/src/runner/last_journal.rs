@@ -79,7 +79,7 @@ impl LastJournal {
 
     /// The commit of `run`, which must be sent.
     pub(super) fn propose(&mut self, now: Mono, run: &Run, view: &View, value_bytes_max: usize) -> Access {
-        let header @ Header { times, .. } = run.header(view);
+        let header @ Header { times, .. } = run.header();
         let is_replaced =
             |node: &NodeId| run.results().any(|(batch, _)| batch.may_write && batch.caller.node == *node);
         let copy = |(node, old): (&NodeId, &Recorded)| {

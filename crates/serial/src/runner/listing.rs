@@ -26,6 +26,8 @@ pub(super) struct Listing {
     pub(super) guesses: Vec<Bytes>,
     /// Where the scan begins.
     pub(super) from: Token,
+    /// The latest expiry of a key that it has left out, or 0.
+    pub(super) expired_ms: u64,
     scanner: Scanner<WorkResult>,
     sent: BTreeMap<u64, ScanTicket>,
     found: Listed,
@@ -48,7 +50,16 @@ impl Listing {
         query.prefix = first.slice(..first.iter().zip(last).take_while(|(a, b)| a == b).count());
         query.content = ScanContent::Keys;
         let scanner = Scanner::new(query, from.partition().0.into()..PARTITIONS, PageStart::At(from));
-        Some(Listing { guesses, from, scanner, sent: BTreeMap::new(), found, found_bytes: 0, allowance })
+        Some(Listing {
+            guesses,
+            from,
+            expired_ms: 0,
+            scanner,
+            sent: BTreeMap::new(),
+            found,
+            found_bytes: 0,
+            allowance,
+        })
     }
 
     pub(super) fn has(&self, ticket: u64) -> bool {
@@ -62,21 +73,24 @@ impl Listing {
     }
 
     /// Asks for further pages. Returns the keys at the end, or as soon as they are too many for each prefix. It leaves out the
-    /// records up to the time `flushed`, which replicas may still have.
+    /// records up to the time `flushed`, which replicas may still have, and the keys that have expired at the run's `wall_ms`.
     pub(super) fn poll(
         &mut self,
-        flushed: Timestamp,
+        (flushed, wall_ms): (Timestamp, u64),
         tickets: &mut Tickets,
         out: &mut Vec<RunnerEffect>,
     ) -> Option<Result<Listed, WorkResult>> {
         while let Some(page) = self.scanner.next_page() {
-            match page {
-                Ok(page) => page
-                    .entries
-                    .iter()
-                    .filter(|(_, record)| record.version.timestamp > flushed)
-                    .for_each(|(key, _)| self.add(key)),
+            let page = match page {
+                Ok(page) => page,
                 Err(why) => return Some(Err(why)),
+            };
+            for (key, record) in page.entries.iter().filter(|(_, record)| record.version.timestamp > flushed)
+            {
+                match record.expiry.at_ms {
+                    Some(at_ms) if at_ms <= wall_ms => self.expired_ms = self.expired_ms.max(at_ms),
+                    _ => self.add(key),
+                }
             }
         }
         if let Some(allowance) = self.allowance.filter(|allowance| self.found_bytes > allowance.bytes) {

@@ -19,7 +19,7 @@ const RUN_BYTES_MAX: usize = 32 << 20;
 
 /// The records of one keyspace in a store that has the only copy of each.
 pub trait OwnStore: Debug + Send + Sync {
-    /// The state of `key`. `None` if its value is on disk or has expired.
+    /// The state of `key`, also if it has expired. `None` if its value is on disk.
     fn get(&self, token: Token, key: &[u8]) -> Option<Stored>;
 
     /// Loads the records of these tokens into the processor's cache.

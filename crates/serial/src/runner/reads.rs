@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{Allowance, Finished, Guess, Need, Stored, listed_prefix};
-use quorate_types::{KeyspaceId, Mono, Now, ReadOutcome, Refusal, Timestamp, mutant};
+use quorate_types::{KeyspaceId, Mono, Now, Refusal, Timestamp, mutant};
 use quorate_wire::WorkResult;
 use quorate_wire::internal::ResponseBody;
 
@@ -156,18 +156,19 @@ impl Reads {
     }
 
     /// Continues the scan, and puts what it has found into `view` at its end. Returns the guesses for which it has failed.
+    /// `times` are those of the last flush and of the run.
     pub(super) fn poll_listing(
         &mut self,
-        flushed: Timestamp,
+        times: (Timestamp, u64),
         tickets: &mut Tickets,
         view: &mut View,
         out: &mut Vec<RunnerEffect>,
     ) -> Vec<(Bytes, WorkResult)> {
-        let Some(result) = self.listing.as_mut().and_then(|listing| listing.poll(flushed, tickets, out))
-        else {
+        let Some(result) = self.listing.as_mut().and_then(|listing| listing.poll(times, tickets, out)) else {
             return Vec::new();
         };
-        let Listing { guesses, from, .. } = self.listing.take().expect("it has just ended");
+        let Listing { guesses, from, expired_ms, .. } = self.listing.take().expect("it has just ended");
+        view.expired_ms = view.expired_ms.max(expired_ms);
         match result {
             Ok(listed) => view.listings.entry(from).or_default().extend(listed),
             Err(why) => return guesses.into_iter().map(|guess| (guess, why.clone())).collect(),
@@ -195,9 +196,6 @@ impl Reads {
             self.listing.as_mut()?.on_page(ticket, body);
             return None;
         };
-        if matches!(body, ResponseBody::Read(ReadOutcome::NotFound { expired: Some(_) })) {
-            view.expired_ms = view.expired_ms.max(now.wall_ms);
-        }
         mutant!(backlog::ReadAheadFailsRequest => self.ahead_bytes_left = None);
         match stored(body) {
             Ok(mut state) => {

@@ -272,7 +272,7 @@ impl Run {
             view.write(&step.finished.writes);
             return None;
         }
-        let newest_page = self.header(view).times.top;
+        let newest_page = self.header().times.top;
         let ((_, step), batch) = self.steps.pop().zip(self.batches.pop())?;
         let Finished { writes, events, .. } = step.finished;
         Some(Staging { batch, result: step.result, events, writes: writes.into(), newest_page })
@@ -524,7 +524,7 @@ impl Run {
     }
 
     /// That of the journal after its commit.
-    pub(super) fn header(&self, view: &View) -> Header {
+    pub(super) fn header(&self) -> Header {
         let (Some(stamp), Header { times, parts, .. }) = (self.stamp, self.before) else {
             return self.before;
         };
@@ -541,7 +541,7 @@ impl Run {
                 written: if has_written { stamp } else { times.written },
                 flushed: if is_flush { times.top } else { times.flushed },
             },
-            time_ms: if self.is_upgraded { self.wall_ms.max(self.expired_ms(view)).max(1) } else { 0 },
+            time_ms: if self.is_upgraded { self.wall_ms.max(1) } else { 0 },
             parts: self.part_change().map_or(parts, |change| change.after(parts)),
             expiries: self.expiries(),
         }

@@ -340,6 +340,17 @@ fn a_key_that_a_read_has_seen_expired_stays_so_for_a_runner_with_a_slower_clock(
 }
 
 #[test]
+fn a_key_that_a_scan_has_left_out_as_expired_stays_so_for_a_runner_with_a_slower_clock() {
+    let (mut records, mut ahead, mut behind) = (Records::default(), Host::new(1), Host::new(2));
+    let version = Some(Version::new(Timestamp(1), NodeId(0)));
+    let expires_at_ms = Some(ahead.now.wall_ms + 500);
+    records.others.insert("lock".into(), Stored { value: Some("1".into()), expires_at_ms, version });
+    ahead.wait(600);
+    assert_eq!(ahead.call(&mut records, "DBSIZE"), replied(Reply::Integer(0)));
+    assert_eq!(behind.call(&mut records, "EXISTS lock"), replied(Reply::Integer(0)));
+}
+
+#[test]
 fn senders_hear_of_an_execution_and_a_back_off_but_not_of_a_commit_that_hangs() {
     let notices = |host: &mut Host| {
         host.effects.clear();

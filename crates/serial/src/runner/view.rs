@@ -70,7 +70,7 @@ pub(super) struct View {
     newly_stored: States,
     pub(super) cache: Cache,
     pub(super) own: OwnReads,
-    /// When a read last found a value expired, if no commit has followed. The cache does not show that.
+    /// The latest expiry of a key that the scans of the current run have left out, or 0.
     pub(super) expired_ms: u64,
     /// The keys that the current run has found in the records, by the token and the prefix that it has looked for.
     pub(super) listings: BTreeMap<Token, Listed>,
@@ -247,7 +247,6 @@ impl View {
         } else {
             committed.by_key.into_entries().into_iter().for_each(|entry| self.unstored.insert(entry));
         }
-        self.expired_ms = 0;
     }
 
     /// A majority has acknowledged `version` of `key`. Returns whether that is its newest state, which may now leave the journal.
@@ -269,6 +268,7 @@ impl View {
     /// A stored write of less than `write_bytes_min` enters the cache only to replace an older state.
     pub(super) fn evict(&mut self, cache_bytes_max: usize, write_bytes_min: usize) {
         self.listings.clear();
+        self.expired_ms = 0;
         self.own = OwnReads::default();
         let mut stored = std::mem::take(&mut self.newly_stored).by_key.into_entries();
         stored.retain(|it| {

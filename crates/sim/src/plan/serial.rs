@@ -107,6 +107,8 @@ pub enum SerialKind {
     UnusedKeys,
     /// Writes of long strings, and questions whether keys exist, also before a read of the same key.
     Existence,
+    /// Scripts that write a string and a list with a common expiry, and others that read both just when it passes.
+    Pairs,
 }
 
 impl SerialClients {
@@ -227,7 +229,8 @@ pub(super) fn collection_clients(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-/// In half of the plans, the runner's cache holds only a few keys, so that it often reads a key only for its summary.
+/// In half of the plans, the runner's cache holds only a few keys, so that it often reads a key only for its summary, or just
+/// when it expires.
 pub(super) fn small_cache(draw: &mut Stream, plan: &mut Plan) {
     if draw.one_in(2) {
         plan.storage.runner_cache_bytes = Some(pick(draw, &[1 << 10, 4 << 10]));
@@ -235,6 +238,7 @@ pub(super) fn small_cache(draw: &mut Stream, plan: &mut Plan) {
             0,
             SerialClients::new(40, vec![SerialKind::Existence, SerialKind::Existence, SerialKind::Large]),
         );
+        plan.add_serial_clients(0, SerialClients::new(200, vec![SerialKind::Pairs]));
     }
 }
 

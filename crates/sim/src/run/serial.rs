@@ -23,7 +23,7 @@ use self::backups::Backup;
 use self::history::{Moment, NEVER, Operation, Outcome};
 use self::model::describe;
 use self::workers::Workers;
-use self::workload::{Form, Program, STRINGS, draw_program};
+use self::workload::{Form, PAIR_TTL_MS, Program, STRINGS, draw_program, read_of_pair};
 use super::context::{Context, Sender, Sent};
 use super::ranges::Page;
 use super::recorder::Key;
@@ -57,6 +57,8 @@ pub(super) struct Serial {
     requests: Requests,
     backup: Option<Backup>,
     workers: Workers,
+    /// The reads of pairs that will expire, by their times and nodes.
+    pair_reads: BTreeMap<(Mono, usize), Program>,
 }
 
 struct Group {
@@ -108,7 +110,9 @@ impl Serial {
 
     pub fn next_timer(&self) -> Option<Mono> {
         let disconnects = self.requests.unanswered.values().filter_map(|it| it.disconnects_at);
-        let others = [self.backup.as_ref().and_then(Backup::next_timer), self.workers.next_timer()];
+        let pair_read = self.pair_reads.keys().next().map(|(at, _)| *at);
+        let others =
+            [self.backup.as_ref().and_then(Backup::next_timer), self.workers.next_timer(), pair_read];
         self.groups.iter().map(|group| group.timer.next).chain(others).flatten().chain(disconnects).min()
     }
 
@@ -117,6 +121,12 @@ impl Serial {
         self.requests.end_abandoned(cx);
         self.backup.take_if(|backup| !backup.advance(cx, &mut self.requests));
         self.workers.advance(cx, &mut self.requests);
+        let now = cx.now();
+        for ((_, by), program) in self.pair_reads.extract_if(.., |(at, _), _| *at <= now) {
+            if cx.takes_requests(by) && self.requests.has_room(by, SerialKind::Pairs) {
+                self.requests.send(cx, by, program, None);
+            }
+        }
         for group in &mut self.groups {
             if !group.timer.is_due(cx) {
                 continue;
@@ -132,6 +142,11 @@ impl Serial {
             if kind == SerialKind::Backups {
                 self.backup.get_or_insert_with(|| Backup::begin(cx, &mut self.requests, draw, by));
                 continue;
+            }
+            if kind == SerialKind::Pairs {
+                // The read takes about as long to reach the runner as the write.
+                let at = cx.after(PAIR_TTL_MS - draw.below(3));
+                self.pair_reads.insert((at, by), read_of_pair(draw, self.requests.next_id()));
             }
             for _ in 0..if kind == SerialKind::Bursts { BURST_REQUESTS } else { 1 } {
                 let program =

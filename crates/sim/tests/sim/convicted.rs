@@ -174,6 +174,7 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
         &["CommitUnconditional", "ReadsUnconfirmed", "ErrorsUnconfirmed", "CacheSurvivesConflict"],
     ),
     ("serial-prepared", &["NextPromisedOnlyHere", "NextNotLogged", "NextUsedTwice"]),
+    ("serial-common-expiry", &["ReadJudgesExpiry", "ScanJudgesExpiry"]),
     ("serial-rivals", &["ReadFromPrepared"]),
     ("serial-small-cache", &["SummaryServedAsValue", "DroppedHeadLeaksPages"]),
     ("serial-stale-runner", &["KeysReadAtOne"]),

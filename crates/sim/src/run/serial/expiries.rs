@@ -1,9 +1,14 @@
 //! J10: while clocks differ by no more than `clock_skew_max`, a key that one read has found expired is not found by a later one.
+//! A script finds both or neither of two keys that have a common expiry.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_types::Mono;
 
 use super::history::{Operation, Outcome};
 use super::workload::{EXPIRING, Form};
+use crate::interpreter::{READ_PAIR, WRITE_PAIR};
 use crate::rules::{Excuse, Rule};
 use crate::run::context::Context;
 use crate::run::timeline::Span;
@@ -11,6 +16,7 @@ use crate::run::timeline::Span;
 pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
     let Some(since) = cx.cluster.invariants().journals().has_time_since() else { return };
     let error_ms_max = cx.plan.cluster.tuning.clock_skew_max_ms / 2;
+    operations.iter().for_each(|operation| check_pair(cx, operation, error_ms_max));
     for key in EXPIRING {
         let command = format!("LRANGE {key} 0 -1");
         let reads: Vec<_> = operations.iter().filter_map(|it| Some((it, reply_to(it, &command)?))).collect();
@@ -35,6 +41,30 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
                 return cx.fail(format!("#{} finds {key} of #{writer}, which had expired (J10)", read.id));
             }
         }
+    }
+}
+
+/// Whether only this module judges `command`, because no other one uses its keys.
+pub(super) fn is_on_pair(command: &str) -> bool {
+    command.starts_with(WRITE_PAIR) || command.starts_with(READ_PAIR)
+}
+
+fn check_pair(cx: &mut Context<'_>, operation: &Operation, error_ms_max: u64) {
+    let Operation { id, program, sent, ended, outcome, .. } = operation;
+    let ([READ_PAIR, name, pattern @ ..], Outcome::Ran(replies, _)) = (&program.words()[..], outcome) else {
+        return;
+    };
+    let listed = |keys: &str| if pattern.is_empty() { String::new() } else { format!("[{keys}] ") };
+    let both = format!("[{}1 20 {:0300} ]", listed(&format!("{name}-list {name}-string ")), 0);
+    let neither = format!("[{}0 0 nil ]", listed(""));
+    // docs/redis/transactions.md: "unless it runs for longer than `purge_delay`"
+    let is_long = ended.0.since(sent.0) > Duration::from_millis(cx.plan.cluster.tuning.purge_delay_ms / 2);
+    // A clock that was far ahead may have deleted the list for good, while the string was only hidden.
+    let are_wrong = cx.timeline.clocks.error_ms(Span::new(Mono(0), ended.0)) > error_ms_max;
+    if cx.must_judge(Rule::J10, [(Excuse::WrongClocks, are_wrong), (Excuse::Waiting, is_long)])
+        && ![both, neither].contains(&replies[0])
+    {
+        cx.fail(format!("#{id} finds only a part of {name}: {:.100} (J10)", replies[0]));
     }
 }
 

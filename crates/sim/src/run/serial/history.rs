@@ -19,6 +19,7 @@ use std::time::Duration;
 use quorate_types::{Mono, Timestamp, Version};
 use xxhash_rust::xxh3::Xxh3;
 
+use super::expiries::is_on_pair;
 use super::model::Model;
 use super::workload::{ORDER, Program};
 use crate::plan::SerialExpect;
@@ -71,7 +72,7 @@ impl Operation {
         let replies = if let Outcome::Ran(replies, _) = &self.outcome { &replies[..] } else { &[] };
         let watched = watched.iter().chain(kept).map(|(command, reply)| (command, Some(reply)));
         let own = commands.iter().enumerate().map(|(at, command)| (command, replies.get(at)));
-        for (command, reply) in watched.chain(own) {
+        for (command, reply) in watched.chain(own).filter(|(command, _)| !is_on_pair(command)) {
             let (expected, if_expired) = model.run(command);
             if let Some(reply) = reply.filter(|it| **it != expected && Some(*it) != if_expired.as_ref()) {
                 let same = reply.bytes().zip(expected.bytes()).take_while(|(a, b)| a == b).count();

@@ -10,7 +10,9 @@ use quorate_wire::internal::RequestBody;
 use quorate_wire::{Command, ExpiryRequest, Writes};
 
 use crate::cluster::Cluster;
-use crate::interpreter::{FLOOD, LISTS, REQUIRE, ROUTE, ROUTE_AND_ABORT, SORTED_KEYS, SPIN, keys_of_script};
+use crate::interpreter::{
+    FLOOD, LISTS, READ_PAIR, REQUIRE, ROUTE, ROUTE_AND_ABORT, SORTED_KEYS, SPIN, WRITE_PAIR, keys_of_script,
+};
 use crate::plan::{SerialExpect, SerialKind};
 use crate::random::{Stream, pick};
 
@@ -30,6 +32,8 @@ pub(super) const STREAM: &str = "events";
 pub(super) const JOB_LISTS: [&str; 4] = ["delayed", "ready", "active", "finished"];
 /// The size of each string that a transaction of [`SerialKind::Bulk`] writes.
 const BULK_VALUE_BYTES: usize = 700;
+/// The keys of [`SerialKind::Pairs`] live long enough to leave a small cache.
+pub(super) const PAIR_TTL_MS: u64 = 300;
 
 /// How a request reaches its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -113,7 +117,7 @@ impl Program {
 
     /// Whether it is a script that calls `KEYS`, or a transaction that flushes.
     pub fn lists_keys(&self) -> bool {
-        self.commands[0].starts_with(SORTED_KEYS) || self.is_flush() && self.is_transaction()
+        self.commands[0].ends_with('*') || self.is_flush() && self.is_transaction()
     }
 
     /// Whether it appends its id to [`ORDER`].
@@ -148,6 +152,7 @@ impl Program {
             "XRANGE ",
             "XPENDING ",
             "KV.SETTLE ",
+            READ_PAIR,
             REQUIRE,
         ];
         !self.commands.iter().all(|command| reads.iter().any(|name| command.starts_with(name)))
@@ -272,6 +277,7 @@ pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Prog
         // It scans all partitions, which takes long.
         SerialKind::Scripts if draw.one_in(20) => format!("{SORTED_KEYS} s*"),
         SerialKind::Scripts => format!("{} {list}", pick(draw, &[ROUTE, ROUTE, ROUTE_AND_ABORT])),
+        SerialKind::Pairs => format!("{WRITE_PAIR} pair-{id} {PAIR_TTL_MS}"),
         SerialKind::Backups => format!("KV.SETTLE {}", pick(draw, &[0, 30, 300])),
         SerialKind::Sets => set_command(draw),
         SerialKind::Streams => stream_command(draw, id),
@@ -297,6 +303,12 @@ pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Prog
         _ => command(draw, kind, &id.to_string()),
     };
     Program::of([command])
+}
+
+/// The read of the pair that the request `id` has written.
+pub(super) fn read_of_pair(draw: &mut Stream, id: u64) -> Program {
+    let pattern = if draw.one_in(10) { format!(" pair-{id}-*") } else { String::new() };
+    Program::of([format!("{READ_PAIR} pair-{id}{pattern}")])
 }
 
 fn transaction(draw: &mut Stream, id: u64) -> Program {
