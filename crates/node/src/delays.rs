@@ -15,6 +15,8 @@ pub struct KnownDelays {
     pub(crate) sync_times: Vec<(NodeId, Duration)>,
     /// The verdict, with at most one node of each data centre.
     pub(crate) slow: Vec<SlowNode>,
+    /// The nodes that are slow only because they have the clients.
+    pub(crate) overloaded: Vec<SlowNode>,
     /// Whether any node has a delay to report. The others then report too, so that it can compare itself with them.
     pub(crate) are_exchanged: bool,
 }
@@ -25,7 +27,12 @@ impl KnownDelays {
         &self.slow
     }
 
-    /// Whether `node` is among them.
+    /// The nodes that are slow only because they have the clients. Avoiding them would make others slow.
+    pub fn overloaded_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.overloaded.iter().map(|it| it.node)
+    }
+
+    /// Whether `node` is much slower than the others of its data centre.
     pub fn is_slow(&self, node: NodeId) -> bool {
         self.slow.iter().any(|slow| slow.node == node)
     }

@@ -478,6 +478,7 @@ pub mod slow {
         RepairAwaitsSlowDisk: "a read waits for the repair of one replica although another has the record",
         SlowRunnerStays: "the ranking of runners ignores which node is slow",
         VerdictFlaps: "a node is no longer suspected after one fast second",
+        LoadPassedRound: "a node whose slowness comes and goes with its clients is avoided again and again",
         OneVoteSuffices: "a node is slow if any peer finds it late",
         BallotsIgnoreDisks: "a change of the topology begins a new ballot while slow disks still save the last one",
     }

@@ -75,6 +75,11 @@ impl Suspicion {
     pub fn is_current(self) -> bool {
         self.recent != 0
     }
+
+    /// Whether at least two of the last three seconds were slow.
+    pub fn is_ongoing(self) -> bool {
+        (self.recent & 0b111).count_ones() >= 2
+    }
 }
 
 #[cfg(test)]

@@ -56,4 +56,6 @@ pub enum SlowCause {
     Pings,
     /// Records wait long for its log.
     Disk,
+    /// It has recovered when its clients left, and is slow again since they have returned. So it is not avoided.
+    Load,
 }

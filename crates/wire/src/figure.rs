@@ -207,6 +207,7 @@ quorate_types::labels! {
 
     // By peer
     AwaitedPeer = "awaited_peer:",
+    OverloadedNode = "overloaded_node:",
     SlowPingMs = "slow_ping_ms:",
     SlowSyncMs = "slow_sync_ms:",
     OtherLineage = "other_lineage:",

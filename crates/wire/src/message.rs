@@ -142,6 +142,11 @@ impl PeerMessage {
             M::Serial { message, .. } => message.protocol_min(),
             M::Settings(_) => handshake::PROTOCOL_SETTINGS,
             M::Quotas(_) => handshake::PROTOCOL_QUOTAS,
+            M::Delays(report)
+                if report.suspects.iter().any(|it| it.cause == crate::delays::SlowCause::Load) =>
+            {
+                handshake::PROTOCOL_OVERLOAD
+            }
             M::Delays(_) => handshake::PROTOCOL_DELAYS,
             M::ValueSizes { .. } => handshake::PROTOCOL_VALUE_SIZES,
             M::Health(_) | M::Conversion(_) | M::Readiness(_) => handshake::PROTOCOL_BACKLOGS,

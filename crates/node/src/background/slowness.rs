@@ -7,6 +7,9 @@
 //!
 //! The last step has no state, so all nodes reach the same verdict from the same reports, even one that has just started.
 //!
+//! A node that recovers while the next one becomes slow was *tried*. If it is soon slow again, the slowness follows the clients. Its
+//! observers then give load as the cause, and the verdict calls it *overloaded*, which moves nothing.
+//!
 //! Invariants:
 //! - the verdict changes only preferences and waits, so a wrong one costs speed and nothing else;
 //! - it names at most one node of a data centre, so some node is always preferred;
@@ -37,6 +40,8 @@ use crate::topology::ShardTopology;
 const REPORT_KEPT_FOR: Duration = Duration::from_secs(5);
 /// The same for another shard.
 const SHARD_KEPT_FOR: Duration = Duration::from_secs(2);
+/// A node counts as tried for this long after the last change of the verdict, or after the last overload.
+const TRIED_FOR: Duration = Duration::from_secs(30);
 
 /// The job that measures delays. In other shards than the first, it only reports the time of the disk.
 #[derive(Debug, Default)]
@@ -48,6 +53,10 @@ pub(crate) struct Slowness {
     suspicions: BTreeMap<NodeId, Suspicion>,
     /// The last report of each node, including this one, and when it arrived.
     reports: BTreeMap<NodeId, (Mono, Delays)>,
+    /// The slow node of this data centre at the last observation.
+    avoided: Option<NodeId>,
+    tried: BTreeSet<NodeId>,
+    tried_until: Mono,
 }
 
 impl Job for Slowness {
@@ -74,6 +83,7 @@ impl Job for Slowness {
         } else if is_due {
             self.shards.retain(|_, (at, _)| now < *at + SHARD_KEPT_FOR);
             let sync = self.shards.values().map(|(_, sync)| *sync).fold(own, SyncTime::max);
+            self.update_tried(cx);
             let suspects = self.observe(cx, sync);
             self.report(cx, &Delays { sync, suspects });
         } else {
@@ -98,7 +108,10 @@ impl Slowness {
         let sync_times: Vec<_> = long.collect();
         let suspects: BTreeSet<NodeId> = self.suspects().map(|(_, suspect)| suspect.node).collect();
         let are_exchanged = !(sync_times.is_empty() && suspects.is_empty());
-        let known = KnownDelays { sync_times, slow: self.verdict(cx, &suspects), are_exchanged };
+        let agreed = suspects.iter().filter_map(|node| self.judge(cx, *node));
+        let (overloaded, slow) = agreed.partition(|it| it.cause == SlowCause::Load);
+        let known =
+            KnownDelays { sync_times, slow: one_of_each_datacenter(cx, slow), overloaded, are_exchanged };
         if known != *cx.peers.delays() {
             cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Delays(Box::new(known.clone()))));
             cx.peers.set_delays(known);
@@ -121,8 +134,35 @@ impl Slowness {
             for link in
                 members.iter().filter_map(|it| links.link_with(Feature::Delays, it.node, PartitionId(0)))
             {
-                cx.out.sends.push((link, PeerMessage::Delays(Box::new(report.clone()))));
+                links.send(link, PeerMessage::Delays(Box::new(report.clone())), cx.out);
             }
+        }
+    }
+
+    /// Follows the verdict. It precedes each observation, so the first slow second of a tried node does not bring its suspicion back.
+    fn update_tried(&mut self, cx: &Context) {
+        mutant!(slow::LoadPassedRound => return);
+        let (now, delays) = (cx.now.mono, cx.peers.delays());
+        let is_local = |it: &&SlowNode| !cx.topology.is_remote(it.node);
+        let avoided = delays.slow.iter().find(is_local).map(|it| it.node);
+        let released = std::mem::replace(&mut self.avoided, avoided).filter(|node| Some(*node) != avoided);
+        if delays.overloaded.iter().filter(is_local).any(|it| it.is_current) {
+            self.tried_until = now + TRIED_FOR;
+        }
+        // A node of an older release would go on avoiding an overloaded one, and so choose another runner.
+        let is_shared = cx.peers.links().peers_without(Feature::Overload).all(|it| !cx.peers.is_alive(it));
+        if now >= self.tried_until || !is_shared {
+            self.suspicions.retain(|node, _| !self.tried.contains(node));
+            self.tried.clear();
+        }
+        if let Some(node) = released
+            && is_shared
+            && (avoided.is_some() || !self.tried.is_empty())
+            && !self.suspicions.get(&node).is_some_and(|it| it.is_ongoing())
+        {
+            self.suspicions.remove(&node);
+            self.tried.insert(node);
+            self.tried_until = now + TRIED_FOR;
         }
     }
 
@@ -150,6 +190,7 @@ impl Slowness {
             mutant!(slow::VerdictFlaps => is_raised &= slow.contains_key(&node));
             if is_raised {
                 let cause = if node == own { SlowCause::Disk } else { SlowCause::Pings };
+                let cause = if self.tried.contains(&node) { SlowCause::Load } else { cause };
                 let ms = suspicion.last_slow().as_millis() as u32;
                 suspects.push(SlowNode { node, cause, ms, is_current: suspicion.is_current() });
             }
@@ -176,16 +217,8 @@ impl Slowness {
             .flat_map(|(by, (_, report))| report.suspects.iter().map(|suspect| (*by, *suspect)))
     }
 
-    fn verdict(&self, cx: &Context, suspects: &BTreeSet<NodeId>) -> Vec<SlowNode> {
-        let datacenter_of = |slow: &SlowNode| cx.topology.current().datacenter_of(slow.node);
-        let mut slow: Vec<SlowNode> = suspects.iter().filter_map(|node| self.judge(cx, *node)).collect();
-        // One that has recovered must not hide another. Apart from that, the order is fixed, so the verdict does not alternate.
-        slow.sort_by_key(|slow| (datacenter_of(slow), !slow.is_current, slow.node));
-        slow.dedup_by_key(|slow| datacenter_of(slow));
-        slow
-    }
-
-    /// A process that is often stopped also waits long for its log, so late pings are the first cause.
+    /// A process that is often stopped also waits long for its log, so late pings precede the disk as the cause. Load precedes
+    /// both, because an observer that has just started does not know which nodes were tried.
     fn judge(&self, cx: &Context, node: NodeId) -> Option<SlowNode> {
         let topology = cx.topology.current();
         let takes_part = |member: NodeId| {
@@ -204,8 +237,18 @@ impl Slowness {
         let mut is_agreed = 2 * votes.len() > voters.count();
         mutant!(slow::OneVoteSuffices => is_agreed = true);
         let votes = votes.into_iter().filter(|_| is_agreed).chain(own).map(|(_, suspect)| suspect);
-        votes.min_by_key(|vote| !vote.is_current).filter(|_| takes_part(node))
+        votes
+            .min_by_key(|vote| (vote.cause != SlowCause::Load, !vote.is_current))
+            .filter(|_| takes_part(node))
     }
+}
+
+fn one_of_each_datacenter(cx: &Context, mut slow: Vec<SlowNode>) -> Vec<SlowNode> {
+    let datacenter_of = |slow: &SlowNode| cx.topology.current().datacenter_of(slow.node);
+    // One that has recovered must not hide another. Apart from that, the order is fixed, so the verdict does not alternate.
+    slow.sort_by_key(|slow| (datacenter_of(slow), !slow.is_current, slow.node));
+    slow.dedup_by_key(|slow| datacenter_of(slow));
+    slow
 }
 
 /// Whether the disk has become much slower than the peers know. Within a second, their senders would turn to other runners, which then

@@ -66,6 +66,8 @@ pub(crate) enum Feature {
     SiblingsOnDisk,
     /// They leave the value out of a promise if they are asked to.
     PromisesWithoutValues,
+    /// They tell load from slowness.
+    Overload,
 }
 
 /// Their programs can have every Redis command of this release.
@@ -113,6 +115,7 @@ impl Protocol {
             Feature::Delays => wire::internal::PROTOCOL_DELAYS,
             Feature::SiblingsOnDisk => wire::internal::PROTOCOL_SIBLINGS_ON_DISK,
             Feature::PromisesWithoutValues => wire::internal::PROTOCOL_WITHOUT_VALUES,
+            Feature::Overload => wire::internal::PROTOCOL_OVERLOAD,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first

@@ -36,6 +36,9 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         };
         figures.push(figure.entry(state.info.name_of(slow.node), slow.ms.into()));
     }
+    for node in state.peer_health.delays().overloaded_nodes() {
+        figures.push(LabelledFigure::OverloadedNode.entry(state.info.name_of(node), 1));
+    }
     figures.extend(missing_keyspaces(state));
     let large = state.large_collections.report(now, &state.info.topology()).largest;
     figures.extend(

@@ -383,6 +383,12 @@ impl Cluster {
         shards.map(|shard| shard.delays().slow_nodes().iter().map(|slow| slow.node).collect()).collect()
     }
 
+    /// The nodes that replica `k` takes for overloaded.
+    #[doc(hidden)]
+    pub fn overloaded_nodes(&self, k: usize) -> Vec<NodeId> {
+        self.replicas[k].shards()[0].delays().overloaded_nodes().collect()
+    }
+
     /// The node that replica `k` ranks first as the runner of a serial keyspace.
     #[doc(hidden)]
     pub fn runner_at(&self, k: usize) -> Option<NodeId> {

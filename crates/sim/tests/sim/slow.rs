@@ -241,6 +241,30 @@ fn changes_by_flapping(seed: u64) -> usize {
     queue.runners.len() - 1
 }
 
+/// How often the node changes that `busy` names, if that node is always short of processor time.
+fn changes_by_load(seed: u64, busy: fn(&Queue) -> &[NodeId]) -> usize {
+    let mut queue = Queue::new(seed, &[2]);
+    queue.run(1);
+    let mut loaded = queue.nodes[0];
+    for _ in 0..70 {
+        queue.end(loaded);
+        loaded = queue.nodes.into_iter().find(|k| Some(&node_id(*k)) == busy(&queue).last()).unwrap();
+        queue.begin(Slow::Processor, loaded);
+        queue.run(1);
+    }
+    let changes = busy(&queue).len() - 1;
+    let overloaded = |queue: &Queue| queue.nodes.map(|k| queue.cluster.overloaded_nodes(k));
+    assert_eq!(overloaded(&queue), [[node_id(loaded)]; 3], "after {:?}", busy(&queue));
+    queue.end(loaded);
+    queue.run(40);
+    assert_eq!(overloaded(&queue), [[]; 3], "the warning ends after the load");
+    assert_eq!(busy(&queue).len() - 1, changes, "the end of the load moves nothing");
+    queue.begin(Slow::Links, loaded);
+    queue.run(10);
+    assert_eq!(queue.verdict(&[0, 1, 2]), [node_id(loaded)], "a slow node is found again");
+    changes
+}
+
 /// The verdict if only the link between two nodes is slow, for which neither is to blame.
 fn verdict_on_one_link(seed: u64) -> Vec<Vec<NodeId>> {
     let mut cluster = start(seed, "default");
@@ -321,6 +345,30 @@ fn a_fault_that_comes_and_goes_moves_the_runner_once_and_its_end_moves_it_back()
     seeds().for_each(|seed| assert_eq!(changes_by_flapping(seed), 2, "seed {seed}"));
 }
 
+#[all_tests::only("long")]
+#[test]
+fn a_slowness_that_follows_the_clients_moves_them_to_each_node_at_most_once() {
+    for seed in seeds() {
+        assert_eq!(changes_by_load(seed, |queue| &queue.sentinels.named), 3, "seed {seed}");
+        assert_eq!(changes_by_load(seed, |queue| &queue.runners), 2, "seed {seed}");
+    }
+}
+
+#[all_tests::only("long")]
+#[test]
+fn a_node_that_becomes_slow_just_when_another_recovers_is_avoided_within_twelve_seconds() {
+    for (seed, [first, second]) in seeds().flat_map(|seed| [(seed, [0, 1]), (seed, [1, 0])]) {
+        let mut queue = Queue::new(seed, &[2]);
+        for k in [queue.nodes[first], queue.nodes[second]] {
+            queue.begin(Slow::Links, k);
+            queue.run(12);
+            assert_eq!(queue.verdict(&[0, 1, 2]), [node_id(k)], "seed {seed}");
+            assert_eq!(queue.cluster.overloaded_nodes(k), [], "seed {seed}");
+            queue.end(k);
+        }
+    }
+}
+
 #[test]
 fn the_topology_changes_although_all_disks_are_slow() {
     seeds().for_each(|seed| assert!(changes_topology_on_slow_disks(seed), "seed {seed}"));
@@ -366,6 +414,7 @@ fn each_planted_bug_is_found() {
             Mutant::SlowRunnerStays => leaves_slow_runner(1, Slow::Links),
             Mutant::BallotsIgnoreDisks => changes_topology_on_slow_disks(1),
             Mutant::VerdictFlaps => changes_by_flapping(1) == 2,
+            Mutant::LoadPassedRound => changes_by_load(1, |queue| &queue.runners) == 2,
             _ => verdict_on_one_link(1).is_empty(),
         };
         // A push that fails shows the bug too.

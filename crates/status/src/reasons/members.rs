@@ -50,6 +50,15 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Cluster(slow_nodes),
     },
     Reason {
+        name: "cluster-overloaded",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateClusterOverloaded", "5m"),
+        meaning: "Whichever node has the clients or runs the serial keyspaces becomes slow, so they are no longer moved.",
+        action: "Give the nodes more processor time, spread the clients over them, or reduce the load.",
+        check: Check::Cluster(overloaded_nodes),
+    },
+    Reason {
         name: "not-founded",
         severity: Severity::Degraded,
         fails_readiness: false,
@@ -227,6 +236,17 @@ fn slow_nodes(cluster: &ClusterStatus) -> Vec<String> {
         }
     }
     cases.into_iter().map(|(name, why)| format!("{name} is avoided as slow, because {why}")).collect()
+}
+
+fn overloaded_nodes(cluster: &ClusterStatus) -> Vec<String> {
+    let figures = cluster.statuses.iter().flatten().flat_map(|it| LabelledFigure::OverloadedNode.all(it));
+    let describe = |name| {
+        format!(
+            "the cluster is overloaded: {name} is slow whenever it has the clients, and so were others, so it is not avoided: \
+             give the nodes more processor time, spread the clients over them, or reduce the load"
+        )
+    };
+    figures.map(|(name, _)| name).collect::<BTreeSet<_>>().into_iter().map(describe).collect()
 }
 
 /// Emptied nodes can't tell that their cluster had data, so only the operator can.

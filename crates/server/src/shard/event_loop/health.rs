@@ -44,6 +44,12 @@ impl ShardLoop {
             );
             state.referrals.changed.notify_one();
         }
+        for node in delays.overloaded_nodes().filter(|node| before.overloaded_nodes().all(|it| it != *node)) {
+            warn!(
+                node = state.info.name_of(node),
+                "the cluster is overloaded: whichever node has the clients is slow"
+            );
+        }
         for slow in before.slow_nodes().iter().filter(|slow| !delays.is_slow(slow.node)) {
             info!(node = state.info.name_of(slow.node), "a node no longer counts as slow");
         }
