@@ -102,6 +102,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-old-disk-with-a-promise", "ours-parked-while-ahead", "ours-promise-ahead-of-a-purge",
     "ours-ping-from-before-a-restart", "ours-ping-over-a-long-link", "ours-pongs-held-up",
     "ours-put-below-a-seal-to-come", "ours-put-with-a-stand-in-undecided",
+    "ours-retry-names-a-version-with-another-expiry", "ours-round-gives-a-put-an-earlier-expiry",
     "ours-read-confirmed-while-loading", "ours-recovery-rounds-outbid-each-other", "ours-seal-ahead-of-a-forward",
     "ours-removed-node-starts-empty", "ours-request-outwaits-a-slow-start", "ours-rotten-runs-erase-an-epoch",
     "ours-repair-waits-after-congestion", "ours-shards-share-a-slow-disk", "ours-snapshot-before-the-flush-is-logged",

@@ -392,6 +392,7 @@ pub mod chains {
         #[non_exhaustive]
         AttemptAmongPutsMissed: "a coordinator does not recognise the record of its attempt once that has lost its chain",
         OldAttemptMadeAgain: "a coordinator repeats a change although replicas may have purged the chain of its attempt",
+        JoinedExpiryStays: "a put counts as made although a round has joined its value with an earlier expiry",
     }
 }
 

@@ -46,6 +46,8 @@ pub(super) struct Draft {
     base: Option<Version>,
     /// Whether that record has the expiry of another write than its value.
     has_other_expiry: bool,
+    /// When that record expires, even if that has passed.
+    base_expires_at_ms: Option<u64>,
     /// Whether an earlier round has applied one of the requests.
     has_already_applied: bool,
     /// How many requests write in this round.
@@ -94,6 +96,7 @@ impl Draft {
             chain,
             base,
             has_other_expiry,
+            base_expires_at_ms: record.and_then(|record| record.expiry.at_ms),
             has_already_applied: false,
             writers: 0,
             requests: 0,
@@ -192,7 +195,7 @@ impl Draft {
         let has_expired = || waiter.expires_at_ms().is_some_and(|at_ms| at_ms <= self.state.wall_ms);
         match (chain.changes.iter().find(|made| made.id == id), waiter.change.kind) {
             (Some(made), _) => Earlier::Made(repeated(made.version.unwrap_or(id), made.number)),
-            (None, ChangeKind::Put(put)) => self.earlier_put(put),
+            (None, ChangeKind::Put(put)) => self.earlier_put(put, waiter),
             // An expire is sent only after it has read a value, and a replica may have taken it. If it ran again, it would answer
             // that there is no key, although it may have removed the key itself.
             (None, ChangeKind::Part(_)) if self.state.value.is_none() && has_expired() => {
@@ -204,11 +207,14 @@ impl Draft {
     }
 
     /// Finds a put by its identity, and not by its time: a put with a higher version may have been acknowledged before it began.
-    fn earlier_put(&self, put: SentPut) -> Earlier {
+    fn earlier_put(&self, put: SentPut, waiter: &Waiter) -> Earlier {
         let (Chain { last_put, bases, horizon, .. }, id) = (&self.chain, Some(put.version));
         let made = repeated(put.version, None);
-        // An earlier write of the expiry would outlast the put. Nothing has built on it yet, so it can be made again.
-        if id == self.base && self.has_other_expiry && !put.is_retry && !self.writes() {
+        // An earlier write of the expiry would outlast the put, also once a round that wrote nothing has given both one version.
+        // No write has built on it yet, so it can be made again.
+        let mut is_joined = id == self.chain.written && waiter.sets_other_expiry(self.base_expires_at_ms);
+        mutant!(chains::JoinedExpiryStays => is_joined = false);
+        if (id == self.base && self.has_other_expiry || is_joined) && !put.is_retry && !self.writes() {
             return Earlier::NotMade;
         }
         mutant!(order::MadeByTime if id <= *last_put => return Earlier::Made(made));
@@ -306,6 +312,7 @@ impl Draft {
         let (mut current, mut later) = (self.base, self.writers);
         for waiter in batch {
             let is_listed = waiter.is_listed();
+            let has_lost_expiry = waiter.is_applied && waiter.sets_other_expiry(self.base_expires_at_ms);
             let Some(changed) = &mut waiter.result else { continue };
             if !waiter.is_applied {
                 changed.based_on = current;
@@ -320,8 +327,9 @@ impl Draft {
                 }
                 changed.version = current.filter(|_| changed.is_written || changed.version.is_some());
             }
-            // The value is still there: answer the version that it has from now on.
+            // The value is still there: answer the version that it has from now on, unless that has the expiry of another write.
             if !self.writes()
+                && !has_lost_expiry
                 && changed.version.is_some()
                 && [self.base, self.chain.written].contains(&changed.version)
             {

@@ -8,7 +8,9 @@ use quorate_commands::Environment;
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant, prefetch};
 use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Changed, Command, CommandResult, Condition, Executed, KeyName, LargeKey, Output, Writes};
+use quorate_wire::{
+    Changed, Command, CommandResult, Condition, Executed, ExpiryRequest, KeyName, LargeKey, Output, Writes,
+};
 
 use crate::answer::{NotServed, ReadEnd};
 use crate::client_change::{ChangeKind, ClientChange, Work};
@@ -291,9 +293,16 @@ impl Waiter {
         if let ChangeKind::Put(put) = self.change.kind { put.write } else { None }
     }
 
+    /// Whether it is a put that gives its value another expiry than `at_ms`.
+    pub(super) fn sets_other_expiry(&self, at_ms: Option<u64>) -> bool {
+        matches!(self.change.kind, ChangeKind::Put(_))
+            && matches!(self.change.commands(), [Command::Set { expiry, .. }] if *expiry != ExpiryRequest::Keep)
+            && self.expires_at_ms() != at_ms
+    }
+
     /// The expiry of a write that became a change.
     pub(super) fn expires_at_ms(&self) -> Option<u64> {
-        use quorate_wire::ExpiryRequest::AtMs;
+        use ExpiryRequest::AtMs;
         match *self.change.commands() {
             [Command::Set { expiry: AtMs(at), .. } | Command::Expire(AtMs(at))] => Some(at),
             _ => None,

@@ -66,6 +66,7 @@ const BUGS: &[(&str, &str)] = &[
     ("load-serial-neighbour", "SerialTakesBudget"),
     ("monotonic-read-without-its-repair", "RepairNotAwaited"),
     ("ours-duplicated-put", "DuplicateRestamped"),
+    ("ours-round-gives-a-put-an-earlier-expiry", "JoinedExpiryStays"),
     ("ours-attempt-loses-its-chain", "AttemptAmongPutsMissed"),
     ("ours-attempt-loses-its-chain", "PurgedAttemptMadeAgain"),
     ("ours-attempt-overwritten-without-its-chain", "OldAttemptMadeAgain"),
