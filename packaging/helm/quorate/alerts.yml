@@ -34,6 +34,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A node is much slower than the others of its data centre, so they avoid it. If another node fails, all requests wait for it."
           action: "For the cause `disk`, check its disk and the other users of that. For `ping`, check its network and its processor."
+      - alert: QuorateClusterOverloaded
+        expr: "quorate_health_reason{reason=\"cluster-overloaded\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Whichever node has the clients or runs the serial keyspaces becomes slow, so they are no longer moved."
+          action: "Give the nodes more processor time, spread the clients over them, or reduce the load."
       - alert: QuorateNotFounded
         expr: "quorate_health_reason{reason=\"not-founded\"} == 1"
         for: 5m
