@@ -13,6 +13,7 @@ mod workers;
 mod workload;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Mono, ReadOutcome, Record, WriteOutcome};
@@ -145,7 +146,7 @@ impl Serial {
             }
             if kind == SerialKind::Pairs {
                 // The read takes about as long to reach the runner as the write.
-                let at = cx.after(PAIR_TTL_MS - draw.below(3));
+                let at = cx.now() + Duration::from_micros(1_000 * PAIR_TTL_MS - draw.below(1_000));
                 self.pair_reads.insert((at, by), read_of_pair(draw, self.requests.next_id()));
             }
             for _ in 0..if kind == SerialKind::Bursts { BURST_REQUESTS } else { 1 } {

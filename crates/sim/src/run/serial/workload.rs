@@ -307,7 +307,7 @@ pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Prog
 
 /// The read of the pair that the request `id` has written.
 pub(super) fn read_of_pair(draw: &mut Stream, id: u64) -> Program {
-    let pattern = if draw.one_in(10) { format!(" pair-{id}-*") } else { String::new() };
+    let pattern = if draw.one_in(6) { format!(" pair-{id}-*") } else { String::new() };
     Program::of([format!("{READ_PAIR} pair-{id}{pattern}")])
 }
 
