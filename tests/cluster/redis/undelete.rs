@@ -162,6 +162,17 @@ fn an_empty_serial_keyspace_gets_the_records_as_they_were_even_pending_entries_t
     client.check("XPENDING s g", "*[:1 1-1 1-1 …]");
 }
 
+#[all_tests::only("long")]
+#[test]
+fn a_collection_with_more_pages_than_a_request_has_commands_comes_back() {
+    let cluster = start(1, PATIENT);
+    cluster.run("keyspace create db1 --serial --yes");
+    let (mut client, jobs) = (Client::at(&cluster, 1), format!(" {}", "j".repeat(64)).repeat(4_200));
+    client.check(&format!("SELECT 1; RPUSH q{jobs}; FLUSHDB"), "+OK; :4200; +OK");
+    cluster.run("undelete db1");
+    client.check("LLEN q; DBSIZE", ":4200; :1");
+}
+
 /// Sets `count` keys, which are named `k0` and so on.
 fn fill(client: &mut Client, count: usize) {
     for first in (0..count).step_by(500) {

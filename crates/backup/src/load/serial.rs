@@ -24,6 +24,8 @@ use crate::records::{Entry, Records};
 /// The most keys in one transaction, and their most bytes, unless one alone has more.
 const BATCH_KEYS_MAX: usize = 512;
 const BATCH_BYTES_MAX: usize = 256 << 10;
+/// The most records in one transaction. A request can have 4,096 commands, of which the first starts it.
+const RECORDS_MAX: usize = 4_095;
 /// A node refuses a page from more than a minute in the future. This leaves half of that for the difference to its clock.
 const AHEAD_MS_MAX: u64 = 30_000;
 /// The byte after the reserved prefix in the key of the journal.
@@ -48,7 +50,8 @@ impl Loader<'_> {
             whole.commands.push(instruction([b"KV.LOAD", key, value, at_ms.to_string().as_bytes()]));
             whole.bytes += write_bytes(key, value);
             whole.data_bytes += key.len() + value.len();
-            check_write(whole.bytes, capacity.value_bytes_max()).is_ok()
+            whole.commands.len() <= RECORDS_MAX
+                && check_write(whole.bytes, capacity.value_bytes_max()).is_ok()
         };
         let mut fits =
             add(key, record.value.as_deref().unwrap_or_default(), record.expiry.at_ms.unwrap_or(0));
@@ -73,7 +76,7 @@ impl Loader<'_> {
         let unused = unused_key(&transactions).await?;
         let mut batch = Batch { transactions, unused, keys: Vec::new(), left_out: BTreeSet::new() };
         let mut records = Records::of(&self.sources, only, Damage::default())?;
-        let (mut pages, mut first, mut bytes) = (Pages::default(), String::new(), 0);
+        let (mut pages, mut first, mut bytes, mut count) = (Pages::default(), String::new(), 0, 0);
         while let Some(entry) = records.next()? {
             if entry.is_internal(only) || entry.values(wall_ms()).is_empty() {
                 continue;
@@ -82,13 +85,14 @@ impl Loader<'_> {
                 batch.left_out.insert(entry.key);
                 continue;
             };
-            bytes += whole.bytes;
+            (bytes, count) = (bytes + whole.bytes, count + whole.commands.len());
             if batch.keys.len() == BATCH_KEYS_MAX
+                || count > RECORDS_MAX
                 || bytes > BATCH_BYTES_MAX
                 || check_write(bytes, self.target.capacity.value_bytes_max()).is_err()
             {
                 written.keys += batch.send(&first).await?;
-                bytes = whole.bytes;
+                (bytes, count) = (whole.bytes, whole.commands.len());
             }
             if batch.keys.is_empty() {
                 first = entry.name(only);
