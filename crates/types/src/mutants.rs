@@ -269,78 +269,9 @@ pub mod programs {
     }
 }
 
-/// Bugs in serial keyspaces.
-pub mod serial {
-    mutants! {
-        #[non_exhaustive]
-        CommitUnconditional: "a commit replaces the journal whatever it has become",
-        PutBeforeCommit: "the writes of a commit are put into their records before it has succeeded",
-        ReadsUnconfirmed: "batches that only read are answered without reading the journal again",
-        ErrorsUnconfirmed: "a batch whose programs all fail is answered without a commit",
-        VersionNotAboveTop: "the versions of a commit follow the runner's clock alone",
-        JournalIgnored: "a key is read from its record although the journal has a newer state",
-        KeysReadAtOne: "a key that is not in the journal is read from one replica",
-        CacheSurvivesConflict: "a runner keeps its cache when another one has committed",
-        WrongGuessKept: "a run is committed although a key exists that it took for absent",
-        OneAckCounts: "a write leaves the journal when one replica has acknowledged it",
-        OlderAckCounts: "a write leaves the journal when an older version of its key was acknowledged",
-        TakeoverDropsWrites: "a runner takes the writes in a journal that it has read for stored",
-        PutRestamped: "a put gets a new version in place of the committed one",
-        PutAsRepair: "a put is sent as a hint or repair, which a replica may acknowledge without storing it",
-        RefusedPutNotRewritten: "a put that is below a seal is sent again with the same version for ever",
-        IdleJournalNotRead: "nobody reads the journal without a request, so the writes of a dead runner stay in it",
-        BatchRunsAgain: "a batch that the journal has recorded is run again",
-        OlderBatchRuns: "a batch is run although the journal has a later one of its node",
-        IdleBatchNotRecorded: "a batch that could have written is not recorded if it wrote nothing",
-        PageIdReused: "the pages of different commits get the same ids",
-        OverwriteLeaksPages: "the pages of a large collection stay when it is replaced",
-        ExpiryLeaksPages: "the pages of a large collection stay when it expires",
-        FreeingKeepsHead: "the pages of an expired collection are freed, but its head stays",
-        FreeingDeletesNewValue: "a key is deleted when the expiry of its earlier value is due",
-        FlushKeepsWrites: "a flush only truncates the records, and leaves the writes in the journal",
-        FlushIgnored: "records from before a flush count until they are truncated",
-        MarkBeforeCommit: "the records are truncated before the flush is committed",
-        RoundOnRecord: "a key that is not in the journal is read by a round, which gives it a new version",
-        SettledBeforeMark: "a backup does not wait until the mark of the last flush is applied",
-        SettledEarly: "a scan or a backup does not wait until earlier writes are in their records",
-        WriteUnnoticed: "a backup is not told of writes since it began",
-        WakeLost: "a waiter that was woken and has succeeded wakes no other, and nobody tries again",
-        PauseOnlyLocal: "a pausing runner holds back only the writes of its own node",
-        NextPromisedOnlyHere: "only the runner's own replica promises the ballot of the next commit",
-        NextNotLogged: "the promise for the next commit is answered without being logged",
-        NextUsedTwice: "a commit keeps its own ballot for the next one",
-        ReadFromPrepared: "a runner that has prepared its next commit answers reads without reading the journal",
-        SnapshotBeforePuts: "the snapshots before a flush do not wait until the journal's writes are in their records",
-        SnapshotsNotAwaited: "a truncation or a flush begins as soon as its snapshots are requested",
-        UnrecordedAnswerTaken: "a sender takes the results of a batch that was not committed, although another runner has a copy",
-    }
-}
+pub mod serial;
 
-/// Bugs in how a serial keyspace works off a backlog.
-pub mod backlog {
-    mutants! {
-        #[non_exhaustive]
-        WorkingWithoutProgress: "a runner that makes no progress tells its senders to go on waiting",
-        RankedByOwnLinks: "each node ranks the runners by its own links alone",
-        DeadNodeHasRoom: "a dead node counts towards the majority that has room",
-        FullMajorityRefusesPops: "a full replica refuses the values of a serial keyspace even if the others are full too",
-        ReadAheadFailsRequest: "a request fails if a record that was only read ahead can't be read",
-        DiscardedResultUsed: "the result of a large run is used although it has guessed wrongly",
-        AllowanceLeaks: "a large run that is discarded keeps the memory that it has borrowed",
-        StagedAfterRival: "a runner goes on staging parts although another runner has committed",
-        UndecidedApplied: "a runner applies the parts of a run that was not decided",
-        DecidedDiscarded: "a runner deletes the parts of another runner although they were decided",
-        RequestBetweenParts: "requests run while decided parts remain",
-        AnsweredBeforeDecision: "a large run is answered after the commit of its first part",
-        DecisionNotRecorded: "the commit of the last part does not record its batch",
-        PartsLeak: "the parts of a run that was not decided are not deleted",
-        BackupBetweenParts: "a backup does not wait until all parts are applied",
-        PartKeepsVersion: "the writes of a part keep the version of their run",
-        OlderPeekCounts: "a pop times out by a peek that was sent before it arrived",
-        SecondAnnouncementMissing: "a key is announced only to the node that was served longest ago",
-        ExpiryNotCommitted: "a run that only reads does not commit the time at which it saw a key expired",
-    }
-}
+pub mod backlog;
 
 /// Bugs in the order that a Redis connection sees.
 pub mod redis {
