@@ -17,7 +17,7 @@ type Sequence = Vec<Step>;
 
 const WRITES: [Kind; 4] = [Kind::Put, Kind::Delete, Kind::Expire, Kind::Update];
 
-/// The states in which sequences begin. In each, the messages from and to n1 have just begun to be held.
+/// The states in which sequences begin. In each, the messages from and to n1 are held.
 fn prepared_states() -> Vec<Sequence> {
     let (mut states, isolate) = (Vec::new(), Step::Fault(Fault::Isolate));
     let written = [Step::Ask(Kind::Put, 2), Step::Ask(Kind::Get, 2)];

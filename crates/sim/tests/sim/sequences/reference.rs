@@ -13,7 +13,7 @@ use quorate_wire::{Command, CommandResult, ExpiryRequest, ResponseBody};
 
 use super::world::Kind;
 
-const TTL: Duration = Duration::from_millis(1_000);
+const TTL: Duration = Duration::from_secs(1);
 /// An expiry is a whole millisecond.
 const TTL_LEAST: Duration = Duration::from_millis(999);
 const NEVER: Mono = Mono(u64::MAX);
@@ -90,10 +90,10 @@ impl History {
             ResponseBody::Write(WriteOutcome::Written { .. }) => {}
             // An expire that finds no value is only a read.
             ResponseBody::Read(ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }) => {
-                op.kind = Kind::Get
+                op.kind = Kind::Get;
             }
             ResponseBody::Read(ReadOutcome::Found { record }) => {
-                op.found = [number(&record.value.unwrap())].into()
+                op.found = [number(&record.value.unwrap())].into();
             }
             ResponseBody::Changed(changed) => {
                 let [CommandResult::Integer(sum)] = changed.results[..] else { panic!("{changed:?}") };
@@ -122,27 +122,17 @@ impl History {
         self.ops.retain(|op| !op.is_refused && (op.kind != Kind::Get || op.ended != NEVER));
         let (begun, ended, seen) = (now.mono, now.mono, BTreeSet::new());
         self.ops.push(Op { kind: Kind::Get, value: 0, begun, ended, is_refused: false, found, seen });
-        let is_explained = match self.conflict {
-            ConflictPolicy::Siblings => {
-                self.ops.iter().all(|op| op.kind != Kind::Get || self.has_right_siblings(op))
-            }
-            _ => is_linearizable(&self.ops.iter().filter_map(|op| self.operation(op)).collect::<Vec<_>>())
-                .unwrap(),
+        let is_explained = if self.conflict == ConflictPolicy::Siblings {
+            self.ops.iter().all(|op| op.kind != Kind::Get || self.has_right_siblings(op))
+        } else {
+            is_linearizable(&self.ops.iter().filter_map(|op| self.operation(op)).collect::<Vec<_>>()).unwrap()
         };
-        let line = |op: &Op| {
-            let ended = (op.ended != NEVER).then(|| op.ended.since(Mono(0)));
-            format!(
-                "{:?} #{} from {:?} to {ended:?} finds {:?}",
-                op.kind,
-                op.value,
-                op.begun.since(Mono(0)),
-                op.found
-            )
-        };
-        let lines = self.ops.iter().map(line);
-        (!is_explained).then(|| {
-            format!("nothing explains these answers and the copies: {:#?}", lines.collect::<Vec<_>>())
-        })
+        let lines = self.ops.iter().map(|Op { kind, value, begun, ended, found, .. }| {
+            let (from, to) = (begun.since(Mono(0)), (*ended != NEVER).then(|| ended.since(Mono(0))));
+            format!("\n{kind:?} #{value} from {from:?} to {to:?} finds {found:?}")
+        });
+        (!is_explained)
+            .then(|| format!("nothing explains these answers:{}", lines.collect::<Vec<_>>().concat()))
     }
 
     /// What a request does to a register.

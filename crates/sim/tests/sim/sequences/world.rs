@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_node::ShardConfig;
+use quorate_node::internal::Event;
 use quorate_sim::cluster::probe::Setup;
 use quorate_sim::cluster::{Cluster, ClusterSpec, DiskImage, Storage};
 use quorate_transport::memory::{Delay, LinkFaults};
@@ -228,7 +229,7 @@ impl World<'_> {
         self.run_ms(1);
         for k in 1..=3 {
             self.cluster.running_shards_mut(k)[0].start_repair_now();
-            self.cluster.feed(k, || quorate_node::internal::Event::Tick);
+            self.cluster.feed(k, || Event::Tick);
         }
         self.run_ms(RECONNECT_MS);
     }
