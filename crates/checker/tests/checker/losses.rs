@@ -1,8 +1,8 @@
 //! A lost disk only excuses later reads of keys that it held, and a changed keyspace only what it no longer promises.
 
 use quorate_checker::history::{
-    Complete, CopyEvent, CopyTime, Event, Invoke, NodeEvent, NodeEventKind, Outcome, PlacementEvent, Request,
-    StoredRecord, Value,
+    Complete, CopyEvent, CopyTime, Event, Invoke, KeyName, NodeEvent, NodeEventKind, Outcome, PlacementEvent,
+    Request, StoredRecord, Value,
 };
 use quorate_checker::{Invariant, Ruling, check};
 use quorate_types::{Key, Level, NodeId, Timestamp, Version};
@@ -59,6 +59,35 @@ pub fn put(at: u64, id: u64, level: Level) -> [Event; 2] {
 /// A get from `at` to `at + 1` that finds what put number `shows` wrote.
 pub fn get(at: u64, id: u64, level: Level, shows: u64) -> [Event; 2] {
     [asked(at, id, level, Request::Get { key: key() }), answered(at + 1, id, Outcome::Found(held(shows)))]
+}
+
+/// Seed 11600100187 with 256 partitions.
+#[test]
+fn a_round_may_remove_an_unacknowledged_put_only_if_no_acknowledged_value_is_left() {
+    const LATER_NS: u64 = 10_000_000_000;
+    let copy = |at_ns, record| {
+        Event::Copy(CopyEvent {
+            at_ns,
+            node: node(0),
+            keyspace: None,
+            key: key(),
+            record,
+            moment: CopyTime::Underway,
+        })
+    };
+    let [unanswered, _] = put(3, 2, Level::Quorum);
+    let copies = [copy(5, Some(held(2))), copy(LATER_NS, None)];
+    let judge = |first: &[Event], round: u64| {
+        let mut history = history(&header(), &[first, std::slice::from_ref(&unanswered), &copies].concat());
+        history
+            .set_ballots([(KeyName { keyspace: 0, key: key() }, [version(round).timestamp].into())].into());
+        verdict(&check(&history), Invariant::ReplicaVersions).ruling
+    };
+    let value = put(1, 1, Level::Quorum);
+    let deletion = [asked(1, 1, Level::Quorum, Request::Delete { key: key() }), value[1].clone()];
+    assert_eq!(judge(&deletion, 3), Ruling::Holds);
+    assert_eq!(judge(&deletion, 1), Ruling::Violated, "no round follows the put");
+    assert_eq!(judge(&value, 3), Ruling::Violated, "the round would have found that value");
 }
 
 fn wiped(at_ns: u64, k: usize) -> [Event; 1] {

@@ -79,3 +79,25 @@ fn the_only_runner_that_is_loaded_gets_the_requests() {
         }
     }
 }
+
+/// Seed 11600100623 with 256 partitions. docs/operations/failures.md: "The loss of later writes is noticed only by a peer that was running
+/// when the node stopped."
+#[test]
+fn commits_go_on_if_an_old_disk_loses_the_last_one_while_no_peer_runs() {
+    let keyspaces = vec![KeyspaceSpec { name: "serial".to_owned(), ..KeyspaceSpec::default() }];
+    let mut cluster = Cluster::start(1, ClusterSpec { nodes: 3, keyspaces, ..ClusterSpec::default() });
+    assert_eq!(call(&mut cluster, 1, "SET kept 1"), Reply::OK);
+    cluster.kill(3);
+    cluster.run_for(Duration::from_secs(1));
+    let image = cluster.disk_image(1);
+    assert_eq!(call(&mut cluster, 1, "SET lost 1"), Reply::OK);
+    cluster.cut_power(2);
+    cluster.cut_power(1);
+    cluster.restore_disk(1, &image);
+    cluster.restart(1);
+    cluster.restart(3);
+    cluster.run_for(Duration::from_secs(2));
+    assert_eq!(call(&mut cluster, 1, "GETSET kept 2"), Reply::Bulk("1".into()));
+    assert_eq!(call(&mut cluster, 3, "GET lost"), Reply::Null);
+    assert_eq!(cluster.violations(), [""; 0]);
+}
