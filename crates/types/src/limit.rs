@@ -141,7 +141,7 @@ limits! {
     PeerBytes = fixed "peer_bytes_max", Shard "limit_peer_bytes";
     /// Writes not sent because `link_outstanding_bytes_max` or `link_outstanding_batches_max` was reached.
     LinkOutstandingBytes = fixed "link_outstanding_bytes_max", Shard "limit_link_outstanding";
-    /// Connections closed because the client did not read its responses: `link_queue_bytes_max`.
+    /// Reads refused or connections closed because the client did not read its responses in time: `link_queue_bytes_max`.
     LinkQueueBytes = setting "link_queue_bytes_max", Server "link_queue_bytes_max_hit";
     /// Connections refused because `connections_max` were open.
     Connections = setting "connections_max", Server "connections_max_hit";

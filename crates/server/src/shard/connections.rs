@@ -2,8 +2,8 @@
 //!
 //! Invariants:
 //! - all messages of one tick for one connection are one frame and one write (more only above [`FRAME_BYTES_WANTED`]);
-//! - nothing here waits: a client that does not read is disconnected; a frame for a full link is dropped, its writes time out
-//!   and become hints.
+//! - nothing here waits: a read whose values don't fit into the client's queue is refused as overloaded, and a client that does not
+//!   read is disconnected; a frame for a full link is dropped, its writes time out and become hints.
 
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
@@ -16,11 +16,11 @@ use quorate_node::{LinkId, NumberHasher};
 use quorate_transport::{FrameSink, SendError};
 use quorate_types::internal::Limit;
 use quorate_types::limits::{FRAME_BYTES_MAX, VALUE_BYTES_DEFAULT};
-use quorate_types::{NodeId, Refusal};
+use quorate_types::{NodeId, ReadOutcome, Record, Refusal};
 use quorate_wire::internal::{Response, ResponseBody, Traffic};
 use quorate_wire::{
     AdminReply, CommandError, CommandResult, Encode, Executed, FrameWriter, LabelledFigure, NodeStatus,
-    Output, PROTOCOL_PROGRAMS, PeerMessage, Reply, WireError,
+    Output, PROTOCOL_PROGRAMS, PageOutcome, PeerMessage, Reply, WireError,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
@@ -37,6 +37,10 @@ use crate::state::security::policy::Policy;
 
 /// A frame of this size is sent before the end of the tick, so that the receiver can begin.
 const FRAME_BYTES_WANTED: usize = 1 << 20;
+/// Values leave this much of a client's queue to the other responses, which can't be refused.
+const RESERVED_BYTES: usize = 1 << 20;
+/// Refusing smaller values would save little.
+const REFUSABLE_BYTES_MIN: usize = 256;
 /// How long the last responses may take to be sent.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -52,6 +56,18 @@ pub(crate) fn drop_replies(executed: &mut Executed, bytes_max: usize) {
     } else {
         Output::Aborted(format!("UNSUPPORTED {too_large}, and nothing was written; {remedy}"))
     };
+}
+
+/// The bytes of the values in the response to a read of a key or a page.
+fn value_bytes(body: &ResponseBody) -> usize {
+    let of = |record: &Record| record.value.as_ref().map_or(0, Bytes::len);
+    match body {
+        ResponseBody::Read(ReadOutcome::Found { record }) => of(record),
+        ResponseBody::Page(PageOutcome::Page { entries, .. }) => {
+            entries.iter().map(|(_, record)| of(record)).sum()
+        }
+        _ => 0,
+    }
 }
 
 /// Names the keyspaces in which `user` may not write, so that `kvctl dashboard` can hide its buttons for writes.
@@ -134,6 +150,17 @@ impl OpenConnection {
         }
         self.flush(id, counters);
         self.push(id, message, dirty, counters)
+    }
+
+    /// Whether values of so many `bytes` can be sent without filling the queue.
+    fn has_room_for(&self, bytes: usize) -> bool {
+        let wanted = self.sink.queued_bytes() + self.writer.bytes_len() + bytes + RESERVED_BYTES;
+        let may_exceed = bytes > FRAME_BYTES_WANTED + VALUE_BYTES_DEFAULT || self.has_large_value;
+        let allowed = || {
+            self.allowance.available_permits()
+                + self.excess.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
+        };
+        wanted <= self.queue_bytes_max || may_exceed && wanted <= self.queue_bytes_max + allowed()
     }
 
     fn try_send(&mut self, frame: Bytes) -> Result<(), SendError> {
@@ -285,6 +312,13 @@ impl ConnectionTable {
     pub(crate) fn respond(&mut self, id: ConnectionId, mut response: Response) {
         let Some(open) = self.open.get_mut(&id.0) else { return };
         open.finish_request();
+        if let bytes @ REFUSABLE_BYTES_MIN.. = value_bytes(&response.body)
+            && !open.has_room_for(bytes)
+        {
+            // Its client then sends fewer requests at a time, and repeats this one.
+            self.counters.hits.add(Limit::LinkQueueBytes);
+            response.body = ResponseBody::Refused(Refusal::overloaded(Limit::LinkQueueBytes));
+        }
         open.count(Traffic::Requests, 1);
         open.count(Traffic::Errors, Outcome::of(&response.body).is_error().into());
         if let (ResponseBody::Changed(changed), ConnectionKind::Client(_, client, _)) =
