@@ -199,6 +199,14 @@ fn join_remedy(error: &JoinError) -> (u8, &'static str, &'static str) {
                  after the loss of all machines, use `kvctl setup bundle --restore` or `kvctl restore`",
             );
         }
+        JoinError::WentBack { .. } => {
+            return (
+                DIRECTORY,
+                "the node does not run; the other members keep their data and got none of these writes, which are still in the directory",
+                "move the directory aside, and start with --join HOST:PORT: the node copies its keys from the others; to read \
+                 these writes, delete the file went-back in it, and start it with other addresses and without seeds",
+            );
+        }
         JoinError::NoSeeds { .. } => (
             CONFIG,
             "check --data-dir; a new node needs --join HOST:PORT, the first node of a cluster --bootstrap",

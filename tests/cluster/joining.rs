@@ -1,9 +1,11 @@
 //! Nodes that found or join a cluster without a list, and starts that are refused.
 
-use std::process::Stdio;
+use std::path::Path;
+use std::process::{Command, Stdio};
 
 use quorate_test_support::cluster::{Cluster, Spec, node_id};
 use quorate_test_support::http::request;
+use quorate_types::Level;
 
 /// Every key on each of `nodes` listed nodes.
 pub fn listed(nodes: usize) -> Cluster {
@@ -102,6 +104,57 @@ fn a_single_node_grows_by_a_file_with_seeds_and_is_then_removed() {
     cluster.kill_all();
     cluster.spawn(2);
     cluster.assert_keys(2);
+}
+
+#[test]
+fn a_disk_from_the_days_as_a_single_node_catches_up_unless_it_has_taken_writes() {
+    let mut cluster = listed(1);
+    let (disk, copy) = (cluster.data_dir(1), cluster.folder().join("copy"));
+    let copy_dir = |from: &Path, to: &Path| {
+        assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("it starts").success());
+    };
+    let go_back = |cluster: &mut Cluster| {
+        cluster.destroy(1);
+        copy_dir(&copy, &disk);
+    };
+    cluster.kill(1);
+    copy_dir(&disk, &copy);
+    cluster.spawn(1);
+    cluster.add_node("--join @.1:7381");
+    cluster.spawn(2);
+    cluster.change("keyspace alter default -n 2");
+    cluster.await_members(&[1, 2]);
+    cluster.put(2, "key-0", "later", Level::All).expect("written");
+
+    go_back(&mut cluster);
+    cluster.set_flags(1, "--addr @.1:7381 --join @.1:7381,@.2:7381");
+    cluster.spawn(1);
+    assert_eq!(
+        cluster.report(1).expect("it answers").topology.members.len(),
+        2,
+        "it has asked its seed first"
+    );
+    cluster.await_members(&[1, 2]);
+    assert_eq!(cluster.get(1, "key-0", Level::One).expect("read").as_deref(), Some("later"));
+    let lineage = cluster.report(2).expect("it answers").topology.lineage;
+
+    cluster.signal(2, "STOP");
+    go_back(&mut cluster);
+    cluster.set_flags(1, "--addr @.1:7381 --join @.1:7381");
+    cluster.spawn(1);
+    assert_eq!(cluster.get(1, "key-0", Level::One).expect("read").as_deref(), Some("value-0"));
+    cluster.put(1, "key-0", "alone", Level::One).expect("written");
+    cluster.signal(2, "CONT");
+    cluster.await_log(1, "move the directory aside, and start with --join");
+    cluster.kill(1);
+    cluster.assert_refused(1, 11, "has taken writes that the other members don't have");
+
+    std::fs::rename(&disk, cluster.folder().join("aside")).expect("moved");
+    cluster.set_flags(1, "--addr @.1:7381 --join @.2:7381");
+    cluster.spawn(1);
+    cluster.await_members(&[1, 2]);
+    assert_eq!(cluster.get(1, "key-0", Level::All).expect("read").as_deref(), Some("later"));
+    assert_eq!(cluster.report(2).expect("it answers").topology.lineage, lineage);
 }
 
 #[test]

@@ -18,6 +18,7 @@
 mod acceptor;
 mod disks;
 mod local;
+mod only_voter;
 mod outbox;
 mod proposer;
 
@@ -92,6 +93,8 @@ pub struct Agreement {
     /// The disk that was registered for this node at its start, if that is another one than it has.
     replaced_disk: Option<DiskId>,
     has_unsaved_marks: bool,
+    /// A later topology with other voters, which shows that the disk of this only voter is old.
+    missed: Option<Topology>,
     /// The marks of the disks that peers have announced in place of their registered ones.
     announced: BTreeMap<NodeId, DiskMark>,
     /// Whether all voters run a release that can begin a new lineage, as far as is known.
@@ -119,6 +122,7 @@ impl Agreement {
             node,
             replaced_disk: state.topology.disk_of(node).filter(|registered| *registered != state.disk),
             has_unsaved_marks: false,
+            missed: None,
             announced: BTreeMap::new(),
             state,
             is_disk_proven: false,
@@ -152,7 +156,7 @@ impl Agreement {
     /// What [`Agreement::propose`] would propose now.
     pub fn due(&self) -> Option<Due> {
         match self.topology().member(self.node) {
-            _ if !self.is_disk_proven => None,
+            _ if !self.is_disk_proven || self.missed.is_some() => None,
             _ if self.state.acceptor.accepted.is_some() => Some(Due::Finish),
             Some(_) if !self.topology().is_founded() => Some(Due::Found),
             Some(own) if own.disk != Some(self.state.disk) => Some(Due::Admit),
@@ -191,7 +195,7 @@ impl Agreement {
 
     /// Moves this node to a lineage of its own, because its peers have continued an older state of the data.
     pub fn leave_lineage(&mut self, out: &mut Vec<Effect>) {
-        self.adopt(self.topology().separated());
+        self.adopt(self.topology().separated(self.topology().lineage_after_leaving()));
         self.flush(out);
     }
 
@@ -302,7 +306,11 @@ impl Agreement {
                 if self.awaits_registration() {
                     self.check_voters(peer, disk, &self.topology().after_decree(&step)?)?;
                 }
-                self.apply(step)?;
+                if self.has_forgotten(epoch) {
+                    self.adopt_unless_missed(self.topology().after_decree(&step)?);
+                } else {
+                    self.apply(step)?;
+                }
             }
             TopologyMessage::Decided { epoch, .. } if epoch > ours => self.tell_current(peer),
             TopologyMessage::Decided { .. } => {}
@@ -331,7 +339,7 @@ impl Agreement {
         if self.awaits_registration() {
             self.check_voters(peer, disk, &newer)?;
         }
-        self.adopt(newer);
+        self.adopt_unless_missed(newer);
         Ok(())
     }
 
@@ -421,7 +429,7 @@ impl Agreement {
 
     /// Votes, unless this node's disk may be an older copy, which has lost votes.
     fn answer(&mut self, peer: NodeId, ballot: Ballot, vote: impl FnOnce(&mut Acceptor) -> Phase) {
-        if !self.is_disk_proven {
+        if !self.is_disk_proven || self.missed.is_some() {
             return;
         }
         let phase = vote(&mut self.state.acceptor);

@@ -1,8 +1,8 @@
 //! Keeps nodes of different lineages apart.
 //!
 //! A lineage begins with the founding, and again when every voter has a new disk, as after a restore of all nodes. A node also begins
-//! one if its peers have continued an older state of a serial keyspace. A node of another lineage
-//! would spread its topology, truncations and records, so it gets no link.
+//! one if its peers have continued an older state of a serial keyspace, or if it has itself continued its days as a single node. A node
+//! of another lineage would spread its topology, truncations and records, so it gets no link.
 //!
 //! Invariants:
 //! - a node whose disk is not registered yet links only to the voters of its topology. It can't know whether it was restored

@@ -185,6 +185,12 @@ impl Topology {
         &self.voters
     }
 
+    /// Whether the cluster is founded, and `node` is its only voter.
+    #[doc(hidden)]
+    pub fn has_only_voter(&self, node: NodeId) -> bool {
+        self.voters == [node] && self.is_founded()
+    }
+
     /// The number of votes that decide the next step: all for the founding, then a majority.
     pub fn votes_required(&self) -> usize {
         mutant!(MinorityDecides if self.is_founded() => return 1);

@@ -31,6 +31,7 @@ mod progress;
 mod save_time;
 mod stand_ins;
 pub(crate) mod start;
+mod unconfirmed;
 mod whole_topology;
 
 use std::collections::BTreeMap;
@@ -51,10 +52,11 @@ use self::gossip::GossipState;
 use self::moves::{OwnMoves, is_reachable};
 use self::save_time::SaveTime;
 use self::start::AgreementStart;
+use self::unconfirmed::UnconfirmedLinks;
 use self::whole_topology::SentTopology;
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::cross_shard::{ActiveTopology, CrossShardMessage, FormerCopies, Progress, Recipient};
+use crate::cross_shard::{ActiveTopology, CrossShardMessage, FormerCopies, Progress, Recipient, WriteCounts};
 use crate::effects::Effects;
 use crate::event::{LinkId, LinkPeer};
 use crate::outcome::Outcome;
@@ -185,7 +187,7 @@ impl AgreementDriver {
         let report = DiskReport {
             epoch: topology.epoch(),
             hash: topology.hash(),
-            own: self.disk.own_mark(&self.machine),
+            own: self.disk.mark_for(&self.machine, linked.disk),
             reported: self.machine.last_mark_of(peer),
             recorded: self.machine.recorded(peer),
             asks: linked.disk != PeerDisk::Accepted,
@@ -211,12 +213,20 @@ impl AgreementDriver {
         out.sends.extend(link.map(|link| (link, self.report(peer))));
     }
 
+    /// Whether `peer` has reported this node's topology, or an earlier epoch.
+    fn has_no_other_history(&self, peer: NodeId) -> bool {
+        let (topology, linked) = (self.machine.topology(), &self.linked[&peer]);
+        let is_known = linked.epoch < topology.epoch() || linked.topology_hash == topology.hash();
+        is_known && linked.disk == PeerDisk::Accepted
+    }
+
     /// Whether this node will close all its links, once it has saved its topology.
     fn is_leaving_lineage(&self) -> bool {
         self.machine.topology().is_separated_from(&self.active)
     }
 
     fn check_disk(&mut self, cx: &mut Context, replica: &LocalReplica) {
+        self.disk.follow_topology(&self.machine, &self.active);
         if !self.is_leaving_lineage() {
             self.disk.verify(
                 cx,
@@ -225,7 +235,7 @@ impl AgreementDriver {
             );
         }
         if self.disk.ask_shards(cx) {
-            self.disk.on_serial_writes(&mut self.machine, replica.storage.serial_writes(), &mut self.effects);
+            self.disk.on_writes(&mut self.machine, replica.storage.write_counts(), &mut self.effects);
         }
     }
 
@@ -378,13 +388,14 @@ pub(crate) struct Cluster {
     is_report_current: bool,
     survey: Survey,
     drops: Drops,
+    pub(crate) unconfirmed: UnconfirmedLinks,
 }
 
 impl Cluster {
     /// Joins the agreement. Also returns the topology with which the shard starts.
     pub(crate) fn new(config: &ShardConfig, start: &AgreementStart) -> (Cluster, ActiveTopology) {
         let (mut machine, mut effects) = (Agreement::new(config.node, start.saved.clone()), Vec::new());
-        let disk = DiskCheck::new(config.generation, start, &mut machine);
+        let disk = DiskCheck::new(config.generation, start);
         if start.spare.is_none() {
             // The log will soon have grown beyond the mark that has exposed it.
             machine.save(&mut effects);
@@ -410,12 +421,17 @@ impl Cluster {
             report_at: Mono(0),
             repeat_at: Mono(0),
         };
+        let is_only_voter = agreement.machine.is_only_voter();
+        let unconfirmed =
+            is_only_voter.then(|| UnconfirmedLinks::of_only_voter(&agreement.active)).unwrap_or_default();
+        if let Some(report) = start.seed.as_deref().filter(|_| is_only_voter) {
+            agreement.on_seed(report.clone());
+        }
+        agreement.disk.begin(&mut agreement.machine);
         agreement.note_empty_founders();
         let active = agreement.update(&PartitionSet::EMPTY);
-        (
-            Cluster { agreement: (config.shard == 0).then(|| Box::new(agreement)), ..Cluster::default() },
-            active,
-        )
+        let agreement = (config.shard == 0).then(|| Box::new(agreement));
+        (Cluster { agreement, unconfirmed, ..Cluster::default() }, active)
     }
 
     /// The node's log is durable up to this LSN. Only shard 0 needs it.
@@ -448,6 +464,7 @@ impl Cluster {
 
     /// A link ended. The disk that its peer reported is kept.
     pub(crate) fn on_link_down(&mut self, link: LinkId) {
+        self.unconfirmed.on_link_down(link);
         let Some(agreement) = &mut self.agreement else { return };
         let Some(linked) = agreement.linked.values_mut().find(|linked| linked.links.contains(&link)) else {
             return;
@@ -487,7 +504,12 @@ impl Cluster {
                 backoff.quiet_until = cx.now.mono + ballot_time(cx.peers) + delay(node, backoff.attempts + 1);
                 backoff.active_at = Some(cx.now.mono);
             }
-            PeerMessage::Topology(ref update) => agreement.on_topology_message(peer, update, cx.out),
+            PeerMessage::Topology(ref update) => {
+                agreement.on_topology_message(peer, update, cx.out);
+                if agreement.has_no_other_history(peer) && self.unconfirmed.confirm(peer) {
+                    cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Confirmed(peer)));
+                }
+            }
             _ => {}
         }
         // The topology of another history could drop keyspaces and copies.
@@ -496,9 +518,9 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn on_serial_writes(&mut self, writes: u64) {
+    pub(crate) fn on_writes(&mut self, writes: WriteCounts) {
         if let Some(agreement) = &mut self.agreement {
-            agreement.disk.on_serial_writes(&mut agreement.machine, writes, &mut agreement.effects);
+            agreement.disk.on_writes(&mut agreement.machine, writes, &mut agreement.effects);
             agreement.has_changed = true;
         }
     }

@@ -74,6 +74,15 @@ impl Recipient {
     }
 }
 
+/// The writes that a shard has logged since the start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WriteCounts {
+    /// Records and truncations of any keyspace.
+    pub(crate) all: u64,
+    /// The puts and commits of serial keyspaces, without pulled ones.
+    pub(crate) serial: u64,
+}
+
 /// A message from one shard of a node to others.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CrossShardMessage {
@@ -87,10 +96,12 @@ pub enum CrossShardMessage {
     Pulled(PartitionId),
     /// To shard 0: the state of the sender's copies.
     Progress(Box<Progress>),
-    /// From shard 0: how many writes of serial keyspaces has the receiver taken since the start?
-    AskSerialWrites,
+    /// From shard 0: how many writes has the receiver taken since the start?
+    AskWrites,
     /// The answer to that.
-    SerialWrites(u64),
+    Writes(WriteCounts),
+    /// From shard 0 of a node that has started as the only voter: this peer knows no later topology.
+    Confirmed(NodeId),
     /// From shard 0: these copies must be dropped before the next topology is saved.
     DropFormerCopies(Arc<FormerCopies>),
     /// The answer to that, once it is durable.

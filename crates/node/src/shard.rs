@@ -254,7 +254,9 @@ impl Shard {
         self.advance_requests(now, out);
         self.advance_topology(now, out);
         self.read_and_watch(now, out);
+        self.close_confirmed_links(now, out);
         self.flush(now, out);
+        self.cluster.unconfirmed.withhold(out);
         self.requests.assert_tick_is_done();
         assert!(!self.replica.reads.has_queued(), "local reads are left after a tick");
     }
@@ -323,6 +325,12 @@ impl Shard {
             &self.requests,
             &self.jobs.surplus_buckets,
         );
+    }
+
+    fn close_confirmed_links(&mut self, now: Now, out: &mut Effects) {
+        for link in self.cluster.unconfirmed.confirmed_links() {
+            self.close_link(now, link, out);
+        }
     }
 
     /// Hands over what the steps before have gathered.
@@ -453,13 +461,12 @@ impl Shard {
             CrossShardMessage::Floor(floor) => self.shared.topology.raise_floor(floor.protocol()),
             CrossShardMessage::Pulled(partition) => self.cluster.on_pulled(partition),
             CrossShardMessage::Progress(progress) => self.cluster.on_progress(*progress),
-            CrossShardMessage::AskSerialWrites => {
-                out.cross_shard.push((
-                    Recipient::FIRST,
-                    CrossShardMessage::SerialWrites(replica.storage.serial_writes()),
-                ));
+            CrossShardMessage::AskWrites => {
+                out.cross_shard
+                    .push((Recipient::FIRST, CrossShardMessage::Writes(replica.storage.write_counts())));
             }
-            CrossShardMessage::SerialWrites(writes) => self.cluster.on_serial_writes(writes),
+            CrossShardMessage::Writes(writes) => self.cluster.on_writes(writes),
+            CrossShardMessage::Confirmed(peer) => drop(self.cluster.unconfirmed.confirm(peer)),
             CrossShardMessage::DropFormerCopies(copies) => cx.emit(Outcome::DropFormerCopies(copies)),
             CrossShardMessage::FormerCopiesDropped => self.cluster.on_former_copies_dropped(out),
             CrossShardMessage::Hint(slot, write) => {
@@ -512,6 +519,7 @@ impl Shard {
             self.shared.peers.set_tag(now, active.topology.tag());
             self.requests.on_new_epoch(&self.shared.context(now, out));
             self.watches.on_cluster_changed();
+            self.cluster.unconfirmed.on_topology(self.shared.config.node, &active.topology);
             let members = active.topology.members().iter().map(|member| member.node);
             for link in self.shared.peers.detector_mut().set_members(now.mono, members) {
                 self.close_link(now, link, out);

@@ -145,7 +145,12 @@ impl ShardTopology {
     /// Whether no data of `keyspace` may come from peers or go to them, because theirs may be of another history.
     #[inline]
     pub(crate) fn is_withheld(&self, keyspace: KeyspaceId) -> bool {
-        !self.active.is_disk_verified && self.is_serial(keyspace)
+        !self.active.is_disk_verified && (self.is_serial(keyspace) || self.is_suspended_alone())
+    }
+
+    /// Whether this node is the only voter, and has found that its disk is old.
+    pub(crate) fn is_suspended_alone(&self) -> bool {
+        !self.active.is_disk_verified && self.current().has_only_voter(self.node)
     }
 
     /// Whether this node's disk is not registered, and the node may refuse the topology of `epoch`.

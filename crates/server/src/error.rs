@@ -149,6 +149,16 @@ pub enum JoinError {
         /// The address of a seed.
         seed: String,
     },
+    /// The data directory is a copy from before the cluster grew, and the node has taken writes on it.
+    #[error(
+        "{} is an old copy from the time when this node was alone, and has taken writes that the other members don't have",
+        dir.display()
+    )]
+    #[non_exhaustive]
+    WentBack {
+        /// The data directory.
+        dir: PathBuf,
+    },
     /// The node was to found a cluster, but is a member of one.
     #[error("can't found a cluster: this node is a member of the running cluster {cluster:?}")]
     ClusterExists {

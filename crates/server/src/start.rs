@@ -15,6 +15,7 @@
 //! Invariant: a start that fails leaves no thread behind. In the data directory only the generation may have changed,
 //! unless a refill has begun, or it fails on the hint logs: they are read while the node already serves.
 
+mod alone;
 mod differences;
 mod exposure;
 mod join;
@@ -223,13 +224,16 @@ impl Replica {
         let limits = SpaceLimits::new(config.wal.segment_bytes.0, VALUE_BYTES_DEFAULT as u64);
         let space = Arc::new(DiskSpace::new(Arc::clone(io), &setup.data_dir, limits));
         let starter = Starter { config, setup, io, initial, space };
-        let (mut opened, agreement) = attempts.retry(|| starter.open())?;
-        if starter.initial.is_none() {
-            join::check_not_separate(config, agreement.topology(), &security)?;
-        }
+        let (mut opened, mut agreement) = attempts.retry(|| starter.open())?;
         // Checked only now: if this node runs already, "data directory locked" explains more than "address in use".
         let BoundListeners { native, resp, http, admin, .. } = listeners?;
         starter.warn_if_hidden(native);
+        // A node that has just joined, or founds a cluster, has asked its seeds already.
+        if starter.initial.is_none() || config.has_member_list() {
+            let seed =
+                alone::ask_others(config, (starter.setup.node, native), agreement.topology(), &security)?;
+            agreement = agreement.with_seed(seed);
+        }
         let (state, shards) = starter.state_and_shards(&mut opened, agreement, security, options);
         drop(recovering);
         let resp_addrs = resp.iter().map(|bound| bound.local_addr).collect();

@@ -230,6 +230,10 @@ impl NodeState {
         self.peer_health.on_topology(self.clock.mono(), active);
         let old = self.info.active.send_replace(active.clone());
         topology_log::log_changes(&self.identity, &old, active);
+        if active.topology.is_separated_from(&old.topology) && old.topology.has_only_voter(self.identity.node)
+        {
+            self.stop_after_going_back();
+        }
         if old.topology != active.topology {
             self.names.send_replace(Arc::new(Names::of_topology(active.topology.view())));
             self.events.publish_topology(old.topology.view(), active.topology.view());

@@ -53,6 +53,8 @@ use quorate_store::DiskError;
 use quorate_transport::memory::{LinkFaults, Network};
 use quorate_types::{KeyspaceId, Mono, NodeId};
 use quorate_wal::testkit::SimIo;
+use quorate_wire::internal::SeedReport;
+use quorate_wire::{Admin, AdminReply};
 
 use crate::clocks::ClockError;
 pub use crate::history::ReadRepairPolicy;
@@ -456,6 +458,23 @@ impl Cluster {
     /// # Errors
     /// If its disk fails or is corrupt.
     pub fn try_restart(&mut self, k: usize) -> Result<(), DiskError> {
+        self.start_replica(k, None)
+    }
+
+    /// [`Cluster::restart`] for a replica whose configuration names the running replica `seed`.
+    ///
+    /// # Panics
+    /// As that does, and if the seed gives no report.
+    pub fn restart_with_seed(&mut self, k: usize, seed: usize) {
+        let AdminReply::Cluster(cluster) = self.admin(seed, Admin::Show) else {
+            panic!("n{seed} gives no report")
+        };
+        let entries = self.active_topology(seed).topology.entries().clone();
+        self.start_replica(k, Some(Box::new(SeedReport { cluster: *cluster, entries })))
+            .expect("the disk is sound");
+    }
+
+    fn start_replica(&mut self, k: usize, seed: Option<Box<SeedReport>>) -> Result<(), DiskError> {
         let machine = &self.replicas[k].machine;
         self.kernel.record(k, 0, "start", [machine.incarnation(), machine.disk().operations()]);
         let (initial, listed) = (self.invariants.topologies().initial(k), self.replicas[k].listed.clone());
@@ -474,6 +493,7 @@ impl Cluster {
             storage: &self.storage,
             now: self.now_at(k),
             protocol: self.protocol(k),
+            seed,
         };
         self.replicas[k].start(&start)?;
         self.in_process(k, |process, host| {

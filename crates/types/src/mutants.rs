@@ -483,6 +483,16 @@ pub mod old_disks {
     }
 }
 
+/// Bugs of a node that returns with a disk from its days as the only voter.
+pub mod only_voter {
+    mutants! {
+        #[non_exhaustive]
+        OnlyVoterTrusted: "the only voter takes a later topology with other voters, and passes on what it has written alone",
+        OldLinksUsed: "the only voter exchanges data with a peer before it has seen that peer's report",
+        EarlierWritesForgotten: "only the writes since the last start count as taken alone",
+    }
+}
+
 /// Bugs by which `replace_after` weakens a majority.
 pub mod majorities {
     mutants! {

@@ -91,3 +91,19 @@ async fn a_node_refuses_what_exceeds_only_its_own_limit_and_keeps_the_connection
         assert!(matches!(error, ClientError::Rejected { .. }), "{error:?}");
     }
 }
+
+#[tokio::test]
+async fn gets_of_more_values_than_the_queue_holds_are_slowed_down_and_keep_the_connection() {
+    let cluster = Cluster::start_with(1, "[limits]\nlink_queue_bytes_max = \"16MiB\"\n").unwrap();
+    let client = cluster.client().await.unwrap();
+    client.put("large", zeros(MIB), &patient()).await.unwrap();
+    let mut gets = tokio::task::JoinSet::new();
+    for _ in 0..100 {
+        let client = client.clone();
+        gets.spawn(async move { client.get("large", &patient().without_retries()).await.map(drop) });
+    }
+    while let Some(got) = gets.join_next().await {
+        assert!(matches!(got, Ok(Ok(()) | Err(ClientError::Overloaded { .. }))), "{got:?}");
+        client.put("small", "v", &patient()).await.unwrap();
+    }
+}

@@ -27,7 +27,7 @@ fn the_floor_outlasts_every_step_and_the_finish_keeps_what_can_be_undone() {
         after(&finished, change("force n2")),
         finished.after(&Step::Admit { node: node(1), disk: DiskId(77) }).unwrap(),
         finished.after(&Step::Found(Box::new(restored))).unwrap(),
-        finished.separated(),
+        finished.separated(1),
     ];
     assert_eq!(later.map(|topology| topology.floor()), [PROTOCOL_STORED; 5]);
 }

@@ -48,11 +48,10 @@ impl Topology {
         self.with_goal(next, &GoalChange { id, is_undo: true, ..change.clone() })
     }
 
-    /// The same members and keyspaces in a new lineage. Nodes that have the same topology get the same result.
+    /// The same members and keyspaces in the new lineage `id`. Nodes that have the same topology get the same result.
     ///
     /// Its list of lineages has no predecessor, because clients would then follow it as they follow a restore.
-    pub(crate) fn separated(&self) -> Topology {
-        let id = self.lineage_after_leaving();
+    pub(crate) fn separated(&self, id: u64) -> Topology {
         let (epoch, lineage, tags) = (self.epoch() + 1, vec![id], Tags { first: None, base: id });
         self.with_same_rings(TopologyView { epoch, lineage, tags, ..self.view.clone() })
     }

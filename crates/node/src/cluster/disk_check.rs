@@ -13,15 +13,23 @@
 //!      └── a peer has diverged ──► leaves the lineage
 //! ```
 //!
+//! The only voter of a topology serves at once, unless a seed has a later topology. If a peer or a seed has one with other voters,
+//! those have the data that counts:
+//!
+//! ```text
+//!  a later topology ──► suspended ── no write since the disk went back ──► takes that topology, and catches up
+//!                           └── a write of any keyspace ──► leaves the lineage, and serves no more
+//! ```
+//!
 //! Invariants:
 //! - a mark names only what was synced, so no crash accuses a sound disk;
 //! - a peer keeps its mark until the node has compared its log with it, or has another registered disk;
 //! - a node that is starting or suspended takes no data of serial keyspaces, and passes none on;
-//! - a node that has served never leaves its lineage.
+//! - a node that has served beside other voters never leaves its lineage.
 
 use std::time::Duration;
 
-use quorate_membership::{Agreement, Effect};
+use quorate_membership::{Agreement, Effect, Topology};
 use quorate_store::internal::LogEnds;
 use quorate_types::{DiskId, Generation, Mono, NodeId, mutant};
 use quorate_wire::internal::DerivedFloor;
@@ -29,7 +37,7 @@ use quorate_wire::{DiskMark, DiskReport, StartReport};
 
 use super::start::AgreementStart;
 use crate::context::Context;
-use crate::cross_shard::{CrossShardMessage, Recipient};
+use crate::cross_shard::{CrossShardMessage, Recipient, WriteCounts};
 
 /// How long a starting node waits for links to the other members after the first link: running members are linked by then.
 const LINKED_WITHIN: Duration = Duration::from_millis(200);
@@ -43,6 +51,8 @@ pub(super) enum PeerDisk {
     Unchecked,
     /// It has gone back, and this node, which is starting, waits for its answer.
     Older,
+    /// It has a later topology than this only voter, and a mark that exposes this disk.
+    Later,
     Accepted,
 }
 
@@ -67,6 +77,10 @@ enum Phase {
     Suspended(usize),
     /// It serves, and keeps its disk unless an accuser that serves too reports.
     Diverged,
+    /// The only voter has taken a later topology, which is not active yet.
+    Rejoining,
+    /// The only voter has written on an old disk, and has left the lineage.
+    Abandoned,
 }
 
 /// What shard 0 knows of the node's own disk.
@@ -78,25 +92,36 @@ pub(super) struct DiskCheck {
     /// The last record that is durable now.
     durable: u64,
     spare: Option<DiskId>,
+    /// The earliest generation that a peer has named as the last one of this node.
+    last_known: Option<Generation>,
     pub(super) floor: DerivedFloor,
     pub(super) protocol_max: u16,
 }
 
 impl DiskCheck {
-    pub(super) fn new(generation: Generation, start: &AgreementStart, machine: &mut Agreement) -> DiskCheck {
-        let mut check = DiskCheck {
+    pub(super) fn new(generation: Generation, start: &AgreementStart) -> DiskCheck {
+        DiskCheck {
             phase: Phase::Starting(LinkWait::First),
             generation,
             log_ends: start.log_ends.clone(),
             durable: start.log_ends.latest(),
             spare: start.spare,
+            last_known: None,
             floor: start.floor,
             protocol_max: start.protocol_max,
-        };
-        if machine.topology().voters() == [machine.node()] {
-            check.begin_serving(machine);
         }
-        check
+    }
+
+    /// Ends the start of a node that has no other voter to wait for, also not by the topology of its seed.
+    pub(super) fn begin(&mut self, machine: &mut Agreement) {
+        if machine.topology().voters() == [machine.node()] && !machine.has_missed_voters() {
+            self.begin_serving(machine);
+        }
+    }
+
+    /// A peer or a seed knows this node in `generation`, and in no later one.
+    pub(super) fn on_known_as(&mut self, generation: Generation) {
+        self.last_known = Some(self.last_known.map_or(generation, |known| known.min(generation)));
     }
 
     pub(super) fn is_verified(&self) -> bool {
@@ -113,6 +138,13 @@ impl DiskCheck {
 
     pub(super) fn own_mark(&self, machine: &Agreement) -> DiskMark {
         DiskMark { disk: machine.disk(), generation: self.generation, durable: self.durable }
+    }
+
+    /// The mark for a peer. An accuser that is starting sends its topology only once this node has given up its disk. So the only voter
+    /// announces the new id at once, although it needs that topology before it can take the id.
+    pub(super) fn mark_for(&self, machine: &Agreement, peer: PeerDisk) -> DiskMark {
+        let own = self.own_mark(machine);
+        DiskMark { disk: self.spare.filter(|_| peer == PeerDisk::Later).unwrap_or(own.disk), ..own }
     }
 
     /// The part of the report that is the same for all peers.
@@ -157,15 +189,28 @@ impl DiskCheck {
         (report, start): (&DiskReport, Option<StartReport>),
         effects: &mut Vec<Effect>,
     ) -> PeerDisk {
+        let log_end = self.log_end_since(report.reported);
+        let is_accused =
+            report.reported.is_some_and(|mark| mark.disk == machine.disk() && mark.durable > log_end);
+        if machine.is_only_voter() && report.hash != machine.topology().hash() {
+            if report.epoch > machine.topology().epoch() {
+                // What follows depends on the voters of that topology, which the peer sends next.
+                return if is_accused { PeerDisk::Later } else { PeerDisk::Unreported };
+            }
+            // The peer knows a later state of this disk, but not its topology: this node has changed that alone.
+            if is_accused {
+                self.abandon(machine, effects);
+                return PeerDisk::Unchecked;
+            }
+        }
         // The peer has registered a successor of this disk, and has no mark of it any more.
         let mut is_replaced = report.epoch > machine.topology().epoch()
             && report.recorded.is_some_and(|recorded| recorded != machine.disk())
             && machine.is_registered_in(machine.topology());
         mutant!(old_disks::ReplacedDiskTrusted => is_replaced = false);
-        let log_end = self.log_end_since(report.reported);
         if is_replaced {
             self.give_up_disk(machine, effects);
-        } else if report.reported.is_some_and(|mark| mark.disk == machine.disk() && mark.durable > log_end) {
+        } else if is_accused {
             let may_leave = start.is_some_and(|start| start.is_starting);
             match self.phase {
                 Phase::Serving if may_leave => self.phase = Phase::Suspending,
@@ -206,8 +251,36 @@ impl DiskCheck {
         if let Some(spare) = self.spare.take() {
             machine.on_disk_lost(spare, effects);
         }
-        if !matches!(self.phase, Phase::Starting(_)) {
+        if !matches!(self.phase, Phase::Starting(_) | Phase::Rejoining | Phase::Abandoned) {
             self.phase = Phase::Serving;
+        }
+    }
+
+    fn abandon(&mut self, machine: &mut Agreement, effects: &mut Vec<Effect>) {
+        if std::mem::replace(&mut self.phase, Phase::Abandoned) != Phase::Abandoned {
+            machine.abandon_lineage(effects);
+        }
+    }
+
+    /// Suspends the only voter when it has missed other voters, and lets it serve again once a topology with them is `active`.
+    pub(super) fn follow_topology(&mut self, machine: &Agreement, active: &Topology) {
+        match self.phase {
+            Phase::Starting(_) | Phase::Serving | Phase::Diverged if machine.has_missed_voters() => {
+                self.phase = Phase::Suspending;
+            }
+            Phase::Rejoining if !active.has_only_voter(machine.node()) => self.phase = Phase::Serving,
+            _ => {}
+        }
+    }
+
+    /// No shard of the only voter has taken a write since the start. An earlier start counts as a write if it has logged anything.
+    fn rejoin(&mut self, machine: &mut Agreement, effects: &mut Vec<Effect>) {
+        let has_written = self.log_ends.has_grown_since(self.last_known.unwrap_or(Generation(0)));
+        if !has_written && machine.adopt_missed(effects) {
+            self.phase = Phase::Rejoining;
+            self.give_up_disk(machine, effects);
+        } else {
+            self.abandon(machine, effects);
         }
     }
 
@@ -241,26 +314,29 @@ impl DiskCheck {
         machine.on_disk_verified();
     }
 
-    /// Asks the other shards for their serial writes, after the topology that stops these. Returns whether it did.
+    /// Asks the other shards for their writes, after the topology that stops these. Returns whether it did.
     pub(super) fn ask_shards(&mut self, cx: &mut Context) -> bool {
         let is_due = self.phase == Phase::Suspending && !cx.topology.active().is_disk_verified;
         if is_due {
             self.phase = Phase::Suspended(cx.config.shards);
-            cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::AskSerialWrites));
+            cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::AskWrites));
         }
         is_due
     }
 
-    /// A shard has taken so many writes of serial keyspaces since the start.
-    pub(super) fn on_serial_writes(
+    /// A shard has taken so many writes since the start.
+    pub(super) fn on_writes(
         &mut self,
         machine: &mut Agreement,
-        mut writes: u64,
+        mut writes: WriteCounts,
         effects: &mut Vec<Effect>,
     ) {
-        mutant!(returns::ForkMerged => writes = 0);
+        mutant!(returns::ForkMerged => writes.serial = 0);
+        let has_missed_voters = machine.has_missed_voters();
         match self.phase {
-            Phase::Suspended(_) if writes > 0 => self.phase = Phase::Diverged,
+            Phase::Suspended(_) if has_missed_voters && writes.all > 0 => self.abandon(machine, effects),
+            Phase::Suspended(1) if has_missed_voters => self.rejoin(machine, effects),
+            Phase::Suspended(_) if writes.serial > 0 => self.phase = Phase::Diverged,
             Phase::Suspended(1) => self.give_up_disk(machine, effects),
             Phase::Suspended(shards) => self.phase = Phase::Suspended(shards - 1),
             _ => {}

@@ -3,7 +3,7 @@
 //! Addresses change rarely, so they are sent on new links, to everybody when they have changed, and now and then.
 
 use quorate_membership::Heartbeats;
-use quorate_types::{Mono, NodeId, Timestamp};
+use quorate_types::{Generation, Mono, NodeId, Timestamp};
 use quorate_wire::internal::SeedReport;
 use quorate_wire::{Contact, Endpoints, Gossip, GossipRow, PeerMessage, TopologyMember};
 
@@ -42,19 +42,10 @@ impl GossipState {
 
 impl Cluster {
     /// Takes the topology and the addresses that a seed has.
-    pub(crate) fn on_seed(&mut self, SeedReport { cluster: report, entries }: SeedReport) {
-        let Some(agreement) = &mut self.agreement else { return };
-        let lineage = report.topology.lineage.clone();
-        let disk = report.gossip.iter().find(|row| row.node == report.node).and_then(|row| row.disk);
-        agreement.machine.on_seed(report.node, disk, (report.topology, entries), &mut agreement.effects);
-        if agreement.machine.topology().view().lineage == lineage {
-            report
-                .gossip
-                .into_iter()
-                .filter_map(|row| row.contact)
-                .for_each(|contact| agreement.on_contact(contact));
+    pub(crate) fn on_seed(&mut self, report: SeedReport) {
+        if let Some(agreement) = &mut self.agreement {
+            agreement.on_seed(report);
         }
-        agreement.has_changed = true;
     }
 
     /// The gossip table; empty except in shard 0.
@@ -64,6 +55,20 @@ impl Cluster {
 }
 
 impl AgreementDriver {
+    pub(super) fn on_seed(&mut self, SeedReport { cluster: report, entries }: SeedReport) {
+        let lineage = report.topology.lineage.clone();
+        let disk = report.gossip.iter().find(|row| row.node == report.node).and_then(|row| row.disk);
+        self.machine.on_seed(report.node, disk, (report.topology, entries), &mut self.effects);
+        if self.machine.topology().view().lineage == lineage {
+            report
+                .gossip
+                .into_iter()
+                .filter_map(|row| row.contact)
+                .for_each(|contact| self.on_contact(contact));
+        }
+        self.has_changed = true;
+    }
+
     pub(super) fn gossip_with_contacts(&self) -> PeerMessage {
         let others = self.machine.contacts().values().map(|known| known.contact.clone());
         self.gossip.message(others.chain([self.gossip.own_contact()]).collect())
@@ -81,8 +86,10 @@ impl AgreementDriver {
     fn on_contact(&mut self, contact: Contact) {
         let own = self.gossip.table.own();
         if contact.node != own.node {
-            self.gossip.has_news |= self.machine.on_contact(contact, &mut self.effects);
-        } else if contact.incarnation >= own.incarnation && contact.endpoints != self.gossip.endpoints {
+            return self.gossip.has_news |= self.machine.on_contact(contact, &mut self.effects);
+        }
+        self.disk.on_known_as(Generation(contact.incarnation));
+        if contact.incarnation >= own.incarnation && contact.endpoints != self.gossip.endpoints {
             self.gossip.table.supersede(contact.incarnation);
             self.gossip.has_news = true;
         }

@@ -7,7 +7,7 @@ use quorate_membership::{LineageGuard, Saved, Topology, TopologyInvalid};
 use quorate_store::disk::FirstTopology;
 use quorate_store::internal::LogEnds;
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, mutant};
-use quorate_wire::internal::DerivedFloor;
+use quorate_wire::internal::{DerivedFloor, SeedReport};
 use quorate_wire::{DiskMark, KeyspaceOptions, KeyspaceSpec};
 
 use crate::peers::protocol::Protocol;
@@ -22,6 +22,7 @@ pub struct AgreementStart {
     pub(super) spare: Option<DiskId>,
     /// The `[[keyspace]]` entries that are new or edited since they were last applied.
     pub(super) edits: Vec<KeyspaceSpec>,
+    pub(super) seed: Option<Box<SeedReport>>,
     /// What the driver has derived from the data directory.
     pub floor: DerivedFloor,
     /// The newest protocol that the driver offers to other founders.
@@ -89,6 +90,7 @@ impl AgreementStart {
             log_ends,
             lost_records,
             spare,
+            seed: None,
             floor: DerivedFloor::None,
             protocol_max: Protocol::NEWEST.0,
         })
@@ -98,6 +100,13 @@ impl AgreementStart {
     #[must_use]
     pub fn without_edits(self) -> AgreementStart {
         AgreementStart { edits: Vec::new(), ..self }
+    }
+
+    /// With the answer of another node, which the only voter of a topology compares with its own before it serves.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_seed(self, seed: Option<Box<SeedReport>>) -> AgreementStart {
+        AgreementStart { seed, ..self }
     }
 
     /// The guard for the handshakes of `node`, which is called `name`.

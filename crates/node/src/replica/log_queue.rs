@@ -57,6 +57,8 @@ pub(crate) struct LogQueue {
     bytes: usize,
     /// Once the log has failed: the last record that was applied.
     failed: Option<u64>,
+    /// The records and truncations that were appended.
+    writes: u64,
 }
 
 impl Entry {
@@ -90,7 +92,11 @@ impl Entry {
 
 impl LogQueue {
     pub(crate) fn new() -> LogQueue {
-        LogQueue { entries: VecDeque::new(), first: 1, durable: 0, bytes: 0, failed: None }
+        LogQueue { entries: VecDeque::new(), first: 1, durable: 0, bytes: 0, failed: None, writes: 0 }
+    }
+
+    pub(super) fn writes(&self) -> u64 {
+        self.writes
     }
 
     /// The number of the next record.
@@ -111,6 +117,7 @@ impl LogQueue {
             log::encode_mutation(out, *keyspace, key, record);
         });
         self.bytes += mutation.write.bytes();
+        self.writes += 1;
         prefetch_after(self.entries.push_back_mut(Entry::Mutation(mutation)));
     }
 
@@ -129,6 +136,7 @@ impl LogQueue {
             });
         }
         self.bytes += pending.bytes();
+        self.writes += u64::from(pending.record.is_some());
         self.entries.push_back(Entry::Vote(pending));
     }
 
@@ -171,6 +179,7 @@ impl LogQueue {
         log: &mut LogBuffer,
     ) {
         log.push(self.new_sequence(), KIND_TRUNCATION, |out| log::encode_truncation(out, keyspace, mark));
+        self.writes += 1;
         self.entries.push_back(Entry::Truncation(keyspace, mark));
     }
 

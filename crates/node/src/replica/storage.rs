@@ -12,6 +12,7 @@ use super::log_queue::LogQueue;
 use super::log_waits::{LogWait, LogWaits};
 use crate::context::Context;
 use crate::counters::NodeCounters;
+use crate::cross_shard::WriteCounts;
 use crate::effects::{Effects, LogBuffer};
 
 /// What the parts of the replica work on. Code outside the replica can change it only through methods.
@@ -98,9 +99,8 @@ impl Storage {
         }
     }
 
-    /// The puts and commits of serial keyspaces that were logged since the start, without pulled ones.
-    pub(crate) fn serial_writes(&self) -> u64 {
-        self.serial_writes
+    pub(crate) fn write_counts(&self) -> WriteCounts {
+        WriteCounts { all: self.log.writes(), serial: self.serial_writes }
     }
 
     pub(crate) fn log_wait(&self) -> LogWait {

@@ -4,7 +4,8 @@
 //!
 //! A node with an empty disk holds all requests while it learns the topology from its peers. Its configuration may list a keyspace as
 //! ordinary that has become serial, and repair would spread a write that only its own replica has taken. Any other starting node
-//! holds the requests of serial keyspaces until its disk is verified, because it takes no flush from its peers before that.
+//! holds the requests of serial keyspaces until its disk is verified, because it takes no flush from its peers before that. The only voter of
+//! a topology holds all requests once it has found that its disk is old.
 //!
 //! Invariant: the requests start in the order of their arrival, and before any later one.
 
@@ -44,6 +45,9 @@ impl HeldRequests {
 
     #[inline]
     pub(super) fn must_hold(&self, cx: &Context, body: &RequestBody) -> bool {
+        if cx.topology.is_suspended_alone() {
+            return ordered_in(body).is_some();
+        }
         if cx.topology.current().is_founded() {
             let is_unverified =
                 !cx.topology.active().is_disk_verified && (must_hold_reads(cx) || !self.requests.is_empty());

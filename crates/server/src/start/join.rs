@@ -31,6 +31,7 @@ use crate::listen::bound::Bound;
 use crate::listen::native::secure;
 use crate::report::node_client::{CallError, NodeClient};
 use crate::start::setup::NodeSetup;
+use crate::state::data_dir::WENT_BACK;
 use crate::state::security::Security;
 use crate::state::thread::runtime;
 
@@ -57,6 +58,9 @@ pub(super) fn known(
     io: &dyn Io,
 ) -> Result<Option<Membership>, StartError> {
     let (name, dir) = (config.cluster.name.clone(), &setup.data_dir);
+    if io.read(&dir.join(WENT_BACK), 0).is_ok() {
+        return Err(JoinError::WentBack { dir: dir.clone() }.into());
+    }
     if config.has_member_list() {
         return Ok(Some(Membership {
             cluster_name: name,
@@ -97,28 +101,6 @@ pub(super) fn join(
         began: Instant::now(),
     };
     Ok(runtime()?.block_on(joiner.run(&setup.addr))?)
-}
-
-/// Refuses the directory of a node that ran alone if a seed is of another cluster: it would seem to have joined.
-pub(super) fn check_not_separate(
-    config: &Config,
-    saved: &Topology,
-    security: &Security,
-) -> Result<(), StartError> {
-    // After a restore, a seed that still has its old disk must not prevent the start.
-    if saved.members().len() > 1 || saved.restored_from().is_some() {
-        return Ok(());
-    }
-    let transport = security.transport();
-    for seed in config.seeds() {
-        let report =
-            runtime()?.block_on(async { NodeClient::connect(&*transport, seed).await?.report().await });
-        if report.is_ok_and(|report| report.cluster.topology.lineage.first() != saved.view().lineage.first())
-        {
-            return Err(JoinError::Separate { seed: seed.clone() }.into());
-        }
-    }
-    Ok(())
 }
 
 /// Why an attempt at one seed failed.

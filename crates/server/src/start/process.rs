@@ -127,7 +127,8 @@ impl Process {
     /// first. SIGHUP reloads limits, timeouts, `log.filter`, TLS, users and the audit log from the configuration that `reread` returns.
     ///
     /// # Errors
-    /// Those of `start`; [`StartError::Thread`] if it panicked.
+    /// Those of `start`; [`StartError::Thread`] if it panicked. A node that finds only later that it should not have started returns
+    /// [`JoinError::WentBack`](crate::JoinError::WentBack) too.
     pub fn run(
         self,
         start: impl FnOnce() -> Result<Replica, StartError> + Send + 'static,
@@ -207,7 +208,10 @@ async fn ended(
     tokio::select! {
         ended = in_thread("ending", || replica.shut_down())? => Ok(match (failure, ended) {
             (None, Ok(how)) => Ended::AsAsked(how),
-            (Some(why), _) => Ended::Failed(why),
+            (Some(why), _) => match state.info.data_dir.went_back() {
+                Some(error) => return Err(error.into()),
+                None => Ended::Failed(why),
+            },
             (None, Err(_)) => Ended::Failed("a thread panicked during the shutdown".to_owned()),
         }),
         hung = hung(&state) => Ok(Ended::Failed(failure.unwrap_or(hung))),

@@ -10,6 +10,7 @@ use tracing::debug;
 
 use crate::inbox::message::ShardMessage;
 use crate::report::node_client::NodeClient;
+use crate::start::alone;
 use crate::state::NodeState;
 
 /// The time between two questions of a node that reaches no majority.
@@ -21,19 +22,22 @@ pub(super) fn deliver(state: &NodeState, report: Box<SeedReport>) {
 }
 
 /// Asks the seeds in turn while this node reaches no majority: the members may have other addresses now. Their old addresses
-/// are asked as well, since members may have swapped them. Never returns.
+/// are asked as well, since members may have swapped them. The only voter always asks, because its disk may be from before the cluster
+/// grew, and the members may not know its address. Never returns.
 pub(super) async fn ask_without_majority(state: Arc<NodeState>, transport: Arc<dyn Transport>) {
     for attempt in 0_usize.. {
         tokio::time::sleep(ASK_EVERY).await;
         let (active, down) = (state.active_topology(), state.peer_health.down());
         let votes = active.topology.voters().iter().filter(|node| !down.contains(node)).count();
-        if votes >= active.topology.votes_required() || state.is_isolated() {
+        let is_alone = active.topology.has_only_voter(state.identity.node);
+        if (votes >= active.topology.votes_required() && !is_alone) || state.is_isolated() {
             continue;
         }
         let missing = active.topology.members().iter().filter(|member| down.contains(&member.node));
         let old: Vec<String> = missing.flat_map(|member| state.addresses(&active, member)).collect();
         let config = state.settings.current();
-        for addresses in [config.seeds(), &old].into_iter().filter(|list| !list.is_empty()) {
+        let seeds = if is_alone { &alone::others(&config, state.identity.node) } else { config.seeds() };
+        for addresses in [seeds, &old].into_iter().filter(|list| !list.is_empty()) {
             let addr = &addresses[attempt % addresses.len()];
             match async { NodeClient::connect(&*transport, addr).await?.report().await }.await {
                 Ok(report) if report.cluster.node == state.identity.node => {}

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_store::DiskError;
 use quorate_store::disk::{Identity, publish_topology, snapshot};
@@ -10,6 +11,7 @@ use quorate_wal::Io;
 use quorate_wire::LabelledFigure;
 use tracing::{error, warn};
 
+use crate::error::JoinError;
 use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::floor::Floor;
@@ -17,6 +19,8 @@ use crate::state::peer_protocols::PeerProtocols;
 
 /// An empty file that makes the next start load all partitions before it serves.
 pub(crate) const LOAD_FAILED: &str = "load-failed";
+/// An empty file that prevents each start, because the node has written on a copy from before its cluster grew.
+pub(crate) const WENT_BACK: &str = "went-back";
 
 /// The data directory, and the contents of its small files.
 pub(crate) struct DataDir {
@@ -27,6 +31,7 @@ pub(crate) struct DataDir {
     topology: Mutex<Vec<u8>>,
     /// The directories `replaced-TIME` as they were last listed, so that a status does not wait for the disk.
     replaced: Mutex<Vec<String>>,
+    has_gone_back: AtomicBool,
     pub(crate) protocols: Arc<PeerProtocols>,
     pub(crate) floor: Arc<Floor>,
 }
@@ -42,6 +47,7 @@ impl DataDir {
             identity,
             topology: Mutex::new(topology),
             replaced,
+            has_gone_back: AtomicBool::new(false),
             protocols,
             floor,
         }
@@ -67,6 +73,11 @@ impl DataDir {
         }
     }
 
+    /// Why the node must not run, once it has left its lineage as the only voter.
+    pub(crate) fn went_back(&self) -> Option<JoinError> {
+        self.has_gone_back.load(Ordering::Acquire).then(|| JoinError::WentBack { dir: self.path.clone() })
+    }
+
     /// The figures that say which old data this node keeps.
     pub(crate) fn replaced_figures(&self) -> Vec<(String, u64)> {
         self.replaced.lock().iter().map(|name| LabelledFigure::ReplacedData.entry(name, 1)).collect()
@@ -74,6 +85,17 @@ impl DataDir {
 }
 
 impl NodeState {
+    /// Ends a node that has written on a copy from before its cluster grew. Blocks on the disk.
+    pub(super) fn stop_after_going_back(&self) {
+        let dir = &self.info.data_dir;
+        // Without the note, a start with seeds is still refused, and no start links to a member, because the lineage is saved.
+        if let Err(failure) = dir.io.replace(&dir.path.join(WENT_BACK), &[]) {
+            warn!(%failure, "can't note for the next start that the data directory is an old copy");
+        }
+        dir.has_gone_back.store(true, Ordering::Release);
+        self.fail(&JoinError::WentBack { dir: dir.path.clone() }.to_string());
+    }
+
     /// Writes each of these two files again if it is damaged. Blocks on the disk.
     pub(crate) fn repair_identity_and_topology(&self) {
         self.repair_file(SmallFile::Identity(&self.info.data_dir.identity));

@@ -18,7 +18,7 @@ pub(super) fn log_changes(identity: &NodeIdentity, old: &ActiveTopology, new: &A
         let copies_moved = topology.view().copies_moved - topology.view().copies_moved_before;
         info!(epoch = topology.epoch(), copies_moved, "all moves have ended");
     }
-    if topology.is_separated_from(before) {
+    if topology.is_separated_from(before) && !before.has_only_voter(identity.node) {
         error!(
             "other nodes went back to older disks, and have written a serial keyspace since; this node keeps its newer data in \
              a lineage of its own, because the two can't be merged; `kvctl status` says how to choose one side"

@@ -343,7 +343,7 @@ impl Cluster {
     }
 
     /// Ends the checks that assume one history.
-    pub(crate) fn end_invariants(&mut self) {
+    pub fn end_invariants(&mut self) {
         self.invariants.end();
         self.changes = None;
     }

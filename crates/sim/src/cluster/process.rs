@@ -19,8 +19,7 @@ use quorate_types::{
 };
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options, SyncPolicy};
-use quorate_wire::internal::DerivedFloor;
-use quorate_wire::internal::PROTOCOL_ENTRIES;
+use quorate_wire::internal::{DerivedFloor, PROTOCOL_ENTRIES, SeedReport};
 use quorate_wire::{KeyspaceSpec, PROTOCOL_SET_ASIDE};
 
 use super::disk_threads::SharedDisk;
@@ -91,6 +90,8 @@ pub(crate) struct Start<'a> {
     pub now: Now,
     /// The newest protocol of its release.
     pub protocol: u16,
+    /// The answer of a node that its configuration names.
+    pub seed: Option<Box<SeedReport>>,
 }
 
 impl Start<'_> {
@@ -174,7 +175,8 @@ impl Process {
             space.retry_if_full(&opened.wal, || HintLogs::open(Arc::clone(&io), dir, spec.tuning.hints()))?;
         let (topology, ends) = (opened.topology.expect("it is asked for"), opened.checkpoints.log_ends());
         let agreement = AgreementStart::new(&topology, ends.clone(), spare, Some(initial), entries);
-        let mut agreement = agreement.expect("its checksum is right, so a node wrote it");
+        let mut agreement =
+            agreement.expect("its checksum is right, so a node wrote it").with_seed(start.seed.clone());
         agreement.floor = start.floor(&opened.stores[0]);
         agreement.protocol_max = start.protocol;
         let shard = |(shard, store)| {

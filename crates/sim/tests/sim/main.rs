@@ -12,6 +12,7 @@ mod convicted;
 mod determinism;
 mod direct_reads;
 mod disks;
+mod growth;
 mod interleavings;
 mod inventories;
 mod keyspaces;

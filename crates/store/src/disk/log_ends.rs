@@ -84,6 +84,14 @@ impl LogEnds {
         later.map(|start| if start.previous < generation { 0 } else { start.log_end }).min().unwrap_or(0)
     }
 
+    /// Whether the log has grown between the first start after `generation` and the current one. If no start is known to be later,
+    /// as with a clock that is behind, all count.
+    pub fn has_grown_since(&self, generation: Generation) -> bool {
+        mutant!(only_voter::EarlierWritesForgotten => return false);
+        let first = self.0.iter().find(|start| start.generation > generation).or(self.0.first());
+        first.is_some_and(|start| start.log_end < self.latest())
+    }
+
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for number in self.0.iter().flat_map(|start| [start.previous.0, start.generation.0, start.log_end]) {
