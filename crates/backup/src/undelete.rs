@@ -103,7 +103,8 @@ impl Deleted {
     /// Why a later deletion than this one, the last in the list, may be missing from it. `contents` are those of its snapshots.
     ///
     /// Nodes up to 0.6.0 don't announce a deletion that gets no snapshot. One of them may have been a member unless the topology ruled
-    /// that out. If it has been upgraded since, only the mark of its deletion remains. A flush of an empty keyspace leaves the same.
+    /// that out. If it has been upgraded since, only the mark of its deletion remains. A flush of an empty keyspace leaves the same,
+    /// and that of a program leaves none.
     pub fn doubt(
         &self,
         contents: &Contents,

@@ -159,6 +159,9 @@ fn an_empty_serial_keyspace_gets_the_records_as_they_were_even_pending_entries_t
         "+OK; 1-1; +OK; *[…]; :1; +OK",
     );
     cluster.run("undelete db1");
+    // This flush leaves tombstones.
+    client.check("XPENDING s g; MULTI; FLUSHDB; EXEC", "*[:1 1-1 1-1 …]; +OK; +QUEUED; *[+OK]");
+    cluster.run("undelete db1");
     client.check("XPENDING s g", "*[:1 1-1 1-1 …]");
 }
 

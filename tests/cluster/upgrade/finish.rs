@@ -323,8 +323,8 @@ fn a_flush_that_release_0_6_has_not_announced_is_not_passed_over() {
         cluster.spawn(k);
         cluster.await_members(&[1, 2, 3]);
     };
-    // It announces no flush of a script.
-    for command in ["SET k earlier", "FLUSHDB", "SET k later", "EVAL \"redis.call('FLUSHDB')\" 0"] {
+    // It does not announce the fourth flush in a minute.
+    for command in ["SET k v", "FLUSHDB"].repeat(4) {
         assert!(!redis(&cluster.listener(1, 7379), "0", command).unwrap().starts_with('-'), "{command}");
     }
     (2..=3).for_each(|k| upgrade(&mut cluster, k));

@@ -1,15 +1,15 @@
 //! Copies the keys of a serial keyspace as they are into an empty one, with the pages of its large collections.
 //!
 //! Invariant: a head and all its pages are written in one transaction, so no interruption leaves a page without its key. The pages
-//! keep their ids, which is safe because each is written once, and only for a key that nobody has written since the last flush.
-//! Any other key, and a collection that is too large for a transaction, is left to [`keys`](super::keys), which builds new pages.
+//! keep their ids, which is safe because the keyspace had no pages at the start, and each is written once. A key that a client
+//! has written, and a collection that is too large for a transaction, are left to [`keys`](super::keys), which builds new pages.
 //!
 //! Clients may write meanwhile. So each transaction watches its keys, and fails after a flush.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_commands::{instruction, transaction_start};
+use quorate_commands::{instruction, is_absent_token, transaction_start};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_wire::{Instruction, KeyspaceSpec, Output, Reply};
 
@@ -104,7 +104,7 @@ impl Loader<'_> {
     }
 }
 
-/// A key that nobody writes, with its token. Only a flush changes that, and each key has it until it is written.
+/// A key that nobody writes, with its token. Only a flush changes that.
 pub(crate) async fn unused_key(keyspace: &Transactions) -> Result<(Bytes, Bytes), Error> {
     let mut tokens = tokens(keyspace, vec![format!("kvctl-probe-{}", wall_ms()).into()]).await?;
     Ok(tokens.pop_first().expect("each key has a token"))
@@ -164,15 +164,16 @@ impl Batch {
 
     /// Leaves out the keys that clients have written, and commits the others. Each conflict removes at least one.
     async fn commit(&mut self) -> Result<(), Error> {
-        let (mut patience, mut may_be_applied, (unused, unwritten)) =
-            (Patience::default(), false, &self.unused);
+        let (mut patience, mut may_be_applied, mut first) = (Patience::default(), false, None);
+        let (unused, at_start) = &self.unused;
         while !self.keys.is_empty() {
             let watched = self.keys.iter().map(|whole| &whole.key).chain([unused]);
             let mut now = tokens(&self.transactions, watched.cloned().collect()).await?;
-            if now[unused] != unwritten {
+            if now[unused] != at_start {
                 return Err(Refused::FlushedMeanwhile.into());
             }
-            now.retain(|_, token| token == unwritten);
+            let first = &*first.get_or_insert_with(|| now.clone());
+            now.retain(|key, token| is_absent_token(token) && first[key] == *token);
             // Then an attempt whose outcome was unknown has written them all.
             if may_be_applied && now.len() == 1 {
                 break;
