@@ -388,7 +388,7 @@ pub(crate) struct Cluster {
     is_report_current: bool,
     survey: Survey,
     drops: Drops,
-    pub(crate) unconfirmed: UnconfirmedLinks,
+    unconfirmed: UnconfirmedLinks,
 }
 
 impl Cluster {
@@ -432,6 +432,11 @@ impl Cluster {
         let active = agreement.update(&PartitionSet::EMPTY);
         let agreement = (config.shard == 0).then(|| Box::new(agreement));
         (Cluster { agreement, unconfirmed, ..Cluster::default() }, active)
+    }
+
+    #[inline]
+    pub(crate) fn unconfirmed(&mut self) -> &mut UnconfirmedLinks {
+        &mut self.unconfirmed
     }
 
     /// The node's log is durable up to this LSN. Only shard 0 needs it.

@@ -256,7 +256,7 @@ impl Shard {
         self.read_and_watch(now, out);
         self.close_confirmed_links(now, out);
         self.flush(now, out);
-        self.cluster.unconfirmed.withhold(out);
+        self.cluster.unconfirmed().withhold(out);
         self.requests.assert_tick_is_done();
         assert!(!self.replica.reads.has_queued(), "local reads are left after a tick");
     }
@@ -328,7 +328,7 @@ impl Shard {
     }
 
     fn close_confirmed_links(&mut self, now: Now, out: &mut Effects) {
-        for link in self.cluster.unconfirmed.confirmed_links() {
+        for link in self.cluster.unconfirmed().confirmed_links() {
             self.close_link(now, link, out);
         }
     }
@@ -466,7 +466,7 @@ impl Shard {
                     .push((Recipient::FIRST, CrossShardMessage::Writes(replica.storage.write_counts())));
             }
             CrossShardMessage::Writes(writes) => self.cluster.on_writes(writes),
-            CrossShardMessage::Confirmed(peer) => drop(self.cluster.unconfirmed.confirm(peer)),
+            CrossShardMessage::Confirmed(peer) => drop(self.cluster.unconfirmed().confirm(peer)),
             CrossShardMessage::DropFormerCopies(copies) => cx.emit(Outcome::DropFormerCopies(copies)),
             CrossShardMessage::FormerCopiesDropped => self.cluster.on_former_copies_dropped(out),
             CrossShardMessage::Hint(slot, write) => {
@@ -519,7 +519,7 @@ impl Shard {
             self.shared.peers.set_tag(now, active.topology.tag());
             self.requests.on_new_epoch(&self.shared.context(now, out));
             self.watches.on_cluster_changed();
-            self.cluster.unconfirmed.on_topology(self.shared.config.node, &active.topology);
+            self.cluster.unconfirmed().on_topology(self.shared.config.node, &active.topology);
             let members = active.topology.members().iter().map(|member| member.node);
             for link in self.shared.peers.detector_mut().set_members(now.mono, members) {
                 self.close_link(now, link, out);

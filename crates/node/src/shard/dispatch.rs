@@ -279,7 +279,7 @@ impl Shard {
         let Some(replaced) = cx.peers.add_link(now, cx.topology, link, peer, direction) else {
             return out.close.push(link);
         };
-        self.cluster.unconfirmed.on_link_up(link, peer.node);
+        self.cluster.unconfirmed().on_link_up(link, peer.node);
         self.replica.seals.send_latest(cx, link);
         self.cluster.send_disk_report(cx, link, &peer);
         self.requests.truncator().send_marks(cx, &self.replica, link);
@@ -325,7 +325,7 @@ impl Shard {
     }
 
     pub(super) fn on_peer(&mut self, now: Now, link: LinkId, message: PeerMessage, out: &mut Effects) {
-        if self.cluster.unconfirmed.ignores(link, &message) {
+        if self.cluster.unconfirmed().ignores(link, &message) {
             return;
         }
         if let PeerMessage::LatestSeal { through } = message {
