@@ -5,8 +5,8 @@
 //! cargo run -p quorate-wal --example queue -- DIR pop            # prints the oldest job, and finishes it
 //! ```
 //!
-//! The log does not store its checkpoint, so the consumer appends a record for each job that it has finished. A crash between
-//! the work and that record delivers the job again: each is delivered at least once.
+//! The consumer stores a checkpoint for each job that it has finished, which works on a full disk too. A crash between the work
+//! and that checkpoint delivers the job again: each is delivered at least once.
 
 use std::io::{self, Write};
 use std::pin::pin;
@@ -20,8 +20,6 @@ use quorate_wal::{Error, Io, Lsn, Options, OwnedRecord, StdIo, Wal};
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 const JOB: u8 = 1;
-/// Its payload is an LSN, up to which all jobs are finished.
-const FINISHED: u8 = 2;
 
 /// Each task takes a clone.
 #[derive(Clone)]
@@ -31,73 +29,48 @@ pub(crate) struct Producer {
 
 pub(crate) struct Consumer {
     wal: Wal,
-    /// No job before this record is unfinished.
+    /// The oldest unfinished job.
     next: Lsn,
 }
 
 pub(crate) fn open(options: &Options, io: Arc<dyn Io>) -> Result<(Producer, Consumer)> {
     let (wal, recovery) = Wal::open(options, io)?;
-    let mut finished = Lsn::ZERO;
-    let mut replay = recovery.replay(recovery.oldest_lsn())?;
-    while let Some(record) = replay.next_record()? {
-        if record.kind == FINISHED {
-            finished = Lsn::new(u64::from_le_bytes(record.payload.try_into()?));
-        }
-    }
-    wal.checkpoint(finished);
-    Ok((Producer { wal: wal.clone() }, Consumer { wal, next: finished.next() }))
+    Ok((Producer { wal: wal.clone() }, Consumer { wal, next: recovery.resume_lsn() }))
 }
 
 impl Producer {
     /// Returns when the job is durable. If the future is dropped before that, the job may still be delivered.
     pub(crate) async fn push(&self, job: &[u8]) -> Result<Lsn> {
-        // The rest of the segment is left to the consumer, which must append in order to free space.
         if self.wal.is_out_of_room() {
             return Err("the disk is full, and the job was rejected: finish jobs or free space".into());
         }
-        store(&self.wal, JOB, job).await
+        let append = self.wal.append_async(JOB, &[job]).await?;
+        let lsn = append.lsn();
+        match append.await {
+            // The record is still staged, so another append would store it twice.
+            Err(Error::NoRoom { .. }) => Ok(self.wal.when_durable(lsn).await?),
+            result => Ok(result?),
+        }
     }
 }
 
 impl Consumer {
     /// The oldest unfinished job, if there is one. It reads from the disk in the caller's thread. A service would wait for more
     /// with `wal.subscribe().reached(self.next).await`.
-    pub(crate) fn peek(&mut self) -> Result<Option<OwnedRecord>> {
-        while let Some(record) = self.wal.read(self.next)? {
-            if record.kind == JOB {
-                return Ok(Some(record));
-            }
-            self.next = self.next.next();
-        }
-        Ok(None)
+    pub(crate) fn peek(&self) -> Result<Option<OwnedRecord>> {
+        Ok(self.wal.read(self.next)?)
     }
 
-    /// Durably removes the job that `peek` has returned.
+    /// Durably removes the job that `peek` has returned. It syncs the checkpoint in the caller's thread.
     pub(crate) async fn finish(&mut self, job: &OwnedRecord) -> Result<()> {
-        store(&self.wal, FINISHED, &job.lsn.get().to_le_bytes()).await?;
-        self.next = job.lsn.next();
-        // The new record follows the job, so this checkpoint keeps it.
-        self.wal.checkpoint(job.lsn);
+        self.wal.when_durable(job.lsn).await?;
+        self.next = self.wal.store_checkpoint(job.lsn)?.next();
         Ok(())
     }
 
     pub(crate) fn close(self) -> Result<()> {
         self.wal.recycle()?;
         Ok(self.wal.close()?)
-    }
-}
-
-/// Waits for room in the staging area, and then for the disk.
-async fn store(wal: &Wal, kind: u8, payload: &[u8]) -> Result<Lsn> {
-    let append = wal.append_async(kind, &[payload]).await?;
-    let lsn = append.lsn();
-    match append.await {
-        // The record is still staged, so another append would store it twice.
-        Err(error @ Error::NoRoom { .. }) => {
-            eprintln!("{error}");
-            Ok(wal.when_durable(lsn).await?)
-        }
-        result => Ok(result?),
     }
 }
 

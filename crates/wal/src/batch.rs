@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::Lsn;
+use crate::directory::Directory;
 use crate::frame::{Binding, FrameFields, FrameKind};
 use crate::io::IoFile;
 use crate::mutants::mutant;
@@ -40,6 +41,7 @@ pub struct Batch {
     /// A frame without records, written at `end`.
     pub(crate) control: Option<FrameKind>,
     pub(crate) file: Arc<dyn IoFile>,
+    pub(crate) directory: Arc<Directory>,
     pub(crate) binding: Binding,
     /// Known durable when the batch was taken.
     pub(crate) durable_lsn: Lsn,
@@ -105,10 +107,14 @@ impl Batch {
         Ok(())
     }
 
-    /// Syncs the segment if this batch asks for a sync.
+    /// Syncs the segment if this batch asks for a sync. It then fails if the log has lost its lock, because the next run may not
+    /// find the records.
     pub fn sync(&self) -> io::Result<()> {
         mutant!(AckBeforeSync => return Ok(()));
-        if self.syncs { sync(&*self.file) } else { Ok(()) }
+        if self.syncs {
+            sync(&*self.file)?;
+        }
+        if self.syncs || self.rotates() { self.directory.check_lock() } else { Ok(()) }
     }
 }
 

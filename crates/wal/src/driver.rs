@@ -4,7 +4,7 @@
 //! Records that arrive meanwhile form the next batch.
 //!
 //! Invariants:
-//! - the lock is never held across a call to the disk;
+//! - the lock of the state is never held across a call to the disk;
 //! - a leader that finishes wakes the waiters of its batch, and hands over to a blocked waiter of the next batch, or else
 //!   to the flusher thread. So a sync request never has to be repeated;
 //! - the next leader yields to the woken writers, which usually append again. Otherwise full batches alternate with batches
@@ -20,6 +20,8 @@ use std::sync::{Arc, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
+use crate::checkpoint::Stored;
+use crate::directory::Directory;
 use crate::hooks::Listener;
 use crate::io::{Io, LockGuard};
 use crate::machine::{Machine, Marks};
@@ -31,9 +33,13 @@ use crate::sync::thread::JoinHandle;
 use crate::sync::{Condvar, Mutex, MutexGuard};
 use crate::{Error, Lsn};
 
+// This one comes first, so that the documentation of `Wal` begins with its methods.
+mod wal;
+
 mod append;
 mod backpressure;
 mod callbacks;
+mod checkpoint;
 mod erasure;
 mod lead;
 mod read;
@@ -42,7 +48,6 @@ mod retain;
 mod stepped;
 mod tail;
 mod threads;
-mod wal;
 mod watermark;
 
 pub use append::Append;
@@ -61,6 +66,9 @@ pub type OnDurable = Arc<dyn Fn(Lsn) + Send + Sync>;
 pub(crate) struct Shared {
     pub(crate) io: Arc<dyn Io>,
     pub(crate) dir: PathBuf,
+    directory: Arc<Directory>,
+    /// Locked before `state`, and while a checkpoint is being stored.
+    stored: Mutex<Stored>,
     /// What appends wait for.
     pub(crate) durability: Durability,
     pub(crate) maintenance: Maintenance,
@@ -120,13 +128,24 @@ pub(crate) struct State {
     recent_sync: RecentSync,
 }
 
-/// The threads, all started lazily.
+/// The threads. They are started when they are needed, and again later if that fails.
 #[derive(Default)]
 struct Threads {
     closing: bool,
-    flusher_started: bool,
+    flusher: Flusher,
     preparer_started: bool,
     handles: Vec<JoinHandle<()>>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Flusher {
+    #[default]
+    Unneeded,
+    Running,
+    /// It could not be started.
+    Missing,
+    /// It is missing, and another thread does its work just now.
+    Replaced,
 }
 
 /// The state of the two wait queues.
@@ -160,7 +179,13 @@ pub(crate) type Guard<'a> = MutexGuard<'a, State>;
 const OS_TICK: Duration = Duration::from_millis(100);
 
 impl Shared {
-    fn new(options: &Options, io: Arc<dyn Io>, machine: Machine, lock: Box<dyn LockGuard>) -> Self {
+    fn new(
+        options: &Options,
+        io: Arc<dyn Io>,
+        machine: Machine,
+        lock: Box<dyn LockGuard>,
+        stored: Stored,
+    ) -> Self {
         use Durability::{Durable, Written};
         let (durability, tick, group_bytes, overdue) = match options.sync {
             SyncPolicy::Group { max_wait } if !max_wait.is_zero() => {
@@ -172,8 +197,10 @@ impl Shared {
         };
         let marks = machine.marks();
         Self {
-            io,
+            io: machine.directory.io.clone().unwrap_or(io),
             dir: options.dir.clone(),
+            directory: Arc::clone(&machine.directory),
+            stored: Mutex::new(stored),
             durability,
             maintenance: options.maintenance,
             listener: options.listener.clone(),
@@ -227,6 +254,13 @@ impl Shared {
         if !state.machine.is_busy() && state.pending_request().is_some() {
             self.wake_flusher(state);
         }
+    }
+
+    /// Requests `durability` for all staged records.
+    fn request_all(self: &Arc<Self>, durability: Durability) {
+        let mut state = self.state();
+        self.request(&mut state, Lsn::new(u64::MAX), durability);
+        self.replace_flusher(state);
     }
 
     /// Requests a sync for newly staged records that a future already waits for.

@@ -4,7 +4,7 @@
 //! durable) is not an error: recovery reports it and continues.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::Lsn;
@@ -92,9 +92,11 @@ pub enum Error {
     },
     /// The disk is full, and pending records need another segment. They stay in memory and are retried automatically;
     /// durable records are not affected. Free space and [wait again](crate::Append#a-full-disk), but do not append them again.
+    /// A lack of file descriptors for that segment has the same effect.
     #[error(
-        "the disk of the log in {dir} has no space for another segment: {source}. Records up to LSN {written} are \
-         written; later ones wait in memory until there is space"
+        "{}: {source}. Records up to LSN {written} are written; later ones wait in memory until there is {}",
+        lack(.dir, .source).0,
+        lack(.dir, .source).1
     )]
     NoRoom {
         /// The log's directory.
@@ -118,7 +120,7 @@ pub enum Error {
     /// An atomic batch without records. Nothing was appended.
     #[error("empty batch: nothing was appended")]
     EmptyBatch,
-    /// An earlier write or sync failed; or a hook, subscriber or waker panicked, or a thread could not start (see
+    /// An earlier write or sync failed; or a hook, subscriber or waker panicked, or the directory or its lock was removed (see
     /// `action`). Records that were not durable may or may not be on disk. This handle never writes again, because a later
     /// successful sync would prove nothing (fsyncgate, 2018). Reopen the log to recover.
     #[error(
@@ -138,7 +140,7 @@ pub enum Error {
     /// The log was closed by its owner. The record was rejected.
     #[error("the log is closed: the record was rejected")]
     Closed,
-    /// The last handle was dropped without [`close`](crate::Wal::close) while a caller waited. The log is left as after a
+    /// The last handle was dropped while a caller waited, or [`close`](crate::Wal::close) failed. The log is left as after a
     /// crash. Nothing more is written: another process may own the directory by now.
     #[error(
         "the log in {dir} was dropped with pending records: those up to LSN {durable} are durable, later ones may \
@@ -190,6 +192,14 @@ impl Error {
         let path = path.into();
         move |source| Self::Io { action, path, source: Arc::new(source) }
     }
+}
+
+/// What keeps a log from making another segment, and what it waits for.
+fn lack(dir: &Path, source: &io::Error) -> (String, &'static str) {
+    if crate::space::is_lack_of_descriptors(source) {
+        return (format!("the log in {} can't open another file", dir.display()), "a free descriptor");
+    }
+    (format!("the disk of the log in {} has no space for another segment", dir.display()), "space")
 }
 
 /// Where durable bytes are damaged, and the evidence that they were durable.

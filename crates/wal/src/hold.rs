@@ -13,6 +13,7 @@
 
 use std::sync::{Arc, PoisonError, Weak};
 
+use crate::directory::SharedLock;
 use crate::io::LockGuard;
 use crate::sync::{Mutex, MutexGuard};
 
@@ -22,7 +23,7 @@ pub(crate) struct Holds(Arc<HoldTable>);
 
 struct HoldTable {
     #[cfg_attr(not(feature = "mmap"), expect(dead_code, reason = "only maps take holds"))]
-    lock: Weak<SharedLock>,
+    lock: Weak<Box<dyn LockGuard>>,
     state: Mutex<State>,
 }
 
@@ -32,17 +33,18 @@ enum State {
     Over,
 }
 
-type SharedLock = Box<dyn LockGuard>;
-
 /// The lock of a log's directory, shared with the holds.
-struct LogLock(#[expect(dead_code, reason = "dropping the last one releases the lock")] Arc<SharedLock>);
+struct LogLock(SharedLock);
 
-impl LockGuard for LogLock {}
+impl LockGuard for LogLock {
+    fn is_held(&self) -> bool {
+        self.0.is_held()
+    }
+}
 
 impl Holds {
     /// The holds for the directory that `lock` protects, and the log's share of the lock.
-    pub(crate) fn under(lock: SharedLock) -> (Self, SharedLock) {
-        let lock = Arc::new(lock);
+    pub(crate) fn under(lock: SharedLock) -> (Self, Box<dyn LockGuard>) {
         let table = HoldTable { lock: Arc::downgrade(&lock), state: Mutex::new(State::Held(0)) };
         (Self(Arc::new(table)), Box::new(LogLock(lock)))
     }
@@ -67,7 +69,7 @@ impl Holds {
 pub(crate) struct Hold {
     holds: Holds,
     #[expect(dead_code, reason = "keeps the directory locked")]
-    lock: Arc<SharedLock>,
+    lock: SharedLock,
 }
 
 #[cfg(feature = "mmap")]

@@ -84,6 +84,11 @@ pub trait Io: Send + Sync {
     /// Takes the exclusive lock on a file, made if necessary, until the guard is dropped.
     /// Held elsewhere: [`io::ErrorKind::WouldBlock`], at once.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>>;
+    /// An `Io` for `dir` and the files in it, which stays with that directory if its path comes to mean another one. The default
+    /// is `None`: a log then goes by the path, and relies on [`LockGuard::is_held`].
+    fn open_dir(&self, _dir: &Path) -> io::Result<Option<Arc<dyn Io>>> {
+        Ok(None)
+    }
     /// Fills `bytes` with random bits.
     fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()>;
     /// Time since some fixed moment; never runs backwards.
@@ -119,6 +124,15 @@ pub trait Io: Send + Sync {
             Some(_) if dir.file_name().is_none() => self.sync_dir(&dir.join("..")),
             Some(parent) => match self.sync_dir(parent) {
                 Err(e) if e.kind() == io::ErrorKind::PermissionDenied => self.sync_file_system(dir),
+                // If only the parent has a file system without syncs, `dir` is a mount point, and its name is not ours to keep.
+                Err(e)
+                    if matches!(
+                        e.kind(),
+                        io::ErrorKind::InvalidInput | io::ErrorKind::ReadOnlyFilesystem
+                    ) =>
+                {
+                    self.sync_dir(dir)
+                }
                 synced => synced,
             },
             None => Ok(()),
@@ -164,6 +178,11 @@ pub trait IoFile: Send + Sync {
 
     /// Asks that the next read of `bytes` at `offset` comes from the device, not from a cache. It may have no effect.
     fn forget_cached(&self, _offset: u64, _bytes: u64) {}
+
+    /// Whether the file has a second name (a hard link), such as in a backup. The default is `false`.
+    fn has_other_names(&self) -> io::Result<bool> {
+        Ok(false)
+    }
 
     /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
@@ -224,8 +243,31 @@ pub trait IoFile: Send + Sync {
     }
 }
 
+/// Takes the place of a file that was closed.
+pub(crate) struct ClosedFile;
+
+impl IoFile for ClosedFile {
+    fn pread(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::NotConnected.into())
+    }
+    fn pwrite(&self, _: &[u8], _: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::NotConnected.into())
+    }
+    fn sync_data(&self) -> io::Result<()> {
+        Err(io::ErrorKind::NotConnected.into())
+    }
+    fn len(&self) -> io::Result<u64> {
+        Err(io::ErrorKind::NotConnected.into())
+    }
+}
+
 /// Keeps a lock until dropped.
-pub trait LockGuard: Send + Sync {}
+pub trait LockGuard: Send + Sync {
+    /// Whether the locked file still has its name, so that nobody else can lock that. The default is `true`.
+    fn is_held(&self) -> bool {
+        true
+    }
+}
 
 /// A file's bytes in memory, read-only.
 #[cfg(feature = "mmap")]

@@ -12,7 +12,7 @@ use crate::recovery::TailState;
 use crate::replay::Span;
 use crate::scan::{Position, Scanner, SearchResult, Window, orphan_frame};
 use crate::segment::{BLANK_BYTES, Begun, FileRole, HeaderFault, SEGMENT_HEADER_BYTES, SegmentHeader};
-use crate::{Error, Lsn};
+use crate::{Error, Lsn, checkpoint};
 
 /// The least distance between two positions that a scan keeps.
 pub(crate) const POSITION_STEP_BYTES: u64 = 64 << 10;
@@ -37,6 +37,8 @@ pub(crate) struct Layout {
     pub(crate) headerless: Option<Headerless>,
     pub(crate) new: Vec<u64>,
     pub(crate) free: Vec<u64>,
+    /// The names of stored checkpoints. A log writes one, but a copy over an older copy can have more.
+    pub(crate) checkpoints: Vec<String>,
 }
 
 /// A `.seg` without a readable header.
@@ -91,11 +93,13 @@ impl Layout {
     /// Reads the file names only.
     pub(crate) fn list(io: &dyn Io, dir: &Path) -> Result<Self, Error> {
         let mut layout = Self::default();
-        for role in names(io, dir)? {
-            match role {
-                FileRole::Segment(index) => layout.indices.push(index),
-                FileRole::New(index) => layout.new.push(index),
-                FileRole::Free(index) => layout.free.push(index),
+        for name in io.list(dir).map_err(Error::io("list", dir))? {
+            match FileRole::of(&name) {
+                Some(FileRole::Segment(index)) => layout.indices.push(index),
+                Some(FileRole::New(index)) => layout.new.push(index),
+                Some(FileRole::Free(index)) => layout.free.push(index),
+                None if checkpoint::lsn_of(&name).is_some() => layout.checkpoints.push(name),
+                None => {}
             }
         }
         layout.indices.sort_unstable();

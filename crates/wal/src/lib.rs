@@ -9,24 +9,25 @@
 //!
 //! # let dir = tempfile::tempdir()?;
 //! # let dir = dir.path();
-//! let options = Options::new(dir).segment_bytes(1 << 20);
-//! let (wal, recovery) = Wal::open(&options, StdIo::shared())?;
-//! recovery.replay(recovery.oldest_lsn())?.for_each::<quorate_wal::Error>(|record| {
+//! let (wal, recovery) = Wal::open(&Options::new(dir), StdIo::shared())?;
+//! recovery.replay(recovery.resume_lsn())?.for_each::<quorate_wal::Error>(|record| {
 //!     println!("{} {} {:?}", record.lsn, record.kind, record.payload);
 //!     Ok(())
 //! })?;
 //! let append = wal.append(1, &[b"key", b"value"])?; // staged, one copy
 //! let lsn = append.wait()?;                          // or `append.await?`, on any executor
-//! assert!(wal.durable_lsn() >= lsn);
-//! wal.checkpoint(lsn);                               // the records up to here are no longer needed
-//! wal.recycle()?;                                    // waits until their whole segments are gone
+//! wal.store_checkpoint(lsn)?;                        // the records up to here are no longer needed
 //! wal.close()?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! These six calls are all that an ordinary program needs: [`Wal::open`], [`Recovery::replay`], [`Wal::append`],
+//! [`Append::wait`], [`Wal::store_checkpoint`] and [`Wal::close`].
+//!
 //! # Checkpoints
-//! [`Wal::checkpoint`] allows the log to recycle whole segments. It is **not stored**, so the next run can find older records
-//! again. Store the LSN with your own state and replay from the record after it, as the examples `map` and `queue` do.
+//! A checkpoint allows the log to recycle whole segments. [`Wal::store_checkpoint`] makes it durable, and the next run replays
+//! from [`Recovery::resume_lsn`], as in the example `queue`. A program that keeps the LSN with its own state calls
+//! [`Wal::checkpoint`] instead, which is **not stored**, as in the example `map`.
 //!
 //! # Ways to read
 //! [`Recovery::replay`] delivers what earlier runs have left. [`Wal::read`] and [`Wal::read_range`] fetch records by their LSN
@@ -58,11 +59,13 @@
 //! intact records or to truncate the log. Repair is never automatic.
 //!
 //! # A full disk
-//! The next segment is prepared when the active one is a quarter full. If there is no space, appends continue, preparation
+//! The next segment is prepared when the active one is a quarter full. It is made smaller if it does not fit, down to
+//! 64 KiB. If there is no space for that, or no file descriptor, appends continue, preparation
 //! is retried every second, and [`Wal::is_short_of_room`] is true: checkpoint if you can. At three quarters
 //! [`Wal::is_out_of_room`] is true too: reject new records then. Once the active segment is full, records wait in memory
 //! ([`Error::NoRoom`]): [go on waiting](Append#a-full-disk) for them, and do not append them again.
-//! Opening needs 64 KiB of free space. On copy-on-write file systems (btrfs, ZFS) every write needs
+//! Opening needs 4 KiB of free space, or 64 KiB with [`Options::shrink_segments`].
+//! On copy-on-write file systems (btrfs, ZFS) every write needs
 //! space and may have to wait: keep a reserve file that [`Options::make_room`] can delete.
 //!
 //! # What is synced, when
@@ -72,6 +75,7 @@
 //! | a full segment, its seal | the same | before the next one's header is written |
 //! | a segment's first 4 KiB, and its size | the same | before it gets its name: later syncs change no metadata |
 //! | names of segments | [`Io::sync_dir`]: `fsync` of the directory | when one is made, before it is written to; after each that retires |
+//! | a stored checkpoint | the same | before it frees a segment |
 //! | the log's own name | `fsync` of the directory above | at every open, even if it existed; of all above that the open had to make ([`Io::ensure_dir`]) |
 //! | what recovery reads | both | before it is read. Old segments of short runs are not synced again, so run `sync` after you copy a log |
 //!
@@ -81,7 +85,7 @@
 //! - *macOS*: `fsync` leaves them in the drive's cache; `std`, and so [`StdIo`], issues `F_FULLFSYNC` for files and
 //!   directories alike, and is as slow as that.
 //! - *Windows*: `FlushFileBuffers` for files. Directories cannot be synced there: names are as safe as NTFS's journal makes
-//!   them. Not tested.
+//!   them, and so is a stored checkpoint. Tested only with [its rules](testkit::SimIo::apply_windows_rules) on the simulated disk.
 //! - *Network file systems*: NFS promises a sync to be on the server's disk if its export is `sync`; SMB and FUSE promise
 //!   what their server does. Locks may be local to a machine: two machines must not open one log.
 //!
@@ -89,6 +93,8 @@
 //! - Records acknowledged as durable are replayed in order and unaltered, or opening or replay returns a specific error.
 //! - What is replayed was appended; LSNs are dense; a batch is there whole or not at all.
 //! - After a failed write or sync nothing is acknowledged, written or retried again. A full disk is the exception.
+//! - Once its directory or its file `LOCK` is removed, a log acknowledges nothing as durable, and stops. On Unix it never renames
+//!   or removes a file in another directory.
 //! - Opening changes no segment that holds a record, whether whole, torn or damaged. It replaces only a newest segment
 //!   without a trace of one (only zeros after its header and marks, up to byte 4,096). Replayed records are durable before
 //!   they are delivered.
@@ -118,7 +124,9 @@
 #![warn(missing_debug_implementations)]
 
 mod batch;
+mod checkpoint;
 mod debug;
+mod directory;
 mod error;
 mod released;
 mod task;

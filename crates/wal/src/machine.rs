@@ -26,16 +26,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::batch::{Batch, Placed, Rotation};
+use crate::directory::Directory;
 use crate::frame::{FrameKind, RECORD_HEADER_BYTES, SEAL_BYTES};
 use crate::hold::Holds;
-use crate::io::{Io, IoFile, LockGuard};
+use crate::io::{ClosedFile, Io, IoFile, LockGuard};
 use crate::mutants::mutant;
 use crate::options::{Durability, Limits, Options, RecoveryMode};
-use crate::recovery::{Recovery, lock_log, recover};
+use crate::recovery::{Recovery, recover};
 use crate::repair::truncate_locked;
 use crate::segment::{Begun, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::staging::Staging;
-use crate::task::Prepared;
+use crate::task::{Prepared, TaskKind};
 use crate::{Error, LogId, Lsn};
 
 mod erasure;
@@ -95,6 +96,7 @@ pub(crate) struct Active {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OldSegment {
     pub(crate) index: u64,
+    pub(crate) epoch: u64,
     pub(crate) first_lsn: Lsn,
     pub(crate) last_lsn: Lsn,
     pub(crate) bytes: u64,
@@ -104,6 +106,7 @@ pub(crate) struct OldSegment {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentRange {
     pub(crate) index: u64,
+    pub(crate) epoch: u64,
     pub(crate) first_lsn: Lsn,
     /// Its last valid record; `None` for the active segment.
     pub(crate) last_lsn: Option<Lsn>,
@@ -119,6 +122,7 @@ enum InFlight {
 /// The log without its disk.
 pub struct Machine {
     dir: PathBuf,
+    pub(crate) directory: Arc<Directory>,
     limits: Limits,
     staging: Staging,
     active: Active,
@@ -138,6 +142,8 @@ pub struct Machine {
     in_flight: InFlight,
     task_in_flight: bool,
     prepare_failed: Option<Arc<io::Error>>,
+    /// The rest of a retirement, which must be the next task.
+    unfinished: Option<TaskKind>,
     postponed: Option<space::Postponed>,
     stopped: Option<Error>,
 }
@@ -159,7 +165,8 @@ impl Machine {
         let limits = options.check()?;
         let dir = &options.dir;
         io.ensure_dir(dir).map_err(Error::io("make, or sync the directory above,", dir))?;
-        let lock = lock_log(&**io, dir)?;
+        let (directory, lock) = Directory::lock(&**io, dir)?;
+        let io = directory.io.as_ref().unwrap_or(io);
         if let RecoveryMode::TruncateAt(last) = options.recovery {
             options.check_reach(last)?;
             truncate_locked(&**io, dir, last)?;
@@ -170,6 +177,7 @@ impl Machine {
         let last = recovery.last_lsn();
         let machine = Self {
             dir: dir.clone(),
+            directory: Arc::new(directory),
             limits: Limits { starts_small: recovery.starts_small, ..limits },
             staging: Staging::new(last.next(), limits.frame_bytes_target),
             active,
@@ -186,6 +194,7 @@ impl Machine {
             in_flight: InFlight::None,
             task_in_flight: false,
             prepare_failed: None,
+            unfinished: None,
             postponed: None,
             stopped: None,
         };
@@ -215,9 +224,15 @@ impl Machine {
         let kept = self.kept.get(self.kept.partition_point(|kept| kept.last_lsn < lsn));
         let active = &self.active.header;
         Ok(kept.map_or(
-            SegmentRange { index: active.index, first_lsn: active.first_lsn, last_lsn: None },
+            SegmentRange {
+                index: active.index,
+                epoch: active.epoch,
+                first_lsn: active.first_lsn,
+                last_lsn: None,
+            },
             |kept| SegmentRange {
                 index: kept.index,
+                epoch: kept.epoch,
                 first_lsn: kept.first_lsn,
                 last_lsn: Some(kept.last_lsn),
             },
@@ -416,6 +431,7 @@ impl Machine {
             frames: Vec::new(),
             control: None,
             file: Arc::clone(&self.active.file),
+            directory: Arc::clone(&self.directory),
             binding: self.active.header.binding(),
             durable_lsn: self.marks.durable,
             last_lsn: self.marks.written,
@@ -474,6 +490,7 @@ impl Machine {
         if let Some(rotation) = batch.rotation {
             self.kept.push_back(OldSegment {
                 index: self.active.header.index,
+                epoch: self.active.header.epoch,
                 first_lsn: self.active.header.first_lsn,
                 last_lsn: rotation.header.previous.last_lsn,
                 bytes: rotation.header.previous.end,
@@ -499,6 +516,12 @@ impl Machine {
     pub(crate) fn abandon(&mut self) {
         let durable = self.marks.durable;
         self.stopped.get_or_insert_with(|| Error::Dropped { dir: self.dir.clone(), durable });
+    }
+
+    /// Closes the files of a log that has stopped, because Windows would not let the next run replace them.
+    pub(crate) fn close_files(&mut self) {
+        assert!(self.stopped.is_some(), "a running log closes its files");
+        (self.active.file, self.next, self.postponed) = (Arc::new(ClosedFile), None, None);
     }
 
     /// Poisons the log after a fatal failure in the driver.

@@ -84,6 +84,12 @@ mutants! {
     TailPassesDurable: "a tail delivers what is written but not yet durable",
     BlockNotChecked: "a read by position does not compare the checksum of its block",
     ReadPassesSegmentEnd: "a read by position takes frames after the end of a truncated segment",
+    LostLockIgnored: "a log goes on after its lock was removed",
+    LinkedFileReused: "a file is reused although a backup has a hard link to it",
+    CheckpointNotSynced: "the name of a stored checkpoint is not synced",
+    CheckpointNotBoundToSegment: "a stored checkpoint counts for any segment that has its LSN",
+    CheckpointPassesSegmentEnd: "a stored checkpoint counts beyond the end of its truncated segment",
+    CheckpointConfirmsNothing: "recovery copies checkpointed records out of the segment that the checkpoint names",
 }
 
 #[cfg(feature = "mutants")]

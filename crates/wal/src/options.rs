@@ -71,15 +71,16 @@ pub enum Maintenance {
     Inline,
 }
 
-/// The log's settings; the defaults suit a server's main log.
+/// The log's settings; with the defaults, its files grow with its records.
 #[derive(Clone, Debug)]
 pub struct Options {
     pub(crate) dir: PathBuf,
     pub(crate) segment_bytes: u64,
+    pub(crate) has_default_segments: bool,
     pub(crate) shrinks_segments: bool,
     pub(crate) record_bytes_max: u64,
     pub(crate) staged_bytes_max: u64,
-    pub(crate) spare_segments_max: usize,
+    pub(crate) spare_segments_max: Option<usize>,
     pub(crate) sync: SyncPolicy,
     pub(crate) maintenance: Maintenance,
     pub(crate) recovery: RecoveryMode,
@@ -108,10 +109,11 @@ impl Options {
         Self {
             dir: dir.into(),
             segment_bytes: SEGMENT_BYTES,
+            has_default_segments: true,
             shrinks_segments: false,
             record_bytes_max: RECORD_BYTES_MAX,
             staged_bytes_max: STAGED_BYTES_MAX,
-            spare_segments_max: SPARE_SEGMENTS_MAX,
+            spare_segments_max: None,
             sync: SyncPolicy::Always,
             maintenance: Maintenance::Thread,
             recovery: RecoveryMode::Strict,
@@ -123,15 +125,19 @@ impl Options {
     }
 
     /// Bytes of each new segment: a multiple of 8, at least [`SEGMENT_BYTES_MIN`]. Existing ones keep theirs.
-    /// The first ones after opening may be smaller: 4, 8 and 16 MiB with the default, and from 4 KiB on after several short runs.
+    /// The first ones after opening may be smaller: from 4 MiB on, and from 4 KiB on after several short runs. So is one for
+    /// which the disk has no room.
+    ///
+    /// Default: a new log begins with 32 KiB, and a later run with twice what the last segment has in it. Segments then grow to
+    /// [`SEGMENT_BYTES`].
     #[must_use]
     pub fn segment_bytes(self, bytes: u64) -> Self {
-        Self { segment_bytes: bytes, ..self }
+        Self { segment_bytes: bytes, has_default_segments: false, ..self }
     }
 
     /// Limits each new segment to a quarter of the disk's [free space](crate::Io::free_bytes), but not below 64 KiB or the
     /// records that wait for it. The log then keeps working on a nearly full disk, and leaves room for the checkpoint that
-    /// shortens it. Short runs do not make its first segment smaller. Default: segments have their full size.
+    /// shortens it. Its first segment is a reserve, and does not start small. Default: a segment shrinks only if it does not fit.
     #[must_use]
     pub fn shrink_segments(self) -> Self {
         Self { shrinks_segments: true, ..self }
@@ -149,10 +155,11 @@ impl Options {
         Self { staged_bytes_max: bytes, ..self }
     }
 
-    /// Recycled segments kept for use; more are removed.
+    /// Recycled segments kept for use; more are removed. Default: [`SPARE_SEGMENTS_MAX`], and one after
+    /// [`Wal::recycle`](crate::Wal::recycle).
     #[must_use]
     pub fn spare_segments_max(self, count: usize) -> Self {
-        Self { spare_segments_max: count, ..self }
+        Self { spare_segments_max: Some(count), ..self }
     }
 
     /// What appends wait for.
@@ -236,7 +243,8 @@ impl Options {
             record_bytes_max,
             staged_bytes_max: self.staged_bytes_max,
             frame_bytes_target: FRAME_BYTES_TARGET.min(self.segment_bytes / 8),
-            spare_segments_max: self.spare_segments_max,
+            spare_segments_max: self.spare_segments_max.unwrap_or(SPARE_SEGMENTS_MAX),
+            spares_after_recycle: self.spare_segments_max.unwrap_or(1),
         })
     }
 }
@@ -251,4 +259,5 @@ pub(crate) struct Limits {
     pub(crate) staged_bytes_max: u64,
     pub(crate) frame_bytes_target: u64,
     pub(crate) spare_segments_max: usize,
+    pub(crate) spares_after_recycle: usize,
 }

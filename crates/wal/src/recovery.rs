@@ -1,8 +1,8 @@
 //! Recovery: from a directory to a writable log.
 //!
-//! 1. Lock; sync the segments and the directory *before* reading, so that a power cut cannot undo what was read (redb
-//!    issue 299).
-//! 2. Read all headers, check the chain, find the end of the newest segment ([`layout`](crate::layout)).
+//! 1. Lock, read all headers, and check the chain ([`layout`](crate::layout)).
+//! 2. Sync the segments and the directory, so that a power cut cannot undo what is read (redb issue 299). Then find the end of
+//!    the newest segment.
 //! 3. Start a new segment, whose header names the last record *confirmed* durable. Later intact frames are copied into it
 //!    and synced before it is renamed into the log: after an EIO, Linux still serves pages that are not on disk.
 //!
@@ -15,11 +15,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::checkpoint::{self, Stored};
 use crate::error::CorruptionProof;
 use crate::frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameFields, FrameHeader, FrameKind, SEAL_BYTES};
 use crate::hold::Holds;
 use crate::hooks::RecoveryReport;
-use crate::io::{Io, IoFile, LockGuard, OpenMode, random_u64};
+use crate::io::{Io, IoFile, OpenMode, random_u64};
 use crate::layout::{Layout, Segment, Tail, corrupt};
 use crate::machine::{Active, OldSegment};
 use crate::mutants::mutant;
@@ -28,11 +29,14 @@ use crate::scan::{Position, Window};
 use crate::segment::{Begun, FileRole, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::space::{self, SpaceReclaimer};
 use crate::spent::Spent;
-use crate::task::{fill_zero, fix_size};
+use crate::task::{fill_zero, fix_size, unlink_from_backup};
 use crate::{Error, LogId, Lsn, Options, SEGMENT_BYTES_MIN};
 
 /// Size of the segment that recovery creates, unless it must hold more: zeroing 64 MiB would delay opening by a second.
 pub(crate) const FIRST_BYTES: u64 = 4 << 20;
+
+/// The first segment of a new log with the default sizes. From 4 KiB, a busy log would need two more rotations to grow.
+const NEW_LOG_BYTES: u64 = 32 << 10;
 
 /// The space that earlier runs may leave unused in their last segments before a run starts with a smaller one.
 const UNUSED_BYTES_MAX: u64 = 2 * FIRST_BYTES;
@@ -66,9 +70,18 @@ pub struct Recovery {
     skipped_damage: Option<Error>,
     /// Whether the new segment was sized for a short run.
     pub(crate) starts_small: bool,
+    pub(crate) stored: Stored,
 }
 
 impl Recovery {
+    /// The record after the [stored checkpoint](crate::Wal::store_checkpoint), or the oldest one if that is later or no
+    /// checkpoint is stored. Pass it to [`Recovery::replay`].
+    ///
+    /// If the log was truncated below its checkpoint, this is no later than the first record that was appended afterwards.
+    pub fn resume_lsn(&self) -> Lsn {
+        self.stored.lsn.next().max(self.oldest_lsn())
+    }
+
     /// Which log this is: compare it with what your manifest says.
     pub fn log_id(&self) -> LogId {
         self.newest().header.log_id
@@ -139,6 +152,7 @@ impl Recovery {
     pub(crate) fn kept(&self) -> VecDeque<OldSegment> {
         let kept = |span: &Span| OldSegment {
             index: span.header.index,
+            epoch: span.header.epoch,
             first_lsn: span.header.first_lsn,
             last_lsn: span.last_lsn,
             bytes: span.end,
@@ -164,9 +178,8 @@ impl Recovery {
 /// Returns the active segment, the spare files and the records. The caller holds the lock and has checked the options.
 pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Vec<u64>, Recovery), Error> {
     let dir = &*options.dir;
-    sync_segments(&**io, dir, options.segment_size().least.min(FIRST_BYTES))?;
     let mut spent = Spent::new(&**io, options);
-    let mut layout = spent.layout()?;
+    let mut layout = synced_layout(&**io, options, &mut spent)?;
     let tail = spent.tail(&layout)?;
     options.check_reach(tail.as_ref().map_or(Lsn::ZERO, |tail| tail.last_lsn))?;
     spent.set_aside()?;
@@ -175,19 +188,20 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
         let file = io.open(path, OpenMode::ReadWrite).map_err(Error::io("open", path))?;
         let active = Active { header: *header, file, offset: tail.end, chain_crc: tail.chain_crc };
         let spans = layout.spans(tail.end, tail.last_lsn, tail.chain_crc);
-        return Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail: tail.state(), copied: 0, skipped_damage: None, starts_small: false }));
+        return Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail: tail.state(), copied: 0, skipped_damage: None, starts_small: false, stored: Stored::default() }));
     });
     let plan = match (layout.segments.last(), &tail) {
         (Some(newest), Some(tail)) if tail.is_empty(newest) => Plan::instead_of(newest),
-        (Some(newest), Some(tail)) => Plan::after(&**io, newest, tail)?,
+        (Some(newest), Some(tail)) => Plan::after(&**io, newest, tail, &layout.checkpoints)?,
         _ => Plan::fresh(&**io)?,
     };
     layout.segments.retain(|segment| segment.header.index < plan.index);
-    let builder = SegmentBuilder { io: &**io, dir, plan: &plan, space: &options.space };
+    let bytes_min = if options.shrinks_segments { space::SMALL_SEGMENT_BYTES } else { SEGMENT_BYTES_MIN };
+    let builder = SegmentBuilder { io: &**io, dir, plan: &plan, space: &options.space, bytes_min };
     let usual = options.segment_size().with_free(io.free_bytes(dir));
     // A log that must keep working on a nearly full disk needs the unused part of its segment as a reserve.
     let small = plan
-        .short_run_bytes(&layout.segments)
+        .short_run_bytes(options, &layout.segments)
         .filter(|bytes| !options.shrinks_segments && *bytes < usual.min(FIRST_BYTES));
     let (active, last_lsn) = builder.build(&mut layout, small.unwrap_or(usual))?;
     let path = FileRole::Segment(plan.index).path(dir);
@@ -200,6 +214,9 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
     spent.skip_in(&layout, &mut spans)?;
     let tail = tail.map_or(TailState::Created, |tail| tail.state());
     let copied = last_lsn.get() - plan.previous.last_lsn.get();
+    let covered =
+        spans.iter().filter_map(|span| checkpoint::within(&layout.checkpoints, &span.header, span.last_lsn));
+    let stored = Stored { lsn: covered.max().unwrap_or_default(), name: layout.checkpoints.pop() };
     Ok((
         active,
         layout.free,
@@ -210,31 +227,45 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
             copied,
             skipped_damage: spent.damage,
             starts_small: small.is_some(),
+            stored,
         },
     ))
 }
 
-/// Takes the directory's exclusive lock.
-pub(crate) fn lock_log(io: &dyn Io, dir: &Path) -> Result<Box<dyn LockGuard>, Error> {
-    io.lock(&dir.join("LOCK")).map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => Error::Locked { dir: dir.to_owned() },
-        _ => Error::io("lock", dir)(error),
-    })
+/// Reads the headers, and makes the segments durable.
+fn synced_layout(io: &dyn Io, options: &Options, spent: &mut Spent<'_>) -> Result<Layout, Error> {
+    let (dir, old_bytes_min) = (&*options.dir, options.segment_size().least.min(FIRST_BYTES));
+    let found = spent.layout();
+    match &found {
+        Ok(layout) if spent.damage.is_none() => sync_segments(io, dir, layout, old_bytes_min)?,
+        _ => sync_segments(io, dir, &Layout::list(io, dir)?, old_bytes_min)?,
+    }
+    found
 }
 
-/// Makes the segments durable before they are read.
+/// Makes the segments durable before their frames are read.
 ///
 /// The log syncs a segment before it begins the next, so old ones need this only if another program has just copied them. Those
 /// below `old_bytes_min` are left out: short runs can leave thousands, and each sync flushes the drive.
-pub(crate) fn sync_segments(io: &dyn Io, dir: &Path, old_bytes_min: u64) -> Result<(), Error> {
+pub(crate) fn sync_segments(
+    io: &dyn Io,
+    dir: &Path,
+    layout: &Layout,
+    old_bytes_min: u64,
+) -> Result<(), Error> {
     /// The prepared segment, the active one, and the one that it followed.
     const RECENT: usize = 3;
     mutant!(Unsettled => return Ok(()));
-    let indices = Layout::list(io, dir)?.indices;
-    for (nth, index) in indices.iter().enumerate() {
+    for (nth, index) in layout.indices.iter().enumerate() {
+        let is_left_out = |bytes| nth + RECENT < layout.indices.len() && bytes < old_bytes_min;
+        if layout.segments.get(nth).is_some_and(|segment| is_left_out(segment.file_bytes)) {
+            continue;
+        }
         let path = FileRole::Segment(*index).path(dir);
-        let file = io.open(&path, OpenMode::Read).map_err(Error::io("open", &path))?;
-        if nth + RECENT >= indices.len() || !file.len().is_ok_and(|bytes| bytes < old_bytes_min) {
+        // Windows syncs only through a handle that may write. Unix also syncs a file that is protected from writes.
+        let file = io.open(&path, OpenMode::ReadWrite).or_else(|_| io.open(&path, OpenMode::Read));
+        let file = file.map_err(Error::io("open", &path))?;
+        if !file.len().is_ok_and(is_left_out) {
             file.sync_data().map_err(Error::io("sync", &path))?;
         }
     }
@@ -265,29 +296,41 @@ impl Plan {
         Self { log_id: header.log_id, index: header.index, previous: header.previous, copy: None }
     }
 
-    /// Twice what the last run wrote into its last segment, if several runs have left much of theirs unused. Each run begins
-    /// a segment, so the space of a program that runs briefly and often would otherwise follow its runs, not its records.
-    fn short_run_bytes(&self, segments: &[Segment]) -> Option<u64> {
+    /// Twice what the last run wrote into its last segment. With a chosen size of segments, that is only if several runs have left
+    /// much of theirs unused. Each run begins a segment, so the space of a program that runs briefly and often would otherwise
+    /// follow its runs, not its records.
+    fn short_run_bytes(&self, options: &Options, segments: &[Segment]) -> Option<u64> {
         let used = self.copy.as_ref().map_or(self.previous.end, |(_, _, end)| *end);
+        let bytes = if used == 0 { NEW_LOG_BYTES } else { (2 * used).next_multiple_of(SEGMENT_BYTES_MIN) };
+        if options.has_default_segments {
+            return Some(bytes);
+        }
         let reopened = segments.windows(2).filter(|pair| pair[1].header.begun == Begun::Recovery);
         let ends =
             reopened.map(|pair| (&pair[0], pair[1].header.previous.end)).chain([(segments.last()?, used)]);
         // One restart in a large segment is no sign of short runs.
         let unused =
             ends.map(|(segment, end)| segment.header.segment_bytes.min(FIRST_BYTES).saturating_sub(end));
-        (unused.sum::<u64>() > UNUSED_BYTES_MAX).then(|| (2 * used).next_multiple_of(SEGMENT_BYTES_MIN))
+        (unused.sum::<u64>() > UNUSED_BYTES_MAX).then_some(bytes)
     }
 
-    fn after(io: &dyn Io, newest: &Segment, tail: &Tail) -> Result<Self, Error> {
+    fn after(io: &dyn Io, newest: &Segment, tail: &Tail, checkpoints: &[String]) -> Result<Self, Error> {
         let mut scanner = newest.scanner(io)?;
         let mut trusted = tail.confirmed;
         mutant!(NoCopyAtRecovery => trusted = tail.last_lsn);
+        // A stored checkpoint confirms the frame of its record, which must stay in the segment that it names.
+        let mut checkpointed =
+            checkpoint::within(checkpoints, &newest.header, tail.last_lsn).unwrap_or_default();
+        mutant!(CheckpointConfirmsNothing => checkpointed = Lsn::ZERO);
         let Position { offset: mut end, mut last_lsn, mut chain_crc } =
             Position::at_most(trusted, &tail.positions, &newest.header);
         scanner.offset = end;
-        while last_lsn < trusted {
+        while last_lsn < trusted.max(checkpointed) {
             let Some(frame) = scanner.step()? else { break };
             (last_lsn, end, chain_crc) = (frame.last_lsn(), scanner.offset, frame.crc);
+            if frame.first_lsn <= checkpointed {
+                trusted = trusted.max(last_lsn);
+            }
         }
         if last_lsn != trusted {
             return Err(corrupt(&newest.path, end, last_lsn, CorruptionProof::Malformed));
@@ -304,6 +347,8 @@ pub(crate) struct SegmentBuilder<'a> {
     pub(crate) dir: &'a Path,
     pub(crate) plan: &'a Plan,
     pub(crate) space: &'a SpaceReclaimer,
+    /// The smallest size that is tried on a full disk.
+    pub(crate) bytes_min: u64,
 }
 
 impl SegmentBuilder<'_> {
@@ -372,6 +417,7 @@ impl SegmentBuilder<'_> {
         let (bytes, first, small) = (size(wanted), size(FIRST_BYTES), size(space::SMALL_SEGMENT_BYTES));
         if first < bytes {
             self.remove_stale(layout)?;
+            unlink_from_backup(self.io, path)?;
             match self.create_zeroed(path, first) {
                 Err(error) if space::is_full(&error) => {}
                 file => return file.map(|file| (file, first)),
@@ -379,10 +425,15 @@ impl SegmentBuilder<'_> {
         }
         match self.zeroed(layout, path, bytes) {
             Err(error) if space::is_full(&error) => {
-                let file = self.space.write(|| self.zeroed(layout, path, small));
+                let mut zeroed = |bytes| self.zeroed(layout, path, bytes).map(|file| (file, bytes));
+                let file = match self.space.write(|| zeroed(small)) {
+                    Err(error) if space::is_full(&error) && size(self.bytes_min) < small => {
+                        zeroed(size(self.bytes_min))
+                    }
+                    file => file,
+                };
                 // Free the space of the partly filled file.
-                let file = file.inspect_err(|_| drop(self.io.remove(path)));
-                file.map(|file| (file, small))
+                file.inspect_err(|_| drop(self.io.remove(path)))
             }
             file => file.map(|file| (file, bytes)),
         }
@@ -413,6 +464,7 @@ impl SegmentBuilder<'_> {
             self.io.sync_dir(self.dir)?;
         }
         self.remove_stale(layout)?;
+        unlink_from_backup(self.io, path)?;
         if let Ok(file) = self.io.open(path, OpenMode::ReadWrite)
             && file.len()? == bytes
         {

@@ -1,4 +1,4 @@
-//! Detecting a full disk and freeing space.
+//! Detecting a full disk or a lack of descriptors, and freeing space.
 //!
 //! Unlike a failed sync, a write that hits a full disk can be retried safely.
 
@@ -60,6 +60,16 @@ impl SpaceReclaimer {
 /// Whether `error` is a full disk or an exceeded quota.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Whether the process or the system has no free file descriptor.
+pub(crate) fn is_lack_of_descriptors(error: &io::Error) -> bool {
+    #[cfg(unix)]
+    let codes = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE].map(rustix::io::Errno::raw_os_error);
+    // `ERROR_TOO_MANY_OPEN_FILES` and `ERROR_NO_SYSTEM_RESOURCES` of Windows.
+    #[cfg(not(unix))]
+    let codes = [4, 1450];
+    error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
 /// The error of a write to a full disk.

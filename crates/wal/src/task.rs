@@ -8,29 +8,44 @@
 //!   and leave a gap.
 
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::directory::Directory;
 use crate::io::{Io, IoFile, OpenMode, random_u64};
 use crate::mutants::mutant;
 use crate::segment::{BLANK_BYTES, FileRole};
-use crate::space::SegmentSize;
+use crate::space::{SMALL_SEGMENT_BYTES, SegmentSize, is_full, is_lack_of_descriptors};
 
 /// Zeros are written and synced in pieces of this size, so a log sync waits for one piece at most. Pieces of 8 MiB delayed
 /// it by 17 to 20 ms, for 1 % of the requests of a busy node.
 const ZERO_PIECE_BYTES: usize = 1 << 20;
 
+/// What a segment that was made smaller leaves free, so that the log can be opened again on that disk.
+const LEFT_FREE_BYTES: u64 = 2 * SMALL_SEGMENT_BYTES;
+
 /// Prepares or retires a segment, off the hot path.
 #[must_use = "the machine waits for `task_completed`"]
 #[derive(Debug)]
-pub struct SegmentTask(pub(crate) TaskKind);
+pub struct SegmentTask(pub(crate) TaskKind, pub(crate) AssertUnwindSafe<Arc<Directory>>);
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum TaskKind {
-    /// Make segment `index`, from the free file `from` if there is one. A new file gets at most `new_bytes_max`.
-    Prepare { index: u64, from: Option<u64>, blank: Blank, size: SegmentSize, new_bytes_max: u64 },
+    /// Make segment `index`, from the free file `from` if there is one. A new file gets at most `new_bytes_max`, and
+    /// down to `bytes_min` if that does not fit.
+    Prepare {
+        index: u64,
+        from: Option<u64>,
+        blank: Blank,
+        size: SegmentSize,
+        new_bytes_max: u64,
+        bytes_min: u64,
+    },
     /// Take the oldest segment out of the log.
     Retire { index: u64, disposal: Disposal },
+    /// Sync the directory after a retirement that had no descriptor for it.
+    FinishRetirement { index: u64, disposal: Disposal },
 }
 
 /// How much of a reused file is overwritten with zeros.
@@ -54,7 +69,7 @@ pub struct TaskResult(pub(crate) TaskOutcome);
 pub(crate) enum TaskOutcome {
     Prepared(Prepared),
     Retired,
-    /// Nothing of the log was touched; it can be tried again.
+    /// No write or sync of the log has failed; it can be tried again.
     Failed(io::Error),
     /// This action failed, and left the log's files in an unknown state.
     Broken(&'static str, io::Error),
@@ -87,10 +102,19 @@ impl SegmentTask {
         size.least < size.most && io.free_bytes(dir).is_some_and(|free| free < size.with_free(Some(free)))
     }
 
-    /// Runs the task; blocks on the disk.
+    /// Runs the task; blocks on the disk. It uses the directory that the log has locked instead of `io`, if
+    /// [`Io::open_dir`] has returned one.
     pub fn run(&self, io: &dyn Io, dir: &Path) -> TaskResult {
+        let io = self.1.io.as_deref().unwrap_or(io);
+        if let Err(source) = self.1.check_lock() {
+            return TaskResult(TaskOutcome::Broken("keep its lock", source));
+        }
+        let retired = |result| match result {
+            Ok(()) => TaskOutcome::Retired,
+            Err(source) => failure("retire a segment", source),
+        };
         TaskResult(match self.0 {
-            TaskKind::Prepare { index, from, blank, size, new_bytes_max } => {
+            TaskKind::Prepare { index, from, blank, size, new_bytes_max, bytes_min } => {
                 let mut bytes = size.with_free(io.free_bytes(dir));
                 let bytes_of =
                     |spare| io.open(&FileRole::Free(spare).path(dir), OpenMode::Read).ok()?.len().ok();
@@ -98,43 +122,87 @@ impl SegmentTask {
                 if bytes > new_bytes_max && from.and_then(bytes_of) != Some(bytes) {
                     bytes = new_bytes_max;
                 }
-                prepare(io, dir, index, (from, blank), bytes).unwrap_or_else(TaskOutcome::Failed)
+                let source = FileRole::Free(from.unwrap_or(index)).path(dir);
+                fitting_file(io, &source, (bytes, bytes_min), blank)
+                    .and_then(|file| self.name_prepared(io, dir, &source, index, file))
+                    .unwrap_or_else(TaskOutcome::Failed)
             }
-            TaskKind::Retire { index, disposal } => match retire(io, dir, index, disposal) {
-                Ok(()) => TaskOutcome::Retired,
+            TaskKind::Retire { index, disposal } => match take_out(io, dir, index, disposal) {
+                Ok(()) => retired(sync_retirement(io, dir, index)),
                 Err(source) => TaskOutcome::Broken("retire a segment", source),
             },
+            TaskKind::FinishRetirement { index, .. } => retired(sync_retirement(io, dir, index)),
         })
+    }
+
+    /// An `Err` leaves the log untouched.
+    fn name_prepared(
+        &self,
+        io: &dyn Io,
+        dir: &Path,
+        source: &Path,
+        index: u64,
+        (file, segment_bytes): (Arc<dyn IoFile>, u64),
+    ) -> io::Result<TaskOutcome> {
+        let epoch = random_u64(io)?;
+        let renamed = self.1.check_lock().and_then(|()| {
+            io.rename(source, &FileRole::Segment(index).path(dir))?;
+            mutant!(NoDirSyncAfterPrepare => return Ok(()));
+            io.sync_dir(dir)
+        });
+        if let Err(source) = renamed {
+            // A second attempt replaces the file, which has no header.
+            return Ok(failure("name a prepared segment", source));
+        }
+        let created_unix_ms = io.unix_ms();
+        Ok(TaskOutcome::Prepared(Prepared { index, epoch, segment_bytes, created_unix_ms, file }))
     }
 }
 
-/// An `Err` leaves the log untouched.
-fn prepare(
-    io: &dyn Io,
-    dir: &Path,
-    index: u64,
-    (from, blank): (Option<u64>, Blank),
-    bytes: u64,
-) -> io::Result<TaskOutcome> {
-    let source = FileRole::Free(from.unwrap_or(index)).path(dir);
-    let file = blank_file(io, &source, bytes, blank)?;
-    let epoch = random_u64(io)?;
-    let renamed = io.rename(&source, &FileRole::Segment(index).path(dir)).and_then(|()| {
-        mutant!(NoDirSyncAfterPrepare => return Ok(()));
-        io.sync_dir(dir)
-    });
-    if let Err(source) = renamed {
-        return Ok(TaskOutcome::Broken("name a prepared segment", source));
+/// Without a descriptor the directory was not opened, so no sync has failed.
+fn failure(action: &'static str, source: io::Error) -> TaskOutcome {
+    if is_lack_of_descriptors(&source) {
+        TaskOutcome::Failed(source)
+    } else {
+        TaskOutcome::Broken(action, source)
     }
-    let created_unix_ms = io.unix_ms();
-    Ok(TaskOutcome::Prepared(Prepared { index, epoch, segment_bytes: bytes, created_unix_ms, file }))
+}
+
+/// A [`blank_file`] and its size, which is quartered until it fits on the disk or reaches `bytes_min`.
+fn fitting_file(
+    io: &dyn Io,
+    path: &Path,
+    (mut bytes, bytes_min): (u64, u64),
+    blank: Blank,
+) -> io::Result<(Arc<dyn IoFile>, u64)> {
+    unlink_from_backup(io, path)?;
+    let mut file = blank_file(io, path, bytes, blank);
+    while bytes > bytes_min && file.as_ref().is_err_and(is_full) {
+        bytes = (bytes / 4).max(bytes_min).next_multiple_of(8);
+        let room = io.check_room(path.parent().unwrap_or(path), bytes + LEFT_FREE_BYTES);
+        file = room.and_then(|()| blank_file(io, path, bytes, blank));
+    }
+    Ok((file?, bytes))
+}
+
+/// Replaces the file `path` with an empty one if it has a second name, under which its bytes must stay.
+pub(crate) fn unlink_from_backup(io: &dyn Io, path: &Path) -> io::Result<()> {
+    mutant!(LinkedFileReused => return Ok(()));
+    match io.open(path, OpenMode::Read).and_then(|file| file.has_other_names()) {
+        Ok(true) => io.replace(path, &[]),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Makes `path` an allocated file of `bytes` bytes whose first 4 KiB are zero. All but its name is durable.
 fn blank_file(io: &dyn Io, path: &Path, bytes: u64, blank: Blank) -> io::Result<Arc<dyn IoFile>> {
-    let spare = io.open(path, OpenMode::ReadWrite);
-    let is_spare = spare.is_ok();
-    if let Ok(file) = spare
+    let spare = match io.open(path, OpenMode::ReadWrite) {
+        Err(error) if is_lack_of_descriptors(&error) => return Err(error),
+        spare => spare.ok(),
+    };
+    let is_spare = spare.is_some();
+    if let Some(file) = spare
         && file.len()? == bytes
     {
         mutant!(RecycledNotBlanked => return fix_size(&*file, bytes).and_then(|()| file.sync_data()).map(|()| file));
@@ -181,12 +249,15 @@ pub(crate) fn fill_zero(file: &dyn IoFile, bytes: u64, sync_bytes: u64) -> io::R
     Ok(())
 }
 
-fn retire(io: &dyn Io, dir: &Path, index: u64, disposal: Disposal) -> io::Result<()> {
+fn take_out(io: &dyn Io, dir: &Path, index: u64, disposal: Disposal) -> io::Result<()> {
     let segment = FileRole::Segment(index).path(dir);
     match disposal {
-        Disposal::Spare => io.rename(&segment, &FileRole::Free(index).path(dir))?,
-        Disposal::Removed => io.remove(&segment)?,
+        Disposal::Spare => io.rename(&segment, &FileRole::Free(index).path(dir)),
+        Disposal::Removed => io.remove(&segment),
     }
+}
+
+fn sync_retirement(io: &dyn Io, dir: &Path, index: u64) -> io::Result<()> {
     mutant!(NoDirSyncAfterRetire => return Ok(()));
     mutant!(TwoRetirementsInOneDirSync if !index.is_multiple_of(2) => return Ok(()));
     io.sync_dir(dir)

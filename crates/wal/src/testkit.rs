@@ -39,6 +39,8 @@
 //! | reads show what was there before the last write, once or for a while | [`SimIo::stale_reads`] |
 //! | bits rot, where you say or at random | [`SimIo::flip_bit`], [`SimIo::rot`] |
 //! | files vanish, or come from elsewhere | [`SimIo::vanish`], [`SimIo::set_contents`] |
+//! | Windows refuses a sync or a rename | [`SimIo::apply_windows_rules`] |
+//! | a lock is lost | [`SimIo::vanish`] of its file |
 //! | a sync stalls | [`SimIo::stall_sync_after`] |
 //!
 //! [`SimIo::end_faults`] cancels pending faults; [`SimIo::fired`] counts those that occurred.
@@ -116,6 +118,7 @@ mod file;
 mod names;
 mod random;
 mod sim;
+mod windows;
 
 pub use crash_states::{CRASH_OPERATIONS_MAX, CrashStates};
 pub use faults::{Fired, RottenBit};

@@ -141,6 +141,8 @@ impl TargetLog {
     /// Syncs the log and opens it again, with the current options.
     fn reopen(&mut self) -> Result<(), DiskError> {
         let wal = &self.log.as_ref().map_err(Clone::clone)?.wal;
+        // A full disk must not end the log, as a failed close would.
+        wal.sync_to(wal.last_lsn())?;
         wal.close()?;
         (self.unsynced, self.durable) = (0, wal.durable_lsn());
         self.log = Log::open(&self.io, &self.dir, self.options, self.durable);

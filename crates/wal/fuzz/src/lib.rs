@@ -52,9 +52,12 @@ pub fn recover(bytes: &[u8]) {
         }
         log::assert_untouched(&before, &disk);
         let appended = log::append_some(&wal, recovery.last_lsn());
+        let pin = wal.retain("all", recovery.oldest_lsn()).expect("nothing was recycled");
+        let stored = wal.store_checkpoint(recovery.last_lsn()).expect("a disk that works");
         wal.close().expect("a disk that works");
-        drop(wal);
+        drop((wal, pin));
         let (wal, recovery) = open(&disk).expect("it was open before");
+        assert_eq!(recovery.resume_lsn(), stored.next());
         Delivered::from(&recovery).assert_continues(&delivered, &appended);
         // Recycles everything, then appends again.
         wal.checkpoint(recovery.last_lsn());
@@ -109,6 +112,7 @@ pub fn repair(bytes: &[u8]) {
             Ok(_) => assert_eq!(gaps, 0, "a gap in a sound log"),
             Err(fault) => assert!(gaps > 0, "no gap, but {fault}"),
         }
+        log::add_checkpoint(&disk);
         let planned = plan(&disk, Path::new(DIR), last);
         match (planned, truncate(&disk, Path::new(DIR), last)) {
             (Ok(planned), Ok(cut)) => assert_cut(&disk, &planned, &cut, &salvaged),
@@ -141,6 +145,7 @@ fn assert_cut(disk: &SimIo, planned: &Cut, cut: &Cut, salvaged: &Delivered) {
     assert!(cut.aside.iter().all(|(_, to)| disk.contents(to).is_some()), "the evidence stays");
     let (_wal, recovery) = open(disk).unwrap_or_else(|error| panic!("cut, and yet {error}"));
     assert_eq!(recovery.last_lsn(), cut.last_lsn);
+    assert!(recovery.resume_lsn() <= cut.last_lsn.next(), "the checkpoint covers a future record");
     let delivered = Delivered::from(&recovery);
     delivered.assert_within(salvaged);
     assert!(delivered.error().is_none_or(|error| matches!(error, Error::Corrupt(_))));

@@ -190,6 +190,16 @@ pub fn append_some(wal: &Wal, last: Lsn) -> Vec<Owned> {
         .collect()
 }
 
+/// Adds the checkpoint that a run would store for all records, if the log opens. The segments stay as they are.
+pub fn add_checkpoint(disk: &SimIo) {
+    let other = disk.fork(0);
+    let Ok((wal, _)) = open(&other) else { return };
+    wal.store_checkpoint(wal.last_lsn()).expect("a disk that works");
+    for path in other.paths().iter().filter(|path| path.extension().is_some_and(|is| is == "checkpoint")) {
+        disk.set_contents(path, Vec::new());
+    }
+}
+
 /// Everything that reads a log without opening it.
 pub fn look_at_everything(disk: &SimIo) {
     let dir = Path::new(DIR);

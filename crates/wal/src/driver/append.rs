@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use super::watermark::block_on;
-use super::{Shared, State};
+use super::{Flusher, Shared, State};
 use crate::options::Durability;
 use crate::{Error, Lsn};
 
@@ -13,7 +13,7 @@ use crate::{Error, Lsn};
 /// and does not affect the record. It does not keep the log open.
 ///
 /// Wait for it ([`Append::wait`]: the caller leads if there is no leader) or await it on any executor: then the flusher
-/// thread does the work and the executor's thread never blocks.
+/// thread does the work and the executor's thread never blocks, unless that thread can't be started.
 ///
 /// # A full disk
 /// Both ways report [`Error::NoRoom`] for an append. Its record is **still staged**, and is written when there is space, so a
@@ -136,12 +136,17 @@ impl Future for Append {
         if this.lsn > state.machine.marks().staged {
             // Only `when_durable` waits for a record that is not staged yet.
             state.early.extend(this.waker_id.map(|waker_id| (this.lsn, waker_id)));
+            // The thread that stages the record can't take the flusher's place.
+            shared.wake_flusher(&mut state);
         }
         shared.request(&mut state, this.lsn, this.durability);
-        // The request may have failed to start the flusher.
-        state.machine.check_running()?;
         if this.on_full_disk == OnFullDisk::Fail {
             shared.check_room_for(&state, this.lsn)?;
+        }
+        if matches!(state.threads.flusher, Flusher::Missing | Flusher::Replaced) {
+            shared.replace_flusher(state);
+            // No thread would try again.
+            context.waker().wake_by_ref();
         }
         Poll::Pending
     }

@@ -3,7 +3,6 @@
 use std::sync::PoisonError;
 
 use crate::options::Durability;
-use crate::segment::FileRole;
 use crate::{Error, Lsn, Wal};
 
 #[doc(hidden)]
@@ -43,19 +42,13 @@ impl Wal {
     /// [`Error::Io`], or why the log has stopped. Some old records may be left.
     pub fn finish_erasure(&self) -> Result<bool, Error> {
         let shared = self.shared();
-        let mut state = shared.state();
+        let state = shared.state();
         state.machine.check_running()?;
         if !state.machine.are_all_clean() {
             return Ok(false);
         }
-        let spares = state.machine.take_spares();
         drop(state);
-        for path in spares.into_iter().map(|index| FileRole::Free(index).path(&shared.dir)) {
-            match shared.io.remove(&path) {
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                removed => removed.map_err(Error::io("remove", &path))?,
-            }
-        }
+        shared.remove_spares(0)?;
         shared.io.sync_dir(&shared.dir).map_err(Error::io("sync", &shared.dir))?;
         Ok(true)
     }

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use super::{Guard, Shared, State};
+use super::{Flusher, Guard, Shared, State};
 use crate::batch::Batch;
 use crate::hooks::BatchReport;
 use crate::machine::Take;
@@ -188,6 +188,7 @@ impl Shared {
             self.wake_flusher(&mut state);
         }
         let task = self.assign_tasks(&mut state);
+        let lacks_flusher = state.threads.flusher == Flusher::Missing;
         drop(state);
         if waited {
             self.queues[batch_queue].notify_all();
@@ -204,6 +205,9 @@ impl Shared {
         self.notify(wakers);
         if task {
             self.run_due_tasks();
+        }
+        if lacks_flusher {
+            self.replace_flusher(self.state());
         }
     }
 
@@ -315,6 +319,7 @@ impl Shared {
             if needs_segment {
                 if self.maintenance == Maintenance::Thread {
                     self.request(&mut state, wanted, self.durability);
+                    self.replace_flusher(state);
                     return Ok(false);
                 }
                 drop(state);

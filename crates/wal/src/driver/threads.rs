@@ -1,11 +1,15 @@
 //! The two lazily started threads: the flusher leads for non-blocking callers, the preparer creates and retires segments.
+//!
+//! While one of them can't be started, the caller that needs it does its work.
 
+use std::io;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use super::{Guard, OnFullDisk, Shared, State};
+use super::{Flusher, Guard, OnFullDisk, Shared, State};
 use crate::machine::Machine;
 use crate::options::{Durability, Maintenance};
+use crate::segment::FileRole;
 use crate::sync::atomic::Ordering;
 use crate::sync::{Condvar, thread};
 use crate::task::{SegmentTask, TaskKind};
@@ -17,12 +21,37 @@ const IDLE: Duration = Duration::from_millis(50);
 impl Shared {
     /// Wakes or starts the flusher.
     pub(crate) fn wake_flusher(self: &Arc<Self>, state: &mut State) {
-        if !state.threads.flusher_started && !state.threads.closing {
-            state.threads.flusher_started = true;
-            let shared = Arc::clone(self);
-            start(state, "wal-flusher", move || shared.flush());
+        if matches!(state.threads.flusher, Flusher::Unneeded | Flusher::Missing) && !state.threads.closing {
+            // A failure shows in `threads.flusher`.
+            let _ = self.start_flusher(state);
         }
         self.flusher.notify_one();
+    }
+
+    pub(super) fn start_flusher(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
+        let shared = Arc::clone(self);
+        let started = start(state, "wal-flusher", move || shared.flush());
+        state.threads.flusher = if started.is_ok() { Flusher::Running } else { Flusher::Missing };
+        started
+    }
+
+    /// Unlocks, and serves the pending requests in this thread if the flusher is missing. If there is another leader, that
+    /// one does so after its batch.
+    pub(super) fn replace_flusher<'a>(self: &'a Arc<Self>, mut state: Guard<'a>) {
+        if state.threads.flusher != Flusher::Missing {
+            return;
+        }
+        state.threads.flusher = Flusher::Replaced;
+        let mut has_room = true;
+        while let Some(durability) = state.pending_request()
+            && has_room
+            && !state.machine.is_busy()
+            && state.machine.stopped().is_none()
+        {
+            has_room = !self.lead(state, durability) || self.make_segment().is_ok();
+            state = self.state();
+        }
+        state.threads.flusher = Flusher::Missing;
     }
 
     /// Starts the timer, if the policy has one and it doesn't run.
@@ -143,9 +172,11 @@ impl Shared {
             return true;
         }
         if !state.threads.preparer_started && !state.threads.closing {
-            state.threads.preparer_started = true;
             let shared = Arc::clone(self);
-            start(state, "wal-preparer", move || shared.prepare());
+            if start(state, "wal-preparer", move || shared.prepare()).is_err() {
+                return true;
+            }
+            state.threads.preparer_started = true;
         }
         self.preparer.notify_one();
         false
@@ -203,6 +234,10 @@ impl Shared {
         while state.machine.stopped().is_none() && state.machine.oldest_lsn() <= first_needed {
             if state.machine.task_in_flight() {
                 state = self.task_done.wait(state).unwrap_or_else(PoisonError::into_inner);
+            } else if state.machine.is_retirement_unfinished() {
+                drop(state);
+                self.make_segment_now()?;
+                state = self.state();
             } else if state.machine.may_retire() {
                 self.run_due_task(state);
                 state = self.state();
@@ -214,6 +249,20 @@ impl Shared {
         // The preparer was not told of tasks that became due while this thread ran one.
         self.dispatch_tasks(state);
         Ok(())
+    }
+
+    /// Removes the spare segments but the last `keep`. Returns the first error, which leaves its file to the next run.
+    pub(super) fn remove_spares(&self, keep: usize) -> Result<(), Error> {
+        let spares = self.state().machine.take_spares(keep);
+        let remove = |index| {
+            let path = FileRole::Free(index).path(&self.dir);
+            self.directory.check_lock().map_err(Error::io("remove", &path))?;
+            match self.io.remove(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                removed => removed.map_err(Error::io("remove", &path)),
+            }
+        };
+        spares.into_iter().map(remove).fold(Ok(()), Result::and)
     }
 
     /// Unblocks writing: prepares the next segment, waits for the running task, or writes the postponed batch. A full disk
@@ -271,7 +320,7 @@ impl Shared {
         self.is_short_of_room.swap(is_short, Ordering::Relaxed) != is_short
     }
 
-    fn after_task(self: &Arc<Self>, mut state: Guard<'_>) {
+    fn after_task<'a>(self: &'a Arc<Self>, mut state: Guard<'a>) {
         self.task_done.notify_all();
         if state.machine.no_room().is_some() {
             state.disk_full_at = self.io.monotonic();
@@ -283,13 +332,12 @@ impl Shared {
             self.report_stop(state);
         } else if state.pending_request().is_some() && !state.machine.is_busy() {
             self.wake_flusher(&mut state);
+            self.replace_flusher(state);
         }
     }
 }
 
-fn start(state: &mut State, name: &str, body: impl FnOnce() + Send + 'static) {
-    match thread::Builder::new().name(name.to_owned()).spawn(body) {
-        Ok(handle) => state.threads.handles.push(handle),
-        Err(error) => Machine::stop(&mut state.machine, "start a thread", error),
-    }
+fn start(state: &mut State, name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    state.threads.handles.push(thread::Builder::new().name(name.to_owned()).spawn(body)?);
+    Ok(())
 }

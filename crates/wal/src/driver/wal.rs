@@ -25,6 +25,9 @@ pub enum Lead {
 
 /// A write-ahead log. Cheap to clone; all clones are the same log, from any thread.
 ///
+/// An ordinary program needs [`open`](Wal::open), [`Recovery::replay`], [`append`](Wal::append), [`Append::wait`],
+/// [`store_checkpoint`](Wal::store_checkpoint) and [`close`](Wal::close).
+///
 /// Dropping the last clone waits for running disk operations, stops the threads and releases the lock. It flushes
 /// *nothing*: pending records are left as after a crash, and waiters get [`Error::Dropped`]. Use [`Wal::close`].
 #[derive(Clone)]
@@ -38,7 +41,8 @@ struct Owner {
 }
 
 impl Wal {
-    /// Opens the log in the options' directory, or makes it; recovers what is there without changing it.
+    /// Opens the log in the options' directory, or makes it; recovers what is there without changing it. The log stays with
+    /// that directory, whatever becomes of its path, and stops if the directory or its file `LOCK` is removed.
     ///
     /// Cost: reads the newest segment and the prepared one after it once each, and zero-fills a new one of at most 4 MiB.
     /// It also reads the header of every segment. Each run that appends leaves a segment until that is recycled.
@@ -48,13 +52,16 @@ impl Wal {
     /// [`Error::Io`]: nothing that was in the log has been changed.
     pub fn open(options: &Options, io: Arc<dyn Io>) -> Result<(Self, Recovery), Error> {
         let Opened { machine, recovery, lock } = Machine::open(options, &io)?;
-        let shared = Arc::new(Shared::new(options, io, machine, lock));
+        let shared = Arc::new(Shared::new(options, io, machine, lock, recovery.stored.clone()));
+        let wal = Self { owner: Arc::new(Owner { shared: Arc::clone(&shared) }) };
+        if shared.tick.is_some() {
+            // No caller could take the place of a timer.
+            shared
+                .start_flusher(&mut shared.state())
+                .map_err(Error::io("start a thread for", &options.dir))?;
+        }
         shared.listener.notify(|hooks| hooks.on_recover(&recovery.report()));
-        Ok((Self { owner: Arc::new(Owner { shared }) }, recovery))
-    }
-
-    pub(crate) fn shared(&self) -> &Arc<Shared> {
-        &self.owner.shared
+        Ok((wal, recovery))
     }
 
     /// Stages a record, the concatenation of `parts`; returns at once.
@@ -63,6 +70,52 @@ impl Wal {
     /// [`Error::TooLarge`], [`Error::Full`], [`Error::Poisoned`], [`Error::Closed`]: it was rejected.
     pub fn append(&self, kind: u8, parts: &[&[u8]]) -> Result<Append, Error> {
         self.append_with(self.shared().durability, kind, parts)
+    }
+
+    /// Durably notes that the records up to `lsn` are no longer needed: the next run replays from
+    /// [`Recovery::resume_lsn`]. Then it frees their segments like [`Wal::checkpoint`]. Blocks for a sync of the directory.
+    /// A power cut leaves the old checkpoint or the new one.
+    ///
+    /// Returns the stored LSN, which never falls and never exceeds the durable one. Pending records up to `lsn` are synced
+    /// first, except those that wait for disk space. The checkpoint is the name of an empty file, so a full disk can take it.
+    ///
+    /// # Errors
+    /// [`Error::Io`], [`Error::NoRoom`]: the log goes on, and this can be called again. [`Error::Poisoned`], [`Error::Closed`].
+    /// After each of them, the next run finds the old checkpoint or the new one.
+    pub fn store_checkpoint(&self, lsn: Lsn) -> Result<Lsn, Error> {
+        self.shared().store_checkpoint(lsn).inspect(|stored| self.checkpoint(lsn.min(*stored)))
+    }
+
+    /// Makes everything durable, says in the log that it was closed, stops the threads, releases the lock. Other
+    /// clones then get [`Error::Closed`]. After a checkpoint, call [`Wal::recycle`] first, or its segments may stay.
+    ///
+    /// # Errors
+    /// [`Error::Poisoned`], [`Error::NoRoom`]: the log is as a crash leaves it. It is stopped and unlocked, and
+    /// pending records are lost. To keep those on a full disk, wait for [`Wal::sync_to`] first.
+    pub fn close(&self) -> Result<(), Error> {
+        let shared = self.shared();
+        let result = loop {
+            let mut state = shared.state();
+            match state.machine.stopped() {
+                Some(Error::Closed) => break Ok(()),
+                Some(error) => break Err(error.clone()),
+                None => {}
+            }
+            if let Some(batch) = state.machine.take_close() {
+                shared.run(state, batch);
+                continue;
+            }
+            drop(state);
+            if let Err(error) = shared.drain() {
+                break Err(error);
+            }
+        };
+        self.owner.stop();
+        result
+    }
+
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
+        &self.owner.shared
     }
 
     /// As [`Wal::append`], but durable regardless of the policy; the batch it is in syncs.
@@ -123,14 +176,14 @@ impl Wal {
         Ok(if shared.try_lead()? { Lead::Led(self.committed_lsn()) } else { Lead::HandedOver })
     }
 
-    /// Asks the flusher thread to make all staged records durable; returns at once.
+    /// Asks the flusher thread to make all staged records durable; returns at once, unless that thread can't be started.
     pub fn request_sync(&self) {
-        self.shared().request(&mut self.shared().state(), Lsn::new(u64::MAX), Durability::Durable);
+        self.shared().request_all(Durability::Durable);
     }
 
     /// As [`Wal::request_sync`], with the policy's durability.
     pub fn request_commit(&self) {
-        self.shared().request(&mut self.shared().state(), Lsn::new(u64::MAX), self.shared().durability);
+        self.shared().request_all(self.shared().durability);
     }
 
     /// Blocks until everything up to `lsn` (or up to the last record staged, if that is less) is durable, whatever the
@@ -190,8 +243,8 @@ impl Wal {
     /// [`Maintenance::Inline`](crate::Maintenance::Inline): before this returns). If the disk refuses that, the log stops
     /// ([`Error::Poisoned`]): [`Wal::stopped`] says so, and every later call.
     ///
-    /// A checkpoint is **not stored**, and frees only whole segments of durable records, never the active one. The next run
-    /// can therefore find records up to `lsn` again: store `lsn` with your state, and replay from the record after it.
+    /// This checkpoint is **not stored**, and frees only whole segments of durable records, never the active one. The next run
+    /// can therefore find records up to `lsn` again: store `lsn` with your state, or use [`Wal::store_checkpoint`].
     /// [`Wal::close`] does not wait for the segments to go; [`Wal::recycle`] does.
     pub fn checkpoint(&self, lsn: Lsn) {
         let mut state = self.shared().state();
@@ -200,12 +253,15 @@ impl Wal {
     }
 
     /// Blocks until the segments that earlier checkpoints have freed are durably gone from the log. Pinned segments and the
-    /// active one stay. Up to [`Options::spare_segments_max`] files are kept for reuse, until [`Wal::remove_spares`].
+    /// active one stay. One file is kept for reuse, or as many as [`Options::spare_segments_max`] has set, until [`Wal::remove_spares`].
     ///
     /// # Errors
     /// [`Error::Poisoned`], [`Error::Closed`]: some segments may be left. Checkpoint again after the next open.
+    /// [`Error::Io`], [`Error::NoRoom`]: some files are left, and the log goes on.
     pub fn recycle(&self) -> Result<(), Error> {
-        self.shared().finish_retirements()
+        self.shared().finish_retirements()?;
+        let keep = self.shared().state().machine.spares_after_recycle();
+        self.shared().remove_spares(keep)
     }
 
     /// Keeps the records from `lsn` on, whatever is checkpointed, until the result is dropped. `name` says whose it is,
@@ -259,7 +315,7 @@ impl Wal {
         self.shared().state().machine.stopped().cloned()
     }
 
-    /// Whether the disk has no space for the next segment. Records still go into the active one; a checkpoint may free
+    /// Whether the disk has no space for the next segment, or the process no descriptor. Records still go into the active one; a checkpoint may free
     /// space before that is full. Rechecked every second. No lock.
     pub fn is_short_of_room(&self) -> bool {
         self.shared().is_short_of_room.load(Ordering::Relaxed)
@@ -283,11 +339,7 @@ impl Wal {
     /// Removes the recycled segments that are kept for reuse, to free disk space. Blocks on the disk. A file that can't be
     /// removed becomes a spare again when the log is next opened.
     pub fn remove_spares(&self) {
-        let shared = self.shared();
-        let spares = shared.state().machine.take_spares();
-        for index in spares {
-            drop(shared.io.remove(&crate::segment::FileRole::Free(index).path(&shared.dir)));
-        }
+        drop(self.shared().remove_spares(0));
     }
 
     /// The current values of the log's counters.
@@ -302,31 +354,6 @@ impl Wal {
             pinned_lsn: machine.pins().map(|pin| pin.lsn).min(),
             ..state.stats
         }
-    }
-
-    /// Makes everything durable, says in the log that it was closed, stops the threads, releases the lock. Other
-    /// clones then get [`Error::Closed`]. After a checkpoint, call [`Wal::recycle`] first, or its segments may stay.
-    ///
-    /// # Errors
-    /// [`Error::Poisoned`], [`Error::NoRoom`]: the log is as a crash leaves it.
-    pub fn close(&self) -> Result<(), Error> {
-        let shared = self.shared();
-        let result = loop {
-            let mut state = shared.state();
-            match state.machine.stopped() {
-                Some(Error::Closed) => break Ok(()),
-                Some(error) => break Err(error.clone()),
-                None => {}
-            }
-            if let Some(batch) = state.machine.take_close() {
-                shared.run(state, batch);
-                continue;
-            }
-            drop(state);
-            shared.drain()?;
-        };
-        self.owner.stop();
-        result
     }
 }
 
@@ -435,6 +462,9 @@ impl Owner {
                 drop(thread.join());
             }
         }
+        self.shared.state().machine.close_files();
+        // A checkpoint may be under way.
+        drop(self.shared.stored.lock());
         self.shared.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 }

@@ -12,6 +12,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::{Io, IoFile, LockGuard, OpenMode};
 
+mod dir;
+
+use dir::{StdDir, StdLock};
+
 /// The largest write of [`IoFile::fill_at`]. Linux caches a write in one folio, and ext4 visits every block of a folio whenever a
 /// part of it is written or synced. With 1 MiB, that took a fifth of the CPU time of each commit.
 const FILL_BYTES_MAX: usize = 64 << 10;
@@ -30,18 +34,6 @@ impl StdIo {
 }
 
 struct StdFile(File);
-struct StdLock(File);
-
-impl LockGuard for StdLock {}
-
-impl Drop for StdLock {
-    /// Closing the file is not enough: a process that another thread starts just now has a copy of the descriptor,
-    /// and the lock with it, until it runs its program.
-    fn drop(&mut self) {
-        // If it fails, closing still releases the lock, only later.
-        drop(self.0.unlock());
-    }
-}
 
 fn owner_only_file() -> OpenOptions {
     #[cfg_attr(not(unix), allow(unused_mut))]
@@ -57,6 +49,13 @@ fn owner_only_dir() -> DirBuilder {
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder
+}
+
+#[cfg(unix)]
+fn free_bytes_of(system: &rustix::fs::StatVfs) -> Option<u64> {
+    // Some FUSE and network file systems report no size at all. Unlike `f_bfree`, `f_bavail` excludes the blocks that ext4
+    // reserves for root.
+    (system.f_blocks > 0).then(|| system.f_bavail.saturating_mul(system.f_frsize))
 }
 
 impl Io for StdIo {
@@ -118,8 +117,11 @@ impl Io for StdIo {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>> {
         let file = owner_only_file().read(true).write(true).create(true).truncate(false).open(path)?;
-        file.try_lock()?;
-        Ok(Box::new(StdLock(file)))
+        StdLock::take(file, None, path)
+    }
+
+    fn open_dir(&self, dir: &Path) -> io::Result<Option<Arc<dyn Io>>> {
+        Ok(Some(Arc::new(StdDir::open(dir)?)))
     }
 
     fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()> {
@@ -135,10 +137,7 @@ impl Io for StdIo {
 
     #[cfg(unix)]
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
-        // Some FUSE and network file systems report no size at all.
-        let system = rustix::fs::statvfs(dir).ok().filter(|system| system.f_blocks > 0)?;
-        // Unlike `f_bfree`, this excludes the blocks that ext4 reserves for root.
-        Some(system.f_bavail.saturating_mul(system.f_frsize))
+        free_bytes_of(&rustix::fs::statvfs(dir).ok()?)
     }
 
     #[cfg(unix)]
@@ -204,6 +203,11 @@ impl IoFile for StdFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
+    }
+
+    #[cfg(unix)]
+    fn has_other_names(&self) -> io::Result<bool> {
+        Ok(std::os::unix::fs::MetadataExt::nlink(&self.0.metadata()?) > 1)
     }
 
     #[cfg(feature = "mmap")]

@@ -25,7 +25,7 @@ impl Machine {
     /// Whether all segments before it are retired.
     pub(crate) fn are_all_clean(&self) -> bool {
         let oldest = self.kept.front().map_or(self.active.header.index, |kept| kept.index);
-        oldest >= self.clean_from && !self.task_in_flight
+        oldest >= self.clean_from && !self.task_in_flight && self.unfinished.is_none()
     }
 
     /// A batch that only changes to the next segment, if that is prepared. It leaves the files as a crash before the first

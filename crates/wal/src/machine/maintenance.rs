@@ -3,8 +3,12 @@
 //! Invariants: one task at a time; the next segment is prepared only once the change to the active one is complete, so
 //! at most one `.seg` is without a header; segments retire oldest first, one by one.
 
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
 use super::{InFlight, Machine, segment_bytes_for};
 use crate::recovery::FIRST_BYTES;
+use crate::space::{SMALL_SEGMENT_BYTES, is_full, is_lack_of_descriptors};
 use crate::task::{Blank, Disposal, SegmentTask, TaskKind, TaskOutcome, TaskResult};
 use crate::{Lsn, SEGMENT_BYTES_MIN};
 
@@ -32,16 +36,27 @@ impl Machine {
 
     /// As [`Machine::take_task`], after [`Take::NeedsSegment`](crate::Take::NeedsSegment).
     pub fn take_task_now(&mut self) -> Option<SegmentTask> {
+        if self.may_start_task()
+            && let Some(unfinished) = self.unfinished.take()
+        {
+            return Some(self.begin_task(unfinished));
+        }
         if !self.may_start_task() || !self.can_prepare() {
             return None;
         }
         let (index, mut size) = (self.active.header.index + 1, self.limits.segment_size);
         let needed = self.staging.oldest_frame_bytes().map_or(0, segment_bytes_for);
+        // A segment that shrinks with the free space has its size from that alone.
+        let bytes_min = if self.shrinks() { size.most } else { SMALL_SEGMENT_BYTES.max(needed) };
         size.least = size.least.max(needed);
         let new_bytes_max = self.new_bytes_max(needed);
         let from = self.free.pop();
         let blank = if from.is_some_and(|from| from < self.clean_from) { Blank::Whole } else { Blank::Start };
-        Some(self.begin_task(TaskKind::Prepare { index, from, blank, size, new_bytes_max }))
+        Some(self.begin_task(TaskKind::Prepare { index, from, blank, size, new_bytes_max, bytes_min }))
+    }
+
+    fn shrinks(&self) -> bool {
+        self.limits.segment_size.least < self.limits.segment_size.most
     }
 
     /// The size of a new file for the next segment, which needs at least `needed` bytes. Syncs wait while zeros are written,
@@ -57,19 +72,24 @@ impl Machine {
         if (needed..=most / 4).contains(&doubled) { doubled } else { most }
     }
 
-    /// Gives up the spare segments, whose files the caller removes.
-    pub(crate) fn take_spares(&mut self) -> Vec<u64> {
+    /// How many spare segments a caller who asks for space leaves.
+    pub(crate) fn spares_after_recycle(&self) -> usize {
+        self.limits.spares_after_recycle
+    }
+
+    /// Gives up the spare segments but the last `keep`. The caller removes their files.
+    pub(crate) fn take_spares(&mut self, keep: usize) -> Vec<u64> {
         if self.stopped.is_some() {
             return Vec::new();
         }
         // Tasks may use the names of segments that are not retired yet.
         let oldest = self.kept.front().map_or(self.active.header.index, |kept| kept.index);
-        self.free.extract_if(.., |index| *index < oldest).collect()
+        self.free.extract_if(..self.free.len().saturating_sub(keep), |index| *index < oldest).collect()
     }
 
     fn begin_task(&mut self, kind: TaskKind) -> SegmentTask {
         self.task_in_flight = true;
-        SegmentTask(kind)
+        SegmentTask(kind, AssertUnwindSafe(Arc::clone(&self.directory)))
     }
 
     fn may_start_task(&self) -> bool {
@@ -83,7 +103,12 @@ impl Machine {
 
     pub(crate) fn may_retire(&self) -> bool {
         let retirable = self.retirable();
-        self.kept.front().is_some_and(|kept| kept.last_lsn <= retirable)
+        self.unfinished.is_none() && self.kept.front().is_some_and(|kept| kept.last_lsn <= retirable)
+    }
+
+    /// Whether a retirement waits for a descriptor.
+    pub(crate) fn is_retirement_unfinished(&self) -> bool {
+        self.unfinished.is_some()
     }
 
     fn is_preparation_due(&self) -> bool {
@@ -116,11 +141,30 @@ impl Machine {
             }
             TaskOutcome::Retired => {
                 self.prepare_failed = None;
-                if let TaskKind::Retire { index, disposal: Disposal::Spare } = task.0 {
+                if let TaskKind::Retire { index, disposal: Disposal::Spare }
+                | TaskKind::FinishRetirement { index, disposal: Disposal::Spare } = task.0
+                {
                     self.free.push(index);
                 }
             }
-            TaskOutcome::Failed(source) => self.prepare_failed = Some(source.into()),
+            TaskOutcome::Failed(source) => {
+                match task.0 {
+                    TaskKind::Retire { index, disposal } | TaskKind::FinishRetirement { index, disposal } => {
+                        self.unfinished = Some(TaskKind::FinishRetirement { index, disposal });
+                    }
+                    TaskKind::Prepare { from, .. } if is_lack_of_descriptors(&source) => {
+                        self.free.extend(from);
+                    }
+                    // The next attempt has the space of another spare, and need not wait.
+                    TaskKind::Prepare { .. }
+                        if is_full(&source) && !self.shrinks() && !self.free.is_empty() =>
+                    {
+                        return;
+                    }
+                    TaskKind::Prepare { .. } => {}
+                }
+                self.prepare_failed = Some(source.into());
+            }
             TaskOutcome::Broken(action, source) => self.poison(action, source),
         }
     }

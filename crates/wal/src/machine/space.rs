@@ -16,10 +16,14 @@ pub(super) struct Postponed {
 }
 
 impl Machine {
-    /// The error, if a full disk blocks a batch or the next segment. In the second case records still go into the active
-    /// segment until it is full, and [`Machine::take_task_now`] retries.
+    /// The error, if a full disk blocks a batch, or it or a lack of descriptors blocks a task. In the second case records still go
+    /// into the active segment until it is full, and [`Machine::take_task_now`] retries.
     pub fn no_room(&self) -> Option<Error> {
-        let of_segment = || self.prepare_failed.as_ref().filter(|source| space::is_full(source));
+        let of_segment = || {
+            self.prepare_failed
+                .as_ref()
+                .filter(|source| space::is_full(source) || space::is_lack_of_descriptors(source))
+        };
         let source = self.postponed.as_ref().map(|postponed| &postponed.source).or_else(of_segment)?;
         Some(Error::NoRoom { dir: self.dir.clone(), written: self.marks.written, source: source.clone() })
     }

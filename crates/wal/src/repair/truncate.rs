@@ -12,11 +12,12 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::directory::Directory;
 use crate::error::{CorruptionProof, MissingProof};
 use crate::io::Io;
 use crate::layout::{Headerless, Layout, Segment, check_lengths, corrupt, is_used, read_header, unreadable};
 use crate::options::SEGMENT_BYTES_MIN;
-use crate::recovery::{Plan, SegmentBuilder, lock_log, sync_segments};
+use crate::recovery::{Plan, SegmentBuilder, sync_segments};
 use crate::scan::{SearchResult, Window, orphan_frame};
 use crate::segment::{FileRole, HeaderFault, Predecessor};
 use crate::space::SpaceReclaimer;
@@ -41,7 +42,7 @@ pub fn plan(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
 }
 
 /// Truncates the log in `dir` after record `last` ([`Lsn::ZERO`]: no record stays). Later appends reuse the removed LSNs:
-/// notify any reader that has seen them.
+/// notify any reader that has seen them. A stored checkpoint does not cover the new records.
 ///
 /// Cost: reads one segment, writes 4 KiB.
 ///
@@ -50,18 +51,24 @@ pub fn plan(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
 /// oldest record; [`Error::Corrupt`], [`Error::Missing`], [`Error::Foreign`] if not everything up to it is intact:
 /// nothing was changed. [`Error::Io`]: nothing is lost; cut again.
 pub fn truncate(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
-    let _lock = lock_log(io, dir)?;
-    truncate_locked(io, dir, last)
+    let (directory, _lock) = Directory::lock(io, dir)?;
+    truncate_locked(directory.io.as_deref().unwrap_or(io), dir, last)
 }
 
 pub(crate) fn truncate_locked(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
-    sync_segments(io, dir, 0)?;
     let mut layout = Layout::list(io, dir)?;
+    sync_segments(io, dir, &layout, 0)?;
     let (cut, plan) = plan_cut(io, dir, last, &mut layout)?;
     for (from, to) in &cut.aside {
         io.rename(from, to).and_then(|()| io.sync_dir(dir)).map_err(Error::io("put aside", from))?;
     }
-    let builder = SegmentBuilder { io, dir, plan: &plan, space: &SpaceReclaimer::default() };
+    let builder = SegmentBuilder {
+        io,
+        dir,
+        plan: &plan,
+        space: &SpaceReclaimer::default(),
+        bytes_min: SEGMENT_BYTES_MIN,
+    };
     builder.build(&mut layout, SEGMENT_BYTES_MIN)?;
     Ok(cut)
 }

@@ -15,6 +15,7 @@ use super::SplitMix;
 use super::faults::{Fired, Plan, RottenBit, count_down};
 use super::file::{Inode, SECTOR_BYTES, Write, overwrite, slice};
 use super::names::{DIR, EntryChange, NameChange, Names, forget_unreachable, former_names, is_dir};
+use super::windows::Windows;
 use crate::io::OpenMode;
 
 #[derive(Clone, Debug)]
@@ -24,7 +25,10 @@ pub(super) struct Disk {
     pub(super) names: Names,
     pub(super) durable_names: Names,
     pub(super) pending_names: Vec<NameChange>,
-    pub(super) locks: BTreeSet<PathBuf>,
+    /// The locked paths, each with the number of its guard.
+    pub(super) locks: BTreeMap<PathBuf, u64>,
+    pub(super) locks_made: u64,
+    pub(super) windows: Option<Windows>,
     pub(super) plan: Plan,
     pub(super) fired: Fired,
     pub(super) clock: Duration,
@@ -48,7 +52,9 @@ impl Disk {
             names: Names::new(),
             durable_names: Names::new(),
             pending_names: Vec::new(),
-            locks: BTreeSet::new(),
+            locks: BTreeMap::new(),
+            locks_made: 0,
+            windows: None,
             plan: Plan::default(),
             fired: Fired::default(),
             clock: Duration::from_secs(1),
@@ -373,6 +379,7 @@ impl Disk {
     pub(super) fn kill(&mut self) {
         self.generation += 1;
         self.locks.clear();
+        self.windows = self.windows.take().map(|_| Windows::default());
         self.is_off = false;
         self.plan.power_cut_in = None;
     }

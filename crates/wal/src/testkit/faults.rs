@@ -194,9 +194,10 @@ impl SimIo {
         }
     }
 
-    /// Removes a file at once and durably, as an external process would.
+    /// Removes a file at once and durably, as an external process would. Its lock is lost.
     pub fn vanish(&self, path: impl AsRef<Path>) {
         let mut disk = self.disk();
+        disk.locks.remove(path.as_ref());
         disk.names.remove(path.as_ref());
         disk.durable_names.remove(path.as_ref());
     }

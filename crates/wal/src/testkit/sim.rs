@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::disk::Disk;
 use super::names::DIR;
+use super::windows::Windows;
 use crate::io::{Io, IoFile, LockGuard, OpenMode};
 
 /// A disk in memory. Clones are the same disk.
@@ -47,6 +48,17 @@ impl SimIo {
         self.disk().kill();
     }
 
+    /// Applies these rules of Windows to the files that are opened from now on, also after restarts and in forks. Breaking one
+    /// is [`io::ErrorKind::PermissionDenied`].
+    /// - Only a handle that may write can be synced.
+    /// - A rename can't replace a file that is open.
+    /// - The name of a removed file can't be used again while that file is open.
+    ///
+    /// Directories can still be synced, which Windows does not offer.
+    pub fn apply_windows_rules(&self) {
+        self.disk().windows.get_or_insert_with(Windows::default);
+    }
+
     /// Whether the power is off.
     pub fn is_powered_off(&self) -> bool {
         self.disk().is_off
@@ -84,6 +96,8 @@ struct SimFile {
     inode: u64,
     generation: u64,
     writable: bool,
+    /// Set under the rules of Windows.
+    handle: Option<Arc<()>>,
 }
 
 impl SimFile {
@@ -100,14 +114,20 @@ struct SimLock {
     disk: Arc<Mutex<Disk>>,
     path: PathBuf,
     generation: u64,
+    number: u64,
 }
 
-impl LockGuard for SimLock {}
+impl LockGuard for SimLock {
+    fn is_held(&self) -> bool {
+        let disk = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
+        disk.generation != self.generation || disk.locks.get(&self.path) == Some(&self.number)
+    }
+}
 
 impl Drop for SimLock {
     fn drop(&mut self) {
         let mut disk = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
-        if disk.generation == self.generation {
+        if disk.locks.get(&self.path) == Some(&self.number) {
             disk.locks.remove(&self.path);
         }
     }
@@ -116,13 +136,23 @@ impl Drop for SimLock {
 impl Io for SimIo {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>> {
         let mut disk = self.disk();
+        if let Some(windows) = disk.windows.as_ref().filter(|_| !disk.names.contains_key(path)) {
+            windows.check_closed(path)?;
+        }
         let inode = disk.open(path, mode)?;
+        let handle = disk.windows.as_mut().map(|windows| windows.open(path));
         let (generation, writable) = (disk.generation, mode != OpenMode::Read);
-        Ok(Arc::new(SimFile { disk: Arc::clone(&self.disk), inode, generation, writable }))
+        Ok(Arc::new(SimFile { disk: Arc::clone(&self.disk), inode, generation, writable, handle }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk().rename(from, to)
+        let mut disk = self.disk();
+        disk.windows.as_ref().map_or(Ok(()), |windows| windows.check_closed(to))?;
+        disk.rename(from, to)?;
+        if let Some(windows) = &mut disk.windows {
+            windows.rename(from, to);
+        }
+        Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -151,13 +181,17 @@ impl Io for SimIo {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>> {
         let mut disk = self.disk();
-        if !disk.locks.insert(path.to_owned()) {
+        if disk.locks.contains_key(path) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+        disk.locks_made += 1;
+        let number = disk.locks_made;
+        disk.locks.insert(path.to_owned(), number);
         Ok(Box::new(SimLock {
             disk: Arc::clone(&self.disk),
             path: path.to_owned(),
             generation: disk.generation,
+            number,
         }))
     }
 
@@ -194,7 +228,14 @@ impl IoFile for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        if self.handle.is_some() && !self.writable {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         self.disk()?.sync_data(self.inode)
+    }
+
+    fn has_other_names(&self) -> io::Result<bool> {
+        Ok(self.disk()?.names.values().filter(|inode| **inode == self.inode).count() > 1)
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -17,9 +17,9 @@ use quorate_wal::{
     Durability, Error, Io, Lsn, Machine, Maintenance, Opened, Options, Recovery, RecoveryMode, Take, Wal,
 };
 
-use crate::DIR;
 use crate::short_runs::{RUNS, after_short_runs};
 use crate::tally::{Explored, number, size};
+use crate::{DIR, shared};
 
 /// The recovery of one state in so many is cut short, too, if `WAL_NESTED` does not say otherwise.
 const NESTED_ONE_IN: u64 = 32;
@@ -92,7 +92,7 @@ impl Session {
         let disk = SimIo::new(1);
         Self {
             power_cut_at,
-            io: Arc::new(disk.clone()),
+            io: shared(&disk),
             disk,
             log: None,
             appended: Vec::new(),
@@ -147,7 +147,7 @@ impl Session {
 
     fn begin_after_short_runs(&mut self) {
         self.disk = after_short_runs();
-        self.io = Arc::new(self.disk.clone());
+        self.io = shared(&self.disk);
         (self.appended, self.acked) = (vec![b"job".to_vec(); RUNS as usize], RUNS);
         self.segment_bytes = 32 << 10;
         self.arm();
@@ -267,7 +267,7 @@ impl Session {
     /// This session, on another disk.
     fn on(&self, disk: SimIo) -> Self {
         Self {
-            io: Arc::new(disk.clone()),
+            io: shared(&disk),
             disk,
             log: None,
             appended: self.appended.clone(),
@@ -305,7 +305,7 @@ impl Session {
     fn comes_back(mut self) {
         if let Some(last) = self.ending_at {
             // Refused, or all that stays and more; cutting again ends it.
-            match Machine::open(&options(), &(Arc::new(self.disk.fork(1)) as Arc<dyn Io>)) {
+            match Machine::open(&options(), &shared(&self.disk.fork(1))) {
                 Ok(opened) => assert!(opened.recovery.last_lsn().get() >= last),
                 Err(error) => assert!(matches!(error, Error::Missing { .. }), "{error}"),
             }

@@ -135,6 +135,21 @@ fn the_queue_stores_a_job_once_that_met_a_full_disk() {
 }
 
 #[test]
+fn the_queue_is_drained_on_a_full_disk_and_then_takes_jobs_again() {
+    let disk = SimIo::new(1);
+    disk.set_capacity(Some(3 * 4096));
+    let (producer, mut consumer) = queue::open(&options(), shared(&disk)).unwrap();
+    let pushed = (0..1000).take_while(|_| block_on(producer.push(b"job")).is_ok()).count();
+    assert!((200..1000).contains(&pushed), "{pushed}");
+    for _ in 0..pushed {
+        let job = consumer.peek().unwrap().unwrap();
+        block_on(consumer.finish(&job)).unwrap();
+    }
+    block_on(producer.push(b"next")).unwrap();
+    assert_eq!(consumer.peek().unwrap().unwrap().payload, b"next");
+}
+
+#[test]
 fn the_logbook_keeps_every_imported_line_until_it_is_forgotten() {
     let mut imported = Vec::new();
     with_power_cuts(|disk, run| {

@@ -10,6 +10,7 @@ use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, IoFile};
 
 pub enum Call<'a> {
+    Open,
     List(&'a Path),
     CreateDir(&'a Path),
     SyncDir(&'a Path),
@@ -23,6 +24,7 @@ pub fn intercept(
     disk: &SimIo,
     before: impl Fn(Call<'_>) -> io::Result<()> + Send + Sync + 'static,
 ) -> Arc<dyn Io> {
+    disk.apply_windows_rules();
     Arc::new(Intercepted { disk: disk.clone(), before: Arc::new(before) })
 }
 
@@ -42,6 +44,7 @@ impl Io for Intercepted {
         self.disk.list(dir)
     }
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>> {
+        (self.before)(Call::Open)?;
         Ok(Arc::new(InterceptedFile(self.disk.open(path, mode)?, self.clone())))
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

@@ -2,7 +2,10 @@
 #![expect(clippy::unwrap_used, reason = "a test that unwraps an error fails, as it should")]
 
 mod backpressure;
+mod backups;
+mod checkpoints;
 mod damage;
+mod directory;
 mod early_waiters;
 mod enumeration;
 mod erasure;
@@ -33,6 +36,7 @@ mod retention;
 mod rotation;
 mod rotten;
 mod short_runs;
+mod shortages;
 mod shown;
 mod shrinking;
 mod spent;
@@ -66,7 +70,9 @@ fn options() -> Options {
     Options::new(DIR).segment_bytes(4096).staged_bytes_max(1 << 20).maintenance(Maintenance::Inline)
 }
 
+/// The rules of Windows only add refusals, so the tests run with them.
 fn shared(disk: &SimIo) -> Arc<dyn Io> {
+    disk.apply_windows_rules();
     Arc::new(disk.clone())
 }
 
@@ -119,6 +125,23 @@ fn segment(index: u64) -> String {
 
 fn append(wal: &Wal, payload: &[u8]) -> Lsn {
     wal.append(1, &[payload]).and_then(|append| append.wait()).expect("the disk works")
+}
+
+/// Runs `program` on a fork of `disk` with a power cut at each of its operations, and once without. `check` gets its result
+/// with every state that this can leave.
+fn in_every_crash_state<T>(disk: &SimIo, program: impl Fn(&SimIo) -> T, mut check: impl FnMut(&T, &SimIo)) {
+    for operation in 1.. {
+        let fork = disk.fork(operation);
+        fork.cut_power_after(operation);
+        let result = program(&fork);
+        for state in fork.crash_states(3) {
+            state.end_faults();
+            check(&result, &state);
+        }
+        if !fork.is_powered_off() {
+            return assert!(operation > 1, "the program does nothing");
+        }
+    }
 }
 
 /// An executor of twenty lines: parks the thread until woken.

@@ -11,7 +11,7 @@ use std::sync::Once;
 use quorate_wal::mutants::{Mutant, with};
 
 use crate::tally::Explored;
-use crate::{enumeration, matrix, oracle, reading, rotten};
+use crate::{backups, checkpoints, directory, enumeration, matrix, oracle, reading, rotten};
 
 /// Within so many seeds a bug must be found.
 const SEEDS_MAX: u64 = 200;
@@ -25,6 +25,7 @@ struct Proof {
 
 const PROOFS: &[Proof] = &[
     Proof { name: "reads", unit: "cases", run: reads },
+    Proof { name: "files", unit: "cases", run: files },
     Proof { name: "oracle", unit: "seeds", run: |explored| seeds(explored, |seed| drop(oracle::run(seed))) },
     Proof {
         name: "followers",
@@ -52,6 +53,19 @@ fn cases(explored: &Explored) {
 
 fn reads(explored: &Explored) {
     for case in [reading::damage_a_record, reading::reuse_an_lsn] {
+        explored.states.set(explored.states.get() + 1);
+        case();
+    }
+}
+
+fn files(explored: &Explored) {
+    let cases = [
+        directory::lose_the_lock,
+        backups::reuse_linked_files,
+        checkpoints::cut_the_power,
+        checkpoints::truncate_below_the_checkpoint,
+    ];
+    for case in cases {
         explored.states.set(explored.states.get() + 1);
         case();
     }

@@ -81,7 +81,7 @@ fn live(seed: u64, misdirected: u64) -> Rest {
         disk.kill();
     }
     for path in disk.paths() {
-        disk.open(&path, OpenMode::Read).and_then(|file| file.sync_data()).unwrap();
+        disk.open(&path, OpenMode::ReadWrite).and_then(|file| file.sync_data()).unwrap();
     }
     disk.cut_power();
     disk.end_faults();

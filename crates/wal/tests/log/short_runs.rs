@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Error, Lsn, Maintenance, Options, Wal};
+use quorate_wal::{Error, Lsn, Maintenance, Options, SEGMENT_BYTES, Wal};
 
 use crate::{DIR, append, new_log, open, options, segment, shared};
 
@@ -11,7 +11,9 @@ use crate::{DIR, append, new_log, open, options, segment, shared};
 pub const RUNS: u64 = 4;
 
 fn open_large(disk: &SimIo) -> Wal {
-    Wal::open(&Options::new(DIR).maintenance(Maintenance::Inline), shared(disk)).unwrap().0
+    Wal::open(&Options::new(DIR).segment_bytes(SEGMENT_BYTES).maintenance(Maintenance::Inline), shared(disk))
+        .unwrap()
+        .0
 }
 
 /// A disk whose log begins its runs with small segments. The zeros of the large ones are cut off, which makes tests fast.

@@ -50,7 +50,7 @@ impl World {
             .staged_bytes_max(4096 << chance.below(4))
             .spare_segments_max(chance.below(3) as usize)
             .maintenance(Maintenance::Inline);
-        let io: Arc<dyn Io> = Arc::new(disk.clone());
+        let io = crate::shared(&disk);
         let calm = 1 + chance.below(10);
         let (known, seen) = (Known::default(), Tally::default());
         Self { disk, io, options, chance, calm, log: None, known, seen }
