@@ -1,8 +1,9 @@
-//! Random reads and short runs of `quorate-wal`, `raft-engine` and `okaywal`, which take turns. `TMPDIR` chooses the disk.
+//! Random reads, short runs and small logs of `quorate-wal`, `raft-engine` and `okaywal`, which take turns. `TMPDIR` chooses the disk.
 
 mod logs;
 
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
@@ -15,6 +16,7 @@ const RECORD_BYTES: usize = 1000;
 const READS_PER_ROUND: u32 = 20_000;
 const ROUNDS: usize = 15;
 const RUNS: u64 = 1000;
+const TENANTS: u64 = 500;
 
 fn main() -> Result<()> {
     let parse = |word: String| word.parse().ok().filter(|batch| (1..=10_000).contains(batch));
@@ -22,7 +24,8 @@ fn main() -> Result<()> {
     let batches = batches.context("each argument is a number of records for one sync, from 1 to 10000")?;
     println!("| | {} |\n|---|---|---|---|", LOGS.map(|(name, _)| name).join(" | "));
     batches.into_iter().try_for_each(random_reads)?;
-    short_runs()
+    short_runs()?;
+    small_logs()
 }
 
 fn print_row(title: &str, values: [f64; 3], decimals: usize) {
@@ -79,11 +82,36 @@ fn short_runs() -> Result<()> {
         }
     }
     for ((name, _), mib) in LOGS.iter().zip(&mut mib) {
-        for file in dir.path().join(name).read_dir()? {
-            *mib += (file?.metadata()?.blocks() * 512) as f64 / f64::from(1 << 20);
-        }
+        *mib = mib_in(&dir.path().join(name))?;
     }
     print_row(&format!("seconds for {RUNS} short runs"), seconds, 1);
     print_row("MiB on disk after them", mib, 2);
     Ok(())
+}
+
+/// Each log gets one record of 104 bytes, and another after a restart.
+fn small_logs() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    for (run, title) in [
+        (1_u64, format!("MiB for {TENANTS} logs with one record")),
+        (2, "the same after a second run".into()),
+    ] {
+        let mut mib = [0.0; 3];
+        for ((name, open), mib) in LOGS.iter().zip(&mut mib) {
+            for tenant in 0..TENANTS {
+                let path = dir.path().join(format!("{name}-{tenant}"));
+                let mut log = open(&path)?;
+                log.append(vec![run.to_le_bytes().repeat(13)])?;
+                log.close()?;
+                *mib += mib_in(&path)?;
+            }
+        }
+        print_row(&title, mib, 2);
+    }
+    Ok(())
+}
+
+/// The disk space of the files in `dir`.
+fn mib_in(dir: &Path) -> Result<f64> {
+    dir.read_dir()?.map(|file| Ok((file?.metadata()?.blocks() * 512) as f64 / f64::from(1 << 20))).sum()
 }
