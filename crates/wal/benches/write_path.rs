@@ -19,10 +19,12 @@ const MEASURED_FOR: Duration = Duration::from_secs(2);
 const PAYLOAD: usize = 256;
 const SEGMENT_BYTES: u64 = 8 << 20;
 const BATCH: u64 = 100;
+/// `cargo test` runs each case once, with fewer records.
+const SCALE: u64 = if cfg!(debug_assertions) { 1 } else { 100 };
 /// The records of the log that is read.
-const RECORDS: u64 = 100_000;
+const RECORDS: u64 = 1000 * SCALE;
 /// The appends that a new log is timed for.
-const FIRST_APPENDS: u64 = 12_800;
+const FIRST_APPENDS: u64 = 128 * SCALE;
 
 fn main() {
     let mut criterion = Criterion::default().configure_from_args();
