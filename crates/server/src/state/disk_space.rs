@@ -15,7 +15,8 @@ pub(crate) fn why_full(level: SpaceLevel) -> Option<String> {
             "Free some space or inodes, or give data up with `kvctl del`, `truncate`, `keyspace drop` or `snapshot delete`"
         }
         SpaceLevel::Exhausted => {
-            "The reserve is used up too. Delete snapshots or other files, enlarge the disk, and check its quota and inodes"
+            "The reserve is used up too. Delete snapshots or other files, enlarge the disk, and check its quota and inodes. \
+             If the disk has space, the node may have no free file descriptor: raise its limit of open files"
         }
         _ => return None,
     };
