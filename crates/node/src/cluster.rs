@@ -421,11 +421,12 @@ impl Cluster {
             report_at: Mono(0),
             repeat_at: Mono(0),
         };
-        let is_only_voter = agreement.machine.is_only_voter();
-        let unconfirmed =
-            is_only_voter.then(|| UnconfirmedLinks::of_only_voter(&agreement.active)).unwrap_or_default();
-        if let Some(report) = start.seed.as_deref().filter(|_| is_only_voter) {
-            agreement.on_seed(report.clone());
+        let mut unconfirmed = UnconfirmedLinks::default();
+        if agreement.machine.is_only_voter() {
+            unconfirmed = UnconfirmedLinks::of_only_voter(&agreement.active);
+            if let Some(report) = start.seed.as_deref() {
+                agreement.on_seed(report.clone());
+            }
         }
         agreement.disk.begin(&mut agreement.machine);
         agreement.note_empty_founders();

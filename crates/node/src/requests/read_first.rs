@@ -100,7 +100,7 @@ impl Requests {
     }
 
     /// The read before a write is answered: continues the write.
-    pub(super) fn on_read_first(
+    pub(super) fn after_read(
         &mut self,
         cx: &mut Context,
         replica: &mut LocalReplica,

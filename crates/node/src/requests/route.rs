@@ -95,9 +95,7 @@ impl Requests {
             Effect::Direct(change) => self.start_change(cx, replica, *change),
             Effect::Stamp { handle, above } => self.stamp(cx, replica, handle, above),
             Effect::Answer { origin, response } => self.answer(cx, hints, origin, response),
-            Effect::ReadFirst { number, end, receipt } => {
-                self.on_read_first(cx, replica, number, end, receipt)
-            }
+            Effect::ReadFirst { number, end, receipt } => self.after_read(cx, replica, number, end, receipt),
             Effect::WatchRead { number, result } => cx.emit(Outcome::WatchRead(number, result)),
             Effect::Decided { to, decision } => send_decision(cx, to, decision),
             Effect::Accessed { ticket, body } => cx.emit(Outcome::Accessed(ticket, body)),

@@ -68,14 +68,14 @@ pub(super) fn ask_others(
         }
         Ok(())
     };
-    match runtime.block_on(async { tokio::time::timeout(ANSWER_WITHIN, answers).await }) {
-        Ok(answered) => answered?,
-        Err(_) => warn!(
-            "not all other nodes of the configuration answer, so this node serves as the only member that it knows"
-        ),
-    }
+    let answered = runtime.block_on(async { tokio::time::timeout(ANSWER_WITHIN, answers).await });
     // A name server that does not answer must not delay the start.
     runtime.shutdown_background();
+    if answered.ok().transpose()?.is_none() {
+        warn!(
+            "not all other nodes of the configuration answer, so this node serves as the only member that it knows"
+        );
+    }
     Ok(later)
 }
 

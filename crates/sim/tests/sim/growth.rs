@@ -163,7 +163,9 @@ impl Case {
             );
         }
         cluster.run_for(Duration::from_nanos(stages[self.stage].end.0) + SETTLE);
-        others.iter().for_each(|k| cluster.restart(*k));
+        for k in &others {
+            cluster.restart(*k);
+        }
         cluster.run_for(SETTLE);
         let before = cluster.active_topology(others[0]).topology.clone();
 

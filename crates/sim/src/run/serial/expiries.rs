@@ -16,7 +16,9 @@ use crate::run::timeline::Span;
 pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
     let Some(since) = cx.cluster.invariants().journals().has_time_since() else { return };
     let error_ms_max = cx.plan.cluster.tuning.clock_skew_max_ms / 2;
-    operations.iter().for_each(|operation| check_pair(cx, operation, error_ms_max));
+    for operation in operations {
+        check_pair(cx, operation, error_ms_max);
+    }
     for key in EXPIRING {
         let command = format!("LRANGE {key} 0 -1");
         let reads: Vec<_> = operations.iter().filter_map(|it| Some((it, reply_to(it, &command)?))).collect();

@@ -177,7 +177,9 @@ impl World<'_> {
         match fault {
             Fault::Isolate => {
                 self.held.extend(LINKS);
-                LINKS.iter().for_each(|&(from, to)| self.cluster.clog(from, to));
+                for (from, to) in LINKS {
+                    self.cluster.clog(from, to);
+                }
             }
             Fault::DeliverInbound => self.deliver(|(_, to)| to == 1),
             Fault::DeliverOutbound => self.deliver(|(from, _)| from == 1),
