@@ -151,7 +151,7 @@ pub enum JoinError {
     },
     /// The data directory is a copy from before the cluster grew, and the node has taken writes on it.
     #[error(
-        "{} is an old copy from the time when this node was alone, and has taken writes that the other members don't have",
+        "the data directory {} is an old copy from the time when this node was alone, and has taken writes that the other members don't have",
         dir.display()
     )]
     #[non_exhaustive]
