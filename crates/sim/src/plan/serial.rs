@@ -234,6 +234,8 @@ pub(super) fn collection_clients(draw: &mut Stream, plan: &mut Plan) {
 pub(super) fn small_cache(draw: &mut Stream, plan: &mut Plan) {
     if draw.one_in(2) {
         plan.storage.runner_cache_bytes = Some(pick(draw, &[1 << 10, 4 << 10]));
+        // Nearly each request then reads pages, one round trip after another. With ticks of 4 ms the clients would overload the runner.
+        plan.cluster.tuning.turn_us = plan.cluster.tuning.turn_us.min(300);
         plan.add_serial_clients(
             0,
             SerialClients::new(40, vec![SerialKind::Existence, SerialKind::Existence, SerialKind::Large]),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_serial::{Journal, journal_key};
 use quorate_types::internal::Limit;
-use quorate_types::{Mono, Refusal, WriteOutcome};
+use quorate_types::{Mono, Refusal};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{Output, PROTOCOL_BACKLOGS, PageOutcome};
 
@@ -187,7 +187,6 @@ pub(super) fn check_answer(
 ) {
     let Operation { id, program, sent, ended, outcome, .. } = operation;
     let command = &program.commands[0];
-    let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().into());
     let is_expected = match body {
         ResponseBody::Executed(executed) if executed.output == Output::WatchFailed => {
             program.watched.is_some()
@@ -196,17 +195,12 @@ pub(super) fn check_answer(
         ResponseBody::Refused(Refusal::DeadlinePassed) => {
             all.iter().any(|other| other.program.lists_keys() && other.ended > *sent)
         }
-        // The write of a native client that reaches its deadline in this wait has an unknown outcome.
-        ResponseBody::Write(WriteOutcome::Indeterminate { .. }) => {
-            let scans = all.iter().filter(|other| other.program.lists_keys());
-            scans.map(|other| other.ended.0.min(ended.0).since(other.sent.0.max(sent.0))).sum::<Duration>()
-                > deadline / 2
-        }
         ResponseBody::Page(PageOutcome::Page { .. }) => true,
         _ => matches!(outcome, Outcome::Ran(..)) || program.is_aborted(),
     };
     // docs/queues.md: "an error such as `WRITETIMEOUT` from a node that was stalled or lacks a majority"
     let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, Span::new(sent.0, ended.0));
+    let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().into());
     let is_paused = *body == ResponseBody::Refused(Refusal::DeadlinePassed)
         && all.iter().any(|other| pause_after(other, sent.0) > deadline / 2);
     // docs/queues.md: "During such a request, scans and requests from HTTP clients, `kvctl` and the Rust client can time out."
