@@ -225,9 +225,10 @@ impl Running {
                 let may_catch_up = healthy_from > Mono(0)
                     && now < healthy_from + CATCHING_UP
                     && 4 * self.in_phase.per_second(now) >= self.capacity;
+                // One large run can take most of the measurement, which is then repeated.
+                let may_improve = may_catch_up || self.meets_large_runs(cx) && now < self.begun + 2 * REST;
                 let has_recovered = healthy_from <= self.in_phase.since;
-                if !has_recovered || !may_catch_up || self.in_phase.failures > 0 || self.has_its_capacity(cx)
-                {
+                if !has_recovered || !may_improve || self.in_phase.failures > 0 || self.has_its_capacity(cx) {
                     self.check_recovery(cx, healthy_from);
                     return false;
                 }
@@ -259,13 +260,14 @@ impl Running {
             || is_serial && cx.plan.has_serial_clients(&[SerialKind::Backups])
     }
 
-    /// Whether its keyspace has large runs that commit each of their parts in another data centre, which takes seconds.
-    ///
     /// docs/queues.md: "runs alone while its keyspace waits"
+    fn meets_large_runs(&self, cx: &Context<'_>) -> bool {
+        cx.plan.serial_space() == Some(self.burst.space) && cx.plan.has_large_runs()
+    }
+
+    /// Whether its keyspace has large runs that commit each of their parts in another data centre, which takes seconds.
     fn meets_distant_large_runs(&self, cx: &Context<'_>) -> bool {
-        cx.plan.serial_space() == Some(self.burst.space)
-            && cx.plan.has_large_runs()
-            && !cx.plan.datacenters.is_default()
+        self.meets_large_runs(cx) && !cx.plan.datacenters.is_default()
     }
 
     /// B1, B3 and B5.
