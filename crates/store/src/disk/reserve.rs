@@ -6,12 +6,13 @@
 //! If the file system has a limited number of inodes, the reserve includes some empty files, which hold one each.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_wal::Io;
-use quorate_wal::io::OpenMode;
+use quorate_wal::io::{IoFile, OpenMode};
 
 use crate::error::{DiskError, is_full};
 
@@ -69,6 +70,15 @@ impl Reserve {
         if lacks_room { Ok(()) } else { filled.map_err(DiskError::io("write", &self.path)) }
     }
 
+    /// Writes the file again in place, if it exists. It has no checksum, so nothing would show a value that the disk has misdirected into it.
+    pub(super) fn overwrite(&self) -> Result<(), DiskError> {
+        match self.io.open(&self.path, OpenMode::ReadWrite) {
+            Err(failure) if failure.kind() == io::ErrorKind::NotFound => Ok(()),
+            file => file.and_then(|file| self.write_random(&*file, 0..file.len()?)),
+        }
+        .map_err(DiskError::io("write", &self.path))
+    }
+
     /// The empty files; none if inodes are not limited.
     fn inode_files(&self) -> impl Iterator<Item = PathBuf> {
         let is_limited = self.path.parent().and_then(|dir| self.io.free_inodes(dir)).is_some();
@@ -90,17 +100,18 @@ impl Reserve {
             }
             file => file?,
         };
-        let mut len = file.len()?;
-        if len >= self.bytes {
-            return Ok(());
-        }
+        let len = file.len()?;
+        if len >= self.bytes { Ok(()) } else { self.write_random(&*file, len..self.bytes) }
+    }
+
+    fn write_random(&self, file: &dyn IoFile, Range { start: mut at, end }: Range<u64>) -> io::Result<()> {
         // Zeros would take no space on a compressing file system.
-        let mut piece = vec![0; PIECE_BYTES.min(self.bytes) as usize];
+        let mut piece = vec![0; self.bytes.clamp(1, PIECE_BYTES) as usize];
         self.io.fill_random(&mut piece)?;
-        while len < self.bytes {
-            let bytes = PIECE_BYTES.min(self.bytes - len);
-            file.write_all_at(&piece[..bytes as usize], len)?;
-            len += bytes;
+        while at < end {
+            let bytes = (piece.len() as u64).min(end - at);
+            file.write_all_at(&piece[..bytes as usize], at)?;
+            at += bytes;
         }
         file.sync_data()
     }

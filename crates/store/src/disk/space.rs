@@ -232,6 +232,10 @@ impl DiskSpace {
         self.reserve.spend()
     }
 
+    pub(crate) fn overwrite_reserve(&self) -> Result<(), DiskError> {
+        self.reserve.overwrite()
+    }
+
     pub(super) fn level(&self) -> SpaceLevel {
         use SpaceLevel::{Ample, Exhausted, Full, Low};
         let measured = [Ample, Low, Full, Exhausted][usize::from(self.level.load(Relaxed))];

@@ -152,6 +152,7 @@ impl Eraser {
             return Ok(ErasureStep::NeedsCheckpoint);
         }
         if cx.wal.finish_erasure()? {
+            cx.space.overwrite_reserve()?;
             crash_point!("erasure.log_erased");
             mutant!(erasure::RunsNotErased => return Ok(ErasureStep::Done));
             self.stage = Stage::Runs(RunErasure::new(&lock_checkpoints(checkpoints)));
