@@ -1,11 +1,11 @@
 //! What a member that was given up excuses. By default, `replace_after` excuses nothing at a majority.
 
 use quorate_node::Topology;
-use quorate_types::{Consistency, NodeId};
-use quorate_wire::MemberState;
+use quorate_types::{BucketId, Consistency, NodeId, PartitionId};
+use quorate_wire::{FURTHER_PARTITIONS_MAX, MemberState};
 
 use super::context::Context;
-use super::requests::Op;
+use super::requests::{Intent, Op};
 use crate::cluster::{counted_groups, node_id};
 use crate::history::Outcome;
 
@@ -44,13 +44,22 @@ fn may_ask_only_absent(cx: &Context<'_>, op: &Op, known: &Topology) -> bool {
     let is_given_up = |node: &&NodeId| {
         !known.is_lost(**node) && cx.topologies().after(known.epoch()).any(|it| it.is_lost(**node))
     };
-    let groups = counted_groups(known, cx.bucket_of(&op.key), op.level, known.datacenter_of(node_id(op.by)));
-    groups.iter().all(|group| {
+    let is_absent_group = |group: &Vec<NodeId>| {
         let required = op.level.required(group.len()).unwrap_or(group.len());
         let is_single_copy =
             group.len() == 1 && matches!(op.level, Consistency::LocalOne | Consistency::LocalQuorum);
         (2 * required <= group.len() || is_single_copy)
             && group.iter().filter(is_given_up).count() >= required
+    };
+    // A scan also reads the partitions around that of its key.
+    let own = cx.bucket_of(&op.key);
+    let around = if matches!(op.intent, Intent::Page { .. }) { FURTHER_PARTITIONS_MAX } else { 0 };
+    let read =
+        PartitionId::all().filter(|partition| usize::from(partition.0.abs_diff(own.partition.0)) <= around);
+    read.map(|partition| BucketId { partition, ..own }).any(|bucket| {
+        counted_groups(known, bucket, op.level, known.datacenter_of(node_id(op.by)))
+            .iter()
+            .all(is_absent_group)
     })
 }
 
