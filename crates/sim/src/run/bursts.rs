@@ -293,7 +293,11 @@ impl Running {
         // In each round trip, a distant node gets only as many writes committed as the journal holds. With the tiny journal of a plan with
         // large runs, it is still sending long after the others.
         if !self.meets_distant_large_runs(cx) {
-            self.check_rate(cx, self.in_phase.per_second(cx.now()), "over the whole of");
+            // A distant node ends last, and needs at least one round trip to raise its limit. The capacity is mostly that of the near ones.
+            // docs/internals/resources.md: "It doubles with each round"
+            let (lasted, rising) = (cx.now().since(self.in_phase.since), cx.plan.datacenters.round_trip());
+            let end = self.in_phase.since + lasted.saturating_sub(rising).max(lasted / 2);
+            self.check_rate(cx, self.in_phase.per_second(end), "over the whole of");
         }
     }
 
