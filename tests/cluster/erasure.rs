@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use quorate_test_support::cluster::{Cluster, Spec};
@@ -75,6 +76,10 @@ fn vacuum_erases_runs_log_and_hints_and_names_the_nodes_and_snapshots_that_it_co
     let places = || ["runs", "wal", "hints"].map(|place| has(&dir.join(place), SECRET));
     cluster.await_that("the value is everywhere", || places() == [true; 3]);
 
+    // As a faulty disk may misdirect a write.
+    let reserve = fs::OpenOptions::new().write(true).open(dir.join("reserve")).expect("it exists");
+    reserve.write_all_at(SECRET.as_bytes(), 5_000_000).expect("written");
+
     let one_down = cluster.attempt("vacuum --now");
     assert!(
         one_down.code == 4
@@ -83,6 +88,7 @@ fn vacuum_erases_runs_log_and_hints_and_names_the_nodes_and_snapshots_that_it_co
         "{one_down:?}"
     );
     assert_eq!(places(), [false; 3]);
+    assert!(!has(&dir.join("reserve"), SECRET));
 
     cluster.kill(1);
     cluster.start_all();
