@@ -130,7 +130,8 @@ impl Deleted {
         let Deletion { at, is_drop, journal, .. } = self.deletion;
         let is_own = |mark: Timestamp| {
             let is_commit = journal != JournalState::Absent && !is_drop;
-            if is_commit { mark <= at } else { mark.wall_ms() <= at.wall_ms() + MARK_DELAY_MS_MAX }
+            // The mark of a flush is the time of the commit before it. So a mark at this flush's own time is that of the next one.
+            if is_commit { mark < at } else { mark.wall_ms() <= at.wall_ms() + MARK_DELAY_MS_MAX }
         };
         match last_mark() {
             Ok(mark) if mark.map_or(is_drop, is_own) => None,
