@@ -153,6 +153,11 @@ impl LockGuard for StdLock {
     #[cfg(unix)]
     fn is_held(&self) -> bool {
         use rustix::io::Errno;
+        // Removing or renaming a file changes these. Each sync asks, and looking up the name would add 4 % to a fast one.
+        let history = |stat: fs::Stat| (stat.st_nlink, stat.st_ctime, stat.st_ctime_nsec);
+        if self.dir.is_some() && fs::fstat(&self.file).is_ok_and(|now| history(now) == history(self.locked)) {
+            return true;
+        }
         let dir = self.dir.as_ref().map_or(fs::CWD, std::os::fd::AsFd::as_fd);
         match fs::statat(dir, &self.path, AtFlags::empty()) {
             Ok(named) => (named.st_dev, named.st_ino) == (self.locked.st_dev, self.locked.st_ino),
