@@ -301,7 +301,8 @@ impl Plan {
     /// follow its runs, not its records.
     fn short_run_bytes(&self, options: &Options, segments: &[Segment]) -> Option<u64> {
         let used = self.copy.as_ref().map_or(self.previous.end, |(_, _, end)| *end);
-        let bytes = if used == 0 { NEW_LOG_BYTES } else { (2 * used).next_multiple_of(SEGMENT_BYTES_MIN) };
+        let bytes = if used == 0 { NEW_LOG_BYTES } else { 2 * used.min(FIRST_BYTES) };
+        let bytes = bytes.next_multiple_of(SEGMENT_BYTES_MIN);
         if options.has_default_segments {
             return Some(bytes);
         }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use quorate_wal::repair::{Cut, Salvaged, plan, salvage, truncate};
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Error, Io, Lsn, inspect};
+use quorate_wal::{CorruptionProof, Error, Io, Lsn, inspect};
 
 use image::LogImage;
 use input::Input;
@@ -110,7 +110,7 @@ pub fn repair(bytes: &[u8]) {
         let (salvaged, gaps) = salvaged(&disk);
         match inspect::verify(&disk, Path::new(DIR)) {
             Ok(_) => assert_eq!(gaps, 0, "a gap in a sound log"),
-            Err(fault) => assert!(gaps > 0, "no gap, but {fault}"),
+            Err(fault) => assert!(gaps > 0 || hides_no_record(&fault), "no gap, but {fault}"),
         }
         log::add_checkpoint(&disk);
         let planned = plan(&disk, Path::new(DIR), last);
@@ -120,6 +120,12 @@ pub fn repair(bytes: &[u8]) {
             (planned, cut) => panic!("planned {planned:?}, came to {cut:?}"),
         }
     });
+}
+
+/// Whether `fault` is damage after the last record that its segment had, such as in the seal.
+fn hides_no_record(fault: &Error) -> bool {
+    let Error::Corrupt(found) = fault else { return false };
+    matches!(found.proof, CorruptionProof::Successor { last, .. } if last == found.after_lsn)
 }
 
 /// The intact records and the number of gaps. Salvage must terminate; a failure to start counts as a gap.

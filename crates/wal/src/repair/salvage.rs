@@ -2,7 +2,8 @@
 //!
 //! Invariants: a record is delivered once, in LSN order, and only from a frame that passes its checksum. Records that a
 //! later segment header excludes are not delivered. Every gap that an intact frame or header proves is reported, also after
-//! the last record: this finds a gap exactly if [`verify`](crate::inspect::verify) finds a fault.
+//! the last record: this finds a gap exactly if [`verify`](crate::inspect::verify) finds a fault, unless the next header proves
+//! that the damaged end of a segment held no record.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -273,7 +274,8 @@ impl Salvage {
             return Err(gap);
         }
         // The newest may be unused, or torn in its header.
-        let may_be_torn = fault == HeaderFault::Damaged && before.is_some_and(|before| before.is_sealed);
+        let may_be_torn =
+            matches!(file.header, Err(HeaderFault::Damaged)) && before.is_some_and(|before| before.is_sealed);
         let is_used = is_used(&mut window)?;
         let is_newest = self.files.is_empty() && matches!(orphan, SearchResult::Nothing) && !is_used;
         if is_newest && (fault == HeaderFault::Blank || may_be_torn) {
