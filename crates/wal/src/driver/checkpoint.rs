@@ -55,4 +55,13 @@ impl Shared {
         }
         Ok(lsn)
     }
+
+    /// A program that stores its checkpoint just before it closes the log would otherwise never free a segment.
+    pub(super) fn retire_below_stored_checkpoint(self: &Arc<Self>) {
+        let stored = self.stored.lock().unwrap_or_else(PoisonError::into_inner).lsn;
+        if stored > Lsn::ZERO {
+            // If this stops the log, closing reports it. Other failures leave their files to the next run.
+            let _ = self.finish_retirements();
+        }
+    }
 }

@@ -87,13 +87,15 @@ impl Wal {
     }
 
     /// Makes everything durable, says in the log that it was closed, stops the threads, releases the lock. Other
-    /// clones then get [`Error::Closed`]. After a checkpoint, call [`Wal::recycle`] first, or its segments may stay.
+    /// clones then get [`Error::Closed`]. It first waits for the segments that a stored checkpoint has freed. After
+    /// [`Wal::checkpoint`], call [`Wal::recycle`] for that.
     ///
     /// # Errors
     /// [`Error::Poisoned`], [`Error::NoRoom`]: the log is as a crash leaves it. It is stopped and unlocked, and
     /// pending records are lost. To keep those on a full disk, wait for [`Wal::sync_to`] first.
     pub fn close(&self) -> Result<(), Error> {
         let shared = self.shared();
+        shared.retire_below_stored_checkpoint();
         let result = loop {
             let mut state = shared.state();
             match state.machine.stopped() {

@@ -52,6 +52,18 @@ fn a_short_run_takes_4_kib_whether_it_closes_the_log_or_not() {
 }
 
 #[test]
+fn runs_that_store_their_checkpoint_just_before_they_close_leave_no_old_segments() {
+    let disk = SimIo::new(1);
+    for _ in 0..30 {
+        let (wal, _) = Wal::open(&Options::new(DIR), shared(&disk)).unwrap();
+        wal.store_checkpoint(append(&wal, b"job").prev()).unwrap();
+        wal.close().unwrap();
+        let segments = disk.paths().into_iter().filter(|path| path.extension().is_some_and(|is| is == "seg"));
+        assert!(segments.count() <= 2, "{:?}", disk.paths());
+    }
+}
+
+#[test]
 fn a_log_for_nearly_full_disks_keeps_its_first_segment_as_a_reserve() {
     let disk = after_short_runs();
     Wal::open(&options().segment_bytes(128 << 10).shrink_segments(), shared(&disk)).unwrap();
