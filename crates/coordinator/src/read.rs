@@ -8,13 +8,7 @@
 //!
 //! A read that does not need the value asks all of them for digests, and is answered from those if they are equal.
 //!
-//! Suppose that a failed write left version 2 on A, while B and C have version 1. A read at QUORUM asks A and B, and finds
-//! version 2. If it answered at once, a later read of B and C would go back to version 1. So *blocking* repair first writes
-//! version 2 to B, and answers only when as many replicas hold it as the level needs (CASSANDRA-10726, -14740). *Background*
-//! repair gives up that guarantee for a faster answer, and compares all replicas afterwards.
-//!
-//! Repairs store no hints. They end with the read, or at most `background_timeout` after it, so that they can't pile up behind a
-//! slow replica (CASSANDRA-15442).
+//! `read/repair.rs` explains what becomes of stale replicas.
 //!
 //! Sources: Dynamo (SOSP 2007) §5; Dean and Barroso, The Tail at Scale (2013), for hedging.
 

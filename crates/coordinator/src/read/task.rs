@@ -1,8 +1,7 @@
-//! One read, from its first request to its last repair.
+//! One read: whom it asks, what their answers mean, and how it ends. What it does about stale replicas is in `repair.rs`.
 
 use std::time::Duration;
 
-use quorate_types::internal::Limit;
 use quorate_types::{
     CausalContext, Mono, NodeId, ReadOutcome, ReadRepairPolicy, Record, RecordKind, Refusal, Version,
     crash_point, mutant, rarely,
@@ -11,12 +10,11 @@ use quorate_wire::{ChainedRecord, FullIf, ReadResult};
 
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
+use super::repair;
 use crate::answer::{Findings, ReadEnd};
-use crate::client_change::ClientChange;
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};
-use crate::handover::Handover;
-use crate::head::{Head, KeyId};
+use crate::head::Head;
 use crate::load::Charge;
 use crate::plan::Plan;
 use crate::purged::may_be_purged;
@@ -24,9 +22,6 @@ use crate::replicas::ReplicaMask;
 use crate::request::{Liveness, ReadHandle};
 use crate::slab::Slot;
 use crate::tracker::Tracker;
-
-/// A younger record of a change is not repaired in the background: such rounds would delay the changes of a busy key.
-const CHANGE_SPREADS_WITHIN_MS: u64 = 250;
 
 /// The phase of the read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +52,7 @@ pub(crate) struct ReadTask {
     pub(crate) head: Head,
     pub(super) charge: Charge,
     pub(super) tracker: Tracker,
-    policy: ReadRepairPolicy,
+    pub(super) policy: ReadRepairPolicy,
     pub(super) phase: Phase,
     pub(super) timing: Timing,
     pub(super) progress: Progress,
@@ -65,10 +60,10 @@ pub(crate) struct ReadTask {
     pub(super) merged: MergedRecord,
     pub(super) repairs: Repairs,
     /// The newest record that a recent change made.
-    changed: Option<Version>,
+    pub(super) changed: Option<Version>,
     pub(super) session: Option<Box<Session>>,
     /// If it is the read of a watch: the replicas that must be asked.
-    reporters: Option<ReplicaMask>,
+    pub(super) reporters: Option<ReplicaMask>,
 }
 
 impl ReadTask {
@@ -84,12 +79,7 @@ impl ReadTask {
             charge: context.load().enter(read.key.len() as u64),
             head: Head { level: Some(plan.level), ..read },
             tracker,
-            // Stand-ins keep new writes only.
-            policy: if plan.quorum.stand_ins.is_empty() {
-                plan.policy.read_repair_at(plan.level.level())
-            } else {
-                ReadRepairPolicy::Off
-            },
+            policy: repair::policy_of(plan),
             phase: Phase::Asking,
             timing: Timing { hedge_at: None, check_at: None, hedge_delay },
             progress: Progress { alive, ..Progress::default() },
@@ -110,8 +100,7 @@ impl ReadTask {
 
     /// Begins as the read of a watch.
     pub(super) fn begin_for_watch(&mut self, context: &mut Context, slot: Slot, reporters: ReplicaMask) {
-        (self.reporters, self.policy) = (Some(reporters), ReadRepairPolicy::Blocking);
-        mutant!(watches::ReadNotRepaired => self.policy = ReadRepairPolicy::Off);
+        (self.reporters, self.policy) = (Some(reporters), repair::policy_of_watch());
         for member in reporters.and(self.progress.alive).iter() {
             let full =
                 self.progress.full(&self.tracker, Reason::Needed, context.shared.config.digest_above_bytes);
@@ -121,7 +110,7 @@ impl ReadTask {
     }
 
     /// For a watch: which reporters have not answered, and the version that a round must at least find.
-    fn findings(&self, version_min: Option<Version>) -> Option<Findings> {
+    pub(super) fn findings(&self, version_min: Option<Version>) -> Option<Findings> {
         let reporters = self.reporters.filter(|_| self.tracker.is_met())?;
         let missed = self.tracker.quorum.replicas.nodes_of(reporters.without(self.tracker.answered));
         Some(Findings { missed, version_min })
@@ -282,7 +271,7 @@ impl ReadTask {
 
     /// The result of a read that needs no value, if the digests settle it. Any difference takes the usual steps, because a repair
     /// needs the value.
-    fn agreed_without_value(&self) -> Option<Record> {
+    pub(super) fn agreed_without_value(&self) -> Option<Record> {
         let may_omit = !self.head.needs_value && self.tracker.complete_beside_incomplete().is_none();
         may_omit.then(|| self.merged.agreed_without_value(self.tracker.answered))?
     }
@@ -290,10 +279,7 @@ impl ReadTask {
     fn decide(&mut self, context: &mut Context, slot: Slot) {
         if let agreed @ Some(_) = self.agreed_without_value() {
             self.answer(context, agreed);
-            return match self.policy {
-                ReadRepairPolicy::Background => self.begin_comparing(context, slot),
-                ReadRepairPolicy::Blocking | ReadRepairPolicy::Off => self.phase = Phase::Over,
-            };
+            return self.after_answer(context, slot);
         }
         if self.reporters.is_some_and(|reporters| !reporters.and(self.tracker.waiting).is_empty())
             || self.fetch_winner(context, slot)
@@ -305,28 +291,7 @@ impl ReadTask {
             self.tracker.discard_incomplete();
             return self.give_up(context);
         }
-        let mut behind = self.stale();
-        // A watch may have asked more than a majority, and the others usually get the record a moment later.
-        if self.reporters.is_some() && self.tracker.quorum.is_met_by(self.tracker.answered.without(behind)) {
-            behind = ReplicaMask::NONE;
-        }
-        mutant!(ChangedReadAsIs if self.is_of_change() => self.policy = ReadRepairPolicy::Off);
-        match self.policy {
-            // A plain repair would copy the record without its chain, and a later round could then apply its change again.
-            ReadRepairPolicy::Blocking if !behind.is_empty() && self.is_of_change() => {
-                self.continue_as_change(context);
-            }
-            ReadRepairPolicy::Blocking if !behind.is_empty() => self.repair_blocking(context, slot, behind),
-            ReadRepairPolicy::Background => {
-                let newest = self.merged.newest().cloned();
-                self.answer(context, newest);
-                self.begin_comparing(context, slot);
-            }
-            ReadRepairPolicy::Blocking | ReadRepairPolicy::Off => {
-                self.answer_last(context);
-                self.phase = Phase::Over;
-            }
-        }
+        self.repair_and_answer(context, slot);
     }
 
     /// Whether only incomplete replicas have the newest value, and the others [may have purged it](crate::purged).
@@ -338,102 +303,13 @@ impl ReadTask {
             && self.merged.newest().is_some_and(|record| may_be_purged(context, record))
     }
 
-    /// The replicas to repair. A session may have asked other data centres too, but their replicas are not repaired from here.
-    fn stale(&mut self) -> ReplicaMask {
-        self.merged.behind(self.tracker.answered.and(self.tracker.quorum.counted()))
-    }
-
-    /// Whether the newest record must not be written without its chain.
-    fn is_of_change(&self) -> bool {
-        self.changed.is_some() && self.changed == self.merged.newest().map(|record| record.version)
-    }
-
-    /// Only a round can bring the newest record to enough replicas.
-    pub(super) fn continue_as_change(&mut self, context: &mut Context) {
-        let findings = self.findings(self.merged.newest().map(Record::newest));
-        // A round that only reads is content with a majority, and would leave the record of a reporter unfinished.
-        if self.reporters.is_some() && self.is_of_change() {
-            self.repair_change(context);
-        }
-        context.load().on_answer(&mut self.charge);
-        context.counters().reads_as_changes += 1;
-        let change = ClientChange::of_read(self.head.clone(), findings);
-        context.hand_over(Handover::Change(Box::new(change)));
-        self.phase = Phase::Over;
-    }
-
     /// Requests the value if the newest record is only known by its digest; false if it is not.
-    fn fetch_winner(&mut self, context: &mut Context, slot: Slot) -> bool {
+    pub(super) fn fetch_winner(&mut self, context: &mut Context, slot: Slot) -> bool {
         let Some(member) = self.merged.winner_without_value() else { return false };
         context.counters().digest_mismatches += 1;
         crash_point!("read.winner_asked");
         self.ask(context, slot, member, FullIf::Always);
         true
-    }
-
-    fn begin_comparing(&mut self, context: &mut Context, slot: Slot) {
-        let config = &context.shared.config;
-        if context.shared.load.background >= config.background_max {
-            context.counters().hits.add(Limit::Background);
-            self.phase = Phase::Over;
-            return;
-        }
-        let full = FullIf::UpTo(config.digest_above_bytes);
-        self.head.deadline = context.now.mono + config.background_timeout;
-        context.load().begin_background(&mut self.charge);
-        self.phase = Phase::Comparing;
-        // Incomplete replicas are compared as well, and get what they lack.
-        self.if_behind = IfBehind::Answer;
-        let behind = std::mem::take(&mut self.tracker.behind);
-        let unasked = self.progress.alive.without(self.tracker.asked);
-        for member in unasked.or(behind).and(self.tracker.quorum.counted()).iter() {
-            self.ask(context, slot, member, full);
-        }
-        context.wake(self.head.deadline, slot);
-        self.proceed(context, slot);
-    }
-
-    fn compare(&mut self, context: &mut Context, slot: Slot) {
-        if self.agreed_without_value().is_some() {
-            self.phase = Phase::Over;
-            return;
-        }
-        if self.fetch_winner(context, slot) {
-            return;
-        }
-        let behind = self.stale();
-        if behind.is_empty() {
-            self.phase = Phase::Over;
-            return;
-        }
-        if self.is_of_change() {
-            return self.repair_change(context);
-        }
-        context.counters().repairs_background += 1;
-        self.head.deadline = context.now.mono + context.shared.config.background_timeout;
-        context.wake(self.head.deadline, slot);
-        self.phase = Phase::Finishing;
-        self.repair(context, slot, behind);
-    }
-
-    /// Has a round repair the record of a change, unless its own round may still be under way.
-    fn repair_change(&mut self, context: &mut Context) {
-        self.phase = Phase::Over;
-        let made_ms = self.changed.map_or(0, |ballot| ballot.timestamp.wall_ms());
-        if made_ms.abs_diff(context.now.wall_ms) >= CHANGE_SPREADS_WITHIN_MS {
-            context.counters().repairs_background += 1;
-            let (keyspace, token, key) = (self.head.keyspace, self.head.token, self.head.key.clone());
-            context.hand_over(Handover::Repair(KeyId { keyspace, token, key }));
-        }
-    }
-
-    /// Compares without the replicas that did not answer.
-    fn compare_answered(&mut self, context: &mut Context, slot: Slot) {
-        self.tracker.waiting = ReplicaMask::NONE;
-        while let Some(unseen) = self.merged.winner_without_value() {
-            self.tracker.answered.remove(unseen);
-        }
-        self.compare(context, slot);
     }
 
     /// Handles the deadline and the hedging timer.
