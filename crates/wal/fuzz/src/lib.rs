@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use quorate_wal::repair::{Cut, Salvaged, plan, salvage, truncate};
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{CorruptionProof, Error, Io, Lsn, inspect};
+use quorate_wal::{CorruptionProof, Error, Io, Lsn, TailState, inspect};
 
 use image::LogImage;
 use input::Input;
@@ -109,6 +109,8 @@ pub fn repair(bytes: &[u8]) {
         log::look_at_everything(&disk);
         let (salvaged, gaps) = salvaged(&disk);
         match inspect::verify(&disk, Path::new(DIR)) {
+            // Salvage also reads the unconfirmed frames after a torn one.
+            Ok(Some(sound)) if matches!(sound.tail, TailState::Torn { .. }) => {}
             Ok(_) => assert_eq!(gaps, 0, "a gap in a sound log"),
             Err(fault) => assert!(gaps > 0 || hides_no_record(&fault), "no gap, but {fault}"),
         }

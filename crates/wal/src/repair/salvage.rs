@@ -2,8 +2,9 @@
 //!
 //! Invariants: a record is delivered once, in LSN order, and only from a frame that passes its checksum. Records that a
 //! later segment header excludes are not delivered. Every gap that an intact frame or header proves is reported, also after
-//! the last record: this finds a gap exactly if [`verify`](crate::inspect::verify) finds a fault, unless the next header proves
-//! that the damaged end of a segment held no record.
+//! the last record: this finds a gap exactly if [`verify`](crate::inspect::verify) finds a fault, with two exceptions.
+//! Damage at the end of a segment is no gap if the next header proves that it held no record. A torn write is a gap if frames
+//! with valid checksums follow it.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
