@@ -59,12 +59,15 @@ fn every_relative_link_resolves() {
 
 #[test]
 fn every_page_that_a_message_or_a_comment_names_exists() {
-    let mut files = vec![root().join("cluster.toml"), root().join("docs/operations/alerts.yml")];
+    let mut files = ["cluster.toml", "docs/configs/all-settings.toml", "docs/operations/alerts.yml"]
+        .map(|file| root().join(file))
+        .to_vec();
     sources(&root().join("bins"), &mut files);
     sources(&root().join("crates"), &mut files);
     let text: String = files.iter().map(read).collect();
     let words = text.split(|c: char| !c.is_alphanumeric() && !"/-_.#".contains(c));
-    let named = words.filter(|word| word.starts_with("docs/") && word.contains(".md"));
+    let named =
+        words.filter(|word| word.starts_with("docs/") && (word.contains(".md") || word.contains(".toml")));
     let (found, missing): (Vec<_>, Vec<_>) =
         named.partition(|link| resolves(&root().join("README.md"), link.trim_end_matches('.')));
     assert!(missing.is_empty(), "these pages do not exist: {missing:#?}");

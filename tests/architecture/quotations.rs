@@ -18,8 +18,7 @@ fn the_manual_has_the_words_that_the_exceptions_of_the_checks_quote() {
     sources(&root().join("crates/sim/src"), &mut files);
     sources(&root().join("crates/checker/src"), &mut files);
     let code: String = files.iter().map(read).collect();
-    let starts = code.match_indices("// docs/").chain(code.match_indices("// cluster.toml:"));
-    let quotations = starts.map(|(at, _)| {
+    let quotations = code.match_indices("// docs/").map(|(at, _)| {
         let (page, rest) = code[at + "// ".len()..].split_once(": \"").unwrap();
         (page, plain(rest.split_once("\"\n").unwrap().0))
     });

@@ -242,11 +242,3 @@ fn a_nodes_log_is_sound_while_it_runs_after_sigkill_and_closed_after_sigterm() {
     let tail = verify(&cluster);
     assert!(tail.starts_with("closed"), "{tail}");
 }
-
-#[test]
-fn the_reference_that_kvctl_prints_is_the_shipped_configuration() {
-    let cluster = Cluster::prepare(&Spec::default());
-    let printed = cluster.kvctl(&["config", "print-default"]);
-    let shipped = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/cluster.toml"));
-    assert_eq!((printed.code, printed.stdout), (0, shipped.expect("read")));
-}

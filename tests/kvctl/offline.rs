@@ -1,13 +1,12 @@
 //! Offline verbs, and errors without a cluster.
 
-use std::path::Path;
-
 use serde_json::Value;
 
 use crate::kvctl;
 
 /// An address of a network of our own, where nobody listens.
 const NOBODY: &str = "127.0.0.1:1";
+const REFERENCE: &str = include_str!("../../docs/configs/all-settings.toml");
 
 #[test]
 fn without_a_cluster_the_exit_is_3_and_the_text_says_what_was_tried_and_what_to_do() {
@@ -55,19 +54,29 @@ fn usage_errors_exit_with_2_and_name_what_is_wrong() {
 }
 
 #[test]
-fn the_printed_configuration_is_the_shipped_one_and_checks() {
+fn the_shipped_configuration_has_the_same_settings_as_the_reference() {
+    let shown = |text: &str| {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("cluster.toml"), text).unwrap();
+        let shown = kvctl(dir.path(), &["config", "show"], "");
+        assert!(shown.code == 0 && shown.out.contains("hinted_handoff"), "{}{}", shown.out, shown.err);
+        shown.out
+    };
+    assert_eq!(shown(include_str!("../../cluster.toml")), shown(REFERENCE));
+}
+
+#[test]
+fn the_printed_configuration_is_the_reference_and_checks() {
     let dir = tempfile::tempdir().unwrap();
     let printed = kvctl(dir.path(), &["config", "print-default"], "");
-    let shipped =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("cluster.toml")).unwrap();
-    assert_eq!((printed.code, printed.out), (0, shipped.clone()));
+    assert_eq!((printed.code, printed.out.as_str()), (0, REFERENCE));
 
-    std::fs::write(dir.path().join("cluster.toml"), &shipped).unwrap();
+    std::fs::write(dir.path().join("cluster.toml"), REFERENCE).unwrap();
     let checked = kvctl(dir.path(), &["config", "check"], "");
     assert_eq!(checked.code, 0, "{}", checked.err);
     assert!(checked.out.starts_with("ok  cluster.toml: cluster demo, 4 nodes"), "{}", checked.out);
 
-    std::fs::write(dir.path().join("cluster.toml"), shipped.replace("read = ", "raed = ")).unwrap();
+    std::fs::write(dir.path().join("cluster.toml"), REFERENCE.replace("read = ", "raed = ")).unwrap();
     let refused = kvctl(dir.path(), &["status"], "");
     assert_eq!(refused.code, 2);
     assert!(

@@ -22,7 +22,7 @@ impl DiskLosses {
         let is_loss = |what| match what {
             // docs/consistency.md: "it survives the loss of `W - 1` disks"
             NodeEventKind::Wipe | NodeEventKind::OldDisk => true,
-            // cluster.toml: "With the last two, a power loss can lose acknowledged writes."
+            // docs/configs/all-settings.toml: "With the last two, a power loss can lose acknowledged writes."
             NodeEventKind::PowerCut => synced_later,
             _ => false,
         };

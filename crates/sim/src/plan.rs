@@ -475,7 +475,7 @@ impl Plan {
     /// Whether hints alone must make all copies equal: no process stops, no disk fails, no copy moves and no hint expires.
     ///
     /// docs/consistency.md: "if it was away for less than `hint_window`"
-    /// cluster.toml: "Further hints are dropped."
+    /// docs/configs/all-settings.toml: "Further hints are dropped."
     /// docs/internals/resources.md: "It deletes the remaining hints, whose writes arrive by repair."
     pub fn converges_by_hints(&self) -> bool {
         let tuning = &self.cluster.tuning;

@@ -1,6 +1,6 @@
 //! All configuration keys with their types, defaults, ranges and documentation.
 //!
-//! `cluster.toml`, the reference and `kvctl config show` are rendered from this table.
+//! `docs/configs/all-settings.toml` and `kvctl config show` are rendered from this table.
 //!
 //! A row is `key: type = default, least => greatest; [marks]`. The range and the marks are optional.
 //! - `private`: the key is a field of `Config::private`, and is shown after the released ones. Every new key needs this mark,

@@ -286,10 +286,14 @@ fn a_misspelt_variable_or_flag_is_refused_not_ignored() {
 }
 
 #[test]
-fn the_shipped_files_are_valid_and_cluster_toml_is_rendered_from_the_table() {
+fn the_shipped_files_are_valid_and_the_reference_is_rendered_from_the_table() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let shipped = std::fs::read_to_string(root.join("cluster.toml")).unwrap();
-    assert_eq!(shipped, render_default(), "run `kvctl config print-default > cluster.toml`");
+    let shipped = std::fs::read_to_string(root.join("docs/configs/all-settings.toml")).unwrap();
+    assert_eq!(
+        shipped,
+        render_default(),
+        "run `kvctl config print-default > docs/configs/all-settings.toml`"
+    );
     let load = |path: &str| Config::load_with(&root.join(path), &Overlay::default()).unwrap();
     let classic = load("docs/configs/classic-four.toml");
     assert_eq!((classic.nodes.len(), classic.keyspaces[0].n), (4, 4));

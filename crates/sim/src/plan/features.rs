@@ -124,7 +124,7 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
         "it is refused until all nodes are upgraded",
     ),
     (Older, &[Lasting], "an older node may run a serial keyspace although it is full or cut off"),
-    // cluster.toml: "With the last two, a power loss can lose acknowledged writes."
+    // docs/configs/all-settings.toml: "With the last two, a power loss can lose acknowledged writes."
     (LazySync, &[Ordinary], "an ordinary keyspace survives a power cut only if every write is synced"),
     (Lasting, &[Faults, RollingRestart, Absence, Changes], "all other nodes must be healthy members"),
     (

@@ -99,7 +99,7 @@ impl Requests {
         }
         let partition = cx.partition_of(&key);
         let Requests { truncated, sent_in, may_be_unsynced, .. } = self;
-        // cluster.toml: "With the last two, a power loss can lose acknowledged writes."
+        // docs/configs/all-settings.toml: "With the last two, a power loss can lose acknowledged writes."
         let logged = if *may_be_unsynced { Logged::newest_appended } else { Logged::newest_durable };
         let newest = |node: NodeId| {
             let record = logged(cx.logged, node, &(keyspace, key.clone()));

@@ -36,7 +36,7 @@ pub(in crate::run) enum Cause {
     Burst,
     /// A limit that the plan has lowered was reached, or one of the [`DISTURBING`] branches was taken.
     ///
-    /// cluster.toml: "Maximum number of requests in progress from other coordinators."
+    /// docs/configs/all-settings.toml: "Maximum number of requests in progress from other coordinators."
     Limit,
 }
 
