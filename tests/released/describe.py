@@ -105,6 +105,9 @@ class Release:
             item: Item | None = Item(module.crate, number)
             declared = self[Item(module.crate, number)]
             name, use = declared["name"], declared["inner"].get("use")
+            if name == "internal":
+                # Such a module is not promised, even if it is documented or a front page links its items.
+                continue
             if use:
                 item, name = self.find(module.crate, use["id"]), use["name"]
             if item is None:

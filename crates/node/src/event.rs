@@ -104,7 +104,7 @@ impl fmt::Display for DialFailure {
     }
 }
 
-/// An event.
+/// The input of a [`Shard`](crate::internal::Shard).
 #[derive(Debug)]
 pub enum Event {
     /// A client request. The driver answers `Status` and `Ring` itself.

@@ -2,8 +2,8 @@
 //!
 //! A node runs an [`internal::Shard`] (`shard.rs`) for each of its shards. It coordinates client requests for its partitions
 //! (`quorate-coordinator`), stores this node's copies of them (`quorate-store`), issues timestamps, and manages the links to the
-//! shards of its peers: write batches, acknowledgements, liveness, hints. Input is an `internal::Event` (`event.rs`), output is
-//! `internal::Effects` (`effects.rs`); sockets, files, threads and clocks belong to the driver.
+//! shards of its peers: write batches, acknowledgements, liveness, hints. Input is an [`internal::Event`] (`event.rs`), output is
+//! [`internal::Effects`] (`effects.rs`); sockets, files, threads and clocks belong to the driver.
 //!
 //! Internal to Quorate: its interface may change with any release.
 //!
@@ -146,8 +146,9 @@ pub use start_queue::{Refused, SERIAL_SHARE, StartQueue, ValueRoom, Waiting};
 pub use status::{Queue, ShardStatus};
 pub use watches::WatchLoad;
 
-/// The whole shard, which the server and the simulator drive. The released types of the same names wrap a part of it.
-#[doc(hidden)]
+/// The whole shard, which the server and the simulator drive. It may change with any release.
+///
+/// The released types of the same names wrap a part of it.
 pub mod internal {
     pub use crate::delays::KnownDelays;
     pub use crate::effects::Effects;

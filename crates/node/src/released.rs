@@ -14,7 +14,7 @@ use quorate_wire::{PeerMessage, Request, Response};
 
 use crate::{AgreementStart, Direction, LinkId, LinkPeer, LogBuffer, ShardConfig, internal};
 
-/// The input of a [`Shard`].
+/// A frozen part of [`internal::Event`]: the input of a [`Shard`].
 #[derive(Clone, Debug)]
 pub enum Event {
     Request { origin: Origin, request: Request },
@@ -24,7 +24,7 @@ pub enum Event {
     Tick,
 }
 
-/// The output of a [`Shard`].
+/// A frozen part of [`internal::Effects`]: the output of a [`Shard`].
 #[derive(Debug, Default)]
 pub struct Effects {
     pub log: LogBuffer,
@@ -38,7 +38,9 @@ impl Effects {
     }
 }
 
-/// A shard with its log, its links and its clients. It drops all other effects, such as hints.
+/// A frozen wrapper of [`internal::Shard`]: a shard with its log, its links and its clients.
+///
+/// It drops all other effects, such as hints.
 pub struct Shard {
     shard: internal::Shard,
     /// Those of the current tick.

@@ -2,7 +2,7 @@
 //! in order.
 //!
 //! A node has an [`internal::Connection`] (`connection.rs`) for each client. The server passes the client's input to `on_bytes`,
-//! starts the requests that appear in `internal::Effects`, passes their responses to `on_response`, and sends `output` to the
+//! starts the requests that appear in [`internal::Effects`], passes their responses to `on_response`, and sends `output` to the
 //! client.
 //!
 //! This crate is internal to Quorate: its API may change in any release.
@@ -134,8 +134,9 @@ pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 #[deprecated(note = "renamed to `ServerInfo`")]
 pub type About = ServerInfo;
 
-/// The whole connection, which the server and the simulator drive. The released types of the same names wrap a part of it.
-#[doc(hidden)]
+/// The whole connection, which the server and the simulator drive. It may change with any release.
+///
+/// The released types of the same names wrap a part of it.
 pub mod internal {
     pub use crate::connection::{Connection, client_line};
     pub use crate::effects::Effects;

@@ -10,13 +10,13 @@ use quorate_wire::{Request, Response};
 
 use crate::{Peer, Settings, internal};
 
-/// The requests of a [`Connection`] to its node.
+/// A frozen part of [`internal::Effects`]: the requests of a [`Connection`] to its node.
 #[derive(Debug, Default)]
 pub struct Effects {
     pub asks: Vec<Request>,
 }
 
-/// The connection of a Redis client, for the commands that need nothing but requests to the node.
+/// A frozen wrapper of [`internal::Connection`], for the commands that need nothing but requests to the node.
 pub struct Connection(internal::Connection);
 
 impl Connection {

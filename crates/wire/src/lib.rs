@@ -4,6 +4,9 @@
 //! state. The format is not self-describing (both sides must know a message's version) and not compressed. The checksum
 //! detects corruption, not attacks.
 //!
+//! Nodes use [`internal::Message`], [`internal::Request`] and [`internal::Response`]. The types of the same names at the root of
+//! this crate are frozen copies, which keep programs compiling that were written for earlier releases.
+//!
 //! ```
 //! use quorate_wire::{FrameReader, FrameWriter, Message, PeerMessage, decode};
 //!
@@ -193,8 +196,7 @@ pub use watch::{
 };
 pub use watcher::Watcher;
 
-/// The requests, responses and messages that Quorate itself uses. Unlike the released types of the same names, they may grow.
-#[doc(hidden)]
+/// The requests, responses and messages that nodes use. Unlike the released types of the same names, they may change with any release.
 pub mod internal {
     pub use crate::clients::{ClientCounters, ClientKey, ClientsReport, Traffic};
     pub use crate::decode::{Messages, decode};

@@ -16,7 +16,7 @@ pub use response::{Response, ResponseBody};
 
 use crate::{Hello, HelloReply, Login, PeerMessage, StorageReply, StorageRequest, WireError, internal};
 
-/// Any message.
+/// A frozen copy of [`internal::Message`]: any message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     Hello(Hello),
@@ -29,7 +29,9 @@ pub enum Message {
     StorageReply(StorageReply),
 }
 
-/// The messages of `frame`, which is a whole frame with its header. A request that [`RequestBody`] lacks is an error.
+/// The released form of [`internal::decode`]: the messages of `frame`, which is a whole frame with its header.
+///
+/// A request that [`RequestBody`] lacks is an error.
 pub fn decode(frame: Bytes) -> impl Iterator<Item = Result<Message, WireError>> {
     internal::decode(frame).map(|message| {
         Ok(match message? {

@@ -7,7 +7,9 @@ use crate::internal;
 /// Defines [`Kind`] from its variants, and from the kinds that it lacks, each with the variant that stands for it.
 macro_rules! released_kinds {
     ($($name:ident),*; $($other:ident => $related:ident,)*) => {
-        /// The type byte of a message. Those that were added with protocol 7 or later have the kind of a related message.
+        /// A frozen copy of [`internal::Kind`]: the type byte of a message.
+        ///
+        /// Messages that were added with protocol 7 or later have the kind of a related message.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum Kind {

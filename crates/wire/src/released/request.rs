@@ -12,7 +12,7 @@ use crate::{
     internal,
 };
 
-/// One request.
+/// A frozen copy of [`internal::Request`]: one request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request<B = Bytes> {
     pub number: u64,
@@ -21,7 +21,9 @@ pub struct Request<B = Bytes> {
     pub body: RequestBody<B>,
 }
 
-/// The operation of a request. `level: None` is the keyspace's default, and `version` or `id` is that of the first attempt of a retry.
+/// A frozen copy of [`internal::RequestBody`]: the operation of a request.
+///
+/// `level: None` is the keyspace's default, and `version` or `id` is that of the first attempt of a retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[rustfmt::skip]
 pub enum RequestBody<B = Bytes> {

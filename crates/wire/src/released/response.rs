@@ -9,7 +9,7 @@ use crate::{
     RingView, Watched, internal,
 };
 
-/// The answer to one request.
+/// A frozen copy of [`internal::Response`]: the answer to one request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Response {
     pub number: u64,
@@ -17,7 +17,7 @@ pub struct Response {
     pub receipt: Option<Box<Receipt>>,
 }
 
-/// The answer itself.
+/// A frozen copy of [`internal::ResponseBody`]: the answer itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[rustfmt::skip]
 pub enum ResponseBody {
