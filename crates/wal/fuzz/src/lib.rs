@@ -1,11 +1,16 @@
 //! What must hold whatever bytes lie in a log's directory: no panic, no hang, no memory beyond what the files justify,
 //! nothing delivered that is gone later.
 //!
-//! Three functions of arbitrary bytes, for libFuzzer (`cargo fuzz run recover`) and, over the kept corpus, for
+//! Three functions of arbitrary bytes, for libFuzzer and, over the [`seeds()`] and the kept findings, for
 //! `cargo test` (`tests/corpus` includes this file). The bytes are a [`LogImage`]: files of noise, or a real log with edits,
 //! with checksums put right afterwards if the bytes say so; else nothing would ever get past the first checksum.
 //!
-//! They panic if something does not hold.
+//! They panic if something does not hold. To fuzz, write the seeds first. In `crates/wal/fuzz`:
+//!
+//! ```sh
+//! cargo run --bin seeds
+//! cargo +nightly fuzz run recover    # or replay, repair
+//! ```
 
 mod edit;
 mod image;
@@ -13,6 +18,7 @@ mod input;
 mod log;
 mod memory;
 mod original;
+mod seeds;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,6 +31,7 @@ use image::LogImage;
 use input::Input;
 use log::{DIR, Delivered, open, segments};
 pub use original::originals;
+pub use seeds::seeds;
 
 /// Kinds of edits.
 pub const EDITS: u8 = edit::EDITS.len() as u8;
