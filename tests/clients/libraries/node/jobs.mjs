@@ -1,4 +1,4 @@
-// A producer and a worker of BullMQ, for benches/queues.py, which describes the arguments and the output.
+// A producer and a worker of BullMQ, for benches/cluster/queues.py, which describes the arguments and the output.
 import { randomBytes } from "node:crypto";
 import { readFileSync, writeSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -9,7 +9,7 @@ import { setTimeout } from "node:timers/promises";
 const { Queue, Worker } = createRequire(import.meta.url)("bullmq");
 const { hostname: host, port, pathname, username, password } = new URL(process.env.URL);
 
-// What benches/applications.py needs.
+// What benches/cluster/applications.py needs.
 function sentinelOptions({ SENTINELS, CA }) {
   const sentinels = SENTINELS.split(",").map((address) => address.split(":")).map(([host, port]) => ({ host, port: Number(port) }));
   const options = { name: host, sentinels, db: Number(pathname.slice(1)), failoverDetector: true, sentinelCommandTimeout: 500 };

@@ -1,5 +1,5 @@
 <?php
-// A producer and a worker of Laravel's queue, for benches/queues.py, which describes the arguments and the output.
+// A producer and a worker of Laravel's queue, for benches/cluster/queues.py, which describes the arguments and the output.
 
 use Illuminate\Container\Container;
 use Illuminate\Queue\RedisQueue;

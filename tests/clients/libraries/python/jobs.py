@@ -1,4 +1,4 @@
-"""Producers and workers of the Python queues, for benches/queues.py, which describes the arguments and the output.
+"""Producers and workers of the Python queues, for benches/cluster/queues.py, which describes the arguments and the output.
 
 The function of each library returns one that enqueues a job and one that runs a worker.
 """
@@ -26,7 +26,7 @@ def run(number, _padding=None):
 
 
 def use_sentinels(conf):
-    """What benches/applications.py needs."""
+    """What benches/cluster/applications.py needs."""
     url, tls = urlsplit(URL), {"ssl_ca_certs": os.environ["CA"]} if os.environ["CA"] else {}
     login = f"{url.username}:{url.password}@" if url.username else ""
     conf.broker_url = ";".join(f"sentinel://{login}{address}{url.path}" for address in os.environ["SENTINELS"].split(","))

@@ -1,4 +1,4 @@
-# A producer and a worker of Sidekiq, for benches/queues.py, which describes the arguments and the output.
+# A producer and a worker of Sidekiq, for benches/cluster/queues.py, which describes the arguments and the output.
 _, ROLE, *NUMBERS = ARGV
 require "sidekiq/cli" if %w[work cycle].include?(ROLE)
 require "openssl"
@@ -9,7 +9,7 @@ Redis.silence_deprecations = true
 Sidekiq.logger = Logger.new($stderr, level: :warn)
 Sidekiq.options[:concurrency] = Integer(ENV.fetch("CONCURRENCY"))
 
-# What benches/applications.py needs.
+# What benches/cluster/applications.py needs.
 def sentinel_options
   url = URI(ENV.fetch("URL"))
   addresses = ENV.fetch("SENTINELS").split(",").map { |address| address.split(":") }

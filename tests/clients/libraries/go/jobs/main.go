@@ -1,4 +1,4 @@
-// A producer and a worker of Asynq, for benches/queues.py, which describes the arguments and the output.
+// A producer and a worker of Asynq, for benches/cluster/queues.py, which describes the arguments and the output.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Writes with go-redis through sentinels, for benches/applications.py, which describes the input and the output.
+// Writes with go-redis through sentinels, for benches/cluster/applications.py, which describes the input and the output.
 package main
 
 import (

@@ -16,7 +16,7 @@ import javax.net.ssl.TrustManagerFactory;
 import org.redisson.Redisson;
 import org.redisson.config.Config;
 
-/** Writes with Lettuce or Redisson through sentinels, for benches/applications.py, which describes the input and the output. */
+/** Writes with Lettuce or Redisson through sentinels, for benches/cluster/applications.py, which describes the input and the output. */
 public final class Writes {
     static final URI URL = URI.create(System.getenv("URL"));
     static final int DATABASE = Integer.parseInt(URL.getPath().substring(1));

@@ -31,7 +31,7 @@ from bursts import Options, in_turn, print_table, run, with_ratios
 from sentinel import Sentinel
 from servers import HOST, TIMEOUT_SECONDS, Failure, Peer, Quorate, Server, output_of, wait_for
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 SOURCES = ROOT / "tests/clients/libraries"
 SERIAL = "serial = true"
 # The jobs that a worker runs at a time, in the part `rates`.

@@ -13,7 +13,7 @@ from pathlib import Path
 from bursts import Bursts, Options, in_turn, print_table, run
 from servers import HOST, Cassandra, Etcd, Quorate, Server, output_of
 
-HERE = Path(__file__).parent
+HERE = Path(__file__).resolve().parent
 MANY_KEYS = 100_000_000
 FILL_SECONDS_MAX = 240
 
@@ -59,7 +59,7 @@ def ask(options: Options, server: Server, endpoints: list[str], flags: str, seco
     store, seconds = "redis" if isinstance(server, Quorate) else server.name.lower(), seconds or options.seconds
     flags += f" -store {store} -endpoints {','.join(endpoints)} -clients {options.clients} -duration {seconds}s"
     # go-ycsb prints its settings before the result.
-    rate, p50_ms, p99_ms, failed = map(float, output_of(HERE / "peers/load/load", *flags.split(), timeout=None).split()[-4:])
+    rate, p50_ms, p99_ms, failed = map(float, output_of(HERE.parent / "peers/load/load", *flags.split(), timeout=None).split()[-4:])
     return [rate, p50_ms, p99_ms, rate * seconds, failed]
 
 

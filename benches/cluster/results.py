@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the tables of RESULTS.md and of the log's README again. CONTRIBUTING.md lists what must be installed.
+"""Measures the tables of benches/RESULTS.md and of the log's README again. CONTRIBUTING.md lists what must be installed.
 
 A measured section ends with a block of scripts from this folder and their output. This runs the scripts, and replaces the output.
 Without --sections, it leaves out those with a command that is marked `# long`.
@@ -17,7 +17,7 @@ import sys
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "benches/RESULTS.md", ROOT / "crates/wal/README.md"]
 SECTION = re.compile(r"^##+ (?P<title>[^\n]+)\n(?:(?!^##).)*?^```sh\n(?P<commands>benches/.*?)^```\n(?P<output>.*?)(?=^\n##|\Z)", re.M | re.S)
 
@@ -65,7 +65,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binaries", type=Path, help="the folder with replica and kvctl, such as target/release")
     parser.add_argument("--redis", type=Path, help="the folder with redis-server and redis-benchmark; default: look in PATH")
-    parser.add_argument("--cassandra", type=Path, help="the folder with the packages of Cassandra: see peers/README.md")
+    parser.add_argument("--cassandra", type=Path, help="the folder with the packages of Cassandra: see benches/peers/README.md")
     usual = [name for name, section in known.items() if "# long" not in section["commands"]]
     parser.add_argument("--sections", nargs="+", choices=list(known), default=usual, help="default: all but the long ones")
     options = parser.parse_args()

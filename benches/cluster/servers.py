@@ -275,13 +275,13 @@ class Etcd(Server):
 
 
 class Cassandra(Server):
-    """Three nodes from the packages in `jars`: see peers/README.md."""
+    """Three nodes from the packages in `jars`: see benches/peers/README.md."""
 
     def __init__(self, stack: ExitStack, jars: Path) -> None:
         super().__init__(stack, "Cassandra")
         self.hosts = [f"127.0.42.{node}" for node in (1, 2, 3)]
         # Each may join only after the one before.
         for host in self.hosts:
-            self.start(Path(__file__).parent / "peers/cassandra/node.sh", jars, self.folder / host, host, self.hosts[0])
+            self.start(Path(__file__).resolve().parents[1] / "peers/cassandra/node.sh", jars, self.folder / host, host, self.hosts[0])
             log = self.folder / "log"
             self.wait_until("the start", lambda: log.read_bytes().count(b"Startup complete") == len(self.processes))

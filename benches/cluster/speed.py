@@ -193,7 +193,7 @@ def scan(options: Options, stack: ExitStack) -> None:
 def orders() -> Iterator[str]:
     """Generates orders of a shop: compact JSON of about 2 KB, with random identifiers, numbers and English words."""
     draw = random.Random(1)
-    manual = (Path(__file__).parent.parent / "docs/consistency.md").read_text()
+    manual = (Path(__file__).resolve().parents[2] / "docs/consistency.md").read_text()
     vocabulary = sorted({word for word in manual.split() if word.isalpha() and word.isascii()})
 
     def words(count: int) -> str:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Repeats each option and each list of arguments of the Redis commands, and prints the requests that cost a node most.
 
-Usage: benches/repeats.py BINARIES [--arguments N] [--only REGEX]
+Usage: benches/cluster/repeats.py BINARIES [--arguments N] [--only REGEX]
 
 Each request runs on large keys, in an ordinary and in a serial keyspace. Work that grows with the product of request and key
 takes minutes or gigabytes here. A request is abandoned after --seconds-max of processor time. The exit code is 1 if another

@@ -18,7 +18,7 @@ from statistics import median
 
 from bursts import print_table
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 WRITERS = (1, 8, 64)
 WRITE_PATH = "^(wire/(en|de)code/batch|store/apply/newer|coordinator|wal/append/sync=always|quorum_write|change/increment)/"
 
