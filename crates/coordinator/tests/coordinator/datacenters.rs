@@ -34,7 +34,7 @@ fn topology(home: Option<&str>, policy: KeyspacePolicy) -> Topology {
     first.after(&Step::Found(Box::new(goal))).expect("all members")
 }
 
-fn harness_with(home: Option<&str>, policy: KeyspacePolicy) -> Harness {
+pub fn harness_with(home: Option<&str>, policy: KeyspacePolicy) -> Harness {
     let (mut harness, topology) = (Harness::new(policy), topology(home, policy));
     harness.replicas = topology
         .keyspace(KEYSPACE)
@@ -57,7 +57,7 @@ fn cut_off(home: Option<&str>) -> Harness {
 }
 
 /// The replicas that these effects go to.
-fn targets(effects: &[String]) -> String {
+pub fn targets(effects: &[String]) -> String {
     let mut names: Vec<_> = effects.iter().filter_map(|effect| effect.split(' ').nth(1)).collect();
     names.sort_unstable();
     names.join(" ")

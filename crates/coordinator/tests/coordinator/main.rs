@@ -7,6 +7,7 @@ mod conflicts;
 mod datacenters;
 mod disks;
 mod explain;
+mod handoff;
 mod harness;
 mod limits;
 mod linearizable;

@@ -144,6 +144,33 @@ fn a_put_at_two_with_one_replica_down_makes_exactly_one_hint() {
     assert_eq!(holders.map(|holder| cluster.hints_for(holder, replicas[1])).sum::<u64>(), 1);
 }
 
+/// The row of forwards in the table of `crates/coordinator/src/handoff.rs`. Node 1 forwards a put to another data centre, where
+/// node 2 passes it on to node 3.
+#[test]
+fn a_missed_forward_leaves_a_remote_hint_always_and_a_near_one_only_with_handoff() {
+    let cases: [(&[u8], bool, u8); 4] =
+        [(&[2, 3], true, 1), (&[2, 3], false, 1), (&[3], true, 1), (&[3], false, 0)];
+    for (down, handoff, hints) in cases {
+        let kill =
+            |node| format!("{{ at_ms = 0, do.fault.kill = {{ node = {node}, back.after_ms = 2500 }} }},");
+        let kills = down.iter().map(kill).collect::<Vec<_>>().concat();
+        let plan = format!(
+            r#"
+            seed = 1
+            run_ms = 3000
+            cluster = {{ nodes = 3, keyspaces = [{{ name = "default", hinted_handoff = {handoff} }}] }}
+            datacenters = {{ nodes = {{ eu = [1], us = [2, 3] }}, rtt_ms = 80, copies = {{ eu = 1, us = 2 }} }}
+            step = [
+                {kills}
+                {{ at_ms = 1500, do.ask = {{ id = 1, by = 1, key = "k", level = "LOCAL_QUORUM", what.put = {{}}, expect = "written" }} }},
+                {{ at_ms = 2000, do.until = {{ wanted.hints = {hints}, within_ms = 0 }} }},
+            ]"#
+        );
+        let report = quorate_sim::run::run(&quorate_sim::plan::Plan::parse(&plan).unwrap());
+        assert!(report.passed(), "{down:?} down, hinted_handoff = {handoff}: {}", report.text);
+    }
+}
+
 #[test]
 fn a_delete_that_a_replica_missed_is_not_revived_when_it_returns() {
     let mut cluster = Cluster::new(Plan::new(1));
