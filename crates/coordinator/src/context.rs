@@ -62,7 +62,7 @@ pub(crate) struct Shared {
 pub(crate) type EncodeChain = fn(&quorate_wire::Chain, quorate_types::Version) -> quorate_types::EncodedChain;
 
 impl Shared {
-    /// Whether `node` is in another data centre. It then gets hints in every keyspace, because the lag is computed from them.
+    /// Whether `node` is in another data centre.
     pub(crate) fn is_remote(&self, node: NodeId) -> bool {
         self.topology.has_datacenters()
             && self.topology.datacenter_of(node) != self.topology.datacenter_of(self.config.node)

@@ -76,13 +76,11 @@
 //! # Ok::<(), quorate_ring::RingError>(())
 //! ```
 //!
-//! **Read repair** is chosen in `read/task.rs`. `ReadTask::new` takes the keyspace's policy for the level of the read. When enough
-//! replicas have answered, `ReadTask::decide` repairs before the answer, after it, or not at all. `read/repair.rs` sends the
-//! writes.
-//!
-//! **Hinted handoff** is chosen in `WriteTask::hint_the_missed` (`write/task.rs`), and for a compare-and-set in `decide` of
-//! `change/round.rs`. Both emit the effect `Hint`. The node stores and delivers the hints (`background/hints.rs` of
-//! `quorate-node`).
+//! Two strategies bring a replica up to date that has missed a write. Each has one file, whose head explains it:
+//! - **Read repair** (`read/repair.rs`) sends the newest record to the replicas that a read has found stale: before the answer,
+//!   after it, or not at all. Its test is `tests/coordinator/repair.rs`.
+//! - **Hinted handoff** (`handoff.rs`) keeps the write for the replica, as the effect `Hint`. The node stores the hint, and delivers
+//!   it when the replica is back. Its test is `tests/coordinator/handoff.rs`.
 //!
 //! A [`Watch`] is a machine of the same kind. It turns the changed keys that replicas report into events for one watcher.
 //!
@@ -134,6 +132,7 @@ mod deadlines;
 mod delegation;
 mod effect;
 mod explain;
+mod handoff;
 mod handover;
 mod head;
 mod keyless;
@@ -167,6 +166,7 @@ pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::InFlight;
 pub use counters::Counters;
 pub use effect::{IfBehind, PageAsk, RangeRead, RoundAsk};
+pub use handoff::{Location, Missed, keeps_hint};
 pub use head::{Delegator, Head, KeyId, Origin, Owner, RunnerTicket};
 pub use keyless::KeylessProgram;
 pub use limits::{DiskTakes, LargeWrite};

@@ -114,8 +114,8 @@ pub enum WriteVersion {
     /// That of an earlier attempt, which may have been applied. The write is never answered `Rejected`, whichever replica
     /// refuses it.
     Repeated(Version),
-    /// That with which a serial keyspace has committed the write. It never gets another version, a round or a hint, and a
-    /// replica that has something newer does not count.
+    /// That with which a serial keyspace has committed the write. It never gets another version or a round, and leaves hints
+    /// only for other data centres. A replica that has something newer does not count.
     Committed(Version),
 }
 

@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_coordinator::WriteResult;
+use quorate_coordinator::{Location, Missed, WriteResult, keeps_hint};
 use quorate_membership::ReplicaSets;
 use quorate_types::internal::Limit;
 use quorate_types::{KeyedRecord, NodeId, mutant};
@@ -174,11 +174,11 @@ impl Forwarder<'_> {
         }
     }
 
-    /// `hinted_handoff` applies only within a data centre: between them, hints are part of replication and of its lag.
     fn keep_hint(&mut self, cx: &mut Context, to: NodeId, write: KeyedRecord) {
         mutant!(datacenters::ForwarderKeepsNoHint if !cx.topology.is_remote(to) => return);
         let keyspace = cx.topology.current().keyspace(write.keyspace);
-        if keyspace.is_some_and(|keyspace| keyspace.policy().hinted_handoff || cx.topology.is_remote(to)) {
+        let location = if cx.topology.is_remote(to) { Location::Remote } else { Location::Near };
+        if keyspace.is_some_and(|keyspace| keeps_hint(&keyspace.policy(), Missed::Forward, location)) {
             cx.counters.forwards_hinted += 1;
             self.hints.keep(cx, self.replica, to, write);
         }

@@ -24,6 +24,7 @@ use crate::answer::NotServed;
 use crate::client_change::{ChangeKind, later_by};
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind, RoundAsk};
+use crate::handoff::{Missed, emit_hints};
 use crate::limits::no_time_for_programs;
 use crate::load::{Charge, Load};
 use crate::plan::{Plan, plan_round};
@@ -31,9 +32,6 @@ use crate::replicas::ReplicaMask;
 use crate::request::{Liveness, ReadHandle, StampHandle};
 use crate::slab::{Slab, Slot};
 use crate::tracker::Tracker;
-
-/// A change of a larger value leaves no hint, because each would hold the whole value. Anti-entropy repairs the replica.
-const HINT_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -530,21 +528,15 @@ impl Rounds {
         step.phases.round_time = (7 * step.phases.round_time + took) / 8;
         let down = self.plan.quorum.counted().without(self.plan.alive);
         let is_put = |waiter: &Waiter| matches!(waiter.change.kind, ChangeKind::Put(_) | ChangeKind::Part(_));
-        let leaves_hints = self.plan.policy.hinted_handoff
-            && (self.value_bytes() <= HINT_BYTES_MAX || self.batch.iter().any(is_put));
+        let missed =
+            if self.batch.iter().any(is_put) { Missed::Write } else { Missed::Change(self.value_bytes()) };
         if let Some(record) = &self.newest.held.record {
             self.batch.iter().for_each(|waiter| waiter.report_if_large(step.context, record.value.as_ref()));
             let (keyspace, token) = (self.plan.bucket.keyspace, self.token);
             let decided = || KeyedRecord { keyspace, token, key: self.key.clone(), record: record.clone() };
             self.tracker.forward(step.context, decided);
-            for member in down.iter() {
-                if !leaves_hints && !step.context.shared.is_remote(self.tracker.node(member)) {
-                    continue;
-                }
-                step.context.out.push(Effect::Hint { target: self.tracker.node(member), hint: decided() });
-                step.context.counters().hints_taken += 1;
-                self.tracker.on_hint(member);
-            }
+            // A majority has accepted the record, so it is final, and a replica may take it without a vote.
+            emit_hints(step.context, &mut self.tracker, &self.plan.policy, down, missed, decided);
             self.tracker.forward_unanswered(step.context, decided);
         }
         self.keep_prepared(step);

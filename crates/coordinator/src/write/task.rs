@@ -3,8 +3,8 @@
 mod planted;
 
 use quorate_types::{
-    Consistency, KeyedRecord, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version, WriteOutcome,
-    mutant,
+    Consistency, KeyedRecord, KeyspacePolicy, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version,
+    WriteOutcome, mutant,
 };
 use quorate_wire::Purpose;
 use quorate_wire::internal::ResponseBody;
@@ -13,6 +13,7 @@ use super::conflict::{Attempted, Conflict, Next, Stamp, reported};
 use crate::client_change::{ClientChange, SentPut};
 use crate::context::Context;
 use crate::effect::Effect;
+use crate::handoff::{Location, Missed, emit_hints, keeps_hint};
 use crate::head::Head;
 use crate::load::Charge;
 use crate::plan::{Operation, Plan, choose_replicas};
@@ -49,7 +50,8 @@ pub(crate) struct WriteTask {
     /// The version of the write; the record may carry an older one for the part that it does not change.
     stamp: Version,
     record: Record,
-    hinted_handoff: bool,
+    /// That of its first plan.
+    policy: KeyspacePolicy,
     phase: Phase,
     chosen: Stamp,
     /// Only once a replica has refused the version as too low.
@@ -85,8 +87,7 @@ impl WriteTask {
             charge: Charge::default(),
             tracker,
             stamp: version.get(),
-            // Hints would keep every version of a busy page.
-            hinted_handoff: plan.policy.hinted_handoff && chosen != Stamp::Committed,
+            policy: plan.policy,
             phase: Phase::Open,
             chosen,
             conflict: None,
@@ -106,13 +107,13 @@ impl WriteTask {
     /// Whether a replica may have the write. Stand-ins give no order, so their copies don't keep a put that no round can
     /// decide from getting a new version.
     fn may_exist_on_a_replica(&self) -> bool {
-        self.doubtful
-            || !self
-                .tracker
-                .answered
-                .or(self.tracker.hinted)
-                .without(self.tracker.quorum.stand_ins)
-                .is_empty()
+        let Tracker { quorum, answered, hinted, .. } = &self.tracker;
+        self.doubtful || !answered.or(*hinted).without(quorum.stand_ins).is_empty()
+    }
+
+    /// What a replica that lacks this write has missed.
+    fn kind(&self) -> Missed {
+        if self.chosen == Stamp::Committed { Missed::CommittedWrite } else { Missed::Write }
     }
 
     /// Bytes of key and value.
@@ -132,8 +133,9 @@ impl WriteTask {
             refusals.iter().any(|(node, why)| *node == self.tracker.node(member) && is_unhinted(why))
         };
         let others = quorum.counted().without(answered.or(*hinted));
+        let leaves_hints = || keeps_hint(&self.policy, self.kind(), Location::Near) && self.may_exist();
         assert!(
-            others.is_empty() || !self.hinted_handoff || !self.may_exist() || others.iter().all(has_refused),
+            others.is_empty() || !leaves_hints() || others.iter().all(has_refused),
             "a replica has neither a write that may exist nor a hint for it"
         );
     }
@@ -162,11 +164,8 @@ impl WriteTask {
         let next = self.conflict.as_mut()?.next(now, &write);
         mutant!(RefusedPutRestamped if next == Next::Round => return Some(Next::Restamp));
         // Siblings have no rounds. They are never made twice, because a new version keeps their identity.
-        Some(if next == Next::Round && !self.record.kind().merges_by_version() {
-            self.without_round()
-        } else {
-            next
-        })
+        let lacks_round = next == Next::Round && !self.record.kind().merges_by_version();
+        Some(if lacks_round { self.without_round() } else { next })
     }
 
     /// How the write continues if it needs a round and can't have one.
@@ -427,15 +426,9 @@ impl WriteTask {
     pub(super) fn hint(&mut self, context: &mut Context) {
         mutant!(NoHintForDelete if self.record.value.is_none() => return);
         assert!(self.may_exist(), "a write that exists nowhere leaves hints");
-        for member in self.missed.without(self.tracker.hinted).iter() {
-            let target = self.tracker.owner(member);
-            if !self.hinted_handoff && !context.shared.is_remote(target) {
-                continue;
-            }
-            context.out.push(Effect::Hint { target, hint: self.keyed() });
-            context.counters().hints_taken += 1;
-            self.tracker.on_hint(member);
-        }
+        let (members, missed) = (self.missed.without(self.tracker.hinted), self.kind());
+        let write = || self.head.keyed(self.record.clone());
+        emit_hints(context, &mut self.tracker, &self.policy, members, missed, write);
     }
 
     /// Answers once enough replicas have acknowledged, or no longer can. From then on it emits hints.

@@ -1,4 +1,5 @@
-//! Hinted handoff: keeps the writes that a replica has missed, and delivers them when it is back.
+//! Hinted handoff: keeps the writes that a replica has missed, and delivers them when it is back. Which writes those are
+//! is decided in `crates/coordinator/src/handoff.rs`.
 //!
 //! A *hint* is a copy of a write in a log for the replica that did not acknowledge it. It does not count for the
 //! consistency level; it only makes the replicas equal sooner than anti-entropy would. For example, n3 is down while n1
