@@ -33,22 +33,41 @@ use crate::request::{Liveness, ReadHandle, StampHandle};
 use crate::slab::{Slab, Slot};
 use crate::tracker::Tracker;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What a round waits for, with the data that is valid only meanwhile.
+#[derive(Debug)]
 enum Phase {
     /// Between two rounds.
     Waiting,
-    Reading,
+    /// Only the `source` is asked for a large value. The `digests` of the others stay here until they match a record.
+    Reading { source: Option<u8>, digests: Vec<(u8, ReadDigest)> },
+    /// The clock is asked for a ballot.
     Stamping,
-    /// Only the local replica is asked for its promise.
+    /// Only the local replica is asked to promise this ballot.
     PreparingLocally(Version),
     /// The other replicas have a combined proposal, and none has accepted it yet.
-    Combined(Version),
+    Combined { ballot: Version, proposed: ChainedRecord },
+    /// The replicas are asked to promise this ballot.
     Preparing(Version),
-    /// The proposal of this ballot is ready, and waits for the versions of a majority.
-    Confirming(Version),
-    /// The proposal of this ballot is ready, and waits for the ballot that it will prepare.
-    StampingNext(Version),
-    Accepting,
+    /// The proposal is ready, and waits for the versions of a majority.
+    Confirming { ballot: Version, proposed: ChainedRecord },
+    /// The proposal is ready, and waits for the ballot that it will prepare.
+    StampingNext { ballot: Version, proposed: ChainedRecord },
+    /// The replicas are asked to accept the proposal, and to promise the `next` ballot in addition. If the local sync is deferred,
+    /// `decision_due` is when it would have ended.
+    Accepting { proposed: ChainedRecord, next: Option<Version>, decision_due: Option<Mono> },
+}
+
+impl Phase {
+    /// The proposal, in the phases that have one.
+    fn proposed(&self) -> Option<&ChainedRecord> {
+        match self {
+            Phase::Combined { proposed, .. }
+            | Phase::Confirming { proposed, .. }
+            | Phase::StampingNext { proposed, .. }
+            | Phase::Accepting { proposed, .. } => Some(proposed),
+            _ => None,
+        }
+    }
 }
 
 /// What the rounds of all keys share.
@@ -86,24 +105,17 @@ pub(super) struct Rounds {
     /// When the phase last asked other replicas, and when it stops waiting.
     asked: Mono,
     until: Mono,
-    /// If the local sync is deferred: when it would have ended.
-    decision_due: Option<Mono>,
     pub(super) tracker: Tracker,
-    /// The merged answers; while confirming and accepting, the proposal.
+    /// The merged answers of the replicas.
     newest: Promise,
     /// A draft without writes that waits for the last promises. It is kept so that its programs do not run twice.
     waiting_draft: Option<Box<Draft>>,
     /// The replicas that hold exactly that record.
     holders: ReplicaMask,
-    /// While reading: the only replica that was asked for a large value, and the digests that match no record yet.
-    source: Option<u8>,
-    digests: Vec<(u8, ReadDigest)>,
     /// The highest version that a replica reported.
     above: Option<Version>,
     /// The last ballot with which a record was proposed.
-    proposed: Option<Version>,
-    /// While accepting, the ballot that the replicas promise in addition.
-    next: Option<Version>,
+    used_ballot: Option<Version>,
     /// Rounds that failed in a row, and the last refusal.
     failures: (u32, Option<Refusal>),
     /// Whether any round has failed, which suggests that other nodes change the key too.
@@ -130,15 +142,11 @@ impl Rounds {
             handle: None,
             asked: context.now.mono,
             until: context.now.mono,
-            decision_due: None,
             newest: Promise::default(),
             waiting_draft: None,
             holders: ReplicaMask::NONE,
-            source: None,
-            digests: Vec::new(),
             above: None,
-            proposed: None,
-            next: None,
+            used_ballot: None,
             failures: (0, None),
             is_contended: false,
             reads_time: false,
@@ -162,18 +170,20 @@ impl Rounds {
         self.handle.is_some()
     }
 
-    fn has_value(&self) -> bool {
-        self.newest.held.record.as_ref().is_some_and(|record| record.value.is_some())
-    }
-
+    /// The size of the proposed value, or else of the newest one that the replicas have sent.
     fn value_bytes(&self) -> usize {
-        self.newest.held.record.as_ref().and_then(|record| record.value.as_ref()).map_or(0, Bytes::len)
+        let held = self.phase.proposed().unwrap_or(&self.newest.held);
+        held.record.as_ref().and_then(|record| record.value.as_ref()).map_or(0, Bytes::len)
     }
 
     /// Keeps the fetched or proposed value counted in `load`: a small request may hold a large one.
     pub(super) fn count_value(&mut self, load: &mut Load) {
         let bytes = if self.is_over() { 0 } else { self.value_bytes() as u64 };
-        load.set_bytes(&mut self.charge, bytes);
+        // A proposal stays counted until the next round asks the replicas, because that round will fetch a value like it.
+        let is_between = matches!(self.phase, Phase::Waiting | Phase::Stamping) && !self.is_over();
+        if !is_between || self.newest.held.record.is_some() {
+            load.set_bytes(&mut self.charge, bytes);
+        }
     }
 
     /// Begins a round, in place of the one that is under way.
@@ -230,7 +240,7 @@ impl Rounds {
 
     fn end_phase(&mut self, step: &mut Step) {
         self.handle.take().into_iter().for_each(|handle| step.phases.handles.end(handle));
-        (self.phase, self.waiting_draft, self.next, self.decision_due) = (Phase::Waiting, None, None, None);
+        (self.phase, self.waiting_draft) = (Phase::Waiting, None);
     }
 
     fn begin_phase(&mut self, step: &mut Step, phase: Phase) -> Slot {
@@ -248,14 +258,14 @@ impl Rounds {
         self.asked = step.context.now.mono;
         (self.newest, self.holders) = (Promise::default(), ReplicaMask::NONE);
         // A combined proposal is the round trip that the local promise was counted as.
-        if !matches!(phase, Phase::Combined(_)) {
+        if !matches!(self.phase, Phase::Combined { .. }) {
             self.batch.iter_mut().for_each(|waiter| waiter.round_trips += 1);
         }
         handle
     }
 
-    fn read(&mut self, step: &mut Step, phase: Phase, full: FullIf, source: Option<u8>) {
-        (self.source, self.digests) = (source, Vec::new());
+    fn read(&mut self, step: &mut Step, phase: Phase, full: FullIf) {
+        let source = if let Phase::Reading { source, .. } = phase { source } else { None };
         let handle = self.ask(step, phase, self.plan.alive, self.silence_max(step));
         step.context.out.extend(self.plan.alive.iter().map(|member| Effect::Read {
             to: self.tracker.node(member),
@@ -280,10 +290,16 @@ impl Rounds {
     }
 
     pub(super) fn on_stamp(&mut self, step: &mut Step, stamp: Result<Version, Refusal>) {
-        if let Phase::StampingNext(ballot) = self.phase {
-            return self.propose_with_next(step, ballot, stamp.ok());
+        if let Phase::StampingNext { ballot, ref mut proposed } = self.phase {
+            let proposed = std::mem::take(proposed);
+            mutant!(serial::NextUsedTwice => {
+                self.propose(step, ballot, proposed.clone(), None);
+                return self.phase = Phase::Accepting { proposed, next: Some(ballot), decision_due: None };
+            });
+            // If the clock could not issue the next ballot, it is an ordinary accept.
+            return self.propose(step, ballot, proposed, stamp.ok());
         }
-        assert!(self.phase == Phase::Stamping, "a ballot arrives in the phase {:?}", self.phase);
+        assert!(matches!(self.phase, Phase::Stamping), "a ballot arrives that no phase has asked for");
         match stamp {
             Ok(ballot) => {
                 assert!(Some(ballot) > self.above, "a ballot is not above what the replicas have reported");
@@ -291,7 +307,7 @@ impl Rounds {
                 self.above = self.above.max(Some(ballot));
                 match self.combining_replica(step) {
                     Some(local) => self.prepare_locally(step, ballot, local),
-                    None => self.propose(step, ballot, None),
+                    None => self.begin_vote(step, ballot, Phase::Preparing(ballot)),
                 }
             }
             Err(why) => {
@@ -301,36 +317,28 @@ impl Rounds {
         }
     }
 
-    fn propose(&mut self, step: &mut Step, ballot: Version, accept: Option<ChainedRecord>) {
-        if accept.is_some() {
-            self.use_ballot(ballot);
-        }
-        let phase = if accept.is_some() { Phase::Accepting } else { Phase::Preparing(ballot) };
+    /// Begins a phase in which all live replicas vote on `ballot`.
+    fn begin_vote(&mut self, step: &mut Step, ballot: Version, phase: Phase) {
         let handle = self.ask(step, phase, self.plan.alive, self.silence_max(step));
-        self.send(step, self.plan.alive, handle, ballot, accept.as_ref());
-        self.newest.held = accept.unwrap_or_default();
+        self.send(step, self.plan.alive, handle, ballot);
+    }
+
+    /// Asks all live replicas to accept `proposed`, and to promise the `next` ballot in addition.
+    fn propose(&mut self, step: &mut Step, ballot: Version, proposed: ChainedRecord, next: Option<Version>) {
+        assert!(next.is_none_or(|it| it.timestamp > ballot.timestamp), "{next:?} does not follow {ballot}");
+        self.use_ballot(ballot);
+        self.above = self.above.max(next);
+        self.begin_vote(step, ballot, Phase::Accepting { proposed, next, decision_due: None });
     }
 
     /// A record is about to be proposed with `ballot`. A second one could give two replicas different values of one version.
     fn use_ballot(&mut self, ballot: Version) {
-        assert!(self.proposed.replace(ballot) < Some(ballot), "a ballot has two proposals");
+        assert!(self.used_ballot.replace(ballot) < Some(ballot), "a ballot has two proposals");
     }
 
-    fn send(
-        &self,
-        step: &mut Step,
-        members: ReplicaMask,
-        handle: ReadHandle,
-        ballot: Version,
-        accept: Option<&ChainedRecord>,
-    ) {
+    fn send(&self, step: &mut Step, members: ReplicaMask, handle: ReadHandle, ballot: Version) {
         for member in members.iter() {
-            self.send_to(
-                step,
-                self.tracker.node(member),
-                handle,
-                RoundAsk::Vote(self.proposal(ballot, accept)),
-            );
+            self.send_to(step, self.tracker.node(member), handle, RoundAsk::Vote(self.proposal(ballot)));
         }
     }
 
@@ -339,30 +347,26 @@ impl Rounds {
         step.context.out.push(Effect::Propose { to, handle, token, ask, deadline });
     }
 
-    fn proposal(&self, ballot: Version, accept: Option<&ChainedRecord>) -> Box<Proposal> {
-        Box::new(Proposal {
-            keyspace: self.plan.bucket.keyspace,
-            key: self.key.clone(),
-            ballot,
-            accept: accept.cloned(),
-            next: self.next,
-            omits_value: self.omits_value && accept.is_none(),
-        })
+    /// The message of this phase. It asks for a promise, unless the phase has a record to accept.
+    fn proposal(&self, ballot: Version) -> Box<Proposal> {
+        let accept = self.phase.proposed().cloned();
+        let next = if let Phase::Accepting { next, .. } = self.phase { next } else { None };
+        let (keyspace, omits_value) = (self.plan.bucket.keyspace, self.omits_value && accept.is_none());
+        Box::new(Proposal { keyspace, key: self.key.clone(), ballot, accept, next, omits_value })
     }
 
-    pub(super) fn on_reply(&mut self, step: &mut Step, from: NodeId, result: Result<Promise, Refusal>) {
+    pub(super) fn on_reply(&mut self, step: &mut Step, from: NodeId, mut result: Result<Promise, Refusal>) {
         let Some(member) = self.tracker.receive(step.context, from) else { return };
-        let result = match (self.phase, result) {
-            (Phase::Confirming(ballot), Ok(read)) => match read.held.record.as_ref().map(Record::newest) {
-                Some(version) if version > ballot => Err(Refusal::Promised { version }),
-                _ => Ok(Promise::default()),
-            },
-            (_, result) => result,
-        };
+        if let (Phase::Confirming { ballot, .. }, Ok(read)) = (&self.phase, &result)
+            && let Some(version) = read.held.record.as_ref().map(Record::newest).filter(|it| it > ballot)
+        {
+            result = Err(Refusal::Promised { version });
+        }
         match result {
             Ok(promise) => {
                 self.tracker.on_answer(step.context, member, None);
-                if !matches!(self.phase, Phase::Combined(_) | Phase::Accepting) {
+                // Once there is a proposal, an answer only counts.
+                if self.phase.proposed().is_none() {
                     self.merge(ReplicaMask::one(member), promise);
                 }
             }
@@ -399,7 +403,7 @@ impl Rounds {
         if std::mem::replace(&mut self.checked, now) != now {
             self.fail_overdue(step);
         }
-        if self.batch.is_empty() || (self.phase == Phase::Waiting && self.until <= now) {
+        if self.batch.is_empty() || (matches!(self.phase, Phase::Waiting) && self.until <= now) {
             self.begin(step);
         } else if self.until <= now {
             self.on_silence(step);
@@ -408,18 +412,18 @@ impl Rounds {
 
     /// Continues as far as the answers allow.
     pub(super) fn proceed(&mut self, step: &mut Step) {
-        mutant!(ConditionOnOneCopy if self.phase == Phase::Reading && self.tracker.count() > 0 => return self.judge(step));
+        mutant!(ConditionOnOneCopy if matches!(self.phase, Phase::Reading { .. }) && self.tracker.count() > 0 => return self.judge(step));
         match self.phase {
-            Phase::Waiting | Phase::Stamping | Phase::StampingNext(_) => {}
+            Phase::Waiting | Phase::Stamping | Phase::StampingNext { .. } => {}
             Phase::PreparingLocally(ballot) => self.proceed_locally(step, ballot),
-            Phase::Combined(ballot) => self.proceed_combined(step, ballot),
-            Phase::Reading if self.tracker.is_met() => self.proceed_reading(step),
+            Phase::Combined { .. } => self.proceed_combined(step),
+            Phase::Reading { .. } if self.tracker.is_met() => self.proceed_reading(step),
             Phase::Preparing(ballot) if self.tracker.is_met() => self.accept(step, ballot),
-            Phase::Confirming(ballot) if self.tracker.is_met() => {
-                let proposed = std::mem::take(&mut self.newest.held);
-                self.propose(step, ballot, Some(proposed));
+            Phase::Confirming { ballot, ref mut proposed } if self.tracker.is_met() => {
+                let proposed = std::mem::take(proposed);
+                self.propose(step, ballot, proposed, None);
             }
-            Phase::Accepting if self.tracker.is_met() => self.decide(step),
+            Phase::Accepting { .. } if self.tracker.is_met() => self.decide(step),
             _ if !self.tracker.can_be_met() => self.retry(step),
             _ if self.is_outbid() => self.wait_briefly(step),
             _ => {}
@@ -484,7 +488,8 @@ impl Rounds {
             return self.stamp(step);
         }
         // A round that deletes nothing proposes the record that it has found, and an empty value must not take the place of that one.
-        let mut lacks_value = self.omits_value && !draft.writes() && self.has_value();
+        let has_value = self.newest.held.record.as_ref().is_some_and(|record| record.value.is_some());
+        let mut lacks_value = self.omits_value && !draft.writes() && has_value;
         mutant!(cold::ColdValueProposedEmpty => lacks_value = false);
         if lacks_value {
             self.omits_value = false;
@@ -515,22 +520,24 @@ impl Rounds {
         };
         // A put that only a minority sent may be older than one that a replica acknowledged after its promise.
         if is_confirmed {
-            return self.propose(step, ballot, Some(proposed));
+            return self.propose(step, ballot, proposed, None);
         }
-        self.read(step, Phase::Confirming(ballot), FullIf::UpTo(0), None);
-        self.newest.held = proposed;
+        self.read(step, Phase::Confirming { ballot, proposed }, FullIf::UpTo(0));
     }
 
     fn decide(&mut self, step: &mut Step) {
         crash_point!("change.decided");
-        self.judge_deferral(step);
+        let Phase::Accepting { ref proposed, next, decision_due } = self.phase else {
+            unreachable!("a round is decided before its replicas were asked to accept")
+        };
+        step.phases.deferral.on_decided(step.context.now.mono, decision_due);
         let took = (2 * step.context.now.mono.since(self.tracker.started)).min(self.round_max(step));
         step.phases.round_time = (7 * step.phases.round_time + took) / 8;
         let down = self.plan.quorum.counted().without(self.plan.alive);
         let is_put = |waiter: &Waiter| matches!(waiter.change.kind, ChangeKind::Put(_) | ChangeKind::Part(_));
         let missed =
             if self.batch.iter().any(is_put) { Missed::Write } else { Missed::Change(self.value_bytes()) };
-        if let Some(record) = &self.newest.held.record {
+        if let Some(record) = &proposed.record {
             self.batch.iter().for_each(|waiter| waiter.report_if_large(step.context, record.value.as_ref()));
             let (keyspace, token) = (self.plan.bucket.keyspace, self.token);
             let decided = || KeyedRecord { keyspace, token, key: self.key.clone(), record: record.clone() };
@@ -539,18 +546,16 @@ impl Rounds {
             emit_hints(step.context, &mut self.tracker, &self.plan.policy, down, missed, decided);
             self.tracker.forward_unanswered(step.context, decided);
         }
-        self.keep_prepared(step);
+        next.into_iter().for_each(|next| self.keep_prepared(step, next, proposed));
         self.succeed(step);
     }
 
     fn succeed(&mut self, step: &mut Step) {
-        assert!(
-            matches!(self.phase, Phase::Reading | Phase::Accepting) && self.tracker.is_met(),
-            "a change succeeds in the phase {:?}, with a record that no majority holds",
-            self.phase
-        );
+        let is_last = matches!(self.phase, Phase::Reading { .. } | Phase::Accepting { .. });
+        assert!(is_last && self.tracker.is_met(), "a change succeeds with a record that no majority holds");
+        let held = self.phase.proposed().unwrap_or(&self.newest.held);
         for waiter in &mut self.batch {
-            waiter.succeed(step.context, &self.tracker, self.newest.held.record.as_ref());
+            waiter.succeed(step.context, &self.tracker, held.record.as_ref());
         }
         self.batch.clear();
         self.failures = (0, None);

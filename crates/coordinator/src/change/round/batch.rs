@@ -42,12 +42,11 @@ impl Rounds {
             late.extend(queue.extract_if(.., is_late));
             self.queue = queue.into();
         }
+        let is_stamping = matches!(self.phase, Phase::Stamping | Phase::StampingNext { .. });
         for mut waiter in late {
             let why = match (&self.failures.1, waiter.round_trips) {
                 // A ballot waits only for a clock ceiling to reach the disk.
-                _ if matches!(self.phase, Phase::Stamping | Phase::StampingNext(_)) => {
-                    Refusal::disk_stalled()
-                }
+                _ if is_stamping => Refusal::disk_stalled(),
                 (Some(why), _) => why.clone(),
                 (None, 0) => Refusal::contended(),
                 (None, _) => Refusal::NewestUnknown {

@@ -51,7 +51,7 @@ impl Rounds {
     pub(super) fn prepare_locally(&mut self, step: &mut Step, ballot: Version, local: ReplicaMask) {
         let time = LOCAL_WAIT_MIN.max(2 * step.phases.round_time);
         let handle = self.ask(step, Phase::PreparingLocally(ballot), local, time);
-        self.send(step, local, handle, ballot, None);
+        self.send(step, local, handle, ballot);
     }
 
     pub(super) fn proceed_locally(&mut self, step: &mut Step, ballot: Version) {
@@ -74,7 +74,7 @@ impl Rounds {
             (Phase::Preparing(ballot), step.context.now.mono, Mono(u64::MAX));
         self.wait(step, self.silence_max(step));
         self.tracker.ask(others.or(late));
-        self.send(step, others, handle.into(), ballot, None);
+        self.send(step, others, handle.into(), ballot);
     }
 
     fn combine(&mut self, step: &mut Step, ballot: Version) {
@@ -98,9 +98,9 @@ impl Rounds {
         step.context.counters().change_rounds_combined += 1;
         self.use_ballot(ballot);
         let (base, others) = (base_of(&self.newest), self.plan.alive.without(self.tracker.asked));
-        let handle = self.ask(step, Phase::Combined(ballot), others, self.silence_max(step));
-        self.newest.held = draft.propose(ballot, None, &mut self.batch);
-        let ChainedRecord { record: Some(record), chain: Some(chain) } = &self.newest.held else {
+        let proposed = draft.propose(ballot, None, &mut self.batch);
+        let handle = self.ask(step, Phase::Combined { ballot, proposed }, others, self.silence_max(step));
+        let Some(ChainedRecord { record: Some(record), chain: Some(chain) }) = self.phase.proposed() else {
             unreachable!("a draft proposes a record with its chain")
         };
         for member in others.iter() {
@@ -115,12 +115,12 @@ impl Rounds {
             });
             self.send_to(step, self.tracker.node(member), handle, RoundAsk::Combined(proposal));
         }
-        mutant!(changes::OwnCopyAcceptsFirst => self.accept_locally(step, ballot));
+        mutant!(changes::OwnCopyAcceptsFirst => self.accept_locally(step));
     }
 
-    pub(super) fn proceed_combined(&mut self, step: &mut Step, ballot: Version) {
+    pub(super) fn proceed_combined(&mut self, step: &mut Step) {
         if !self.tracker.answered.is_empty() {
-            self.accept_locally(step, ballot);
+            self.accept_locally(step);
         } else if self.tracker.waiting.is_empty() {
             // A replica judges a combined proposal only once, so its refusal is final. A lost link says nothing.
             let refusals = self.tracker.unanimous_refusals();
@@ -133,14 +133,18 @@ impl Rounds {
         }
     }
 
-    fn accept_locally(&mut self, step: &mut Step, ballot: Version) {
+    fn accept_locally(&mut self, step: &mut Step) {
         let Some(handle) = self.handle else { return };
+        let Phase::Combined { ballot, ref mut proposed } = self.phase else {
+            unreachable!("the local replica accepts last without a combined proposal")
+        };
+        let proposed = std::mem::take(proposed);
         // The local record may be outdated. Only the acceptance by another replica shows that the base was the newest.
         assert!(!self.tracker.answered.is_empty(), "the local replica accepts a combined proposal first");
-        self.phase = Phase::Accepting;
+        let (delay, decision_due) = self.sync_delay(step);
+        self.phase = Phase::Accepting { proposed, next: None, decision_due };
         self.tracker.ask(self.local_replica(step));
-        let proposal = self.proposal(ballot, Some(&self.newest.held));
-        let ask = RoundAsk::AcceptLast(proposal, self.sync_delay(step));
+        let ask = RoundAsk::AcceptLast(self.proposal(ballot), delay);
         self.send_to(step, step.context.shared.config.node, handle.into(), ask);
     }
 }

@@ -33,24 +33,22 @@ impl Deferral {
     pub(super) fn on_promised(&mut self, took: Duration) {
         self.sync_time = took.min(SYNC_TIME_MAX);
     }
+
+    /// A round is decided. Pauses deferring if its local sync, which was `due` then, would have decided it sooner.
+    pub(super) fn on_decided(&mut self, now: Mono, due: Option<Mono>) {
+        if due.is_some_and(|due| due < now) {
+            self.paused_until = now + PAUSE_MIN.max(PAUSE_SYNCS * self.sync_time);
+        }
+    }
 }
 
 impl Rounds {
-    /// How long the sync of the local acceptance may wait.
-    pub(super) fn sync_delay(&mut self, step: &Step) -> Duration {
+    /// How long the sync of the local acceptance may wait. If it is deferred, also when it would have ended otherwise.
+    pub(super) fn sync_delay(&self, step: &Step) -> (Duration, Option<Mono>) {
         let (deferral, now) = (&step.phases.deferral, step.context.now.mono);
         if self.tracker.waiting.without(self.local_replica(step)).is_empty() || now < deferral.paused_until {
-            return Duration::ZERO;
+            return (Duration::ZERO, None);
         }
-        self.decision_due = Some(now + deferral.sync_time);
-        deferral.sync_time.max(DELAY_MIN)
-    }
-
-    /// The round is decided. Pauses deferring if the local sync would have decided it sooner.
-    pub(super) fn judge_deferral(&mut self, step: &mut Step) {
-        let (deferral, now) = (&mut step.phases.deferral, step.context.now.mono);
-        if self.decision_due.take().is_some_and(|due| due < now) {
-            deferral.paused_until = now + PAUSE_MIN.max(PAUSE_SYNCS * deferral.sync_time);
-        }
+        (deferral.sync_time.max(DELAY_MIN), Some(now + deferral.sync_time))
     }
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, Mono, Version, mutant};
-use quorate_wire::ChainedRecord;
+use quorate_wire::{ChainedRecord, Promise};
 
 use super::{Phase, Rounds, Step};
 use crate::change::direct::has_only_copy;
@@ -86,42 +86,25 @@ impl Rounds {
             self.stamp_next(step, ballot, draft);
         } else {
             let proposed = draft.propose(ballot, None, &mut self.batch);
-            self.propose(step, ballot, Some(proposed));
+            self.propose(step, ballot, proposed, None);
         }
         true
     }
 
     /// Asks for the ballot that the proposal of `draft` will name.
     pub(super) fn stamp_next(&mut self, step: &mut Step, ballot: Version, draft: Draft) {
-        self.newest.held = draft.propose(ballot, None, &mut self.batch);
-        let handle = self.begin_phase(step, Phase::StampingNext(ballot)).into();
+        let proposed = draft.propose(ballot, None, &mut self.batch);
+        // As in every phase with a proposal, the record that it replaces is no longer kept.
+        self.newest = Promise::default();
+        let handle = self.begin_phase(step, Phase::StampingNext { ballot, proposed }).into();
         step.context.out.push(Effect::Stamp { handle, above: self.above });
     }
 
-    /// Sends the proposal of `ballot`. If the clock could not issue the `next` ballot, it is an ordinary accept.
-    pub(super) fn propose_with_next(&mut self, step: &mut Step, ballot: Version, next: Option<Version>) {
-        assert!(
-            next.is_none_or(|next| next.timestamp > ballot.timestamp),
-            "{next:?} does not follow {ballot}"
-        );
-        let proposed = std::mem::take(&mut self.newest.held);
-        mutant!(serial::NextUsedTwice => {
-            self.propose(step, ballot, Some(proposed));
-            return self.next = Some(ballot);
-        });
-        self.use_ballot(ballot);
-        let handle = self.ask(step, Phase::Accepting, self.plan.alive, self.silence_max(step));
-        (self.next, self.above) = (next, self.above.max(next));
-        self.send(step, self.plan.alive, handle, ballot, Some(&proposed));
-        self.newest.held = proposed;
-    }
-
-    /// The round is decided. Keeps the ballot that its majority has promised, if it has named one.
-    pub(super) fn keep_prepared(&self, step: &mut Step) {
-        let Some(ballot) = self.next else { return };
+    /// A majority has accepted `decided`. Keeps the next `ballot`, which it has promised with that.
+    pub(super) fn keep_prepared(&self, step: &mut Step, ballot: Version, decided: &ChainedRecord) {
         assert!(self.tracker.is_met(), "a ballot is prepared without the promises of a majority");
         let (keyspace, until) = (self.plan.bucket.keyspace, step.context.now.mono + KEPT_FOR);
-        let (key, held) = (self.key.clone(), self.newest.held.clone());
+        let (key, held) = (self.key.clone(), decided.clone());
         step.phases.prepared.push(Prepared { keyspace, key, ballot, held, until });
         // The timer frees the record if no round follows.
         step.context.wake(until, step.slot);

@@ -43,11 +43,12 @@ impl Rounds {
         let refusals = || self.tracker.refusals.iter().map(|(_, why)| why);
         let why = refusals().find(|why| is_temporary(why)).or(refusals().next()).cloned();
         let (failures, was_preparing) = (self.failures.0 + 1, matches!(self.phase, Phase::Preparing(_)));
+        let combined = if let Phase::Combined { ballot, .. } = self.phase { Some(ballot) } else { None };
         let delay = match &why {
             // A ballot that is stamped after a wait may be too low again, for ever.
             Some(Refusal::Promised { .. }) if was_preparing && failures.is_multiple_of(3) => Duration::ZERO,
             // The replica knows no higher ballot, and just could not confirm the base. So there is no rival to wait for.
-            Some(Refusal::Promised { version }) if self.phase == Phase::Combined(*version) => Duration::ZERO,
+            Some(Refusal::Promised { version }) if Some(*version) == combined => Duration::ZERO,
             Some(Refusal::Promised { version }) => {
                 let delay = self.back_off(step, *version, failures);
                 self.announce_back_off(step, delay);
