@@ -101,9 +101,7 @@ impl Tracker {
     /// Marks the answer to a repeated write as [superseded](Receipt::is_superseded).
     pub(crate) fn mark_superseded(&mut self, context: &mut Context) {
         context.counters().writes_superseded += 1;
-        let mut receipt = self.take_or_make_receipt(context);
-        receipt.refused.push((context.shared.config.node, Refusal::repeat_superseded()));
-        self.receipt = Some(receipt);
+        self.name_refusal(context, Some(Refusal::repeat_superseded()));
     }
 
     /// The request fails. If that is for lack of answers, its receipt names the data centre and the refusal.
@@ -137,11 +135,8 @@ impl Tracker {
 
     /// If `members` are too few in some data centre, the answer gets a receipt that names it.
     pub(crate) fn name_datacenter(&mut self, context: &Context, members: ReplicaMask) {
-        let Some(named) =
-            shortage(&context.shared.topology, context.shared.config.node, &self.quorum, members)
-        else {
-            return;
-        };
+        let (topology, own) = (&context.shared.topology, context.shared.config.node);
+        let Some(named) = shortage(topology, own, &self.quorum, members) else { return };
         self.refusals.extend(named.refused);
         self.receipt = Some(self.take_or_make_receipt(context));
     }

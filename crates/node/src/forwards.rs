@@ -139,10 +139,8 @@ impl Forwarder<'_> {
 
     fn send(&mut self, cx: &mut Context, to: NodeId, write: KeyedRecord, purpose: Purpose) {
         let Forwards { in_flight, last_number, bytes, .. } = &mut *self.forwards;
-        assert!(
-            purpose != Purpose::Forward || cx.topology.is_remote(to),
-            "a write is forwarded within its data centre"
-        );
+        let is_forward = purpose == Purpose::Forward;
+        assert!(!is_forward || cx.topology.is_remote(to), "a write is forwarded within its data centre");
         if !cx.peers.is_alive(to) {
             return self.keep_hint(cx, to, write);
         }
@@ -153,7 +151,7 @@ impl Forwarder<'_> {
         }
         *bytes += write_bytes(&write);
         *last_number += 1;
-        cx.counters.forwards_sent += u64::from(purpose == Purpose::Forward);
+        cx.counters.forwards_sent += u64::from(is_forward);
         let number = *last_number;
         in_flight.insert(number, (to, write.clone()));
         let mutation = Mutation { write, purpose, waiter: Waiter::Forward(number) };

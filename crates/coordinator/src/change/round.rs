@@ -465,10 +465,8 @@ impl Rounds {
 
     /// A majority holds one record: answers if no request would write.
     fn judge(&mut self, step: &mut Step) {
-        assert!(
-            self.plan.quorum.is_met_by(self.holders),
-            "a condition is judged on the record of a minority"
-        );
+        let is_confirmed = self.plan.quorum.is_met_by(self.holders);
+        assert!(is_confirmed, "a condition is judged on the record of a minority");
         let Some(draft) = self.draft(step, None) else { return };
         if draft.writes() {
             return self.stamp(step);
@@ -570,13 +568,11 @@ impl Rounds {
 
     /// Whether the queued requests need no round. Otherwise a busy key that has needed one round would keep using rounds.
     fn may_go_on_directly(&self, Context { now, shared, .. }: &Context) -> bool {
+        let can_run = |waiter: &Waiter| waiter.is_new() && waiter.delay(now.mono, &shared.programs).is_none();
         shared.topology.members().len() == 1
             && has_only_copy(shared, self.plan.bucket)
             && self.value_bytes() <= BUSY_VALUE_BYTES_MAX
-            && self
-                .queue
-                .iter()
-                .all(|waiter| waiter.is_new() && waiter.delay(now.mono, &shared.programs).is_none())
+            && self.queue.iter().all(can_run)
     }
 
     fn fail(&mut self, context: &mut Context, why: &NotServed) {

@@ -143,14 +143,10 @@ impl WriteTask {
     /// How the write continues, if replicas refused its version and the client still waits for them.
     #[inline]
     pub(super) fn next(&mut self, now: Mono) -> Option<Next> {
-        if self.conflict.is_none()
-            || self.phase != Phase::Open
-            || now >= self.head.deadline
-            || self.tracker.is_met()
-        {
+        let is_undecided = self.conflict.as_ref()?.is_undecided;
+        if self.phase != Phase::Open || now >= self.head.deadline || self.tracker.is_met() {
             return None;
         }
-        let is_undecided = self.conflict.as_ref()?.is_undecided;
         let mut may_exist = if is_undecided { self.may_exist_on_a_replica() } else { self.may_exist() };
         mutant!(order::NowhereAfterResend if self.is_resent => may_exist = !self.tracker.answered.is_empty());
         mutant!(order::EarlyHint => may_exist = self.doubtful || !self.tracker.answered.is_empty());

@@ -80,11 +80,8 @@ impl Rounds {
     fn combine(&mut self, step: &mut Step, ballot: Version) {
         // Each replica purges chains at its own time. The proposal assumes that all which are due are gone.
         let kept_ms = 2 * step.context.shared.config.repeat_within.as_millis() as u64;
-        let due = Timestamp::from_parts(
-            step.context.now.wall_ms.min(ballot.timestamp.wall_ms()).saturating_sub(kept_ms),
-            0,
-        );
-        self.newest.purged = self.newest.purged.max(due);
+        let due_ms = step.context.now.wall_ms.min(ballot.timestamp.wall_ms()).saturating_sub(kept_ms);
+        self.newest.purged = self.newest.purged.max(Timestamp::from_parts(due_ms, 0));
         let Some(draft) = self.draft(step, Some(ballot)) else { return };
         // That a program has hit a limit is not final, as the local record may be outdated.
         self.batch.iter_mut().for_each(|waiter| waiter.aborted = None);

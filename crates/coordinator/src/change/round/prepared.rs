@@ -71,10 +71,8 @@ impl Rounds {
         let prepared = step.phases.prepared.swap_remove(at);
         let (ballot, now) = (prepared.ballot, step.context.now.mono);
         self.above = self.above.max(Some(ballot));
-        if !prepared.is_usable(now)
-            || !self.is_single_change()
-            || Some(ballot) <= self.batch[0].change.above()
-        {
+        let is_too_low = Some(ballot) <= self.batch[0].change.above();
+        if !prepared.is_usable(now) || !self.is_single_change() || is_too_low {
             return false;
         }
         self.newest.held = prepared.held;
