@@ -544,7 +544,7 @@ impl Rounds {
             emit_hints(step.context, &mut self.tracker, &self.plan.policy, down, missed, decided);
             self.tracker.forward_unanswered(step.context, decided);
         }
-        next.into_iter().for_each(|next| self.keep_prepared(step, next, proposed));
+        self.keep_prepared(step, proposed, next);
         self.succeed(step);
     }
 

@@ -98,8 +98,9 @@ impl Rounds {
         step.context.out.push(Effect::Stamp { handle, above: self.above });
     }
 
-    /// A majority has accepted `decided`. Keeps the next `ballot`, which it has promised with that.
-    pub(super) fn keep_prepared(&self, step: &mut Step, ballot: Version, decided: &ChainedRecord) {
+    /// A majority has accepted `decided`. Keeps the `next` ballot that it has promised with that, if there is one.
+    pub(super) fn keep_prepared(&self, step: &mut Step, decided: &ChainedRecord, next: Option<Version>) {
+        let Some(ballot) = next else { return };
         assert!(self.tracker.is_met(), "a ballot is prepared without the promises of a majority");
         let (keyspace, until) = (self.plan.bucket.keyspace, step.context.now.mono + KEPT_FOR);
         let (key, held) = (self.key.clone(), decided.clone());
