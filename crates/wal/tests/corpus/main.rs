@@ -52,7 +52,7 @@ fn replay(target: &str, kept: usize, check: fn(&[u8])) {
 
 #[test]
 fn recovery_terminates_on_any_bytes_and_delivered_records_persist() {
-    replay("recover", 2, fuzzed::recover);
+    replay("recover", 3, fuzzed::recover);
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn all_readers_of_changing_files_stop_at_the_same_record() {
 
 #[test]
 fn salvage_ends_and_a_cut_does_what_was_planned_or_nothing() {
-    replay("repair", 0, fuzzed::repair);
+    replay("repair", 3, fuzzed::repair);
 }
 
 #[test]
