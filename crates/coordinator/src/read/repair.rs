@@ -52,20 +52,21 @@ use crate::slab::Slot;
 /// A younger record of a change is not repaired in the background: such rounds would delay the changes of a busy key.
 const CHANGE_SPREADS_WITHIN_MS: u64 = 250;
 
-/// The policy of a client's read.
-pub(super) fn policy_of(plan: &Plan) -> ReadRepairPolicy {
-    let has_stand_ins = !plan.quorum.stand_ins.is_empty();
-    if has_stand_ins { ReadRepairPolicy::Off } else { plan.policy.read_repair_at(plan.level.level()) }
-}
-
-/// The policy of a watch's read. A value is on a majority before a watcher gets it, so that no other node later gives an older one.
-pub(super) fn policy_of_watch() -> ReadRepairPolicy {
-    mutant!(watches::ReadNotRepaired => return ReadRepairPolicy::Off);
-    ReadRepairPolicy::Blocking
-}
-
-/// The choice between the policies.
 impl ReadTask {
+    // The choice between the policies.
+
+    /// The policy of a client's read.
+    pub(super) fn policy_of(plan: &Plan) -> ReadRepairPolicy {
+        let has_stand_ins = !plan.quorum.stand_ins.is_empty();
+        if has_stand_ins { ReadRepairPolicy::Off } else { plan.policy.read_repair_at(plan.level.level()) }
+    }
+
+    /// The policy of a watch's read. A value is on a majority before a watcher gets it, so that no other node later gives an older one.
+    pub(super) fn policy_of_watch() -> ReadRepairPolicy {
+        mutant!(watches::ReadNotRepaired => return ReadRepairPolicy::Off);
+        ReadRepairPolicy::Blocking
+    }
+
     /// Goes on with a read that has reached its level, and has the value of the newest record.
     pub(super) fn repair_and_answer(&mut self, context: &mut Context, slot: Slot) {
         let mut behind = self.stale();
@@ -109,10 +110,9 @@ impl ReadTask {
     fn is_of_change(&self) -> bool {
         self.changed.is_some() && self.changed == self.merged.newest().map(|record| record.version)
     }
-}
 
-/// Blocking repair.
-impl ReadTask {
+    // Blocking repair.
+
     /// Repairs the replicas in `behind` before the client is answered.
     fn repair_blocking(&mut self, context: &mut Context, slot: Slot, behind: ReplicaMask) {
         assert_eq!(self.phase, Phase::Asking, "only a client that waits can wait for a repair");
@@ -177,17 +177,15 @@ impl ReadTask {
         context.hand_over(Handover::Change(Box::new(change)));
         self.phase = Phase::Over;
     }
-}
 
-/// Background repair. The client has its answer, so giving up at any step only leaves a replica as stale as it was.
-impl ReadTask {
+    // Background repair. The client has its answer, so giving up at any step only leaves a replica as stale as it was.
+
     /// Asks the live replicas that the level did not need.
     fn begin_comparing(&mut self, context: &mut Context, slot: Slot) {
         let config = &context.shared.config;
         if context.shared.load.background >= config.background_max {
             context.counters().hits.add(Limit::Background);
-            self.phase = Phase::Over;
-            return;
+            return self.phase = Phase::Over;
         }
         let full = FullIf::UpTo(config.digest_above_bytes);
         self.head.deadline = context.now.mono + config.background_timeout;
@@ -208,16 +206,14 @@ impl ReadTask {
     pub(super) fn compare(&mut self, context: &mut Context, slot: Slot) {
         assert!(self.tracker.waiting.is_empty(), "replicas are compared before all have answered");
         if self.agreed_without_value().is_some() {
-            self.phase = Phase::Over;
-            return;
+            return self.phase = Phase::Over;
         }
         if self.fetch_winner(context, slot) {
             return;
         }
         let behind = self.stale();
         if behind.is_empty() {
-            self.phase = Phase::Over;
-            return;
+            return self.phase = Phase::Over;
         }
         if self.is_of_change() {
             return self.repair_change(context);
@@ -249,17 +245,13 @@ impl ReadTask {
             context.hand_over(Handover::Repair(KeyId { keyspace, token, key }));
         }
     }
-}
 
-/// The writes of both.
-impl ReadTask {
+    // The writes of both.
+
     /// Writes the newest record to the replicas in `behind`. With a new version, it could replace a write that the read missed.
     fn repair(&mut self, context: &mut Context, slot: Slot, behind: ReplicaMask) {
         let Some(winner) = self.merged.winner() else { return };
-        assert!(
-            behind.and(self.repairs.holders).is_empty(),
-            "a replica counts as a holder before its repair"
-        );
+        assert!(behind.and(self.repairs.holders).is_empty(), "a stale replica counts as a holder");
         let time_left_ms = context.time_left_ms(self.head.deadline);
         for member in behind.iter() {
             let (to, handle) = (self.tracker.node(member), WriteHandle::from(slot));
@@ -276,8 +268,7 @@ impl ReadTask {
     pub(super) fn repaired(&mut self, context: &mut Context, from: NodeId, result: &WriteResult) {
         let member = self.tracker.quorum.replicas.member(from);
         let Some(member) = member.filter(|&m| self.repairs.waiting.contains(m)) else {
-            context.counters().answers_duplicate += 1;
-            return;
+            return context.counters().answers_duplicate += 1;
         };
         self.repairs.waiting.remove(member);
         if matches!(result, WriteResult::Acked) {
@@ -286,17 +277,14 @@ impl ReadTask {
         } else {
             self.repairs.failed.insert(member);
         }
-        if let WriteResult::Refused(why) = result
-            && why.of_needed_replica().is_some()
-        {
+        let WriteResult::Refused(why) = result else { return };
+        if why.of_needed_replica().is_some() {
             self.tracker.refusals.push((from, why.clone()));
         }
-        if matches!(result, WriteResult::Refused(Refusal::RingMismatch { .. })) {
-            self.tracker.outdated.insert(member);
-        }
-        if matches!(result, WriteResult::Refused(Refusal::Promised { .. })) && self.phase == Phase::Repairing
-        {
-            self.continue_as_change(context);
+        match why {
+            Refusal::RingMismatch { .. } => self.tracker.outdated.insert(member),
+            Refusal::Promised { .. } if self.phase == Phase::Repairing => self.continue_as_change(context),
+            _ => {}
         }
     }
 }

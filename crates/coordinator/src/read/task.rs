@@ -10,7 +10,6 @@ use quorate_wire::{ChainedRecord, FullIf, ReadResult};
 
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
-use super::repair;
 use crate::answer::{Findings, ReadEnd};
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};
@@ -79,7 +78,7 @@ impl ReadTask {
             charge: context.load().enter(read.key.len() as u64),
             head: Head { level: Some(plan.level), ..read },
             tracker,
-            policy: repair::policy_of(plan),
+            policy: Self::policy_of(plan),
             phase: Phase::Asking,
             timing: Timing { hedge_at: None, check_at: None, hedge_delay },
             progress: Progress { alive, ..Progress::default() },
@@ -100,7 +99,7 @@ impl ReadTask {
 
     /// Begins as the read of a watch.
     pub(super) fn begin_for_watch(&mut self, context: &mut Context, slot: Slot, reporters: ReplicaMask) {
-        (self.reporters, self.policy) = (Some(reporters), repair::policy_of_watch());
+        (self.reporters, self.policy) = (Some(reporters), Self::policy_of_watch());
         for member in reporters.and(self.progress.alive).iter() {
             let full =
                 self.progress.full(&self.tracker, Reason::Needed, context.shared.config.digest_above_bytes);
@@ -370,10 +369,8 @@ impl ReadTask {
     /// Answers with the newest record, whose expiry is judged now. A watch gets it as it is stored.
     pub(super) fn answer(&mut self, context: &mut Context, newest: Option<Record>) {
         assert!(self.tracker.is_met(), "a read is answered below its level");
-        assert!(
-            self.phase != Phase::Repairing || self.tracker.quorum.is_met_by(self.repairs.holders),
-            "a read is answered before enough replicas hold its record"
-        );
+        let is_held = self.phase != Phase::Repairing || self.tracker.quorum.is_met_by(self.repairs.holders);
+        assert!(is_held, "a read is answered before enough replicas hold its record");
         context.counters().reads_answered += 1;
         if self.reporters.is_some()
             && let Some(record) = newest
