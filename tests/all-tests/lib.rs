@@ -1,4 +1,5 @@
-//! What `QUORATE_TESTS=all` adds to a plain `cargo test`: tests that are long or need other tools, and further repetitions.
+//! What `QUORATE_TESTS=all` adds to a plain `cargo test`: tests that are long or need other tools, and further repetitions. Also the
+//! seeds that `TEST_SEEDS` chooses.
 //!
 //! Rust decides at compile time whether a test is ignored. Only tests depend on these macros, so a change of the variable rebuilds no
 //! library and no program, as a build script would.
@@ -28,6 +29,14 @@ pub fn only(reason: TokenStream, test: TokenStream) -> TokenStream {
 #[proc_macro]
 pub fn enabled(_: TokenStream) -> TokenStream {
     code(&IS_ENABLED.to_string())
+}
+
+/// The seeds of a test: those of `TEST_SEEDS` (`7` or `1..201`) when the test runs, or else the given range.
+///
+/// If the test panics within a loop over them, it prints the command that repeats the seed. So don't collect them first.
+#[proc_macro]
+pub fn seeds(default: TokenStream) -> TokenStream {
+    code(&format!("{{ let default: std::ops::Range<u64> = {default};\n{} }}", include_str!("seeds.rs")))
 }
 
 fn code(text: &str) -> TokenStream {

@@ -14,6 +14,7 @@ mod manifests;
 mod package;
 mod quotations;
 mod released;
+mod seeds;
 mod shard;
 mod sizes;
 

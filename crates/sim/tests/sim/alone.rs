@@ -1,8 +1,6 @@
 //! What the clients of a single node with a serial keyspace see: its runner reads the store itself, and it may sync once a second.
 //!
 //! A run that writes nothing also needs no commit in a cluster, if its clients are at the runner's node.
-//!
-//! `ALONE_SEEDS=1000` runs more seeds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,8 +19,8 @@ const KEYS: u64 = 8;
 #[cfg(feature = "mutants")]
 const SEEDS_MAX: u64 = 40;
 
-fn seeds() -> std::ops::RangeInclusive<u64> {
-    1..=crate::number("ALONE_SEEDS").unwrap_or(2)
+fn seeds() -> impl Iterator<Item = u64> {
+    all_tests::seeds!(1..3)
 }
 
 /// A number below `end` that depends only on the arguments.

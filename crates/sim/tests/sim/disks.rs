@@ -1,4 +1,4 @@
-//! Random plans with full disks, full memory and rotten hints. With `QUORATE_TESTS=all`, `DISK_SEEDS` sets how many of each kind run.
+//! Random plans with full disks, full memory and rotten hints.
 
 use std::time::Duration;
 
@@ -6,13 +6,10 @@ use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy};
 use quorate_sim::plan::{Plan, Shape};
 use quorate_sim::run::run;
 
-/// Runs the first `plans` that are `wanted`, and returns how often `event` happened.
-fn count(event: &str, plans: u64, wanted: impl Fn(&Plan) -> bool) -> u64 {
-    let drawn = (1..).map(|seed| Plan::draw(seed, Shape { run_ms: 9_000, ..Shape::default() }));
-    let reports = drawn
-        .filter(wanted)
-        .take(crate::number("DISK_SEEDS").unwrap_or(plans) as usize)
-        .map(|plan| run(&plan));
+/// For each of so many `seeds`, runs the first plan from a thousand times that seed on that is `wanted`. Returns how often `event` happened.
+fn count(event: &str, seeds: u64, wanted: impl Fn(&Plan) -> bool) -> u64 {
+    let plans = |seed: u64| (1_000 * seed + 1..).map(|seed| Plan::draw(seed, Shape::default()));
+    let reports = all_tests::seeds!(0..seeds).map(|seed| run(&plans(seed).find(&wanted).unwrap()));
     let checked = reports.inspect(|report| assert!(report.passed(), "{}", report.text));
     checked.filter_map(|report| report.tally.get(event).copied()).sum()
 }

@@ -6,13 +6,12 @@ use std::path::Path;
 use quorate_sim::run::run;
 use quorate_sim::scenarios::{NAMED, REGRESSIONS, Scenario, all};
 
-/// With its own seed, or with `SCENARIO_SEEDS` seeds from that one on.
+/// The seeds of `TEST_SEEDS` are added to its own.
 fn ends_well(scenario: &Scenario) {
-    let seeds = crate::number("SCENARIO_SEEDS").unwrap_or(1);
     let plan = scenario.plan().unwrap_or_else(|error| panic!("{}: {error}", scenario.name));
     assert!(plan.is_scenario(), "{} says what it shows", scenario.name);
     for (variant, plan) in plan.variants() {
-        for seed in plan.seed..plan.seed + seeds {
+        for seed in all_tests::seeds!(0..1).map(|offset| plan.seed + offset) {
             let report = run(&quorate_sim::plan::Plan { seed, ..plan.clone() });
             assert!(report.passed(), "{} {variant}\n{}", scenario.name, report.text);
         }

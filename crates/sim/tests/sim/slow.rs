@@ -1,6 +1,6 @@
 //! What the clients of a cluster see while one node is slow, or all disks are.
 //!
-//! Each seed draws the shards, the order of events, and the phase of the fault. `SLOW_SEEDS=100` runs more of them.
+//! Each seed draws the shards, the order of events, and the phase of the fault.
 
 use std::time::Duration;
 
@@ -82,8 +82,8 @@ impl Sentinels {
     }
 }
 
-fn seeds() -> std::ops::RangeInclusive<u64> {
-    1..=crate::number("SLOW_SEEDS").unwrap_or(1)
+fn seeds() -> impl Iterator<Item = u64> {
+    all_tests::seeds!(1..2)
 }
 
 fn start(seed: u64, keyspace: &str) -> Cluster {

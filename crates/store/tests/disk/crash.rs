@@ -1,7 +1,5 @@
 //! Power cuts at every kind of moment, on the simulated disk: what was acknowledged is there, what was never sent is
 //! not, the clock and the generation never fall.
-//!
-//! A seed decides everything; a failing one is named in the panic. `STORE_CRASH_SEEDS=n` runs more.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,14 +11,6 @@ use quorate_types::{Generation, KeyspaceId, Record, Timestamp, TruncationMark};
 use quorate_wal::testkit::{SimIo, SplitMix};
 
 use crate::support::*;
-
-fn seeds() -> u64 {
-    std::env::var("STORE_CRASH_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(if all_tests::enabled!() {
-        60
-    } else {
-        6
-    })
-}
 
 type Place = (KeyspaceId, Vec<u8>);
 
@@ -205,8 +195,9 @@ impl World {
 
 #[test]
 fn every_acknowledged_write_survives_power_cuts_around_checkpoints() {
-    let mut all = Completed::default();
-    for seed in 0..seeds() {
+    let (mut all, mut runs) = (Completed::default(), 0);
+    for seed in all_tests::seeds!(0..if all_tests::enabled!() { 60 } else { 6 }) {
+        runs += 1;
         let mut world = World::new(seed);
         // A third of the directories begin with full images, and are migrated.
         if seed % 3 == 0 {
@@ -221,7 +212,7 @@ fn every_acknowledged_write_survives_power_cuts_around_checkpoints() {
         all.checkpoints += world.completed.checkpoints;
         all.cuts += world.completed.cuts;
     }
-    assert!(all.checkpoints > seeds() && all.cuts > seeds() && all.opens > 3 * seeds(), "{all:?}");
+    assert!(runs == 1 || all.checkpoints > runs && all.cuts > runs && all.opens > 3 * runs, "{all:?}");
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn loaded(sim: &SimIo) -> Result<Node, DiskError> {
 }
 
 fn offsets(sim: &SimIo, path: &PathBuf) -> impl Iterator<Item = u64> + use<> {
-    (0..sim.contents(path).unwrap().len() as u64).step_by(long_seeds().map_or(11, |_| 1))
+    (0..sim.contents(path).unwrap().len() as u64).step_by(usual_or_fine(11, 1))
 }
 
 pub fn scrub(node: &mut Node) -> Vec<RunDamage> {

@@ -46,7 +46,7 @@ fn cut_power_everywhere(work: fn(&mut Node) -> Result<(), DiskError>) {
         let mut node = loaded(&base.fork(operation));
         node.sim.cut_power_after(operation);
         let result = work(&mut node);
-        for sim in node.sim.crash_states(long_seeds().map_or(3, |_| 6)) {
+        for sim in node.sim.crash_states(usual_or_fine(3, 6)) {
             let mut node = Node::open(&sim, 3).unwrap();
             node.check(&mut oracle);
             node.check_files();
@@ -69,7 +69,7 @@ fn a_power_cut_at_any_step_of_a_merge_loses_nothing() {
 
 fn fill_disk_everywhere(work: fn(&mut Node) -> Result<(), DiskError>) {
     let (base, mut oracle) = busy_directory();
-    for room in (0..).step_by(long_seeds().map_or(200, |_| 10)) {
+    for room in (0..).step_by(usual_or_fine(200, 10)) {
         let mut node = loaded(&base.fork(room));
         node.sim.set_capacity(Some(node.sim.used_bytes() + room));
         let Err(error) = work(&mut node) else { return assert!(room > 2_000) };

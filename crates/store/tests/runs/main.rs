@@ -1,6 +1,6 @@
 //! Stores over runs, on a simulated disk: whatever happens to the files, they answer as a store in memory does.
 //!
-//! `STORE_SEEDS=n` runs the model with more seeds, and the other sweeps in finer steps. `STORE_SEED=n` runs one seed.
+//! `TEST_SEEDS` chooses the seeds of the model. If it names several, the other sweeps take finer steps.
 
 #![allow(clippy::unwrap_used)] // plain functions of a test
 

@@ -84,7 +84,7 @@ fn a_power_cut_at_any_step_of_a_migration_loses_nothing() {
         let sim = base.fork(operation);
         sim.cut_power_after(operation);
         let result = Node::open(&sim, 2);
-        sim.crash_states(long_seeds().map_or(2, |_| 6)).for_each(|sim| check_migrated(&sim, &mut oracle));
+        sim.crash_states(usual_or_fine(2, 6)).for_each(|sim| check_migrated(&sim, &mut oracle));
         if !sim.is_powered_off() {
             return assert!(result.is_ok() && operation > 10);
         }
@@ -94,7 +94,7 @@ fn a_power_cut_at_any_step_of_a_migration_loses_nothing() {
 #[test]
 fn a_migration_on_a_full_disk_leaves_the_image_and_no_run() {
     let (base, mut oracle) = old_directory();
-    for room in (0..).step_by(long_seeds().map_or(900, |_| 50)) {
+    for room in (0..).step_by(usual_or_fine(900, 50)) {
         let sim = base.fork(room);
         sim.set_capacity(Some(sim.used_bytes() + room));
         let Err(error) = Node::open(&sim, 2) else { return assert!(room > 4_000) };

@@ -330,20 +330,17 @@ fn small_pieces(times: u64) -> Seeds {
     (0..1_000).map(|sites| Seeds { sites, times }).find(is_wanted).unwrap()
 }
 
-/// Runs `scenario` with each seed, and asserts that each of its counts has a sum above 20.
+/// Runs `scenario` with each seed, and asserts that 20 seeds give each of its counts a sum above 20.
 fn for_each_seed<const N: usize>(scenario: fn(World) -> [u64; N]) {
-    let only = std::env::var("STORE_SEED").ok().map(|seed| seed.parse().unwrap());
-    let mut sums = [0; N];
-    for seed in only.map_or(0..long_seeds().unwrap_or(20), |seed| seed..seed + 1) {
-        let result = std::panic::catch_unwind(|| {
-            let mut failpoints = Failpoints::new((seed % 2 == 1).then(|| small_pieces(seed)));
-            with_failpoints(&mut failpoints, || scenario(World::new(seed))).unwrap()
-        });
-        let counts = result.unwrap_or_else(|_| panic!("replay it with STORE_SEED={seed}"));
+    let (mut sums, mut runs) = ([0; N], 0);
+    for seed in all_tests::seeds!(0..20) {
+        let mut failpoints = Failpoints::new((seed % 2 == 1).then(|| small_pieces(seed)));
+        let counts = with_failpoints(&mut failpoints, || scenario(World::new(seed))).unwrap();
+        runs += 1;
         sums = std::array::from_fn(|at| sums[at] + counts[at]);
     }
     println!("{sums:?}");
-    assert!(only.is_some() || sums.iter().all(|sum| *sum > 20), "too little has happened: {sums:?}");
+    assert!(runs < 20 || sums.iter().all(|sum| *sum > 20), "too little has happened: {sums:?}");
 }
 
 #[test]

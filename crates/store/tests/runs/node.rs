@@ -33,8 +33,9 @@ pub static KEYS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     (0..16).flat_map(|i| keys.iter().map(move |keys| keys[i].clone())).collect()
 });
 
-pub fn long_seeds() -> Option<u64> {
-    std::env::var("STORE_SEEDS").ok().map(|seeds| seeds.parse().unwrap())
+/// A parameter of a sweep: `fine` if `TEST_SEEDS` names several seeds.
+pub fn usual_or_fine<T>(usual: T, fine: T) -> T {
+    if all_tests::seeds!(0..1).nth(1).is_some() { fine } else { usual }
 }
 
 pub fn dir() -> &'static Path {

@@ -1,6 +1,4 @@
 //! Random writes, deletions of every kind, crashes and `kvctl undelete`, compared with a model after each `undelete`.
-//!
-//! `UNDELETE_SEEDS=FIRST..END` chooses other seeds.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -142,13 +140,8 @@ impl Model<'_> {
 
 /// The keyspace is ordinary for one seed in three.
 fn run(nodes: usize, seeds: Range<u64>) {
-    let chosen = std::env::var("UNDELETE_SEEDS").ok().map(|text| {
-        let (first, end) = text.split_once("..").expect("FIRST..END");
-        first.parse().expect("a number")..end.parse().expect("a number")
-    });
     let mut restored = 0;
-    for seed in chosen.unwrap_or(seeds) {
-        println!("UNDELETE_SEEDS={seed}..{}", seed + 1);
+    for seed in all_tests::seeds!(seeds) {
         let mut cluster = start(nodes, PATIENT);
         cluster.await_members(&cluster.running());
         let mut model = Model {

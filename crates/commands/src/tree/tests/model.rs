@@ -41,11 +41,9 @@ const COMMANDS: [(Kind, &str); 5] = [
 ];
 const ON_KEYS: [&str; 8] =
     ["DEL K", "SET K V PX 20", "PEXPIRE K N", "PEXPIRE K 9000", "PERSIST K", "PTTL K", "TYPE K", "GET K"];
-/// More seeds run if `TREE_SEEDS` is set when this is compiled.
-const SEEDS: Option<&str> = option_env!("TREE_SEEDS");
 
-fn seeds() -> std::ops::Range<u64> {
-    0..SEEDS.map_or(1, |seeds| seeds.parse().unwrap())
+fn seeds() -> impl Iterator<Item = u64> {
+    all_tests::seeds!(0..1)
 }
 
 fn below(random: &KeyState, end: usize) -> usize {
