@@ -1,5 +1,7 @@
 //! Serial keyspaces on real nodes: what depends on sockets, shards and the interpreter.
 
+use std::time::Duration;
+
 use quorate_commands::instruction;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Output, Program, Reply};
@@ -162,6 +164,8 @@ fn a_runner_restarts_during_an_endless_script_which_the_next_one_stops_at_the_li
     let runner = *NODES.iter().max_by_key(|node| cluster.client(node).counter("serial_commits")).unwrap();
     let other = *NODES.iter().find(|node| **node != runner).unwrap();
     let mut client = Client::new(cluster.resp_addr(other));
+    // The limit is processor time, of which a busy machine gives the script little. This timeout only ends a test that hangs.
+    client.0.set_read_timeout(Some(Duration::from_mins(10))).unwrap();
     client.send(b"EVAL \"redis.call('set', 'partial', 1) while true do end\" 0\r\n");
     poll("it has begun", || NODES.iter().any(|node| cluster.client(node).counter("serial_large_runs") > 0));
     cluster.kill(runner);
