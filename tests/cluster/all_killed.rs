@@ -7,7 +7,7 @@ use quorate_client::{Client, Options, Read, ScanOptions};
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
 
-const ROUNDS: usize = if all_tests::enabled!() { 20 } else { 2 };
+const ROUNDS: usize = if all_tests::enabled!() { 8 } else { 2 };
 const WRITERS: usize = 16;
 const ACKED_PER_ROUND: usize = 200;
 

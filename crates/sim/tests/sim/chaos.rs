@@ -15,6 +15,8 @@ use crate::number;
 
 /// Seeds unless `CHAOS_SEEDS` is set, as it is by `.ci/run` and `.ci/nightly`.
 const SEEDS: u64 = if all_tests::enabled!() { 6 } else { 1 };
+/// The features in a plain `cargo test`. Without optimisation, it takes seconds to compare or move all partitions.
+const PLAIN_FEATURES: &str = "crashes,no-repair,no-changes,no-lost-disks,no-returns,no-restore";
 /// With so many seeds, every pair of features is judged, and every event happens that is not [`RARE`].
 const SEEDS_FOR_ALL_EVENTS: u64 = 1_000;
 /// Counters, each with its least share of another counter in percent.
@@ -59,7 +61,7 @@ fn run_seed(seed: u64, forced: Option<Forced>) -> Report {
 fn sweep_from(next: &AtomicU64, end: u64) -> Sweep {
     let is_plain = !all_tests::enabled!() && number("CHAOS_SEED").or(number("CHAOS_SEEDS")).is_none();
     let forced = std::env::var("CHAOS_WITH").ok().map(|text| text.parse::<Forced>().unwrap());
-    let forced = forced.or(is_plain.then(|| Forced::default().without_costly()));
+    let forced = forced.or(is_plain.then(|| PLAIN_FEATURES.parse::<Forced>().unwrap().without_costly()));
     let mut sweep = Sweep::default();
     while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| *seed < end) {
         let report = run_seed(seed, forced);

@@ -12,10 +12,10 @@ use quorate_types::Level;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec};
 
-/// Runs a scenario with one shard and with two, from a few seeds each.
+/// Runs a scenario with one shard and with two.
 fn each(scenario: impl Fn(u64, ClusterSpec)) {
     for shards in [1, 2] {
-        for seed in 1..=3 {
+        for seed in all_tests::seeds!(1..2) {
             scenario(seed, ClusterSpec::default().with_shards(shards));
         }
     }

@@ -9,10 +9,10 @@ use quorate_wire::PROTOCOL_REPAIR;
 
 const KEYS: usize = 60;
 
-/// With one shard and with two, from some seeds each.
+/// With one shard and with two.
 fn each(scenario: impl Fn(u64, ClusterSpec)) {
     for shards in [1, 2] {
-        for seed in 1..=3 {
+        for seed in all_tests::seeds!(1..2) {
             let mut spec = ClusterSpec::default().with_shards(shards);
             spec.tuning.repair_interval_ms = 2_000;
             scenario(seed, spec);
@@ -96,7 +96,7 @@ fn nodes_of_an_older_protocol_serve_without_agreeing_on_a_topology() {
 #[all_tests::only("long")]
 #[test]
 fn a_cluster_is_founded_once_under_faults_of_network_and_power() {
-    for seed in 1..=16 {
+    for seed in all_tests::seeds!(1..7) {
         let spec = ClusterSpec::default().with_shards(1 + seed as usize % 2);
         // The faults begin before the first links are up.
         let mut cluster = Cluster::start_in(

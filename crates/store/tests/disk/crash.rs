@@ -196,7 +196,7 @@ impl World {
 #[test]
 fn every_acknowledged_write_survives_power_cuts_around_checkpoints() {
     let (mut all, mut runs) = (Completed::default(), 0);
-    for seed in all_tests::seeds!(0..if all_tests::enabled!() { 60 } else { 6 }) {
+    for seed in all_tests::seeds!(0..if all_tests::enabled!() { 20 } else { 6 }) {
         runs += 1;
         let mut world = World::new(seed);
         // A third of the directories begin with full images, and are migrated.

@@ -330,22 +330,24 @@ fn small_pieces(times: u64) -> Seeds {
     (0..1_000).map(|sites| Seeds { sites, times }).find(is_wanted).unwrap()
 }
 
-/// Runs `scenario` with each seed, and asserts that 20 seeds give each of its counts a sum above 20.
-fn for_each_seed<const N: usize>(scenario: fn(World) -> [u64; N]) {
+const SEEDS: u64 = 20;
+
+/// Runs `scenario` with so many `seeds`. From [`SEEDS`] on, each of its counts must have a sum above 20.
+fn for_each_seed<const N: usize>(seeds: u64, scenario: fn(World) -> [u64; N]) {
     let (mut sums, mut runs) = ([0; N], 0);
-    for seed in all_tests::seeds!(0..20) {
+    for seed in all_tests::seeds!(0..seeds) {
         let mut failpoints = Failpoints::new((seed % 2 == 1).then(|| small_pieces(seed)));
         let counts = with_failpoints(&mut failpoints, || scenario(World::new(seed))).unwrap();
         runs += 1;
         sums = std::array::from_fn(|at| sums[at] + counts[at]);
     }
     println!("{sums:?}");
-    assert!(runs < 20 || sums.iter().all(|sum| *sum > 20), "too little has happened: {sums:?}");
+    assert!(runs < SEEDS || sums.iter().all(|sum| *sum > 20), "too little has happened: {sums:?}");
 }
 
 #[test]
 fn stores_over_runs_answer_as_a_store_in_memory() {
-    for_each_seed(|mut world| {
+    for_each_seed(if all_tests::enabled!() { SEEDS } else { 4 }, |mut world| {
         (0..STEPS).for_each(|_| world.step());
         world.node.check(&mut world.oracle);
         world.check_runs();
@@ -359,7 +361,7 @@ fn stores_over_runs_answer_as_a_store_in_memory() {
 #[all_tests::only("long")]
 #[test]
 fn rot_at_any_moment_changes_no_answer_if_another_replica_has_the_lost_values() {
-    for_each_seed(|mut world| {
+    for_each_seed(SEEDS, |mut world| {
         world.rot = Some(Default::default());
         (0..STEPS).for_each(|_| world.step());
         world.check();

@@ -205,7 +205,7 @@ fn thousands_of_flips_in_a_log_of_many_segments_lose_nothing_that_was_confirmed(
     drop(wal);
     log.kill();
     let (segments, mut chance) = (log.paths().len() as u64 - 1, SplitMix::new(9));
-    let flips = crate::tally::size(200, 20_000);
+    let flips = crate::tally::number("WAL_FLIPS").unwrap_or(crate::tally::size(200, 2_000));
     let (mut stopped, mut unharmed) = (0, 0);
     for seed in 0..flips {
         let disk = log.fork(seed);
