@@ -42,9 +42,11 @@ const SEEDS: Range<u64> = 1..9;
 /// Any commit may change the plans, so these seeds follow the others for as long as an event is missing.
 const FURTHER_SEEDS: Range<u64> = 1_000..1_050;
 
+/// The first plan from a hundred times `seed` on whose clocks are wrong from the start. Only these allow a skew of more than 10 s.
 fn plan(seed: u64) -> Plan {
-    let forced: Forced = FEATURES.parse().unwrap();
-    Plan::draw_with(seed, Shape::default(), forced.without_costly())
+    let forced = FEATURES.parse::<Forced>().unwrap().without_costly();
+    let mut plans = (100 * seed..).map(|seed| Plan::draw_with(seed, Shape::default(), forced));
+    plans.find(|plan| plan.cluster.tuning.clock_skew_max_ms == 60_000).unwrap()
 }
 
 fn add_run(sweep: &mut Sweep, seed: u64) {
@@ -74,9 +76,9 @@ fn under_clocks_ten_seconds_wrong_and_all_faults_every_key_is_a_register() {
     println!("{} runs: {:?}, judged: {:?}", sweep.runs, sweep.operations, sweep.judged);
     assert_eq!(missing(&sweep), [""; 0], "these never happened");
     assert!(sweep.judged["linearizability"] >= sweep.runs, "few registers were judged");
-    // A store that refuses everything is linearizable, too.
+    // A store that refuses everything is linearizable, too. The sums include requests at ALL, and those with deadlines of 5 ms.
     let good: u64 = ["written", "found", "deleted", "not_found"].map(|name| sweep.count(name)).iter().sum();
-    assert!(2 * good >= sweep.operations.values().sum(), "most operations failed");
+    assert!(3 * good >= sweep.operations.values().sum(), "fewer than a third of the operations succeeded");
 }
 
 #[cfg(feature = "mutants")]
@@ -85,10 +87,9 @@ fn a_write_without_its_first_phase_and_a_read_without_its_repair_are_found() {
     use quorate_types::mutants::{Mutant, with};
 
     for bug in [Mutant::StampWithoutAsking, Mutant::LinearizableReadAsIs] {
-        let mut reports = SEEDS.chain(FURTHER_SEEDS).map(|seed| with(Some(bug), || run(&plan(seed))));
-        let found =
-            reports.find(|it| !it.violations.is_empty()).unwrap_or_else(|| panic!("{bug:?} is not found"));
-        assert!(run(&plan(found.seed)).passed(), "seed {} fails without any bug", found.seed);
-        println!("{bug:?}: seed {}, {:?}", found.seed, found.violations[0]);
+        let finds = |seed: &u64| !with(Some(bug), || run(&plan(*seed))).violations.is_empty();
+        let seed = SEEDS.chain(FURTHER_SEEDS).find(finds).unwrap_or_else(|| panic!("{bug:?} is not found"));
+        assert!(run(&plan(seed)).passed(), "seed {seed} fails without any bug");
+        println!("{bug:?}: seed {seed}");
     }
 }
