@@ -106,6 +106,7 @@ fn a_single_node_grows_by_a_file_with_seeds_and_is_then_removed() {
     cluster.assert_keys(2);
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_disk_from_the_days_as_a_single_node_catches_up_unless_it_has_taken_writes() {
     let mut cluster = listed(1);

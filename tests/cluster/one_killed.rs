@@ -5,6 +5,7 @@ use quorate_test_support::cluster::{Cluster, NO_COMPARISONS, Spec, answers, copy
 use quorate_types::Level;
 
 const KEYS: usize = 300;
+const SHARDS: &[usize] = if all_tests::enabled!() { &[1, 2] } else { &[2] };
 
 /// Kills n2, writes [`KEYS`] keys at TWO and QUORUM in turn, checks that ALL is refused exactly for n2's keys, and brings
 /// n2 back. The keys that n2 holds a copy of.
@@ -51,7 +52,7 @@ fn a_put_at_two_through_n1_is_read_at_two_through_n3() {
 
 #[test]
 fn with_hinted_handoff_alone_n2_has_every_key_it_missed_without_a_single_read() {
-    for shards in [1, 2] {
+    for &shards in SHARDS {
         let mut cluster = Cluster::start(&Spec { shards, read_repair: "off", ..Spec::default() });
         let of_n2 = written_without_n2(&mut cluster);
         cluster.await_that("no hint is left", || (1..=4).all(|k| cluster.hints_at(k) == Some(0)));
@@ -63,7 +64,7 @@ fn with_hinted_handoff_alone_n2_has_every_key_it_missed_without_a_single_read() 
 
 #[test]
 fn with_background_read_repair_alone_each_key_is_right_on_n2_after_one_read() {
-    for shards in [1, 2] {
+    for &shards in SHARDS {
         let (read_repair, more) = ("background", NO_COMPARISONS);
         let spec = Spec { shards, read_repair, hinted_handoff: false, more, ..Spec::default() };
         let mut cluster = Cluster::start(&spec);
@@ -82,7 +83,7 @@ fn with_background_read_repair_alone_each_key_is_right_on_n2_after_one_read() {
 #[all_tests::only("long")]
 #[test]
 fn with_neither_and_no_comparison_n2_stays_behind_and_explain_shows_it() {
-    for shards in [1, 2] {
+    for &shards in SHARDS {
         let (read_repair, more) = ("off", NO_COMPARISONS);
         let spec = Spec { shards, read_repair, hinted_handoff: false, more, ..Spec::default() };
         let mut cluster = Cluster::start(&spec);

@@ -112,6 +112,7 @@ fn ctrl_c_ends_a_watch_with_a_line_of_its_own() {
     assert_eq!(watch.wait().code(), Some(130));
 }
 
+#[all_tests::only("long")]
 #[test]
 fn answers_fit_the_terminal_and_are_in_colours_unless_nobody_wants_them() {
     let dir = tempfile::tempdir().unwrap();
