@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::sizes::sources;
 use crate::{read, root};
 
-const FOLDERS: [&str; 9] = [
+const FOLDERS: [&str; 10] = [
     ".",
     "docs",
     "docs/internals",
@@ -15,6 +15,7 @@ const FOLDERS: [&str; 9] = [
     "benches",
     "benches/peers",
     "crates/wal",
+    "tests",
 ];
 
 fn pages() -> Vec<PathBuf> {
@@ -98,6 +99,20 @@ fn the_index_lists_every_design_decision_with_its_title() {
         let link = format!("[{title}]({})", page.file_name().unwrap().display());
         assert!(index.contains(&link), "docs/internals/adr/README.md lacks {link}");
     }
+}
+
+#[test]
+fn the_page_on_the_tests_lists_exactly_their_folders() {
+    let entries = std::fs::read_dir(root().join("tests")).unwrap().map(|entry| entry.unwrap());
+    let folders = entries.filter(|entry| entry.path().is_dir());
+    let mut names: Vec<String> = folders.map(|folder| folder.file_name().into_string().unwrap()).collect();
+    // Python leaves these beside the scripts.
+    names.retain(|name| name != "__pycache__" && !name.starts_with('.'));
+    names.sort_unstable();
+    let page = read("tests/README.md");
+    let listed: Vec<&str> =
+        page.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next()).collect();
+    assert_eq!(listed, names, "tests/README.md needs one row for each folder, sorted by name");
 }
 
 #[test]
