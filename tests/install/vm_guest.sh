@@ -95,6 +95,11 @@ prints reloaded kvctl setup install db1.bundle
 systemctl is-active quorate-backup.timer
 echo KV_TIMEOUT=60s >>/etc/default/quorate-backup
 systemctl start quorate-backup
-await sh -c 'kvctl backup list --from /srv/backup | grep "1 backup of at most 7"'
+prints '1 backup of at most 7' kvctl backup list --from /srv/backup
+chown -R root /srv/backup
+exits 1 failed systemctl restart quorate-backup
+chown -R quorate /srv/backup
+# `start` would wait for the next attempt, 15 minutes after the failed one.
+systemctl restart quorate-backup
 trap - EXIT
 echo "all checks under systemd passed"

@@ -3,8 +3,8 @@
 
 it_has_all_its_files() {
     dpkg -c "$PACKAGE" >contents
-    for file in etc/{quorate/cluster.toml,logrotate.d/quorate} usr/bin/{replica,kvctl} usr/lib/systemd/system/quorate{.service,-backup.{service,timer}} \
-        usr/share/man/man1/{replica,kvctl,kvctl-wal-verify}.1.gz usr/share/quorate/{alerts.yml,dashboard.json} \
+    for file in etc/logrotate.d/quorate usr/bin/{replica,kvctl} usr/lib/systemd/system/quorate{.service,-backup.{service,timer}} \
+        usr/share/man/man1/{replica,kvctl,kvctl-wal-verify}.1.gz usr/share/quorate/{alerts.yml,dashboard.json,cluster.toml} \
         usr/share/{bash-completion/completions/kvctl,zsh/vendor-completions/_kvctl,fish/vendor_completions.d/kvctl.fish} \
         usr/share/doc/quorate/{copyright,changelog.gz,README.md,examples/cluster.toml,docs/operations/configure.md}; do
         prints '^-rw.r-.r-. root/root +[1-9]' grep " ./$file$" contents
@@ -43,6 +43,16 @@ systemd_finds_the_unit_valid_and_hardened() {
     systemd-analyze security --offline=yes --threshold=15 --root="$ROOT" quorate-backup.service
 }
 
+# systemd/systemd#5595
+the_timer_skips_no_night_when_the_clocks_go_forward() {
+    local zone when
+    when=$(sed -n 's/^OnCalendar=//p' "$SOURCE/packaging/quorate-backup.timer")
+    # On 14 March 2027, these zones lack the hour after 1:00, 2:00 and 3:00, as London, Berlin and Helsinki do in spring.
+    for zone in AAA0BBB,M3.2.0/1,M11.1.0 AAA-1BBB,M3.2.0/2,M11.1.0 AAA-2BBB,M3.2.0/3,M11.1.0; do
+        TZ=$zone prints 'Next elapse: Sun 2027-03-14' systemd-analyze calendar --base-time='2027-03-13 12:00' "$when"
+    done
+}
+
 the_transcript_of_the_readme_works_on_a_minimal_debian() {
     debian_root
     unset "${!KV_@}"
@@ -79,7 +89,11 @@ it_is_installed_used_upgraded_and_purged_and_the_data_stays() {
 
     echo '# edited' >>"$ROOT/etc/quorate/cluster.toml"
     rm "$enabled"
-    as_root dpkg -i quorate.deb
+    # The next release has another default configuration.
+    dpkg-deb -R "$PACKAGE" next
+    find next -path '*/quorate/cluster.toml' -exec sed -i '1i # changed' {} +
+    dpkg-deb -Znone -b next "$ROOT/next.deb"
+    as_root dpkg -i next.deb
     [[ ! -L $enabled ]]
     as_root apt-get remove -y quorate
     prints '# edited$' cat "$ROOT/etc/quorate/cluster.toml"
