@@ -326,6 +326,9 @@ pub struct Status {
     /// Exit with 9 unless the cluster is healthy
     #[arg(long)]
     pub exit_code: bool,
+    /// First wait up to this long for a healthy cluster; implies --exit-code
+    #[arg(long, value_parser = duration, conflicts_with = "watch", value_name = "TIME")]
+    pub wait: Option<Duration>,
 }
 
 /// `ring`

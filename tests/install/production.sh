@@ -97,11 +97,10 @@ is_scraping() {
 }
 
 newest_backup() {
-    AWS_SHARED_CREDENTIALS_FILE=aws.ini kvctl backup list --from s3://backups/prod -o json |
+    (unset AWS_ENDPOINT_URL; export KV_OUTPUT=json; eval "$(block 'Go back' sh | grep 'backup list')") |
         ruby -rjson -e 'puts JSON.parse(STDIN.read)["backups"].map { _1["number"] }.max'
 }
 
-has_ended() { ! ssh "$1" systemctl is-active "$2"; }
 has_written_more() { (($(wc -l <acknowledged) > $1)); }
 # slowly COMMAND...: for `await`, so that the attempts leave the processor to the nodes.
 slowly() { "$@" || { sleep 1 && false; }; }
@@ -112,6 +111,15 @@ has_keys() {
     prints '^$' comm -13 found <(seq -f key%.0f 0 $(($1 - 1)) | sort)
 }
 
+# A client that knows only the name of the load balancer can use each member.
+balancer_works() {
+    local node
+    for node in "${members[@]}"; do
+        prints '"value":"0"' curl -sS --cacert prod/certs/ca.crt -u "app:$(<prod/app.secret)" \
+            --connect-to "kv.example.com::$node:" https://kv.example.com:7380/api/v1/store/key0
+    done
+}
+
 # The client writes, users log in, Prometheus scrapes, and the one machine with the timer makes the next backup.
 everything_works() {
     local began=$EPOCHSECONDS node
@@ -119,11 +127,11 @@ everything_works() {
     await has_written_more "$(wc -l <acknowledged)"
     prints '^0$' kvctl --user app --secret-file prod/app.secret get key0 -r all
     prints '^0$' kvctl --user shop --secret-file shop.secret get key0
+    balancer_works
     ssh "${members[0]}" systemctl is-enabled quorate-backup.timer
     for node in "${members[@]:1}"; do exits 1 '' ssh "$node" systemctl is-enabled quorate-backup.timer; done
     backed_up_keys=$(wc -l <acknowledged)
-    ssh "${members[0]}" systemctl start quorate-backup
-    await slowly has_ended "${members[0]}" quorate-backup
+    ssh "${members[0]}" systemctl restart quorate-backup
     prints "^$((++backups))$" newest_backup
     await slowly is_scraping "$began"
     for node in "${members[@]}"; do prints '^$' sh -c "kvctl setup bundle prod $node >/dev/null"; done
@@ -150,6 +158,8 @@ a_cluster_lives_through_all_recipes_of_the_manual() {
 
     three_machines_become_a_monitored_cluster
     settings_and_certificates_change
+    a_setting_changes_while_a_node_is_down
+    a_backup_is_restored_on_the_same_machines_and_that_is_undone
     secrets_are_rotated
     follow 'Change the CA'
     [[ $(grep -c BEGIN db3/etc/quorate/certs/ca.crt) == 1 ]]
@@ -173,8 +183,11 @@ three_machines_become_a_monitored_cluster() {
     block Monitor yaml | diff - "$SOURCE/bins/kvctl/commands/setup/job.yml"
     block Monitor yaml >>monitor/etc/prometheus/prometheus.yml
     follow 'Monitor and back up'
-    await slowly has_ended db1 quorate-backup
     prints "^$((++backups))$" newest_backup
+    sed -i s/test-secret/wrong-key/ db1/etc/quorate/backup.credentials
+    exits 1 '' ssh db1 systemctl restart quorate-backup
+    kvctl cert renew --host kv.example.com
+    follow 'Change a setting'
     prints QuorateBackupOld curl -fsS monitor:9090/api/v1/rules
     kvctl user add shop --read default --write-secret shop.secret
     start_client
@@ -192,6 +205,52 @@ settings_and_certificates_change() {
     everything_works
     sed -i 's/^\[server\]/&\nshards = 1/' prod/cluster.toml
     prints 'db3 of the cluster prod; the service was restarted' follow 'Change a setting'
+}
+
+a_setting_changes_while_a_node_is_down() {
+    local before
+    before=$(<db1/run/quorate.pid)
+    ssh db3 systemctl stop quorate
+    await slowly sh -c 'kvctl status | grep "db3 down"'
+    sed -i 's/^shards = 1/shards = 2/' prod/cluster.toml
+    exits 2 'would leave no majority, without db3' install_bundle prod db1 db1
+    [[ $(<db1/run/quorate.pid) == "$before" ]]
+    grep -q '^shards = 1' db1/etc/quorate/cluster.toml
+    prints 'db3 of the cluster prod; the service was started.*db1 of the cluster prod; the service was restarted' \
+        follow 'Change a setting'
+    everything_works
+    ssh db3 systemctl stop quorate
+    sed -i 's/^shards = 2/shards = 1/' prod/cluster.toml
+    kvctl setup bundle prod db1 | prints restarted ssh db1 kvctl setup install --allow-outage
+    install_bundles
+    everything_works
+}
+
+a_backup_is_restored_on_the_same_machines_and_that_is_undone() {
+    kvctl put deployed good
+    everything_works
+    kvctl put deployed bad
+    kvctl put added bad
+    # k3s-io/k3s#2337: one machine after the other.
+    ssh db1 systemctl stop quorate
+    mv db1/var/lib/quorate/{db1,.kept}
+    exits 2 'would be undone.*db2, db3' install_bundle prod db1 db1 --restore "$backups"
+    mv db1/var/lib/quorate/{.kept,db1}
+    ssh db1 systemctl start quorate
+
+    follow 'Go back to a backup' "s/ 12 / $backups /"
+    await has_written_more "$(wc -l <acknowledged)"
+    prints '^good$' kvctl get deployed -r all
+    exits 1 'not found' kvctl get added -r all
+    has_keys "$backed_up_keys"
+    balancer_works
+    follow 'Undo a restore'
+    prints '^bad$' kvctl get deployed -r all
+    prints '^bad$' kvctl get added -r all
+    # The keys that it has written to the restored cluster are gone, so it ends without its check.
+    kill -9 "$client"
+    start_client
+    everything_works
 }
 
 # The secret in leaked.secret is no longer that of app.
@@ -237,22 +296,19 @@ a_machine_is_added_and_the_first_is_removed() {
     everything_works
 }
 
-# Defines `restore_cluster` without running it.
-learn_to_restore() { follow 'Restore all machines' '/^restore_cluster prod/d'; }
-
 a_drill_leaves_the_cluster_and_its_backups_alone() {
-    learn_to_restore
     follow 'Hold a drill' "s/db1=/Fifth=/; s/ 12 / $backups /"
     (
         # shellcheck source=/dev/null
         . drill/env
         has_keys "$backed_up_keys"
-        prints '3 nodes: 3 up' kvctl status
+        prints '3 nodes: 3 up.*a copy for a drill' kvctl status
         prints 'spare1:7381' kvctl nodes
         kvctl put drill 1
         exits 3 certificate kvctl --endpoints db2 get key0
     )
     exits 1 '' kvctl get drill
+    exits 1 '' sh -c 'kvctl status | grep drill'
     exits 1 '' grep -rl test-secret spare?/etc
     exits 2 '' ls spare?/run/quorate-backup.timer.enabled
     # No spare machine has even tried to connect to one of the cluster.

@@ -262,6 +262,69 @@ fn only_the_machine_that_backs_up_gets_credentials_and_only_those_of_its_profile
     }
 }
 
+/// thelastpickle/cassandra-medusa#506, cockroachdb/docs#8873
+#[cfg(feature = "s3")]
+#[test]
+fn the_nightly_backup_gets_the_settings_for_s3_of_the_shell_or_a_warning() {
+    let operator = Operator::new();
+    let keys = "[default]\naws_access_key_id = a\naws_secret_access_key = b\naws_session_token = c\n";
+    operator.write("aws.ini", keys);
+    let inherited = [("KV_S3_ENCRYPTION", "aws:kms"), ("KV_S3_KMS_KEY", "key"), ("KV_S3_ADDRESSING", "path")];
+    let output = Command::new(env!("CARGO_BIN_EXE_kvctl"))
+        .args("setup init s3 n1=192.0.2.1 --backup-to s3://b/p --backup-credentials aws.ini".split(' '))
+        .current_dir(operator.path(""))
+        .env_clear()
+        .envs(inherited)
+        .envs([("CURL_CA_BUNDLE", "test/certs/ca.crt"), ("https_proxy", "http://192.0.2.9")])
+        .output()
+        .unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert!(said.contains("don't inherit https_proxy") && said.contains("is temporary"), "{said}");
+    let bundle = operator.run("bundle s3 n1", "");
+    assert!(bundle.err.contains("is temporary"), "{}", bundle.err);
+    operator.ok(INSTALL, &bundle.out);
+    let env = operator.text("machine/etc/default/quorate-backup");
+    assert!(inherited.iter().all(|(name, value)| env.contains(&format!("{name}={value}\n"))), "{env}");
+    let unit = operator.text("machine/etc/systemd/system/quorate-backup.service.d/setup.conf");
+    assert!(unit.contains("AWS_CA_BUNDLE=/etc/quorate/backup-ca.crt"), "{unit}");
+    assert_eq!(operator.text("machine/etc/quorate/backup-ca.crt"), operator.text("test/certs/ca.crt"));
+}
+
+#[test]
+fn the_alert_rules_of_an_earlier_release_are_renewed_and_edits_of_the_current_ones_stay() {
+    let (operator, file) = (Operator::new(), "test/prometheus/quorate/alerts.yml");
+    let current = operator.text(file);
+    operator.write(file, "edited");
+    assert_eq!((&*operator.run("bundle test n1", "").err, &*operator.text(file)), ("", "edited"));
+    fs::remove_file(operator.path("test/prometheus/alerts.yml.unedited")).unwrap();
+    assert!(operator.run("bundle test n1", "").err.contains("alerts.yml now has the rules of this release"));
+    assert_eq!(operator.text(file), current);
+    assert_eq!(operator.text("test/prometheus/alerts.yml.previous"), "edited");
+}
+
+#[test]
+fn the_secrets_of_an_installation_are_removed_once_it_has_been_interrupted() {
+    let (operator, left) = (Operator::new(), "machine/etc/quorate/.tmpAb12Cd");
+    fs::create_dir_all(operator.path(left)).unwrap();
+    operator.write(&format!("{left}/backup.credentials"), "secret");
+    let running = fs::File::open(operator.path("machine/etc/quorate")).unwrap();
+    running.lock().unwrap();
+    assert!(operator.run(INSTALL, &operator.bundle("n1")).err.contains("is running"));
+    assert!(operator.path(left).exists());
+    running.unlock().unwrap();
+    operator.ok(INSTALL, &operator.bundle("n1"));
+    assert!(!operator.path(left).exists());
+}
+
+/// k3s-io/k3s#10369
+#[test]
+fn the_certificates_of_a_new_ca_keep_the_name_of_the_load_balancer() {
+    let operator = Operator::new();
+    let cert = |args: [&str; 4]| kvctl(&operator.path("test"), &args, "").out;
+    cert(["cert", "renew", "--host", "kv.example.com"]);
+    assert_eq!(cert(["cert", "init", "--dir", "new"]).matches("kv.example.com").count(), 3);
+}
+
 #[all_tests::only("needs bash")]
 #[test]
 fn the_login_follows_a_directory_that_is_moved_also_from_release_0_6() {

@@ -22,13 +22,7 @@ pub enum SetupVerb {
         restore: Option<u64>,
     },
     /// Checks a bundle, installs it on this machine, and reloads or restarts the service
-    Install {
-        /// The bundle [default: standard input]
-        file: Option<PathBuf>,
-        /// Write the files below this directory, which may be /, and leave the service alone
-        #[arg(long, value_name = "DIR")]
-        root: Option<PathBuf>,
-    },
+    Install(Install),
     /// Prepares a further machine for the running cluster, or one that replaces a member
     Add(Add),
     /// Moves the data of a machine to the others, and removes it from the cluster and the directory
@@ -51,6 +45,22 @@ pub struct Init {
     /// The keys for S3, in the format of ~/.aws/credentials
     #[arg(long, requires = "backup_to", value_name = "FILE")]
     pub backup_credentials: Option<PathBuf>,
+}
+
+/// `setup install`
+#[derive(Args, Debug)]
+pub struct Install {
+    /// The bundle [default: standard input]
+    pub file: Option<PathBuf>,
+    /// Write the files below this directory, which may be /, and leave the service alone
+    #[arg(long, value_name = "DIR")]
+    pub root: Option<PathBuf>,
+    /// Restore only this node, which then takes all later writes from the running ones
+    #[arg(long)]
+    pub one_node: bool,
+    /// Restart the node even if another is down and requests will fail
+    #[arg(long)]
+    pub allow_outage: bool,
 }
 
 /// `setup add`

@@ -33,10 +33,30 @@ pub fn issue_first(config: &Config) -> Result<(), Answer> {
     Files { paths: config.tls.clone(), config: Some(config.clone()) }.init(&DEFAULTS).map(drop)
 }
 
-/// Checks that the node `id` of `config` can get a certificate, and returns the step that writes it.
-pub fn prepare_further(config: &Config, id: &str) -> Result<impl FnOnce() -> Result<(), Answer>, Answer> {
+/// The hosts in the certificates of `config` that are not those of one machine, such as that of a load balancer.
+pub fn shared_hosts(config: &Config) -> Vec<String> {
+    let ids = || config.nodes.iter().map(|node| &node.id);
+    let all: Vec<_> = ids().flat_map(|id| hosts_in_use(config, id)).collect();
+    let own: Vec<_> = ids().flat_map(|id| config.hosts_of(id)).collect();
+    let is_shared = |host| config.nodes.len() == 1 || all.iter().filter(|it| *it == host).count() > 1;
+    all.iter().filter(|host| is_shared(*host) && !own.contains(host)).cloned().collect()
+}
+
+/// The hosts in the certificate that `config` names for the node `id`.
+fn hosts_in_use(config: &Config, id: &str) -> Vec<String> {
+    let found = summary::first(&path_for_node(&config.tls.cert, id));
+    found.filter(|it| it.node.as_deref() == Some(id)).map(|it| it.hosts).unwrap_or_default()
+}
+
+/// Checks that the node `id` of `config` can get a certificate with these further `hosts`, and returns the step that writes it.
+pub fn prepare_further(
+    config: &Config,
+    id: &str,
+    hosts: Vec<String>,
+) -> Result<impl FnOnce() -> Result<(), Answer>, Answer> {
     let files = Files { paths: config.tls.clone(), config: Some(config.clone()) };
-    let (ca, node) = (Authority::open(&files.ca())?, files.node(id.to_owned(), &DEFAULTS)?);
+    let (ca, node) =
+        (Authority::open(&files.ca())?, files.node(id.to_owned(), &NodeCertificate { hosts, ..DEFAULTS })?);
     Ok(move || issue(&ca, vec![node], &DEFAULTS).map(drop))
 }
 
@@ -185,6 +205,10 @@ impl Files {
         let mut hosts = self.config.as_ref().map_or_else(Vec::new, |config| config.hosts_of(&id));
         let old = summary::first(&pair.cert);
         hosts.extend(old.iter().flat_map(|old| old.hosts.clone()));
+        // The first certificate in another directory, as for a new CA, replaces the one in use.
+        hosts.extend(
+            self.config.iter().filter(|_| old.is_none()).flat_map(|config| hosts_in_use(config, &id)),
+        );
         for host in &certificate.hosts {
             hosts.push(issuing::host(host)?);
         }

@@ -4,6 +4,7 @@
 //! first node in it makes the backups.
 
 mod add;
+mod alerts;
 mod backup_settings;
 mod bundle;
 mod contradictions;
@@ -11,6 +12,7 @@ mod copy;
 mod init;
 mod install;
 mod members;
+mod peers;
 mod remove;
 
 use std::io;
@@ -36,6 +38,12 @@ const CA: &str = "certs/ca.crt";
 const BACKUP_ENV: &str = "backup.env";
 const BACKUP_SECRET: &str = "backup.secret";
 const BACKUP_CREDENTIALS: &str = "backup.credentials";
+const BACKUP_CA: &str = "backup-ca.crt";
+/// The files that a backup to S3 may need, each after the variable that names it.
+const FILES_FOR_S3: [(&str, &str); 2] =
+    [("AWS_SHARED_CREDENTIALS_FILE", BACKUP_CREDENTIALS), ("AWS_CA_BUNDLE", BACKUP_CA)];
+/// The first line of the configuration of a copy, which must have the name of the original.
+const DRILL_MARK: &str = "# This is a copy for a drill. `kvctl status` says so while this line is here.\n";
 /// In the directory of a copy, this takes the place of `backup.env`. In a bundle, it also says which backup is restored.
 const RESTORE_ENV: &str = "restore.env";
 /// The script that logs `kvctl` in.
@@ -58,11 +66,11 @@ pub fn run(verb: &SetupVerb, cli: &Cli, screen: &mut Screen<'_>) -> Ended {
         SetupVerb::Add(args) => add::run(args, cli, screen)?,
         SetupVerb::Remove(args) => remove::run(args, cli, screen)?,
         SetupVerb::Copy(args) => copy::run(args)?,
-        SetupVerb::Install { file, root } => install::run(&Bundle::read(file.as_deref())?, root.as_deref())?,
+        SetupVerb::Install(args) => install::run(args)?,
         SetupVerb::Bundle { dir, node, restore } => {
             let (bundle, warnings) = Bundle::of(dir, node, *restore)?;
             renew_env(dir);
-            screen.err.write_all(warnings.as_bytes())?;
+            screen.err.write_all((warnings + &alerts::renew(dir).unwrap_or_default()).as_bytes())?;
             // It ignores the format, so that KV_OUTPUT does not break the pipe to `install`.
             screen.out.write_all(bundle.to_text().as_bytes())?;
             return Ok(Exit::Ok);
@@ -74,6 +82,11 @@ pub fn run(verb: &SetupVerb, cli: &Cli, screen: &mut Screen<'_>) -> Ended {
 /// Whether `setup` has written the directory that has `file`.
 pub fn has_written(file: &Path) -> bool {
     read_text(&file.with_file_name(ENV)).is_ok_and(|text| text.contains("\nexport KV_CONFIG="))
+}
+
+/// Whether `setup copy` has written the configuration `file`.
+pub fn is_drill(file: &Path) -> bool {
+    file.is_file() && read_text(file).is_ok_and(|text| text.contains(DRILL_MARK))
 }
 
 /// The warning for a change of members that leaves the directory of the configuration `file` out of date; else empty.

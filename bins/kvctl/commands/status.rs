@@ -3,7 +3,8 @@
 mod large_collections;
 
 use std::fmt::Write;
-use std::time::Duration;
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 use quorate_status::{ClusterHealth, ClusterStatus, NodeHealth};
 use quorate_types::PARTITIONS;
@@ -13,22 +14,33 @@ use serde_json::{Value, json};
 use crate::cli::Status;
 use crate::cluster::cluster_status::gather;
 use crate::cluster::session::Session;
+use crate::commands::setup;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::datacenter;
 use crate::output::exit::Exit;
 use crate::output::terminal::{BAD, GOOD, Terminal, WARNING};
 use crate::output::text::{age, count, counted, time, wall_ms};
 
-/// Refresh interval of `--watch`.
+/// Refresh interval of `--watch` and `--wait`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Shows the health of the cluster, once or until Ctrl-C.
 pub async fn status(session: &Session, args: &Status, screen: &mut Screen<'_>) -> Ended {
-    if !args.watch {
-        let answer = current(session, args, screen.terminal()).await;
-        return Ok(screen.show(&answer)?);
+    if args.watch {
+        return watch(session, args, screen).await;
     }
-    watch(session, args, screen).await
+    let (began, mut has_waited) = (Instant::now(), false);
+    loop {
+        let answer = current(session, args, screen.terminal()).await;
+        let is_final = matches!(answer.exit, Exit::Ok | Exit::Usage);
+        let Some(wait) = args.wait.filter(|wait| !is_final && began.elapsed() < *wait) else {
+            return Ok(screen.show(&answer)?);
+        };
+        if !std::mem::replace(&mut has_waited, true) {
+            writeln!(screen.err, "kvctl: waiting up to {} s for a healthy cluster", wait.as_secs())?;
+        }
+        tokio::time::sleep(WATCH_INTERVAL).await;
+    }
 }
 
 async fn watch(session: &Session, args: &Status, screen: &mut Screen<'_>) -> Ended {
@@ -54,13 +66,18 @@ async fn current(session: &Session, args: &Status, terminal: Option<Terminal>) -
         Err(answer) => return answer,
     };
     let mut answer = render(&cluster, args, terminal);
+    if setup::is_drill(Path::new(&session.endpoints.source)) {
+        answer.text =
+            answer.text.replacen('\n', "\nNOTE  this is a copy for a drill, not the original cluster\n", 1);
+        answer.json["drill"] = true.into();
+    }
     let (lines, objects): (String, Vec<_>) =
         large_collections::notes(session, &cluster).await.into_iter().unzip();
     if !objects.is_empty() {
         answer.text += &terminal.map(|terminal| painted(&lines, terminal)).unwrap_or(lines);
         answer.json["large_collections"] = objects.into();
-        answer.raw = answer.text.clone().into_bytes().into();
     }
+    answer.raw = answer.text.clone().into_bytes().into();
     answer
 }
 
@@ -87,7 +104,8 @@ fn painted(text: &str, terminal: Terminal) -> String {
 
 fn render(cluster: &ClusterStatus, args: &Status, terminal: Option<Terminal>) -> Answer {
     let health = cluster.health();
-    let exit = if args.exit_code && health != ClusterHealth::Healthy { Exit::Unhealthy } else { Exit::Ok };
+    let must_be_healthy = args.exit_code || args.wait.is_some();
+    let exit = if must_be_healthy && health != ClusterHealth::Healthy { Exit::Unhealthy } else { Exit::Ok };
     let text = text(cluster, health);
     let text = terminal.map_or_else(|| text.clone(), |terminal| painted(&text, terminal));
     Answer::new(exit, text, fields(cluster, health))
@@ -237,7 +255,7 @@ mod tests {
     use super::*;
     use quorate_status::sample::cluster;
 
-    const NONE: Status = Status { watch: false, exit_code: false };
+    const NONE: Status = Status { watch: false, exit_code: false, wait: None };
 
     #[test]
     fn a_healthy_cluster_is_three_lines() {

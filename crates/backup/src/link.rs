@@ -10,8 +10,8 @@ use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::internal::decode;
 use quorate_wire::{
-    Figure, HandshakeRefusal, Hello, PROTOCOL_MAX, PROTOCOL_MIN, Role, SnapshotSummary, StorageReply,
-    StorageRequest, frame_of,
+    Figure, HandshakeRefusal, Hello, Lineage, PROTOCOL_MAX, PROTOCOL_MIN, Role, SnapshotSummary,
+    StorageReply, StorageRequest, frame_of,
 };
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
@@ -150,6 +150,18 @@ impl Link {
         each(links, Link::is_up)
     }
 
+    /// Whether the node of each of `links` runs with data that a restored node would copy. That is not so for a node that is
+    /// empty, or that is restored itself and waits for the others.
+    pub fn have_current_data(links: &[Link]) -> Vec<bool> {
+        each(links, |link| {
+            runtime().is_ok_and(|runtime| match runtime.block_on(link.dial(Role::Client {})) {
+                Ok((_, lineage)) => lineage.is_none_or(|it| it.id.is_some() && it.new_disk.is_none()),
+                // A node that is drained or has too many clients still serves its peers.
+                Err(error) => matches!(error, TransportError::HandshakeRefused { .. }),
+            })
+        })
+    }
+
     fn is_up(&self) -> bool {
         runtime().is_ok_and(|runtime| match runtime.block_on(self.dial(Role::Client {})) {
             Err(TransportError::HandshakeRefused { refusal, .. }) => wants_credentials(&refusal),
@@ -162,7 +174,7 @@ impl Link {
         let runtime =
             runtime().map_err(|cause| Unavailable::Unreachable { node: node(), cause: Arc::new(cause) })?;
         match runtime.block_on(self.dial(Role::Storage {})) {
-            Ok(connection) => Ok((connection, runtime)),
+            Ok((connection, _)) => Ok((connection, runtime)),
             Err(TransportError::Closed) if self.is_up() => {
                 Err(Refused::TooOldForSnapshots { node: node() }.into())
             }
@@ -173,7 +185,7 @@ impl Link {
         }
     }
 
-    async fn dial(&self, role: Role) -> Result<Connection, TransportError> {
+    async fn dial(&self, role: Role) -> Result<(Connection, Option<Lineage>), TransportError> {
         let hello = Hello {
             protocol_min: PROTOCOL_MIN,
             protocol_max: PROTOCOL_MAX,
@@ -186,13 +198,13 @@ impl Link {
         let within = self.timeout.unwrap_or(HANDSHAKE_TIMEOUT);
         let (_, theirs) =
             handshake::initiate_as_client(&mut connection, &hello, self.credentials.login(), within).await?;
-        if theirs.zip(self.lineage).is_some_and(|(theirs, ours)| !theirs.continues(ours)) {
+        if theirs.as_ref().zip(self.lineage).is_some_and(|(theirs, ours)| !theirs.continues(ours)) {
             return Err(handshake::refused(
                 &connection,
                 HandshakeRefusal::OtherLineage { node: self.node.clone() },
             ));
         }
-        Ok(connection)
+        Ok((connection, theirs))
     }
 }
 

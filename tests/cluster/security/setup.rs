@@ -68,6 +68,37 @@ fn after_the_loss_of_all_machines_a_secret_that_was_revoked_since_the_backup_sta
     assert!((1..=3).all(|k| log_in(&cluster, k, REDIS, "shop").is_none()));
 }
 
+/// k3s-io/k3s#2337
+#[all_tests::only("long")]
+#[test]
+fn a_restore_is_refused_beside_a_node_that_would_undo_it_but_not_beside_restored_ones() {
+    let mut cluster = start_with_backups(|text| text);
+    for line in ["put key good", "backup --to @backup", "put key bad"] {
+        run(&cluster, line);
+    }
+    cluster.destroy(1);
+    let (code, said) = install(&cluster, "n1 --restore 1", "m1");
+    assert!(code == Some(2) && said.contains("would be undone") && said.contains("(n2, n3)"), "{said}");
+    assert!(!cluster.file("m1/etc/quorate/data").exists());
+    let ran = as_admin(&cluster, "status --wait 2s");
+    assert!(ran.code == 9 && ran.stdout.contains("n1"), "{ran:?}");
+    cluster.write("bundle", &cluster.run("setup bundle @ n1 --restore 1").stdout);
+    assert!(cluster.run("setup install @bundle --root @alone --one-node").stderr.contains("later writes"));
+
+    (2..=3).for_each(|k| cluster.destroy(k));
+    for k in 1..=3 {
+        assert_eq!(install(&cluster, &format!("n{k} --restore 1"), &format!("m{k}")).0, Some(0));
+        fs::rename(cluster.file(&format!("m{k}/etc/quorate/data/n{k}")), cluster.data_dir(k)).expect("moved");
+        cluster.spawn(k);
+    }
+    assert!(!run(&cluster, "status --wait 5m").stdout.contains("drill"));
+    assert_eq!(run(&cluster, "get key -o raw").stdout.trim(), "good");
+    cluster.run("setup copy @ @drill n1=a n2=b n3=c");
+    let mark = cluster.text("drill/cluster.toml").lines().next().expect("a line").to_owned();
+    cluster.edit_config(|text| format!("{mark}\n{text}"));
+    assert!(run(&cluster, "status").stdout.contains("a copy for a drill"));
+}
+
 /// scylladb/scylla-manager#3664
 #[all_tests::only("long")]
 #[test]
@@ -90,6 +121,15 @@ fn the_removal_of_the_first_machine_passes_the_nightly_backup_on_and_can_be_repe
     );
     assert_eq!(install(&cluster, "n2", "m2"), (Some(0), String::new()));
     assert!(cluster.file("m2/etc/default/quorate-backup").exists());
+    // Netcracker/KubeMarine#530
+    cluster.run("cert renew --host kv.example.com");
+    cluster.run("cert renew n2 --host n2.example.com");
     run(&cluster, "setup add @ n4=127.0.0.1 --zone b");
+    let shown = cluster.run("cert show").stdout;
+    assert_eq!(
+        ["kv.example.com", "n2.example.com"].map(|host| shown.matches(host).count()),
+        [3, 1],
+        "{shown}"
+    );
     assert!(cluster.text("cluster.toml").contains("zone = \"b\""));
 }

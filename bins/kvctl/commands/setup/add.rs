@@ -19,9 +19,10 @@ use crate::output::files::refused;
 
 pub(super) fn run(args: &Add, cli: &Cli, screen: &mut Screen<'_>) -> Result<Answer, Abort> {
     let Add { dir, machine, replace, .. } = args;
-    let text = with_machine(&read_text(&dir.join(CONFIG))?, args)?;
+    let old = read_text(&dir.join(CONFIG))?;
+    let text = with_machine(&old, args)?;
     let config = Config::parse(&text, dir)?;
-    let issue = cert::prepare_further(&config, &machine.id)?;
+    let issue = cert::prepare_further(&config, &machine.id, cert::shared_hosts(&Config::parse(&old, dir)?))?;
     let new = config.node(&machine.id).expect("it was just listed");
     let report = members::change_cluster(dir, cli, screen, |members| change(args, new, members))?;
     issue()?;

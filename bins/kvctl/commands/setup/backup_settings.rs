@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_types::bare_value;
 
-use super::{BACKUP_CREDENTIALS, BACKUP_ENV, last_value, variables};
+use super::{BACKUP_CREDENTIALS, BACKUP_ENV, FILES_FOR_S3, last_value, read_text, variables};
 use crate::cli::Cli;
 use crate::output::answer::Answer;
 use crate::output::files::refused;
@@ -67,11 +67,12 @@ impl BackupSettings {
         })
     }
 
-    /// The variables of a backup on a machine whose service has `inherited`. Later ones have priority, as in the unit.
-    pub(super) fn environment(&self, credentials: &Path, inherited: &str) -> Vec<(String, String)> {
-        let file = ("AWS_SHARED_CREDENTIALS_FILE".to_owned(), credentials.display().to_string());
-        let file = credentials.exists().then_some(file);
-        file.into_iter().chain(variables(inherited)).chain(self.variables.clone()).collect()
+    /// The variables of a backup with the files in `dir`, on a machine whose service has `inherited`. Later ones have priority,
+    /// as in the unit.
+    pub(super) fn environment(&self, dir: &Path, inherited: &str) -> Vec<(String, String)> {
+        let files = FILES_FOR_S3.into_iter().filter(|(_, name)| dir.join(name).exists());
+        let files = files.map(|(variable, name)| (variable.to_owned(), dir.join(name).display().to_string()));
+        files.chain(variables(inherited)).chain(self.variables.clone()).collect()
     }
 
     /// Checks the address, the credentials and the trusted CAs for S3, as a backup on this machine would. Sends nothing.
@@ -80,6 +81,18 @@ impl BackupSettings {
         quorate_backup::check_location(Path::new(&self.place), &variable)
             .map_err(|error| Problem::from(error).answer("setup", "nothing was changed"))
     }
+}
+
+/// A warning if the nightly backup of `dir` has a key for S3 that expires.
+pub(super) fn temporary_key(dir: &Path) -> Option<&'static str> {
+    let settings = BackupSettings::parse(&read_text(&dir.join(BACKUP_ENV)).ok()?).ok()?;
+    let profile = read_text(&dir.join(BACKUP_CREDENTIALS)).and_then(|text| settings.profile(&text));
+    let has_token = last_value(&settings.variables, "AWS_SESSION_TOKEN").is_some()
+        || profile.is_ok_and(|profile| profile.contains("aws_session_token"));
+    (has_token && settings.dir().is_none()).then_some(
+        "the key for S3 is temporary (aws_session_token), so backups will fail when it expires: put a lasting key \
+         into backup.credentials",
+    )
 }
 
 fn checked_place(to: &str) -> Result<&str, Answer> {

@@ -13,8 +13,8 @@ use toml_edit::{DocumentMut, table, value};
 
 use super::backup_settings::BackupSettings;
 use super::{
-    BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, CA, CONFIG, RESTORE_ENV, USERS, certificate_files,
-    contradictions, read_text, restore_settings, text_of,
+    BACKUP_CA, BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, CA, CONFIG, RESTORE_ENV, USERS,
+    certificate_files, contradictions, read_text, restore_settings, text_of,
 };
 use crate::cli::setup::is_node_name;
 use crate::output::answer::Answer;
@@ -34,7 +34,7 @@ fn file_names(node: &str, has: impl Fn(&str) -> bool) -> Vec<String> {
     if has(BACKUP_ENV) {
         names.extend([BACKUP_ENV, BACKUP_SECRET]);
     }
-    names.extend([RESTORE_ENV, BACKUP_CREDENTIALS].into_iter().filter(|name| has(name)));
+    names.extend([RESTORE_ENV, BACKUP_CREDENTIALS, BACKUP_CA].into_iter().filter(|name| has(name)));
     names.into_iter().map(str::to_owned).chain(certificate_files(node)).collect()
 }
 
@@ -70,6 +70,9 @@ impl Bundle {
         }
         if !profiles.is_empty() {
             files.insert(BACKUP_CREDENTIALS.to_owned(), profiles.into_iter().collect());
+        }
+        if (files.contains_key(BACKUP_ENV) || restore.is_some()) && dir.join(BACKUP_CA).exists() {
+            files.insert(BACKUP_CA.to_owned(), read_text(&dir.join(BACKUP_CA))?);
         }
         Ok((Bundle { node: node.to_owned(), files }, contradictions::warnings(dir, &config, node)?))
     }

@@ -10,6 +10,7 @@ use quorate_server::config::Config;
 use quorate_server::read_secret;
 use serde_json::Value;
 
+use super::backup_settings::temporary_key;
 use super::{BACKUP_ENV, CA, CONFIG, PROMETHEUS, USERS, read_text, targets};
 use crate::commands::{cert, user};
 use crate::output::answer::Answer;
@@ -64,7 +65,7 @@ pub(super) fn warnings(dir: &Path, config: &Config, node: &str) -> Result<String
         found.push(format!("the seed {seed} in {CONFIG} is not the address of any of its nodes"));
     }
     if config.tls.ca.with_extension("key").exists()
-        && let Err(refusal) = cert::prepare_further(config, node)
+        && let Err(refusal) = cert::prepare_further(config, node, Vec::new())
     {
         found.push(format!(
             "no certificate can be renewed: {}",
@@ -78,6 +79,7 @@ pub(super) fn warnings(dir: &Path, config: &Config, node: &str) -> Result<String
         found
             .push(format!("{BACKUP_ENV} needs a user backup with `operate` and `read = [\"*\"]` in {USERS}"));
     }
+    found.extend(temporary_key(dir).map(str::to_owned));
     Ok(found.iter().flat_map(|line| ["WARN  ", line, "\n"]).collect())
 }
 

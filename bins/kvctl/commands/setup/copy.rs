@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::members::NodeList;
 use super::{
-    BACKUP_CREDENTIALS, CONFIG, RESTORE_ENV, USERS, contradictions, describe, init, quoted, read_text,
-    restore_settings,
+    BACKUP_CA, BACKUP_CREDENTIALS, CONFIG, DRILL_MARK, RESTORE_ENV, USERS, contradictions, describe, init,
+    quoted, read_text, restore_settings,
 };
 use crate::cli::setup::CopyArgs;
 use crate::output::answer::{Abort, Answer};
@@ -21,7 +21,10 @@ pub(super) fn run(args: &CopyArgs) -> Result<Answer, Abort> {
     let CopyArgs { dir, to, machines } = args;
     let (text, mut copied) = (on_other_machines(args)?, vec![(RESTORE_ENV.into(), restore_settings(dir)?)]);
     let secrets = contradictions::secret_files(dir)?.into_values();
-    for file in secrets.chain([dir.join(USERS), dir.join(BACKUP_CREDENTIALS)]).filter(|file| file.exists()) {
+    for file in secrets
+        .chain([USERS, BACKUP_CREDENTIALS, BACKUP_CA].map(|name| dir.join(name)))
+        .filter(|file| file.exists())
+    {
         copied.push((file.strip_prefix(dir).expect("it is in the directory").to_owned(), read_text(&file)?));
     }
     let config = init::create(to, &text, |to| {
@@ -40,7 +43,7 @@ pub(super) fn run(args: &CopyArgs) -> Result<Answer, Abort> {
         .collect();
     let text = format!(
         "{to} has a copy of the cluster {cluster}, with its secrets, another CA and no nightly backup.\n\
-         Install the package on each machine, and then run, with a number from `kvctl backup list`:\n{}  . {to}/env; kvctl status\n",
+         Install the package on each machine, and then run, with a number from `kvctl backup list --from PLACE`:\n{}  . {to}/env; kvctl status\n",
         commands.concat()
     );
     Ok(Answer::new(Exit::Ok, text, json!({ "verb": "setup copy", "cluster": cluster })))
@@ -73,5 +76,5 @@ fn on_other_machines(CopyArgs { dir, machines, .. }: &CopyArgs) -> Result<String
         }
         describe(machine, entry);
     }
-    Ok(list.with_seeds(None))
+    Ok(DRILL_MARK.to_owned() + &list.with_seeds(None))
 }

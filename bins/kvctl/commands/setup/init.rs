@@ -3,16 +3,16 @@
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_server::config::Config;
 use serde_json::json;
 use toml_edit::{Table, value};
 
-use super::backup_settings::BackupSettings;
+use super::backup_settings::{BackupSettings, temporary_key};
 use super::{
-    BACKUP_CREDENTIALS, BACKUP_ENV, CA, CONFIG, PORTS, PROMETHEUS, USERS, describe, next_steps, quoted,
-    read_text, write_env, write_targets,
+    BACKUP_CA, BACKUP_CREDENTIALS, BACKUP_ENV, CA, CONFIG, PORTS, PROMETHEUS, USERS, alerts, describe,
+    next_steps, quoted, read_text, write_env, write_targets,
 };
 use crate::cli::Global;
 use crate::cli::security::{NewUser, User, UserVerb};
@@ -23,8 +23,13 @@ use crate::output::exit::Exit;
 use crate::output::files::{self, Readers, refused, unusable};
 
 /// The operator's variables that backups to S3 inherit. None of them is a secret.
-const S3_VARIABLES: [&str; 5] =
-    ["AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_PROFILE"];
+const S3_VARIABLES: &str = "AWS_REGION AWS_DEFAULT_REGION AWS_ENDPOINT_URL AWS_ENDPOINT_URL_S3 AWS_PROFILE \
+                            AWS_MAX_ATTEMPTS KV_S3_ADDRESSING KV_S3_ENCRYPTION KV_S3_KMS_KEY";
+/// The first of these that is set names the CAs for S3.
+const CA_VARIABLES: [&str; 3] = ["AWS_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"];
+/// A backup reads these too, but they describe the operator's machine, and may have a password.
+const LOCAL_VARIABLES: [&str; 7] =
+    ["https_proxy", "HTTPS_PROXY", "http_proxy", "all_proxy", "ALL_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"];
 
 pub(super) fn run(args: &Init, global: &Global) -> Result<Answer, Abort> {
     let config = create(&args.dir, &config_text(args), |dir| {
@@ -51,7 +56,7 @@ pub(super) fn create(
     let written = || {
         cert::issue_first(&config)?;
         write(&format!("{PROMETHEUS}/ca.crt"), &read_text(&dir.join(CA))?)?;
-        write(&format!("{PROMETHEUS}/alerts.yml"), include_str!("../../../../docs/operations/alerts.yml"))?;
+        alerts::write(dir)?;
         write_targets(dir, &config)?;
         fill(dir)?;
         write_env(dir)?;
@@ -106,15 +111,34 @@ fn write_backup_files(dir: &Path, args: &Init) -> Result<(), Answer> {
     let Some(to) = &args.backup_to else { return Ok(()) };
     let mut env = format!("BACKUP_TO={to}\nBACKUP_KEEP=7\n");
     if BackupSettings::parse(&env)?.dir().is_none() {
-        env.extend(
-            S3_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}\n", std::env::var(name).ok()?))),
-        );
+        env.extend(S3_VARIABLES.split(' ').filter_map(|name| Some(format!("{name}={}\n", variable(name)?))));
         let (settings, file) = (BackupSettings::parse(&env)?, dir.join(BACKUP_CREDENTIALS));
         let given = args.backup_credentials.as_deref().map(read_text).transpose()?.unwrap_or_default();
         files::replace(&file, &settings.profile(&given)?, Readers::Owner)?;
-        settings.check_place(&settings.environment(&file, ""))?;
+        if let Some((_, ca)) = ca_for_s3().filter(|(_, path)| !path.is_dir()) {
+            files::replace(&dir.join(BACKUP_CA), &read_text(&ca)?, Readers::Owner)?;
+        }
+        settings.check_place(&settings.environment(dir, ""))?;
     }
     files::replace(&dir.join(BACKUP_ENV), &env, Readers::Owner)
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn ca_for_s3() -> Option<(&'static str, PathBuf)> {
+    CA_VARIABLES.into_iter().find_map(|name| Some((name, variable(name)?.into())))
+}
+
+/// The reasons why a backup to S3 may work in the operator's shell, but not at night.
+fn warnings_about_s3(dir: &Path) -> String {
+    let ca_dir = ca_for_s3().filter(|(_, path)| path.is_dir()).map(|(name, _)| name);
+    let left_out = LOCAL_VARIABLES.into_iter().filter(|name| variable(name).is_some()).chain(ca_dir);
+    let left_out = left_out.filter(|_| dir.join(BACKUP_CREDENTIALS).exists()).collect::<Vec<_>>().join(", ");
+    let line = format!("backups don't inherit {left_out}: add to {BACKUP_ENV} what the machines need");
+    let lines = (!left_out.is_empty()).then_some(&*line).into_iter().chain(temporary_key(dir));
+    lines.flat_map(|line| ["WARN  ", line, "\n"]).collect()
 }
 
 fn summary(args: &Init, config: &Config) -> Answer {
@@ -136,5 +160,6 @@ fn summary(args: &Init, config: &Config) -> Answer {
         args.backup_to.is_none().then_some("note:  without --backup-to, no backups are made\n"),
     ];
     let fields = json!({ "verb": "setup init", "cluster": cluster, "sentinels": sentinels });
-    Answer::new(Exit::Ok, text, fields).with_note(notes.into_iter().flatten().collect::<String>())
+    Answer::new(Exit::Ok, text, fields)
+        .with_note(notes.into_iter().flatten().collect::<String>() + &warnings_about_s3(&args.dir))
 }

@@ -21,11 +21,13 @@ use quorate_wal::StdIo;
 use serde_json::json;
 
 use super::backup_settings::BackupSettings;
+use super::peers::Peers;
 use super::{
-    BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, Bundle, CA, CONFIG, RESTORE_ENV, USERS, last_value,
-    read_text, variables,
+    BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, Bundle, CA, CONFIG, FILES_FOR_S3, RESTORE_ENV, USERS,
+    last_value, read_text, variables,
 };
-use crate::output::answer::Answer;
+use crate::cli::setup::Install;
+use crate::output::answer::{Abort, Answer};
 use crate::output::exit::Exit;
 use crate::output::files::{refused, unusable};
 use crate::output::problem::Problem;
@@ -35,6 +37,8 @@ const STATE: &str = "var/lib/quorate";
 const SERVICE_ENV: &str = "etc/default/quorate";
 const TIMER_ENV: &str = "etc/default/quorate-backup";
 const TIMER: &str = "quorate-backup.timer";
+/// The name of the directory with the staged files is this and six random characters.
+const STAGE_PREFIX: &str = ".tmp";
 
 struct Installation<'a> {
     bundle: &'a Bundle,
@@ -48,13 +52,14 @@ struct Installation<'a> {
     uses_systemd: bool,
 }
 
-pub(super) fn run(bundle: &Bundle, root: Option<&Path>) -> Result<Answer, Answer> {
-    let this = Installation::new(bundle, root)?;
+pub(super) fn run(args: &Install) -> Result<Answer, Abort> {
+    let bundle = &Bundle::read(args.file.as_deref())?;
+    let this = Installation::new(bundle, args.root.as_deref())?;
     let mut overlay = Overlay { env: variables(&this.env), flags: Vec::new() };
     overlay.env.push(("STATE_DIRECTORY".to_owned(), this.root.join(STATE).display().to_string()));
     let new = Config::parse_with(&bundle.files[CONFIG], &this.etc, &overlay)?;
     let old = Config::load_with(&this.etc.join(CONFIG), &overlay).ok();
-    let stage = this.stage().map_err(|error| unusable("write", &this.etc, &error))?;
+    let (_lock, stage) = this.stage().map_err(|error| unusable("write", &this.etc, &error))?;
     this.check_files(stage.path()).map_err(|why| {
         let why = why.to_string().replace(&format!("{}/", stage.path().display()), "");
         refused(
@@ -69,30 +74,32 @@ pub(super) fn run(bundle: &Bundle, root: Option<&Path>) -> Result<Answer, Answer
     let own_dir = &new.node(&bundle.node).expect("`replica` has accepted KV_NODE").data_dir;
     if restored.is_some() && Identity::path(own_dir).exists() && unused.as_ref() != Some(own_dir) {
         let advice = format!(
-            "a bundle without --restore if it is restored; or stop the service and move {} elsewhere",
+            "a bundle without --restore if it is restored; or stop all nodes and move {} aside, as recovery.md describes",
             own_dir.display()
         );
-        return Err(refused(&format!("this machine has data of {} already", bundle.node), &advice));
+        return Err(refused(&format!("this machine has data of {} already", bundle.node), &advice).into());
     }
+    let peers = || Peers::of(&bundle.node, stage.path());
+    let warning = if restored.is_some() { check_restore(&peers()?, args)? } else { String::new() };
+    let can_reload = old.is_some_and(|old| !needs_restart(&old, &new, &bundle.node));
+    let (verb, action) = match this.systemctl(&["is-active", "quorate"]) {
+        // The package's own node is no member.
+        _ if unused.is_some() => ("restart", "restarted"),
+        Ok(()) if can_reload => ("reload", "reloaded"),
+        Ok(()) if args.allow_outage || !this.uses_systemd => ("restart", "restarted"),
+        Ok(()) => peers()?.check_restart().map(|()| ("restart", "restarted"))?,
+        Err(_) => ("restart", "started"),
+    };
     unused.as_deref().map_or(Ok(()), |dir| this.set_aside(dir)).map_err(|why| failed(&why))?;
     // The data comes before the files. Otherwise a failed restore would leave a node that starts empty at the next boot.
     let (report, note) =
         restored.map(|from| this.restore(&from, stage.path(), own_dir)).transpose()?.unwrap_or_default();
-    let can_reload = old.is_some_and(|old| !needs_restart(&old, &new, &bundle.node));
     let applied = || {
         this.replace_files()?;
-        let (verb, action) = match this.systemctl(&["is-active", "quorate"]) {
-            // The package's own node was stopped above.
-            _ if unused.is_some() => ("restart", "restarted"),
-            Ok(()) if can_reload => ("reload", "reloaded"),
-            Ok(()) => ("restart", "restarted"),
-            Err(_) => ("restart", "started"),
-        };
         this.systemctl(&[verb, "quorate"])?;
-        this.schedule_backups(backups.as_ref())?;
-        io::Result::Ok(action)
+        this.schedule_backups(backups.as_ref())
     };
-    let action = applied().map_err(|why| failed(&why))?;
+    applied().map_err(|why| failed(&why))?;
     let (node, cluster) = (&bundle.node, &new.cluster.name);
     let service = if this.uses_systemd { action } else { "left alone" };
     let text = format!("{report}installed {node} of the cluster {cluster}; the service was {service}\n");
@@ -103,7 +110,22 @@ pub(super) fn run(bundle: &Bundle, root: Option<&Path>) -> Result<Answer, Answer
         text,
         json!({ "verb": "setup install", "node": node, "cluster": cluster, "service": service }),
     )
-    .with_note(note))
+    .with_note(note + &warning))
+}
+
+/// Refuses a restore that running nodes would undo, unless that is meant. Then it returns a warning.
+fn check_restore(peers: &Peers<'_>, args: &Install) -> Result<String, Answer> {
+    let names = peers.not_restored()?.join(", ");
+    let why = format!("this node takes all later writes and deletions from the running nodes ({names})");
+    if names.is_empty() {
+        Ok(String::new())
+    } else if args.one_node {
+        Ok(format!("WARN  {why}\n"))
+    } else {
+        let advice = "to go back to the backup, first stop all nodes, as recovery.md describes; to refill only this \
+                      node, add --one-node";
+        Err(refused(&format!("the restore would be undone: {why}"), advice))
+    }
 }
 
 fn failed(why: &io::Error) -> Answer {
@@ -145,11 +167,21 @@ impl<'a> Installation<'a> {
         Ok(Installation { bundle, etc: root.join("etc/quorate"), root, owner, env, uses_systemd })
     }
 
-    /// Writes the files into a temporary directory, as they will be installed.
-    fn stage(&self) -> io::Result<tempfile::TempDir> {
+    /// Writes the files into a temporary directory, as they will be installed. Returns it with a lock against other installations.
+    fn stage(&self) -> io::Result<(File, tempfile::TempDir)> {
         fs::create_dir_all(&self.etc)?;
-        let stage = tempfile::tempdir_in(&self.etc)?;
-        self.write_files(stage.path(), |_| true).map(|()| stage)
+        let lock = File::open(&self.etc)?;
+        if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+            return Err(io::Error::other("another `kvctl setup install` is running"));
+        }
+        // An installation that was interrupted has left its secrets there.
+        for entry in self.etc.read_dir()?.flatten().filter(|entry| entry.path().is_dir()) {
+            if entry.file_name().to_string_lossy().starts_with(STAGE_PREFIX) {
+                fs::remove_dir_all(entry.path())?;
+            }
+        }
+        let stage = tempfile::TempDir::with_prefix_in(STAGE_PREFIX, &self.etc)?;
+        self.write_files(stage.path(), |_| true).map(|()| (lock, stage))
     }
 
     fn write_files(&self, dir: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<()> {
@@ -197,7 +229,7 @@ impl<'a> Installation<'a> {
     fn settings(&self, name: &str, stage: &Path) -> Result<Option<BackupSettings>, Answer> {
         let Some(text) = self.bundle.files.get(name) else { return Ok(None) };
         let settings = BackupSettings::parse(text)?;
-        settings.check_place(&settings.environment(&stage.join(BACKUP_CREDENTIALS), &self.env))?;
+        settings.check_place(&settings.environment(stage, &self.env))?;
         Ok(Some(settings))
     }
 
@@ -210,13 +242,13 @@ impl<'a> Installation<'a> {
                 .args(["--backup", value("RESTORE_BACKUP"), "--keep-secrets", value("RESTORE_SECRETS")])
                 .args([Path::new("--data-dir"), dir, Path::new("--config"), &stage.join(CONFIG)])
                 .env_clear()
-                .envs(from.environment(&stage.join(BACKUP_CREDENTIALS), &self.env))
+                .envs(from.environment(stage, &self.env))
                 .output()
         });
         let output = output.map_err(|why| failed(&why))?;
         let [report, note] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         if output.status.success() {
-            // Its next step is to start the node, which this command does.
+            // Its next step is to start the node, which this command does. `check_restore` has looked at the other nodes.
             return Ok((
                 report.into_owned(),
                 note.split_inclusive('\n').filter(|line| !line.starts_with("next:")).collect(),
@@ -324,8 +356,9 @@ impl<'a> Installation<'a> {
         };
         let mut unit =
             format!("[Service]\nEnvironment=KV_USER=backup KV_SECRET_FILE=/etc/quorate/{BACKUP_SECRET}\n");
-        if self.bundle.files.contains_key(BACKUP_CREDENTIALS) {
-            unit.extend(["Environment=AWS_SHARED_CREDENTIALS_FILE=/etc/quorate/", BACKUP_CREDENTIALS, "\n"]);
+        for (variable, name) in FILES_FOR_S3.into_iter().filter(|(_, it)| self.bundle.files.contains_key(*it))
+        {
+            unit.extend(["Environment=", variable, "=/etc/quorate/", name, "\n"]);
         }
         if let Some(dir) = settings.dir() {
             unit.extend(["ReadWritePaths=", dir, "\n[Unit]\nRequiresMountsFor=", dir, "\n"]);
