@@ -232,6 +232,9 @@ a_backup_is_restored_on_the_same_machines_and_that_is_undone() {
     kvctl put deployed bad
     kvctl put added bad
     # k3s-io/k3s#2337: one machine after the other.
+    mv db1/var/lib/quorate/db1/identity db1/srv
+    kvctl setup bundle prod db1 --restore "$backups" | exits 2 'still runs' ssh db1 kvctl setup install --one-node
+    mv db1/srv/identity db1/var/lib/quorate/db1
     ssh db1 systemctl stop quorate
     mv db1/var/lib/quorate/{db1,.kept}
     exits 2 'would be undone.*db2, db3' install_bundle prod db1 db1 --restore "$backups"

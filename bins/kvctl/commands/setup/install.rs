@@ -85,6 +85,10 @@ pub(super) fn run(args: &Install) -> Result<Answer, Abort> {
     let (verb, action) = match this.systemctl(&["is-active", "quorate"]) {
         // The package's own node is no member.
         _ if unused.is_some() => ("restart", "restarted"),
+        // Its directory was moved while it ran, and it would go on with that data.
+        Ok(()) if restored.is_some() && this.uses_systemd => {
+            return Err(refused("the node still runs", "`systemctl stop quorate`, and then again").into());
+        }
         Ok(()) if can_reload => ("reload", "reloaded"),
         Ok(()) if args.allow_outage || !this.uses_systemd => ("restart", "restarted"),
         Ok(()) => peers()?.check_restart().map(|()| ("restart", "restarted"))?,

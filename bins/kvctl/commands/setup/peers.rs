@@ -78,7 +78,8 @@ fn needed_for_restart(cluster: &ClusterStatus, node: &str) -> Option<String> {
     let down = cluster.lines().into_iter().filter(|line| !line.serves_peers);
     let behind = cluster.behind().into_iter().map(|(name, ..)| name);
     let names: Vec<_> = down.map(|line| line.node.name.as_str()).chain(behind).collect();
-    let (own, missing) = (NodeId::of_name(node), Vec::from_iter(names.iter().map(|it| NodeId::of_name(it))));
+    let own = NodeId::of_name(node);
+    let missing: Vec<_> = names.iter().copied().map(NodeId::of_name).collect();
     let loses_majority = |group: &[NodeId]| {
         let up = group.iter().filter(|it| !missing.contains(it)).count();
         group.contains(&own) && up < group.len() && up == group.len() / 2 + 1
