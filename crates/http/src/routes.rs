@@ -77,13 +77,14 @@ fn key_routes() -> Routes {
     ]
 }
 
+/// `OPTIONS` is the default method of HAProxy's health checks.
 fn node_routes() -> Routes {
     vec![
         ("/api/v1/topology", ObserveOrOperate, get(topology::topology)),
         ("/api/v1/gossip", ObserveOrOperate, get(topology::gossip)),
-        ("/health/live", Nothing, get(health::live)),
-        ("/health/ready", Nothing, get(health::ready)),
-        ("/health/serving", Nothing, get(health::serving)),
+        ("/health/live", Nothing, get(health::live).options(health::live)),
+        ("/health/ready", Nothing, get(health::ready).options(health::ready)),
+        ("/health/serving", Nothing, get(health::serving).options(health::serving)),
         ("/version", Login, get(health::version)),
     ]
 }

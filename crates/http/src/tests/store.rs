@@ -8,8 +8,8 @@ use quorate_types::{
 use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 
-use super::TestServer;
 use super::node::WALL_MS;
+use super::{Reply, TestServer};
 use crate::context::Context;
 use crate::node::MetricsError;
 
@@ -216,6 +216,25 @@ async fn a_write_with_return_minimal_is_answered_204_with_its_version() {
         let reply = server.send(line, headers, if line.starts_with('D') { "" } else { "v" }).await;
         assert_eq!((reply.status, reply.text(), reply.header("content-type")), (204, "", None), "{line}");
         assert!(reply.header("etag").is_some(), "{line}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn health_checks_with_options_or_head_get_the_status_of_get() {
+    let server = TestServer::new();
+    for status in [200, 503] {
+        for method in ["GET", "HEAD", "OPTIONS"] {
+            for check in ["live", "ready", "serving"] {
+                let request = format!("{method} /health/{check} HTTP/1.0\r\n\r\n");
+                assert_eq!(
+                    Reply::parse(&server.exchange(request.as_bytes()).await).status,
+                    status,
+                    "{request}"
+                );
+            }
+        }
+        server.node.unready.lock().unwrap().push("the node is shutting down".to_owned());
+        server.node.hung.lock().unwrap().push("shard 1 has done nothing for 12 s".to_owned());
     }
 }
 
