@@ -3,13 +3,14 @@
 use std::convert::Infallible;
 use std::error::Error as _;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::http::{HeaderValue, header};
+use hyper::rt::{Sleep, Timer};
 use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -92,7 +93,7 @@ where
     });
     let mut builder = http1::Builder::new();
     builder
-        .timer(TokioTimer::new())
+        .timer(HeadTimer { idle_timeout: limits.idle_timeout.get(), is_used: AtomicBool::new(false) })
         .header_read_timeout(limits.head_timeout.get())
         .max_buf_size(limits.head_bytes_max())
         .max_headers(HEADERS_MAX);
@@ -113,6 +114,28 @@ where
     };
     if let Err(failure) = ended {
         count_failure(frontend, &failure);
+    }
+}
+
+/// hyper has one timeout for all heads, and sets a timer once for each. This keeps it for the first head of a connection, and
+/// gives the others `idle_timeout`.
+struct HeadTimer {
+    idle_timeout: Duration,
+    is_used: AtomicBool,
+}
+
+impl Timer for HeadTimer {
+    fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
+        let is_first = !self.is_used.swap(true, Ordering::Relaxed);
+        TokioTimer::new().sleep(if is_first { duration } else { self.idle_timeout })
+    }
+
+    fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
+        self.sleep(deadline.saturating_duration_since(self.now()))
+    }
+
+    fn now(&self) -> Instant {
+        TokioTimer::new().now()
     }
 }
 

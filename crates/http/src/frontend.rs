@@ -109,7 +109,7 @@ impl Frontend {
         }
     }
 
-    /// Changes the limits. Open connections keep their buffer for heads, `head_timeout` and `write_timeout`.
+    /// Changes the limits. Open connections keep their buffer for heads, `head_timeout`, `idle_timeout` and `write_timeout`.
     pub fn set_limits(&self, limits: &Limits) {
         self.limits.set(limits);
     }

@@ -23,8 +23,10 @@ pub struct Limits {
     pub body_bytes_max: usize,
     /// Bytes of all bodies in memory; above, 429 before the body is read. The unsent events of watches may take as much again.
     pub bodies_bytes_max: usize,
-    /// Time for a complete head, including the idle time before it.
+    /// Time for the first complete head of a connection.
     pub head_timeout: Duration,
+    /// Time from an answer to the next complete head.
+    pub idle_timeout: Duration,
     /// Time for a complete body.
     pub body_timeout: Duration,
     /// Time in which a client must read some bytes of an answer.
@@ -51,6 +53,8 @@ impl Default for Limits {
             body_bytes_max: 8 << 20,
             bodies_bytes_max: 256 << 20,
             head_timeout: Duration::from_secs(30),
+            // nginx and the load balancers of AWS reuse a connection for 60 s. A request that meets the close gets 502.
+            idle_timeout: Duration::from_secs(75),
             body_timeout: Duration::from_secs(30),
             write_timeout: Duration::from_secs(30),
             subscribers_max: 64,
@@ -71,6 +75,7 @@ pub(crate) struct CurrentLimits {
     head_bytes_max: AtomicUsize,
     body_bytes_max: AtomicUsize,
     pub(crate) head_timeout: AtomicDuration,
+    pub(crate) idle_timeout: AtomicDuration,
     pub(crate) body_timeout: AtomicDuration,
     pub(crate) write_timeout: AtomicDuration,
     pub(crate) heartbeat_every: AtomicDuration,
@@ -87,6 +92,7 @@ impl CurrentLimits {
         self.head_bytes_max.store(limits.head_bytes_max, Relaxed);
         self.body_bytes_max.store(limits.body_bytes_max, Relaxed);
         self.head_timeout.set(limits.head_timeout);
+        self.idle_timeout.set(limits.idle_timeout);
         self.body_timeout.set(limits.body_timeout);
         self.write_timeout.set(limits.write_timeout);
         self.heartbeat_every.set(limits.heartbeat_every);

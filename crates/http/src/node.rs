@@ -213,7 +213,7 @@ pub enum Counter {
     Request,
     /// Hits of a limit.
     Hit(Limit),
-    /// Request heads that were invalid, too large, or incomplete after `http.head_timeout`.
+    /// Request heads that were invalid, too large, or incomplete after `http.head_timeout` or `http.idle_timeout`.
     HeadBroken,
     /// Answers with a status from 400 to 499, except 404 for a key without a value.
     ClientError,

@@ -85,6 +85,7 @@ http:
   "subscribers_max": {default: 64, range: [1, 65536], expected: "a whole number", pattern: '\d+'}
   "events_kept_max": {default: 1024, range: [16, 65536], expected: "a whole number", pattern: '\d+'}
   "heartbeat_every": {default: "10s", range: ["100ms", "10m"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
+  "idle_timeout": {default: "75s", range: ["10ms", "1h"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
 admin:
   "connections_max": {default: 16, range: [1, 1024], expected: "a whole number", pattern: '\d+'}
   "allow_remote": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}

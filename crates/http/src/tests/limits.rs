@@ -142,15 +142,17 @@ async fn a_request_has_a_hundred_headers_and_not_one_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn silence_after_an_answer_ends_the_connection_too() {
+async fn a_connection_that_has_served_a_request_stays_open_for_the_idle_timeout() {
     let server = TestServer::with(small());
     let mut client = server.connect(64 << 10);
+    client.write_all(b"GET /version HTTP/1.1\r\nhost: h\r\n\r\n").await.unwrap();
+    tokio::time::sleep(Duration::from_secs(61)).await;
     client.write_all(b"GET /health/live HTTP/1.1\r\nhost: h\r\n\r\n").await.unwrap();
     let before = tokio::time::Instant::now();
     let mut answer = Vec::new();
     client.read_to_end(&mut answer).await.unwrap();
-    assert_eq!(Reply::parse(&answer).status, 200);
-    assert_eq!(before.elapsed().as_secs(), 10);
+    assert_eq!(String::from_utf8(answer).unwrap().matches("HTTP/1.1 200").count(), 2);
+    assert_eq!(before.elapsed().as_secs(), 75);
 }
 
 #[tokio::test(start_paused = true)]

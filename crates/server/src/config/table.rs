@@ -381,8 +381,10 @@ section! {
         body_bytes_max: ByteSize = ByteSize(http().body_bytes_max as u64), kib(64) => mib(256); [reloadable]
         /// Maximum total size of all request bodies in progress.
         bodies_bytes_max: ByteSize = ByteSize(http().bodies_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
-        /// How long a client may take to send the request line and headers, or stay idle between two requests.
+        /// How long a client may take to send the request line and headers of its first request.
         head_timeout: Duration = http().head_timeout, millis(10) => secs(3600); [reloadable]
+        /// How long a connection may wait for the headers of a further request. If only `head_timeout` is set, that applies instead.
+        idle_timeout: Duration = http().idle_timeout, millis(10) => secs(3600); [private, reloadable]
         /// How long a client may take to send a request body.
         body_timeout: Duration = http().body_timeout, millis(10) => secs(3600); [reloadable]
         /// A client that reads nothing of its response for this long is disconnected.

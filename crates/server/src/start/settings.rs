@@ -119,6 +119,8 @@ pub(crate) fn admin_limits(config: &Config) -> quorate_http::Limits {
 
 pub(crate) fn http_limits(config: &Config) -> quorate_http::Limits {
     let http = &config.http;
+    // Up to 0.7.0, `head_timeout` was the only limit for idle connections.
+    let has_one_timeout = config.is_set("http.head_timeout") && !config.is_set("http.idle_timeout");
     quorate_http::Limits {
         connections_max: http.connections_max,
         requests_max: http.requests_max,
@@ -127,9 +129,30 @@ pub(crate) fn http_limits(config: &Config) -> quorate_http::Limits {
         bodies_bytes_max: within_memory(config, http.bodies_bytes_max)
             .max(http.body_bytes_max.min(http.bodies_bytes_max).0 as usize),
         head_timeout: http.head_timeout,
+        idle_timeout: if has_one_timeout { http.head_timeout } else { config.private.http.idle_timeout },
         body_timeout: http.body_timeout,
         write_timeout: http.write_timeout,
         subscribers_max: http.subscribers_max,
         heartbeat_every: http.heartbeat_every,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_head_timeout_that_is_set_alone_also_limits_idle_connections() {
+        for (keys, seconds) in [
+            ("", (30, 75)),
+            ("head_timeout = '5s'", (5, 5)),
+            ("idle_timeout = '10m'", (30, 600)),
+            ("head_timeout = '5s'\nidle_timeout = '75s'", (5, 75)),
+        ] {
+            let text =
+                format!("[[node]]\nid = 'n1'\naddr = '127.0.0.1:1'\n[[keyspace]]\nn = 1\n[http]\n{keys}");
+            let limits = http_limits(&Config::parse(&text, std::path::Path::new("")).unwrap());
+            assert_eq!((limits.head_timeout.as_secs(), limits.idle_timeout.as_secs()), seconds, "{keys}");
+        }
     }
 }

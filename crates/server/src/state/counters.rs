@@ -65,7 +65,7 @@ quorate_types::counters! {
     http_connections_accepted,
     /// Requests of HTTP clients.
     http_requests,
-    /// Connections closed without a valid request head: invalid, above `http.head_bytes_max`, or after `http.head_timeout`.
+    /// Connections closed without a valid request head: invalid, above `http.head_bytes_max`, or after `http.head_timeout` or `http.idle_timeout`.
     http_heads_broken,
     /// Responses to HTTP clients with a 4xx status.
     http_client_errors,
