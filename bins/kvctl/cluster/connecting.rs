@@ -102,9 +102,10 @@ fn causes(error: &ClientError) -> impl Iterator<Item = &TransportError> {
     })
 }
 
-/// Waiting does not help once a node has refused the handshake.
+/// Whether a node or the name server may be starting. Waiting does not help once a node has refused the handshake.
 fn may_be_starting(error: &ClientError) -> bool {
-    causes(error).any(|cause| matches!(cause, TransportError::Refused { .. }) || is_closed(cause))
+    let is_refused = |cause| matches!(cause, &TransportError::Refused { .. });
+    causes(error).any(|cause| is_refused(cause) || is_closed(cause) || cause.is_name_server_failure())
         && !causes(error).any(|cause| {
             matches!(cause, TransportError::HandshakeRefused { .. } | TransportError::Tls { .. })
         })
@@ -122,5 +123,33 @@ fn other_cluster(cause: &TransportError) -> Option<&str> {
             ..
         } => Some(ours_name),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+    use std::sync::Arc;
+
+    use quorate_client::{Attempt, Trail};
+
+    use super::*;
+
+    #[test]
+    fn a_failing_name_server_is_awaited_and_named_but_an_unknown_name_is_not() {
+        for (kind, is_failure) in [(ErrorKind::TimedOut, true), (ErrorKind::NotFound, false)] {
+            let (addr, source) = ("db1:7381".to_owned(), std::io::Error::new(kind, "the cause"));
+            let fate = Failure::NotReached(Arc::new(TransportError::Address { addr: addr.clone(), source }));
+            let trail = Trail { attempts: vec![Attempt { addr, node: None, fate }], receipt: None };
+            let error = ClientError::NotConnected { trail: Box::new(trail) };
+            assert_eq!(may_be_starting(&error), is_failure);
+            let request = RequestInfo { verb: "connect", key: None, level: None };
+            let note = failure::answer(request, &error, &Names::default(), &Vec::new()).note;
+            assert_eq!(
+                (note.contains("name server"), note.matches("the cause").count()),
+                (is_failure, 1),
+                "{note}"
+            );
+        }
     }
 }

@@ -182,7 +182,9 @@ fn attempt_text(attempt: &Attempt, names: &Names) -> String {
 
 /// The error with its causes.
 fn outcome_text(failure: &Failure) -> String {
-    if let Failure::NotReached(error) = failure { with_causes(&**error) } else { failure.to_string() }
+    let Failure::NotReached(error) = failure else { return failure.to_string() };
+    // The text of a failed lookup has its cause already.
+    if matches!(**error, TransportError::Address { .. }) { error.to_string() } else { with_causes(&**error) }
 }
 
 fn state(error: &ClientError, names: &Names) -> String {
@@ -283,6 +285,7 @@ fn connection_advice(attempt: &Attempt) -> Option<&'static str> {
         TransportError::Address { addr, .. } if addr.contains("://") => {
             Some("--endpoints HOST:PORT with the node's addr, usually port 7381; a URL is not accepted")
         }
+        _ if error.is_name_server_failure() => Some("again when the name server works"),
         _ => None,
     }
 }

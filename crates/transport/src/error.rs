@@ -146,6 +146,12 @@ impl TransportError {
             _ => false,
         }
     }
+
+    /// Whether a lookup has failed without the answer that the name does not exist.
+    #[doc(hidden)]
+    pub fn is_name_server_failure(&self) -> bool {
+        matches!(self, TransportError::Address { source, .. } if source.kind() == io::ErrorKind::TimedOut)
+    }
 }
 
 /// Why an address can't be resolved: its form, or the resolver's error.

@@ -3,16 +3,18 @@
 //! Invariants:
 //! - there is one lookup of a name at a time, however many links want it. A resolver that does not answer keeps its thread
 //!   for half a minute, and each link dials again after seconds;
-//! - a slow name server delays only the first dial of a name. Later dials use the last answer if a new one is late, and the
-//!   handshake finds out whether that address still belongs to the same node;
+//! - a slow or failing name server hinders only the first dial of a name. Later dials use the last answer unless a new one
+//!   comes in time, and the handshake finds out whether that address still belongs to the same node;
+//! - "no such name" is an answer, so the address of a machine that was removed is not dialled;
 //! - no thread of the runtime is needed: `tokio::net::lookup_host` panics where the process may start no more of them.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType, getaddrinfo};
 use tokio::sync::oneshot;
 
 /// How long the first lookup of a name may take. The resolver of glibc waits 5 s for each of up to three name servers.
@@ -41,8 +43,21 @@ static LOOKUPS: Lookups = Lookups::new();
 pub(super) async fn look_up(addr: &str) -> io::Result<Vec<SocketAddr>> {
     match addr.parse() {
         Ok(addr) => Ok(vec![addr]),
-        Err(_) => LOOKUPS.look_up(addr, |name| name.to_socket_addrs().map(Iterator::collect)).await,
+        Err(_) => LOOKUPS.look_up(addr, ask_system).await,
     }
+}
+
+/// As `ToSocketAddrs`, whose errors don't tell a failure from a name that does not exist. Here a failure is
+/// `TimedOut`, like silence, and such a name is `NotFound`.
+fn ask_system(addr: &str) -> io::Result<Vec<SocketAddr>> {
+    let parts = addr.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+    let (host, port) = parts.ok_or(io::ErrorKind::InvalidInput)?;
+    let hints = AddrInfoHints { socktype: SockType::Stream.into(), ..AddrInfoHints::default() };
+    let found = getaddrinfo(Some(host), Some(port), Some(hints)).map_err(|error| match error.kind() {
+        LookupErrorKind::NoName | LookupErrorKind::NoData => io::Error::new(io::ErrorKind::NotFound, error),
+        _ => io::Error::new(io::ErrorKind::TimedOut, error),
+    })?;
+    Ok(found.flatten().map(|found| found.sockaddr).collect())
 }
 
 impl Lookups {
@@ -56,7 +71,9 @@ impl Lookups {
         self.join(name, waiter, resolve)?;
         let wait = if earlier.is_some() { REFRESH_WAIT } else { FIRST_WAIT };
         match tokio::time::timeout(wait, answer).await {
-            Ok(Ok(found)) => found.map_err(|(kind, why)| io::Error::new(kind, why)),
+            Ok(Ok(found)) => found.or_else(|(kind, why)| {
+                earlier.filter(|_| kind != io::ErrorKind::NotFound).ok_or_else(|| io::Error::new(kind, why))
+            }),
             _ => earlier
                 .ok_or_else(|| io::Error::new(io::ErrorKind::TimedOut, "the name server does not answer")),
         }
@@ -123,6 +140,20 @@ mod tests {
         assert_eq!(port(), 1);
         drop(silent);
         assert!((0..100).any(|_| port() == 2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_answer_is_used_while_the_name_server_fails_but_not_for_a_name_that_is_gone() {
+        static OURS: Lookups = Lookups::new();
+        // The paused clock stands still while a blocking task runs, so no lookup is late.
+        let (_running, ended) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || ended.recv());
+        let fails: Resolver = |_| Err(io::Error::other("try again"));
+        assert_eq!(OURS.look_up("db:1", fails).await.unwrap_err().to_string(), "try again");
+        let found = OURS.look_up("db:1", |_| ask_system("localhost:1")).await.unwrap();
+        assert_eq!(OURS.look_up("db:1", fails).await.unwrap(), found);
+        let gone = OURS.look_up("db:1", |_| Err(io::ErrorKind::NotFound.into())).await;
+        assert_eq!(gone.unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 
     #[tokio::test]
