@@ -124,6 +124,11 @@ impl Reason {
         self.name == storage::DISK_STALLED
     }
 
+    /// Whether it is about the node that finds it, and not about another one or the whole cluster.
+    pub fn is_about_own_node(&self) -> bool {
+        matches!(self.check, Check::Node(_))
+    }
+
     /// Whether the status of one node shows this reason by itself.
     pub fn applies_to(&self, node: &NodeStatus) -> bool {
         matches!(self.check, Check::Node(check) if check(node).is_some())

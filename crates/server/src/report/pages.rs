@@ -98,9 +98,9 @@ fn labels() -> String {
 /// The alert rules, as Prometheus reads them. A JSON text is a YAML text too.
 pub(super) fn rules() -> String {
     let mut text = String::from(RULES_HEAD);
-    for Alert { name, severity, meaning, action, expr, duration } in alerts() {
-        let summary = format!("{{{{ $labels.instance }}}}: {meaning}");
-        let [expr, summary, action] = [expr.as_str(), &summary, action].map(Value::from);
+    for alert in alerts() {
+        let Alert { name, severity, action, duration, .. } = alert;
+        let [expr, summary, action] = [alert.expr.as_str(), &alert.summary(), action].map(Value::from);
         let _ = write!(
             text,
             "      - alert: {name}\n        expr: {expr}\n        for: {duration}\n        labels:\n          \

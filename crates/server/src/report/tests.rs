@@ -121,6 +121,33 @@ fn alert_rules_ask_for_metrics_and_label_values_that_exist() {
 }
 
 #[test]
+fn a_summary_begins_with_what_its_alert_is_about_and_uses_no_label_that_the_rule_drops() {
+    for (name, before, after) in [
+        ("QuoratePeerDown", "{{ $labels.peer }}: ", " Reported by {{ $labels.instance }}."),
+        ("QuorateNodeSlow", "{{ $labels.peer }}: ", ""),
+        ("QuorateHintsWait", "{{ $labels.target }}: ", " Reported by {{ $labels.instance }}."),
+        ("QuorateQuotaReached", "{{ $labels.keyspace }}: ", " Reported by {{ $labels.instance }}."),
+        ("QuorateMemberLost", "", " Reported by {{ $labels.instance }}."),
+        ("QuorateMovesWait", "", " Reported by {{ $labels.instance }}."),
+        ("QuorateBackupOld", "", ""),
+        ("QuorateDiskFills", "{{ or $labels.instance $labels.job }}: ", ""),
+        ("QuorateLimitHit", "{{ or $labels.instance $labels.job }}, {{ $labels.limit }}: ", ""),
+    ] {
+        let alert = alerts().find(|alert| alert.name == name).unwrap();
+        assert_eq!(alert.summary(), [before, alert.meaning, after].concat());
+    }
+    for alert in alerts() {
+        let listed = |word| Some(alert.expr.split_once(word)?.1.split_once(')')?.0);
+        for action in alert.summary().split("{{").skip(1) {
+            let label = action.split("$labels.").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
+            let is_dropped = listed(" by (").is_some_and(|kept| !kept.contains(label))
+                || listed(" without (").is_some_and(|dropped| dropped.contains(label));
+            assert!(!is_dropped, "{} drops {label}", alert.name);
+        }
+    }
+}
+
+#[test]
 fn the_page_the_rules_and_the_dashboard_match_the_tables() {
     let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     let files = [
