@@ -95,7 +95,7 @@ fn new_formats_wait_for_the_finish_which_needs_every_member_upgraded_but_not_run
         cluster.await_log(k, "the upgrade is finished");
         cluster.await_eq(|| manifest_version(&cluster, k), &3);
     }
-    await_output(&cluster, "upgrade finish", "the upgrade is finished");
+    await_output(&cluster, "upgrade finish", "the upgrade is finished, so nodes must run 0.8.0 or later");
 }
 
 #[test]

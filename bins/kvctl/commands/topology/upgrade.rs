@@ -1,7 +1,7 @@
 //! `upgrade`: the release of each member, and the finish.
 
 use quorate_status::ClusterStatus;
-use quorate_wire::internal::{PROTOCOL_ENTRIES, PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED};
+use quorate_wire::internal::{PROTOCOL_ENTRIES, PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED, release_of};
 use quorate_wire::{ClusterChange, Figure, LabelledFigure, PROTOCOL_SET_ASIDE};
 use serde_json::json;
 
@@ -65,10 +65,11 @@ fn render(cluster: &ClusterStatus) -> Answer {
     }
     let waiting = STORED.iter().filter(|(protocol, _)| cluster.floor() < Some((*protocol).into()));
     let waiting: Vec<_> = waiting.map(|(_, what)| *what).collect();
+    let oldest = release_of(cluster.floor().unwrap_or_default());
     let state = match cluster.upgrade_note() {
         Some(note) => format!("{note}\nthese wait for `kvctl upgrade finish`: {}", waiting.join(", ")),
         None if is_finished(cluster) => {
-            "the upgrade is finished, and nodes of older releases are refused".to_owned()
+            format!("the upgrade is finished, so nodes must run {oldest} or later")
         }
         None => "there is nothing to finish until all members run this release".to_owned(),
     };
