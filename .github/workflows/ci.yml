@@ -64,7 +64,7 @@ jobs:
           git config --global --add safe.directory "$PWD"
           rustup component add clippy rustfmt
           .ci/tools
-          apt-get install -qq --no-install-recommends default-jdk-headless jq libfaketime maven nftables strace
+          apt-get install -qq --no-install-recommends default-jdk-headless jq libfaketime maven nftables strace valgrind
       - if: endsWith(matrix.command, 'sanitizer')
         run: rustup toolchain install nightly --profile minimal
       - run: ${{ matrix.command }}
