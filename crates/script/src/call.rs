@@ -1,6 +1,7 @@
 //! `redis.call` and `redis.pcall`: passes Lua's values to a command, and its reply back, by the rules of Redis.
 //!
 //! Scripts spend most of their time here, so this uses Luau's C interface: mlua's conversions take longer than most commands.
+//! They check the limits themselves, and look up their line only for an error.
 //! Luau raises errors as C++ exceptions, which pass through these functions and drop their variables.
 
 use std::ffi::{CStr, c_int};
@@ -14,14 +15,26 @@ use quorate_types::collection::parse_score;
 use smallvec::SmallVec;
 
 use crate::errors::{note_refusal, with_code};
-use crate::limits::Stop;
+use crate::hooks::{check_call, note_line};
+use crate::limits::{Stop, VALUES_MAX};
 use crate::replies::double_text;
 use crate::running::{IS_LARGE_RUN, USES_RESP3, check_time, share_memory, stop, with_host};
+use crate::stack::{push_string, string_at};
 
 /// The longest text of a number, unless it is a tiny fraction.
 const NUMBER_BYTES: usize = 24;
 /// Whole numbers below this size are passed without an exponent.
 const INTEGER_LIMIT: f64 = i64::MAX as f64;
+
+/// Commands with up to this many words need no allocation for their positions.
+const USUAL_WORDS_MAX: usize = 16;
+
+/// An argument of a command, as the script has passed it.
+enum Word<'a> {
+    Text(&'a [u8]),
+    Number(f64),
+    Invalid,
+}
 
 /// `redis.call`, which raises the error of a command.
 pub(crate) fn raising(lua: &Lua) -> Result<Function> {
@@ -42,6 +55,7 @@ unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
     unsafe {
         match run_command(state) {
             Reply::Error(error) => {
+                note_line(state);
                 ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1));
                 push_string(state, error.as_bytes());
                 ffi::lua_call(state, 1, 1);
@@ -59,7 +73,7 @@ unsafe extern "C-unwind" fn pcall(state: *mut lua_State) -> c_int {
 }
 
 /// Runs the command whose words are on the stack. If that stops the script, the reply does not matter, because the next
-/// instruction fails.
+/// check fails.
 ///
 /// # Safety
 ///
@@ -93,36 +107,44 @@ unsafe fn run_command(state: *mut lua_State) -> Reply {
     }
 }
 
-/// The values on the stack as the arguments of a command, if all are strings or numbers.
+/// The values on the stack as the arguments of a command, if all are strings or numbers. It raises the error of a limit.
 ///
 /// # Safety
 ///
 /// As for [`run_command`].
-unsafe fn words(state: *mut lua_State) -> Option<(Bytes, SmallVec<[Span; 8]>)> {
+unsafe fn words(state: *mut lua_State) -> Option<(Bytes, SmallVec<[Span; USUAL_WORDS_MAX]>)> {
+    let (mut words, mut bytes, mut numbers) = (SmallVec::<[Word<'_>; USUAL_WORDS_MAX]>::new(), 0, 0);
     // SAFETY: the indexes are those of the arguments, and a string stays valid while it is on the stack.
     unsafe {
-        let (count, mut bytes) = (ffi::lua_gettop(state), 0);
-        for index in 1..=count {
-            bytes += match ffi::lua_type(state, index) {
-                ffi::LUA_TSTRING => ffi::lua_objlen(state, index),
-                ffi::LUA_TNUMBER => NUMBER_BYTES,
-                _ => return None,
-            };
+        let count = ffi::lua_gettop(state);
+        for index in (1..=count).take(VALUES_MAX) {
+            words.push(match ffi::lua_type(state, index) {
+                ffi::LUA_TSTRING => {
+                    let text = string_at(state, index);
+                    bytes += text.len();
+                    Word::Text(text)
+                }
+                ffi::LUA_TNUMBER => {
+                    numbers += 1;
+                    Word::Number(ffi::lua_tonumber(state, index))
+                }
+                _ => Word::Invalid,
+            });
         }
-        let (mut frame, mut spans) = (Vec::with_capacity(bytes), SmallVec::with_capacity(count as usize));
-        for index in 1..=count {
-            let from = frame.len() as u32;
-            if ffi::lua_type(state, index) == ffi::LUA_TNUMBER {
-                append_number(&mut frame, ffi::lua_tonumber(state, index));
-            } else {
-                let mut len = 0;
-                let start = ffi::lua_tolstring(state, index, &raw mut len);
-                frame.extend_from_slice(std::slice::from_raw_parts(start.cast(), len));
-            }
-            spans.push((from, frame.len() as u32));
-        }
-        Some((frame.into(), spans))
+        check_call(state, count, bytes);
     }
+    let mut frame = Vec::with_capacity(bytes + numbers * NUMBER_BYTES);
+    let mut spans = SmallVec::with_capacity(words.len());
+    for word in &words {
+        let from = frame.len() as u32;
+        match word {
+            Word::Text(text) => frame.extend_from_slice(text),
+            Word::Number(number) => append_number(&mut frame, *number),
+            Word::Invalid => return None,
+        }
+        spans.push((from, frame.len() as u32));
+    }
+    Some((frame.into(), spans))
 }
 
 fn append_number(frame: &mut Vec<u8>, number: f64) {
@@ -180,14 +202,6 @@ unsafe fn push(state: *mut lua_State, reply: Reply) {
             }
         }
     }
-}
-
-/// # Safety
-///
-/// As for [`push`].
-unsafe fn push_string(state: *mut lua_State, bytes: &[u8]) {
-    // SAFETY: the caller guarantees the state, and Luau copies the bytes.
-    unsafe { ffi::lua_pushlstring_(state, bytes.as_ptr().cast(), bytes.len()) }
 }
 
 /// Replaces the value on top of the stack by a table that has it in the field `name`.

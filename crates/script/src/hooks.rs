@@ -1,9 +1,9 @@
 //! Makes the virtual machine check the limits. This needs parts of Luau's C interface that mlua does not wrap.
 //!
 //! Luau's own interrupt fires only at calls, at loops and in patterns. That is not enough with long strings: one comparison or
-//! addition of them takes milliseconds, and a script can have thousands in a row. So once the machine has allocated a large block,
+//! addition of them takes milliseconds, and a script can have thousands in a row. So once a script has allocated a large block,
 //! the time is also checked before each instruction, which makes scripts several times slower. It is always checked before each
-//! function of the library.
+//! function of the library. No check skips the clock, because the instructions between two checks can already take long.
 //!
 //! Luau raises errors as C++ exceptions, which may pass through `C-unwind` functions.
 
@@ -17,7 +17,11 @@ use crate::running::{LINE, check_limits, check_time};
 
 const STOPPED: &CStr = c"the script was stopped";
 /// With shorter strings, even the longest script can't go on for more than about half a second without an interrupt.
-const LARGE_BYTES_MIN: usize = 4 << 10;
+/// A large table counts too, because adding one key can make Luau go through all its elements.
+pub(crate) const LARGE_BYTES_MIN: usize = 4 << 10;
+/// The category of the memory that scripts allocate. The main stack and the index of all strings have another one. They grow
+/// again after each collection, but their size makes no instruction slow.
+const SCRIPT_MEMORY: u8 = 1;
 /// The frames of the library that can lie above the line of a script.
 const LIBRARY_FRAMES_MAX: c_int = 8;
 
@@ -29,6 +33,7 @@ pub(crate) fn install(lua: &Lua) -> Result<()> {
             (*callbacks).onallocate = Some(on_allocate);
             (*callbacks).interrupt = Some(on_interrupt);
             ffi::lua_singlestep(state, 1);
+            ffi::lua_setmemcat(state, SCRIPT_MEMORY.into());
         })
     }
 }
@@ -70,7 +75,7 @@ pub(crate) fn line_handler(lua: &Lua) -> Result<Function> {
 /// # Safety
 ///
 /// Luau must have called the caller with `state`.
-unsafe fn note_line(state: *mut lua_State) {
+pub(crate) unsafe fn note_line(state: *mut lua_State) {
     // SAFETY: the caller guarantees the state, and all fields of the position are numbers or pointers.
     unsafe {
         let mut position: lua_Debug = std::mem::zeroed();
@@ -89,11 +94,11 @@ unsafe extern "C-unwind" fn on_allocate(
     _: *mut c_void,
     _: usize,
     bytes: usize,
-    _: u8,
+    category: u8,
     _: c_int,
     _: c_int,
 ) {
-    if bytes >= LARGE_BYTES_MIN {
+    if bytes >= LARGE_BYTES_MIN && category == SCRIPT_MEMORY {
         // SAFETY: Luau passes a valid state, and reads this callback anew before each instruction.
         unsafe { (*ffi::lua_callbacks(state)).debugstep = Some(on_instruction) };
     }
@@ -118,14 +123,8 @@ unsafe extern "C-unwind" fn call_checked(state: *mut lua_State) -> c_int {
     unsafe {
         note_line(state);
         let count = ffi::lua_gettop(state);
-        if count as usize > VALUES_MAX {
-            raise(state, c"too many arguments");
-        }
-        // One long string can be passed thousands of times, and the function may copy or parse each of them.
         let strings = (1..=count).filter(|index| ffi::lua_type(state, *index) == ffi::LUA_TSTRING);
-        if check_limits(strings.map(|index| ffi::lua_objlen(state, index)).sum()).is_err() {
-            raise(state, STOPPED);
-        }
+        check_call(state, count, strings.map(|index| ffi::lua_objlen(state, index)).sum());
         ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1));
         ffi::lua_insert(state, 1);
         ffi::lua_call(state, count, ffi::LUA_MULTRET);
@@ -133,6 +132,24 @@ unsafe extern "C-unwind" fn call_checked(state: *mut lua_State) -> c_int {
             raise(state, c"too many results to unpack");
         }
         ffi::lua_gettop(state)
+    }
+}
+
+/// Raises an error unless a function of the library may run with `count` arguments, whose strings have `bytes` together.
+///
+/// # Safety
+///
+/// As for [`raise`].
+pub(crate) unsafe fn check_call(state: *mut lua_State, count: c_int, bytes: usize) {
+    // SAFETY: the caller guarantees the state.
+    unsafe {
+        if count as usize > VALUES_MAX {
+            raise(state, c"too many arguments");
+        }
+        // One long string can be passed thousands of times, and the function may copy or parse each of them.
+        if check_limits(bytes).is_err() {
+            raise(state, STOPPED);
+        }
     }
 }
 
@@ -163,5 +180,22 @@ mod tests {
         assert_eq!([100, LARGE_BYTES_MIN, 100].map(steps_after), [false, true, true]);
         end_stepping(&lua).unwrap();
         assert_eq!([100, LARGE_BYTES_MIN].map(steps_after), [false, true]);
+    }
+
+    #[test]
+    fn large_values_make_it_check_each_instruction_and_many_small_ones_do_not() {
+        for (source, expected) in [
+            ("local list for i = 1, 5000 do list = {list, 'job:' .. i} end", false),
+            ("local function f(n) return n > 0 and not f(n - 1) end f(1000)", false),
+            ("local t = {} for i = 1, 500 do t[i] = i end", true),
+            ("local t = {} for i = 1, 500 do t[-i] = i end", true),
+            ("local s = 'x' for _ = 1, 12 do s = s .. s end", true),
+            ("coroutine.wrap(function(n) return string.rep('x', n) end)(5000)", true),
+        ] {
+            let lua = Lua::new();
+            install(&lua).unwrap();
+            lua.load(source).exec().unwrap();
+            assert_eq!(is_stepping(&lua).unwrap(), expected, "{source}");
+        }
     }
 }

@@ -17,7 +17,7 @@ use crate::{compiler, running};
 
 thread_local! {
     /// A sandbox can't move to another thread, but an [`Interpreter`] can.
-    static SANDBOX: Cell<Option<Box<Sandbox>>> = const { Cell::new(None) };
+    pub(crate) static SANDBOX: Cell<Option<Box<Sandbox>>> = const { Cell::new(None) };
 }
 
 /// The interpreter of one shard.

@@ -48,6 +48,7 @@ mod redis;
 mod replies;
 mod running;
 mod sandbox;
+mod stack;
 mod structs;
 mod syntax;
 #[cfg(test)]

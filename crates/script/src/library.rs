@@ -180,6 +180,9 @@ pub(crate) fn seal(lua: &Lua) -> Result<()> {
     let globals = lua.globals();
     let metatable = lua.create_table_from([("__index", lua.create_function(missing_global)?)])?;
     globals.set_metatable(Some(metatable.clone()))?;
+    // These two check the limits themselves.
+    let redis: Table = globals.get("redis")?;
+    let commands: [Function; 2] = [redis.get("call")?, redis.get("pcall")?];
     // The libraries include `_G`.
     let libraries = entries(&globals)?.into_iter().filter_map(|(_, value)| value.as_table().cloned());
     // One that has two names is sealed once.
@@ -188,6 +191,7 @@ pub(crate) fn seal(lua: &Lua) -> Result<()> {
         for (name, value) in entries(&table)? {
             if let Value::Function(function) = value
                 && !UNCHECKED.iter().any(|unchecked| name == *unchecked)
+                && !commands.contains(&function)
             {
                 table.set(name, hooks::checked(lua, function)?)?;
             }
@@ -209,11 +213,14 @@ fn missing_global(_: &Lua, args: (Value, LuaString)) -> Result<()> {
 
 /// Adds a result of a function. mlua keeps results outside the limited memory, so their number is checked as they are made.
 pub(crate) fn push_result(results: &mut MultiValue, value: Value) -> Result<()> {
-    if results.len() == VALUES_MAX {
-        return Err(Error::runtime("too many results to unpack"));
-    }
+    check_room_for_result(results.len())?;
     results.push_back(value);
     Ok(())
+}
+
+/// Fails if no result may follow `count` others.
+pub(crate) fn check_room_for_result(count: usize) -> Result<()> {
+    if count < VALUES_MAX { Ok(()) } else { Err(Error::runtime("too many results to unpack")) }
 }
 
 /// Calls `function`. The message of an error is cut short, because mlua keeps it outside the limited memory.

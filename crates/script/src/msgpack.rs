@@ -1,12 +1,14 @@
 //! The library `cmsgpack`. As in Redis, it knows neither the binary types of MessagePack nor its extensions.
 
+use mlua::ffi::{self, lua_State};
 use mlua::{Error, IntoLua, Lua, LuaString, MultiValue, Result, Table, Value};
 use rmp::{Marker, encode};
 
 use crate::errors::too_deep;
-use crate::library::{as_number, push_result};
+use crate::library::{as_number, check_room_for_result};
 use crate::limits::DEPTH_MAX;
 use crate::running::{check_limits, check_time};
+use crate::stack;
 
 /// A table within this many others is packed as nil, so that one which contains itself can be packed.
 const PACKED_DEPTH_MAX: usize = 16;
@@ -96,13 +98,21 @@ fn unpack(lua: &Lua, data: &[u8], count: i32, offset: i32) -> Result<MultiValue>
             "Invalid request to unpack with offset of {offset} and limit of {count}."
         )));
     };
-    let (mut reader, mut values) = (Reader { lua, rest }, MultiValue::new());
-    let wants_all = (count, offset) == (0, 0);
-    while !reader.rest.is_empty() && (wants_all || values.len() < count as usize) {
-        push_result(&mut values, reader.value(0)?)?;
-    }
+    let (wants_all, mut rest) = ((count, offset) == (0, 0), rest);
+    let read = |state| {
+        let (mut reader, mut values) = (Reader { state, rest }, 0);
+        while !reader.rest.is_empty() && (wants_all || values < count as usize) {
+            reader.value(0)?;
+            check_room_for_result(values)?;
+            values += 1;
+        }
+        rest = reader.rest;
+        Ok(())
+    };
+    // SAFETY: the reader ends with this call, and does not panic.
+    let mut values: MultiValue = unsafe { stack::with(lua, (), read) }?;
     if !wants_all {
-        let end = if reader.rest.is_empty() { -1.0 } else { (data.len() - reader.rest.len()) as f64 };
+        let end = if rest.is_empty() { -1.0 } else { (data.len() - rest.len()) as f64 };
         values.push_front(end.into_lua(lua)?);
     }
     Ok(values)
@@ -110,8 +120,19 @@ fn unpack(lua: &Lua, data: &[u8], count: i32, offset: i32) -> Result<MultiValue>
 
 /// Builds Lua's values while it reads, so that they count as the script's memory. It never trusts a length.
 struct Reader<'a> {
-    lua: &'a Lua,
+    /// That of [`stack::with`], within which the reader lives.
+    state: *mut lua_State,
     rest: &'a [u8],
+}
+
+/// What a marker and its number stand for.
+enum Item<'a> {
+    Nil,
+    Boolean(bool),
+    Number(f64),
+    Text(&'a [u8]),
+    Array(u64),
+    Map(u64),
 }
 
 impl<'a> Reader<'a> {
@@ -123,8 +144,7 @@ impl<'a> Reader<'a> {
         Ok(self.take(length)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value> {
-        check_time()?;
+    fn item(&mut self) -> Result<Item<'a>> {
         let marker = Marker::from_u8(self.take(1)?[0]);
         let bits = match marker {
             Marker::FixPos(bits) | Marker::FixStr(bits) | Marker::FixArray(bits) | Marker::FixMap(bits) => {
@@ -139,47 +159,52 @@ impl<'a> Reader<'a> {
                 self.unsigned(4)?
             }
             Marker::U64 | Marker::I64 | Marker::F64 => self.unsigned(8)?,
-            Marker::Null => return Ok(Value::Nil),
-            Marker::True | Marker::False => return Ok(Value::Boolean(marker == Marker::True)),
+            Marker::Null => return Ok(Item::Nil),
+            Marker::True | Marker::False => return Ok(Item::Boolean(marker == Marker::True)),
             _ => return Err(Error::runtime("Bad data format in input.")),
         };
         Ok(match marker {
-            Marker::FixStr(_) | Marker::Str8 | Marker::Str16 | Marker::Str32 => {
-                Value::String(self.lua.create_string(self.take(bits)?)?)
-            }
-            Marker::FixArray(_) | Marker::Array16 | Marker::Array32 => {
-                self.table(bits, depth + 1, |_, index| Ok(Value::Number(index as f64)))?
-            }
-            Marker::FixMap(_) | Marker::Map16 | Marker::Map32 => {
-                self.table(bits, depth + 1, |reader, _| reader.value(depth + 1))?
-            }
-            Marker::FixNeg(_) | Marker::I8 => Value::Number((bits as i8).into()),
-            Marker::I16 => Value::Number((bits as i16).into()),
-            Marker::I32 => Value::Number((bits as i32).into()),
-            Marker::F32 => Value::Number(f32::from_bits(bits as u32).into()),
-            Marker::F64 => Value::Number(f64::from_bits(bits)),
+            Marker::FixStr(_) | Marker::Str8 | Marker::Str16 | Marker::Str32 => Item::Text(self.take(bits)?),
+            Marker::FixArray(_) | Marker::Array16 | Marker::Array32 => Item::Array(bits),
+            Marker::FixMap(_) | Marker::Map16 | Marker::Map32 => Item::Map(bits),
+            Marker::FixNeg(_) | Marker::I8 => Item::Number((bits as i8).into()),
+            Marker::I16 => Item::Number((bits as i16).into()),
+            Marker::I32 => Item::Number((bits as i32).into()),
+            Marker::F32 => Item::Number(f32::from_bits(bits as u32).into()),
+            Marker::F64 => Item::Number(f64::from_bits(bits)),
             // Redis reads an unsigned integer from 2⁶³ up as a negative one.
-            _ => Value::Number(bits.cast_signed() as f64),
+            _ => Item::Number(bits.cast_signed() as f64),
         })
     }
 
-    fn table(
-        &mut self,
-        length: u64,
-        depth: usize,
-        key: impl Fn(&mut Self, u64) -> Result<Value>,
-    ) -> Result<Value> {
-        if depth > DEPTH_MAX {
-            return Err(too_deep());
-        }
-        let table = self.lua.create_table()?;
-        for index in 1..=length {
-            let key = key(self, index)?;
-            if key.is_nil() || key.as_number().is_some_and(f64::is_nan) {
-                return Err(Error::runtime("table index is nil or NaN"));
+    /// Pushes the next value, and returns whether it can be the key of a table.
+    fn value(&mut self, depth: usize) -> Result<bool> {
+        check_time()?;
+        let (state, item) = (self.state, self.item()?);
+        // SAFETY: the state is valid, and the first call makes room for a value and an index. A table is below each of its pairs.
+        unsafe {
+            ffi::lua_rawcheckstack(state, 2);
+            match item {
+                Item::Nil => ffi::lua_pushnil(state),
+                Item::Boolean(flag) => ffi::lua_pushboolean(state, flag.into()),
+                Item::Number(number) => ffi::lua_pushnumber(state, number),
+                Item::Text(text) => stack::push_string(state, text),
+                Item::Array(_) | Item::Map(_) if depth == DEPTH_MAX => return Err(too_deep()),
+                Item::Array(length) | Item::Map(length) => {
+                    // A size in advance would change the order of `pairs`.
+                    ffi::lua_createtable(state, 0, 0);
+                    for index in 1..=length {
+                        if matches!(item, Item::Array(_)) {
+                            ffi::lua_pushnumber(state, index as f64);
+                        } else if !self.value(depth + 1)? {
+                            return Err(Error::runtime("table index is nil or NaN"));
+                        }
+                        self.value(depth + 1)?;
+                        ffi::lua_rawset(state, -3);
+                    }
+                }
             }
-            table.raw_set(key, self.value(depth)?)?;
         }
-        Ok(Value::Table(table))
+        Ok(!matches!(item, Item::Nil) && !matches!(item, Item::Number(number) if number.is_nan()))
     }
 }

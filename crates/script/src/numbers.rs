@@ -22,7 +22,15 @@ pub(crate) struct NumberText {
 impl NumberText {
     /// `number` with at most `digits` significant digits, in the format `%g` of C.
     pub(crate) fn new(number: f64, digits: i32) -> NumberText {
-        let mut bytes = [0; 32];
+        let (mut bytes, mut buffer, integer) = ([0; 32], itoa::Buffer::new(), number as i64);
+        // Most numbers are integers that keep all their digits, and C takes ten times as long for them.
+        if (integer as f64).to_bits() == number.to_bits()
+            && let text = buffer.format(integer).as_bytes()
+            && text.len() <= digits as usize
+        {
+            bytes[..text.len()].copy_from_slice(text);
+            return NumberText { bytes, length: text.len() };
+        }
         // SAFETY: the format takes an `int` and a `double`, and no more than the given size is written.
         let length = unsafe {
             libc::snprintf(bytes.as_mut_ptr().cast(), bytes.len(), c"%.*g".as_ptr(), digits, number)

@@ -1,14 +1,17 @@
 //! Converts the result of a script to a reply, by the rules of Redis.
 
+use std::ffi::{CStr, c_int};
+
 use bytes::Bytes;
-use mlua::{IntoLua, Lua, Result, Table, Value};
+use mlua::ffi::{self, lua_State};
+use mlua::{IntoLua, Lua, Result, Value};
 use quorate_commands::Reply;
 use quorate_types::collection::score_text;
 
 use crate::errors::one_line;
-use crate::library::as_number;
 use crate::limits::{DEPTH_MAX, Excess, Stop};
 use crate::running::{USES_RESP3, check_limits, stop};
+use crate::stack::{self, string_at};
 
 /// A table with one field, whose name gives the type of a reply.
 pub(crate) fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> Result<Value> {
@@ -16,12 +19,19 @@ pub(crate) fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> Result<Value>
 }
 
 /// The result of a script as its client gets it.
-pub(crate) fn from_lua(value: &Value) -> Result<Reply> {
-    ReplyBuilder { bytes: 0 }.value(value, 0)
+pub(crate) fn from_lua(lua: &Lua, value: &Value) -> Result<Reply> {
+    let mut reply = Reply::Null;
+    // SAFETY: the builder ends with this call, finds the value on the stack, and does not panic.
+    unsafe {
+        stack::with::<()>(lua, value, |state| ReplyBuilder { state, bytes: 0 }.pop(0).map(|it| reply = it))?;
+    }
+    Ok(reply)
 }
 
 /// Counts the size of a reply, which can be far larger than the script's memory, because tables can share their elements.
 struct ReplyBuilder {
+    /// That of [`stack::with`], within which the builder lives.
+    state: *mut lua_State,
     bytes: usize,
 }
 
@@ -31,20 +41,37 @@ impl ReplyBuilder {
         check_limits(self.bytes)
     }
 
-    fn value(&mut self, value: &Value, depth: usize) -> Result<Reply> {
+    /// Removes the value on top of the stack, and converts it.
+    ///
+    /// # Safety
+    ///
+    /// There must be such a value.
+    unsafe fn pop(&mut self, depth: usize) -> Result<Reply> {
         self.count(size_of::<Reply>())?;
-        Ok(match value {
-            Value::Boolean(flag) if USES_RESP3.get() => Reply::Boolean(*flag),
-            Value::Boolean(true) => Reply::Integer(1),
-            Value::String(text) => {
-                let text = text.as_bytes();
-                self.count(text.len())?;
-                Reply::Bulk(Bytes::copy_from_slice(&text))
-            }
-            Value::Table(_) if depth == DEPTH_MAX => return Err(stop(Stop::Excess(Excess::Depth))),
-            Value::Table(table) => self.table(table, depth + 1)?,
-            other => as_number(other).map_or(Reply::Null, |number| Reply::Integer(number as i64)),
-        })
+        let state = self.state;
+        // SAFETY: the caller guarantees the value. It is read as its own type, and is removed only after that.
+        unsafe {
+            let reply = match ffi::lua_type(state, -1) {
+                ffi::LUA_TBOOLEAN if USES_RESP3.get() => Reply::Boolean(ffi::lua_toboolean(state, -1) != 0),
+                ffi::LUA_TBOOLEAN if ffi::lua_toboolean(state, -1) != 0 => Reply::Integer(1),
+                ffi::LUA_TNUMBER => Reply::Integer(ffi::lua_tonumber(state, -1) as i64),
+                ffi::LUA_TSTRING => {
+                    let text = string_at(state, -1);
+                    self.count(text.len())?;
+                    Reply::Bulk(Bytes::copy_from_slice(text))
+                }
+                ffi::LUA_TTABLE if depth == DEPTH_MAX => return Err(stop(Stop::Excess(Excess::Depth))),
+                ffi::LUA_TTABLE => {
+                    let table = ffi::lua_gettop(state);
+                    let reply = self.table(table, depth + 1)?;
+                    ffi::lua_settop(state, table);
+                    reply
+                }
+                _ => Reply::Null,
+            };
+            ffi::lua_pop(state, 1);
+            Ok(reply)
+        }
     }
 
     fn line(&mut self, text: &[u8]) -> Result<String> {
@@ -52,28 +79,48 @@ impl ReplyBuilder {
         self.count(line.len()).map(|()| line)
     }
 
-    fn table(&mut self, table: &Table, depth: usize) -> Result<Reply> {
-        if let Value::String(text) = table.raw_get("err")? {
-            self.line(&text.as_bytes()).map(Reply::Error)
-        } else if let Value::String(text) = table.raw_get("ok")? {
-            Ok(Reply::Status(self.line(&text.as_bytes())?.into()))
-        } else if let Some(number) = as_number(&table.raw_get("double")?) {
-            Ok(Reply::Double(double_text(number).into()))
-        } else if let Value::Table(map) = table.raw_get("map")? {
-            let pair = |pair: Result<(Value, Value)>| {
-                let (key, value) = pair?;
-                Ok((self.value(&key, depth)?, self.value(&value, depth)?))
+    /// Converts the table at the index `table`, and leaves further values above it.
+    ///
+    /// # Safety
+    ///
+    /// The table must be on top of the stack.
+    unsafe fn table(&mut self, table: c_int, depth: usize) -> Result<Reply> {
+        let state = self.state;
+        // SAFETY: the caller guarantees the table, and the first call makes room for five fields and a pair.
+        // `has` leaves its field on top, and each turn of a loop removes what it has pushed.
+        unsafe {
+            ffi::lua_rawcheckstack(state, 7);
+            let has = |name: &CStr, kind| ffi::lua_rawgetfield(state, table, name.as_ptr()) == kind;
+            let mut position = 0;
+            let mut push_pair = || {
+                position = ffi::lua_rawiter(state, -1, position);
+                position >= 0
             };
-            map.pairs().map(pair).collect::<Result<_>>().map(Reply::Map)
-        } else if let Value::Table(set) = table.raw_get("set")? {
-            let members = set.pairs::<Value, Value>().map(|pair| self.value(&pair?.0, depth));
-            members.collect::<Result<_>>().map(Reply::Set)
-        } else {
-            table
-                .sequence_values()
-                .map(|item| self.value(&item?, depth))
-                .collect::<Result<_>>()
-                .map(Reply::Array)
+            if has(c"err", ffi::LUA_TSTRING) {
+                self.line(string_at(state, -1)).map(Reply::Error)
+            } else if has(c"ok", ffi::LUA_TSTRING) {
+                Ok(Reply::Status(self.line(string_at(state, -1))?.into()))
+            } else if has(c"double", ffi::LUA_TNUMBER) {
+                Ok(Reply::Double(double_text(ffi::lua_tonumber(state, -1)).into()))
+            } else if has(c"map", ffi::LUA_TTABLE) {
+                let mut pairs = Vec::new();
+                while push_pair() {
+                    ffi::lua_insert(state, -2);
+                    pairs.push((self.pop(depth)?, self.pop(depth)?));
+                }
+                Ok(Reply::Map(pairs))
+            } else if has(c"set", ffi::LUA_TTABLE) {
+                let mut members = Vec::new();
+                while push_pair() {
+                    ffi::lua_pop(state, 1);
+                    members.push(self.pop(depth)?);
+                }
+                Ok(Reply::Set(members))
+            } else {
+                let indexes =
+                    (1..c_int::MAX).take_while(|at| ffi::lua_rawgeti_(state, table, *at) != ffi::LUA_TNIL);
+                indexes.map(|_| self.pop(depth)).collect::<Result<_>>().map(Reply::Array)
+            }
         }
     }
 }

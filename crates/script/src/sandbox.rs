@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use mlua::chunk::ChunkMode;
-use mlua::{Function, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value};
+use mlua::ffi::{self, lua_State};
+use mlua::{Function, Lua, LuaOptions, Result, StdLib, Value};
 use quorate_commands::{self as commands, Code, Reply, Script};
 
 use crate::limits::Stop;
 use crate::running::{LINE, check_limits, limit_reply, memory_bytes_max, stop};
-use crate::{bit, errors, hooks, json, library, msgpack, redis, replies, structs};
+use crate::{bit, errors, hooks, json, library, msgpack, redis, replies, stack, structs, syntax};
 
 /// For mlua, a memory limit of zero means none.
 const UNLIMITED: usize = 0;
@@ -22,14 +23,15 @@ const LIMITS_OF_LUAU: [&str; 2] = ["stack overflow", "pattern too complex"];
 pub(crate) struct Sandbox {
     /// The compiled scripts, by the SHA-1 of their sources.
     functions: BTreeMap<[u8; 20], Function>,
-    globals: Table,
     /// Luau's own `xpcall` and its handler, which return the value of an error unchanged.
     xpcall: Function,
     line_handler: Function,
     /// The runs until it tries to do without the check before each instruction.
     runs_left: u32,
+    /// Whether a compiled script contains a long string. No collection frees that, so the check stays.
+    has_long_constant: bool,
     json_settings: Rc<Cell<json::Settings>>,
-    lua: Lua,
+    pub(crate) lua: Lua,
 }
 
 impl Sandbox {
@@ -53,10 +55,10 @@ impl Sandbox {
         hooks::install(&lua)?;
         Ok(Sandbox {
             functions: BTreeMap::new(),
-            globals,
             xpcall,
             line_handler,
             runs_left: 0,
+            has_long_constant: false,
             json_settings,
             lua,
         })
@@ -75,6 +77,7 @@ impl Sandbox {
     pub(crate) fn load(&mut self, script: &Script, bytecode: &[u8]) -> Result<()> {
         let chunk = self.lua.load(bytecode).set_name("=user_script").set_mode(ChunkMode::Binary);
         self.functions.insert(script.sha, chunk.into_function()?);
+        self.has_long_constant |= syntax::token_bytes_max(&script.source) >= hooks::LARGE_BYTES_MIN;
         Ok(())
     }
 
@@ -85,14 +88,12 @@ impl Sandbox {
         keys: &[&[u8]],
         arguments: &[bytes::Bytes],
     ) -> Result<Reply> {
-        if self.runs_left == 0 && hooks::is_stepping(&self.lua)? {
-            self.assign(Value::Nil, Value::Nil)?;
+        if self.runs_left == 0 && !self.has_long_constant && hooks::is_stepping(&self.lua)? {
+            self.assign(&[], &[])?;
             hooks::end_stepping(&self.lua)?;
         }
         self.runs_left = self.runs_left.checked_sub(1).unwrap_or(RUNS_PER_COLLECTION);
-        let keys = self.strings(keys.iter())?;
-        let arguments = self.strings(arguments.iter())?;
-        self.assign(Value::Table(keys), Value::Table(arguments))?;
+        self.assign(keys, arguments)?;
         self.json_settings.set(json::Settings::default());
 
         // While a limit is set, mlua makes a protected call for each allocation. The code around the script counts for itself.
@@ -102,7 +103,7 @@ impl Sandbox {
         limit_reply(&self.lua);
 
         match ended.unwrap_or_else(|error| (false, Value::Error(Box::new(error)))) {
-            (true, result) => replies::from_lua(&result),
+            (true, result) => replies::from_lua(&self.lua, &result),
             (false, error) => {
                 let (error, line) = (errors::uncaught(&error)?, LINE.get());
                 check_limits_of_luau(&error)?;
@@ -112,21 +113,38 @@ impl Sandbox {
         }
     }
 
-    fn assign(&self, keys: Value, arguments: Value) -> Result<()> {
-        self.globals.set_readonly(false);
-        let assigned =
-            self.globals.raw_set("KEYS", keys).and_then(|()| self.globals.raw_set("ARGV", arguments));
-        self.globals.set_readonly(true);
-        assigned
+    /// Sets `KEYS` and `ARGV`. No limit on memory may be set, because the globals would stay writable if an allocation failed.
+    fn assign(&self, keys: &[&[u8]], arguments: &[bytes::Bytes]) -> Result<()> {
+        // SAFETY: this has at most three values on the stack, and each assignment takes one of the two tables from it.
+        unsafe {
+            stack::with(&self.lua, (), |state| {
+                self.push_strings(state, keys)?;
+                self.push_strings(state, arguments)?;
+                ffi::lua_setreadonly(state, ffi::LUA_GLOBALSINDEX, 0);
+                ffi::lua_rawsetfield(state, ffi::LUA_GLOBALSINDEX, c"ARGV".as_ptr());
+                ffi::lua_rawsetfield(state, ffi::LUA_GLOBALSINDEX, c"KEYS".as_ptr());
+                ffi::lua_setreadonly(state, ffi::LUA_GLOBALSINDEX, 1);
+                Ok(())
+            })
+        }
     }
 
-    fn strings(&self, strings: impl ExactSizeIterator<Item: AsRef<[u8]>>) -> Result<Table> {
-        let table = self.lua.create_table_with_capacity(strings.len(), 0)?;
-        for (index, string) in (1..).zip(strings) {
-            check_limits(self.bytes() + string.as_ref().len())?;
-            table.raw_seti(index, LuaString::wrap(string))?;
+    /// Pushes a table of `strings`.
+    ///
+    /// # Safety
+    ///
+    /// `state` must be that of [`stack::with`], with room for two more values.
+    unsafe fn push_strings(&self, state: *mut lua_State, strings: &[impl AsRef<[u8]>]) -> Result<()> {
+        // SAFETY: the caller guarantees the state, and the table is below each string.
+        unsafe {
+            ffi::lua_createtable(state, strings.len().try_into().unwrap_or(0), 0);
+            for (index, string) in (1..).zip(strings) {
+                check_limits(self.bytes() + string.as_ref().len())?;
+                stack::push_string(state, string.as_ref());
+                ffi::lua_rawseti_(state, -2, index);
+            }
         }
-        Ok(table)
+        Ok(())
     }
 }
 

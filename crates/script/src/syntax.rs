@@ -91,6 +91,11 @@ pub(crate) fn translate(source: &[u8]) -> Vec<u8> {
     luau
 }
 
+/// The length of the longest token. No string that is written in `source` is longer.
+pub(crate) fn token_bytes_max(source: &[u8]) -> usize {
+    tokens(source).iter().map(|token| token.text.len()).max().unwrap_or(0)
+}
+
 fn write_quoted(luau: &mut Vec<u8>, text: &[u8]) {
     let mut bytes = text.iter().copied();
     while let Some(byte) = bytes.next() {

@@ -1,12 +1,13 @@
 //! The language and its libraries. `tests/cluster/scripts.rs` tests the limits on a real node.
 
+mod limits;
 mod serial;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_commands::{
-    Conditions, Database, Environment, KeyState, Records, Reply, Script, Stored, run_program,
+    Conditions, Database, Environment, Finished, KeyState, Records, Reply, Script, Stored, run_program,
 };
 use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::{Instruction, Output, Program};
@@ -19,6 +20,13 @@ fn run_within(memory_bytes_max: usize, source: &str) -> String {
 }
 
 fn run_with_limits(limits: Limits, source: &str) -> String {
+    match output_of(limits, source) {
+        Output::Finished { replies, .. } => shown(&replies[0]),
+        other => format!("{other:?}"),
+    }
+}
+
+fn output_of(limits: Limits, source: &str) -> Output {
     let sha = sha1_smol::Sha1::from(source).digest().bytes();
     let script = Script {
         source: source.to_owned().into(),
@@ -33,10 +41,7 @@ fn run_with_limits(limits: Limits, source: &str) -> String {
     let mut environment = Environment::default();
     environment.interpreter = Some(Box::new(interpreter));
     let mut state = KeyState { value_bytes_max: 1 << 20, wall_ms: 1_500, ..KeyState::default() };
-    match run_program(&program, Some(b"k"), &mut state, &mut environment) {
-        Output::Finished { replies, .. } => shown(&replies[0]),
-        other => format!("{other:?}"),
-    }
+    run_program(&program, Some(b"k"), &mut state, &mut environment)
 }
 
 fn shown(reply: &Reply) -> String {
@@ -73,6 +78,10 @@ fn values_are_converted_as_in_redis() {
             "[Double(b\"1.5\") Map([(Integer(1), Integer(2))]) Set([Integer(1)])]",
         ),
         ("redis.setresp(3) return redis.call('get', 'k') == nil", "Boolean(true)"),
+        (
+            "return {{map = {{'a'}, {ok = 'b'}}}, {set = {[{3}] = 1}}, {err = 1, ok = 2, map = 3, 4}, type, cjson.null}",
+            "[Map([(Integer(1), Array([Bulk(b\"a\")])), (Integer(2), Status(\"b\"))]) Set([Array([Integer(3)])]) [:4] Null Null]",
+        ),
         ("return redis.replicate_commands()", ":1"),
         ("return redis.sha1hex('abc')", "a9993e364706816aba3e25717850c26c9cd0d89d"),
         ("return redis.sha1hex(redis.call('get', 'k'))", "da39a3ee5e6b4b0d3255bfef95601890afd80709"),
@@ -97,6 +106,57 @@ fn errors_keep_their_codes_and_are_caught_as_strings() {
         ("return x", "-ERR user_script:1: Script attempted to access nonexistent global variable 'x'"),
         ("return unpack({}, 1, 9000)", "-ERR too many results to unpack"),
     ]);
+}
+
+#[test]
+fn an_error_names_the_line_of_the_call_that_has_failed() {
+    for (failing, error) in [
+        ("redis.call('incr', 'k', 1)", "ERR Wrong number of args calling Redis command from script"),
+        ("redis.call('get', {})", "ERR Lua redis lib command arguments must be strings or integers"),
+        ("redis.call('del', 'k', unpack({}, 1, 8000))", "ERR too many arguments"),
+        ("redis.pcall('del', 'k', unpack({}, 1, 8000))", "ERR too many arguments"),
+        (r"cmsgpack.unpack('\145')", "ERR user_script:3: Missing bytes in input."),
+        (r"cmsgpack.unpack('\129\192\1')", "ERR user_script:3: table index is nil or NaN"),
+        (r"cmsgpack.unpack('\129\202\255\255\255\255\1')", "ERR user_script:3: table index is nil or NaN"),
+        (r"cmsgpack.unpack(('\1'):rep(8001))", "ERR user_script:3: too many results to unpack"),
+    ] {
+        let source = format!("local function f()\nredis.call('ping') type(1)\n{failing}\nend\nf()");
+        let output = output_of(Limits::new(Duration::from_mins(1), 32 << 20), &source);
+        let sha = sha1_smol::Sha1::from(&source).digest();
+        let Output::Finished { replies, .. } = output else { panic!("{failing}: {output:?}") };
+        assert_eq!(replies, [Reply::Error(format!("{error} script: {sha}, on @user_script:3."))]);
+    }
+}
+
+#[test]
+fn messagepack_is_unpacked_up_to_the_limits_on_depth_and_results() {
+    assert_replies(&[
+        (
+            r"local t, n = cmsgpack.unpack(('\145'):rep(128) .. '\7'), 0 while t ~= 7 do t, n = t[1], n + 1 end return n",
+            ":128",
+        ),
+        (r"return #{cmsgpack.unpack(('\1'):rep(8000))}", ":8000"),
+        (
+            r"local t = cmsgpack.unpack('\131\161a\147\1\192\195\255\194\144\2') return {t.a[1], t.a[3], t[-1] == false}",
+            "[:1 :1 :1]",
+        ),
+        (r"return {coroutine.wrap(cmsgpack.unpack_limit)('\1\2\161x\4', 2, 1)}", "[:4 :2 x]"),
+    ]);
+}
+
+#[test]
+fn integers_are_written_as_by_c() {
+    for digits in 1..=14 {
+        for number in (0..17).flat_map(|power| [-1.0, 0.0, 1.0].map(|more| 10_f64.powi(power) + more)) {
+            for number in [number, -number] {
+                let mut text = [0_u8; 32];
+                // SAFETY: the format takes an `int` and a `double`, and no more than the given size is written.
+                let len =
+                    unsafe { libc::snprintf(text.as_mut_ptr().cast(), 32, c"%.*g".as_ptr(), digits, number) };
+                assert_eq!(crate::numbers::NumberText::new(number, digits).as_bytes(), &text[..len as usize]);
+            }
+        }
+    }
 }
 
 #[test]
@@ -270,8 +330,8 @@ fn running_out_of_memory_at_any_point_aborts_the_script() {
     }
 }
 
-#[test]
-fn the_streams_of_a_read_are_nested_tables_in_resp2_and_a_map_in_resp3() {
+/// Runs `source` in a serial keyspace of which nothing has been read.
+fn run_on_unread_keys(limits: Limits, source: &str) -> (Output, Finished) {
     #[derive(Debug)]
     struct NoRecords;
     impl Records for NoRecords {
@@ -279,14 +339,12 @@ fn the_streams_of_a_read_are_nested_tables_in_resp2_and_a_map_in_resp3() {
             None
         }
     }
-    let source = "redis.call('xadd', 's', 1, 'a', 'b') local nested = redis.call('xread', 'streams', 's', 0) \
-        redis.setresp(3) return {nested, redis.call('xread', 'streams', 's', 0).map.s}";
-    let script = Script { source: source.into(), ..Script::default() };
+    let sha = sha1_smol::Sha1::from(source).digest().bytes();
+    let script = Script { source: source.to_owned().into(), sha, ..Script::default() };
     let program =
         Program { instructions: vec![Instruction::Script(script)], may_write: true, ..Program::default() };
     let mut environment = Environment::default();
-    environment.interpreter =
-        Some(Box::new(Luau::new(Limits::new(Duration::from_mins(1), 32 << 20), |_| {})));
+    environment.interpreter = Some(Box::new(Luau::new(limits, |_| {})));
     let version = Version { timestamp: Timestamp(1), node: NodeId(0) };
     let conditions = Conditions {
         wall_ms: 0,
@@ -296,7 +354,15 @@ fn the_streams_of_a_read_are_nested_tables_in_resp2_and_a_map_in_resp3() {
         flushed: Timestamp(0),
         allowance: None,
     };
-    let output = Database::new(Arc::new(NoRecords), conditions).run_program(&program, &mut environment);
+    let mut database = Database::new(Arc::new(NoRecords), conditions);
+    (database.run_program(&program, &mut environment), database.finish())
+}
+
+#[test]
+fn the_streams_of_a_read_are_nested_tables_in_resp2_and_a_map_in_resp3() {
+    let source = "redis.call('xadd', 's', 1, 'a', 'b') local nested = redis.call('xread', 'streams', 's', 0) \
+        redis.setresp(3) return {nested, redis.call('xread', 'streams', 's', 0).map.s}";
+    let (output, _) = run_on_unread_keys(Limits::new(Duration::from_mins(1), 32 << 20), source);
     let Output::Finished { replies, .. } = output else { panic!("{output:?}") };
     assert_eq!(shown(&replies[0]), "[[[s [[1-0 [a b]]]]] [[1-0 [a b]]]]");
 }
