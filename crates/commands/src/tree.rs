@@ -161,6 +161,19 @@ impl Tree {
         self.seek(Element::new(member))?.1.map(|found| found.value)
     }
 
+    /// The position and the value of `member` in a map, and the member before it if that is in the same leaf.
+    pub(crate) fn get_with_previous(&self, member: &[u8]) -> Option<(usize, &[u8], Option<&[u8]>)> {
+        let choose = |inner: Inner<'_>, _| inner.search(self.kind, |bound| bound.member <= member);
+        let ((start, leaf, _), mut previous) = (self.descend(choose).ok()?, None);
+        for (position, element) in (start..).zip(leaf.iter()) {
+            if element.has_member(member) {
+                return Some((position, element.value, previous));
+            }
+            previous = Some(element.member);
+        }
+        None
+    }
+
     /// How many members of a map or set are smaller than `member`.
     pub(crate) fn position(&self, member: &[u8]) -> usize {
         self.count_before(|element| element.member < member)

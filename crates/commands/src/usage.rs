@@ -76,8 +76,10 @@ impl Usage {
         // Values get twice the room, because a script may delete its temporary keys before it ends.
         } else if self.written_pages > write_bytes_max || self.written_values > 2 * write_bytes_max {
             Some(writes_too_much(conditions))
+        } else if self.may_become_large && self.steps > STEPS_MAX {
+            Some(TOO_MUCH_WORK)
         } else {
-            (self.may_become_large && self.steps > STEPS_MAX).then_some(TOO_MUCH_WORK)
+            None
         }
     }
 }

@@ -102,10 +102,9 @@ impl Options {
         }
     }
 
-    /// Deletes the oldest entries, and returns how many.
-    fn trim(&self, stream: &mut Stream<&mut SortedMap>) -> usize {
+    /// Deletes the oldest of `len` entries, and returns how many. `newest_bytes` is the size of the last one, if that is known.
+    fn trim(&self, stream: &mut Stream<&mut SortedMap>, len: usize, newest_bytes: Option<usize>) -> usize {
         let Some(threshold) = self.threshold else { return 0 };
-        let len = stream.len();
         let mut count = match threshold {
             Threshold::Length(kept) => len - first(0..len, kept).len(),
             Threshold::Id(id) => stream.count_before(id),
@@ -115,7 +114,8 @@ impl Options {
             // Redis also drops its last node, which is not full, if none of its entries stays.
             if (1..len).contains(&count) {
                 // The newest entry stands for the size of the oldest, whose page need not be read then.
-                let bytes = stream.last_entry().map_or(0, |entry| entry.words().map(<[u8]>::len).sum());
+                let read = || stream.entries(len - 1..len).flat_map(Entry::words).map(<[u8]>::len).sum();
+                let bytes = newest_bytes.unwrap_or_else(read);
                 count -= count % (TRIM_STEP_BYTES / bytes.max(1)).clamp(1, TRIM_STEP);
             }
         }
@@ -175,15 +175,8 @@ pub(super) fn add(args: &Args<'_>, database: &mut Database) -> Outcome {
         if options.must_exist && !stream.exists() {
             return Ok(Reply::Null);
         }
-        let old = stream.metadata();
-        let id = wanted.after(old.last_id, now_ms)?;
-        stream.add_entry(id, words.iter());
-        stream.set_metadata(Metadata {
-            last_id: id,
-            entries_added: old.entries_added.saturating_add(1),
-            ..old
-        });
-        options.trim(stream);
+        let (id, len) = stream.append(words.iter(), |last| wanted.after(last, now_ms))?;
+        options.trim(stream, len, Some(words.iter().map(<[u8]>::len).sum()));
         Ok(id.reply())
     })
 }
@@ -194,7 +187,7 @@ pub(super) fn trim(args: &Args<'_>, database: &mut Database) -> Outcome {
         return Err(SYNTAX_ERROR.into());
     }
     options.check_limit(args)?;
-    change(database, args.at(1), |stream| Ok(Reply::count(options.trim(stream))))
+    change(database, args.at(1), |stream| Ok(Reply::count(options.trim(stream, stream.len(), None))))
 }
 
 pub(super) fn length(args: &Args<'_>, database: &mut Database) -> Outcome {

@@ -10,6 +10,7 @@ use std::iter::from_fn;
 use std::ops::{Deref, Range, RangeInclusive};
 
 use bytes::{Buf, BufMut};
+use quorate_types::collection::Element;
 use quorate_wire::Reply;
 use smallvec::SmallVec;
 
@@ -78,6 +79,25 @@ pub(super) struct Metadata {
     /// The largest id that was deleted other than by trimming.
     pub max_deleted_id: Id,
     pub entries_added: u64,
+}
+
+impl Metadata {
+    fn decode(mut value: &[u8]) -> Metadata {
+        Metadata {
+            last_id: take_id(&mut value),
+            max_deleted_id: take_id(&mut value),
+            entries_added: take_number(&mut value),
+        }
+    }
+
+    fn encode(self) -> [u8; 40] {
+        let mut value = [0; 40];
+        let mut rest = &mut value[..];
+        rest.put_u128(self.last_id.0);
+        rest.put_u128(self.max_deleted_id.0);
+        rest.put_u64(self.entries_added);
+        value
+    }
 }
 
 /// How far a group has read.
@@ -172,6 +192,12 @@ fn put_word(bytes: &mut Vec<u8>, word: &[u8]) {
     bytes.put_slice(word);
 }
 
+fn encode_words<'w>(words: impl Iterator<Item = &'w [u8]> + Clone) -> Vec<u8> {
+    let mut value = Vec::with_capacity(words.clone().map(|word| 1 + word.len()).sum());
+    words.for_each(|word| put_word(&mut value, word));
+    value
+}
+
 /// The id at the end of a member.
 fn id_of(member: &[u8]) -> Id {
     Id(member.last_chunk().copied().map_or(0, u128::from_be_bytes))
@@ -197,12 +223,7 @@ impl<Map: Deref<Target = SortedMap>> Stream<Map> {
     }
 
     pub fn metadata(&self) -> Metadata {
-        let value = &mut self.0.get(&[METADATA]).unwrap_or_default();
-        Metadata {
-            last_id: take_id(value),
-            max_deleted_id: take_id(value),
-            entries_added: take_number(value),
-        }
+        Metadata::decode(self.0.get(&[METADATA]).unwrap_or_default())
     }
 
     /// The number of entries.
@@ -311,18 +332,34 @@ impl<Map: Deref<Target = SortedMap>> Stream<Map> {
 
 impl Stream<&mut SortedMap> {
     pub fn set_metadata(&mut self, metadata: Metadata) {
-        let mut value = [0; 40];
-        let mut rest = &mut value[..];
-        rest.put_u128(metadata.last_id.0);
-        rest.put_u128(metadata.max_deleted_id.0);
-        rest.put_u64(metadata.entries_added);
-        self.0.set(&[METADATA], &value);
+        self.0.set(&[METADATA], &metadata.encode());
     }
 
     pub fn add_entry<'w>(&mut self, id: Id, words: impl Iterator<Item = &'w [u8]> + Clone) {
-        let mut value = Vec::with_capacity(words.clone().map(|word| 1 + word.len()).sum());
-        words.for_each(|word| put_word(&mut value, word));
-        self.0.set(&Member::entry(id).0, &value);
+        self.0.set(&Member::entry(id).0, &encode_words(words));
+    }
+
+    /// Adds an entry with the id that `id_after` chooses after the last one. Returns that id and the number of entries.
+    pub fn append<'w>(
+        &mut self,
+        words: impl Iterator<Item = &'w [u8]> + Clone,
+        id_after: impl FnOnce(Id) -> Result<Id, &'static str>,
+    ) -> Result<(Id, usize), &'static str> {
+        let (len, value, previous) = self.0.get_with_previous(&[METADATA]).unwrap_or_default();
+        let old = Metadata::decode(value);
+        let id = id_after(old.last_id)?;
+        let metadata = Metadata { last_id: id, entries_added: old.entries_added.saturating_add(1), ..old };
+        let member = Member::entry(id).0;
+        if previous.is_some_and(|previous| *previous < *member) {
+            let (words, metadata) = (encode_words(words), metadata.encode());
+            let new = [Element::field(&member, &words), Element::field(&[METADATA], &metadata)];
+            self.0.insert_and_replace(len, &new);
+            return Ok((id, len + 1));
+        }
+        // The entry may belong to an earlier leaf than the metadata.
+        self.add_entry(id, words);
+        self.set_metadata(metadata);
+        Ok((id, self.len()))
     }
 
     /// Deletes an entry and notes its id. Returns whether it existed.

@@ -5,7 +5,9 @@ use bytes::Bytes;
 use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::{Blocked, Output, Program, Reply, Writes};
 
+use super::id::Id;
 use super::is_map_of_streams;
+use super::layout::Metadata;
 use crate::{Conditions, Database, Environment, OwnedArgs, Records, Stored};
 
 const ABSENT: &Stored = &Stored { value: None, expires_at_ms: None, version: None };
@@ -52,7 +54,8 @@ fn show(reply: &Reply) -> String {
 }
 
 impl Keyspace {
-    fn run(&mut self, line: &str) -> String {
+    /// The database of the next request.
+    fn begin(&mut self) -> Database {
         self.requests += 1;
         let conditions = Conditions {
             wall_ms: self.wall_ms,
@@ -62,6 +65,16 @@ impl Keyspace {
             flushed: Timestamp(0),
             allowance: None,
         };
+        Database::new(self.records.clone(), conditions)
+    }
+
+    fn commit(&mut self, database: Database) {
+        let finished = database.finish();
+        (self.writes, self.blocked) = (finished.writes.len(), finished.blocked);
+        Arc::make_mut(&mut self.records).0.extend(finished.writes);
+    }
+
+    fn run(&mut self, line: &str) -> String {
         let program = Program {
             instructions: vec![words(line).args().to_instruction()],
             watch: None,
@@ -70,11 +83,9 @@ impl Keyspace {
             may_publish: false,
             needs_upgrade: false,
         };
-        let mut database = Database::new(self.records.clone(), conditions);
+        let mut database = self.begin();
         let output = database.run_program(&program, &mut Environment::default());
-        let finished = database.finish();
-        (self.writes, self.blocked) = (finished.writes.len(), finished.blocked);
-        Arc::make_mut(&mut self.records).0.extend(finished.writes);
+        self.commit(database);
         match output {
             Output::Finished { replies, .. } => show(&replies[0]),
             Output::Aborted(error) => show(&Reply::Error(error)),
@@ -104,6 +115,37 @@ fn generated_ids_ascend_when_the_clock_goes_back_and_after_all_entries_are_delet
          XADD s * a 5 -> 51-0
          XREVRANGE s + - COUNT 1 -> [[51-0 [a 5]]]",
     );
+}
+
+#[test]
+fn an_append_stores_the_same_bytes_as_separate_writes_of_its_entry_and_the_metadata() {
+    for value_bytes_max in [20, 120, 400] {
+        let (mut together, mut apart) = (Keyspace::default(), Keyspace::default());
+        for number in 1..=400_u64 {
+            let value = "v".repeat((number * number * 31 % value_bytes_max) as usize);
+            together.run(&format!("XADD s {number}-0 f {value}"));
+            let (mut database, id) = (apart.begin(), Id::new(number, 0));
+            let added = super::change(&mut database, b"s", |stream| {
+                stream.add_entry(id, [b"f", value.as_bytes()].into_iter());
+                stream.set_metadata(Metadata { last_id: id, entries_added: number, ..stream.metadata() });
+                Ok(())
+            });
+            added.unwrap();
+            apart.commit(database);
+            let other = match number % 90 {
+                20 => format!("XDEL s {number}-0 {}-0 {}-0", number - 1, number - 2),
+                40 => format!("XGROUP CREATE s g{number} 0"),
+                50 => "XREADGROUP GROUP g40 c COUNT 5 STREAMS s >".into(),
+                _ if number == 100 => "XTRIM s MAXLEN 0".into(),
+                _ => "XLEN s".into(),
+            };
+            assert_eq!(together.run(&other), apart.run(&other), "{other}");
+            assert!(
+                together.records.0 == apart.records.0,
+                "entry {number} of at most {value_bytes_max} bytes"
+            );
+        }
+    }
 }
 
 #[test]

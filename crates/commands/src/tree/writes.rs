@@ -82,14 +82,25 @@ impl Tree {
     /// Puts `new` in the place of the elements at `positions`. A sorted tree that has elements takes one new element at most.
     pub(super) fn splice(&mut self, positions: Range<usize>, new: &[Element<'_>]) {
         let positions = positions.start.min(self.len)..positions.end.min(self.len);
-        if positions.is_empty() && new.is_empty() || !self.run.count(|usage| usage.steps += ACCESS_STEPS) {
-            return;
-        }
         let place = match positions {
             Range { end, .. } if end == self.len => Place::Back,
             Range { start: 0, .. } => Place::Front,
             _ => Place::Middle,
         };
+        self.splice_at(place, positions, new);
+    }
+
+    /// Inserts `new[0]` before the element at `position`, and replaces that by `new[1]`, which has the same member. `new[0]` must
+    /// be above the [previous member](Tree::get_with_previous) in the same leaf, so that no separator lies between the two.
+    pub(crate) fn insert_and_replace(&mut self, position: usize, new: &[Element<'_>; 2]) {
+        // A split at the back could part the two, and each later call would then need two leaves.
+        self.splice_at(Place::Middle, position..position + 1, new);
+    }
+
+    fn splice_at(&mut self, place: Place, positions: Range<usize>, new: &[Element<'_>]) {
+        if positions.is_empty() && new.is_empty() || !self.run.count(|usage| usage.steps += ACCESS_STEPS) {
+            return;
+        }
         let splice = Splice { drops_subtrees: positions.len() > 1, positions, new, place, is_root: true };
         let (root, mut height) = (self.root.clone(), self.root().height());
         let Some(mut parts) = self.rewrite(&root, self.len, &splice) else { return };
