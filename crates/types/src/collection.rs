@@ -228,10 +228,10 @@ impl<'a> Collection<'a> {
 
     fn check_elements(mut self) -> Result<(), Invalid> {
         let mut previous: Option<Element<'_>> = None;
+        if !self.kind.is_sorted() {
+            self = self.skip(self.len);
+        }
         while let Some(element) = self.pop_front() {
-            if !self.kind.is_sorted() {
-                continue;
-            }
             match previous.replace(element).map(|previous| previous.order(&element)) {
                 _ if element.score.is_nan() => return Err(Invalid::NotANumber),
                 Some(Ordering::Equal) => return Err(Invalid::Duplicate),
@@ -287,12 +287,31 @@ impl<'a> Collection<'a> {
     }
 
     /// The first `count` elements, or all if there are fewer, and the others.
-    pub fn split_at(mut self, count: usize) -> (Collection<'a>, Collection<'a>) {
+    pub fn split_at(self, count: usize) -> (Collection<'a>, Collection<'a>) {
         if count >= self.len {
             return (self, Collection::empty(self.kind));
         }
-        let mut remaining = 0..count;
-        (self.take_while(|_| remaining.next().is_some()), self)
+        let rest = self.skip(count);
+        let bytes = &self.bytes[..self.bytes.len() - rest.bytes.len()];
+        (Collection { kind: self.kind, len: self.len - rest.len, bytes }, rest)
+    }
+
+    /// What is left after `count` elements, which must not exceed its length, or from the first invalid one on.
+    fn skip(mut self, count: usize) -> Collection<'a> {
+        let end = self.len - count;
+        // The list of a queue has many short elements, and each pop passes all of them.
+        if self.kind == Kind::List {
+            let mut at = 0;
+            while self.len > end
+                && let Some(&len @ ..0x80) = self.bytes.get(at)
+                && at + usize::from(len) < self.bytes.len()
+            {
+                (at, self.len) = (at + 1 + usize::from(len), self.len - 1);
+            }
+            self.bytes = &self.bytes[at..];
+        }
+        while self.len > end && self.pop_front().is_some() {}
+        self
     }
 }
 

@@ -57,6 +57,21 @@ fn scores_are_parsed_and_printed_as_by_redis() {
     }
 }
 
+#[test]
+fn a_list_is_split_at_each_position_and_refused_if_it_is_cut_short() {
+    let members = [0, 1, 127, 5, 128, 0, 3].map(|bytes| vec![0x7f; bytes]);
+    for len in 1..=members.len() {
+        let elements: Vec<_> = members[..len].iter().map(|member| Element::new(member)).collect();
+        let value = encode(Kind::List, elements.iter().copied()).unwrap();
+        for count in 0..=len {
+            let (first, rest) = Collection::parse(&value).unwrap().unwrap().split_at(count);
+            assert_eq!((first.len(), rest.len()), (count, len - count));
+            assert!(first.iter().chain(rest.iter()).eq(elements.iter().copied()));
+        }
+        assert_eq!(Collection::parse(&value[..value.len() - 1]).err(), Some(Invalid::Length));
+    }
+}
+
 proptest! {
     #[test]
     fn a_damaged_collection_is_refused_or_encodes_to_the_same_bytes(
