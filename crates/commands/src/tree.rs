@@ -43,6 +43,9 @@ pub(crate) use self::run::Run;
 use crate::elements::{Elements, Parts};
 use crate::usage::{ACCESS_STEPS, READ_BYTES_MAX};
 
+/// The position and the value of a member, and the member before it if that is in the same leaf.
+type WithPrevious<'a> = (usize, &'a [u8], Option<&'a [u8]>);
+
 /// How much an iterator requests at least when it misses a page, if its range has that much.
 const READ_AHEAD_BYTES_MIN: usize = 32 << 10;
 /// A tree that has read no more pages than this in its run is not being scanned.
@@ -161,8 +164,8 @@ impl Tree {
         self.seek(Element::new(member))?.1.map(|found| found.value)
     }
 
-    /// The position and the value of `member` in a map, and the member before it if that is in the same leaf.
-    pub(crate) fn get_with_previous(&self, member: &[u8]) -> Option<(usize, &[u8], Option<&[u8]>)> {
+    /// Finds `member` in a map.
+    pub(crate) fn get_with_previous(&self, member: &[u8]) -> Option<WithPrevious<'_>> {
         let choose = |inner: Inner<'_>, _| inner.search(self.kind, |bound| bound.member <= member);
         let ((start, leaf, _), mut previous) = (self.descend(choose).ok()?, None);
         for (position, element) in (start..).zip(leaf.iter()) {
