@@ -103,5 +103,5 @@ pub use state::{KeyState, WRONG_TYPE};
 pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
 pub use streams::is_map_of_streams;
 pub use strings::string_argument;
-pub use table::{COMMANDS, call, call_in_sequence, call_on_empty_key, find};
+pub use table::{ByName, COMMANDS, call, call_in_sequence, call_on_empty_key, find};
 pub use tree::{Cursors, check_pages, due_key, is_due_key, pages_below};

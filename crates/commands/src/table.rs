@@ -53,16 +53,32 @@ pub static COMMANDS: LazyLock<Vec<Spec<Parse>>> = LazyLock::new(|| {
     all
 });
 
-/// The commands by the hashes of their names. A script looks one up for each call.
-static BY_NAME: LazyLock<HashTable<&Spec<Parse>>> = LazyLock::new(|| {
-    let (mut table, hash) = (HashTable::new(), |command: &&Spec<Parse>| name_hash(command.name.as_bytes()));
-    for command in COMMANDS.iter() {
-        table.insert_unique(hash(&command), command, hash);
+static BY_NAME: LazyLock<ByName<Parse>> = LazyLock::new(|| ByName::new(&COMMANDS));
+
+/// Commands by the hashes of their names. Each request and each call of a script looks one up.
+#[derive(Debug)]
+pub struct ByName<Verb: 'static>(HashTable<&'static Spec<Verb>>);
+
+impl<Verb> ByName<Verb> {
+    /// The table of `commands`, whose names are in lower case.
+    pub fn new(commands: &'static [Spec<Verb>]) -> ByName<Verb> {
+        let (mut table, hash) =
+            (HashTable::new(), |command: &&Spec<Verb>| name_hash(command.name.as_bytes()));
+        for command in commands {
+            table.insert_unique(hash(&command), command, hash);
+        }
+        ByName(table)
     }
-    table
-});
+
+    /// The command of this name, in any case.
+    pub fn find(&self, name: &[u8]) -> Option<&'static Spec<Verb>> {
+        let is_it = |command: &&Spec<Verb>| command.name.bytes().eq(name.iter().map(u8::to_ascii_lowercase));
+        self.0.find(name_hash(name), is_it).copied()
+    }
+}
 
 /// FNV-1a, without the bit in which upper and lower case differ.
+#[inline]
 fn name_hash(name: &[u8]) -> u64 {
     name.iter().take(32).fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte | 0x20)).wrapping_mul(0x100_0000_01b3)
@@ -71,7 +87,7 @@ fn name_hash(name: &[u8]) -> u64 {
 
 /// The command of this name, in any case.
 pub fn find(name: &[u8]) -> Option<&'static Spec<Parse>> {
-    BY_NAME.find(name_hash(name), |command| name.eq_ignore_ascii_case(command.name.as_bytes())).copied()
+    BY_NAME.find(name)
 }
 
 /// Runs a command on `key`. The caller has checked that it has a name, that it names no other key, and that it is permitted.

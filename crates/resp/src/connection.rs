@@ -113,6 +113,7 @@ impl Connection {
             peer,
             session,
             follow_up: None,
+            journal_key: None,
             last_command: 0,
             eof: false,
             muted: false,

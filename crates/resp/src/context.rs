@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_commands::Cursor;
-use quorate_types::{Consistency, KeyspacePolicy, Now, Token};
+use quorate_types::{Consistency, KeyspaceId, KeyspacePolicy, Now, Token};
 use quorate_wire::internal::{ClientCounters, Traffic};
 use quorate_wire::internal::{Request, RequestBody};
 
@@ -43,6 +44,8 @@ pub(crate) struct Context {
     pub(crate) session: Session,
     /// What is left to do for the last command, if that is a program with commands on the node.
     pub(crate) follow_up: Option<Box<FollowUp>>,
+    /// The key of the journal to which the last program of a serial keyspace has gone.
+    pub(crate) journal_key: Option<(KeyspaceId, Bytes)>,
     /// The number of the last command.
     pub(crate) last_command: u16,
     /// Whether the client has closed its sending side.

@@ -146,7 +146,10 @@ fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled
     let mut body = program::request(call, None, program)?;
     if let RequestBody::Program { keyspace, key, program } = &mut body {
         // This takes the request straight to the shard that has the queue.
-        *key = Some(quorate_serial::journal_key(*keyspace));
+        let known = &mut call.context.journal_key;
+        known.take_if(|(of, _)| of != keyspace);
+        *key =
+            Some(known.get_or_insert_with(|| (*keyspace, quorate_serial::journal_key(*keyspace))).1.clone());
         call.pipeline.note_program(program);
         if !call.login.unaudited().contains(Rights::READ_WRITE) {
             audit_found_keys(call, program);

@@ -4,15 +4,15 @@
 
 use std::sync::LazyLock;
 
-use quorate_commands::{Group, Spec, commands};
+use quorate_commands::{ByName, Group, Spec, commands};
 
 use super::help::help;
 use super::{
     acl, client, cluster, database, introspection, keys, keyspace, kv, pubsub, script, slowlog, tracking,
     transaction,
 };
-use crate::call::Command;
 use crate::call::Verb::{Handler, Statement, Subcommands, Unqueued};
+use crate::call::{Command, Verb};
 use crate::cluster::ClusterView;
 use crate::command_stats::Label;
 
@@ -70,13 +70,14 @@ pub(crate) static LABELS: LazyLock<Vec<Label>> = LazyLock::new(|| {
 // Its second caller, the refusal of a large value, must not cost every command a call.
 #[inline(always)]
 pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
+    static BY_NAME: LazyLock<ByName<Verb>> = LazyLock::new(|| ByName::new(&COMMANDS));
     static FREQUENT: LazyLock<[Option<&Command>; 3]> =
         LazyLock::new(|| ["get", "set", "incr"].map(|name| Spec::find(&COMMANDS, name.as_bytes())));
     match name {
         b"GET" | b"get" => FREQUENT[0],
         b"SET" | b"set" => FREQUENT[1],
         b"INCR" | b"incr" => FREQUENT[2],
-        _ => Spec::find(&COMMANDS, name),
+        _ => BY_NAME.find(name),
     }
 }
 
