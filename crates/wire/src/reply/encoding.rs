@@ -27,8 +27,8 @@ enum Part<'a> {
     Pairs(usize),
 }
 
-fn flatten<'a>(reply: &'a Reply, parts: &mut Vec<Part<'a>>) {
-    parts.push(match reply {
+fn first_part(reply: &Reply) -> Part<'_> {
+    match reply {
         Reply::Null => Part::Null,
         Reply::NullArray => Part::NullArray,
         Reply::Boolean(value) => Part::Boolean(*value),
@@ -41,7 +41,11 @@ fn flatten<'a>(reply: &'a Reply, parts: &mut Vec<Part<'a>>) {
         Reply::Set(elements) => Part::Set(elements.len()),
         Reply::Map(pairs) => Part::Map(pairs.len()),
         Reply::Pairs(pairs) => Part::Pairs(pairs.len()),
-    });
+    }
+}
+
+fn flatten<'a>(reply: &'a Reply, parts: &mut Vec<Part<'a>>) {
+    parts.push(first_part(reply));
     match reply {
         Reply::Array(elements) | Reply::Set(elements) => elements.iter().for_each(|one| flatten(one, parts)),
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
@@ -73,6 +77,9 @@ fn rebuild<'a>(parts: &mut impl Iterator<Item = Part<'a>>, depth_left: usize) ->
 
 impl Serialize for Reply {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if !matches!(self, Reply::Array(_) | Reply::Set(_) | Reply::Map(_) | Reply::Pairs(_)) {
+            return [first_part(self)][..].serialize(serializer);
+        }
         let mut parts = Vec::new();
         flatten(self, &mut parts);
         parts.serialize(serializer)
