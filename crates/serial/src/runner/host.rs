@@ -144,6 +144,13 @@ impl Tickets {
         self.0
     }
 
+    /// Returns the first of `count` consecutive numbers.
+    pub(super) fn reserve(&mut self, count: usize) -> u64 {
+        let first = self.0 + 1;
+        self.0 += count as u64;
+        first
+    }
+
     pub(super) fn execute(&mut self, execution: Execution, out: &mut Vec<RunnerEffect>) -> u64 {
         self.0 += 1;
         out.push(RunnerEffect::Execute(self.0, Box::new(execution)));

@@ -7,11 +7,9 @@
 //! A pass usually shares the sync of the next commit, which therefore repeats its writes. If those are large, the commit waits for the
 //! pass instead. That is as safe as any delay of a commit, since the commit is conditional.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hashbrown::HashTable;
 use quorate_types::{Mono, Timestamp, Version, WriteOutcome, mutant, rarely};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{BatchReply, WorkResult};
@@ -43,25 +41,25 @@ pub(super) enum End {
     Failed,
 }
 
-/// A put that is under way.
+/// The put of one key.
 #[derive(Debug)]
-struct Sent {
-    ticket: u64,
+struct Put {
     key: Bytes,
+    /// The version that was sent.
     version: Option<Version>,
-}
-
-/// Fibonacci hashing: tickets follow each other, and the table needs their highest bits to differ too.
-fn hash_of(ticket: u64) -> u64 {
-    ticket.wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    is_under_way: bool,
 }
 
 #[derive(Debug)]
 struct Pass {
     /// When it began, unless it has no keys.
     began: Option<Mono>,
-    unsent: VecDeque<Bytes>,
-    sent: HashTable<Sent>,
+    /// They have consecutive tickets, so that an answer finds its put without a search.
+    puts: Vec<Put>,
+    first_ticket: u64,
+    /// The position of the first put that is yet to be sent.
+    next: usize,
+    under_way: usize,
     failure: Option<WorkResult>,
     held: Vec<Held>,
 }
@@ -155,26 +153,30 @@ impl Puts {
             );
             let skipped = committing.filter(|_| self.skips_left > 0);
             self.skips_left = if skipped.is_some() { self.skips_left - 1 } else { SKIPS_MAX };
-            let unsent: VecDeque<_> = view.unstored.except(skipped).map(|(key, _)| key.clone()).collect();
-            let concurrent = unsent.len().min(CONCURRENT_MAX);
-            out.reserve(concurrent);
-            let (sent, held) = (HashTable::with_capacity(concurrent), std::mem::take(&mut self.held));
-            let began = (!unsent.is_empty()).then_some(now);
-            (self.pass, self.due) = (Some(Pass { began, unsent, sent, failure: None, held }), None);
+            let mut puts = Vec::with_capacity(view.unstored.iter().len());
+            let unsent = |(key, _): (&Bytes, _)| Put { key: key.clone(), version: None, is_under_way: false };
+            puts.extend(view.unstored.except(skipped).map(unsent));
+            out.reserve(puts.len().min(CONCURRENT_MAX));
+            let (began, first_ticket) = ((!puts.is_empty()).then_some(now), tickets.reserve(puts.len()));
+            let held = std::mem::take(&mut self.held);
+            self.pass = Some(Pass { began, puts, first_ticket, next: 0, under_way: 0, failure: None, held });
+            self.due = None;
         }
         let pass = self.pass.as_mut()?;
-        while pass.sent.len() < CONCURRENT_MAX
-            && let Some(key) = pass.unsent.pop_front()
+        while pass.under_way < CONCURRENT_MAX
+            && let Some(put) = pass.puts.get_mut(pass.next)
         {
             // A key that has left the journal meanwhile is stored or flushed.
-            if let Some(state) = view.unstored_state(&key) {
-                let ticket = tickets.ask(Access::Put(key.clone(), state.clone()), out);
-                let sent = Sent { ticket, key, version: state.version };
-                pass.sent.insert_unique(hash_of(ticket), sent, |other| hash_of(other.ticket));
+            if let Some(state) = view.unstored_state(&put.key) {
+                let access = Access::Put(put.key.clone(), state.clone());
+                out.push(RunnerEffect::Access(pass.first_ticket + pass.next as u64, access));
+                (put.version, put.is_under_way) = (state.version, true);
+                pass.under_way += 1;
             }
+            pass.next += 1;
         }
-        let Pass { began, unsent, failure, held, .. } = self.pass.take_if(|pass| pass.sent.is_empty())?;
-        assert!(unsent.is_empty(), "a pass ends before {} of its keys were put", unsent.len());
+        let Pass { began, puts, next, failure, held, .. } = self.pass.take_if(|pass| pass.under_way == 0)?;
+        assert!(next == puts.len(), "a pass ends before {} of its keys were put", puts.len() - next);
         for (batch, mut results) in held {
             // A flush during the pass has kept some of its writes from being put.
             set_mark(&mut results, mark);
@@ -191,10 +193,13 @@ impl Puts {
     /// Returns whether a write has left the journal.
     pub(super) fn on_put(&mut self, ticket: u64, accessed: Accessed, view: &mut View) -> bool {
         let Some(pass) = &mut self.pass else { return false };
-        let Ok(sent) = pass.sent.find_entry(hash_of(ticket), |sent| sent.ticket == ticket) else {
+        let at = ticket.checked_sub(pass.first_ticket).and_then(|at| usize::try_from(at).ok());
+        let Some(put) = at.and_then(|at| pass.puts.get_mut(at)).filter(|put| put.is_under_way) else {
             return false;
         };
-        let (Sent { key, version, .. }, _) = sent.remove();
+        let (key, version) = (std::mem::take(&mut put.key), put.version);
+        put.is_under_way = false;
+        pass.under_way -= 1;
         pass.failure = Some(match accessed.body {
             ResponseBody::Write(WriteOutcome::Written { .. }) => return view.on_stored(&key, version),
             ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, .. }) => {

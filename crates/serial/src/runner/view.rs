@@ -37,7 +37,7 @@ impl States {
         }
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Stored)> {
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&Bytes, &Stored)> {
         self.by_key.entries().iter().map(|entry| (&entry.key, &entry.value))
     }
 
