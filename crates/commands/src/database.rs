@@ -34,6 +34,7 @@ use self::due::Cleanup;
 pub use self::events::Announcing;
 use self::events::Events;
 pub(crate) use self::events::redis_words;
+pub(crate) use self::finish::flat_bytes_max;
 use self::keys::Keys;
 use self::listing::Window;
 pub use self::listing::{check_flush, listed_keys_max, listed_prefix};
@@ -114,9 +115,8 @@ impl Database {
     /// A run that has used no key yet.
     #[inline]
     pub fn new(records: Arc<dyn Records>, conditions: Conditions) -> Database {
-        let Conditions { wall_ms, value_bytes_max, version, .. } = conditions;
-        let seed = version.timestamp.0 ^ u64::from(version.node.0).rotate_left(40);
-        let keyless = KeyState { wall_ms, value_bytes_max, seed, ..KeyState::default() };
+        let Conditions { wall_ms, value_bytes_max, .. } = conditions;
+        let keyless = KeyState { wall_ms, value_bytes_max, seed: conditions.seed(), ..KeyState::default() };
         Database {
             run: Arc::new(Run::new(records, conditions)),
             keys: Keys::default(),
@@ -366,6 +366,7 @@ impl Database {
     }
 }
 
+#[inline]
 pub(crate) fn check_name(name: &[u8]) -> Result<(), Error> {
     if !(1..=KEY_BYTES_MAX).contains(&name.len()) {
         return Err(Error::exceeds(

@@ -156,3 +156,10 @@ pub struct Conditions {
     /// What a large run may use. A small run has none, and fixed limits instead.
     pub allowance: Option<Allowance>,
 }
+
+impl Conditions {
+    /// The seed of the run's random numbers. Each key that it opens takes the next of them as its own seed.
+    pub(crate) fn seed(&self) -> u64 {
+        self.version.timestamp.0 ^ u64::from(self.version.node.0).rotate_left(40)
+    }
+}

@@ -60,7 +60,12 @@ impl KeyState {
     /// The next random number (`SplitMix64`).
     pub fn random(&self) -> u64 {
         self.draws.set(self.draws.get() + 1);
-        let mut bits = self.seed.wrapping_add(self.draws.get().wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        KeyState::nth_random(self.seed, self.draws.get())
+    }
+
+    /// The random number of this `draw`, of which the first is 1.
+    pub(crate) fn nth_random(seed: u64, draw: u64) -> u64 {
+        let mut bits = seed.wrapping_add(draw.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         bits ^ (bits >> 31)

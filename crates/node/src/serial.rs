@@ -5,9 +5,9 @@
 //!    that owns the *journal*, the record on which all writes of the keyspace are committed. The *sender* there queues it.
 //! 2. The sender passes one batch at a time to the first replica of the journal in the `ranking`. If that node does not answer, the
 //!    next one gets the batch too, after 250 ms at the earliest, and later over long links (`serial/sender/flight.rs`).
-//! 3. The *runner* on that node executes the requests in order, each in a `Database` (`commands/database.rs`). It assumes that
-//!    uncached keys are absent, and then reads them at QUORUM. If one exists, the affected requests run again
-//!    (`serial/runner/run.rs`).
+//! 3. The *runner* on that node executes the requests in order, each in a `Database` (`commands/database.rs`) unless it is one
+//!    command on plain values (`commands/plain.rs`). It assumes that uncached keys are absent, and then reads them at QUORUM. If one
+//!    exists, the affected requests run again (`serial/runner/run.rs`).
 //! 4. It commits the writes and results by compare-and-set on the journal, or only reads the journal if nothing was written. If
 //!    another runner has committed meanwhile, it empties its cache and repeats step 3 (`serial/runner/ending.rs`). A commit that
 //!    closely follows another also prepares the next one, which then waits for only one sync

@@ -28,7 +28,7 @@ use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
 use self::flight::{Flight, Runners};
 use self::pauses::Pauses;
 use self::request::Request;
-pub(crate) use self::request::scripts_of;
+pub(crate) use self::request::scripts_of_mut;
 pub use self::request::{Route, may_block};
 use self::waiters::Waiters;
 
@@ -207,7 +207,7 @@ impl<Ticket> Sender<Ticket> {
                 return;
             }
         };
-        self.runners.on_results(now, from, &mut flight);
+        self.runners.on_results(now, from, &flight);
         (self.last_progress, self.fence_until) = (now, Mono(0));
         let mut sums = results.iter().scan(0, |sum, result| {
             *sum += result.bytes();

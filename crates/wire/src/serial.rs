@@ -1,10 +1,11 @@
 //! The messages between the senders and the runners of a serial keyspace (`quorate-serial`).
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_types::{Generation, KeyspaceId, ReadOutcome, Refusal, Timestamp, Version};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::decode::is_valid;
 use crate::handshake::{PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_LARGE_BATCHES, PROTOCOL_RUNNER_PAUSES};
@@ -14,8 +15,8 @@ use crate::{Changed, Command, Executed, Instruction, Program, Reply};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Work {
-    /// Runs Redis commands and scripts on any keys.
-    Program(Box<Program>),
+    /// Runs Redis commands and scripts on any keys. A sender shares the program with the runner of its node.
+    Program(#[serde(serialize_with = "encode_shared", deserialize_with = "decode_shared")] Arc<Program>),
     /// Reads a key.
     Read(Bytes),
     /// Runs commands of the native protocol on a key.
@@ -30,6 +31,14 @@ pub enum Work {
     Pause(u32),
     /// Returns the versions of keys for which clients are blocked, and asks for an announcement when one is written. Needs protocol 8.
     Peek(Vec<Bytes>),
+}
+
+fn encode_shared<S: Serializer>(program: &Program, serializer: S) -> Result<S::Ok, S::Error> {
+    program.serialize(serializer)
+}
+
+fn decode_shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<Program>, D::Error> {
+    Program::deserialize(deserializer).map(Arc::new)
 }
 
 impl Work {
@@ -413,7 +422,7 @@ mod tests {
                 keyspace,
                 id,
                 1,
-                vec![Work::Program(Box::new(Program { instructions, ..Program::default() }))],
+                vec![Work::Program(Arc::new(Program { instructions, ..Program::default() }))],
             )
         };
         assert_eq!([4, 5].map(|end| Batch::decode(&batch(end).encode())), [Some(batch(4)), None]);

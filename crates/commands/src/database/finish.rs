@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_types::collection::Collection;
 use quorate_types::internal::Head;
 use quorate_types::mutant;
+use smallvec::SmallVec;
 
 use super::{Database, Finished, Stored};
 use crate::chunks::Chunks;
@@ -21,16 +22,22 @@ const FLAT_PAGES_MAX: usize = 4;
 /// difference, for example in the order of a hash. Smaller pages give that up, so that a change writes less.
 const FLAT_BYTES_MIN: usize = 8 << 10;
 const USUAL_PAGE_BYTES_MIN: usize = 1 << 10;
+/// A change of a tree writes its head and a page, and sometimes another one.
+const USUAL_WRITES: usize = 3;
 /// What a script may add on a full node if it begins by draining. A worker pops a job and notes it as reserved in one script.
 const DRAINING_GROWTH_BYTES_MAX: usize = 64 << 10;
+
+/// The size above which a collection becomes a tree.
+pub(crate) fn flat_bytes_max(page_bytes: usize) -> usize {
+    let bytes_min = if page_bytes >= USUAL_PAGE_BYTES_MIN { FLAT_BYTES_MIN } else { 0 };
+    page_bytes.saturating_mul(FLAT_PAGES_MAX).max(bytes_min)
+}
 
 impl KeyState {
     /// Its collection as a tree, if that has become too large for one value.
     pub(super) fn divide(&mut self) -> Option<Large> {
         let blank = self.blank.as_ref()?;
-        let page_bytes = blank.run.conditions.page_bytes;
-        let bytes_min = if page_bytes >= USUAL_PAGE_BYTES_MIN { FLAT_BYTES_MIN } else { 0 };
-        let bytes_max = page_bytes.saturating_mul(FLAT_PAGES_MAX).max(bytes_min);
+        let bytes_max = flat_bytes_max(blank.run.conditions.page_bytes);
         let value = self.value.as_ref().filter(|value| value.len() > bytes_max)?;
         let flat = Collection::parse(value).ok()?.filter(|flat| flat.len() > 1)?;
         // The value is copied twice: first as a whole, and then into its pages. After that, only the pages remain.
@@ -82,8 +89,10 @@ impl Database {
     }
 
     fn collect_writes(&mut self, finished: &mut Finished) {
-        let (mut keys, mut writes) = (std::mem::take(&mut self.keys), Vec::with_capacity(1));
-        let kept: BTreeSet<_> = keys.iter().filter_map(|(_, key)| key.large()?.origin.clone()).collect();
+        let (mut keys, mut writes) = (std::mem::take(&mut self.keys), Vec::with_capacity(USUAL_WRITES));
+        let mut kept: SmallVec<[_; 2]> =
+            keys.iter().filter_map(|(_, key)| key.large()?.origin.clone()).collect();
+        kept.sort_unstable();
         for (name, key) in keys.iter_mut().filter(|(_, key)| key.is_written) {
             let stored = self.finish_key(key);
             self.list_due(name, &stored, &kept);
@@ -142,11 +151,11 @@ impl Database {
         Stored { value, expires_at_ms, version: Some(self.run.conditions.version) }
     }
 
-    /// Notes what must be freed, now or later, because the key `name` becomes `new`. `kept` are the keys whose stored pages are
+    /// Notes what must be freed, now or later, because the key `name` becomes `new`. `kept` are the sorted keys whose stored pages are
     /// still used, possibly under another name.
-    fn list_due(&mut self, name: &Bytes, new: &Stored, kept: &BTreeSet<Bytes>) {
+    fn list_due(&mut self, name: &Bytes, new: &Stored, kept: &[Bytes]) {
         let old = self.run.records.summary(name).and_then(Summary::head);
-        let mut dropped = old.filter(|_| !kept.contains(name));
+        let mut dropped = old.filter(|_| kept.binary_search(name).is_err());
         mutant!(serial::OverwriteLeaksPages if new.value.is_some() => dropped = None);
         if let Some(head) = dropped {
             self.cleanup.drop_pages(head);

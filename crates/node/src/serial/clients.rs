@@ -55,7 +55,7 @@ pub(super) fn work_of(
         RequestBody::Change { key, commands, .. } => (Form::Change, Work::Change(key, commands)),
         RequestBody::Program { key, mut program, .. } => {
             adapt_to_any_keys(key, &mut program)?;
-            (Form::Change, Work::Program(program))
+            (Form::Change, Work::Program(program.into()))
         }
         RequestBody::Settle { pause_ms, .. } => (Form::Change, pause(cx, pause_ms)),
         RequestBody::Truncate { force, .. } => {

@@ -236,7 +236,7 @@ mod tests {
         blocked.group = None;
         let result = WorkResult::Blocked(Box::new(blocked));
         for link in LINKS {
-            announcements.on_result(at(0), link, &Work::Program(Box::default()), &result);
+            announcements.on_result(at(0), link, &Work::Program(std::sync::Arc::default()), &result);
         }
         announcements.peek(0, &LINKS);
         assert_eq!((announcements.write(0, Some("entry")), announcements.next_timer()), (LINKS.into(), None));

@@ -16,7 +16,7 @@ use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
 use super::last_journal::LastJournal;
 use super::puts::set_mark;
 use super::{Caller, RunnerEffect};
-use crate::sender::scripts_of;
+use crate::sender::scripts_of_mut;
 
 /// Beyond this size the sources are forgotten, and senders are asked for them again.
 const SOURCES_BYTES_MAX: usize = 4 << 20;
@@ -181,7 +181,7 @@ impl Inbox {
         if self.source_bytes > SOURCES_BYTES_MAX {
             (self.sources, self.source_bytes) = Default::default();
         }
-        works.iter_mut().flat_map(scripts_of).all(|script| {
+        works.iter_mut().flat_map(scripts_of_mut).all(|script| {
             if let Some(source) = self.sources.get(&script.sha) {
                 script.source = source.clone();
             } else if !script.source.is_empty() {

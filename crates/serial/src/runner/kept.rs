@@ -1,6 +1,7 @@
 //! What a runner keeps of a record that it has read: its whole state, or only its summary.
 
-use quorate_commands::{Stored, Summary};
+use bytes::Bytes;
+use quorate_commands::{Need, Stored, Summary};
 use quorate_types::internal::Head;
 use quorate_types::mutant;
 
@@ -38,6 +39,13 @@ impl Kept {
     pub(super) fn whole(&self) -> Option<&Stored> {
         mutant!(summaries::SummaryServedAsValue => return Some(&self.state));
         (self.dropped_bytes == 0).then_some(&self.state)
+    }
+
+    /// The state, if it has what is needed. An empty value stands for one that was dropped.
+    #[inline]
+    pub(super) fn to_state(&self, need: Need) -> Option<Stored> {
+        let summary = || (need == Need::Summary).then(|| Stored { value: Some(Bytes::new()), ..self.state });
+        self.whole().cloned().or_else(summary)
     }
 
     #[inline]

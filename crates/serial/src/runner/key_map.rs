@@ -83,11 +83,11 @@ impl<V> KeyMap<V> {
         self.positions.iter_hash(hash).next().map(|at| &self.entries[*at as usize])
     }
 
-    /// Returns the value that its key had.
+    /// Returns the value that its key had. It replaces the key too, which may share the memory of that value.
     #[inline]
     pub(super) fn insert(&mut self, entry: Entry<V>) -> Option<V> {
         if let Some(at) = self.position(entry.hashed()) {
-            return Some(std::mem::replace(&mut self.entries[at].value, entry.value));
+            return Some(std::mem::replace(&mut self.entries[at], entry).value);
         }
         let last = u32::try_from(self.entries.len()).expect("a limit on bytes bounds the entries");
         self.positions.insert_unique(entry.hash, last, |at| self.entries[*at as usize].hash);
@@ -121,6 +121,14 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn a_replaced_entry_releases_the_memory_that_its_key_shares() {
+        let (mut map, command) = (KeyMap::default(), Bytes::from(b"key value".to_vec()));
+        map.insert(Entry::new(command.slice(..3), command.slice(4..), 0));
+        map.insert(Entry::new("key".into(), Bytes::new(), 0));
+        assert!(command.is_unique());
+    }
 
     #[test]
     fn it_has_the_entries_of_an_ordered_map_after_the_same_changes() {

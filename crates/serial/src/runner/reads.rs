@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Allowance, Finished, Guess, Need, Stored, listed_prefix};
+use quorate_commands::{Allowance, Guess, Need, Stored, listed_prefix};
 use quorate_types::{KeyspaceId, Mono, Now, Refusal, Timestamp, mutant};
 use quorate_wire::WorkResult;
 use quorate_wire::internal::ResponseBody;
@@ -19,6 +19,7 @@ use super::host::Tickets;
 use super::kept::cached_bytes;
 use super::listing::Listing;
 use super::room::{Demand, Room};
+use super::step::Attempt;
 use super::view::View;
 use super::{Context, RunnerEffect};
 use crate::access::{Access, stored};
@@ -47,13 +48,14 @@ pub(super) struct Wanted {
 
 impl Wanted {
     /// Adds the records of the next request, and takes those that it suggests.
-    pub(super) fn and(mut self, request: &mut Finished) -> Wanted {
+    pub(super) fn add(&mut self, request: &mut Attempt) {
         if self.guessed.is_empty() {
             self.first = request.guessed.len();
         }
         self.guessed.extend_from_slice(&request.guessed);
-        self.ahead.append(&mut request.ahead);
-        self
+        if let Some(details) = &mut request.details {
+            self.ahead.append(&mut details.ahead);
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Allowance, Announcing, Conditions, Database, Finished, Guess, Records, Stored, is_due_key, time,
+    Allowance, Announcing, Conditions, Database, Guess, Records, Stored, is_due_key, time,
 };
 use quorate_types::{NodeId, Timestamp, Version, mutant};
 use quorate_wire::{Work, WorkResult};
@@ -155,7 +155,7 @@ impl Run {
         exclusive(view).begin_writes(works().filter(|work| work.may_write()).count());
         self.steps.reserve(works().count().saturating_sub(self.steps.len()));
         exclusive(view).write(self.rewritten.iter().flat_map(|(_, writes)| writes));
-        exclusive(view).write(self.steps().flat_map(|step| &step.finished.writes));
+        exclusive(view).write(self.steps().flat_map(|step| &step.writes));
         let mut result_bytes: usize = self.steps().map(|step| step.result_bytes).sum();
         let mut written_bytes: usize = self.steps().map(|step| step.written_bytes).sum();
         let (began, mut batches) = (cx.environment.time_used(), std::mem::take(&mut self.batches));
@@ -188,9 +188,8 @@ impl Run {
                 break;
             }
             // The snapshots before a program's flush must have the writes of all earlier requests, so those are committed first.
-            let follows_requests = step.finished.has_flushed && !self.request_steps().is_empty();
-            let reads_too_much =
-                self.has_read_enough && self.has_steps() && !step.finished.guessed.is_empty();
+            let follows_requests = step.details().has_flushed && !self.request_steps().is_empty();
+            let reads_too_much = self.has_read_enough && self.has_steps() && !step.guessed.is_empty();
             if follows_requests
                 || reads_too_much
                 || !view.has_room_for(step.written_bytes, self.journal_bytes_max(cx))
@@ -198,15 +197,15 @@ impl Run {
                 break;
             }
             if step.written_bytes > 0 {
-                exclusive(view).write(&step.finished.writes);
+                exclusive(view).write(&step.writes);
             }
-            time_us = time_us.max(step.finished.time_us);
+            time_us = time_us.max(step.details().time_us);
             result_bytes += step.result_bytes;
             written_bytes += step.written_bytes;
             if is_flush {
                 self.purpose = Purpose::Flush;
             }
-            lacking.add(&step.finished.guessed);
+            lacking.add(&step.guessed);
             self.steps.push((conditions.version.node.0, step));
         }
         if let Some(at) = too_large {
@@ -231,7 +230,7 @@ impl Run {
         let (conditions, cursors) = (self.conditions(cx), cx.environment.cursors.clone());
         Execution {
             view: Arc::clone(view),
-            program: program.clone(),
+            program: Arc::clone(program),
             conditions,
             announcing: self.announcing,
             time_us: self.first_us,
@@ -247,7 +246,7 @@ impl Run {
             unreachable!("a small run executes itself")
         };
         allowance.time_used += attempt.time_used;
-        if allowance.time_used >= allowance.time_max && !attempt.finished.guessed.is_empty() {
+        if allowance.time_used >= allowance.time_max && !attempt.guessed.is_empty() {
             attempt = Attempt::failed(aborted(work, allowance.time_error()));
         }
         let verdict = self.judge(cx, work, &mut attempt, &conditions);
@@ -269,19 +268,19 @@ impl Run {
         if step.written_bytes <= cx.write_bytes_max()
             && view.has_room_for(step.written_bytes, cx.write_bytes_max())
         {
-            view.write(&step.finished.writes);
+            view.write(&step.writes);
             return None;
         }
         let newest_page = self.header().times.top;
-        let ((_, step), batch) = self.steps.pop().zip(self.batches.pop())?;
-        let Finished { writes, events, .. } = step.finished;
-        Some(Staging { batch, result: step.result, events, writes: writes.into(), newest_page })
+        let ((_, mut step), batch) = self.steps.pop().zip(self.batches.pop())?;
+        let events = step.take_events();
+        Some(Staging { batch, result: step.result, events, writes: step.writes.into(), newest_page })
     }
 
     /// Makes the commit of a last part the one that records the large run.
     pub(super) fn decide(&mut self, staging: Staging) {
         (self.batches, self.steps[0].1.result) = (vec![staging.batch], staging.result);
-        self.steps[0].1.finished.events = staging.events;
+        self.steps[0].1.details.get_or_insert_default().events = staging.events;
     }
 
     fn steps(&self) -> impl Iterator<Item = &Attempt> {
@@ -290,16 +289,18 @@ impl Run {
 
     /// What the next step gets from `TIME`.
     fn next_us(&self) -> u64 {
-        self.steps().map(|step| step.finished.time_us).fold(self.first_us, u64::max)
+        self.steps().map(|step| step.details().time_us).fold(self.first_us, u64::max)
     }
 
     fn wanted(&mut self) -> Wanted {
-        self.steps.iter_mut().fold(Wanted::default(), |wanted, (_, step)| wanted.and(&mut step.finished))
+        let mut wanted = Wanted::default();
+        self.steps.iter_mut().for_each(|(_, step)| wanted.add(step));
+        wanted
     }
 
     /// Those of the next step.
     fn conditions(&self, cx: &Context) -> Conditions {
-        let number = self.steps.last().map_or(1, |(number, step)| number + step.finished.new_pages + 1);
+        let number = self.steps.last().map_or(1, |(number, step)| number + step.details().new_pages + 1);
         Conditions {
             wall_ms: self.wall_ms,
             value_bytes_max: cx.value_bytes_max,
@@ -318,17 +319,14 @@ impl Run {
         conditions: Conditions,
         time_us: u64,
     ) -> Attempt {
-        if let Some(attempt) = work.and_then(|work| Attempt::of_plain_get(work, view, self.wall_ms)) {
+        if let Some(attempt) = work.and_then(|work| Attempt::of_plain(cx, work, view, &conditions)) {
             return attempt;
         }
         let Times { top, written, flushed } = self.before.times;
         if let (None, Purpose::Parts(change)) = (work, &self.purpose) {
             let guessed = change.lacking(self.before.parts, view).map(Guess::of_value).into_iter().collect();
             let writes = change.writes(self.before.parts, view, conditions.version);
-            return Attempt::of(
-                WorkResult::Settled { written, flushed },
-                Finished { writes, guessed, ..Finished::default() },
-            );
+            return Attempt::of(WorkResult::Settled { written, flushed }, writes, guessed);
         }
         let mut database = Database::new(Arc::clone(view) as Arc<dyn Records>, conditions);
         database.announce(self.announcing);
@@ -383,7 +381,7 @@ impl Run {
         attempt: &mut Attempt,
         conditions: &Conditions,
     ) -> Verdict {
-        let guessed = &attempt.finished.guessed;
+        let guessed = &attempt.guessed;
         let mut failure = guessed.iter().find_map(|guess| self.unreadable.get(&guess.key));
         mutant!(backlog::ReadAheadFailsRequest => failure = self.unreadable.values().next());
         if let Some(why) = failure {
@@ -406,13 +404,13 @@ impl Run {
     /// executed again.
     pub(super) fn confirm_guesses(&mut self, view: &View) -> bool {
         let was_right = |guess: &Guess| view.committed(&guess.key) == Some(&Stored::default());
-        let mut right = self.steps().take_while(|step| step.finished.guessed.iter().all(was_right)).count();
+        let mut right = self.steps().take_while(|step| step.guessed.iter().all(was_right)).count();
         mutant!(serial::WrongGuessKept => right = self.steps.len());
         mutant!(backlog::DiscardedResultUsed if self.allowance().is_some() => right = self.steps.len());
         mutant!(backlog::ReadAheadFailsRequest if !self.unreadable.is_empty() => right = 0);
         let are_all_right = right == self.steps.len();
         self.steps.truncate(right);
-        self.steps.iter_mut().for_each(|(_, step)| step.finished.guessed = Vec::new());
+        self.steps.iter_mut().for_each(|(_, step)| step.guessed = Vec::new());
         self.attempts = (right, if self.attempts.0 == right { self.attempts.1 + 1 } else { 2 });
         are_all_right
     }
@@ -431,7 +429,7 @@ impl Run {
 
     /// Whether it applies a part, and has found no writes in it.
     pub(super) fn skips_part(&self) -> bool {
-        self.part_change() == Some(&PartChange::Apply) && self.steps[0].1.finished.writes.len() == 1
+        self.part_change() == Some(&PartChange::Apply) && self.steps[0].1.writes.len() == 1
     }
 
     /// If its first step is no request: why that has failed.
@@ -447,15 +445,12 @@ impl Run {
     pub(super) fn has_only_errors(&self) -> bool {
         let has_failed =
             |step: &Attempt| matches!(&step.result, WorkResult::Executed(it) if it.errors().next().is_some());
-        self.has_steps() && self.steps().all(|step| step.finished.writes.is_empty() && has_failed(step))
+        self.has_steps() && self.steps().all(|step| step.writes.is_empty() && has_failed(step))
     }
 
     /// Whether a request or a part has listed something to be freed.
     pub(super) fn adds_to_due(&self) -> bool {
-        self.request_steps()
-            .iter()
-            .flat_map(|(_, step)| &step.finished.writes)
-            .any(|(key, _)| is_due_key(key))
+        self.request_steps().iter().flat_map(|(_, step)| &step.writes).any(|(key, _)| is_due_key(key))
     }
 
     /// The keys of the scan that it has listed.
@@ -466,17 +461,17 @@ impl Run {
 
     /// How many of its requests have failed for a page that is missing or invalid.
     pub(super) fn pages_missing(&self) -> u64 {
-        self.request_steps().iter().map(|(_, step)| u64::from(step.finished.lacks_page)).sum()
+        self.request_steps().iter().map(|(_, step)| u64::from(step.details().lacks_page)).sum()
     }
 
     /// Whether it deletes all keys, as a request of its own or inside a program.
     pub(super) fn flushes(&self) -> bool {
         self.purpose == Purpose::Flush
-            || self.steps().any(|step| step.finished.has_flushed && !step.finished.writes.is_empty())
+            || self.steps().any(|step| step.details().has_flushed && !step.writes.is_empty())
     }
 
     pub(super) fn has_loaded(&self) -> bool {
-        self.steps().any(|step| step.finished.has_loaded)
+        self.steps().any(|step| step.details().has_loaded)
     }
 
     /// Whether it begins the list of expiring keys or adds to it, which only a commit can confirm.
@@ -506,7 +501,7 @@ impl Run {
             && view.uncommitted.is_empty()
             && !self.batches.is_empty()
             && self.batches.iter().all(|batch| !batch.may_write || batch.may_stay_unrecorded)
-            && self.steps().all(|step| !step.finished.has_flushed)
+            && self.steps().all(|step| !step.details().has_flushed)
             && self.next_us() == self.first_us
             && self.rewritten.is_none()
             && !self.advances_expiries()
@@ -514,7 +509,7 @@ impl Run {
 
     /// The latest time at which a key has expired that it may have seen.
     fn expired_ms(&self, view: &View) -> u64 {
-        self.steps().map(|step| step.finished.expired_ms).fold(view.expired_ms, u64::max)
+        self.steps().map(|step| step.details().expired_ms).fold(view.expired_ms, u64::max)
     }
 
     /// Whether a result rests on an expiry that the next runner might not see, unless this run commits its time.
@@ -529,7 +524,7 @@ impl Run {
             return self.before;
         };
         let is_flush = self.purpose == Purpose::Flush;
-        let mut has_written = is_flush || self.steps().any(|step| !step.finished.writes.is_empty());
+        let mut has_written = is_flush || self.steps().any(|step| !step.writes.is_empty());
         mutant!(serial::WriteUnnoticed => has_written = false);
         // The next run begins its time after `top`.
         let last_us =
@@ -537,7 +532,7 @@ impl Run {
         let top = stamp.max(Timestamp::from_wall_us(last_us));
         Header {
             times: Times {
-                top: self.steps().map(|step| step.finished.newest_page).fold(top, Timestamp::max),
+                top: self.steps().map(|step| step.details().newest_page).fold(top, Timestamp::max),
                 written: if has_written { stamp } else { times.written },
                 flushed: if is_flush { times.top } else { times.flushed },
             },
@@ -550,7 +545,7 @@ impl Run {
     /// Asserts what must hold before its results are confirmed or its writes in `view` are committed.
     pub(super) fn assert_committable(&self, view: &View) {
         assert!(
-            self.steps().all(|step| step.finished.guessed.is_empty()),
+            self.steps().all(|step| step.guessed.is_empty()),
             "a result rests on a guess that is not confirmed"
         );
         assert!(
@@ -594,7 +589,7 @@ impl Run {
         let mut requests =
             self.batches.iter().flat_map(|batch| batch.works.iter().map(move |work| (batch, work)));
         self.request_steps().iter().map(move |(_, step)| {
-            (requests.next().map(|(batch, work)| (batch, work, &step.result)), &step.finished.writes[..])
+            (requests.next().map(|(batch, work)| (batch, work, &step.result)), &step.writes[..])
         })
     }
 

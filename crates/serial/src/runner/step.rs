@@ -3,36 +3,33 @@
 //! A program that exceeds a limit of small runs is not refused. It runs again, alone, as a *large run*, which only the node's
 //! allowance limits. That happens on another thread, because a shard that is busy for seconds would count as down.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Announcing, Args, Code, Conditions, Cursors, Database, Environment, Error, Finished, Records, Stored,
+    Announcing, Code, Conditions, Cursors, Database, Environment, Error, Finished, Guess, Plain, Records,
+    Stored, run_plain,
 };
-use quorate_types::collection::has_mark;
 use quorate_types::internal::Limit;
-use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{NodeId, Timestamp, Version};
-use quorate_wire::{Executed, Instruction, Output, Program, Work, WorkResult};
+use quorate_wire::internal::KeyEvent;
+use quorate_wire::{Executed, Output, Program, Work, WorkResult};
 
 use super::view::View;
 use super::{Context, RunnerEffect};
-use crate::access::replied;
 use crate::journal::write_bytes;
 
 /// `serial_runs_max`: how often a request may run in a small run before all its keys are known.
 pub(super) const ATTEMPTS_MAX: u32 = 64;
 /// The results of a small run must fit into a frame.
 const RESULT_BYTES_MAX: usize = 9 << 20;
-/// A string up to this size is far below the limits on reads and replies.
-const PLAIN_BYTES_MAX: usize = 1 << 20;
 
 /// An attempt of a large run that is yet to be made.
 #[derive(Debug)]
 pub struct Execution {
     pub(super) view: Arc<View>,
-    pub(super) program: Box<Program>,
+    pub(super) program: Arc<Program>,
     pub(super) conditions: Conditions,
     pub(super) announcing: Announcing,
     pub(super) time_us: u64,
@@ -59,7 +56,10 @@ impl Execution {
 #[derive(Debug)]
 pub struct Attempt {
     pub(super) result: WorkResult,
-    pub(super) finished: Finished,
+    pub(super) writes: Vec<(Bytes, Stored)>,
+    pub(super) guessed: Vec<Guess>,
+    /// What a [`Database`] has reported besides those. It is large, and most requests have none.
+    pub(super) details: Option<Box<Finished>>,
     /// The size of its writes in a journal.
     pub(super) written_bytes: usize,
     /// The size of its result.
@@ -79,28 +79,55 @@ impl Attempt {
             executed.is_written = !finished.writes.is_empty();
             executed.version = executed.is_written.then_some(version);
         }
-        Attempt::of(result, finished)
+        let (writes, guessed) = (std::mem::take(&mut finished.writes), std::mem::take(&mut finished.guessed));
+        Attempt { details: Some(Box::new(finished)), ..Attempt::of(result, writes, guessed) }
     }
 
     #[inline]
-    pub(super) fn of(result: WorkResult, finished: Finished) -> Attempt {
-        let written_bytes = finished.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
-        Attempt { result_bytes: result.bytes(), result, finished, written_bytes, time_used: Duration::ZERO }
+    pub(super) fn of(result: WorkResult, writes: Vec<(Bytes, Stored)>, guessed: Vec<Guess>) -> Attempt {
+        let written_bytes = writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
+        let result_bytes = result.bytes();
+        Attempt {
+            result,
+            writes,
+            guessed,
+            details: None,
+            written_bytes,
+            result_bytes,
+            time_used: Duration::ZERO,
+        }
     }
 
-    /// The attempt of a `GET` whose key is known to be absent, or to have a string that has not expired. It involves no guess, page,
-    /// limit or error, so it needs no [`Database`], which would cost far more than the lookup.
     #[inline]
-    pub(super) fn of_plain_get(work: &Work, view: &View, wall_ms: u64) -> Option<Attempt> {
+    pub(super) fn details(&self) -> &Finished {
+        static NONE: LazyLock<Finished> = LazyLock::new(Finished::default);
+        self.details.as_deref().unwrap_or_else(|| &NONE)
+    }
+
+    pub(super) fn take_events(&mut self) -> Vec<KeyEvent> {
+        self.details.as_mut().map(|it| std::mem::take(&mut it.events)).unwrap_or_default()
+    }
+
+    /// The attempt of one command on plain values, or `None` if `work` needs a [`Database`].
+    #[inline]
+    pub(super) fn of_plain(
+        cx: &Context,
+        work: &Work,
+        view: &View,
+        conditions: &Conditions,
+    ) -> Option<Attempt> {
         let Work::Program(program) = work else { return None };
-        let [Instruction::Command(buffer, spans)] = &program.instructions[..] else { return None };
-        let args = Args::new(buffer, 0, spans);
-        let key = (args.len() == 2 && args.at(0).eq_ignore_ascii_case(b"get")).then(|| args.at(1))?;
-        let Stored { value, expires_at_ms, .. } = view.get_once(key)?.into_owned();
-        let is_plain = !key.starts_with(&RESERVED_KEY_PREFIX)
-            && expires_at_ms.is_none_or(|at_ms| at_ms > wall_ms)
-            && value.as_ref().is_none_or(|value| value.len() <= PLAIN_BYTES_MAX && !has_mark(value));
-        is_plain.then(|| Attempt::of(replied(value.into()), Finished::default()))
+        // Only a database records events, and finds out whether the data grows. Without `may_write`, a write is refused anyway.
+        if program.may_write && (cx.shortage.is_some() || cx.notifications.is_on()) {
+            return None;
+        }
+        let Plain { reply, writes, guessed } =
+            run_plain(program, conditions, &|key, need| view.get_once(key, need))?;
+        let output = Output::Finished { replies: vec![reply], publications: Vec::new() };
+        let version = (!writes.is_empty()).then_some(conditions.version);
+        let result =
+            WorkResult::Executed(Box::new(Executed { output, is_written: version.is_some(), version }));
+        Some(Attempt::of(result, writes, guessed))
     }
 
     /// Whether its result has messages, which the connection of its client will send.
@@ -110,30 +137,30 @@ impl Attempt {
 
     /// An attempt that has written nothing, and whose `result` does not depend on any guess.
     pub(super) fn failed(result: WorkResult) -> Attempt {
-        Attempt::of(result, Finished::default())
+        Attempt::of(result, Vec::new(), Vec::new())
     }
 
     /// Whether it has exceeded a limit that a large run does not have.
     pub(super) fn is_too_large(&self, cx: &Context) -> bool {
-        self.finished.is_too_large || self.small_run_error(cx).is_some()
+        self.details().is_too_large || self.small_run_error(cx).is_some()
     }
 
     /// Replaces its result if it has exceeded a limit of the run with these `conditions`.
     pub(super) fn check_limits(&mut self, cx: &Context, work: Option<&Work>, conditions: &Conditions) {
-        let error = if let Some(error) = self.finished.refusal.take() {
+        let error = if let Some(error) = self.details.as_mut().and_then(|it| it.refusal.take()) {
             Some(error)
         } else if self.written_bytes > 0 && !work.is_none_or(Work::may_write) {
             Some(Error::fixed(Code::NoPerm, "the user may not write; nothing was written"))
         } else if conditions.allowance.is_some() {
-            record_error(cx, &self.finished.writes)
+            record_error(cx, &self.writes)
         } else {
             self.small_run_error(cx)
         };
-        let shortage = || cx.shortage.clone().filter(|_| self.finished.grows).map(WorkResult::Refused);
+        let shortage = || cx.shortage.clone().filter(|_| self.details().grows).map(WorkResult::Refused);
         if let Some(refusal) = error.map(|error| aborted(work, error)).or_else(shortage) {
             (self.result_bytes, self.result) = (refusal.bytes(), refusal);
-            (self.finished.writes, self.written_bytes) = (Vec::new(), 0);
-            self.finished.events.clear();
+            (self.writes, self.written_bytes) = (Vec::new(), 0);
+            self.take_events();
         }
     }
 
@@ -155,13 +182,15 @@ impl Attempt {
 pub(super) fn notify(steps: &mut [(u32, Attempt)], stamp: Option<Timestamp>, out: &mut Vec<RunnerEffect>) {
     let (mut events, mut first, mut follows_message) = (Vec::new(), None, false);
     for (number, step) in steps {
-        if !step.finished.events.is_empty() && std::mem::take(&mut follows_message) {
-            out.extend(
-                (!events.is_empty()).then(|| RunnerEffect::Notify(std::mem::take(&mut events), first)),
-            );
-            first = stamp.map(|stamp| Version::new(stamp, NodeId(*number)));
+        if !step.details().events.is_empty() {
+            if std::mem::take(&mut follows_message) {
+                out.extend(
+                    (!events.is_empty()).then(|| RunnerEffect::Notify(std::mem::take(&mut events), first)),
+                );
+                first = stamp.map(|stamp| Version::new(stamp, NodeId(*number)));
+            }
+            events.append(&mut step.take_events());
         }
-        events.append(&mut step.finished.events);
         follows_message |= step.publishes();
     }
     out.extend((!events.is_empty()).then_some(RunnerEffect::Notify(events, first)));

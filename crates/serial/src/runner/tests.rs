@@ -133,7 +133,7 @@ impl Host {
             let instructions =
                 line.split("; ").map(|it| instruction(it.split(' ').map(str::as_bytes))).collect();
             let may_write = line.contains("SET") || line.contains("DEL");
-            Work::Program(Box::new(Program { instructions, may_write, ..Program::default() }))
+            Work::Program(Program { instructions, may_write, ..Program::default() }.into())
         };
         let works = lines.iter().map(work).collect();
         self.batches += 1;

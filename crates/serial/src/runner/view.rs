@@ -4,7 +4,6 @@
 //! shard's own store if that is lent. The cache is right for as long as no other runner commits, and each run ends with a proof that
 //! none has.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -89,7 +88,7 @@ impl Records for View {
         let key = self.hashed(key);
         let own = || self.own.get(key, Need::Value)?.whole();
         mutant!(alone::StoreBeforeJournal => return self.uncommitted.by_key.get(key).or_else(own).or_else(|| self.committed_state(key)));
-        self.known(key).or_else(own)
+        self.uncommitted.by_key.get(key).or_else(|| self.committed_state(key)).or_else(own)
     }
 
     fn summary(&self, key: &[u8]) -> Option<Summary<'_>> {
@@ -133,16 +132,14 @@ impl View {
         Hashed::of(key, self.hash_seed)
     }
 
+    /// What is needed of `key`, for a request that looks at it only once. An empty value stands for one that was dropped.
     #[inline]
-    fn known(&self, key: Hashed) -> Option<&Stored> {
-        self.uncommitted.by_key.get(key).or_else(|| self.committed_state(key))
-    }
-
-    /// [`Records::get`] for a request that looks at `key` only once.
-    #[inline]
-    pub(super) fn get_once(&self, key: &[u8]) -> Option<Cow<'_, Stored>> {
+    pub(super) fn get_once(&self, key: &[u8], need: Need) -> Option<Stored> {
         let key = self.hashed(key);
-        self.known(key).map(Cow::Borrowed).or_else(|| self.own.read(key).map(Cow::Owned))
+        let own = || self.own.get_once(key, need);
+        mutant!(alone::StoreBeforeJournal if self.uncommitted.by_key.get(key).is_none() && self.own.store.is_some() => return own().or_else(|| self.committed_state(key).cloned()));
+        let written = self.uncommitted.by_key.get(key).or_else(|| self.recently_committed(key));
+        written.cloned().or_else(|| self.cache.get(key)?.to_state(need)).or_else(own)
     }
 
     /// It is called between runs. A new runner may have taken a journal before it learns the seed.

@@ -9,7 +9,7 @@ use quorate_types::{KeyspaceId, Mono, NodeId, Refusal};
 use quorate_wire::{Batch, BatchId, BatchReply, WorkResult};
 
 use super::SenderEffect;
-use super::request::{Request, scripts_of};
+use super::request::{Request, scripts_of, scripts_of_mut};
 
 /// How long a runner may be silent before the next one gets the batch too. The time doubles with each such attempt.
 const PATIENCE_MIN: Duration = Duration::from_millis(250);
@@ -54,7 +54,7 @@ impl Runners {
         }
     }
 
-    pub(super) fn on_results<Ticket>(&mut self, now: Mono, from: NodeId, flight: &mut Flight<Ticket>) {
+    pub(super) fn on_results<Ticket>(&mut self, now: Mono, from: NodeId, flight: &Flight<Ticket>) {
         // A long run says nothing about how long a live runner can be silent.
         let silence = flight.working_since.unwrap_or(now).since(flight.started);
         self.latency = (3 * self.latency + silence.min(PATIENCE_MAX)) / 4;
@@ -64,7 +64,7 @@ impl Runners {
         if self.scripts.0 != from || self.scripts.1.len() > KNOWN_SCRIPTS_MAX {
             self.scripts = (from, BTreeSet::new());
         }
-        let scripts = flight.requests.iter_mut().flat_map(|request| scripts_of(&mut request.work));
+        let scripts = flight.requests.iter().flat_map(|request| scripts_of(&request.work));
         self.scripts.1.extend(scripts.map(|script| script.sha));
     }
 
@@ -214,7 +214,7 @@ impl<Ticket> Flight<Ticket> {
     fn batch(&self, now: Mono, keyspace: KeyspaceId, runner: NodeId, runners: &Runners) -> Batch {
         let mut works: Vec<_> = self.requests.iter().map(|request| request.work.clone()).collect();
         let mut included = BTreeSet::new();
-        for script in works.iter_mut().flat_map(scripts_of).filter(|_| runner != runners.own) {
+        for script in works.iter_mut().filter(|_| runner != runners.own).flat_map(scripts_of_mut) {
             if runners.knows(runner, &script.sha) || !included.insert(script.sha) {
                 script.source = Bytes::new();
             }

@@ -1,6 +1,7 @@
 //! A request from its arrival at a sender to its result.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -71,7 +72,7 @@ pub(super) struct Request<Ticket> {
 impl<Ticket> Request<Ticket> {
     pub(super) fn new(now: Mono, ticket: Option<Ticket>, mut work: Work, route: Route) -> Request<Ticket> {
         // In a batch, an empty source stands for one that the runner knows.
-        scripts_of(&mut work)
+        scripts_of_mut(&mut work)
             .filter(|script| script.source.is_empty())
             .for_each(|script| script.source = Bytes::from(" "));
         let blocking = if may_block(&work) { Blocking::Yes } else { Blocking::No };
@@ -93,8 +94,8 @@ impl<Ticket> Request<Ticket> {
     }
 
     /// Its size in a batch that has the scripts `included`, to which it adds its own.
-    pub(super) fn bytes_with_sources(&mut self, included: &mut BTreeSet<[u8; 20]>) -> usize {
-        let new = scripts_of(&mut self.work).filter(|script| included.insert(script.sha));
+    pub(super) fn bytes_with_sources(&self, included: &mut BTreeSet<[u8; 20]>) -> usize {
+        let new = scripts_of(&self.work).filter(|script| included.insert(script.sha));
         self.bytes + new.map(|script| script.source.len()).sum::<usize>()
     }
 
@@ -175,9 +176,19 @@ pub fn may_block(work: &Work) -> bool {
 }
 
 /// The calls of scripts in `work`.
-pub(crate) fn scripts_of(work: &mut Work) -> impl Iterator<Item = &mut Script> {
-    let instructions =
-        if let Work::Program(program) = work { &mut program.instructions[..] } else { &mut [] };
+pub(super) fn scripts_of(work: &Work) -> impl Iterator<Item = &Script> {
+    let instructions = if let Work::Program(program) = work { &program.instructions[..] } else { &[] };
+    instructions
+        .iter()
+        .filter_map(|it| if let Instruction::Script(script) = it { Some(script) } else { None })
+}
+
+/// The same for changing them, which copies a shared program if it has any.
+pub(crate) fn scripts_of_mut(work: &mut Work) -> impl Iterator<Item = &mut Script> {
+    let instructions = match work {
+        Work::Program(program) if program.has_script() => &mut Arc::make_mut(program).instructions[..],
+        _ => &mut [],
+    };
     instructions
         .iter_mut()
         .filter_map(|it| if let Instruction::Script(script) = it { Some(script) } else { None })

@@ -43,7 +43,7 @@ struct Node {
 fn program(line: &str) -> Work {
     let may_write = !line.starts_with("XREAD ") && !line.starts_with("LLEN ");
     let instructions = vec![instruction(line.split(' '))];
-    Work::Program(Box::new(Program { instructions, may_write, ..Program::default() }))
+    Work::Program(Program { instructions, may_write, ..Program::default() }.into())
 }
 
 fn popped(key: &'static str, element: &'static str) -> Reply {

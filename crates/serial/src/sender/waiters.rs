@@ -11,6 +11,7 @@
 //! Invariant: a command times out only after an attempt or a peek that was queued after its arrival has found nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -147,7 +148,7 @@ impl<Ticket> Waiters<Ticket> {
         if let (Some(retry), Work::Program(program), None) =
             (blocked.retry.take(), &mut request.work, &request.wait)
         {
-            program.instructions = vec![retry];
+            Arc::make_mut(program).instructions = vec![retry];
         }
         let wait = request.wait.get_or_insert_with(|| Box::new(self.new_wait(now, blocked)));
         wait.is_confirmed = true;

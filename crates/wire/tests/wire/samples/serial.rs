@@ -13,7 +13,7 @@ pub fn all() -> Vec<Message> {
     let id = BatchId::new(Generation(3), 4);
     let ping = Instruction::Command("PING".into(), [(0, 4)].into());
     let works = vec![
-        Work::Program(Box::new(Program { instructions: vec![ping.clone()], ..Program::default() })),
+        Work::Program(Program { instructions: vec![ping.clone()], ..Program::default() }.into()),
         Work::Read("k".into()),
         Work::Change("k".into(), vec![Command::Get]),
         Work::Flush,
