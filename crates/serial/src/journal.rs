@@ -139,14 +139,14 @@ impl Header {
 }
 
 /// The last batch of each node that could write.
-pub(crate) type Batches = BTreeMap<NodeId, Recorded>;
+pub(crate) type Batches<Outcome = WorkResult> = BTreeMap<NodeId, Recorded<Outcome>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Recorded {
+pub(crate) struct Recorded<Outcome = WorkResult> {
     pub(crate) id: BatchId,
     pub(crate) committed: Timestamp,
     /// Empty once its sender has them, or has had time enough to ask.
-    pub(crate) results: Vec<WorkResult>,
+    pub(crate) results: Vec<Outcome>,
 }
 
 type EncodedWrite<B> = (B, Option<B>, Option<u64>, Option<Version>);
@@ -172,7 +172,7 @@ impl Journal {
 /// The value of a journal with these parts.
 pub(crate) fn encode<'a>(
     header: Header,
-    batches: &Batches,
+    batches: &Batches<impl Serialize>,
     writes: impl Iterator<Item = (&'a Bytes, &'a Stored)>,
 ) -> Bytes {
     assert!(header.is_format_2() || !header.has_parts(), "format 1 can't hold {:?}", header.parts);

@@ -1,5 +1,6 @@
 //! The journal as a runner has last read or committed it, without its writes, and the journal that follows it.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use quorate_commands::Stored;
@@ -82,11 +83,12 @@ impl LastJournal {
         let header @ Header { times, .. } = run.header();
         let is_replaced =
             |node: &NodeId| run.results().any(|(batch, _)| batch.may_write && batch.caller.node == *node);
-        let copy = |(node, old): (&NodeId, &Recorded)| {
-            let results = if is_replaced(node) { Vec::new() } else { old.results.clone() };
-            (*node, Recorded { results, ..*old })
-        };
-        let mut batches: Batches = self.batches.iter().map(copy).collect();
+        let earlier = self.batches.iter().map(|(node, old)| {
+            let results =
+                if is_replaced(node) { Vec::new() } else { old.results.iter().map(Cow::Borrowed).collect() };
+            (*node, Recorded { id: old.id, committed: old.committed, results })
+        });
+        let mut batches: Batches<Cow<'_, WorkResult>> = earlier.collect();
         for old in batches
             .values_mut()
             .filter(|old| old.committed.wall_ms() + RESULTS_KEPT_FOR_MS < times.top.wall_ms())
@@ -97,7 +99,7 @@ impl LastJournal {
         for (batch, results) in run.results().filter(|(batch, _)| batch.may_write) {
             let results: Vec<_> = results.map(|result| recorded(result, value_bytes_max)).collect();
             mutant!(backlog::DecisionNotRecorded if header.parts.is_decided => continue);
-            mutant!(serial::IdleBatchNotRecorded if !results.iter().any(WorkResult::is_written) => continue);
+            mutant!(serial::IdleBatchNotRecorded if !results.iter().any(|it| it.is_written()) => continue);
             let last =
                 batches.insert(batch.caller.node, Recorded { id: batch.id, committed: times.top, results });
             let last = last.map(|last| last.id);
@@ -107,8 +109,9 @@ impl LastJournal {
         mutant!(serial::FlushKeepsWrites => keeps_writes = true);
         let value = loop {
             let value = encode(header, &batches, view.journal_writes().filter(|_| keeps_writes));
-            let bytes =
-                |recorded: &&mut Recorded| recorded.results.iter().map(WorkResult::bytes).sum::<usize>();
+            let bytes = |recorded: &&mut Recorded<Cow<'_, WorkResult>>| {
+                recorded.results.iter().map(|it| it.bytes()).sum::<usize>()
+            };
             // Results may be dropped, since a sender without them reports an unknown outcome. Writes and ids may not.
             match batches.values_mut().filter(|_| value.len() > value_bytes_max).max_by_key(bytes) {
                 Some(largest) if !largest.results.is_empty() => largest.results.clear(),
@@ -117,7 +120,16 @@ impl LastJournal {
         };
         // The commit lacks the writes that were stored so far, so nothing is left to clean up.
         (self.proposed_results, self.cleanup_at) = (oldest_results(&batches), None);
-        self.proposed = (header, batches);
+        // The sender of this node gets its results as soon as the commit succeeds, unless they wait for puts. So only the record needs them.
+        for (batch, _) in
+            run.results().filter(|(it, _)| it.may_write && it.caller.link.is_none() && !it.settles())
+        {
+            batches.entry(batch.caller.node).and_modify(|recorded| recorded.results.clear());
+        }
+        let owned = batches.into_iter().map(|(node, Recorded { id, committed, results })| {
+            (node, Recorded { id, committed, results: results.into_iter().map(Cow::into_owned).collect() })
+        });
+        self.proposed = (header, owned.collect());
         // A single commit gains nothing by it, and would need a second round trip.
         self.prepares_next = is_for_writers(run) && now < self.busy_until;
         Access::Commit {
@@ -183,19 +195,19 @@ fn is_for_writers(run: &Run) -> bool {
     run.part_change().is_some() || run.batches.iter().any(|batch| batch.may_write)
 }
 
-fn oldest_results(batches: &Batches) -> Option<Timestamp> {
+fn oldest_results<Outcome>(batches: &Batches<Outcome>) -> Option<Timestamp> {
     batches.values().filter(|batch| !batch.results.is_empty()).map(|batch| batch.committed).min()
 }
 
-fn recorded(result: &WorkResult, value_bytes_max: usize) -> WorkResult {
+fn recorded(result: &WorkResult, value_bytes_max: usize) -> Cow<'_, WorkResult> {
     match (result, result.bytes()) {
         (_, bytes) if result.is_written() && bytes > LARGE_RESULT_FACTOR * value_bytes_max => {
-            WorkResult::Unknown
+            Cow::Owned(WorkResult::Unknown)
         }
         // Format 1 does not know it.
-        (WorkResult::Peeked(_), _) => WorkResult::Forgotten,
-        (_, bytes) if result.is_written() || bytes <= READ_RESULT_BYTES_MAX => result.clone(),
-        _ => WorkResult::Forgotten,
+        (WorkResult::Peeked(_), _) => Cow::Owned(WorkResult::Forgotten),
+        (_, bytes) if result.is_written() || bytes <= READ_RESULT_BYTES_MAX => Cow::Borrowed(result),
+        _ => Cow::Owned(WorkResult::Forgotten),
     }
 }
 
