@@ -108,7 +108,7 @@ fn a_command_that_runs_without_a_database_does_exactly_what_it_does_with_one() {
     }
     // The first four need a `Database`. Random words don't form the arguments of the others, so the next test has them.
     let exceptions = "msetnx sdiffstore sinterstore sunionstore geoadd georadius_ro geosearch hsetex kv.range restore \
-        restore-asking zlexcount zrangebylex zrevrangebylex";
+        restore-asking zlexcount zrangebylex zremrangebylex zrevrangebylex";
     never_plain.retain(|name| !exceptions.split(' ').any(|exception| exception == *name));
     assert!(never_plain.is_empty(), "never compared: {never_plain:?}");
 }
@@ -117,7 +117,8 @@ fn a_command_that_runs_without_a_database_does_exactly_what_it_does_with_one() {
 fn only_a_command_on_plain_values_within_all_limits_runs_without_a_database() {
     const PLAIN: &str = "GET long; MGET string unknown absent; MSET b 1 string 2; DEL hash unknown; SPOP set; SET wide 1 PX 9; \
         GEOADD geo 3 4 c; GEORADIUS_RO geo 1 2 500 km; GEOSEARCH geo FROMMEMBER a BYRADIUS 500 km; HSETEX hash FIELDS 1 a 2; \
-        KV.RANGE hash - +; ZLEXCOUNT zset - +; ZRANGEBYLEX zset [a +; ZREVRANGEBYLEX zset + -; BITFIELD long INCRBY u8 0 1";
+        KV.RANGE hash - +; ZLEXCOUNT zset - +; ZRANGEBYLEX zset [a +; ZREVRANGEBYLEX zset + -; ZREMRANGEBYLEX zset - [a; \
+        BITFIELD long INCRBY u8 0 1";
     const OTHERS: &str = "GET expired; GET hash; DEL tree; SET stream 1; LLEN tree; HSET wide b LONG; DEL set set; \
         MSET a 1 a 2; INCR string; SETRANGE long 9000000 a; HRANDFIELD wide -2000 WITHVALUES";
     let (known, conditions) = (keyspace(), conditions(12));
