@@ -94,17 +94,19 @@ def misses(options: Options, stack: ExitStack) -> None:
     held = memory // (KEY_BYTES + len(value) + OVERHEAD_BYTES)
     names, size = [f"key:{number:012}" for number in range(20 * held)], held * (KEY_BYTES + len(value))
     # The loads mostly sleep, so they run at the same time.
-    with ThreadPoolExecutor(2 * len(EXPONENTS)) as threads:
+    with ThreadPoolExecutor(3 * len(EXPONENTS)) as threads:
         for exponent in EXPONENTS:
             cache = Quorate(stack, "Quorate", options.binaries, 1, f'cache_bytes_max = "{size}B"')
+            serial = Quorate(stack, "serial", options.binaries, 1, f'serial = true\nbytes_max = "{size}B"\nevict = "all"')
             redis = Peer(stack, "Redis", options.redis, "appendonly no\nmaxmemory-policy allkeys-lru")
             idle = int(redis.call("INFO", "memory").split(b"used_memory:")[1].split()[0])
             redis.call("CONFIG", "SET", "maxmemory", str(idle + memory))
-            shares[exponent] = [threads.submit(share_of_misses, it, names, exponent, value, held) for it in (cache, redis)]
-    for exponent, pair in shares.items():
-        ours, theirs = (share.result() for share in pair)
-        rows.append([exponent, f"{ours:.1%}", f"{theirs:.1%}", f"{ours / theirs:.2f}"])
-    print_table("Misses, with room for a twentieth of the keys", ["exponent", "Quorate", "Redis", "ratio"], rows)
+            shares[exponent] = [threads.submit(share_of_misses, it, names, exponent, value, held) for it in (cache, serial, redis)]
+    for exponent, futures in shares.items():
+        *ours, theirs = (share.result() for share in futures)
+        rows.append([exponent, f"{theirs:.1%}", *(f"{share / theirs:.2f}" for share in ours)])
+    head = ["exponent", "Redis", "cache, over Redis", "serial keyspace that evicts, over Redis"]
+    print_table("Misses, with room for a twentieth of the keys", head, rows)
 
 
 if __name__ == "__main__":

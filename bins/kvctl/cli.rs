@@ -29,7 +29,7 @@ use quorate_types::{Consistency, ReadRepairPolicy, bare_value};
 pub use self::bench::{Bench, Check, Preset};
 pub use self::command_line::CommandLine;
 pub use self::data::{
-    Create, Del, Entry, Expire, Get, GetValue, Incr, Put, Resolve, Scan, Truncate, Update, Watch,
+    Create, Del, Entry, Expire, Get, GetValue, Incr, Put, Resolve, Scan, Truncate, Ttl, Update, Watch,
 };
 pub use self::demo::Demo;
 pub use self::sim::{SimReplay, SimRun, SimShape, SimShrink, SimVerb};

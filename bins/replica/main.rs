@@ -39,10 +39,10 @@ struct Args {
     #[arg(long, conflicts_with_all = ["config", "node"])]
     single: bool,
     /// Stand in for a Redis server: like --single, but at port 6379, with serial databases and resp.all_databases. Its data is in ~/.local/share/quorate-redis.
-    #[arg(long, conflicts_with_all = ["config", "node", "cache"])]
+    #[arg(long, conflicts_with_all = ["config", "node"])]
     redis: bool,
-    /// With --single: be a cache that evicts its oldest keys above this size, such as 256MiB. Its data is in ~/.local/share/quorate-cache.
-    #[arg(long, requires = "single", value_name = "SIZE")]
+    /// With --single or --redis: evict the oldest keys to stay below this size, such as 256MiB. With --redis it counts for each database. Its data is in ~/.local/share/quorate-cache or quorate-redis-cache.
+    #[arg(long, requires = "alone", value_name = "SIZE")]
     cache: Option<String>,
     /// With --single: make the keyspace serial, for job queues, streams and commands on any keys. Its data is in ~/.local/share/quorate-serial.
     #[arg(long, requires = "alone", conflicts_with = "cache")]
@@ -78,6 +78,7 @@ struct Args {
 impl Args {
     fn single(&self) -> Option<Single> {
         match self {
+            Args { redis: true, cache: Some(_), .. } => Some(Single::RedisCache),
             Args { redis: true, .. } => Some(Single::Redis),
             Args { single: false, .. } => None,
             Args { serial: true, .. } => Some(Single::Serial),
@@ -189,6 +190,9 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
     }
     let node = node(args, &config)?;
     let data_dir = data_dir(args, &config, node)?;
+    if args.redis {
+        single::check_eviction(&config, &data_dir)?;
+    }
     logs::start(&config.log).map_err(Failure::logs)?;
     let options = StartOptions {
         data_dir: Some(data_dir.clone()),
@@ -240,8 +244,20 @@ fn overlay(args: &Args) -> Result<Overlay, Failure> {
     let mut overlay = args.flags.over(Overlay::of_process(), &described_node(args)?.unwrap_or_default());
     if let Some(size) = &args.cache {
         // In the configuration a size of zero means that the keyspace is no cache. Here it must fail as too small.
-        let size = if size.bytes().any(|byte| matches!(byte, b'1'..=b'9')) { size } else { "1B" };
-        overlay = overlay.with_flag("--cache", "keyspace.default.cache_bytes_max", size);
+        let is_zero = !size.bytes().any(|byte| matches!(byte, b'1'..=b'9'));
+        overlay = if args.redis {
+            overlay.with_flag("--cache", "keyspace.default.bytes_max", size).with_flag(
+                "--cache",
+                "keyspace.default.evict",
+                "all",
+            )
+        } else {
+            overlay.with_flag(
+                "--cache",
+                "keyspace.default.cache_bytes_max",
+                if is_zero { "1B" } else { size },
+            )
+        };
     }
     if args.serial || args.redis {
         let flag = if args.redis { "--redis" } else { "--serial" };

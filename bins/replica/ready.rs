@@ -36,7 +36,9 @@ pub(crate) fn single_lines(replica: &Replica, data_dir: &Path, notes: &[String])
 }
 
 fn kind(keyspace: &KeyspaceSpec) -> &'static str {
-    if keyspace.is_serial() {
+    if keyspace.evicts_at_quota() {
+        "serial keyspace that evicts its oldest keys, with scripts and commands on several keys"
+    } else if keyspace.is_serial() {
         "serial keyspace, with job queues, streams and commands on several keys"
     } else if keyspace.is_cache() {
         "cache, which evicts its oldest keys"

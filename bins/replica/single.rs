@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_server::internal::has_keys;
+use quorate_server::config::Config;
+use quorate_server::internal::{has_keys, new_eviction};
 
 use crate::data_dir;
 use crate::failure::Failure;
@@ -19,6 +20,7 @@ pub(crate) enum Single {
     Serial,
     Cache,
     Redis,
+    RedisCache,
 }
 
 impl Single {
@@ -27,7 +29,9 @@ impl Single {
         match self {
             Single::Ordinary | Single::Cache => CONFIG.to_owned(),
             Single::Serial => [CONFIG, ONE_SHARD].concat(),
-            Single::Redis => CONFIG.replace(":7379", ":6379") + ONE_SHARD + "[resp]\nall_databases = true\n",
+            Single::Redis | Single::RedisCache => {
+                CONFIG.replace(":7379", ":6379") + ONE_SHARD + "[resp]\nall_databases = true\n"
+            }
         }
     }
 
@@ -37,12 +41,28 @@ impl Single {
             Single::Serial => ("--single --serial", "quorate-serial"),
             Single::Cache => ("--single --cache SIZE", "quorate-cache"),
             Single::Redis => ("--redis", "quorate-redis"),
+            Single::RedisCache => ("--redis --cache SIZE", "quorate-redis-cache"),
         }
     }
 
     pub(crate) fn default_dir(self) -> Result<PathBuf, Failure> {
         data_dir::of_user(self.flags_and_dir().1)
     }
+}
+
+/// Refuses to evict from data that was made without `--cache`, which may have jobs, and to take a cache for a store that keeps them.
+pub(crate) fn check_eviction(config: &Config, dir: &Path) -> Result<(), Failure> {
+    let (made, remedy) = match new_eviction(config, dir) {
+        None => return Ok(()),
+        Some(true) => (
+            "without --cache, and its keys must not be evicted",
+            "leave out --cache, or name another --data-dir",
+        ),
+        Some(false) => {
+            ("with --cache, and its databases evict keys", "add --cache SIZE, or name another --data-dir")
+        }
+    };
+    Err(Failure::usage(format!("{} was made {made}", dir.display()), remedy))
 }
 
 /// If `own` has no keys, returns a line for each default directory that has some. Without it, they would seem lost after a change of flags.
@@ -52,7 +72,7 @@ pub(crate) fn notes_on_other_keys(own: &Path) -> Vec<String> {
         let (dir, (flags, _)) = (dir.display(), single.flags_and_dir());
         Some(format!("note:  this node is empty, but {dir} has keys; `replica {flags}` serves them"))
     };
-    let all = [Single::Ordinary, Single::Serial, Single::Cache, Single::Redis];
+    let all = [Single::Ordinary, Single::Serial, Single::Cache, Single::Redis, Single::RedisCache];
     let notes: Vec<_> = all.into_iter().filter_map(note).collect();
     if notes.is_empty() || has_keys(own) { Vec::new() } else { notes }
 }

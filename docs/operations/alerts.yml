@@ -267,7 +267,7 @@ groups:
           summary: "{{ or $labels.instance $labels.job }}: memory_bytes_max is more than the machine or the container allows, so the node uses a smaller budget."
           action: "Lower or remove the setting and reload, or give the node more memory."
       - alert: QuorateQuotaReached
-        expr: "quorate_quota_used >= quorate_quota_max"
+        expr: "quorate_quota_used >= quorate_quota_max unless on (instance, keyspace) quorate_serial_nothing_to_evict == 0"
         for: 1m
         labels:
           severity: critical
@@ -275,7 +275,7 @@ groups:
           summary: "{{ $labels.keyspace }}: A keyspace has reached its quota, and refuses writes that add data. Reported by {{ $labels.instance }}."
           action: "Delete keys, or raise the quota with `kvctl keyspace alter`. `kvctl clients` shows who writes."
       - alert: QuorateQuotaFills
-        expr: "quorate_quota_used / quorate_quota_max >= 0.8 < 1"
+        expr: "quorate_quota_used / quorate_quota_max >= 0.8 < 1 unless on (instance, keyspace) quorate_serial_nothing_to_evict == 0"
         for: 10m
         labels:
           severity: warning

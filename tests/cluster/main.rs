@@ -13,6 +13,7 @@ mod dashboard;
 mod deleting;
 mod emptied;
 mod erasure;
+mod forgetting;
 mod founding;
 mod health;
 mod hints;

@@ -48,6 +48,8 @@ REFUSED = {
     "keyspaces: {a: {copies: {eu: 3}}}": "data centre `default`",
     "keyspaces: {a: {keys_max: 5, cache_bytes_max: 1GiB}}": "can't have bytes_max or keys_max",
     "keyspaces: {a: {serial: true, cache_bytes_max: 1GiB}}": "can't be a cache",
+    "keyspaces: {a: {serial: true, default_ttl: 1h}}": "can't have a default_ttl",
+    "keyspaces: {a: {serial: true, evict: all}}": "evict needs",
     "auth: {users: {a: {read: [shop-*]}}}": "shop-*",
     "tls: {hosts: ['kv:7379']}": "kv:7379",
     "networkPolicy: {clients: [{app: shop}]}": "app",

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use quorate_client::Options;
 use quorate_commands::Selection;
 use quorate_types::{CausalContext, Consistency, Version};
 
@@ -54,6 +55,25 @@ impl GetValue {
     }
 }
 
+/// The value of `--ttl`; `None` is `never`.
+#[derive(Clone, Copy, Debug)]
+pub struct Ttl(pub Option<Duration>);
+
+impl std::str::FromStr for Ttl {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Ttl, String> {
+        (!text.eq_ignore_ascii_case("never")).then(|| positive_duration(text)).transpose().map(Ttl)
+    }
+}
+
+impl Ttl {
+    /// `options` with this time to live.
+    pub fn add_to(options: Options, Ttl(ttl): Ttl) -> Options {
+        ttl.into_iter().fold(options.without_expiry(), Options::ttl)
+    }
+}
+
 /// A value to write.
 #[derive(Args, Debug)]
 pub struct Entry {
@@ -62,9 +82,9 @@ pub struct Entry {
     /// The value; - reads it from standard input, @FILE from a file, @@text is "@text"
     #[arg(allow_hyphen_values = true)]
     pub value: String,
-    /// Time to live of the value, such as 30s or 7d
-    #[arg(long, value_parser = positive_duration, value_name = "TIME")]
-    pub ttl: Option<Duration>,
+    /// Time to live of the value, such as 30s or 7d, or never [default: the keyspace's default_ttl]
+    #[arg(long, value_name = "TIME")]
+    pub ttl: Option<Ttl>,
     #[command(flatten)]
     pub request: RequestArgs,
 }

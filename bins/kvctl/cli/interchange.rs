@@ -2,13 +2,12 @@
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use quorate_interchange::Encoding;
 use quorate_interchange::csv::Dialect;
 
-use super::{RequestArgs, positive_duration};
+use super::RequestArgs;
 use crate::cli::key::Key;
 
 /// The format of a file with keys.
@@ -80,9 +79,9 @@ pub struct Import {
     /// Put this in front of each key
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub prefix: Key,
-    /// Time to live of the values that have no expiry of their own
-    #[arg(long, value_parser = positive_duration, value_name = "TIME")]
-    pub ttl: Option<Duration>,
+    /// Time to live of the values that have no expiry of their own, or never [default: the keyspace's default_ttl]
+    #[arg(long, value_name = "TIME")]
+    pub ttl: Option<super::Ttl>,
     /// Leave keys that have a value as they are
     #[arg(long)]
     pub if_absent: bool,

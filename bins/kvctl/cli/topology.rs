@@ -264,6 +264,12 @@ pub struct KeyspaceChange {
     /// Refuse writes that add data once it has this many keys; 0 removes the quota
     #[arg(long, value_name = "N")]
     pub keys_max: Option<u64>,
+    /// In a serial keyspace, evict the oldest keys from 90 % of a quota on: all, expiring (only those with an expiry) or none
+    #[arg(long, value_name = "POLICY")]
+    pub evict: Option<quorate_wire::Evict>,
+    /// Time to live of the keys that are written without one, such as 7d; 0 removes it. Existing keys don't change
+    #[arg(long, value_name = "TIME")]
+    pub default_ttl: Option<quorate_wire::DefaultTtl>,
     /// Run all requests one after another, for job queues, streams and commands on any keys; `alter` can turn this on, but not off
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     pub serial: Option<bool>,
@@ -299,6 +305,7 @@ impl KeyspaceChange {
         (edit.serial, edit.purge_by_majority) = (self.serial, self.purge_by_majority);
         (edit.ordered, edit.notify_keyspace_events) = (self.ordered, self.notify_keyspace_events);
         (edit.bytes_max, edit.keys_max) = (self.bytes_max, self.keys_max);
+        (edit.evict, edit.default_ttl) = (self.evict, self.default_ttl);
         edit
     }
 }
@@ -313,7 +320,7 @@ mod tests {
     fn each_setting_of_a_keyspace_has_a_flag_that_reaches_the_edit() {
         for key in KeyspaceEdit::keys() {
             let mut expected = KeyspaceEdit::default();
-            let mut values = ["true", "1", "1MiB", "eu=1", "off", "lww", "g"].into_iter();
+            let mut values = ["true", "1", "1MiB", "eu=1", "off", "lww", "g", "all", "1h"].into_iter();
             let value = values.find(|text| expected.set(key, text).is_ok()).expect("a value that fits");
             let words = ["alter", "k", &format!("--{}={value}", key.replace('_', "-"))];
             let grammar = KeyspaceChange::augment_args(clap::Command::new("alter"));

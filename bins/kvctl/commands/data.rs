@@ -10,7 +10,7 @@ use quorate_types::{Receipt, Record, Version};
 use serde_json::{Value, json};
 
 use crate::cli::key::quoted_key;
-use crate::cli::{Del, Get, Put};
+use crate::cli::{Del, Get, Put, Ttl};
 use crate::cluster::session::{Session, rejected};
 use crate::commands::atomic::Change;
 use crate::commands::siblings;
@@ -158,7 +158,7 @@ fn not_found(key: &[u8], expired: Option<Version>, receipt: Option<&Receipt>, na
 pub async fn put(session: &Session, Put { entry: args, context }: &Put) -> Result<Answer, Answer> {
     let (key, level) = (&args.key.0, args.request.write_level());
     let options = session.options(&args.request, level)?.with_receipt();
-    let options = args.ttl.into_iter().fold(options, Options::ttl);
+    let options = args.ttl.into_iter().fold(options, Ttl::add_to);
     let value = value_of("put", &args.value)?;
     let request = RequestInfo { verb: "put", key: Some(key), level };
     write(session, request, Some(value.into()), context.as_ref(), &options).await

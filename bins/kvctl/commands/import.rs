@@ -37,7 +37,7 @@ use self::reasons::{Reasons, harmless};
 use self::redis::Url;
 use self::rejects::Rejects;
 use crate::cli::interchange::Import;
-use crate::cli::key;
+use crate::cli::{Ttl, key};
 use crate::cluster::session::{Session, rejected};
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
@@ -56,7 +56,7 @@ pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -
     let transactions = Transactions::new(&session.client, args.request.keyspace.as_deref(), options.clone());
     let destination = Arc::new(Destination {
         client: session.client.clone(),
-        options: args.ttl.into_iter().fold(options, Options::ttl),
+        options: args.ttl.into_iter().fold(options, Ttl::add_to),
         has_siblings: session.call(request, session.has_siblings(&args.request)).await?,
         keeps_existing: args.if_absent,
     });

@@ -192,6 +192,7 @@ impl Loader<'_> {
             if survey.need.may_reach_quota(&self.target.specs[&id]) {
                 let mut quotas = KeyspaceEdit::default();
                 (quotas.bytes_max, quotas.keys_max) = (edit.bytes_max.take(), edit.keys_max.take());
+                quotas.evict = edit.evict.take();
                 later.push((id, quotas));
             }
             Box::pin(self.create(id, edit, survey, &mut written)).await?;
@@ -234,7 +235,7 @@ fn options(args: &LoadOptions) -> Options {
 fn destination(client: &Client, spec: &KeyspaceSpec, args: &LoadOptions) -> Destination {
     Destination {
         client: client.clone(),
-        options: options(args).keyspace(&spec.name),
+        options: options(args).keyspace(&spec.name).without_expiry(),
         has_siblings: spec.policy.has_siblings(),
         keeps_existing: args.existing != Existing::Replace,
     }

@@ -42,7 +42,7 @@ impl Client {
         condition: Condition,
         options: &Options,
     ) -> Result<Reply<Conditional>, ClientError> {
-        let set = Command::Set { value: value.into(), expiry: options.expiry, condition };
+        let set = Command::Set { value: value.into(), expiry: options.expiry(), condition };
         self.run_commands(key.into(), vec![set], options, |changed| conditional(&changed)).await
     }
 
@@ -75,9 +75,11 @@ impl Client {
             _ => None,
         };
         let create = |expiry| Command::Set { value: "0".into(), expiry, condition: Condition::Absent };
-        let commands = match options.expiry {
-            ExpiryRequest::Never => vec![Command::Increment(by)],
-            ttl @ ExpiryRequest::TtlMs(1..) => vec![create(ttl), Command::Increment(by)],
+        let commands = match options.expiry() {
+            ExpiryRequest::UNSPECIFIED => vec![Command::Increment(by)],
+            ttl @ (ExpiryRequest::Never | ExpiryRequest::TtlMs(1..)) => {
+                vec![create(ttl), Command::Increment(by)]
+            }
             // An expiry that has passed leaves no value, and the increment would then begin a counter that never expires.
             expiry => vec![create(expiry), create(ExpiryRequest::TtlMs(1)), Command::Increment(by)],
         };

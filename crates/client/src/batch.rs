@@ -26,7 +26,8 @@ impl Client {
             .map(|node| node.open_connection().filter(|open| !open.window().is_limited()))
             .collect();
         let send = |(key, value, options): (Bytes, Bytes, Options)| {
-            let Options { level, expiry, version, deadline, .. } = options;
+            let Options { level, version, deadline, .. } = options;
+            let expiry = options.expiry();
             let body = RequestBody::Put { keyspace: keyspace(&options), key, value, level, expiry, version };
             limits::check(&body).ok()?;
             let node = match options.coordinator {

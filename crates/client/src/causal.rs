@@ -75,7 +75,7 @@ impl Client {
         options: &Options,
     ) -> Result<Reply<(Written, CausalContext)>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
-        let Options { level, expiry, version, .. } = *options;
+        let (level, expiry, version) = (options.level, options.expiry(), options.version);
         let context = Box::new(seen.clone());
         let body = RequestBody::CausalWrite {
             keyspace,

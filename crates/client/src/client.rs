@@ -224,7 +224,7 @@ impl Client {
         options: &Options,
     ) -> Result<Reply<Written>, ClientError> {
         let (keyspace, key, value) = (keyspace(options), Key::new(key)?.into_bytes(), value.into());
-        let Options { level, expiry, version, .. } = *options;
+        let (level, expiry, version) = (options.level, options.expiry(), options.version);
         let body = RequestBody::Put { keyspace, key, value, level, expiry, version };
         self.write(body, options).await
     }

@@ -1,12 +1,15 @@
 //! Requests that nodes of earlier releases can answer in an older form.
 
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::internal::{PROTOCOL_FORGETTING, RequestBody, ResponseBody};
 use quorate_wire::{
     Datacenters, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_KEY_SCANS, PROTOCOL_ORDER, ScanContent,
 };
 
 /// Replaces `body` by an older request if a node with `protocol` does not know it.
 pub(crate) fn downgrade(body: &mut RequestBody, protocol: u16) {
+    if protocol < PROTOCOL_FORGETTING {
+        body.specify_expiries();
+    }
     // A cluster with such a node has no siblings, and one data centre.
     match body {
         RequestBody::CausalGet { keyspace, key, level, context }

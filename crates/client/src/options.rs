@@ -13,7 +13,7 @@ use quorate_wire::ExpiryRequest;
 /// |---|---|---|
 /// | [`keyspace`](Self::keyspace) | all calls on keys, and `truncate` | reports, `repair`, `outline`, changes of the topology |
 /// | [`level`](Self::level), [`consistency`](Self::consistency) | `get`, `put`, `delete`, `truncate`, `page`, scans, `range`, `get_all`, `replace`, `resolve`, sessions | all others. Conditional writes, `increment`, `atomically`, `watch` and `mirror` always use a majority |
-/// | [`ttl`](Self::ttl), [`expires_at_ms`](Self::expires_at_ms) | the value that `put`, `create`, `update`, `replace`, `resolve` or a session writes; a counter that `increment` creates | all others. The commands of `atomically` have their own expiries |
+/// | [`ttl`](Self::ttl), [`expires_at_ms`](Self::expires_at_ms), [`without_expiry`](Self::without_expiry) | the value that `put`, `create`, `update`, `replace`, `resolve` or a session writes; a counter that `increment` creates | all others. The commands of `atomically` have their own expiries |
 /// | [`version`](Self::version) | all writes of keys, and `truncate` | all others |
 /// | [`with_receipt`](Self::with_receipt) | the [`Reply`](crate::Reply) of a read or write, and its error | reports, changes of the topology, `watch`, `mirror`. Scans and `range` have a receipt only in an error |
 /// | [`without_room_check`](Self::without_room_check) | changes of the topology, and their dry runs | all others |
@@ -29,7 +29,7 @@ pub struct Options {
     pub(crate) coordinator: Option<NodeId>,
     pub(crate) receipt: Receipts,
     pub(crate) retry: Retries,
-    pub(crate) expiry: ExpiryRequest,
+    pub(crate) expiry: Option<ExpiryRequest>,
     pub(crate) version: Option<Version>,
     pub(crate) skips_room_check: bool,
     pub(crate) excludes_connecting: bool,
@@ -123,15 +123,26 @@ impl Options {
     /// Sets the time to live of a written value, or of a new counter.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Options {
-        self.expiry = ExpiryRequest::TtlMs(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+        self.expiry = Some(ExpiryRequest::TtlMs(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)));
         self
     }
 
     /// Sets when a written value or a new counter expires, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn expires_at_ms(mut self, at_ms: u64) -> Options {
-        self.expiry = ExpiryRequest::AtMs(at_ms);
+        self.expiry = Some(ExpiryRequest::AtMs(at_ms));
         self
+    }
+
+    /// Lets a written value or a new counter never expire, even in a keyspace with a default time to live.
+    #[must_use]
+    pub fn without_expiry(mut self) -> Options {
+        self.expiry = Some(ExpiryRequest::Never);
+        self
+    }
+
+    pub(crate) fn expiry(&self) -> ExpiryRequest {
+        self.expiry.unwrap_or(ExpiryRequest::UNSPECIFIED)
     }
 
     /// For writes: repeats the write that got this version. Set the absolute expiry of that reply, too.

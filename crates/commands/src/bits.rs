@@ -168,7 +168,7 @@ fn combine(args: &Args<'_>, _: Context) -> Parsed {
         let destination = database.key(args.at(2))?;
         destination.check_size(len)?;
         if len > 0 || destination.value.is_some() {
-            destination.write((len > 0).then(|| result.into()), ExpiryRequest::Never);
+            destination.write((len > 0).then(|| result.into()), ExpiryRequest::UNSPECIFIED);
         }
         Ok(Reply::count(len))
     })

@@ -10,6 +10,7 @@
 mod counting;
 mod due;
 mod events;
+mod eviction;
 mod expiries;
 mod finish;
 mod keys;
@@ -34,6 +35,7 @@ use self::due::Cleanup;
 pub use self::events::Announcing;
 use self::events::Events;
 pub(crate) use self::events::redis_words;
+pub use self::eviction::{Offer, Size};
 pub(crate) use self::finish::flat_bytes_max;
 use self::keys::Keys;
 use self::listing::Window;
@@ -66,6 +68,8 @@ pub struct Finished {
     /// Whether it needs more room than it frees. This is never so for pops, removals and moves between collections, nor for a
     /// script that begins with one of those and adds little.
     pub grows: bool,
+    /// How it changes the size of the keyspace, if it is a large run or was [asked](Database::measure_growth).
+    pub growth: Size,
     /// If it has exceeded a limit or missed a page: the error that replaces its result. It has no writes then.
     pub refusal: Option<Error>,
     /// Whether a page was missing or invalid. That is damage only if all its guesses were right.
@@ -88,6 +92,7 @@ pub struct Finished {
 
 /// The keys that one request has used so far.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct Database {
     pub(crate) run: Arc<Run>,
     keys: Keys,
@@ -108,6 +113,7 @@ pub struct Database {
     /// Whether a script has removed something before any such command.
     has_drained: bool,
     has_flushed: bool,
+    measures_growth: bool,
     expired_ms: Cell<u64>,
 }
 
@@ -131,6 +137,7 @@ impl Database {
             may_grow: false,
             has_drained: false,
             has_flushed: false,
+            measures_growth: conditions.allowance.is_some(),
             expired_ms: Cell::new(0),
         }
     }

@@ -64,7 +64,7 @@ impl<'a> Summary<'a> {
     }
 
     /// When the key expires.
-    pub(crate) fn expires_at_ms(self) -> Option<u64> {
+    pub fn expires_at_ms(self) -> Option<u64> {
         self.head().map_or(self.state.expires_at_ms, |head| head.expires_at_ms)
     }
 }

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_types::Version;
 use quorate_types::collection::{Collection, Kind, MARK, has_mark};
 use quorate_types::internal::{Limit, NOT_ONE_VALUE};
-use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
+use quorate_wire::{CommandError, CommandResult, Condition, DefaultTtl, ExpiryRequest};
 
 use crate::args::needs_serial;
 use crate::chunks::{Chunks, Flat};
@@ -32,6 +32,8 @@ pub struct KeyState {
     pub blank: Option<Blank>,
     /// When the value expires, in milliseconds since 1970.
     pub expires_at_ms: Option<u64>,
+    /// That of its keyspace.
+    pub default_ttl: DefaultTtl,
     /// The first and the last version with this value; `None` if it was written in this round.
     pub versions: Option<(Version, Version)>,
     /// Whether a command wrote.
@@ -94,9 +96,10 @@ impl KeyState {
     pub(crate) fn at_ms(&self, expiry: ExpiryRequest) -> Option<u64> {
         match expiry {
             ExpiryRequest::Never => None,
+            ExpiryRequest::Keep if self.value.is_some() => self.expires_at_ms,
+            ExpiryRequest::Keep | ExpiryRequest::UNSPECIFIED => self.default_ttl.after(self.wall_ms),
             ExpiryRequest::TtlMs(ttl) => Some(self.wall_ms.saturating_add(ttl)),
             ExpiryRequest::AtMs(at) => Some(at),
-            ExpiryRequest::Keep => self.expires_at_ms,
         }
     }
 
@@ -288,8 +291,9 @@ impl KeyState {
                 return Err(self.refuse_collection());
             }
             flat.is_value_outdated = flat.is_split();
+            let at_ms = self.at_ms(ExpiryRequest::Keep);
             let value = if flat.is_split() { self.value.take() } else { flat.encode() };
-            self.write(value, ExpiryRequest::Keep);
+            self.write_until(value, at_ms);
         }
         if self.value.is_some() {
             self.chunks = chunks.into();
@@ -346,17 +350,19 @@ impl KeyState {
         if (0..MARK.len()).all(|at| new_byte(at) == Some(&MARK[at])) {
             return Err(CommandError::ReservedPrefix);
         }
+        let at_ms = self.at_ms(ExpiryRequest::Keep);
         let mut value = BytesMut::from(self.value.take().unwrap_or_default());
         value.resize(bytes, 0);
         value[offset..end].copy_from_slice(part);
-        self.write(Some(value.freeze()), ExpiryRequest::Keep);
+        self.write_until(Some(value.freeze()), at_ms);
         Ok(())
     }
 
     /// Writes the value again with another expiry.
     pub(crate) fn expire(&mut self, expiry: ExpiryRequest) -> CommandResult {
-        let (value, chunks) = (self.value.take(), std::mem::take(&mut self.chunks));
-        let done = self.write(value, expiry);
+        let (at_ms, value, chunks) =
+            (self.at_ms(expiry), self.value.take(), std::mem::take(&mut self.chunks));
+        let done = self.write_until(value, at_ms);
         if self.value.is_some() {
             self.chunks = chunks;
         }
@@ -365,7 +371,10 @@ impl KeyState {
 
     /// Writes a value, or deletes the key if there is none or its expiry has passed.
     pub(crate) fn write(&mut self, value: Option<Bytes>, expiry: ExpiryRequest) -> CommandResult {
-        let at_ms = self.at_ms(expiry);
+        self.write_until(value, self.at_ms(expiry))
+    }
+
+    fn write_until(&mut self, value: Option<Bytes>, at_ms: Option<u64>) -> CommandResult {
         self.value = value.filter(|_| at_ms.is_none_or(|at| at > self.wall_ms));
         self.expires_at_ms = at_ms.filter(|_| self.value.is_some());
         (self.versions, self.is_written, self.is_validated) = (None, true, false);

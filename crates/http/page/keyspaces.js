@@ -21,7 +21,11 @@ export function keyspacesTable({ keyspaces, details, nodes, may }) {
       ],
       ["Keys", "number keys", ({ visible_keys }) => figure(count, visible_keys)],
       ["Size", "number size", ({ bytes }) => figure(size, bytes)],
-      ["Quota", "number gauge quota", ({ quotas }) => !!quotas?.length && quotas.flatMap(quotaGauge)],
+      [
+        "Quota",
+        "number gauge quota",
+        ({ quotas, settings }) => !!quotas?.length && quotas.flatMap((it) => quotaGauge(it, evicts(settings?.evict))),
+      ],
       ["Cache size", "number", ({ cache }) => cache && size(cache.bytes_max)],
       ["Hits", "number", ({ cache }) => cache && count(cache.hits)],
       ["Misses", "number", ({ cache }) => cache && count(cache.misses)],
@@ -38,10 +42,10 @@ export function keyspacesTable({ keyspaces, details, nodes, may }) {
   );
 }
 
-/** @param {Quota} quota */
-function quotaGauge({ setting, used, max }) {
+/** @param {Quota} quota @param {boolean} isEvicting whether being nearly full is its normal state */
+function quotaGauge({ setting, used, max }, isEvicting) {
   const percent = Math.floor((100 * used) / max);
-  const tone = percent >= 100 ? "bad" : percent >= 80 ? "warn" : "accent";
+  const tone = percent >= 100 ? "bad" : percent >= 80 && !isEvicting ? "warn" : "accent";
   return [`${count(percent)} % of ${setting === "keys_max" ? plural(max, "key") : size(max)}`, bar(max, [tone, used])];
 }
 
@@ -52,12 +56,23 @@ function copiesText(copies) {
 }
 
 /** @param {KeyspaceSettings} settings */
-function describe({ conflict, read_repair, hinted_handoff, sloppy, protect, serial, ordered }) {
+function describe({ conflict, read_repair, hinted_handoff, sloppy, protect, serial, ordered, evict, default_ttl }) {
   const phrases = [
     conflict === "siblings" ? "siblings" : "last write wins",
     `${read_repair === "off" ? "no" : read_repair} read repair`,
     hinted_handoff ? "hints" : "no hints",
     sloppy && "sloppy quorum",
   ];
-  return [...(serial ? ["serial"] : phrases), ordered && "ordered", protect && "protected"].filter(Boolean).join(", ");
+  const options = [
+    ordered && "ordered",
+    protect && "protected",
+    evicts(evict) && `evicts ${evict} keys`,
+    default_ttl && `keys expire after ${default_ttl}`,
+  ];
+  return [...(serial ? ["serial"] : phrases), ...options].filter(Boolean).join(", ");
+}
+
+/** @param {KeyspaceSettings["evict"]} policy */
+function evicts(policy) {
+  return !!policy && policy !== "none";
 }

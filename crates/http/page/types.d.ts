@@ -153,6 +153,8 @@ interface KeyspaceSettings {
   conflict: "lww" | "siblings";
   read_repair: "blocking" | "background" | "off";
   hinted_handoff: boolean;
+  evict?: "none" | "expiring" | "all";
+  default_ttl?: string | null;
   sloppy: boolean;
   protect: boolean;
   serial?: boolean;

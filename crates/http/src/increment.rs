@@ -46,7 +46,7 @@ fn commands(params: &Params) -> Result<Vec<Command>, Problem> {
     let increment = Command::Increment(params.parsed("by")?.unwrap_or(1));
     let create = |expiry| Command::Set { value: "0".into(), expiry, condition: Condition::Absent };
     Ok(match params.expiry()? {
-        ExpiryRequest::Never => vec![increment],
+        ExpiryRequest::UNSPECIFIED => vec![increment],
         // A time in the past leaves no value, and the increment would then begin a counter that never expires.
         at @ ExpiryRequest::AtMs(_) => vec![create(at), create(ExpiryRequest::TtlMs(1)), increment],
         ttl => vec![create(ttl), increment],

@@ -6,6 +6,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorate_types::{NotText, decode_text, lookalike};
+use quorate_wire::ExpiryRequest;
 use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
@@ -21,7 +22,7 @@ pub(crate) struct JsonRequest {
     key64: Option<String>,
     pub(crate) value: Option<JsonValue>,
     pub(crate) encoding: Option<Encoding>,
-    pub(crate) ttl_ms: Option<u64>,
+    pub(crate) ttl_ms: Option<ExpiryRequest>,
 }
 
 /// An object in a batch or why it is invalid, with the number of the line in which it begins.
@@ -204,9 +205,9 @@ impl<'de> Visitor<'de> for Members {
                 "value" => once(&mut request.value, "value", &mut map)?,
                 "encoding" => once(&mut request.encoding, "encoding", &mut map)?,
                 "ttl_ms" => {
-                    let mut ttl_ms = request.ttl_ms.map(LenientInteger);
+                    let mut ttl_ms = request.ttl_ms.map(LenientTtl);
                     once(&mut ttl_ms, "ttl_ms", &mut map)?;
-                    request.ttl_ms = ttl_ms.map(|LenientInteger(ms)| ms);
+                    request.ttl_ms = ttl_ms.map(|LenientTtl(ttl)| ttl);
                 }
                 _ => return Err(M::Error::unknown_field(&name, MEMBERS)),
             }
@@ -227,15 +228,18 @@ fn once<'de, T: Deserialize<'de>, M: MapAccess<'de>>(
     Ok(())
 }
 
-/// An integer, also as spreadsheets and data frames export it: `600000.0`, `"600000"`.
-struct LenientInteger(u64);
+/// `"never"`, or milliseconds, also as spreadsheets and data frames export them: `600000.0`, `"600000"`.
+struct LenientTtl(ExpiryRequest);
 
-impl<'de> Deserialize<'de> for LenientInteger {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<LenientInteger, D::Error> {
+impl<'de> Deserialize<'de> for LenientTtl {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<LenientTtl, D::Error> {
         let number = serde_json::Value::deserialize(deserializer)?;
         let text = number.as_str().map_or_else(|| number.to_string(), |text| text.trim().to_owned());
-        let integer = text.strip_suffix(".0").unwrap_or(&text).parse();
-        integer.map(LenientInteger).map_err(|_| D::Error::custom(format!("{number} is not an integer")))
+        if text.eq_ignore_ascii_case("never") {
+            return Ok(LenientTtl(ExpiryRequest::Never));
+        }
+        let integer = text.strip_suffix(".0").unwrap_or(&text).parse().map(ExpiryRequest::TtlMs);
+        integer.map(LenientTtl).map_err(|_| D::Error::custom(format!("{number} is not an integer")))
     }
 }
 

@@ -155,9 +155,13 @@ impl Params {
 
     /// The expiry of a value.
     pub(crate) fn expiry(&self) -> Result<ExpiryRequest, Problem> {
-        match (self.duration_ms("ttl")?, self.number("expires-at-ms")?, self.flag("keep-ttl")?) {
-            (None, None, false) => Ok(ExpiryRequest::Never),
-            (Some(ms), None, false) => Ok(ExpiryRequest::TtlMs(ms)),
+        let ttl = match self.text("ttl")? {
+            Some(text) if text.eq_ignore_ascii_case("never") => Some(ExpiryRequest::Never),
+            _ => self.duration_ms("ttl")?.map(ExpiryRequest::TtlMs),
+        };
+        match (ttl, self.number("expires-at-ms")?, self.flag("keep-ttl")?) {
+            (None, None, false) => Ok(ExpiryRequest::UNSPECIFIED),
+            (Some(ttl), None, false) => Ok(ttl),
             (None, Some(at), false) => Ok(ExpiryRequest::AtMs(at)),
             (None, None, true) => Ok(ExpiryRequest::Keep),
             (Some(_), Some(_), _) => Err(bad("ttl", "send either ttl or expires-at-ms, not both")),
@@ -168,7 +172,8 @@ impl Params {
     /// `write`, with the version of the first attempt if the request repeats it.
     pub(crate) fn with_version(&self, write: RequestBody) -> Result<RequestBody, Problem> {
         let Some(text) = self.text("version")? else { return Ok(write) };
-        if self.bytes("ttl").is_some() && !matches!(write, RequestBody::Change { .. }) {
+        let is_relative = self.bytes("ttl").is_some() && self.expiry()? != ExpiryRequest::Never;
+        if is_relative && !matches!(write, RequestBody::Change { .. }) {
             return Err(bad("ttl", "with version, use expires-at-ms from the first answer"));
         }
         Retry::from_text(text)?.apply(write)

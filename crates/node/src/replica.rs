@@ -94,6 +94,8 @@ pub(crate) struct LocalReplica {
     pub(crate) streams: Streams,
     /// The keyspaces that are at a quota, each with its last truncation then, and the answer to a client that adds data.
     reached_quotas: Vec<(KeyspaceId, Option<TruncationMark>, Refusal)>,
+    /// The serial keyspaces that evict.
+    pub(crate) evicting: Vec<(KeyspaceId, quorate_serial::Fullness)>,
     /// Why durable records are not being applied.
     stall: Option<Stall>,
     /// The last log record that was accepted under an older topology.
@@ -136,6 +138,7 @@ impl LocalReplica {
             streams: Streams::new(config, &store),
             draining: None,
             reached_quotas: Vec::new(),
+            evicting: Vec::new(),
             storage: Storage {
                 store,
                 log: LogQueue::new(),

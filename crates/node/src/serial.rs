@@ -72,6 +72,10 @@ pub struct SerialReport {
     pub time_refusals: u64,
     /// Whether a request that this node ran within the last minute has met a missing or invalid page.
     pub lacks_pages: bool,
+    /// The keys that this node has evicted as its runner.
+    pub evicted_keys: u64,
+    /// Whether it is near a limit, and this node has found no key that it may evict.
+    pub has_nothing_to_evict: bool,
 }
 
 /// The serial keyspaces, as far as this shard takes part in them.

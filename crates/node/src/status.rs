@@ -22,6 +22,8 @@ pub struct ShardStatus {
     pub expiring: Vec<(KeyspaceId, u64)>,
     /// Expired keys, in the same order; precise to a second, or 1/32 of their time to live.
     pub expired: Vec<(KeyspaceId, u64)>,
+    /// How many values have expired since the start.
+    pub values_expired: u64,
     /// The journals and pages among the keys of serial keyspaces, in the same order.
     pub reserved: Vec<(KeyspaceId, u64)>,
     /// The keyspaces that evict.

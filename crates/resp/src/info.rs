@@ -5,7 +5,7 @@ use std::fmt::Write;
 use quorate_auth::Rights;
 use quorate_commands::OwnedArgs;
 use quorate_types::KeyspaceId;
-use quorate_wire::{CacheFigures, Figure, NodeStatus};
+use quorate_wire::{CacheFigures, Figure, LabelledFigure, NodeStatus};
 
 use crate::login::Login;
 use crate::settings::{REDIS_VERSION, ServerInfo};
@@ -65,8 +65,8 @@ pub(crate) struct View<'a> {
     pub(crate) mode: &'static str,
     pub(crate) status: &'a NodeStatus,
     pub(crate) wall_ms: u64,
-    /// The number of commands and the time at the last `INFO`.
-    pub(crate) since: (u64, u64),
+    /// The [`totals`] and the time at the last `INFO`.
+    pub(crate) since: ([u64; 3], u64),
     /// An estimate of the number of keys in the selected database.
     pub(crate) keys: u64,
     /// The databases to list.
@@ -75,9 +75,9 @@ pub(crate) struct View<'a> {
     pub(crate) commands: Vec<(String, String)>,
 }
 
-/// Commands of all clients since the start.
-pub(crate) fn commands(status: &NodeStatus) -> u64 {
-    Figure::RespCommands.of(status).unwrap_or(0)
+/// The commands, the received bytes and the sent bytes of all clients since the start.
+pub(crate) fn totals(status: &NodeStatus) -> [u64; 3] {
+    [Figure::RespCommands, Figure::ClientBytesIn, Figure::ClientBytesOut].map(|it| it.of(status).unwrap_or(0))
 }
 
 type Field<'a> = (&'a str, String);
@@ -89,13 +89,14 @@ fn borrowed(fields: &[(String, String)]) -> Vec<Field<'_>> {
 impl View<'_> {
     pub(crate) fn text(&self, sections: &Sections) -> String {
         let databases = self.keyspace();
-        let all: [(&str, Vec<Field<'_>>); 10] = [
+        let all: [(&str, Vec<Field<'_>>); 11] = [
             ("Server", self.server()),
             ("Clients", self.clients()),
             ("Memory", self.memory()),
             ("Persistence", self.persistence()),
             ("Stats", self.stats()),
             ("Replication", replication()),
+            ("CPU", self.cpu()),
             ("Commandstats", borrowed(&self.commands)),
             ("Cluster", vec![("cluster_enabled", u8::from(self.mode == "cluster").to_string())]),
             ("Keyspace", borrowed(&databases)),
@@ -126,6 +127,7 @@ impl View<'_> {
             ("redis_mode", self.mode.to_owned()),
             ("os", std::env::consts::OS.to_owned()),
             ("arch_bits", usize::BITS.to_string()),
+            ("process_id", self.figure(Figure::ProcessId)),
             (
                 "run_id",
                 format!(
@@ -183,21 +185,38 @@ impl View<'_> {
     }
 
     fn stats(&self) -> Vec<Field<'_>> {
-        let (before, then) = self.since;
-        let rate =
-            commands(self.status).saturating_sub(before) * 1_000 / self.wall_ms.saturating_sub(then).max(1);
-        let evicted: u64 = CacheFigures::all(self.status).map(|(_, cache)| cache.evicted_keys).sum();
+        let ((before, then), totals) = (self.since, totals(self.status));
+        let rate = |at: usize| {
+            totals[at].saturating_sub(before[at]) * 1_000 / self.wall_ms.saturating_sub(then).max(1)
+        };
+        let kib_per_second = |at| format!("{:.2}", rate(at) as f64 / 1024.0);
+        let evicted: u64 = LabelledFigure::EvictedKeys.all(self.status).map(|(_, keys)| keys).sum();
         vec![
             ("total_connections_received", self.figure(Figure::RespConnectionsAccepted)),
             ("total_commands_processed", self.figure(Figure::RespCommands)),
-            ("instantaneous_ops_per_sec", rate.to_string()),
+            ("instantaneous_ops_per_sec", rate(0).to_string()),
+            ("total_net_input_bytes", totals[1].to_string()),
+            ("total_net_output_bytes", totals[2].to_string()),
+            ("instantaneous_input_kbps", kib_per_second(1)),
+            ("instantaneous_output_kbps", kib_per_second(2)),
             ("rejected_connections", self.figure(Figure::RespConnectionsMaxHit)),
+            ("expired_keys", self.figure(Figure::ValuesExpired)),
             ("evicted_keys", evicted.to_string()),
             ("keyspace_hits", self.figure(Figure::RespHits)),
             ("keyspace_misses", self.figure(Figure::RespMisses)),
+            ("pubsub_channels", self.figure(Figure::Channels)),
+            ("pubsub_patterns", self.figure(Figure::ChannelPatterns)),
+            ("pubsubshard_channels", self.figure(Figure::ShardedChannels)),
             ("total_error_replies", self.figure(Figure::RespErrors)),
             ("acl_access_denied_auth", self.figure(Figure::RespAuthFailures)),
         ]
+    }
+
+    fn cpu(&self) -> Vec<Field<'_>> {
+        let seconds =
+            |(name, ms): (_, Figure)| Some((name, format!("{:.6}", ms.of(self.status)? as f64 / 1e3)));
+        let fields = [("used_cpu_sys", Figure::ProcessSystemMs), ("used_cpu_user", Figure::ProcessUserMs)];
+        fields.into_iter().filter_map(seconds).collect()
     }
 
     fn keyspace(&self) -> Vec<(String, String)> {

@@ -63,7 +63,7 @@ impl ForEach {
                 let (deletion, request) = Deletion::begin(plan, key, options);
                 (Operation::Del(Box::new(deletion)), request)
             }
-            ForEach::Set => (Operation::Set, options.put(key, value(), ExpiryRequest::Never)),
+            ForEach::Set => (Operation::Set, options.put(key, value(), ExpiryRequest::UNSPECIFIED)),
             ForEach::CountReplicas(_) => (Operation::CountReplicas { read: false }, options.get(key)),
         }
     }

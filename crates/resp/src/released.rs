@@ -41,6 +41,7 @@ impl Effects {
     fn collect(&mut self, work: impl FnOnce(&mut internal::Effects)) {
         let mut effects = internal::Effects::default();
         work(&mut effects);
+        effects.asks.iter_mut().for_each(|request| request.body.specify_expiries());
         self.asks.extend(effects.asks.into_iter().filter_map(|request| request.try_into().ok()));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_types::{Consistency, KeyspaceId, NodeId};
-use quorate_wire::Notifications;
+use quorate_wire::{Evict, Notifications};
 
 use crate::Limits;
 use crate::cluster::ClusterMap;
@@ -67,6 +67,8 @@ pub struct ServerInfo {
     pub has_siblings: bool,
     /// The size of the keyspace, if it is a cache.
     pub cache_bytes_max: Option<u64>,
+    /// What a serial keyspace evicts, and its quota of bytes.
+    pub evict: (Evict, u64),
     /// Whether the keyspace is serial.
     pub is_serial: bool,
     /// Whether the keyspace is ordered.
@@ -114,11 +116,15 @@ pub struct DatacenterSettings {
 }
 
 impl ServerInfo {
-    /// Redis' settings `maxmemory` and `maxmemory-policy` for the keyspace. Like a cache, `allkeys-lrm` evicts the keys that were
+    /// Redis' settings `maxmemory` and `maxmemory-policy` for the keyspace. The policies with `lrm` evict the keys that were
     /// modified longest ago.
     pub(crate) fn eviction(&self) -> (String, String) {
-        let policy = if self.cache_bytes_max.is_some() { "allkeys-lrm" } else { "noeviction" };
-        (self.cache_bytes_max.unwrap_or(0).to_string(), policy.to_owned())
+        let (bytes_max, policy) = match (self.cache_bytes_max, self.evict) {
+            (Some(bytes_max), _) | (_, (Evict::All, bytes_max)) => (bytes_max, "allkeys-lrm"),
+            (_, (Evict::Expiring, bytes_max)) => (bytes_max, "volatile-lrm"),
+            _ => (0, "noeviction"),
+        };
+        (bytes_max.to_string(), policy.to_owned())
     }
 
     /// The name of the keyspace of database 0.

@@ -77,6 +77,11 @@ struct Subscriber {
 }
 
 impl Subscriptions {
+    /// The number of channels or patterns of this `kind` that have subscribers.
+    pub fn names(&self, kind: ChannelKind) -> usize {
+        self.by_kind[kind as usize].by_name.len()
+    }
+
     /// The memory of all subscriptions and waiting messages. A message counts for each subscriber, as each will copy it.
     pub fn bytes(&self) -> usize {
         self.bytes

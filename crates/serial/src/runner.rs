@@ -22,12 +22,15 @@
 mod announcements;
 mod cache;
 mod ending;
+mod eviction;
 mod expiry_scan;
 mod flush;
+mod freeing;
 mod host;
 mod inbox;
 mod kept;
 mod key_map;
+mod key_scan;
 mod lacking;
 mod last_journal;
 mod listing;
@@ -38,6 +41,7 @@ mod puts;
 mod reads;
 mod room;
 mod run;
+mod size;
 mod step;
 mod upkeep;
 mod view;
@@ -45,14 +49,17 @@ mod view;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_commands::Allowance;
+use quorate_commands::{Allowance, Size};
 use quorate_types::{Mono, Now, Refusal, Timestamp, mutant};
 use quorate_wire::{Batch, WorkResult};
 
 use self::announcements::Announcements;
 use self::cache::Cache;
+use self::eviction::Eviction;
+pub use self::eviction::Fullness;
 use self::expiry_scan::ExpiryScan;
 use self::flush::FlushStep;
+use self::freeing::Freeing;
 use self::host::Tickets;
 pub use self::host::{Caller, Context, RunnerCounters, RunnerEffect};
 use self::inbox::{ADVANCING, Arrived, Inbox};
@@ -99,6 +106,7 @@ pub struct Runner {
     puts: Puts,
     upkeep: Upkeep,
     expiry_scan: ExpiryScan,
+    eviction: Eviction,
     announcements: Announcements,
     loan: Loan,
     staging: Option<Staging>,
@@ -142,8 +150,13 @@ impl Runner {
 
     /// The access `ticket` has ended. [`Runner::poll`] must follow.
     pub fn on_accessed(&mut self, now: Now, ticket: u64, accessed: Accessed, out: &mut Vec<RunnerEffect>) {
-        if self.expiry_scan.has(ticket) {
-            return self.expiry_scan.on_page(ticket, accessed.body);
+        if let Some(scan) = self.expiry_scan.scan_of(ticket) {
+            return scan.on_page(ticket, accessed.body);
+        } else if let Some(scan) = self.eviction.scan_of(ticket) {
+            if self.inbox.awaits_room && accessed.has_found() {
+                self.inbox.progress = now.mono;
+            }
+            return scan.on_page(ticket, accessed.body);
         }
         self.phase = match std::mem::take(&mut self.phase) {
             Phase::ReadingJournal(awaited, run) if awaited == ticket => {
@@ -214,6 +227,10 @@ impl Runner {
         if self.expiry_scan.poll(cx, (&self.journal, &self.view), &mut self.tickets, out) {
             self.upkeep.free_soon();
         }
+        if self.eviction.poll(cx, (self.journal.is_own, &self.view), &mut self.tickets, out) {
+            self.upkeep.free_soon();
+        }
+        self.inbox.awaits_room = self.eviction.holds_writes();
         match std::mem::take(&mut self.phase) {
             Phase::Idle | Phase::Resting(_) => self.begin(cx, out),
             Phase::ReadingKeys(run) => self.continue_reads(cx, run, out),
@@ -254,6 +271,7 @@ impl Runner {
             self.puts.next_timer(),
             self.reads.next_timer(),
             self.announcements.next_timer(),
+            self.eviction.next_timer(now.mono),
             begin_at,
         ];
         timers.into_iter().flatten().chain(notices).fold(self.upkeep.next_check(), Mono::min)
@@ -265,6 +283,11 @@ impl Runner {
             && self.staging.is_none()
             && matches!(self.phase, Phase::Idle | Phase::Resting(_) | Phase::ReadingJournal(_, None))
             && self.puts.is_idle()
+    }
+
+    /// The size of a keyspace that evicts, if it has no key that may be evicted. Its quotas must then refuse writes.
+    pub fn size_without_candidates(&self) -> Option<Size> {
+        self.eviction.size_without_candidates()
     }
 
     /// What it has done since the last call.
@@ -457,7 +480,8 @@ impl Runner {
                 let is_deferred = self.inbox.begins_with_flush()
                     || self.upkeep.owes_requests_a_run() && self.inbox.ready().next().is_some();
                 if stamp.is_some() && self.upkeep.is_freeing_due(cx.now) && !is_deferred {
-                    purpose = Purpose::Freeing { next_due_ms: None, found: self.expiry_scan.found() };
+                    let (found, offer) = (self.expiry_scan.found(), self.eviction.offer());
+                    purpose = Purpose::Freeing(Freeing { found, offer, ..Freeing::default() });
                 }
                 self.inbox.take()
             }

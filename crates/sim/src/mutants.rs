@@ -8,8 +8,8 @@ use std::fmt;
 
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
-    aside, backlog, cache, chains, cold, conversion, datacenters, digests, erasure, load, majorities,
-    old_disks, programs, ranges, redis, returns, sequences, serial, summaries, watches,
+    aside, backlog, cache, chains, cold, conversion, datacenters, digests, erasure, forgetting, load,
+    majorities, old_disks, programs, ranges, redis, returns, sequences, serial, summaries, watches,
 };
 use quorate_wal::mutants as log;
 
@@ -61,6 +61,7 @@ const LISTS: &[List] = &[
     list!(programs, "atomic,faults", false),
     list!(erasure, "erasure,faults,no-corruption", false),
     list!(cold, "sessions,cold-values,crashes", false),
+    list!(forgetting, "eviction,no-ordinary,no-faults,no-changes,no-undelete", false),
     list!(log, "crashes,no-repair", false, OF_THE_LOG, "wal::"),
     list!(datacenters, "datacenters", true),
     list!(watches, "watchers", true),
@@ -86,6 +87,7 @@ const LISTS: &[List] = &[
 const NEEDS: &[(&[&str], &str)] = &[
     (&["GuardOnlyIfConverted"], "reuse,crashes,no-lost-disks,no-corruption,no-changes"),
     (&["JournalKeyRunsAsOrdinary"], "reuse,lost-disks"),
+    (&["RepairRenewsExpiry"], "default-ttl,faults,no-crashes,no-repair"),
     (&["OldDiskBackedUp"], "restore,repair,no-faults,no-changes"),
     (&["OldValueInRange"], "returns,repair,ordered,no-faults,no-changes"),
     (&["ForkUnexplained"], "returns,serial,no-ordinary,no-faults,no-changes"),

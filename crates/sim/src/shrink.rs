@@ -146,6 +146,7 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
     let keyspace = plan.cluster.keyspaces.remove(gone);
     plan.kinds.by_name.remove(&keyspace.name);
     plan.kinds.ordered.remove(&keyspace.name);
+    plan.kinds.default_ttl.remove(&keyspace.name);
     plan.steps.retain_mut(|step| match &mut step.act {
         Action::Ask(ClientRequest { space, .. })
         | Action::Session(SessionRequest { ask: ClientRequest { space, .. }, .. })

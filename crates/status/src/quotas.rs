@@ -21,6 +21,13 @@ pub struct Quota {
 }
 
 impl ClusterStatus {
+    /// Whether the keyspace with this name evicts keys at its quotas, and has some to evict.
+    pub(crate) fn can_evict(&self, keyspace: &str) -> bool {
+        let reports =
+            self.statuses.iter().flatten().filter_map(|it| LabelledFigure::NothingToEvict.of(it, keyspace));
+        reports.max() == Some(0)
+    }
+
     /// The quotas of the keyspace with this name.
     pub fn quotas(&self, keyspace: &str) -> Vec<Quota> {
         let placement = self.topology.as_ref().and_then(|it| it.keyspace(KeyspaceId::of_name(keyspace)));

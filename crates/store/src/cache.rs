@@ -99,6 +99,8 @@ pub(crate) struct Cache {
     search: ExpiredSearch,
     /// The time of [`Store::set_time`].
     pub wall_ms: u64,
+    /// How many values have expired while the store had them.
+    pub values_expired: u64,
 }
 
 /// The bytes that the hand has passed in this round, without changed records.

@@ -70,7 +70,7 @@
 //! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - Durability of what the caller applied before its log record was durable.
 //! - A second copy of a value: a [`LostValue`] must come from another replica. A run that is missing or cut short stops the start.
-//! - Eviction of keys, tombstones, siblings, votes, and values of up to 16 bytes.
+//! - Eviction of keys, tombstones, votes, and values of up to 16 bytes.
 //! - Exactly-once delivery of hints: after a crash some are delivered again.
 //! - Order by key: a [`Page`] is ordered by token, then key. The index of ordered keyspaces is among the hidden items.
 //!

@@ -35,6 +35,7 @@ pub mod collection;
 mod compression;
 mod consistency;
 mod controls;
+mod duration;
 pub mod failpoints;
 mod ident;
 mod key;
@@ -104,6 +105,7 @@ pub mod internal {
     pub use crate::cause::{Cause, Scope, texts::NOT_ONE_VALUE};
     pub use crate::collection::head::Head;
     pub use crate::controls::{escape_controls, is_unicode_control};
+    pub use crate::duration::{DURATION_SYNTAX, duration_from_text, duration_to_text};
     pub use crate::key_range::{Direction, KeyRange};
     pub use crate::limit::{CountedBy, Hits, Limit};
     pub use crate::suspicion::Suspicion;

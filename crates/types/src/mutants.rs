@@ -522,6 +522,15 @@ pub mod cold {
     }
 }
 
+/// Bugs of keyspaces that remove keys by themselves.
+pub mod forgetting {
+    mutants! {
+        #[non_exhaustive]
+        NewerWriteEvicted: "an eviction takes a key that was written after the scan had found it",
+        RepairRenewsExpiry: "a read repair counts the default time to live from its own time",
+    }
+}
+
 /// Bugs in the erasure of deleted values.
 pub mod erasure {
     mutants! {

@@ -162,6 +162,18 @@ figures! {
     RespErrors = "resp_errors" [Status],
     RespAuthFailures = "resp_auth_failures" [Status],
 
+    // Only for `INFO`
+    ProcessId = "process_id" [Details],
+    ProcessUserMs = "process_user_ms" [Details],
+    ProcessSystemMs = "process_system_ms" [Details],
+    ClientBytesIn = "client_bytes_in" [Details],
+    ClientBytesOut = "client_bytes_out" [Details],
+    Channels = "channels" [Details],
+    ChannelPatterns = "channel_patterns" [Details],
+    ShardedChannels = "sharded_channels" [Details],
+    /// How many values of its copies have expired since the start.
+    ValuesExpired = "values_expired" [Details],
+
     // Security
     LinksPlain = "links_plain" [Status],
     LinksTls = "links_tls" [Status],
@@ -192,6 +204,7 @@ quorate_types::labels! {
     OldestKeyAgeMs = "oldest_key_age_ms:",
     SerialRunner = "serial_runner:",
     PagesMissing = "pages_missing:",
+    NothingToEvict = "nothing_to_evict:",
     ListenerKeyspaceMissing = "listener_keyspace_missing:",
 
     // By keyspace, for the user who has asked

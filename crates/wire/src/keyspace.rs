@@ -5,6 +5,7 @@ mod conversion;
 mod copies;
 mod edit;
 mod encoding;
+mod forgetting;
 mod notifications;
 mod options;
 
@@ -16,6 +17,7 @@ pub use self::conversion::{Conversion, ConversionReport};
 pub use self::copies::Copies;
 pub use self::edit::NO_HOME;
 pub(crate) use self::encoding::rows_from;
+pub use self::forgetting::{DefaultTtl, Evict};
 pub use self::notifications::{KeyEvent, KeyEvents, Notifications};
 pub use self::options::{KeyspaceEdit, KeyspaceOptions};
 
@@ -47,10 +49,16 @@ impl KeyspaceSpec {
         self.options != KeyspaceOptions::default()
     }
 
-    /// Whether it evicts keys.
+    /// Whether it evicts keys above its `cache_bytes_max`.
     #[inline]
     pub fn is_cache(&self) -> bool {
         self.options.cache_bytes_max.is_some()
+    }
+
+    /// Whether it is serial, and evicts keys to stay below its quotas.
+    #[inline]
+    pub fn evicts_at_quota(&self) -> bool {
+        self.options.evict != Evict::None
     }
 
     /// Whether its requests run one after another, so that each may use any keys.
@@ -106,8 +114,24 @@ impl KeyspaceSpec {
         let (is_cache, is_serial, policy) = (self.is_cache(), self.is_serial(), self.policy);
         let by_majority = self.options.purge_by_majority;
         let is_tiny = self.options.cache_bytes_max.is_some_and(|bytes| bytes < CACHE_BYTES_MIN);
+        let (evicts, has_ttl) = (self.evicts_at_quota(), self.options.default_ttl.ms().is_some());
         let conflicts = [
-            (is_serial && is_cache, "cache_bytes_max", "a serial keyspace can't be a cache"),
+            (
+                is_serial && is_cache,
+                "cache_bytes_max",
+                "a serial keyspace can't be a cache; give it bytes_max and evict",
+            ),
+            (is_serial && has_ttl, "default_ttl", "a serial keyspace can't have a default_ttl"),
+            (
+                evicts && !is_serial,
+                "evict",
+                "only a serial keyspace has evict; others evict with cache_bytes_max",
+            ),
+            (
+                evicts && !self.has_quota(),
+                "evict",
+                "a keyspace with evict needs bytes_max or keys_max as its size",
+            ),
             (is_serial && policy.has_siblings(), "conflict", "a serial keyspace can't have siblings"),
             (is_serial && policy.sloppy, "sloppy", "a serial keyspace can't be sloppy"),
             (

@@ -150,7 +150,8 @@ pub use handshake::{
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
 pub use keyspace::{
-    Aside, Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME, Notifications, OUTDATED_READ_MARK,
+    Aside, Copies, DefaultTtl, Evict, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME, Notifications,
+    OUTDATED_READ_MARK,
 };
 pub use lineage::Lineage;
 pub use login::Login;
@@ -205,7 +206,7 @@ pub mod internal {
     pub use crate::figure::ShownIn;
     pub use crate::handshake::PROTOCOL_UNDELETE;
     pub use crate::handshake::{
-        PROTOCOL_CLIENT_LISTS, PROTOCOL_DELAYS, PROTOCOL_ENTRIES, PROTOCOL_OVERLOAD,
+        PROTOCOL_CLIENT_LISTS, PROTOCOL_DELAYS, PROTOCOL_ENTRIES, PROTOCOL_FORGETTING, PROTOCOL_OVERLOAD,
         PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED, PROTOCOL_WITHOUT_VALUES, release_of,
     };
     pub use crate::keyspace::{Conversion, ConversionReport, KeyEvent, KeyEvents};

@@ -86,6 +86,7 @@ kinds! {
     ReadRange = 92,
     Undelete = 94,
     Delays = 98,
+    KeysThatFit = 99,
 }
 
 impl Request {
@@ -142,6 +143,7 @@ impl PeerMessage {
             M::Serial { message, .. } => message.protocol_min(),
             M::Settings(_) => handshake::PROTOCOL_SETTINGS,
             M::Quotas(_) => handshake::PROTOCOL_QUOTAS,
+            M::KeysThatFit(_) => handshake::PROTOCOL_FORGETTING,
             M::Delays(report)
                 if report.suspects.iter().any(|it| it.cause == crate::delays::SlowCause::Load) =>
             {

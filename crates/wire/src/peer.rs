@@ -190,6 +190,10 @@ pub enum PeerMessage {
     Health(crate::Health),
     /// What the sender's node holds of each keyspace with a quota. Sent to the dialler after changes, and each second. Needs protocol 9.
     Quotas(Vec<crate::room::QuotaPart>),
+    /// For each serial keyspace that evicts, how many keys it may have before they fill the sender's memory. Sent with `Quotas`.
+    /// Needs protocol 11.
+    #[doc(hidden)]
+    KeysThatFit(Vec<(KeyspaceId, u64)>),
     /// Sent by the dialler's shard 0 to that of the peer each second, while any node has a delay to report. Needs protocol 10.
     #[doc(hidden)]
     Delays(Box<crate::internal::Delays>),

@@ -21,7 +21,7 @@ use crate::{Admin, Command, Outline, Program, ScanScope, WatchRequest};
 /// The requested expiry of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ExpiryRequest {
-    /// Never.
+    /// Never, even in a keyspace with a default time to live.
     #[default]
     Never,
     /// This long after the coordinator takes the request, milliseconds. Never sent in a retry with a version:
@@ -32,6 +32,22 @@ pub enum ExpiryRequest {
     /// Keep the current expiry: the coordinator reads it first, at the keyspace's level, and the write
     /// carries the stamp of that expiry, so that a racing change of it is not lost.
     Keep,
+}
+
+impl ExpiryRequest {
+    /// The default time to live of the keyspace, or never if it has none. It needs protocol 11.
+    ///
+    /// The released variants can't grow, so this is a time that nobody asks for. A `match` must name it before `TtlMs`.
+    pub const UNSPECIFIED: ExpiryRequest = ExpiryRequest::TtlMs(u64::MAX - 1);
+
+    /// Replaces [`ExpiryRequest::UNSPECIFIED`] for a receiver that may not know it, and so has no default.
+    #[doc(hidden)]
+    #[inline]
+    pub fn specify(&mut self) {
+        if *self == ExpiryRequest::UNSPECIFIED {
+            *self = ExpiryRequest::Never;
+        }
+    }
 }
 
 /// One request.

@@ -15,6 +15,8 @@ keyspace:
   "cache_bytes_max": {default: "0B", expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "bytes_max": {default: "0B", expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "keys_max": {default: 0, expected: "a whole number", pattern: '\d+'}
+  "evict": {default: "none", expected: "\"none\", \"expiring\" or \"all\"", pattern: '(?i)none|expiring|all'}
+  "default_ttl": {default: "0s", range: ["0s", "36500d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "serial": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "ordered": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "purge_by_majority": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}

@@ -67,7 +67,7 @@ fn what_release_0_6_0_stored_gives_the_same_replies_and_keeps_its_users_and_quot
 /// The floor is 9, and the upgrade has just begun, however old the data is. `login` has flags for `kvctl`.
 pub(super) fn assert_only_siblings_wait(cluster: &Cluster, login: &str) {
     let shown = cluster.run(&format!("upgrade{login}")).stdout;
-    let expected = "can go back to 0.6.0\nthese wait for `kvctl upgrade finish`: eviction of values with siblings to disk\n";
+    let expected = "can go back to 0.6.0\nthese wait for `kvctl upgrade finish`: eviction of values with siblings to disk, the options evict and default_ttl\n";
     assert!(shown.ends_with(expected), "{shown}");
     let status = cluster.attempt(&format!("status{login}")).stdout;
     assert!(

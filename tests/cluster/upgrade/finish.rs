@@ -129,6 +129,10 @@ fn a_single_node_that_offers_protocol_10_has_quotas_and_can_go_back() {
     let cluster = founded_with("10", 1);
     await_floor(&cluster, 9);
     cluster.run("keyspace create jobs --keys-max 100");
+    for options in ["--default-ttl 1h", "--serial --keys-max 100 --evict all"] {
+        let refused = cluster.attempt(&format!("keyspace create other {options}"));
+        assert!(refused.code != 0 && refused.stderr.contains("upgrade"), "{refused:?}");
+    }
 }
 
 #[test]

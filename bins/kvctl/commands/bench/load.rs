@@ -311,7 +311,8 @@ impl Worker {
 fn with_overrides(options: &Options, overrides: Overrides) -> Options {
     let options = options.clone();
     let options = overrides.level.into_iter().fold(options, Options::consistency);
-    overrides.ttl.into_iter().fold(options, Options::ttl)
+    // The history says which values expire, so none may get the default of its keyspace.
+    overrides.ttl.into_iter().fold(options.without_expiry(), Options::ttl)
 }
 
 #[cfg(test)]

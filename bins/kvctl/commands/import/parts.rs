@@ -112,8 +112,11 @@ impl Importer<'_> {
         if !part.is_last {
             return Ok(None);
         }
-        let expires_at_ms =
-            value.expires_at_ms.or(self.args.ttl.map(|ttl| wall_ms().saturating_add(ttl.as_millis() as u64)));
+        let expires_at_ms = value.expires_at_ms.or(self
+            .args
+            .ttl
+            .and_then(|ttl| ttl.0)
+            .map(|ttl| wall_ms().saturating_add(ttl.as_millis() as u64)));
         upload
             .finish(if self.args.if_absent { "RENAMENX" } else { "RENAME" }, key, expires_at_ms)
             .await

@@ -21,7 +21,10 @@ const STORED: [(u16, &str); 3] = [
         "smaller counters, large requests, purges without a member, notifications by CONFIG SET",
     ),
     (PROTOCOL_ENTRIES, "shared users, quotas"),
-    (PROTOCOL_SIBLINGS_ON_DISK, "eviction of values with siblings to disk"),
+    (
+        PROTOCOL_SIBLINGS_ON_DISK,
+        "eviction of values with siblings to disk, the options evict and default_ttl",
+    ),
 ];
 
 /// Shows or finishes the upgrade.

@@ -197,7 +197,7 @@ fn check_keeps_all(ours: &KeyspaceSpec, theirs: &KeyspaceSpec) -> Result<(), Err
     if ours.policy.conflict == ConflictPolicy::Siblings && theirs.policy.conflict != ours.policy.conflict {
         return Err(Refused::WithoutSiblings { keyspace: theirs.name.clone() }.into());
     }
-    if theirs.is_cache() && !ours.is_cache() {
+    if theirs.is_cache() && !ours.is_cache() || theirs.evicts_at_quota() && !ours.evicts_at_quota() {
         return Err(Refused::IsCache { keyspace: theirs.name.clone() }.into());
     }
     Ok(())

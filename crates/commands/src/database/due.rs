@@ -25,7 +25,7 @@ use crate::tree::{Due, Inner, PageChanges, Subtree, due_key};
 /// About the most pages that one call of [`Database::free_due`] deletes.
 pub(super) const FREED_PAGES_MAX: usize = 256;
 /// It deletes at most one page for this many bytes of the journal, so that its commit fits even into a small one.
-const JOURNAL_BYTES_PER_PAGE: usize = 512;
+pub(super) const JOURNAL_BYTES_PER_PAGE: usize = 512;
 /// What an inner page or a key counts among those, at least. It is counted before the record is known.
 const READ_WEIGHT: usize = 16;
 /// A run that has dropped no more leaves than this deletes them itself.

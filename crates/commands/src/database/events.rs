@@ -115,7 +115,7 @@ impl Database {
         }
     }
 
-    fn record(&mut self, (class, name): Announced, key: &Bytes) {
+    pub(super) fn record(&mut self, (class, name): Announced, key: &Bytes) {
         if self.events.announcing.flags.has(class) {
             self.run.count(|usage| usage.other += size_of::<KeyEvent>() + key.len());
             self.events.recorded.push(KeyEvent { name, key: key.clone() });

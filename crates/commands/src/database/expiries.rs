@@ -107,7 +107,7 @@ impl Database {
     }
 
     /// The share of `work_max` that the entry of `name` has, so that all fit into a quarter of the journal.
-    fn entry_weight(&self, name: &[u8], work_max: usize) -> usize {
+    pub(super) fn entry_weight(&self, name: &[u8], work_max: usize) -> usize {
         let Conditions { page_bytes, value_bytes_max, .. } = self.run.conditions;
         let bytes = PAGES_PER_ENTRY * page_bytes.max(name.len());
         (4 * bytes * work_max).div_ceil(value_bytes_max as usize)

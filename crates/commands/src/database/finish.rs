@@ -127,6 +127,9 @@ impl Database {
         finished.events.append(&mut self.events.recorded);
         writes.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         finished.writes = writes;
+        if self.measures_growth {
+            finished.growth = self.growth(&finished.writes);
+        }
         finished.grows = self.may_grow && self.needs_room(&finished.writes);
     }
 

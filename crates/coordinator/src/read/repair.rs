@@ -257,6 +257,10 @@ impl ReadTask {
             let (to, handle) = (self.tracker.node(member), WriteHandle::from(slot));
             let mut write = self.head.keyed(winner.clone());
             mutant!(RepairRestamps => write.record.version.timestamp = Timestamp::from_parts(context.now.wall_ms, 0));
+            mutant!(forgetting::RepairRenewsExpiry if write.record.expiry.at_ms.is_some() => {
+                let keyspace = context.shared.topology.keyspace(write.keyspace);
+                write.record.expiry.at_ms = keyspace.and_then(|it| it.spec().options.default_ttl.after(context.now.wall_ms)).or(write.record.expiry.at_ms);
+            });
             context.out.push(Effect::Write { to, handle, write, purpose: Purpose::Repair, time_left_ms });
             context.counters().repair_writes += 1;
             self.repairs.waiting.insert(member);

@@ -35,7 +35,9 @@ impl Topology {
         spec.options.serial = true;
         let unstarted = self.members().iter().find(|one| one.disk.is_none() && !one.state.is_lost());
         let (problem, advice) = match (spec.conflicting_setting(), unstarted, self.aside()) {
-            (Some((key @ ("sloppy" | "home"), why)), ..) => (why.to_owned(), format!("change {key} first")),
+            (Some((key @ ("sloppy" | "home" | "default_ttl"), why)), ..) => {
+                (why.to_owned(), format!("change {key} first"))
+            }
             (Some((_, why)), ..) => (
                 why.to_owned(),
                 "create another keyspace, and copy the data with `kvctl export` and `import`".to_owned(),

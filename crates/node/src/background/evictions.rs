@@ -24,7 +24,7 @@ use crate::cross_shard::{CachePart, CrossShardMessage, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
-use crate::replica::memory::count_partitions;
+use crate::replica::memory::{count_partitions, index_bytes_max};
 use crate::replica::seals::before;
 use crate::replica::truncation::EVICTED_AGE_MIN;
 use crate::topology::ShardTopology;
@@ -34,10 +34,6 @@ pub(crate) const SAMPLE_RECORDS: usize = 1_024;
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
 /// Each mark is sent to all shards, and makes them pass over all keys of the cache.
 const MARK_EVERY_MIN: Duration = Duration::from_millis(250);
-/// The share of the memory for keys from which caches make room. Moves pause and new keys are refused at larger ones.
-const KEY_MEMORY_SHARE: f64 = 0.7;
-/// The part of that share which a cache always keeps, because evicting it would help the other keyspaces little.
-const KEY_MEMORY_KEPT: f64 = 0.1;
 /// While partitions move, a node's part of the size is at least that of this many partitions. Otherwise a few large values on a
 /// node that has just joined would evict from the whole cache.
 const MOVING_PARTITIONS_MIN: usize = 256;
@@ -200,16 +196,13 @@ impl Cache {
             if is_settled { all.held } else { MOVING_PARTITIONS_MIN.max(all.held + all.surplus) };
         let own_bytes_max = bytes_max as f64 * partitions as f64 / PARTITIONS as f64;
         let index_bytes = store.cache_usage(id).index_bytes;
-        let for_keys = store.limits().index_bytes_max as f64 * KEY_MEMORY_SHARE;
-        let of_others = (store.index_bytes_needed() - index_bytes) as f64;
-        let index_bytes_max = (for_keys - of_others).max(for_keys * KEY_MEMORY_KEPT);
         let free_bytes = store.disk_room().available_bytes.unwrap_or(u64::MAX);
         let counts_expired = all.expired_bytes > free_bytes / EXPIRED_DISK_ONE_IN;
         let bytes = all.bytes + if counts_expired { all.expired_bytes } else { 0 };
         let growth = self.growth_bytes as f64 / bytes.max(1) as f64;
         let excess = Excess {
             bytes: share_to_evict(bytes as f64, own_bytes_max, growth),
-            records: share_to_evict(index_bytes as f64, index_bytes_max, growth),
+            records: share_to_evict(index_bytes as f64, index_bytes_max(store, id), growth),
             counts_expired,
         };
         (excess.bytes > 0.0 || excess.records > 0.0).then_some(excess)

@@ -5,12 +5,14 @@
 //!
 //! A wrong estimate can't lose a write. A request is refused before anything is sent, and replicas never refuse for a quota, so
 //! hints, repair and moves go on.
+//!
+//! A serial keyspace that evicts is not refused here. Its runner gets the estimate, and how many keys fit into the smallest node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_membership::{Placement, Topology};
-use quorate_serial::journal_key;
+use quorate_serial::{Fullness, journal_key};
 use quorate_store::{Held, Store};
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId, PARTITIONS, Refusal};
@@ -24,12 +26,14 @@ use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
-use crate::replica::memory::count_partitions;
+use crate::replica::memory::{count_partitions, index_bytes_max};
 use crate::topology::ShardTopology;
 
 const MEASURE_EVERY: Duration = Duration::from_millis(200);
 /// An unchanged report is repeated for the links that are new.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
+/// A runner computes with sizes up to this one.
+const SIZE_MAX: u64 = 1 << 56;
 
 /// The job that measures.
 #[derive(Debug, Default)]
@@ -40,6 +44,8 @@ pub(crate) struct Quotas {
     of_nodes: BTreeMap<NodeId, Vec<QuotaPart>>,
     /// The sums of the live nodes, if possible without the full ones.
     totals: BTreeMap<KeyspaceId, QuotaPart>,
+    /// For each node, including this one: the keyspaces that evict, each with the number of keys from which its memory is too full.
+    keys_that_fit: BTreeMap<NodeId, Vec<(KeyspaceId, u64)>>,
     /// The results of [`count_partitions`] under the current topology.
     partitions: BTreeMap<KeyspaceId, (usize, usize)>,
     /// `None` while no keyspace has a quota.
@@ -82,6 +88,10 @@ impl Quotas {
         self.of_nodes.insert(peer, parts);
     }
 
+    pub(crate) fn on_keys_that_fit(&mut self, peer: NodeId, counts: Vec<(KeyspaceId, u64)>) {
+        self.keys_that_fit.insert(peer, counts);
+    }
+
     fn update(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
         let (topology, store) = (cx.topology.current(), replica.store());
         self.due = limited(topology).next().map(|_| cx.now.mono + MEASURE_EVERY);
@@ -89,6 +99,16 @@ impl Quotas {
         let is_complete = !store.is_loading() && cx.topology.active().behind.is_empty();
         let own: Vec<_> =
             limited(topology).filter(|_| is_complete).map(|it| self.measure(cx, store, it)).collect();
+        let evicting = own
+            .iter()
+            .filter(|it| topology.keyspace(it.keyspace).is_some_and(|it| it.spec().evicts_at_quota()));
+        let fitting: Vec<_> = evicting.filter_map(|part| keys_that_fit(cx, store, part)).collect();
+        // The last report is empty, and ends the limit.
+        let last = self.keys_that_fit.insert(cx.config.node, fitting.clone()).unwrap_or_default();
+        if !fitting.is_empty() || !last.is_empty() {
+            cx.peers.links().send_inbound(&PeerMessage::KeysThatFit(fitting), cx.out);
+        }
+        self.keys_that_fit.retain(|node, _| *node == cx.config.node || cx.peers.is_alive(*node));
         if self.of_shards.insert(cx.config.shard, own.clone()).as_ref() != Some(&own) {
             cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Quotas(own)));
         }
@@ -104,13 +124,27 @@ impl Quotas {
             parts.retain(|it| topology.keyspace(it.keyspace).is_some_and(|it| it.spec().has_quota()));
         }
         self.totals = self.totals_of_nodes(cx, replica);
-        let reached = self.uses(topology).filter(|(.., used, max)| used >= max);
+        let reached =
+            self.uses(topology).filter(|(spec, _, used, max)| used >= max && !spec.evicts_at_quota());
         let reached = reached
             .map(|(spec, limit, ..)| {
                 (spec.id, store.truncation(spec.id), Refusal::quota_reached(limit, &spec.name))
             })
             .collect();
         replica.set_reached_quotas(reached);
+        let evicting = limited(topology).map(Placement::spec).filter(|spec| spec.evicts_at_quota());
+        replica.evicting = evicting.map(|spec| (spec.id, self.fullness(spec))).collect();
+    }
+
+    /// What the runner of a keyspace that evicts needs to know.
+    fn fullness(&self, spec: &KeyspaceSpec) -> Fullness {
+        let fitting = self.keys_that_fit.values().flatten().filter(|(id, _)| *id == spec.id);
+        let [bytes_max, keys_max] = spec.quotas().map(|(_, max)| if max == 0 { u64::MAX } else { max });
+        // Evictions begin at nine tenths of a limit.
+        let keys_max = fitting.map(|(_, keys)| keys.saturating_add(keys / 9)).fold(keys_max, u64::min);
+        let [measured, limit] = [self.used(spec.id), [bytes_max, keys_max]]
+            .map(|size| size.map(|it| it.min(SIZE_MAX).cast_signed()));
+        Fullness { policy: spec.options.evict, measured, limit }
     }
 
     /// A full node misses the writes that the others take, and would lower the estimate. So it counts only for the keyspaces of
@@ -153,15 +187,21 @@ impl Quotas {
         }
     }
 
+    /// The bytes and the keys of one copy.
+    fn used(&self, keyspace: KeyspaceId) -> [u64; 2] {
+        let (used, partitions) =
+            self.totals.get(&keyspace).map_or(([0; 2], 0), |it| ([it.bytes, it.keys], it.partitions));
+        // Less than one copy is not extrapolated, because a single large key could then seem to fill the quota.
+        used.map(|sum| sum.saturating_mul(PARTITIONS as u64) / partitions.max(PARTITIONS as u64))
+    }
+
     /// Each quota with what one copy uses of it, and with its maximum.
     fn uses<'a>(&self, topology: &'a Topology) -> impl Iterator<Item = (&'a KeyspaceSpec, Limit, u64, u64)> {
         let of_keyspace = |spec: &'a KeyspaceSpec| {
-            let (used, partitions) =
-                self.totals.get(&spec.id).map_or(([0; 2], 0), |it| ([it.bytes, it.keys], it.partitions));
-            // Less than one copy is not extrapolated, because a single large key could then seem to fill the quota.
-            let used =
-                used.map(|sum| sum.saturating_mul(PARTITIONS as u64) / partitions.max(PARTITIONS as u64));
-            spec.quotas().into_iter().zip(used).map(move |((limit, max), used)| (spec, limit, used, max))
+            spec.quotas()
+                .into_iter()
+                .zip(self.used(spec.id))
+                .map(move |((limit, max), used)| (spec, limit, used, max))
         };
         limited(topology).map(Placement::spec).flat_map(of_keyspace).filter(|(.., max)| *max > 0)
     }
@@ -178,6 +218,15 @@ impl Quotas {
 
 fn limited(topology: &Topology) -> impl Iterator<Item = Placement<'_>> {
     topology.keyspaces().filter(|keyspace| keyspace.spec().has_quota())
+}
+
+/// How many keys a keyspace may have in all, before the `part` of this shard takes more memory than a cache may. Deleted keys don't
+/// count, since evictions only add to them. `None`: it has less than half as many, which is too few to tell.
+fn keys_that_fit(cx: &Context, store: &Store, part: &QuotaPart) -> Option<(KeyspaceId, u64)> {
+    let (_, live_bytes) = store.live_index_bytes(cx.now.wall_ms).find(|(id, _)| *id == part.keyspace)?;
+    let share = live_bytes as f64 / index_bytes_max(store, part.keyspace);
+    let keys = (part.keys * PARTITIONS as u64).checked_div(part.partitions)?;
+    (share > 0.5 && keys > 0).then(|| (part.keyspace, (keys as f64 / share) as u64))
 }
 
 /// Counts from before the last truncation are left out.

@@ -3,7 +3,7 @@
 use quorate_membership::Placement;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Changes, Store, Ticket};
-use quorate_types::{BucketId, Mono};
+use quorate_types::{BucketId, KeyspaceId, Mono};
 use quorate_wire::{Health, PeerMessage};
 
 use super::compression::MemoryCompression;
@@ -13,6 +13,11 @@ use super::storage::Storage;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::LinkId;
+
+/// The share of the memory for keys from which caches make room. Moves pause and new keys are refused at larger ones.
+const KEY_MEMORY_SHARE: f64 = 0.7;
+/// The part of that share which a cache always keeps, because evicting it would help the other keyspaces little.
+const KEY_MEMORY_KEPT: f64 = 0.1;
 
 /// Cached records that eviction looks at in a tick, well under a millisecond.
 const EVICTION_RECORDS: usize = 2_048;
@@ -142,6 +147,13 @@ impl Memory {
     pub(super) fn has_work(&self) -> bool {
         self.has_work
     }
+}
+
+/// The memory that the keys of `cache` may take in this shard.
+pub(crate) fn index_bytes_max(store: &Store, cache: KeyspaceId) -> f64 {
+    let for_keys = store.limits().index_bytes_max as f64 * KEY_MEMORY_SHARE;
+    let of_others = (store.index_bytes_needed() - store.cache_usage(cache).index_bytes) as f64;
+    (for_keys - of_others).max(for_keys * KEY_MEMORY_KEPT)
 }
 
 /// The partitions of a keyspace of which this shard is a replica, and the others of which it has records.

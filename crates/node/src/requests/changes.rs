@@ -34,7 +34,7 @@ impl Requests {
         cx: &mut Context,
         replica: &LocalReplica,
         head: Head,
-        commands: Vec<Command>,
+        mut commands: Vec<Command>,
         id: Option<Version>,
     ) -> Result<Option<ClientChange>, Refusal> {
         if commands.len() > Command::PER_CHANGE_MAX {
@@ -46,6 +46,10 @@ impl Requests {
             if let Command::Set { value, .. } = command {
                 check_new_value(cx, head.keyspace, value)?;
             }
+        }
+        // It may be delegated to a member of an older release.
+        if cx.topology.current().has_datacenters() && cx.topology.default_ttl(head.keyspace).ms().is_none() {
+            Command::specify_expiries(&mut commands);
         }
         let retry = id.filter(|id| *id != SENT_ONCE);
         if let Owner::Client(origin) = head.owner

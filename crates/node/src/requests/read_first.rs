@@ -146,7 +146,7 @@ impl Requests {
                     pending.expiry = record.expiry.at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
                 }
                 Some(record) => pending.write.part = RecordPart::Value { expiry: record.expiry },
-                None => {}
+                None => pending.expiry = ExpiryRequest::UNSPECIFIED,
             }
             self.try_write(cx, replica, pending)
         } else {

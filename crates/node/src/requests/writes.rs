@@ -114,7 +114,7 @@ impl Requests {
                 WriteVersion::Repeated(version)
             }
             None if self.coordinator.stamps_later(pending.write.head.keyspace, pending.write.head.level) => {
-                let (write, effects) = (pending.started(cx.now), &mut self.effects);
+                let (write, effects) = (pending.started(cx, None), &mut self.effects);
                 self.coordinator.start_unstamped_write(cx.now, cx.peers, write, effects);
                 return Ok(());
             }
@@ -134,7 +134,7 @@ impl Requests {
     #[inline(always)]
     pub(super) fn start_write(&mut self, cx: &Context, mut pending: PendingWrite, version: WriteVersion) {
         let causal = pending.causal.take();
-        let mut write = pending.started(cx.now);
+        let mut write = pending.started(cx, Some(version.get()));
         if let Some(causal) = causal {
             causal.encode(&mut write, version.get(), self.coordinator.config().repeat_within);
         }

@@ -24,7 +24,7 @@ const PAUSE_MS_MAX: u32 = 5_000;
 pub(super) fn work_of(
     cx: &Context,
     origin: Origin,
-    request: Request,
+    mut request: Request,
 ) -> Result<(Box<Ticket>, Work, Route), Refusal> {
     let keyspace = request.body.keyspace().ok_or(Refusal::UnknownKeyspace)?;
     if request.body.first_attempt().is_some_and(|(version, _)| version != SENT_ONCE) {
@@ -33,6 +33,8 @@ pub(super) fn work_of(
         return Err(Refusal::Unsupported { what: what.to_owned() });
     }
     request.body.key().map_or(Ok(()), |key| check_key(key.len()))?;
+    // The runner may be of an older release.
+    request.body.specify_expiries();
     let route = Route { connection: origin.connection, time_left_ms: request.time_left_ms };
     let target = target_of(&request.body);
     let set = |value, expiry| Command::Set { value, expiry, condition: Condition::Always };

@@ -58,6 +58,7 @@ pub(super) struct Hosted {
     lent_store: Option<Arc<LentStore>>,
     shortage: Shortage,
     pub(super) activity: Activity,
+    evicted_keys: u64,
 }
 
 impl Hosted {
@@ -84,6 +85,7 @@ impl Hosted {
             lent_store: None,
             shortage: Shortage::default(),
             activity: Activity::default(),
+            evicted_keys: 0,
         }
     }
 
@@ -145,6 +147,8 @@ impl Hosted {
             memory_refusals,
             time_refusals,
             lacks_pages: self.activity.lacks_pages(now),
+            evicted_keys: self.evicted_keys,
+            has_nothing_to_evict: self.runner.size_without_candidates().is_some(),
         }
     }
 
@@ -187,7 +191,9 @@ impl Hosted {
         runners: &[NodeId],
     ) {
         let (now, limits, keyspace) = (cx.now, cx.config.limits, self.id.keyspace);
-        let shortage = self.shortage.refusal(cx, replica, keyspace).or(replica.check_quota(keyspace).err());
+        let fullness = replica.evicting.iter().find(|(id, _)| *id == keyspace).map(|(_, it)| *it);
+        let shortage =
+            self.shortage.refusal(cx, replica, keyspace).or_else(|| self.quota_refusal(cx, replica));
         let is_first = runners.first() == Some(&cx.config.node);
         let (are_all_upgraded, clock_skew_max_ms) = (cx.may_store(Feature::Backlogs), cx.clock.skew_max_ms());
         let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
@@ -221,6 +227,7 @@ impl Hosted {
                 is_first,
                 notifications,
                 shortage,
+                fullness,
                 own_store,
                 environment,
                 stamp: &mut stamp,
@@ -238,7 +245,20 @@ impl Hosted {
         if counted.pages_missing > 0 {
             self.activity.on_missing_page(now.mono);
         }
+        self.evicted_keys += counted.evicted_keys;
         count(counted, cx.counters);
+    }
+
+    /// The answer to a request that adds data, if the keyspace is at a quota and can't evict.
+    fn quota_refusal(&self, cx: &Context, replica: &LocalReplica) -> Option<Refusal> {
+        let Some(size) = self.runner.size_without_candidates() else {
+            return replica.check_quota(self.id.keyspace).err();
+        };
+        let spec = cx.topology.current().keyspace(self.id.keyspace)?.spec();
+        let is_reached =
+            |((_, max), used): &((Limit, u64), i64)| (1..=used.max(&0).unsigned_abs()).contains(max);
+        let ((limit, _), _) = spec.quotas().into_iter().zip(size).find(is_reached)?;
+        Some(Refusal::quota_reached(limit, &spec.name))
     }
 
     /// Returns whether a batch could not be sent.

@@ -113,6 +113,7 @@ impl Shard {
             keyspaces: store.stats().filter(|(id, _)| is_shown(*id)).collect(),
             expiring: store.expiring().filter(|(id, _)| is_shown(*id)).collect(),
             expired: store.expired(now.wall_ms).filter(|(id, _)| is_shown(*id)).collect(),
+            values_expired: store.values_expired(),
             reserved: store.reserved().filter(|(id, _)| is_serial(*id)).collect(),
             caches: caches.map(|cache| (cache.id(), self.cache_figures(now, cache.id()))).collect(),
             quotas: self.jobs.quotas.figures(topology),

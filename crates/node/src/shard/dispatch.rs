@@ -366,6 +366,7 @@ impl Shard {
                 self.after_pong(now, link, peer.node, out);
             }
             PeerMessage::Room(room) => cx.peers.on_room(link, peer.node, room),
+            PeerMessage::KeysThatFit(counts) => self.jobs.quotas.on_keys_that_fit(peer.node, counts),
             PeerMessage::Quotas(parts) => self.jobs.quotas.on_peer_report(peer.node, parts),
             PeerMessage::Health(health) => cx.peers.on_health(peer.node, health),
             PeerMessage::Acks(acks) => {

@@ -5,6 +5,7 @@ use quorate_commands::{
     Access, Args, Error, Flag, Keys, Movable, PATTERN_TOO_SLOW, Reply, SYNTAX_ERROR, check_reply_size, glob,
     script_keys, unsupported,
 };
+use quorate_types::number_with_unit;
 
 use super::{notifications, slowlog};
 use crate::call::{Call, Command, Handled};
@@ -98,11 +99,21 @@ pub(super) fn time(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 }
 
 /// Applies the settings of the slow log and of notifications, and accepts those that only tune how Redis encodes collections in memory.
+/// It accepts any other one only with the value that is in force.
 pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     const ENCODING_LIMITS: &str = "hash-max-listpack-entries hash-max-listpack-value hash-max-ziplist-entries \
         hash-max-ziplist-value list-compress-depth list-max-listpack-size list-max-ziplist-size set-max-intset-entries \
         set-max-listpack-entries set-max-listpack-value zset-max-listpack-entries zset-max-listpack-value \
         zset-max-ziplist-entries zset-max-ziplist-value";
+    const SIZE_UNITS: [(&str, u64); 7] = [
+        ("b", 1),
+        ("k", 1_000),
+        ("kb", 1 << 10),
+        ("m", 1_000_000),
+        ("mb", 1 << 20),
+        ("g", 1_000_000_000),
+        ("gb", 1 << 30),
+    ];
     if !args.len().is_multiple_of(2) {
         return Err(SYNTAX_ERROR.into());
     }
@@ -111,7 +122,14 @@ pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             .iter()
             .any(|names| is_among(names, name))
     };
-    let Some(other) = (2..args.len()).step_by(2).find(|at| !is_known(args.at(*at))) else {
+    let in_force = settings(call);
+    let is_in_force = |at: usize| {
+        let given = args.text(at + 1).to_lowercase();
+        let given = number_with_unit(&given, &SIZE_UNITS).map_or(given, |bytes| bytes.to_string());
+        in_force.iter().any(|(name, value)| args.is(at, name) && *value == given)
+    };
+    let Some(other) = (2..args.len()).step_by(2).find(|at| !is_known(args.at(*at)) && !is_in_force(*at))
+    else {
         let request = notifications::request(call, args)?;
         slowlog::configure(call, args)?;
         return match request {
@@ -121,6 +139,9 @@ pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     };
     call.effects.counts.refused += 1;
     let advice = match &*args.text(other).to_lowercase() {
+        "maxmemory" | "maxmemory-policy" if call.context.settings.about.is_serial => {
+            "set both with `kvctl keyspace alter NAME --bytes-max SIZE --evict all`, or start `replica --redis --cache SIZE`"
+        }
         "maxmemory" | "maxmemory-policy" => {
             "only a cache evicts keys. Create one with `kvctl keyspace create NAME --cache-bytes-max SIZE`"
         }
@@ -131,10 +152,10 @@ pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 /// The settings that clients and load generators read.
-pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+fn settings(call: &Call<'_>) -> [(&'static str, String); 13] {
     let (limits, about) = (&call.context.settings.limits, &call.context.settings.about);
     let (maxmemory, policy) = about.eviction();
-    let settings = [
+    [
         ("appendfsync", about.appendfsync.to_owned()),
         ("appendonly", "yes".to_owned()),
         ("databases", about.databases.len().max(1).to_string()),
@@ -148,7 +169,11 @@ pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         (slowlog::THRESHOLD, call.context.slow_commands.threshold_us().to_string()),
         (slowlog::LEN_MAX, call.context.slow_commands.len_max().to_string()),
         ("timeout", "0".to_owned()),
-    ];
+    ]
+}
+
+pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let settings = settings(call);
     let (mut is_asked, mut steps) = (settings.each_ref().map(|_| false), glob::STEPS_MAX);
     for pattern in (2..args.len()).map(|at| args.at(at).to_ascii_lowercase()) {
         for ((name, _), is_asked) in settings.iter().zip(&mut is_asked) {

@@ -326,7 +326,7 @@ const CONFIG: &[Command] = commands! {
         "Lists the subcommands.";
     "set" -4 None LOGIN NONE Server "2.0.0" Handler(introspection::config_set);
         "CONFIG SET name value [name value ...]"
-        "Sets slowlog-log-slower-than and slowlog-max-len on this node, and notify-keyspace-events for the selected serial keyspace or with `resp.all_databases` for all, which needs the `operate` permission. Accepts the limits of Redis' encodings, such as hash-max-listpack-entries, without effect. Other settings are refused.";
+        "Sets slowlog-log-slower-than and slowlog-max-len on this node, and notify-keyspace-events for the selected serial keyspace or with `resp.all_databases` for all, which needs the `operate` permission. Accepts the limits of Redis' encodings, such as hash-max-listpack-entries, without effect. Other settings are refused, unless they have that value already.";
 };
 
 const MEMORY: &[Command] = commands! {

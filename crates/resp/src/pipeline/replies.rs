@@ -172,8 +172,9 @@ impl Replies<'_> {
         match reply {
             StatusReply::DbSize => w.count(keys),
             StatusReply::Info(sections, census) => {
-                let last_info = self.last.info.replace((info::commands(status), now.wall_ms));
-                let since = last_info.unwrap_or((0, now.wall_ms.saturating_sub(status.uptime_ms)));
+                let last_info = self.last.info.replace(Box::new((info::totals(status), now.wall_ms)));
+                let since =
+                    last_info.map_or(([0; 3], now.wall_ms.saturating_sub(status.uptime_ms)), |last| *last);
                 let view = info::View {
                     about: &settings.about,
                     mode: settings.mode(),

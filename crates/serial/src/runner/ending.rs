@@ -220,6 +220,9 @@ impl Runner {
                 mutant!(backlog::AnsweredBeforeDecision => out.push(staging.batch.reply(BatchReply::Ran(vec![staging.result.clone()]))));
             }
         }
+        if self.eviction.is_on {
+            self.counters.evicted_keys += self.eviction.on_committed(&run, &self.view.uncommitted);
+        }
         // Records are truncated and written only from here on, so a commit that fails leaves no trace in them.
         if run.purpose == Purpose::Flush {
             *exclusive(&mut self.view) = View::default();

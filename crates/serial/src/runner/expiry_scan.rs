@@ -4,19 +4,17 @@
 //! majority of its replicas, so those writes and one scan at `QUORUM` have them all. The runs that free pages then read each key
 //! again and list it. Another runner begins a scan of its own, which does no harm.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, Mono, PARTITIONS, PageStart, Timestamp};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{ScanContent, ScanQuery, ScanTicket, Scanner};
+use quorate_types::{Mono, PageStart, Timestamp};
 
 use super::host::Tickets;
+use super::key_scan::KeyScan;
 use super::last_journal::LastJournal;
 use super::view::View;
 use super::{Context, RunnerEffect};
-use crate::access::Access;
 
 /// The keys that one run is offered, and those of one page.
 const KEYS_MAX: usize = 256;
@@ -41,8 +39,7 @@ pub(super) struct ExpiryScan {
 #[derive(Debug)]
 struct Scan {
     since: Timestamp,
-    scanner: Scanner<()>,
-    sent: BTreeMap<u64, ScanTicket>,
+    keys: KeyScan,
     found: VecDeque<Bytes>,
 }
 
@@ -64,41 +61,32 @@ impl ExpiryScan {
         let Some(listed) = listed else { return true };
         let scan = self.scan.get_or_insert_with(|| Scan::new(cx, listed.since, view));
         while scan.found.len() < KEYS_MAX {
-            match scan.scanner.next_page() {
+            match scan.keys.scanner.next_page() {
                 Some(Ok(page)) => {
                     let expiring =
                         page.entries.iter().filter(|(_, it)| it.expiry.at_ms > Some(cx.now.wall_ms));
                     scan.found.extend(expiring.map(|(key, _)| Bytes::copy_from_slice(key)));
                 }
-                Some(Err(())) => {
+                Some(Err(_)) => {
                     self.not_before = cx.now.mono + RETRY_AFTER;
                     return false;
                 }
                 None => break,
             }
         }
-        while let Some((ticket, request)) = scan.scanner.next_request() {
-            scan.sent.insert(tickets.ask(Access::Scan(Box::new(request)), out), ticket);
-        }
-        scan.found.len() >= KEYS_MAX || scan.scanner.position().is_none()
+        scan.keys.ask(tickets, out);
+        scan.found.len() >= KEYS_MAX || scan.keys.has_ended()
     }
 
-    pub(super) fn has(&self, ticket: u64) -> bool {
-        self.scan.as_ref().is_some_and(|scan| scan.sent.contains_key(&ticket))
-    }
-
-    pub(super) fn on_page(&mut self, ticket: u64, body: ResponseBody) {
-        if let Some(scan) = &mut self.scan
-            && let Some(ticket) = scan.sent.remove(&ticket)
-        {
-            scan.scanner.on_response(ticket, body, drop);
-        }
+    /// The scan that waits for the access `ticket`.
+    pub(super) fn scan_of(&mut self, ticket: u64) -> Option<&mut KeyScan> {
+        self.scan.as_mut().map(|scan| &mut scan.keys).filter(|scan| scan.has(ticket))
     }
 
     /// The keys for the next run. They stay here until it has succeeded.
     pub(super) fn found(&self) -> Found {
-        let Some(Scan { scanner, found, .. }) = &self.scan else { return Found::default() };
-        let is_last = found.len() <= KEYS_MAX && scanner.position().is_none();
+        let Some(Scan { keys, found, .. }) = &self.scan else { return Found::default() };
+        let is_last = found.len() <= KEYS_MAX && keys.has_ended();
         Found { keys: found.iter().take(KEYS_MAX).cloned().collect(), is_last }
     }
 
@@ -118,13 +106,10 @@ impl ExpiryScan {
 
 impl Scan {
     fn new(cx: &Context, since: Timestamp, view: &View) -> Scan {
-        let mut query = ScanQuery::new(cx.keyspace, Some(Consistency::Quorum), KEYS_MAX as u32);
-        query.content = ScanContent::Keys;
         let unstored = view.unstored.iter().filter(|(_, state)| state.expires_at_ms.is_some());
         Scan {
             since,
-            scanner: Scanner::new(query, 0..PARTITIONS, PageStart::First),
-            sent: BTreeMap::new(),
+            keys: KeyScan::new(cx.keyspace, KEYS_MAX, 0, PageStart::First),
             found: unstored.map(|(key, _)| key.clone()).collect(),
         }
     }

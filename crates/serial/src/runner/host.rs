@@ -89,6 +89,8 @@ pub struct Context<'a> {
     pub notifications: Notifications,
     /// Why requests that need more room are refused.
     pub shortage: Option<Refusal>,
+    /// Its size and its limits, if it evicts.
+    pub fullness: Option<super::eviction::Fullness>,
     /// The store of this shard, if it has the only copy of each key. The runner keeps no reference to it after the call.
     pub own_store: Option<&'a Arc<dyn OwnStore>>,
     /// Runs the scripts.
@@ -131,6 +133,8 @@ pub struct RunnerCounters {
     pub parts_lost: u64,
     /// Requests that failed because a page of a collection is missing or invalid.
     pub pages_missing: u64,
+    /// Keys that were evicted.
+    pub evicted_keys: u64,
 }
 
 /// Numbers what a runner waits for.

@@ -106,6 +106,8 @@ pub(super) struct Inbox {
     pub(super) progress: Mono,
     /// Whether the runner waits for the allowance for a large run.
     pub(super) awaits_loan: bool,
+    /// Whether the batches that may write wait for evictions.
+    pub(super) awaits_room: bool,
 }
 
 impl Inbox {
@@ -116,8 +118,8 @@ impl Inbox {
     fn turn(&self) -> Turn {
         match self.paused_until {
             _ if self.batches.iter().any(Arrived::is_pause) => Turn::Pauses,
-            Some(_) => Turn::Reads,
-            None => Turn::All,
+            None if !self.awaits_room => Turn::All,
+            _ => Turn::Reads,
         }
     }
 
@@ -139,7 +141,7 @@ impl Inbox {
 
     /// Whether a pause lasts, or is about to begin.
     pub(super) fn is_pausing(&self) -> bool {
-        self.turn() != Turn::All
+        self.paused_until.is_some() || self.turn() == Turn::Pauses
     }
 
     /// Holds back the batches that may write for `length` from now on, in place of any earlier pause.

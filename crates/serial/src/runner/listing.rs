@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_commands::{Allowance, listed_keys_max};
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, Refusal, Timestamp, Token};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{ScanContent, ScanQuery, ScanTicket, Scanner, WorkResult};
+use quorate_types::{KeyspaceId, PageStart, Refusal, Timestamp, Token};
+use quorate_wire::WorkResult;
 
 use super::RunnerEffect;
 use super::host::Tickets;
-use crate::access::{Access, failure};
+use super::key_scan::KeyScan;
 
 /// As much as one request may read in a small run.
 const FOUND_BYTES_MAX: usize = 32 << 20;
@@ -28,8 +27,7 @@ pub(super) struct Listing {
     pub(super) from: Token,
     /// The latest expiry of a key that it has left out, or 0.
     pub(super) expired_ms: u64,
-    scanner: Scanner<WorkResult>,
-    sent: BTreeMap<u64, ScanTicket>,
+    pub(super) scan: KeyScan,
     found: Listed,
     found_bytes: usize,
     allowance: Option<Allowance>,
@@ -46,30 +44,9 @@ impl Listing {
         let (guesses, found): (_, Listed) =
             guesses.into_iter().map(|(guess, prefix)| (guess, (prefix, Vec::new()))).unzip();
         let (first, last) = (found.keys().next()?, found.keys().next_back()?);
-        let mut query = ScanQuery::new(keyspace, Some(Consistency::Quorum), 1_000);
-        query.prefix = first.slice(..first.iter().zip(last).take_while(|(a, b)| a == b).count());
-        query.content = ScanContent::Keys;
-        let scanner = Scanner::new(query, from.partition().0.into()..PARTITIONS, PageStart::At(from));
-        Some(Listing {
-            guesses,
-            from,
-            expired_ms: 0,
-            scanner,
-            sent: BTreeMap::new(),
-            found,
-            found_bytes: 0,
-            allowance,
-        })
-    }
-
-    pub(super) fn has(&self, ticket: u64) -> bool {
-        self.sent.contains_key(&ticket)
-    }
-
-    pub(super) fn on_page(&mut self, ticket: u64, body: ResponseBody) {
-        if let Some(ticket) = self.sent.remove(&ticket) {
-            self.scanner.on_response(ticket, body, failure);
-        }
+        let mut scan = KeyScan::new(keyspace, 1_000, from.partition().0.into(), PageStart::At(from));
+        scan.scanner.query.prefix = first.slice(..first.iter().zip(last).take_while(|(a, b)| a == b).count());
+        Some(Listing { guesses, from, expired_ms: 0, scan, found, found_bytes: 0, allowance })
     }
 
     /// Asks for further pages. Returns the keys at the end, or as soon as they are too many for each prefix. It leaves out the
@@ -80,7 +57,7 @@ impl Listing {
         tickets: &mut Tickets,
         out: &mut Vec<RunnerEffect>,
     ) -> Option<Result<Listed, WorkResult>> {
-        while let Some(page) = self.scanner.next_page() {
+        while let Some(page) = self.scan.scanner.next_page() {
             let page = match page {
                 Ok(page) => page,
                 Err(why) => return Some(Err(why)),
@@ -100,12 +77,10 @@ impl Listing {
             return Some(Err(WorkResult::Refused(Refusal::Unsupported { what })));
         }
         let keys_max = listed_keys_max(self.allowance);
-        if self.scanner.position().is_none() || self.found.values().all(|keys| keys.len() > keys_max) {
+        if self.scan.has_ended() || self.found.values().all(|keys| keys.len() > keys_max) {
             return Some(Ok(std::mem::take(&mut self.found)));
         }
-        while let Some((ticket, request)) = self.scanner.next_request() {
-            self.sent.insert(tickets.ask(Access::Scan(Box::new(request)), out), ticket);
-        }
+        self.scan.ask(tickets, out);
         None
     }
 

@@ -183,7 +183,8 @@ impl Reads {
     }
 
     pub(super) fn has(&self, ticket: u64) -> bool {
-        self.sent.contains_key(&ticket) || self.listing.as_ref().is_some_and(|listing| listing.has(ticket))
+        self.sent.contains_key(&ticket)
+            || self.listing.as_ref().is_some_and(|listing| listing.scan.has(ticket))
     }
 
     /// Caches what a read has found, or returns a guessed key and why it can't be read.
@@ -195,7 +196,7 @@ impl Reads {
         flushed: Timestamp,
     ) -> Option<(Bytes, WorkResult)> {
         let Some(key) = self.sent.remove(&ticket) else {
-            self.listing.as_mut()?.on_page(ticket, body);
+            self.listing.as_mut()?.scan.on_page(ticket, body);
             return None;
         };
         mutant!(backlog::ReadAheadFailsRequest => self.ahead_bytes_left = None);

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Allowance, Announcing, Conditions, Database, Guess, Records, Stored, is_due_key, time,
+    Allowance, Announcing, Conditions, Database, Guess, Records, Size, Stored, is_due_key, time,
 };
 use quorate_types::{NodeId, Timestamp, Version, mutant};
 use quorate_wire::{Work, WorkResult};
 
 use super::cache::PREFETCHED_KEYS;
 use super::expiry_scan::Found;
+use super::freeing::Freeing;
 use super::inbox::Arrived;
 use super::lacking::LackingPages;
 use super::parts::{PartChange, Staging};
@@ -42,11 +43,8 @@ type Answered<'a> = (&'a Arrived, &'a Work, &'a WorkResult);
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     Requests,
-    /// Its first step frees pages, announces and lists expiring keys, and finds out when more are due. Requests follow.
-    Freeing {
-        next_due_ms: Option<u64>,
-        found: Found,
-    },
+    /// Its first step frees pages, announces and lists expiring keys, evicts, and finds out when more are due. Requests follow.
+    Freeing(Freeing),
     /// Its only request has turned out to be a flush.
     Flush,
     /// It has one request, which runs on another thread.
@@ -160,7 +158,7 @@ impl Run {
         let mut written_bytes: usize = self.steps().map(|step| step.written_bytes).sum();
         let (began, mut batches) = (cx.environment.time_used(), std::mem::take(&mut self.batches));
         let (mut lacking, mut too_large, mut time_us) = (LackingPages::default(), None, self.next_us());
-        let own = matches!(self.purpose, Purpose::Freeing { .. } | Purpose::Parts(_)).then_some(None);
+        let own = matches!(self.purpose, Purpose::Freeing(_) | Purpose::Parts(_)).then_some(None);
         let requests = batches.iter().enumerate().flat_map(|(at, batch)| {
             batch.works.iter().enumerate().map(move |(place, work)| Some((at, place, work)))
         });
@@ -273,14 +271,15 @@ impl Run {
         }
         let newest_page = self.header().times.top;
         let ((_, mut step), batch) = self.steps.pop().zip(self.batches.pop())?;
-        let events = step.take_events();
-        Some(Staging { batch, result: step.result, events, writes: step.writes.into(), newest_page })
+        let (events, growth) = (step.take_events(), step.details().growth);
+        Some(Staging { batch, result: step.result, events, growth, writes: step.writes.into(), newest_page })
     }
 
     /// Makes the commit of a last part the one that records the large run.
     pub(super) fn decide(&mut self, staging: Staging) {
         (self.batches, self.steps[0].1.result) = (vec![staging.batch], staging.result);
-        self.steps[0].1.details.get_or_insert_default().events = staging.events;
+        let details = self.steps[0].1.details.get_or_insert_default();
+        (details.events, details.growth) = (staging.events, staging.growth);
     }
 
     fn steps(&self) -> impl Iterator<Item = &Attempt> {
@@ -331,6 +330,9 @@ impl Run {
         let mut database = Database::new(Arc::clone(view) as Arc<dyn Records>, conditions);
         database.announce(self.announcing);
         database.set_time(time_us);
+        if cx.fullness.is_some() {
+            database.measure_growth();
+        }
         if self.may_become_large(work) {
             database.allow_large_run();
         }
@@ -346,14 +348,8 @@ impl Run {
             Some(Work::Flush) => Ok(WorkResult::Settled { written: self.stamp.unwrap_or(top), flushed: top }),
             Some(_) => Ok(WorkResult::Settled { written, flushed }),
             None => {
-                if let Purpose::Freeing { next_due_ms, found } = &mut self.purpose {
-                    *next_due_ms = database.free_due();
-                    let listed = database.list_expiring(&found.keys);
-                    found.is_last &= listed == found.keys.len();
-                    found.keys.truncate(listed);
-                    if listed > 0 {
-                        *next_due_ms = Some(0);
-                    }
+                if let Purpose::Freeing(freeing) = &mut self.purpose {
+                    freeing.run(&mut database);
                 }
                 Ok(WorkResult::Settled { written, flushed })
             }
@@ -453,10 +449,22 @@ impl Run {
         self.request_steps().iter().flat_map(|(_, step)| &step.writes).any(|(key, _)| is_due_key(key))
     }
 
+    /// Its step that frees, if it has one which has succeeded.
+    pub(super) fn freed(&self) -> Option<&Freeing> {
+        let Purpose::Freeing(freeing) = &self.purpose else { return None };
+        (self.has_steps() && self.own_failure().is_none()).then_some(freeing)
+    }
+
     /// The keys of the scan that it has listed.
     pub(super) fn listed(&self) -> Option<&Found> {
-        let Purpose::Freeing { found, .. } = &self.purpose else { return None };
-        (self.has_steps() && self.own_failure().is_none()).then_some(found)
+        self.freed().map(|freeing| &freeing.found)
+    }
+
+    /// How its commit changes the size of a keyspace that evicts.
+    pub(super) fn growth(&self) -> Size {
+        let of_writers =
+            self.steps().filter(|step| !step.writes.is_empty()).map(|step| step.details().growth);
+        of_writers.fold([0; 2], |sum, growth| [sum[0] + growth[0], sum[1] + growth[1]])
     }
 
     /// How many of its requests have failed for a page that is missing or invalid.
@@ -604,6 +612,6 @@ impl Run {
     }
 
     fn request_steps(&self) -> &[(u32, Attempt)] {
-        self.steps.get(matches!(self.purpose, Purpose::Freeing { .. }).into()..).unwrap_or_default()
+        self.steps.get(matches!(self.purpose, Purpose::Freeing(_)).into()..).unwrap_or_default()
     }
 }

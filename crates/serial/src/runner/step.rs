@@ -118,7 +118,7 @@ impl Attempt {
     ) -> Option<Attempt> {
         let Work::Program(program) = work else { return None };
         // Only a database records events, and finds out whether the data grows. Without `may_write`, a write is refused anyway.
-        if program.may_write && (cx.shortage.is_some() || cx.notifications.is_on()) {
+        if program.may_write && (cx.shortage.is_some() || cx.fullness.is_some() || cx.notifications.is_on()) {
             return None;
         }
         let Plain { reply, writes, guessed } =

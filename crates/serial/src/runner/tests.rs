@@ -158,6 +158,7 @@ impl Host {
             are_all_upgraded: self.are_all_upgraded,
             notifications: self.notifications,
             shortage: None,
+            fullness: None,
             own_store: None,
             environment: &mut Environment::default(),
             stamp: &mut |above| Ok(Some(Timestamp(above.0 + u64::from(self.node.0)))),

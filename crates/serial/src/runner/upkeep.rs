@@ -91,13 +91,11 @@ impl Upkeep {
         if run.stamp.is_some() {
             self.last_commit = now;
         }
-        self.has_only_freed = matches!(run.purpose, Purpose::Freeing { .. }) && run.batches.is_empty();
-        match run.purpose {
-            Purpose::Freeing { next_due_ms, .. } if run.has_steps() && run.own_failure().is_none() => {
-                self.due_ms = next_due_ms;
-            }
-            Purpose::Freeing { .. } => self.on_failure(now),
-            _ => {}
+        self.has_only_freed = matches!(run.purpose, Purpose::Freeing(_)) && run.batches.is_empty();
+        if let Some(freed) = run.freed() {
+            self.due_ms = freed.next_due_ms;
+        } else if matches!(run.purpose, Purpose::Freeing(_)) {
+            self.on_failure(now);
         }
         if run.adds_to_due() {
             self.due_ms = Some(0);

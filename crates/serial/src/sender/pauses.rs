@@ -58,7 +58,7 @@ impl<Ticket> Pauses<Ticket> {
             BatchReply::Ran(mut results) if !results.is_empty() => {
                 let mut flight = self.flights.remove(at);
                 // The next writes and the end of the pause then go to the runner that has paused.
-                runners.on_results(now, from, &mut flight);
+                runners.on_results(now, from, &flight);
                 flight.requests[0].answer(results.swap_remove(0), out);
             }
             BatchReply::Working => self.flights[at].on_working(now, from, runners),

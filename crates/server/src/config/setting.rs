@@ -101,6 +101,9 @@ settings! {
     quorate_wire::Notifications: Text "flags of Redis' notify-keyspace-events, like \"Egx\"",
         |text| text.parse().ok(),
         |flags| format!("\"{flags}\"");
+    quorate_wire::Evict: Text "\"none\", \"expiring\" or \"all\"",
+        |text| text.parse().ok(),
+        |policy| format!("\"{policy}\"");
     bool: Boolean "true or false",
         |text| match text.to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Some(true),

@@ -213,6 +213,11 @@ section! {
         bytes_max: ByteSize = ByteSize(0); [private]
         /// The same for the number of its keys.
         keys_max: u64 = 0; [private]
+        /// The keys that a serial keyspace evicts from 90 % of a quota on, in place of refusing writes. Those that were written longest
+        /// ago go first. With "expiring", a key without an expiry is never evicted.
+        evict: quorate_wire::Evict = quorate_wire::Evict::None; [private]
+        /// The time to live of the keys that are written without one. With "0s" they never expire. A serial keyspace can't have it.
+        default_ttl: Duration = Duration::ZERO, Duration::ZERO => secs(36_500 * 86_400); [private]
         /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
         /// keys, and blocking commands, streams and large collections work. For an existing keyspace, run `kvctl keyspace alter`.
         serial: bool = false; [private]

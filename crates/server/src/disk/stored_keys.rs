@@ -1,4 +1,4 @@
-//! Looks for keys in a data directory without starting its node.
+//! Looks for keys and settings in a data directory without starting its node.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -10,6 +10,17 @@ use quorate_store::log::{LogEntry, decode};
 use quorate_types::RecordRef;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_wal::{Io, StdIo, inspect};
+use quorate_wire::{Evict, KeyspaceSpec};
+
+use crate::config::Config;
+
+/// Whether `config` has a keyspace with `evict`, if that differs from the configuration with which `dir` was last used.
+pub fn new_eviction(config: &Config, dir: &Path) -> Option<bool> {
+    let saved = Saved::decode(&read_topology(&StdIo, dir).ok()??, None).ok()?;
+    let has_evicted = saved.configured.values().any(|(_, options)| options.evict != Evict::None);
+    Some(config.configured_keyspaces().iter().any(KeyspaceSpec::evicts_at_quota))
+        .filter(|it| *it != has_evicted)
+}
 
 /// Whether the last checkpoint in `dir` or the log after it has a value of a client. It only reads, so a node may be running there.
 pub fn has_keys(dir: &Path) -> bool {

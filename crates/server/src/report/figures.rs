@@ -6,12 +6,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_node::{Fullness, LogWait, ShardStatus, Shortage, Topology};
-use quorate_wire::Figure;
-use quorate_wire::internal::ShownIn;
+use quorate_wire::internal::{ShownIn, Traffic};
+use quorate_wire::{ChannelKind, Figure};
 
 use crate::state::storage::DiskStorage;
 use crate::state::topology_log::partitions_to_move;
-use crate::state::{NodeState, process};
+use crate::state::{NodeState, client_traffic, process};
 
 /// What the figures are read from. What several of them depend on is read once, so that they agree.
 pub(crate) struct Readings<'a> {
@@ -44,6 +44,7 @@ impl<'a> Readings<'a> {
         let (storage, security, health) = (&state.storage, &state.security, &state.peer_health);
         let (now, topology, policy) = (state.clock.mono(), &state.info.topology(), security.policy());
         let expiry = policy.tls.as_ref().map(|tls| &tls.expiry);
+        let channels = |kind| state.redis_clients.subscriptions.lock().names(kind) as u64;
         Some(match figure {
             // Members and their copies
             Figure::TopologyEpoch => health.epoch(),
@@ -164,6 +165,17 @@ impl<'a> Readings<'a> {
                 (expiry.is_some() && policy.config.private.tls.allow_unnamed_peers).into()
             }
             Figure::ReloadFailing => security.is_reload_failing.load(Relaxed).into(),
+
+            // Only for `INFO`
+            Figure::ProcessId => std::process::id().into(),
+            Figure::ProcessUserMs => process::processor_ms()?[0],
+            Figure::ProcessSystemMs => process::processor_ms()?[1],
+            Figure::ClientBytesIn => client_traffic::total(state, Traffic::BytesIn),
+            Figure::ClientBytesOut => client_traffic::total(state, Traffic::BytesOut),
+            Figure::Channels => channels(ChannelKind::Plain),
+            Figure::ChannelPatterns => channels(ChannelKind::Pattern),
+            Figure::ShardedChannels => channels(ChannelKind::Sharded),
+            Figure::ValuesExpired => self.total(|shard| shard.values_expired),
 
             // Only `Snapshots::report` knows these.
             Figure::UndeleteWindowMs | Figure::UndeleteSnapshots | Figure::Snapshots => return None,

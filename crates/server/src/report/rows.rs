@@ -50,6 +50,10 @@ fn per_cache<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(CacheFigures) -
     CacheFigures::all(&snapshot.status).map(|(name, cache)| Sample::of(name, value(cache))).collect()
 }
 
+fn per_label(snapshot: &Snapshot, figure: LabelledFigure) -> Vec<Sample> {
+    figure.all(&snapshot.status).map(|(label, value)| Sample::of(label, value)).collect()
+}
+
 fn per_user(snapshot: &Snapshot, what: OfClient) -> Vec<Sample> {
     snapshot.users.iter().map(|(user, counts)| Sample::of(user, counts[what as usize])).collect()
 }
@@ -286,8 +290,10 @@ metrics! {
         "Reads of such a keyspace that this node has coordinated, and that found a value.";
     Store Counter "quorate_cache_misses" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.misses)),
         "Reads of such a keyspace that this node has coordinated, and that found no value.";
-    Store Counter "quorate_cache_evicted_keys" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.evicted_keys)),
-        "Keys that were evicted from this node's copies of such a keyspace.";
+    Store Counter "quorate_cache_evicted_keys" ["keyspace"] = Found(|s| per_label(s, LabelledFigure::EvictedKeys)),
+        "Keys that were evicted from this node's copies of such a keyspace, or by this node as the runner of one with `evict`.";
+    Store Gauge "quorate_serial_nothing_to_evict" ["keyspace"] = Found(|s| per_label(s, LabelledFigure::NothingToEvict)),
+        "1 if a keyspace with `evict` is near a limit, and this node as its runner has found no key that it may evict.";
     Store Gauge "quorate_cache_oldest_key_age_seconds" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.oldest_age_ms as f64 / 1e3)),
         "Time since the oldest key of such a keyspace was written, estimated from a sample.";
     Store Gauge "quorate_memory_max_bytes" = Of(Figure::MemoryBytesMax),

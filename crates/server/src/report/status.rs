@@ -159,6 +159,10 @@ fn serial(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         let name = &keyspace.spec().name;
         figures.extend(report.runner.map(|runner| LabelledFigure::SerialRunner.entry(name, runner.0.into())));
         figures.extend(report.lacks_pages.then(|| LabelledFigure::PagesMissing.entry(name, 1)));
+        if keyspace.spec().evicts_at_quota() {
+            figures.push(LabelledFigure::EvictedKeys.entry(name, report.evicted_keys));
+            figures.push(LabelledFigure::NothingToEvict.entry(name, report.has_nothing_to_evict.into()));
+        }
         let refusals =
             [(Limit::SerialWorkBytes, report.memory_refusals), (Limit::SerialTime, report.time_refusals)];
         for (limit, refusals) in refusals {

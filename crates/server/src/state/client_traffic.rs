@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_types::Mono;
 use quorate_types::internal::Limit;
-use quorate_wire::internal::{ClientCounters, ClientKey, ClientsReport};
+use quorate_wire::internal::{ClientCounters, ClientKey, ClientsReport, Traffic};
 
 use crate::inbox::caller::Caller;
 use crate::mutex::Mutex;
@@ -137,6 +137,11 @@ pub(crate) fn report(state: &NodeState) -> ClientsReport {
 /// The counts of each user since the start.
 pub(crate) fn by_user(state: &NodeState) -> BTreeMap<String, [u64; 4]> {
     read(state, |table| table.by_user.clone())
+}
+
+/// One count of all clients since the start.
+pub(crate) fn total(state: &NodeState, what: Traffic) -> u64 {
+    read(state, |table| table.by_user.values().map(|counts| counts[what as usize]).sum())
 }
 
 fn read<T>(state: &NodeState, copy: impl FnOnce(&Table) -> T) -> T {

@@ -34,6 +34,12 @@ impl Process {
     }
 }
 
+/// The processor time of the process in milliseconds: that of its own code, and that of the kernel.
+pub(crate) fn processor_ms() -> Option<[u64; 2]> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    Some([ticks(&stat, 11)?, ticks(&stat, 12)?].map(|seconds| (seconds * 1e3).round() as u64))
+}
+
 /// The resident memory of the process.
 pub(crate) fn resident_bytes() -> Option<u64> {
     field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:").map(|kib| kib << 10)

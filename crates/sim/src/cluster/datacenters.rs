@@ -92,6 +92,10 @@ impl Datacenters {
             spec.options.cache_bytes_max = kind.is_cache().then_some(super::CACHE_BYTES_MAX);
             spec.options.serial = kind.is_serial();
             spec.options.ordered = kinds.is_ordered(space);
+            spec.options.default_ttl = kinds.default_ttl(space);
+            if kind.is_serial() && kinds.evicts {
+                (spec.options.evict, spec.options.keys_max) = (quorate_wire::Evict::Expiring, 100);
+            }
             if kind.is_notifying() {
                 spec.options.notify_keyspace_events = "EA".parse().expect("the flags are valid");
             }

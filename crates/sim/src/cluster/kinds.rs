@@ -1,7 +1,8 @@
-//! Which keyspaces of a simulated cluster are caches or ordered, and which one is serial.
+//! Which keyspaces of a simulated cluster are caches, which one is serial, and what options they have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_wire::{DefaultTtl, ExpiryRequest};
 use serde::{Deserialize, Serialize};
 
 use super::KeyspaceSpec;
@@ -64,6 +65,12 @@ pub struct Kinds {
     /// The keyspaces that are ordered at first, whatever their kind.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) ordered: BTreeSet<String>,
+    /// The keyspaces that have a default time to live of a day.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) default_ttl: BTreeSet<String>,
+    /// Whether the serial keyspace has a quota of 100 keys, and evicts those with an expiry.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) evicts: bool,
     #[serde(flatten)]
     pub(crate) by_name: BTreeMap<String, KeyspaceKind>,
 }
@@ -80,6 +87,17 @@ impl Kinds {
         self.ordered.contains(&keyspace.name)
     }
 
+    /// The default time to live of `keyspace`.
+    pub(crate) fn default_ttl(&self, keyspace: &KeyspaceSpec) -> DefaultTtl {
+        let text = if self.default_ttl.contains(&keyspace.name) { "1d" } else { "0" };
+        text.parse().expect("both are valid")
+    }
+
+    /// What a put in `keyspace` asks for if its client names no expiry. Nodes of older releases know only `Never`.
+    pub(crate) fn plain_expiry(&self, keyspace: &KeyspaceSpec) -> ExpiryRequest {
+        self.default_ttl(keyspace).ms().map_or(ExpiryRequest::Never, |_| ExpiryRequest::UNSPECIFIED)
+    }
+
     pub(crate) fn of(&self, keyspace: &KeyspaceSpec) -> KeyspaceKind {
         self.by_name.get(&keyspace.name).copied().unwrap_or_else(|| KeyspaceKind::of_name(&keyspace.name))
     }
@@ -90,11 +108,11 @@ impl Kinds {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.by_name.is_empty() && self.ordered.is_empty()
+        *self == Kinds::default()
     }
 
     pub(super) fn check(&self, keyspaces: &[KeyspaceSpec]) -> Result<(), String> {
-        let mut names = self.by_name.keys().chain(&self.ordered);
+        let mut names = self.by_name.keys().chain(&self.ordered).chain(&self.default_ttl);
         if let Some(name) = names.find(|name| keyspaces.iter().all(|space| space.name != **name)) {
             return Err(format!("a kind is set for {name:?}, but there is no such keyspace"));
         }

@@ -6,9 +6,9 @@
 use super::absences::Meanwhile;
 use super::features::Feature::{
     Absence, Atomic, Backlog, Burst, Busy, Cache, Calm, Changes, ColdValues, Conversion, Crashes,
-    Datacenters, Erasure, Faults, FewPartitions, FullDisks, FullMemory, Lasting, LazySync, Linearizable,
-    Notifications, Older, Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse, RollingRestart, Serial,
-    Sessions, Splits, Truncations, Undelete, Watchers,
+    Datacenters, DefaultTtl, Erasure, Eviction, Faults, FewPartitions, FullDisks, FullMemory, Lasting,
+    LazySync, Linearizable, Notifications, Older, Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse,
+    RollingRestart, Serial, Sessions, Splits, Truncations, Undelete, Watchers,
 };
 use super::features::{Feature, Features, Forced};
 use super::{
@@ -113,11 +113,16 @@ stages! {
     "small journal" [Backlog] call!(backlogs::small_journal),
     "jobs" [Backlog] call!(backlogs::jobs),
     "clients beside jobs" [Backlog] call!(backlogs::clients),
+    "eviction" [Eviction] call!(serial::eviction),
     "clocks of a serial keyspace" [Serial Faults] call!(serial::clocks),
     "checkpoints and purges for watchers" [Watchers] call!(watches::checkpoints_and_purges),
     "watched writes" [Watchers Ordinary] call!(watches::writes),
     "watchers" [Watchers] call!(watches::watchers),
     "cache" [Cache] call!(cache::clients),
+    "default time to live" [DefaultTtl] |_, plan, _| {
+        let others = plan.cluster.keyspaces.iter().filter(|space| !plan.kinds.of(space).is_serial());
+        plan.kinds.default_ttl = others.map(|space| space.name.clone()).collect();
+    },
     "burst" [Burst] call!(bursts::burst),
     "rates" [Burst] call!(bursts::rates),
     "keyspace that becomes serial" [Conversion] call!(conversions::keyspace),

@@ -97,13 +97,18 @@ features! {
     Splits "splits" 20 true,
     /// The lasting fault is that one node or all are slow.
     Slow "slow" 40 false,
+    /// The serial keyspace has a quota, and evicts the keys that have an expiry.
+    Eviction "eviction" 50 true,
+    /// The other keyspaces have a default time to live that outlasts the run. It is rare, because the checker allows more of a key
+    /// that expires.
+    DefaultTtl "default-ttl" 18 true,
 }
 
 /// Features that are of no use without others.
 const NEEDS: &[(&[Feature], Feature)] = &[
-    (&[LazySync, Backlog, Notifications], Serial),
+    (&[LazySync, Backlog, Notifications, Feature::Eviction], Serial),
     (&[Absence, Conversion, Cache, Redis, Feature::Busy, Linearizable, Atomic], Ordinary),
-    (&[Truncations, Sessions, Feature::FewPartitions, FullMemory, Reuse], Ordinary),
+    (&[Truncations, Sessions, Feature::FewPartitions, FullMemory, Reuse, Feature::DefaultTtl], Ordinary),
     (&[Crashes], Faults),
     (&[Feature::Slow], Lasting),
     (&[LostDisks, Corruption], Crashes),
@@ -120,7 +125,7 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
     // are weaker meanwhile."
     (
         Older,
-        &[Absence, Backlog, Conversion, Notifications, Ordered],
+        &[Absence, Backlog, Conversion, Notifications, Ordered, Feature::Eviction, Feature::DefaultTtl],
         "it is refused until all nodes are upgraded",
     ),
     (Older, &[Lasting], "an older node may run a serial keyspace although it is full or cut off"),
@@ -136,6 +141,7 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
     (RollingRestart, &[Faults, Absence], "only one node may fail at a time"),
     (Splits, &[Calm, Lasting, RollingRestart, Absence], "its clients expect at most one node to be missing"),
     (Absence, &[Burst], "purges within seconds need shorter deadlines than a burst has"),
+    (Burst, &[Feature::Eviction], "it writes more keys without an expiry than the quota allows"),
     (Conversion, &[Serial], "the invariants follow the journal of only one keyspace"),
     (Reuse, &[Datacenters], "its keyspace names no data centres"),
     (Reuse, &[Lasting], "a lasting fault is judged only while the topology stays the same"),

@@ -109,6 +109,8 @@ pub enum SerialKind {
     Existence,
     /// Scripts that write a string and a list with a common expiry, and others that read both just when it passes.
     Pairs,
+    /// Writes of new keys with an expiry, and others that write one of the older ones again without it.
+    Evictable,
 }
 
 impl SerialClients {
@@ -242,6 +244,13 @@ pub(super) fn small_cache(draw: &mut Stream, plan: &mut Plan) {
         );
         plan.add_serial_clients(0, SerialClients::new(200, vec![SerialKind::Pairs]));
     }
+}
+
+/// The keyspace evicts. Two keys with a common expiry may then vanish one by one.
+pub(super) fn eviction(_: &mut Stream, plan: &mut Plan) {
+    plan.kinds.evicts = true;
+    plan.steps.retain(|step| !matches!(&step.act, Action::Serial(it) if it.what == [SerialKind::Pairs]));
+    plan.add_serial_clients(0, SerialClients::new(30, vec![SerialKind::Evictable]));
 }
 
 /// In half of the plans all clocks differ. In an eighth, all are far ahead for a while.

@@ -108,8 +108,10 @@ impl Requests {
         let (intent, expiry) = match &request.what {
             RequestKind::Explain => return self.explain(cx, request),
             RequestKind::Put { ttl_ms, bytes } => {
-                let (value, expires) = (value("w", request.id, *bytes), ttl_ms.is_some());
-                (Intent::Put { value, expires }, ttl_ms.map_or(ExpiryRequest::Never, ExpiryRequest::TtlMs))
+                let plain = cx.plan.kinds.plain_expiry(&cx.plan.cluster.keyspaces[request.space]);
+                let (value, expiry) =
+                    (value("w", request.id, *bytes), ttl_ms.map_or(plain, ExpiryRequest::TtlMs));
+                (Intent::Put { value, expires: expiry != ExpiryRequest::Never }, expiry)
             }
             RequestKind::PutKeepingExpiry { bytes } => {
                 (Intent::Put { value: value("w", request.id, *bytes), expires: true }, ExpiryRequest::Keep)

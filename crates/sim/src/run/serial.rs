@@ -2,6 +2,7 @@
 
 mod backups;
 mod end;
+mod evictions;
 mod expectations;
 mod expiries;
 mod history;
@@ -150,8 +151,12 @@ impl Serial {
                 self.pair_reads.insert((at, by), read_of_pair(draw, self.requests.next_id()));
             }
             for _ in 0..if kind == SerialKind::Bursts { BURST_REQUESTS } else { 1 } {
-                let program =
-                    Program { expect: clients.expect, ..draw_program(draw, kind, self.requests.next_id()) };
+                let program = if kind == SerialKind::Evictable {
+                    Program::of([evictions::draw_command(draw, &self.requests.operations)])
+                } else {
+                    draw_program(draw, kind, self.requests.next_id())
+                };
+                let program = Program { expect: clients.expect, ..program };
                 let disconnects = kind == SerialKind::Blocking && draw.one_in(2);
                 let patience_ms = pick(draw, &[1, 100, 1_500]);
                 let disconnects_at = disconnects.then(|| cx.after(draw.below(patience_ms)));

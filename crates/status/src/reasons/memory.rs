@@ -58,7 +58,7 @@ pub(super) const REASONS: &[Reason] = &[
         // One tenant must not stop a rolling restart.
         severity: Severity::Warning,
         fails_readiness: false,
-        alert: Alert::critical("QuorateQuotaReached", "1m").when("quorate_quota_used >= quorate_quota_max"),
+        alert: Alert::critical("QuorateQuotaReached", "1m").when("quorate_quota_used >= quorate_quota_max unless on (instance, keyspace) quorate_serial_nothing_to_evict == 0"),
         meaning: "A keyspace has reached its quota, and refuses writes that add data.",
         action: "Delete keys, or raise the quota with `kvctl keyspace alter`. `kvctl clients` shows who writes.",
         check: Check::Cluster(|cluster| quotas(cluster, 100..u64::MAX, "refuses new data at its quota")),
@@ -68,7 +68,7 @@ pub(super) const REASONS: &[Reason] = &[
         severity: Severity::Warning,
         fails_readiness: false,
         alert: Alert::warning("QuorateQuotaFills", "10m")
-            .when("quorate_quota_used / quorate_quota_max >= 0.8 < 1"),
+            .when("quorate_quota_used / quorate_quota_max >= 0.8 < 1 unless on (instance, keyspace) quorate_serial_nothing_to_evict == 0"),
         meaning: "A keyspace uses at least 80 % of its quota.",
         action: "Delete keys, or raise the quota with `kvctl keyspace alter`.",
         check: Check::Cluster(|cluster| quotas(cluster, QUOTA_PERCENT_WARN..100, "is near its quota")),
@@ -131,7 +131,9 @@ fn budget_lowered(node: &NodeStatus) -> Option<String> {
 
 fn quotas(cluster: &ClusterStatus, percents: std::ops::Range<u64>, state: &str) -> Vec<String> {
     let mut cases = Vec::new();
-    for name in cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name) {
+    for name in
+        cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name).filter(|name| !cluster.can_evict(name))
+    {
         for quota in cluster.quotas(name).iter().filter(|quota| percents.contains(&quota.percent())) {
             let (used, flag) = (quota.text(), quota.setting.replace('_', "-"));
             cases.push(format!(

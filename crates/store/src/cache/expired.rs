@@ -60,10 +60,21 @@ impl Store {
     /// Sets the time by which values count as expired for evictions. No record depends on it. O(keyspaces).
     #[doc(hidden)]
     pub fn set_time(&mut self, wall_ms: u64) {
-        self.cache.wall_ms = wall_ms;
+        // What had expired before the start does not count.
+        let is_first = std::mem::replace(&mut self.cache.wall_ms, wall_ms) == 0;
         for keyspace in self.keyspaces.those_mut(|_, keyspace| keyspace.counts.expiring > 0) {
-            keyspace.counts.expiries.pass_to(wall_ms);
+            let expiries = &mut keyspace.counts.expiries;
+            let before = expiries.passed().values;
+            expiries.pass_to(wall_ms);
+            self.cache.values_expired +=
+                if is_first { 0 } else { expiries.passed().values.saturating_sub(before) };
         }
+    }
+
+    /// How many values have expired since the start, by the times of [`Store::set_time`].
+    #[doc(hidden)]
+    pub fn values_expired(&self) -> u64 {
+        self.cache.values_expired
     }
 
     /// Evicts expired values and lowers `excess` by what that frees, looking at `records_max` at most. Returns whether live

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, Version};
 use serde::{Deserialize, Serialize};
 
-/// The flag of each bit: first the classes of events, and then the two kinds of channels. `e`, `d` and `a` have no events here,
-/// because a serial keyspace has no evictions, modules or arrays.
+/// The flag of each bit: first the classes of events, and then the two kinds of channels. `d` and `a` have no events here,
+/// because a serial keyspace has no modules or arrays.
 const FLAGS: &str = "g$lshzxetdaKE";
 /// The bits for which `A` stands.
 const ALL_CLASSES: u16 = (1 << (FLAGS.len() - 2)) - 1;

@@ -14,7 +14,7 @@ use quorate_types::internal::size_to_text;
 use quorate_types::{Compression, Consistency, KeyspaceSettings};
 use serde::{Deserialize, Serialize};
 
-use super::{Aside, Conversion, Copies, Notifications};
+use super::{Aside, Conversion, Copies, DefaultTtl, Evict, Notifications};
 use crate::{PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
 
 /// The configuration key of an option, and the first protocol that has it.
@@ -164,6 +164,10 @@ options! {
     bytes_max: u64, text(Self::parse_size, size_to_text), protocol 9;
     /// Its quota for the number of its keys, or 0 for none.
     keys_max: u64, text(parse, show), protocol 9;
+    /// The keys that a serial keyspace deletes to stay below its quotas.
+    evict: Evict, text(parse, show), protocol 11;
+    /// The time to live of the keys that are written without one. A serial keyspace has none.
+    default_ttl: DefaultTtl, text(parse, show), protocol 11;
 }
 
 impl KeyspaceOptions {

@@ -159,7 +159,9 @@ fn each_option_is_applied_found_as_a_difference_encoded_and_removed_with_its_pro
     let plain = KeyspaceEdit::default().new_keyspace("k");
     for &(key, protocol) in ROWS {
         let mut edit = KeyspaceEdit::default();
-        let is_set = ["true", "lz4", "g", "1", "1MiB"].into_iter().any(|text| edit.set(key, text).is_ok());
+        let is_set = ["true", "lz4", "g", "1", "1MiB", "all", "1h"]
+            .into_iter()
+            .any(|text| edit.set(key, text).is_ok());
         assert!(is_set, "add a value for {key}");
         let mut spec = edit.applied_to(&plain);
         assert_eq!(KeyspaceEdit::between(&plain, &spec), edit);

@@ -36,7 +36,8 @@ released_kinds! {
 
     Resume => Truncate, Resumed => Truncated, Undelete => Truncate,
     Delegate => Propose, Decided => ProposeReply,
-    ValueSizes => Room, Health => Room, Quotas => Room, Delays => Room, Readiness => Reasons, Settings => Reasons,
+    ValueSizes => Room, Health => Room, Quotas => Room, Delays => Room, KeysThatFit => Room,
+    Readiness => Reasons, Settings => Reasons,
     ReadRange => ReadPage,
     Serial => Propose, Conversion => Topology,
     Commands => Request, Replies => Response,

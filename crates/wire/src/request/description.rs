@@ -187,6 +187,16 @@ impl<B> RequestBody<B> {
         Some(write_fields!(self)?.0)
     }
 
+    /// Calls [`ExpiryRequest::specify`] for each of its expiries.
+    #[inline]
+    pub fn specify_expiries(&mut self) {
+        if let Change { commands, .. } = self {
+            crate::Command::specify_expiries(commands);
+        } else if let Some((_, Some(expiry))) = write_fields!(self) {
+            expiry.specify();
+        }
+    }
+
     /// Turns a write into the retry of an attempt that got this version and expiry. Other requests stay as they are.
     pub fn set_first_attempt(&mut self, first: Version, expires_at_ms: Option<u64>) {
         let Some((version, expiry)) = write_fields!(self) else { return };

@@ -47,7 +47,7 @@ The rules are those of crates/server/src/config/check.rs, and tests/helm/values.
 {{/* Checks the keys of a keyspace against each other. Takes its path and its checked table. */}}
 {{- define "quorate.checkKeyspace" -}}
 {{- $path := first . }}
-{{- $it := dict "n" "3" "copies" "" "read" "" "write" "" "conflict" "" "serial" "" "sloppy" "" "purge_by_majority" "" }}
+{{- $it := dict "n" "3" "copies" "" "read" "" "write" "" "conflict" "" "serial" "" "sloppy" "" "purge_by_majority" "" "evict" "" }}
 {{- range $key, $value := last . }}{{ $_ := set $it $key (toString $value | trim | lower) }}{{ end }}
 {{- $n := $it.copies | trimPrefix "default=" | default $it.n | atoi }}
 {{- $counts := dict "two" 2 "three" 3 }}
@@ -65,6 +65,8 @@ The rules are those of crates/server/src/config/check.rs, and tests/helm/values.
   (list (and $hasSiblings (has "linearizable" (list $it.read $it.write))) "siblings can't be LINEARIZABLE")
   (list (and $cacheBytes (regexMatch "[1-9]" (print (get (last .) "bytes_max") (get (last .) "keys_max")))) "a cache can't have bytes_max or keys_max")
   (list (and $isSerial $cacheBytes) "a serial keyspace can't be a cache")
+  (list (and $isSerial (regexMatch "[1-9]" (print (get (last .) "default_ttl")))) "a serial keyspace can't have a default_ttl")
+  (list (and (has $it.evict (list "all" "expiring")) (not (and $isSerial (regexMatch "[1-9]" (print (get (last .) "bytes_max") (get (last .) "keys_max")))))) "evict needs a serial keyspace with bytes_max or keys_max")
   (list (and (or $isSerial $cacheBytes) (or $hasSiblings (has $it.sloppy $yes))) "a cache or a serial keyspace can't be sloppy or have siblings")
   (list (and (has $it.purge_by_majority $yes) (or $hasSiblings (has $it.sloppy $yes))) "a keyspace that is sloppy or has siblings can't purge by a majority")
   (list (and $cacheBytes (lt $cacheBytes 65536.0)) "a cache has at least 64KiB") }}

@@ -559,8 +559,8 @@ fn peer() -> Peer {
 
 fn at_ms(expiry: ExpiryRequest) -> Option<u64> {
     match expiry {
+        ExpiryRequest::Never | ExpiryRequest::Keep | ExpiryRequest::UNSPECIFIED => None,
         ExpiryRequest::TtlMs(ttl) => Some(WALL_MS + ttl),
         ExpiryRequest::AtMs(at) => Some(at),
-        ExpiryRequest::Never | ExpiryRequest::Keep => None,
     }
 }

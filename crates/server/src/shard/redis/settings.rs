@@ -67,6 +67,7 @@ fn derived(
     if let Some(keyspace) = active.topology.keyspace(settings.keyspace) {
         settings.about.has_siblings = keyspace.policy().has_siblings();
         settings.about.cache_bytes_max = keyspace.spec().options.cache_bytes_max;
+        settings.about.evict = (keyspace.spec().options.evict, keyspace.spec().options.bytes_max);
         settings.about.is_serial = keyspace.spec().is_serial();
         settings.about.is_ordered = keyspace.spec().is_ordered();
         settings.about.notifications = keyspace.spec().options.notify_keyspace_events;

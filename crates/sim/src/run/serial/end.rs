@@ -18,7 +18,7 @@ use quorate_wire::{Output, PROTOCOL_BACKLOGS, PageOutcome};
 use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
 use super::records::Records;
 use super::workload::{LAST_LIST, Program};
-use super::{Serial, expiries, notifications, restore};
+use super::{Serial, evictions, expiries, notifications, restore};
 use crate::pairs::Feature;
 use crate::plan::{COMMAND_ROUND_TRIPS, SerialKind};
 use crate::rules::{Excuse, Rule};
@@ -61,6 +61,7 @@ impl Run<'_> {
             Ok(unknown) => self.cx.add("serial write with an unknown outcome found", unknown as u64),
             Err(what) => self.cx.fail(what),
         }
+        evictions::check(&mut self.cx, &requests.operations);
         expiries::check(&mut self.cx, &requests.operations);
         notifications::check(&mut self.cx, &requests.operations);
         count(&mut self.cx, &requests.operations);

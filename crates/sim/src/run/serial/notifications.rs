@@ -64,7 +64,7 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
 }
 
 /// Without a reply, a request may take effect at any later time.
-fn time_of_effect(operation: &Operation) -> Span {
+pub(super) fn time_of_effect(operation: &Operation) -> Span {
     let Operation { sent, ended, outcome, .. } = operation;
     if matches!(outcome, Outcome::Unknown) { Span::since(sent.0) } else { Span::new(sent.0, ended.0) }
 }
@@ -75,7 +75,7 @@ fn next(state: State, event: Option<&str>) -> Option<State> {
     match (state, event) {
         (_, Some("set")) | (State::Absent, Some("rpush")) => Some(State::Present),
         (State::Present, Some("expire")) => Some(State::Expiring),
-        (State::Present | State::Expiring, Some("del")) | (State::Expiring, Some("expired")) => {
+        (State::Present | State::Expiring, Some("del")) | (State::Expiring, Some("expired" | "evicted")) => {
             Some(State::Absent)
         }
         (State::Absent | State::Present, None) => Some(state),

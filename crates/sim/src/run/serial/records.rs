@@ -87,7 +87,8 @@ impl Records {
         }
     }
 
-    fn values(&self) -> BTreeMap<Bytes, Stored> {
+    /// The records that have a value.
+    pub fn values(&self) -> BTreeMap<Bytes, Stored> {
         let live =
             self.newest.iter().filter(|(_, it)| it.value.is_some() && Some(it.version) > self.truncated);
         let stored = |it: &Record| Stored {

@@ -32,7 +32,9 @@ impl RedisConnections {
         };
         let mut edit = KeyspaceEdit::creating(model.spec());
         // Libraries keep sessions and queues in other databases than their cache.
-        edit.cache_bytes_max = None;
+        (edit.cache_bytes_max, edit.default_ttl) = (None, None);
+        // A node that stands in for Redis evicts from every database, as Redis does.
+        edit.evict.take_if(|_| !self.settings.limits.all_databases);
         // The operator accepts its price for each keyspace.
         edit.purge_by_majority = None;
         let change = ClusterChange::CreateKeyspace { name: name.clone(), edit };

@@ -1,4 +1,4 @@
-//! The syntax of durations in flags, configurations and HTTP parameters. It includes what [`age`](super::age) prints.
+//! The syntax of durations in flags, configurations and HTTP parameters. It includes the ages that a status prints.
 
 use std::time::Duration;
 
