@@ -45,7 +45,7 @@ impl Kept {
         let ([limits, faults], is_older) =
             (cx.excuses_during(Cause::OF_PLAN, span), cx.plan.oldest_protocol() < PROTOCOL_UNDELETE);
         // docs/operations/backup.md: "If too many nodes were down or too slow, `undelete` needs `--partial`."
-        // docs/operations/backup.md: "the copies on nodes before 0.6.0"
+        // docs/operations/upgrade.md: "the copies on nodes before 0.6.0"
         let is_due = cx.must_judge(
             Rule::Y4,
             [limits, faults, (Excuse::Settings, is_older), (Excuse::Waiting, has_waited)],
