@@ -61,7 +61,7 @@ const LISTS: &[List] = &[
     list!(programs, "atomic,faults", false),
     list!(erasure, "erasure,faults,no-corruption", false),
     list!(cold, "sessions,cold-values,crashes", false),
-    list!(forgetting, "eviction,no-ordinary,no-faults,no-changes,no-undelete", false),
+    list!(forgetting, "default-ttl,faults,no-crashes,no-repair", false),
     list!(log, "crashes,no-repair", false, OF_THE_LOG, "wal::"),
     list!(datacenters, "datacenters", true),
     list!(watches, "watchers", true),
@@ -87,7 +87,7 @@ const LISTS: &[List] = &[
 const NEEDS: &[(&[&str], &str)] = &[
     (&["GuardOnlyIfConverted"], "reuse,crashes,no-lost-disks,no-corruption,no-changes"),
     (&["JournalKeyRunsAsOrdinary"], "reuse,lost-disks"),
-    (&["RepairRenewsExpiry"], "default-ttl,faults,no-crashes,no-repair"),
+    (&["NewerWriteEvicted"], "eviction,no-ordinary,no-faults,no-changes,no-undelete"),
     (&["OldDiskBackedUp"], "restore,repair,no-faults,no-changes"),
     (&["OldValueInRange"], "returns,repair,ordered,no-faults,no-changes"),
     (&["ForkUnexplained"], "returns,serial,no-ordinary,no-faults,no-changes"),
