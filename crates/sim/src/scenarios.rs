@@ -52,7 +52,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "replication-factor", "return-given-up", "return-old-disk", "return-old-disk-again", "return-old-disk-backup",
     "return-old-majority", "return-old-topology", "return-restore",
     "return-set-aside", "return-short-log", "ring-add-remove",
-    "rot-repaired", "rwn-grid", "secondary-promotes", "serial-backups", "serial-batch-twice", "serial-below-a-seal",
+    "rot-repaired", "rot-siblings", "rwn-grid", "secondary-promotes", "serial-backups", "serial-batch-twice", "serial-below-a-seal",
     "serial-clocks-set-back", "serial-common-expiry", "serial-failure-twice",
     "serial-flush", "serial-late-acknowledgement", "serial-pages",
     "serial-prepared", "serial-rivals", "serial-small-cache", "serial-stale-runner", "session-after-purge", "session-at-one",

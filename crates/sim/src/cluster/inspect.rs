@@ -278,6 +278,15 @@ impl Cluster {
         all.filter(|(_, state)| *state != (0, Timestamp(0), Timestamp(0))).collect()
     }
 
+    /// Whether replica `k`, which runs, could not read the siblings of a key in `bucket`.
+    pub(crate) fn has_lost_siblings(&self, k: usize, bucket: BucketId) -> bool {
+        let store = self.replicas[k].running().store_of(bucket.partition);
+        store.lost_values().keys().any(|lost| {
+            lost.token.partition() == bucket.partition
+                && store.has_lost_siblings(bucket.keyspace, lost.token, &lost.key)
+        })
+    }
+
     /// How the copy of each other replica compares with one whose value replica `k` has lost; `None`: it can't answer.
     pub(crate) fn other_copies(&self, k: usize, lost: &LostValue) -> Vec<Option<Ordering>> {
         let (keyspace, partition) = (lost.keyspace, lost.token.partition());

@@ -3,7 +3,8 @@
 //! Invariants:
 //! - no fault destroys the last intact disk that has the newest topology: no agreement survives that;
 //! - a replica that refuses to start from a corrupt disk gets an empty one;
-//! - D1: a replica that had applied its whole log has the same records, votes, seals and purges after its restart;
+//! - D1: a replica that had applied its whole log has the same records, votes, seals and purges after its restart, except in a
+//!   bucket with siblings that it reports as lost;
 //! - D2: a replica with a sound disk never finds damage, and after the faults no damage is left;
 //! - X2, X3: at each stop and at the end, the slices and ordered indexes of a replica match its records;
 //! - a log that ends before what was durable counts as a lost disk if the disk was corrupt or returned old data, because damage
@@ -13,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_node::internal::Shard;
 use quorate_store::{DiskError, LostValue};
-use quorate_types::NodeId;
+use quorate_types::{BucketId, NodeId};
 use quorate_wal::TailState;
 use quorate_wal::testkit::Fired;
 
@@ -311,7 +312,10 @@ impl Disks {
 pub(super) fn check_contents(cx: &mut Context<'_>, k: usize, before: &Contents) {
     let now = cx.cluster.contents(k);
     cx.count("contents compared after a restart");
-    if let Some(bucket) = before.keys().chain(now.keys()).find(|it| before.get(it) != now.get(it)) {
+    // The replay could not merge a write with them.
+    // docs/operations/storage.md: "Lost siblings are replaced by the merge of those of all other replicas."
+    let differs = |it: &&BucketId| before.get(it) != now.get(it) && !cx.cluster.has_lost_siblings(k, **it);
+    if let Some(bucket) = before.keys().chain(now.keys()).find(differs) {
         let (before, now) = (before.get(bucket), now.get(bucket));
         cx.fail(format!("n{k} had {before:?} in {bucket:?}, and has {now:?} after its restart"));
     }
