@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_commands::Environment;
 use quorate_node::LargeRun;
 use quorate_node::internal::Event;
+use quorate_types::Mono;
 
 use super::machine::Host;
 use super::tasks::Work;
@@ -21,9 +22,15 @@ pub(super) struct Executions {
     /// The results that are not delivered yet, by number.
     results: BTreeMap<u64, Event>,
     begun: u64,
+    /// When the latest execution ends that takes more than a millisecond.
+    slow_until: Mono,
 }
 
 impl Executions {
+    pub fn slow_until(&self) -> Mono {
+        self.slow_until
+    }
+
     pub fn begin(&mut self, host: &mut Host<'_>, shard: usize, run: LargeRun) {
         let mut environment = Environment::default();
         environment.interpreter = Some(Box::new(ListScripts));
@@ -32,6 +39,9 @@ impl Executions {
         let random = host.machine.random();
         let most_ms = host.storage.execution_ms_most.filter(|_| random.one_in(SLOW_ONE_IN)).unwrap_or(1);
         let takes = Duration::from_micros(random.below(1 + 1_000 * most_ms));
+        if takes > Duration::from_millis(1) {
+            self.slow_until = host.now().mono + takes;
+        }
         host.schedule(takes, Work::Executed { shard, number: self.begun });
     }
 

@@ -14,8 +14,8 @@ use quorate_store::hints::HintLogs;
 use quorate_store::internal::{Compactor, Eraser, Erasures};
 use quorate_store::{DiskError, LostValue, MemoryLimits, Store, record_digest};
 use quorate_types::{
-    AsOf, BucketId, CausalContext, ClusterId, Generation, KeyspaceId, NodeId, Now, PartitionId, RangeCount,
-    Siblings, Timestamp,
+    AsOf, BucketId, CausalContext, ClusterId, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId,
+    RangeCount, Siblings, Timestamp,
 };
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options, SyncPolicy};
@@ -417,6 +417,10 @@ impl Process {
         let shard = partition.shard(self.shards.len());
         let own = self.shards[shard].store();
         self.preview.as_ref().filter(|_| !own.is_loaded(partition)).map_or(own, |stores| &stores[shard])
+    }
+
+    pub fn executes_slowly_after(&self, time: Mono) -> bool {
+        self.executions.slow_until() > time
     }
 
     pub fn is_loading(&self) -> bool {

@@ -226,7 +226,9 @@ impl Running {
                     && now < healthy_from + CATCHING_UP
                     && 4 * self.in_phase.per_second(now) >= self.capacity;
                 // One large run can take most of the measurement, which is then repeated.
-                let may_improve = may_catch_up || self.meets_large_runs(cx) && now < self.begun + 2 * REST;
+                let was_busy = |k| cx.cluster.replica(k).running().executes_slowly_after(self.in_phase.since);
+                let may_have_waited = now < self.begun + 2 * REST || cx.running().any(was_busy);
+                let may_improve = may_catch_up || self.meets_large_runs(cx) && may_have_waited;
                 let has_recovered = healthy_from <= self.in_phase.since;
                 if !has_recovered || !may_improve || self.in_phase.failures > 0 || self.has_its_capacity(cx) {
                     self.check_recovery(cx, healthy_from);
