@@ -27,7 +27,7 @@ const SERVED: SerialExpect = SerialExpect::ServedWithinMs(10_000);
 const MAJORITY_SYNC_MS: u64 = 70;
 /// The first id of their requests.
 const IDS: u64 = 90_000_000;
-/// The time between two puts in one keyspace. The read of each follows before the next.
+/// The time between two puts in one keyspace, and between each and its read. The puts alternate between two keys.
 const EVERY_MS: usize = 400;
 
 /// Three replicas, and time for the clients after the fault was noticed.
@@ -128,16 +128,15 @@ fn add_requests(
     at_ms: u64,
     mut request: impl FnMut(&str, quorate_types::Consistency, RequestKind) -> ClientRequest,
 ) {
-    let put = request("served", Quorum, RequestKind::Put { ttl_ms: None, bytes: 0 });
+    let key = ["served", "also-served"][at_ms as usize / EVERY_MS % 2];
+    let put = request(key, Quorum, RequestKind::Put { ttl_ms: None, bytes: 0 });
     if plan.cluster.keyspaces[space].has_siblings() {
         return plan.steps.push(Step { at_ms, act: Action::Session(put.into()) });
     }
     if !plan.truncates(space) && !plan.is_cache(space) {
-        let get = ClientRequest {
-            expect: Some(Expect::Sees(put.id)),
-            ..request("served", Quorum, RequestKind::Get)
-        };
-        plan.add_request(at_ms + EVERY_MS as u64 / 2, get);
+        let get =
+            ClientRequest { expect: Some(Expect::Sees(put.id)), ..request(key, Quorum, RequestKind::Get) };
+        plan.add_request(at_ms + EVERY_MS as u64, get);
         // A proposal that a replica misses leaves no hint.
         if plan.has_repair() {
             plan.add_request(at_ms, request("counted", Linearizable, RequestKind::Increment));
