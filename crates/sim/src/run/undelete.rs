@@ -114,7 +114,11 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
     let own = others.iter().position(|other| other.begun == sent).expect("it was not refused");
     others.remove(own);
     let span = Span::new(sent, ended);
-    let is_meant = |it: &Snapshot| it.deletion.keyspace == name && (sent..=ended).contains(&it.asked);
+    let Outcome::Written { version: truncated, .. } = recorded.answers[0].outcome else { return };
+    // A deletion that already knows the mark of this one is a later one, even if this one is not answered yet.
+    let is_meant = |Snapshot { deletion, asked, .. }: &Snapshot| {
+        deletion.keyspace == name && (sent..=ended).contains(asked) && deletion.mark < truncated.timestamp
+    };
     let Some(kept) = Kept::to_judge(cx, Rule::Y2, (span, 2 * ended.since(sent) >= time_left), is_meant)
     else {
         return;
