@@ -390,15 +390,14 @@ fn numbers_in_replies(answered: &[&Operation]) -> BTreeSet<u64> {
     replies.flat_map(|reply| reply.split([' ', '[', ','])).filter_map(leading_number).collect()
 }
 
-/// Where replies have shown each transaction in [`ORDER`], by its id.
+/// Where replies or the snapshots before a flush have shown each transaction in [`ORDER`], by its id.
 fn positions_in_order(answered: &[&Operation]) -> BTreeMap<u64, usize> {
     let (read, mut positions) = (format!("GET {ORDER}"), BTreeMap::new());
     for operation in answered {
         let Outcome::Ran(replies, _) = &operation.outcome else { continue };
-        let Some((_, order)) = operation.program.commands.iter().zip(replies).find(|(it, _)| **it == read)
-        else {
-            continue;
-        };
+        let Program { commands, kept, .. } = &operation.program;
+        let mut reads = commands.iter().zip(replies).chain(kept.iter().map(|(it, reply)| (it, reply)));
+        let Some((_, order)) = reads.find(|(it, _)| **it == read) else { continue };
         // An earlier reply has shown all before a known id.
         let mut position = order.len();
         for id in order.rsplit_terminator(',') {
@@ -458,6 +457,15 @@ mod tests {
         assert_eq!(check(&history(2, Outcome::Unknown), &[]), Ok(1));
         assert!(check(&history(1, Outcome::Unknown), &[]).is_err());
         assert!(check(&history(2, Outcome::NotRun), &[]).is_err());
+    }
+
+    #[test]
+    fn an_unknown_write_of_a_burst_may_be_seen_only_by_the_snapshots_before_a_flush() {
+        let mut burst = operation(1, 1..2, &format!("APPEND {ORDER} 1,"), Outcome::Unknown);
+        let mut flush = operation(2, 4..5, "FLUSHDB", wrote("OK", 10));
+        burst.program.is_burst = true;
+        flush.program.kept = vec![(format!("GET {ORDER}"), "1,".to_owned())];
+        assert_eq!(check(&[burst, flush], &[]), Ok(1));
     }
 
     #[test]
