@@ -346,6 +346,11 @@ impl Cluster {
         DiskImage(files(self.replicas[k].machine.disk()).collect())
     }
 
+    /// Whether replica `k` has found its file `starts` damaged.
+    pub(crate) fn has_lost_starts(&self, k: usize) -> bool {
+        self.replicas[k].machine.disk().paths().iter().any(|path| path.ends_with("starts.damaged"))
+    }
+
     /// How often replica `k` reached this point, or took this rare branch.
     pub fn point_count(&self, k: usize, point: Point) -> u64 {
         self.replicas[k].machine.point_count(point)

@@ -360,12 +360,15 @@ fn may_purge(cx: &Context<'_>) -> bool {
     cx.plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
 }
 
-/// Whether the topology is forced, all voters have lost their disks, or a disk has gone back, which no peer need have noticed.
+/// Whether the topology is forced, all voters have lost their disks, or a disk has gone back or forgotten its starts, which no peer need
+/// have noticed.
 ///
 /// docs/watch.md: "The cluster was restored, lost all its disks or had its topology forced"
+/// docs/operations/storage.md: "Without `starts`, watchers read their keys again."
 fn may_change_lineage(cx: &Context<'_>) -> bool {
     let losses = Losses::of_cluster(cx);
     cx.topologies().after(0).any(|topology| topology.voters().iter().all(|node| losses.includes(*node)))
+        || (1..=cx.plan.cluster.nodes).any(|k| cx.cluster.has_lost_starts(k))
         || cx
             .plan
             .faults()
