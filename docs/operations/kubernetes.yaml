@@ -124,7 +124,7 @@ spec:
             matchLabels: {app: quorate}
       containers:
         - name: replica
-          image: registry.example.org/quorate:0.8.0
+          image: registry.example.org/quorate:0.9.0
           # For /kvctl. The node needs no user.
           env:
             - {name: KV_USER, value: admin}

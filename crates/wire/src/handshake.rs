@@ -20,7 +20,7 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 /// The oldest protocol that this build speaks.
 pub const PROTOCOL_MIN: u16 = 1;
 /// The newest protocol that this build speaks.
-pub const PROTOCOL_MAX: u16 = 11;
+pub const PROTOCOL_MAX: u16 = 12;
 /// The newest protocol whose nodes store something that older ones can't read. Finishing an upgrade raises the floor to it.
 pub const PROTOCOL_STORED: u16 = 11;
 /// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
@@ -105,7 +105,7 @@ pub const IS_FOUNDED: u16 = 1 << 14;
 
 /// The first release that speaks `protocol`.
 pub fn release_of(protocol: u64) -> &'static str {
-    const NEWEST_OF_EACH: [(u64, &str); 8] = [
+    const NEWEST_OF_EACH: [(u64, &str); 9] = [
         (2, "0.1.0"),
         (5, "0.2.0"),
         (6, "0.3.0"),
@@ -114,6 +114,7 @@ pub fn release_of(protocol: u64) -> &'static str {
         (9, "0.6.0"),
         (10, "0.7.0"),
         (11, "0.8.0"),
+        (12, "0.9.0"),
     ];
     NEWEST_OF_EACH.iter().find(|(newest, _)| protocol <= *newest).map_or("a later release", |(_, name)| name)
 }
