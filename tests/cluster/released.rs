@@ -7,6 +7,7 @@ mod data_0_4;
 mod data_0_5;
 mod data_0_6;
 mod data_0_7;
+mod data_0_8;
 mod interfaces;
 mod replies;
 

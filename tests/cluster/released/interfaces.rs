@@ -36,7 +36,7 @@ fn help_of(verb: &str) -> String {
 #[test]
 fn kvctl_has_the_verbs_and_flags_of_all_releases() {
     let mut helps = BTreeMap::new();
-    for line in listed!("kvctl-flags.txt", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0") {
+    for line in listed!("kvctl-flags.txt", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0") {
         let (verb, flag) = line.rsplit_once(' ').unwrap_or(("", line));
         let help = helps.entry(verb).or_insert_with(|| help_of(verb));
         assert!(help.split_whitespace().any(|word| word == flag), "kvctl {line} is gone");
@@ -72,7 +72,7 @@ fn a_node_has_the_metrics_of_all_releases() {
     cluster.await_members(&[1, 2, 3]);
     cluster.change("keyspace create pages --cache-bytes-max 1MiB");
     cluster.run("put page text -k pages -w all");
-    cluster.change("keyspace create jobs --serial --keys-max 1000");
+    cluster.change("keyspace create jobs --serial --keys-max 1000 --evict expiring");
     cluster.run("put job text -k jobs --coordinator n1");
     cluster.run("backup --to @backup");
     cluster.await_that("the cache is shown", || {
@@ -82,7 +82,7 @@ fn a_node_has_the_metrics_of_all_releases() {
         .await_that("copies are compared", || metrics(&cluster).contains("quorate_repair_proof_age_seconds"));
     cluster.kill(3);
     cluster.put(1, "missed", "by n3", Level::Quorum).expect("written");
-    let released = listed!("metric-names.txt", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0");
+    let released = listed!("metric-names.txt", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.8.0");
     let absent = || {
         let shown = metrics(&cluster);
         released.iter().copied().filter(|name| !shown.contains(*name)).collect()

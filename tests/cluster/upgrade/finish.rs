@@ -374,6 +374,12 @@ fn release_0_7_founds_a_cluster_with_this_one_and_prevents_the_finish() {
     await_output(&cluster, "upgrade finish --yes --coordinator n3", "only a running node of this release");
 }
 
+#[test]
+#[ignore = "REPLICA_0_8 must name the `replica` of release 0.8.0: .ci/nightly builds one"]
+fn release_0_8_is_upgraded_goes_back_and_is_upgraded_again_under_load() {
+    up_back_and_up(&released("REPLICA_0_8"), &KINDS);
+}
+
 /// Adds one more sibling to a key of `carts`, and checks that it still has all `earlier` ones.
 fn add_sibling(cluster: &Cluster, earlier: &mut Vec<String>) {
     let value = format!("item-{}", earlier.len());

@@ -122,14 +122,16 @@ fn released_rows_keep_their_places_and_a_new_one_follows_with_a_new_protocol() {
         ("ordered", 8),
         ("bytes_max", 9),
         ("keys_max", 9),
+        ("evict", 11),
+        ("default_ttl", 11),
     ];
     let (old, new) = ROWS.split_at(released.len());
     assert_eq!(old, released);
-    // Release 0.7.0 speaks protocol 10, and has added no option.
-    let unreleased = 11..=PROTOCOL_STORED;
+    // Release 0.8.0 speaks protocol 11.
+    let is_unreleased = |protocol: u16| protocol > 11 && protocol <= PROTOCOL_STORED;
     assert!(
-        new.iter().all(|(_, protocol)| unreleased.contains(protocol)),
-        "{new:?} must be in {unreleased:?}"
+        new.iter().all(|(_, protocol)| is_unreleased(*protocol)),
+        "{new:?} need a protocol above 11, up to PROTOCOL_STORED"
     );
     assert!(new.is_sorted_by_key(|(_, protocol)| protocol));
 }
