@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_test_support::connection::Connection;
@@ -125,6 +126,30 @@ fn each_script_sees_a_later_microsecond_than_the_last_also_when_the_clocks_go_ba
                 assert_eq!([(); 20].map(|()| client.line().unwrap()), [":1"; 20], "{seconds:?} {keyspace}");
             }
             clocks.shift(0);
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: LD_PRELOAD")]
+fn a_node_whose_clock_is_ahead_grants_no_lock_again_and_reports_its_time_to_live() {
+    for keyspace in ["", "serial = true\n"] {
+        let (clocks, mut clients) = with_shifts(&[0, 4, 0], keyspace);
+        let now_ms = || UNIX_EPOCH.elapsed().unwrap().as_millis();
+        // Each attempt has a new key. It counts only if the lock has not really expired at its end.
+        let mut attempt = |key: usize| {
+            let ends_ms = now_ms() + 3_000;
+            assert_eq!(clients[0].redis(&format!("SET {key} first NX PX 3000")).unwrap(), "+OK");
+            let second = clients[1].redis(&format!("SET {key} second NX PX 3000")).unwrap();
+            let ttl = clients[1].redis(&format!("PTTL {key}")).unwrap();
+            (now_ms() + 500 < ends_ms).then_some((second, ttl[1..].parse::<i64>().unwrap()))
+        };
+        clocks.cluster.await_that("n2 has a pong of each peer", || {
+            let peers = clocks.cluster.status(2).map_or(Vec::new(), |status| status.peers);
+            peers.iter().filter(|peer| peer.rtt_us > 0).count() == 2
+        });
+        for (second, ttl_ms) in (0..).filter_map(&mut attempt).take(10) {
+            assert!(second == "$-1" && (100..=3_300).contains(&ttl_ms), "{second} {ttl_ms} {keyspace}");
         }
     }
 }

@@ -88,7 +88,7 @@ impl Shared {
     #[inline]
     fn observe_time(&mut self, now: Now) -> Now {
         self.peers.detector_mut().on_time(now.mono);
-        self.peers.detector_mut().clocks_mut().judge_clock(now, self.clock.skew_max_ms())
+        self.peers.detector_mut().clocks_mut().judge_clock(now)
     }
 
     #[inline]

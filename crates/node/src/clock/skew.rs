@@ -6,8 +6,8 @@
 //! Invariants:
 //! - a node is judged by its wall clock, as its pongs show it, and never by the newest timestamp that it issued:
 //!   after the clocks were ahead and are corrected, timestamps continue from where they were and are accepted;
-//! - if this node's clock is wrong, the wall time of an event is what most nodes' clocks show: for timestamps, times
-//!   to live and hints;
+//! - if this node's clock is wrong, the wall time of an event is what most nodes' clocks show: for times to live
+//!   and hints, and for timestamps unless they follow a faster clock;
 //! - a write gets a timestamp above every version of its key that this node has seen. The clock follows such a
 //!   version within `clock_skew_max`; above one that is further ahead, the timestamp comes from
 //!   [`FutureStamps`](quorate_types::FutureStamps) and the clock does not move;

@@ -16,11 +16,22 @@ pub(crate) const MESSAGE_MS: u64 = 100;
 /// How far a clock slewed by 500 ppm drifts in one ping interval.
 const SLEWED_US: i64 = 125;
 
+/// The error of a reading apart from the network, milliseconds: both nodes round their clocks, and read them once in a tick.
+const READING_ERROR_MS: i64 = 5;
+
 /// A wall clock at our running time 0.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     least_us: i64,
     likely_ms: i64,
+    /// How far `likely_ms` may be off. It assumes that a message takes as long in each direction, which need not be so.
+    error_ms: i64,
+}
+
+impl Reading {
+    fn new(least_us: i64, likely_ms: i64, one_way: Duration) -> Reading {
+        Reading { least_us, likely_ms, error_ms: one_way.as_millis() as i64 + READING_ERROR_MS }
+    }
 }
 
 /// The wall clock of one peer.
@@ -42,16 +53,14 @@ impl PeerClock {
         let least_us = least_at_start_us(now.mono, wall_ms);
         let least_us =
             self.latest.map_or(least_us, |before| least_shown(before.least_us, least_us, intervals));
-        self.latest = Some(Reading { least_us, likely_ms });
+        self.latest = Some(Reading::new(least_us, likely_ms, *age.start()));
         (self.by_pongs_ms, self.ahead_ms) = (Some(likely_ms), likely_ms - ours_ms);
     }
 
     /// The peer read `wall_ms` at least `age` before `now`.
     pub(super) fn on_ping(&mut self, now: Mono, wall_ms: u64, age: Duration) {
-        self.latest = Some(Reading {
-            least_us: least_at_start_us(now, wall_ms),
-            likely_ms: at_start_ms(now, wall_ms, age),
-        });
+        self.latest =
+            Some(Reading::new(least_at_start_us(now, wall_ms), at_start_ms(now, wall_ms, age), age));
     }
 
     pub(super) fn is_known(&self) -> bool {
@@ -73,6 +82,8 @@ impl PeerClock {
 pub(crate) struct Clocks {
     /// Most nodes' wall clocks showed this or less at our running time 0; `None` until enough peers reported theirs.
     most_at_start_ms: Option<i64>,
+    /// The same, with the error of each estimate added.
+    bound_at_start_ms: Option<i64>,
     /// Lower bounds of the peers' wall clocks at that time, microseconds, slowest first.
     least_at_start_us: Vec<i64>,
     /// Our own clocks at the start of this tick.
@@ -83,13 +94,16 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    /// The time by most nodes' clocks if ours is behind them, or ahead by more than `skew_max_ms`; otherwise by ours.
+    /// The time that is nearest to our clock, among those that most nodes' clocks may show.
+    ///
+    /// A clock that is ahead would end a lock while its holder still relies on it, and one that is behind would give a new lock
+    /// too little time. A clock that is right within the error of the estimates stays as it is.
     #[inline]
-    pub(crate) fn judge_clock(&mut self, now: Now, skew_max_ms: u64) -> Now {
+    pub(crate) fn judge_clock(&mut self, now: Now) -> Now {
         if now != self.own {
             self.on_own_clock(now);
         }
-        self.corrected(now, skew_max_ms)
+        self.corrected(now)
     }
 
     #[inline(never)]
@@ -102,14 +116,13 @@ impl Clocks {
 
     /// What [`Clocks::judge_clock`] returns, without taking note of our clock.
     #[inline]
-    pub(crate) fn corrected(&self, now: Now, skew_max_ms: u64) -> Now {
+    pub(crate) fn corrected(&self, now: Now) -> Now {
         let shows = |at_start_ms: i64| u64::try_from(at_start_ms + millis(now.mono)).ok();
-        let most = self.most_at_start_ms.and_then(shows);
-        let most = most.filter(|most| now.wall_ms > most.saturating_add(skew_max_ms));
+        let bound = self.bound_at_start_ms.and_then(shows).unwrap_or(u64::MAX);
         // Of the clocks of `k` peers and ours, more than half show this or more.
         let reported = &self.least_at_start_us;
         let least = (reported.len() / 2).checked_sub(1).map(|at| shown_us(reported[at], now.mono) / 1_000);
-        Now { wall_ms: most.unwrap_or(now.wall_ms).max(least.unwrap_or(0)), ..now }
+        Now { wall_ms: now.wall_ms.min(bound).max(least.unwrap_or(0)), ..now }
     }
 
     /// The lower bound of the fastest clock, ours included, among those at most `skew_max_ms` ahead of `now`; microseconds.
@@ -144,13 +157,18 @@ impl Clocks {
     /// ours shows.
     pub(super) fn compare<'a>(&mut self, peers: impl Iterator<Item = &'a PeerClock>) {
         let reported = peers.filter_map(|peer| {
-            let Reading { least_us, likely_ms } = peer.latest?;
-            Some((least_us, peer.by_pongs_ms.map_or(likely_ms, |by_pongs_ms| by_pongs_ms.max(likely_ms))))
+            let Reading { least_us, likely_ms, error_ms } = peer.latest?;
+            let likely_ms = peer.by_pongs_ms.map_or(likely_ms, |by_pongs_ms| by_pongs_ms.max(likely_ms));
+            Some((least_us, likely_ms, likely_ms + error_ms))
         });
-        let (mut least, mut likely): (Vec<i64>, Vec<i64>) = reported.unzip();
+        let (mut least, likely, bounds): (Vec<i64>, Vec<i64>, Vec<i64>) = reported.collect();
+        let of_most = |mut times: Vec<i64>| {
+            times.sort_unstable();
+            times.get(times.len().div_ceil(2)).copied()
+        };
         least.sort_unstable();
-        likely.sort_unstable();
-        self.most_at_start_ms = likely.get(likely.len().div_ceil(2)).copied();
+        self.most_at_start_ms = of_most(likely);
+        self.bound_at_start_ms = of_most(bounds);
         self.least_at_start_us = least;
     }
 }

@@ -153,8 +153,7 @@ impl Shard {
 
     /// For each other data centre with copies, how far it is behind the writes that this shard has coordinated.
     pub fn replication_lag(&self, now: Now) -> Vec<(String, Duration)> {
-        let now = self.shared.peers.detector().clocks().corrected(now, self.shared.clock.skew_max_ms());
-        self.jobs.lag.by_datacenter(now, &self.shared.topology, &self.shared.peers)
+        self.jobs.lag.by_datacenter(self.corrected_time(now), &self.shared.topology, &self.shared.peers)
     }
 
     /// The watches that it serves.
@@ -256,6 +255,12 @@ impl Shard {
     /// The next checkpoint makes that durable.
     pub fn give_up_only_copy(&mut self, lost: &LostValue) -> bool {
         self.is_only_copy(lost) && self.replica.storage.give_up_only_copy(&mut self.shared.counters, lost)
+    }
+
+    /// `now` with the wall time by which the shard judges expiries: that of most nodes, if this node's clock is wrong.
+    #[inline]
+    pub fn corrected_time(&self, now: Now) -> Now {
+        self.shared.peers.detector().clocks().corrected(now)
     }
 
     /// How far this node's clock is ahead of most others, milliseconds, if that is too far to accept new writes.

@@ -18,7 +18,6 @@ use crate::report::peers::PeerReports;
 use crate::report::{Snapshot, cluster, exposition, hot_keys, readiness};
 use crate::shard::event_loop::shard_for;
 use crate::state::NodeState;
-use crate::state::clock::wall_ms;
 
 /// Gives the HTTP server access to the node's shards and state.
 pub(crate) struct HttpNode {
@@ -109,7 +108,7 @@ impl Node for HttpNode {
     }
 
     fn wall_ms(&self) -> u64 {
-        wall_ms()
+        self.state.peer_health.corrected_wall_ms()
     }
 
     fn count(&self, what: Counter) {

@@ -181,7 +181,14 @@ impl ShardLoop {
     fn update_clock(&mut self) -> Now {
         let before = std::mem::replace(&mut self.now, self.state.clock.now());
         self.state.heartbeats.beat(self.index, self.now.mono);
-        self.redis.set_time(self.now);
+        // `TTL` and `TIME` must agree with the clock by which the shard judges expiries.
+        let corrected = self.shard.corrected_time(self.now);
+        self.redis.set_time(corrected);
+        if self.index == 0 {
+            self.state
+                .peer_health
+                .set_clock_correction(corrected.wall_ms.cast_signed() - self.now.wall_ms.cast_signed());
+        }
         self.start_queue.set_time(self.now.mono);
         let pause = self.now.mono.since(before.mono);
         if pause > pauses::PAUSE_MIN {

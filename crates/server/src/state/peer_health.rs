@@ -2,7 +2,7 @@
 //! shard, and the shard with the largest clock difference counts.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_node::internal::KnownDelays;
@@ -29,6 +29,8 @@ pub(crate) struct PeerHealth {
     catch_up: Mutex<Option<(Mono, u64)>>,
     /// For each shard: by how much the clock is ahead, milliseconds; 0 if writes are not refused for it.
     clock_ahead_ms: Vec<AtomicU64>,
+    /// What shard 0 adds to the node's clock to get the time of most nodes, milliseconds.
+    clock_correction_ms: AtomicI64,
     /// What shard 0 knew within the last second.
     delays: Mutex<KnownDelays>,
 }
@@ -166,6 +168,18 @@ impl PeerHealth {
         let behind = self.partitions_behind();
         let pulled = partitions.saturating_sub(behind);
         (behind > 0 && pulled > 0).then(|| now.since(since).mul_f64(behind as f64 / pulled as f64))
+    }
+
+    pub(crate) fn set_clock_correction(&self, correction_ms: i64) {
+        // Called in each tick; without a change, nothing is written to the shared cache line.
+        if self.clock_correction_ms.load(Ordering::Relaxed) != correction_ms {
+            self.clock_correction_ms.store(correction_ms, Ordering::Relaxed);
+        }
+    }
+
+    /// The wall time by which the shards judge expiries, milliseconds.
+    pub(crate) fn corrected_wall_ms(&self) -> u64 {
+        super::clock::wall_ms().saturating_add_signed(self.clock_correction_ms.load(Ordering::Relaxed))
     }
 
     /// Records that `shard` refuses writes because the clock is this far ahead of most nodes' clocks. `None`: it accepts them.

@@ -266,7 +266,7 @@ impl Page {
     /// K1, for a page that was requested when right clocks showed `wall_ms`.
     fn check(&self, cx: &Context<'_>, wall_ms: u64) -> Result<(), &'static str> {
         let keys = || self.entries.iter().map(|(key, _)| key);
-        // docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
+        // docs/consistency.md: "two nodes may disagree on whether a key has expired for as long as their clocks differ."
         let wall_ms = wall_ms.saturating_sub(cx.timeline.clocks.behind_ms(Span::new(self.sent, cx.now())));
         let is_dead =
             |record: &Record| record.value.is_none() || record.expiry.at_ms.is_some_and(|at| at < wall_ms);

@@ -239,3 +239,29 @@ fn pings_that_were_held_up_do_not_make_our_clock_seem_ahead() {
     }
     assert_eq!(peers.clocks().ahead_of_most(at(8_000), 8_000), Some(0));
 }
+
+#[test]
+fn a_clock_is_corrected_as_far_as_it_is_ahead_of_two_peers_beyond_the_error_of_the_estimate() {
+    let others = [(LinkId(2), PEER), (LinkId(3), NodeId(3))];
+    for (rtt_ms, ahead_ms, left_ms) in
+        [(0, 3, 3), (0, 20, 5), (0, 4_000, 5), (200, 90, 90), (200, 4_000, 105)]
+    {
+        let mut peers = FailureDetector::new(ME, others.map(|(_, node)| node), LivenessConfig::default());
+        let now = |ms| Now { mono: at(ms), wall_ms: 50_000 + ahead_ms + ms };
+        for (link, node) in others {
+            peers.on_outbound_up(at(0), link, LinkPeer { node, ..far_end() });
+        }
+        peers.pings(now(0), &mut Vec::new());
+        let leads = others.map(|(link, _)| {
+            peers.on_pong(now(rtt_ms), link, 1, 50_000 + rtt_ms / 2);
+            peers.clocks().corrected(now(1_000)).wall_ms - 51_000
+        });
+        assert_eq!(leads, [ahead_ms, left_ms], "with a round trip of {rtt_ms} ms");
+        let time = peers.clocks_mut().judge_clock(now(1_000));
+        assert_eq!(
+            peers.clocks().fastest_us(time, 5_000) / 1_000,
+            51_000 + ahead_ms,
+            "versions keep the clock"
+        );
+    }
+}

@@ -36,7 +36,7 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
                 empty.iter().filter(|it| it.sent > write.ended).min_by_key(|it| it.ended).copied()
             });
             let miss = miss.filter(|miss| miss.ended < read.sent);
-            // docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
+            // docs/consistency.md: "two nodes may disagree on whether a key has expired for as long as their clocks differ."
             let are_wrong = cx.timeline.clocks.error_ms(Span::new(miss.unwrap_or(read).sent.0, read.ended.0))
                 > error_ms_max;
             if cx.must_judge(Rule::J10, [(Excuse::WrongClocks, are_wrong)]) && miss.is_some() {

@@ -286,7 +286,7 @@ impl View {
     /// W1: compares its values of a key with the `stored` ones. A node whose clock is ahead reports a value as expired too
     /// early, so values are left out that such a clock may have found expired.
     ///
-    /// docs/consistency.md: "Two nodes may disagree on whether a key has expired for as long as their clocks differ."
+    /// docs/consistency.md: "two nodes may disagree on whether a key has expired for as long as their clocks differ."
     pub fn check_key(&self, cx: &mut Context<'_>, key: &Key, stored: &[Sibling]) {
         let wall_ms = cx.cluster.now().wall_ms + cx.timeline.clocks.ahead_ms(Span::new(self.since, cx.now()));
         let live = |values: &[Sibling]| -> Vec<Record> {
