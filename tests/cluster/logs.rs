@@ -1,10 +1,11 @@
-//! Log lines of real processes: slow requests with their receipt and trace, keys escaped; traces on all replicas.
+//! Log lines of real processes: slow requests with their receipt and trace, without whole keys; traces on all replicas.
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use quorate_test_support::cluster::{Cluster, Spec, is_replica};
+use quorate_test_support::connection::Connection;
 use quorate_types::Level;
 use serde_json::Value;
 
@@ -30,7 +31,7 @@ fn slow_requests(cluster: &Cluster) -> Vec<Value> {
 }
 
 #[test]
-fn a_slow_request_is_logged_with_its_key_escaped_its_receipt_and_its_trace() {
+fn a_slow_request_is_logged_with_the_hash_of_its_key_its_receipt_and_its_trace() {
     let (cluster, http) = cluster("[log]\nformat = \"json\"\nslow_request = \"1us\"\n");
     let mut stream = TcpStream::connect(http).expect("the listener accepts");
     let request = format!(
@@ -46,7 +47,7 @@ fn a_slow_request_is_logged_with_its_key_escaped_its_receipt_and_its_trace() {
     let lines = slow_requests(&cluster);
     let (fields, span) = (&lines[0]["fields"], &lines[0]["span"]);
     let what = ["door", "verb", "level", "outcome", "key"].map(|name| fields[name].as_str().unwrap());
-    assert_eq!(what, ["http", "put", "ALL", "written", r#"a\x0ab\x1b""#]);
+    assert_eq!(what, ["http", "put", "ALL", "written", "…910206d6"]);
     assert_eq!((&lines[0]["level"], &fields["passed_over"]), (&Value::from("WARN"), &Value::from(0)));
     assert_eq!((span["trace"].as_str(), span["parent"].as_str()), (Some(TRACE), Some(PARENT)));
     assert!(span["span"].as_str().is_some_and(|own| own.len() == 16 && own != PARENT), "{span}");
@@ -106,7 +107,11 @@ fn every_slow_request_says_what_it_asked_for_and_what_it_waited_for_a_scan_and_a
             assert!(fields["partition"].as_u64().is_some_and(|partition| partition < 4_096), "{fields}");
             assert_eq!((&fields["start"], &fields["key"]), (&Value::from("first"), &Value::Null));
         } else {
-            assert_eq!((&fields["key"], &fields["partition"]), (&Value::from("k"), &Value::Null), "{fields}");
+            assert_eq!(
+                (&fields["key"], &fields["partition"]),
+                (&Value::from("…8254c329"), &Value::Null),
+                "{fields}"
+            );
         }
         assert!(fields["waited"].as_str().is_some_and(|waited| waited.contains("replicas ")), "{fields}");
         let receipt = fields["receipt"].as_str().expect("a receipt");
@@ -123,16 +128,36 @@ fn a_request_that_waited_for_another_shard_only_says_so_and_which_key_it_was_abo
     // Refused before any replica is asked: there are three.
     let act = || {
         tried += 1;
-        assert!(cluster.get(1, &format!("user {tried}\n"), Level::Exactly(5)).is_err());
+        assert!(cluster.get(1, &format!("user:{tried}\n"), Level::Exactly(5)).is_err());
     };
     let fields = line_about(&cluster, act, |fields| fields["receipt"] == "no replica was asked");
     let what = ["door", "verb", "level", "outcome"].map(|name| fields[name].as_str().unwrap());
     assert_eq!(what, ["tcp", "get", "5", "rejected"]);
-    assert!(
-        fields["key"].as_str().is_some_and(|key| key.starts_with("user ") && key.ends_with("\\x0a")),
-        "{fields}"
-    );
+    assert!(fields["key"].as_str().is_some_and(|key| key.starts_with("user:…")), "{fields}");
     assert!(fields["waited"].as_str().is_some_and(|waited| waited.starts_with("shard ")), "{fields}");
+}
+
+#[test]
+fn no_line_has_the_token_in_a_key_even_with_all_levels_logged() {
+    const TOKEN: &str = "Zq3xT9vLw2Rk8YbN5cHd";
+    let more = "[log]\nfilter = \"trace\"\nslow_request = \"1us\"\n[limits]\nvalue_bytes_warn = \"1KiB\"\n";
+    let mut cluster = Cluster::prepare(&Spec { nodes: 1, n: 1, more, ..Spec::default() });
+    let (http, redis) = (cluster.at(8380), cluster.at(8379));
+    let listeners = format!("id = \"n1\"\nhttp_addr = \"{http}\"\nresp_addr = \"{redis}\"\n");
+    cluster.edit_config(|text| text.replace("id = \"n1\"\n", &listeners));
+    cluster.start_all();
+    let large = "x".repeat(2_000);
+    send(&http, &format!("PUT /api/v1/store/session:{TOKEN}"), &large);
+    let reply = Connection::to(&redis, None).redis(&format!("HSET cart:{TOKEN} items {large}"));
+    assert_eq!(reply.unwrap(), ":1");
+    let log = || std::fs::read_to_string(cluster.log(1)).expect("text");
+    for (message, key) in
+        [("slow request", ":…"), ("large value", "session:…"), ("large collection", "cart:…")]
+    {
+        cluster
+            .await_that(message, || log().lines().any(|line| line.contains(message) && line.contains(key)));
+    }
+    assert!(!log().contains(TOKEN), "{}", log());
 }
 
 #[test]

@@ -24,8 +24,10 @@ pub use crate::config::log_filter::LogError;
 use crate::config::log_filter::parsed;
 use crate::config::{LogConfig, LogFormat};
 use crate::mutex::Mutex;
+pub(crate) use keys::key_in_log;
 use output::Output;
 
+mod keys;
 mod output;
 
 /// How long the end of the process waits for standard error to take the last lines.

@@ -5,13 +5,14 @@ use std::time::Duration;
 use quorate_auth::{Action, Subject};
 use quorate_coordinator::LargeWrite;
 use quorate_types::internal::Limit;
-use quorate_types::{Mono, Refusal, key_to_text};
+use quorate_types::{Mono, Refusal};
 use quorate_wire::internal::{Request, RequestBody, ResponseBody};
 use quorate_wire::{Change, ClusterChange, Command, CommandError, CommandResult, NodeSettings};
 use tracing::warn;
 
 use crate::config::Config;
 use crate::inbox::new_connection::NativeClient;
+use crate::logs::key_in_log;
 use crate::state::NodeState;
 use crate::state::counters::Counters;
 use crate::state::security::audit::Entry;
@@ -78,7 +79,7 @@ impl Admission {
     fn log_large(&mut self, now: Mono, key: &[u8], value_bytes: usize) {
         if self.warned.is_none_or(|last| now.since(last) >= WARN_EVERY) {
             self.warned = Some(now);
-            let key = key_to_text(key);
+            let key = key_in_log(key);
             warn!(key, value_bytes, "large value (value_bytes_warn): it delays other requests");
         }
     }

@@ -3,24 +3,24 @@
 //! Invariants:
 //! - the state machine decides what is slow;
 //! - at most one line a second and shard, with the number of those not logged; the counter has all of them;
-//! - keys are escaped and cut after [`KEY_BYTES_SHOWN`].
+//! - no line has a whole key.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use quorate_coordinator::{Replies, RequestTarget};
 use quorate_node::{LEVELS, Labels, SlowAnswer, Wait, WaitedFor};
-use quorate_types::{Mono, NodeId, NodeTiming, PageStart, ReadRepair, key_to_text};
+use quorate_types::{Mono, NodeId, NodeTiming, PageStart, ReadRepair};
 use quorate_wire::Verb;
 use quorate_wire::internal::ResponseBody;
 use tracing::warn;
 
 use crate::connection_id::ConnectionId;
+use crate::logs::key_in_log;
 use crate::metrics::request_labels::{Outcome, Protocol};
 use crate::state::log_limiter::LogLimiter;
 use crate::state::node_info::NodeInfo;
 
-const KEY_BYTES_SHOWN: usize = 64;
 /// Shorter waits are left out.
 const WAIT_SHOWN_MIN: Duration = Duration::from_micros(50);
 
@@ -66,11 +66,11 @@ struct Target {
 impl Target {
     fn of(target: &RequestTarget) -> Target {
         match target {
-            RequestTarget::Key(key) => Target { key: Some(display_key(key)), ..Target::default() },
+            RequestTarget::Key(key) => Target { key: Some(key_in_log(key)), ..Target::default() },
             RequestTarget::Page { partition, start } => {
                 let start = match start {
                     PageStart::First => "first".to_owned(),
-                    PageStart::After(key) => format!("after {}", display_key(key)),
+                    PageStart::After(key) => format!("after {}", key_in_log(key)),
                     PageStart::At(token) => format!("at token {:016x}", token.0),
                 };
                 Target { key: None, partition: Some(partition.0), start: Some(start) }
@@ -124,13 +124,6 @@ impl Receipts {
             if self.read_first.is_some() { "no replica was asked to write" } else { "no replica was asked" };
         self.last.as_deref().unwrap_or(none)
     }
-}
-
-fn display_key(key: &[u8]) -> String {
-    let end = std::str::from_utf8(key)
-        .map_or(key.len().min(KEY_BYTES_SHOWN), |text| text.floor_char_boundary(KEY_BYTES_SHOWN));
-    let more = if end == key.len() { "" } else { "…" };
-    format!("{}{more}", key_to_text(&key[..end]))
 }
 
 /// A receipt in one line, with names of nodes and times in milliseconds.
@@ -189,18 +182,11 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_escaped_and_cut() {
-        assert_eq!(display_key(b"user:7\n\x1b[31m\xff"), r"user:7\x0a\x1b[31m\xff");
-        assert_eq!(display_key(&[b'k'; 64]), "k".repeat(64));
-        assert_eq!(display_key(&[b'k'; 65]), "k".repeat(64) + "…");
-    }
-
-    #[test]
     fn a_page_is_shown_by_its_partition_and_start() {
         let target = |start| Target::of(&RequestTarget::Page { partition: PartitionId(4_095), start });
         let at = |start: &str| Target { key: None, partition: Some(4_095), start: Some(start.to_owned()) };
         assert_eq!(target(PageStart::First), at("first"));
-        assert_eq!(target(PageStart::After("a\nb".into())), at(r"after a\x0ab"));
+        assert_eq!(target(PageStart::After("abc".into())), at("after …ba7816bf"));
         assert_eq!(target(PageStart::At(Token(0xfff0_0000_0000_0007))), at("at token fff0000000000007"));
     }
 

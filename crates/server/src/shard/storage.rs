@@ -12,6 +12,7 @@ use tracing::error;
 use crate::disk::checkpoints::CheckpointRequests;
 use crate::disk::readers::Readers;
 use crate::inbox::message::{ChangesRequest, TakenChanges};
+use crate::logs::key_in_log;
 use crate::release_memory::Pace;
 use crate::shard::log::ShardLog;
 use crate::state::NodeState;
@@ -73,7 +74,7 @@ impl StoreDriver {
         if !lost.is_empty() && now >= self.log_lost_due {
             self.log_lost_due = now + LOG_LOST_EVERY;
             let name = |lost: &quorate_store::LostValue| {
-                format!("{}/{}", state.info.keyspace_name(lost.keyspace), lost.key.escape_ascii())
+                format!("{}/{}", state.info.keyspace_name(lost.keyspace), key_in_log(&lost.key))
             };
             let keys: Vec<String> = lost.keys().take(LOGGED_KEYS_MAX).map(name).collect();
             error!(

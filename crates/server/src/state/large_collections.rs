@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_membership::Topology;
-use quorate_types::{KeyspaceId, Mono, key_to_text};
+use quorate_types::{KeyspaceId, Mono};
 use quorate_wire::{HotKeys, LargeKey};
 use tracing::warn;
 
+use crate::logs::key_in_log;
 use crate::mutex::Mutex;
 
 /// How long a collection is reported after its last large write, and the least time between two log lines for a keyspace.
@@ -27,7 +28,7 @@ impl LargeCollections {
         if logged.is_none_or(|at| now.since(at) >= REPORTED_FOR) {
             *logged = Some(now);
             let keyspace = topology.keyspace(new.name.keyspace).map(|it| it.spec().name.as_str());
-            let (key, value_bytes) = (key_to_text(&new.name.start), new.bytes);
+            let (key, value_bytes) = (key_in_log(&new.name.start), new.bytes);
             warn!(
                 keyspace,
                 key,

@@ -266,8 +266,9 @@ pub fn problem(failure: &DiskError) -> String {
         ),
         DiskError::Io { action, path, source } => format!("could not {action} {}: {source}", path.display()),
         DiskError::Lost { path, .. } => format!("{} is missing", path.display()),
-        DiskError::ValueLost { dir, key } => {
-            format!("{} lacks the value of key {key:?}, which was corrupt", dir.display())
+        // The node logs this text, so it must not name the key.
+        DiskError::ValueLost { dir, .. } => {
+            format!("{} lacks a value that was corrupt; see `kvctl lost list`", dir.display())
         }
         other => other.to_string(),
     }
