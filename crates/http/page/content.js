@@ -3,11 +3,11 @@
 import { RequestError, request, requestJson } from "./api.js";
 import { compareBytes, textOf, toBase64Url, utf8 } from "./bytes.js";
 import { run } from "./collections.js";
-import { EDITABLE_BYTES_MAX } from "./editor.js";
 import { dateTime, plural } from "./format.js";
 import { settingsOf } from "./listing.js";
 import { hasPages } from "./ranges.js";
 import { rowOf } from "./rows.js";
+import { EDITABLE_BYTES_MAX } from "./valuefield.js";
 import { decodeValue, partsOf, preview } from "./values.js";
 
 /**

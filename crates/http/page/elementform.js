@@ -5,9 +5,10 @@ import { compareBytes, escapeBytes, utf8 } from "./bytes.js";
 import { changeCommands, readMember, run, TYPES } from "./collections.js";
 import { confirmed } from "./dialog.js";
 import { badge, byId, element, render } from "./dom.js";
-import { clickOnEnter, EDITABLE_BYTES_MAX, fitRows, PREVIEW_LENGTH } from "./editor.js";
+import { clickOnEnter, fitRows } from "./editor.js";
 import { messageOf, shorten } from "./format.js";
-import { formatsOf, preview, toBytes, toText } from "./values.js";
+import { EDITABLE_BYTES_MAX, ValueField } from "./valuefield.js";
+import { preview } from "./values.js";
 
 /**
  * Ends when the dialog is closed, and returns whether a change was sent.
@@ -93,24 +94,20 @@ function failure(error, { type, isNew }, isAdded) {
 
 /** Adds the field for one part, and returns the function that reads it. @param {string} title @param {Bytes} bytes @param {boolean} isFixed */
 function addField(title, bytes, isFixed) {
-  const [formats, isLarge] = [formatsOf(bytes), bytes.length > EDITABLE_BYTES_MAX];
-  const input = Object.assign(document.createElement("textarea"), { readOnly: isFixed || isLarge, spellcheck: false });
+  const isLarge = bytes.length > EDITABLE_BYTES_MAX;
+  const input = Object.assign(document.createElement("textarea"), { spellcheck: false });
   const select = Object.assign(document.createElement("select"), { ariaLabel: `Format of ${title}` });
-  select.append(...formats.map((format) => new Option({ text: "Text", json: "JSON", bytes: "Bytes" }[format])));
+  select.append(...["Text", "JSON", "Bytes"].map((name) => new Option(name, name.toLowerCase())));
   select.hidden = isLarge || title === "Score" || title === "ID";
-  let unedited = "";
-  const show = () => {
-    if (input.value !== unedited) return;
-    input.value = isLarge ? preview(bytes, PREVIEW_LENGTH) : toText(bytes, formats[select.selectedIndex]);
-    unedited = input.value;
-    fitRows(input);
-  };
-  show();
-  select.onchange = show;
+  const value = new ValueField(input, select);
+  value.open(bytes);
+  input.readOnly ||= isFixed;
+  fitRows(input);
+  select.onchange = () => fitRows(input);
   input.autocapitalize = "off";
   input.oninput = () => fitRows(input);
   if (!isFixed) clickOnEnter(input, "save");
   const label = element("label", { class: "wide" }, title, isLarge && " (too large to edit here)", input);
   byId("parts").append(element("div", { class: "controls" }, label, select));
-  return () => (input.value === unedited ? bytes : toBytes(input.value, formats[select.selectedIndex]));
+  return () => value.bytes();
 }

@@ -5,18 +5,11 @@ import { escapeBytes, toBase64Url, unescapeBytes } from "./bytes.js";
 import { writeChecked } from "./conflicts.js";
 import { BINARY, readContent } from "./content.js";
 import { badge, byId, element, field, onButton, render } from "./dom.js";
-import {
-  closeValue,
-  editorContent,
-  enableEditor,
-  openExpiry,
-  openValue,
-  PREVIEW_LENGTH,
-  updateEditor,
-} from "./editor.js";
+import { closeValue, editorContent, enableEditor, openExpiry, openValue, updateEditor } from "./editor.js";
 import { closeElements, enableElements, openElements } from "./elements.js";
 import { messageOf, size } from "./format.js";
 import { updateListedKey, updateListing } from "./listing.js";
+import { PREVIEW_LENGTH } from "./valuefield.js";
 import { preview } from "./values.js";
 
 /** @typedef {import("./content.js").Content} Content */

@@ -1,5 +1,5 @@
 // Converts values to text for editing, and back. JSON is never rebuilt from parsed data, which would round large
-// numbers, reorder members and drop duplicates: only the white space between its tokens changes.
+// numbers, reorder members and drop duplicates: only the white space between its tokens changes, and only for showing it.
 
 import { escapeBytes, fromBase64, textOf, unescapeBytes, utf8 } from "./bytes.js";
 
@@ -25,7 +25,8 @@ export const partsOf = (json) =>
 export function formatsOf(bytes) {
   const text = textOf(bytes);
   if (text === undefined || NOT_EDITABLE.test(text)) return ["bytes"];
-  if (!/^\s*[{[]/.test(text) || !isJson(text)) return ["text", "bytes"];
+  // If like tokens are spaced in different ways, the spacing could not be restored after an edit.
+  if (!/^\s*[{[]/.test(text) || !isJson(text) || spacedAs(text, text) !== text) return ["text", "bytes"];
   // A document of several lines has a layout of its own, which an edit should keep.
   return text.trim().includes("\n") ? ["text", "json", "bytes"] : ["json", "text", "bytes"];
 }
@@ -37,12 +38,16 @@ export function toText(bytes, format) {
   return format === "json" ? indent(tokensOf(text)) : text;
 }
 
-/** Throws if the text is not valid in this format. @param {string} text @param {ValueFormat} format */
-export function toBytes(text, format) {
+/**
+ * Throws if the text is not valid in this format.
+ * @param {string} text @param {ValueFormat} format @param {Bytes} original the value from which {@link toText} made the text before its edit
+ */
+export function toBytes(text, format, original) {
   if (format === "bytes") return unescapeBytes(text);
   if (format === "text") return utf8(text);
-  if (!isJson(text)) throw new Error("The value is not valid JSON. Correct it, or choose the format Text.");
-  return utf8(tokensOf(text).join(""));
+  if (!isJson(text))
+    throw new Error("The value is not valid JSON. Correct it, or empty the field and choose the format Text.");
+  return utf8(original.length ? spacedAs(textOf(original) ?? "", text) : text);
 }
 
 /** The first `length` characters or bytes, for reading only. @param {Bytes} bytes @param {number} length */
@@ -65,6 +70,27 @@ function isJson(text) {
 
 /** @param {string} json */
 const tokensOf = (json) => json.match(JSON_TOKEN) ?? [];
+
+/** The tokens of `json`, with the white space that `model` has between like tokens. @param {string} model @param {string} json */
+function spacedAs(model, json) {
+  const spaces = model.split(JSON_TOKEN);
+  const spaceOf = new Map(gapsOf(tokensOf(model)).map((gap, at) => [gap, spaces[at]]));
+  // A document with one member has no comma yet.
+  if (!spaceOf.has(",")) spaceOf.set(",", spaceOf.get(":") ?? "");
+  const tokens = tokensOf(json);
+  return gapsOf(tokens)
+    .map((gap, at) => (spaceOf.get(gap) ?? "") + (tokens[at] ?? ""))
+    .join("");
+}
+
+/** Names the gap before each token, and that after the last, by the punctuation beside it. @param {string[]} tokens of valid JSON */
+function gapsOf(tokens) {
+  return ["start", ...tokens].map((left, at) => {
+    const right = tokens[at] ?? "end";
+    if (["{}", "[]"].includes(left + right)) return left + right;
+    return ["start", "{", "[", ",", ":"].includes(left) ? left : `before ${right}`;
+  });
+}
 
 /** @param {string[]} tokens of valid JSON */
 function indent(tokens) {

@@ -65,6 +65,7 @@ const FILES: &[(&str, &[u8])] = files![
     "snapshots.js",
     "style.css",
     "topology.js",
+    "valuefield.js",
     "values.js",
     "verdict.js"
 ];

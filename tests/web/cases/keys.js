@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import { eventually, open, put, shows, showsValue, submit, text } from "../browser.js";
-import { kvctl, replica } from "../processes.js";
+import { kvctl, node, replica } from "../processes.js";
 
 /** Writes without the page. @param {string} url @param {string | Buffer} key @param {string | Bytes} body */
 function store(url, key, body, query = "") {
@@ -123,6 +123,82 @@ export async function opening_and_saving_changes_no_byte_and_an_edit_changes_onl
   await page.fill("#value", "{a b");
   await page.click("#put");
   await shows(page, "#answer", /^not sent The value is not valid JSON/);
+}
+
+/** https://github.com/redis/RedisDesktopManager/issues/343, https://github.com/redis/RedisDesktopManager/issues/5102 */
+export async function an_edit_of_json_keeps_its_spacing() {
+  const { url } = await replica();
+  const page = await open(url);
+  await page.fill("#key", "k");
+  for (const [original, format, from, to, expected] of [
+    ['{"a": "OLD, b: c", "d": [1, 2], "e": {}}', "json", "OLD", "NEW"],
+    [' { "a" : [ "OLD" , { } ] }\n', "json", '"OLD"', "17"],
+    ['{"role":"OLD","role":"writer"}', "json", "OLD", "NEW"],
+    ['{"a": 1,"b":  "OLD"}', "text", "OLD", "NEW"],
+    ['{"a": 1}', "json", "1", '1,\n"b":[2,3]', '{"a": 1, "b": [2, 3]}'],
+  ]) {
+    await store(url, "k", original);
+    await submit(page, "get", /^found/);
+    assert.equal(await page.inputValue("#format"), format, original);
+    await put(page, "k", (await page.inputValue("#value")).replace(from, to));
+    assert.equal(`${(await stored(url, "k")).value}`, expected ?? original.replace(from, to));
+  }
+  await page.click("#clear");
+  await page.selectOption("#format", "json");
+  await put(page, "k", '{"new":  1}');
+  assert.equal(`${(await stored(url, "k")).value}`, '{"new":  1}');
+}
+
+export async function a_change_of_format_after_an_edit_changes_no_byte_in_a_string_or_an_element() {
+  const { url, run } = await node("default");
+  const page = await open(url);
+  /** One character is one byte. The formats are chosen before the edit and after it, and the last list is what is then offered. */
+  const cases = [
+    ["OLD\r\n", "bytes", "bytes", "Bytes"],
+    ["\xff\x00OLD", "bytes", "bytes", "Bytes"],
+    ["OLD\n\\x41 ", "bytes", "text", "Text|Bytes"],
+    ["OLD\n\\x41 ", "text", "bytes", "Text|Bytes"],
+    ['{"a": "OLD", "b": 2}', "json", "text", "Text|JSON|Bytes"],
+    ['{"a": "OLD", "b": 2}', "text", "json", "Text|JSON|Bytes"],
+    ['{"a": "OLD", "b": 2}', "bytes", "json", "Text|JSON|Bytes"],
+  ];
+  /** @param {string} input @param {string} select @param {string[]} formats */
+  const edit = async (input, select, [before, after, offered]) => {
+    await page.selectOption(select, before);
+    await page.fill(input, (await page.inputValue(input)).replace("OLD", "NEW"));
+    assert.equal((await page.locator(`${select} option:enabled`).allTextContents()).join("|"), offered);
+    await page.selectOption(select, after);
+  };
+  for (const [original, ...formats] of cases) {
+    const [base64, expected] = [original, original.replace("OLD", "NEW")].map(btoa);
+    await run(["SET", "k", { base64 }]);
+    await page.fill("#key", "k");
+    await submit(page, "get", /^found/);
+    await edit("#value", "#format", formats);
+    await submit(page, "put", /^written/);
+    assert.equal((await stored(url, "k")).value.toString("base64"), expected, original);
+
+    await run("DEL h", ["HSET", "h", "f", { base64 }]);
+    await page.fill("#key", "h");
+    await submit(page, "get", /^found/);
+    await page.click('[data-row="0"]');
+    await edit("#parts > :last-child textarea", "#parts > :last-child select", formats);
+    await page.click("#save");
+    await shows(page, "#element-rows code", /NEW/);
+    const found = await run("HGET h f");
+    assert.equal(found.base64 ?? btoa(found), expected, original);
+    await shows(page, "#answer", /^found/);
+  }
+
+  // As text, invalid JSON would be stored with the page's indentation.
+  await page.fill("#key", "k");
+  await submit(page, "get", /^found/);
+  await page.fill("#value", `${await page.inputValue("#value")},`);
+  assert.deepEqual(await page.locator("#format option:enabled").allTextContents(), ["JSON"]);
+  await page.fill("#value", "");
+  await page.selectOption("#format", "text");
+  await put(page, "k", "plain,  text");
+  assert.equal(`${(await stored(url, "k")).value}`, "plain,  text");
 }
 
 export async function keys_are_listed_with_value_and_time_to_live_and_put_keeps_the_expiry() {
