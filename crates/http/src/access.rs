@@ -29,6 +29,9 @@ pub trait Security: Send + Sync + 'static {
 
     /// Whether no client can read an answer without TLS.
     fn requires_tls(&self) -> bool;
+
+    /// Whether a client without a login is refused.
+    fn requires_login(&self) -> bool;
 }
 
 /// The other side of one connection.

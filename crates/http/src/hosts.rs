@@ -1,11 +1,11 @@
 //! Protection against DNS rebinding: the host names that requests may name.
 //!
 //! A web page can make its own host name resolve to this machine. The browser then treats the node as the page's server and
-//! lets the page read and write; only `Host` shows the foreign name. IP addresses, `localhost` and names in the configuration
-//! can't be such names.
+//! lets the page read and write; only `Host` shows the foreign name. IP addresses, names without a dot, names below
+//! `localhost` and names in the configuration can't be such names.
 //!
-//! On loopback addresses all requests are checked. On others only those from web pages are, so that programs can use any name
-//! that resolves to the node. A read whose page withholds the referrer can't be recognised there.
+//! A page that withholds its referrer reads with the same headers as a program, so all requests are checked. Only a listener
+//! beyond loopback that requires a login lets programs use any name: a page of another name has no login.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
@@ -13,7 +13,11 @@ use std::net::{IpAddr, Ipv6Addr};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header, request};
 
+use crate::access::Security;
 use crate::problem::Problem;
+
+/// Health checks and scrapers use names of their own, such as that of a pod. These routes show no key and change nothing.
+const UNCHECKED: [&str; 4] = ["/health/live", "/health/ready", "/health/serving", "/metrics"];
 
 /// The host names that a listener accepts in requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,22 +27,29 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// The names for a listener at address `listener`: those in `names` (without ports), `localhost` and all addresses.
+    /// The names for a listener at address `listener`: those in `names` (without ports), and those that no page can have.
     pub fn new<'a>(listener: IpAddr, names: impl IntoIterator<Item = &'a str>) -> Hosts {
         let names = names.into_iter().map(normalized).collect();
         Hosts { names, is_loopback: listener.to_canonical().is_loopback() }
     }
 
     /// Refuses requests for unknown hosts. The head has at most one `Host`, and it is valid.
-    pub(crate) fn check(&self, parts: &request::Parts) -> Result<(), Problem> {
-        if !self.is_loopback && !is_from_page(&parts.headers) {
-            return Ok(());
-        }
+    pub(crate) fn check(
+        &self,
+        parts: &request::Parts,
+        security: Option<&dyn Security>,
+    ) -> Result<(), Problem> {
         let header = parts.headers.get(header::HOST).and_then(|value| value.to_str().ok()?.parse().ok());
         // RFC 9112 §3.2.2: the host of an absolute target takes precedence.
         let named: Option<Authority> = parts.uri.authority().cloned().or(header);
-        let Some(name) = named.map(|authority| normalized(authority.host())) else { return Ok(()) };
-        if self.is_known(&name) {
+        let Some(named) = named.filter(|named| named.host().contains('.')) else { return Ok(()) };
+        let name = normalized(named.host());
+        let is_guarded = || {
+            !self.is_loopback
+                && !is_from_page(&parts.headers)
+                && security.is_some_and(Security::requires_login)
+        };
+        if self.is_known(&name) || UNCHECKED.contains(&parts.uri.path()) || is_guarded() {
             return Ok(());
         }
         let detail = format!(
@@ -77,22 +88,51 @@ fn is_from_page(headers: &HeaderMap<HeaderValue>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+    use std::sync::Arc;
+
     use axum::http::Request;
+    use quorate_transport::tls::Stream;
+    use tokio::net::TcpStream;
 
     use super::*;
+    use crate::{BoxFuture, Caller};
 
     const LOOPBACK: &str = "127.0.0.1";
+    const OTHERS: [&str; 3] = ["0.0.0.0", "::", "10.0.0.1"];
+
+    struct Logins {
+        are_required: bool,
+    }
+
+    impl Security for Logins {
+        fn accept(&self, _: TcpStream, _: SocketAddr) -> BoxFuture<'_, Option<(Stream, Arc<dyn Caller>)>> {
+            Box::pin(async { None })
+        }
+
+        fn requires_tls(&self) -> bool {
+            false
+        }
+
+        fn requires_login(&self) -> bool {
+            self.are_required
+        }
+    }
 
     /// Whether a listener at `listener` answers a request with these headers, one a line.
-    fn answers(listener: &str, target: &str, headers: &str) -> bool {
-        let hosts = Hosts::new(listener.parse().unwrap(), ["n1.example", "KV"]);
+    fn answers_with(logins: &Logins, listener: &str, target: &str, headers: &str) -> bool {
+        let hosts = Hosts::new(listener.parse().unwrap(), ["n1.example", "KV.example"]);
         let lines = headers.lines().filter_map(|line| line.split_once(": "));
         let request = lines.fold(Request::get(target), |request, (name, value)| request.header(name, value));
-        hosts.check(&request.body(()).unwrap().into_parts().0).is_ok()
+        hosts.check(&request.body(()).unwrap().into_parts().0, Some(logins)).is_ok()
+    }
+
+    fn answers(listener: &str, target: &str, headers: &str) -> bool {
+        answers_with(&Logins { are_required: false }, listener, target, headers)
     }
 
     #[test]
-    fn on_loopback_addresses_localhost_and_names_of_the_configuration_are_answered_and_no_others() {
+    fn without_a_login_every_listener_answers_only_names_that_no_foreign_page_can_have() {
         for known in [
             "127.0.0.1:7380",
             "10.1.2.3",
@@ -101,7 +141,8 @@ mod tests {
             "LOCALHOST.:7380",
             "db.localhost",
             "N1.example:7380",
-            "kv",
+            "kv.example",
+            "service_1:7380",
         ] {
             assert!(answers(LOOPBACK, "/", &format!("host: {known}")), "{known}");
         }
@@ -110,9 +151,9 @@ mod tests {
             "n1.example.evil.example",
             "localhost.evil.example",
             "127.0.0.1.evil.example",
-            "n1",
+            "example.",
         ] {
-            for listener in [LOOPBACK, "::1", "::ffff:127.0.0.1"] {
+            for listener in [LOOPBACK, "::1", "::ffff:127.0.0.1"].into_iter().chain(OTHERS) {
                 assert!(!answers(listener, "/", &format!("host: {other}")), "{other} at {listener}");
             }
         }
@@ -120,14 +161,35 @@ mod tests {
     }
 
     #[test]
-    fn elsewhere_programs_use_any_name_and_pages_do_not() {
-        for listener in ["0.0.0.0", "::", "10.0.0.1"] {
-            assert!(answers(listener, "/", "host: any.example"));
+    fn health_checks_and_scrapers_use_any_name() {
+        let paths = [
+            "/health/live",
+            "/health/ready",
+            "/health/serving",
+            "/metrics?x",
+            "/health/../api/v1/scan",
+            "/metrics/",
+        ];
+        for listener in [LOOPBACK, "::"] {
+            assert_eq!(
+                paths.map(|path| answers(listener, path, "host: any.example")),
+                [true, true, true, true, false, false]
+            );
+        }
+    }
+
+    #[test]
+    fn with_a_login_programs_use_any_name_beyond_loopback_and_pages_do_not() {
+        let answers =
+            |listener, headers: &str| answers_with(&Logins { are_required: true }, listener, "/", headers);
+        assert!(!answers(LOOPBACK, "host: any.example"));
+        for listener in OTHERS {
+            assert!(answers(listener, "host: any.example"));
             for page in
                 ["origin: http://any.example", "referer: http://any.example/", "sec-fetch-site: same-origin"]
             {
-                assert!(!answers(listener, "/", &format!("host: any.example\n{page}")), "{page}");
-                assert!(answers(listener, "/", &format!("host: kv:7380\n{page}")), "{page}");
+                assert!(!answers(listener, &format!("host: any.example\n{page}")), "{page}");
+                assert!(answers(listener, &format!("host: kv.example:7380\n{page}")), "{page}");
             }
         }
     }

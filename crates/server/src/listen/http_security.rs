@@ -45,6 +45,10 @@ impl quorate_http::Security for HttpSecurity {
     fn requires_tls(&self) -> bool {
         self.0.security.policy().requires_tls()
     }
+
+    fn requires_login(&self) -> bool {
+        self.0.security.policy().users.anonymous().is_none()
+    }
 }
 
 struct HttpClient {

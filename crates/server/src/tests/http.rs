@@ -140,7 +140,7 @@ fn a_page_whose_name_resolves_to_this_machine_neither_writes_nor_reads_at_any_ht
     for (addr, line) in [
         (clients, "PUT /api/v1/store/k"),
         (clients, "GET /api/v1/store/k"),
-        (clients, "GET /metrics"),
+        (clients, "GET /api/v1/view"),
         (operators, "GET /api/v1/admin/log"),
         (operators, "POST /api/v1/admin/checkpoint"),
     ] {
@@ -151,7 +151,8 @@ fn a_page_whose_name_resolves_to_this_machine_neither_writes_nor_reads_at_any_ht
         );
     }
     assert_eq!(asks(clients, "GET /api/v1/store/k", "localhost").0, 404, "nothing was written");
-    for host in ["kv.example:7380", &clients.to_string()] {
+    assert_eq!(asks(clients, "GET /health/live", foreign).0, 200);
+    for host in ["kv.example:7380", "db:7380", &clients.to_string()] {
         assert_eq!(asks(clients, "PUT /api/v1/store/k", host).0, 201, "{host}");
     }
 }
