@@ -70,12 +70,19 @@ fn the_dashboard_forwards_requests_injects_no_faults_and_outlasts_all_nodes() {
     let (_demo, of_demo) = demo(dir.path());
     let mut dashboard = Pty::run(dir.path(), &["dashboard"], &[]);
     let addr = address(&mut dashboard);
+    let token = dashboard.wait_for("/");
     dashboard.wait_for("cluster demo, 3 nodes");
+    assert_eq!(token.len(), 41);
+    for line in ["GET /", "GET /api/v1/view", "GET /api/v1/store/k", "PUT /api/v1/store/k"] {
+        assert_eq!(request(&addr, line).1["title"], "token required", "{line}");
+    }
+    let with_token = |line: &str| line.replacen('/', &format!("/{token}"), 1);
+    let request = |addr: &str, line: &str| request(addr, &with_token(line));
     assert_eq!(request(&addr, "PUT /api/v1/store/k?level=all").0, 201);
     assert_eq!(request(&addr, "GET /api/v1/explain?key=k").1["replicas"][2]["copy"]["state"], "present");
     assert_eq!(request(&addr, "GET /api/v1/store/k?level=5").0, 400);
-    assert_eq!(request_for_host(&addr, "other.example", "GET /api/v1/view").unwrap().0, 421);
-    assert_eq!(fault(&addr, "fail", "n1"), 403);
+    assert_eq!(request_for_host(&addr, "other.example", &with_token("GET /api/v1/view")).unwrap().0, 421);
+    assert_eq!(request(&addr, "POST /api/v1/admin/fault?do=fail&node=n1").1["title"], "faults disabled");
     assert_eq!(["n1", "n2", "n3"].map(|node| fault(&of_demo, "fail", node)), [200; 3]);
     // The view that was made for the history may still be in use.
     let started = Instant::now();
@@ -95,11 +102,29 @@ fn a_watched_run_and_its_file_are_served_and_a_missing_browser_is_reported() {
         let args: Vec<&str> = command.split(' ').collect();
         let mut pty = Pty::run(dir.path(), &args, &[("BROWSER", "./no-browser")]);
         let addr = address(&mut pty);
+        let token = if args[0] == "dashboard" { pty.wait_for("/") } else { String::new() };
         pty.wait_for("can't run ./no-browser");
-        assert_eq!(request(&addr, "GET /api/v1/recording").1["sim"]["nodes"][0]["name"], "n1");
+        assert_eq!(
+            request(&addr, &format!("GET /{token}api/v1/recording")).1["sim"]["nodes"][0]["name"],
+            "n1"
+        );
         pty.signal("TERM");
         assert_eq!(pty.wait().code(), Some(0));
     }
+}
+
+#[test]
+fn the_command_line_of_the_browser_has_no_token_and_its_address_works_once() {
+    let cluster = Cluster::start_config(CONFIG, 1);
+    let browser = [("BROWSER", "sh -c 'echo \"$0\" >opened'")];
+    let mut dashboard = Pty::run(cluster.folder(), &["dashboard", "--open", "--timeout", "30s"], &browser);
+    let addr = address(&mut dashboard);
+    let token = dashboard.wait_for("/");
+    cluster.await_that("the browser runs", || cluster.text("opened").ends_with('\n'));
+    let opened = cluster.text("opened");
+    assert!(!opened.contains(token.trim_end_matches('/')), "{opened}");
+    let line = opened.trim_end().replace(&format!("http://{addr}"), "GET ");
+    assert_eq!([request(&addr, &line).0, request(&addr, &line).0], [307, 403]);
 }
 
 #[test]

@@ -38,7 +38,7 @@ async function start(program, args, ready, settings) {
       if (ready.test(line)) resolve(undefined);
     });
   });
-  return { child, urls: output.match(/http:\/\/[\d.:]+\//g) ?? [] };
+  return { child, urls: output.match(/http:\/\/[\d.:]+\/(?:[\da-f]{40}\/)?/g) ?? [] };
 }
 
 /** @param {Process} child */

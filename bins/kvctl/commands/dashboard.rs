@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use quorate_http::{Feed, Frontend, Hosts, ServerInfo, Stop};
+use quorate_http::{Feed, Frontend, Hosts, ServerInfo, Stop, Token};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -19,17 +19,18 @@ use tokio::sync::watch;
 use crate::cli::{Dashboard, Global, PageArgs};
 use crate::cluster::cluster_status::gather;
 use crate::cluster::session::{Session, runtime};
+use crate::commands::user::new_secret;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::text::{counted, wall_ms};
 pub use proxy::frontend;
 
-/// The dashboard has no password, so other machines must not reach it.
+/// The dashboard has no TLS, so other machines must not reach it.
 const HOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 /// Serves a cluster or a recording until Ctrl-C.
 pub fn run(args: &Dashboard, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
-    let listener = Listener::bind(args.page)?;
+    let listener = Listener::bind(args.page)?.with_token()?;
     if let Some(path) = &args.play {
         return recording::play(listener, recording::read(path)?, screen);
     }
@@ -63,7 +64,9 @@ fn failed(why: &str, advice: &str) -> Answer {
 pub struct Listener {
     socket: TcpListener,
     pub url: String,
-    opens_browser: bool,
+    /// The address at which a browser is opened, if that was asked for.
+    browser_url: Option<String>,
+    token: Option<Token>,
 }
 
 impl Listener {
@@ -71,14 +74,23 @@ impl Listener {
         let port = args.port.unwrap_or(0);
         let bound = TcpListener::bind((HOST, port)).and_then(|socket| {
             socket.set_nonblocking(true)?;
-            Ok(Listener {
-                url: format!("http://{}/", socket.local_addr()?),
-                socket,
-                opens_browser: args.open,
-            })
+            let url = format!("http://{}/", socket.local_addr()?);
+            Ok(Listener { browser_url: args.open.then(|| url.clone()), url, socket, token: None })
         });
         let advice = "another --port, or none for a free one";
         bound.map_err(|error| failed(&format!("can't listen on {HOST}:{port}: {error}"), advice))
+    }
+
+    /// Puts a random token into the address. The page acts as the user of `kvctl`, and every process of the machine reaches its port.
+    fn with_token(self) -> Result<Listener, Answer> {
+        let secret = new_secret()?;
+        let single_use = new_secret()?;
+        Ok(Listener {
+            socket: self.socket,
+            url: format!("{}{secret}/", self.url),
+            browser_url: self.browser_url.map(|url| url + &single_use),
+            token: Some(Token::new(secret, single_use)),
+        })
     }
 
     /// Opens the browser if that was asked for. The result serves `frontend` until it is dropped. Call it within a runtime.
@@ -87,12 +99,13 @@ impl Listener {
         frontend: Frontend,
         screen: &mut Screen<'_>,
     ) -> io::Result<impl Future<Output = ()> + use<>> {
-        if self.opens_browser
-            && let Err(why) = open_browser(&self.url)
+        if let Some(url) = &self.browser_url
+            && let Err(why) = open_browser(url)
         {
             writeln!(screen.err, "kvctl: {why:#}; open {} in a browser", self.url)?;
         }
         let socket = tokio::net::TcpListener::from_std(self.socket)?;
+        let frontend = frontend.with_token(self.token);
         Ok(async {
             let (_running, stop) = watch::channel(Stop::No);
             Arc::new(frontend).serve(socket, stop).await;

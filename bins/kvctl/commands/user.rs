@@ -194,7 +194,7 @@ async fn change_cluster(session: &Session, change: &UserChange) -> Result<Answer
 }
 
 /// Hexadecimal, so that it needs no escapes in a URL or a shell.
-fn new_secret() -> Result<String, Answer> {
+pub(super) fn new_secret() -> Result<String, Answer> {
     let mut bytes = [0; SECRET_BYTES];
     getrandom::getrandom(&mut bytes)
         .map_err(|why| refused(&format!("no random numbers: {why}"), "another machine"))?;

@@ -19,6 +19,7 @@ use crate::limits::{CurrentLimits, Limits};
 use crate::node::{Admin, Counter, DemoControls, Faults, InFlight, MetricsError, Node, ServerInfo};
 use crate::problem::Problem;
 use crate::quota::{Permit, Quota};
+use crate::token::Token;
 use crate::view_cache::{HotKeysCache, Snapshot, ViewCache};
 use crate::{outcome, trace};
 
@@ -34,6 +35,8 @@ pub struct Frontend {
     pub(crate) demo: Option<Arc<dyn DemoControls>>,
     /// `None`: no TLS and no users.
     pub(crate) security: Option<Arc<dyn Security>>,
+    /// `None`: paths begin without a token.
+    pub(crate) token: Option<Arc<Token>>,
     pub(crate) views: ViewCache,
     pub(crate) hot_keys: HotKeysCache,
     pub(crate) history: watch::Sender<History>,
@@ -101,6 +104,7 @@ impl Frontend {
             faults: None,
             demo: None,
             security: None,
+            token: None,
             views: ViewCache::default(),
             hot_keys: HotKeysCache::default(),
             history: watch::Sender::default(),
@@ -145,6 +149,12 @@ impl Frontend {
     #[must_use]
     pub fn with_security(self, security: Arc<dyn Security>) -> Frontend {
         Frontend { security: Some(security), ..self }
+    }
+
+    /// Answers only requests whose path begins with `token`, if there is one.
+    #[must_use]
+    pub fn with_token(self, token: Option<Token>) -> Frontend {
+        Frontend { token: token.map(Arc::new), ..self }
     }
 
     pub(crate) fn is_for_admin(&self) -> bool {

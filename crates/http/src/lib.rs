@@ -82,6 +82,7 @@ mod siblings;
 mod snapshots;
 mod sse;
 mod store;
+mod token;
 mod topology;
 mod trace;
 mod truncate;
@@ -106,6 +107,7 @@ pub use node::{
 pub use quota::{Permit, Quota};
 pub use recovering::recovering;
 pub use released::*;
+pub use token::Token;
 
 #[cfg(test)]
 mod tests;

@@ -140,11 +140,15 @@ pub(crate) fn router(frontend: &Arc<Frontend>) -> Router {
     let listener = Arc::new(Listener { frontend: Arc::clone(frontend), needs });
     let routes =
         table.into_iter().fold(Router::new(), |router, (path, _, method)| router.route(path, method));
-    routes
+    let router = routes
         .fallback(no_route)
         .method_not_allowed_fallback(no_method)
         .layer(middleware::from_fn_with_state(listener, around))
-        .with_state(Arc::clone(frontend))
+        .with_state(Arc::clone(frontend));
+    match frontend.token.clone() {
+        Some(token) => token.guard(router),
+        None => router,
+    }
 }
 
 async fn no_method(request: Request) -> Problem {

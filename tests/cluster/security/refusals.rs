@@ -151,7 +151,8 @@ fn a_node_that_does_not_know_the_user_is_named_and_not_shown_as_down() {
     let cluster = start();
     let (mut top, _) = Watcher::start(&cluster, "top -n 1000");
     let (_dashboard, url) = Watcher::start(&cluster, "dashboard");
-    let view = || request(url.split('/').nth(2).expect("an address"), "GET /api/v1/view").0;
+    let parts: Vec<&str> = url.split('/').collect();
+    let view = || request(parts[2], &format!("GET /{}/api/v1/view", parts[3])).0;
     let users = cluster.text("users-of-n3.toml");
     cluster.write("keys.csv", "key,value\nk,w\n");
     cluster.write("users-of-n3.toml", &users.replace("no-operate", "someone-else"));

@@ -20,6 +20,7 @@ export async function kvctl_hides_the_buttons_for_writes_where_its_user_may_only
   const { dashboardOf } = await securedReplica({ viewer: "--observe --read * --write cache" });
   const page = await open(`${await dashboardOf("viewer")}#/keys?keyspace=cache&key=k`);
   const buttons = "#browser .writes:is(button), #browser .writes button";
+  assert.equal(await statusOf(new URL("/", page.url()).href), 403);
   await shows(page, `#answer .badge, ${buttons}`, "New key|Put|Delete key|Clear|not found");
   await page.goto(page.url().replace("cache", "default"));
   await shows(page, `#answer .badge, ${buttons}`, "not found");

@@ -119,6 +119,34 @@ async fn a_recording_is_served_without_routes_of_a_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn with_a_token_only_paths_below_it_are_served_and_the_address_for_a_browser_works_once() {
+    let mut server = TestServer::new();
+    let token = crate::Token::new("secret".to_owned(), "once".to_owned());
+    server.frontend =
+        Arc::new(Frontend::for_dashboard(Arc::clone(&server.node) as _, info()).with_token(Some(token)));
+    assert_eq!(server.send("PUT /secret/api/v1/store/a/b?return=minimal", "", "v").await.status, 204);
+    assert_eq!(
+        server.send("GET /secret/api/v1/store?key=a/b", "", "").await.text(),
+        r#"{"message":"found","value":"v"}"#
+    );
+    assert_eq!(server.send("GET /secret/?from=bookmark", "", "").await.status, 200);
+    for path in ["/secret", "/once"] {
+        let moved = server.send(&format!("GET {path}"), "", "").await;
+        assert_eq!((moved.status, moved.header("location")), (307, Some("/secret/")), "{path}");
+    }
+    for prefix in ["", "/", "/once", "/secre", "/secrets", "/SECRET", "/x/secret", "//secret"] {
+        for path in ["/", "/dashboard/main.js", "/api/v1/view", "/api/v1/store/a/b"] {
+            let refused = server.send(&format!("GET {prefix}{path}"), "", "").await;
+            assert_eq!(
+                (refused.status, refused.problem().0.as_str()),
+                (403, "token-required"),
+                "{prefix}{path}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_listener_of_kvctl_refuses_writes_from_pages_at_other_ports() {
     let mut server = TestServer::new();
     server.frontend = Arc::new(Frontend::for_dashboard(Arc::clone(&server.node) as _, info()));
