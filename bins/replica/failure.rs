@@ -223,6 +223,10 @@ fn join_remedy(error: &JoinError) -> (u8, &'static str, &'static str) {
         JoinError::ClusterExists { .. } => {
             (CONFIG, "check --data-dir; if its data is lost, use --join HOST:PORT instead of --bootstrap")
         }
+        JoinError::NeedsTls => (
+            CONFIG,
+            "turn TLS on in the cluster as security.md describes, and give this node a certificate with `kvctl cert node`",
+        ),
         JoinError::NodeRunning { .. } => {
             (ADDRESS, "stop that process first, or give this node another name with --node")
         }

@@ -47,7 +47,10 @@ pub fn open() -> (Endpoints, Processes) {
     std::fs::write(&password, format!("{PASSWORD}\n")).expect("the password is written");
     let locked = format!("password_file = \"{}\"", password.display());
     let (open, at_open) = start(3, "");
-    let (locked, at_locked) = start(1, &locked);
+    let mut locked = Cluster::prepare_shipped(&config(1, &locked), 1);
+    locked.credentials = quorate_client::Credentials::default().with_password(PASSWORD);
+    locked.start_all();
+    let at_locked = first_of(&locked);
     let (own, at_own) = start(1, "");
     let (with_tls, secured) = Secured::start_with_wrong_host();
     let endpoints = Endpoints { open: at_open, locked: at_locked, own: at_own, secured };

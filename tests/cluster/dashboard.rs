@@ -243,7 +243,10 @@ fn a_password_from_a_reload_is_still_required_after_fail() {
     std::fs::write(cluster.folder().join("password"), "secret").expect("written");
     cluster.signal(1, "HUP");
     cluster.await_that("the reload", needs_password);
-    assert_eq!(fault(&cluster, "do=fail&node=n1&for=1ms"), 200);
-    cluster.await_that("n1 is back", || view(&cluster, ADMIN)["nodes"][0]["actions"][0] == "fail");
+    let fail = "POST /api/v1/admin/fault?do=fail&node=n1&for=1ms";
+    let answer = Connection::to(&cluster.at(ADMIN), None).http(fail, &basic("default", "secret"), "");
+    assert_eq!(answer.expect("an answer").0, 200);
+    cluster.await_log(1, "down until the injected fault ends");
+    cluster.await_eq(|| [HTTP, ADMIN].map(|port| ask(&cluster, port, "GET /api/v1/view").0), &[401; 2]);
     assert!(needs_password());
 }

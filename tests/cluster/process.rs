@@ -230,6 +230,7 @@ fn at_sighup_a_node_goes_on_with_the_filter_and_the_password_of_its_configuratio
     let mut cluster = prepare("[log]\nfilter = \"info\"\n\n[resp]\npassword_file = \"password\"\n");
     let password = cluster.folder().join("password");
     std::fs::write(&password, "old\n").expect("written");
+    cluster.credentials = quorate_client::Credentials::default().with_password("old");
     cluster.start_all();
     let (mut known, said) = say(&redis(&cluster), "AUTH old\r\n");
     assert_eq!(said, "+OK\r\n");

@@ -8,6 +8,7 @@ mod hot_keys;
 mod listeners;
 mod nodes;
 mod other_tool;
+mod password;
 mod refusals;
 mod reloading;
 mod rights;

@@ -3,6 +3,7 @@
 use std::io;
 
 use futures_util::FutureExt as _;
+use quorate_auth::DEFAULT_USER;
 use quorate_client::Options;
 use quorate_interchange::redis::write_command;
 use quorate_server::config::{RespListeners, Setting as _};
@@ -52,8 +53,9 @@ impl Connection {
         };
         let mut connection = Connection(BufReader::new(stream));
         connection.info(session).await?;
-        if let Some(login) = credentials.login().filter(|_| is_confidential) {
-            connection.require(&[b"AUTH", login.user.as_bytes(), &login.secret]).await?;
+        if let Some(login) = credentials.login().filter(|login| login.is_password() || is_confidential) {
+            let user = if login.is_password() { DEFAULT_USER } else { &login.user };
+            connection.require(&[b"AUTH", user.as_bytes(), &login.secret]).await?;
         }
         Ok(connection)
     }

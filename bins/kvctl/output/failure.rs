@@ -312,10 +312,11 @@ pub fn credentials_advice(refusal: &HandshakeRefusal) -> Option<&'static str> {
             "--client-cert FILE (KV_CLIENT_CERT); `kvctl cert client NAME` makes one"
         }
         HandshakeRefusal::LoginRequired => {
-            "--user NAME --secret-file FILE (KV_USER, KV_SECRET_FILE); a secret is sent only with TLS or to loopback"
+            "--user NAME --secret-file FILE (KV_USER, KV_SECRET_FILE); a secret is sent only with TLS or to loopback. \
+             For the password of resp.password_file: --password-file FILE (KV_PASSWORD_FILE)"
         }
         HandshakeRefusal::LoginFailed => {
-            "check --user and --secret-file, and that the nodes have the current users file"
+            "check --user and --secret-file or --password-file, and that the nodes have the current users file or password"
         }
         _ => return None,
     })

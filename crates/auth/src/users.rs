@@ -281,11 +281,12 @@ impl Users {
         Users { anonymous: Some(User::with_all_rights()), ..self }
     }
 
-    /// The same with `password` as a secret of `default`. If there is no such user, it may read and write `keyspace`, and observe.
+    /// The same with `password` as a secret of `default`, and all clients must log in. If there is no such user, it may read and
+    /// write `keyspace`, and observe.
     #[must_use]
     pub fn with_password(mut self, password: SecretHash, keyspace: &str) -> Users {
         self.by_name.entry(DEFAULT_USER.to_owned()).or_insert_with(|| Arc::new(User::default_in(keyspace)));
-        Users { password: Some(password), ..self }
+        Users { password: Some(password), anonymous: None, ..self }
     }
 
     /// The secret of `resp.password_file`.
@@ -380,6 +381,21 @@ mod tests {
         assert!(users(&["s"], "").with_anonymous().renew(&anonymous).unwrap().is_anonymous());
         assert_eq!(users(&["s"], "").renew(&anonymous), None);
         assert_eq!(users(&["s"], "").with_anonymous().log_in(b"shop", b"wrong"), None);
+    }
+
+    #[test]
+    fn a_password_ends_anonymous_access_and_without_a_users_file_gives_all_rights() {
+        let anonymous = Users::default().anonymous().unwrap();
+        let guarded = |open: Users| open.with_password(SecretHash::of(b"p"), "cache");
+        for users in [Users::default(), users(&["s"], "").with_anonymous()].map(guarded) {
+            assert_eq!(
+                [users.anonymous(), users.renew(&anonymous), users.log_in(b"default", b"")],
+                [None, None, None]
+            );
+        }
+        assert!(
+            guarded(Users::default()).log_in(b"default", b"p").unwrap().rights(None).contains(Rights::ALL)
+        );
     }
 
     #[test]

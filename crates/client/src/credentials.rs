@@ -45,10 +45,16 @@ impl Credentials {
         Credentials { is_tls_optional: true, ..self }
     }
 
-    /// Logs in, on connections with TLS or to loopback. Nodes without users ignore that.
+    /// Logs in, on connections with TLS or to loopback. Nodes without users or a password ignore that.
     #[must_use]
     pub fn with_user(self, name: impl Into<String>, secret: impl Into<Vec<u8>>) -> Credentials {
         Credentials { login: Some(Login::new(name, secret)), ..self }
+    }
+
+    /// Logs in with the password of `resp.password_file`. As Redis clients do, it sends that also without TLS.
+    #[must_use]
+    pub fn with_password(self, password: impl Into<Vec<u8>>) -> Credentials {
+        Credentials { login: Some(Login::of_password(password)), ..self }
     }
 
     /// TCP with their TLS.

@@ -28,7 +28,7 @@ pub(crate) struct Login {
 impl Login {
     /// A client that has not logged in.
     pub(crate) fn new(users: Arc<Users>, keyspace: KeyspaceId) -> Login {
-        let user = users.anonymous().filter(|_| users.password().is_none());
+        let user = users.anonymous();
         let mut login = Login { users, user: None, unaudited: Rights::NONE };
         login.set_user(user, keyspace);
         login

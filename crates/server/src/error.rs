@@ -173,6 +173,9 @@ pub enum JoinError {
         /// The address of that process.
         addr: String,
     },
+    /// The cluster requires a login, which a node has only by its certificate.
+    #[error("can't join: the cluster has a password or users, so a node can add itself only with TLS")]
+    NeedsTls,
     /// The node's settings don't fit the cluster.
     #[error("can't join: {0}")]
     Refused(ChangeRefused),

@@ -30,7 +30,7 @@ pub async fn initiate(
     initiate_as(connection, hello, None, within).await
 }
 
-/// The same for a client that may log in. `login` is sent only with TLS or to loopback.
+/// The same for a client that may log in. The secret of a user is sent only with TLS or to loopback.
 pub async fn initiate_as(
     connection: &mut Connection,
     hello: &Hello,
@@ -47,7 +47,8 @@ pub async fn initiate_as_client(
     login: Option<&Login>,
     within: Duration,
 ) -> Result<(Welcome, Option<Lineage>), TransportError> {
-    send(connection, hello_frame(hello, login.filter(|_| connection.sink.0.is_confidential()))?)?;
+    let login = login.filter(|login| login.is_password() || connection.sink.0.is_confidential());
+    send(connection, hello_frame(hello, login)?)?;
     receive_welcome(connection, hello, within).await
 }
 

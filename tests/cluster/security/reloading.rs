@@ -180,6 +180,7 @@ fn a_password_from_a_pipe_is_read_once_and_a_failed_sighup_shows_until_the_next(
     let pipe = cluster.file("pipe");
     assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo runs").success());
     std::thread::spawn(move || std::fs::write(pipe, "s3cret"));
+    cluster.credentials = cluster.credentials.clone().with_password("s3cret");
     cluster.start_all();
     let config = cluster.text("cluster.toml");
     cluster.write("cluster.toml", "[tls");

@@ -48,7 +48,7 @@ fn allowed(mut is_allowed: impl FnMut(&str) -> bool) -> String {
 }
 
 /// A request for each operation of the OpenAPI document, and for each right that one can need.
-const ROUTES: &[(&str, &str, &str)] = &[
+pub const ROUTES: &[(&str, &str, &str)] = &[
     ("GET /", "", OBSERVE),
     ("GET /dashboard/main.js", "", ALL),
     ("GET /openapi.json", "", ALL),

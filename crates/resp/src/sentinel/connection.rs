@@ -258,7 +258,7 @@ impl SentinelConnection {
 
     fn is_admitted(&self) -> bool {
         let SentinelAccess::Users(users) = &self.access else { return true };
-        self.user.is_some() || users.anonymous().is_some() && users.password().is_none()
+        self.user.is_some() || users.anonymous().is_some()
     }
 
     fn subscribe(&mut self, kind: ChannelKind, args: &Args<'_>) -> SentinelStep {

@@ -187,8 +187,8 @@ impl NativeListener {
         let id = self.state.new_connection(shard);
         let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
         let own_lineage = self.check_lineage(&hello, lineage.as_ref(), welcome.protocol).map_err(Refused)?;
-        // In all releases, only the `NodeClient` of a node names this as its oldest protocol.
-        let (protocol, is_node) = (welcome.protocol, hello.protocol_min == PROTOCOL_TOPOLOGY);
+        let protocol = welcome.protocol;
+        let is_node = is_node_client(&hello);
         let client = |caller| NativeClient { caller: Arc::new(caller), user, protocol, is_node };
         let accepted = match hello.role {
             Role::Storage {} => {
@@ -237,6 +237,10 @@ impl NativeListener {
         }
         let user = match security.log_in(caller, login) {
             Err(LoginRefused { why: HandshakeRefusal::LoginRequired, .. }) => {
+                if is_node_client(hello) && caller.tls.is_none() && policy.answers_nodes_without_tls() {
+                    // It may only observe. Adding itself takes a certificate.
+                    return Ok(Principal::of_node());
+                }
                 security.log_in_as_node(caller)?
             }
             logged_in => logged_in?,
@@ -344,6 +348,11 @@ pub(crate) async fn secure(
     }
     let (stream, caller) = security.accept(stream, addr, Protocol::Tcp).await?;
     Some((security.tcp.connection(stream, addr.to_string()), caller))
+}
+
+/// In all releases, only the `NodeClient` of a node names this role and this oldest protocol.
+fn is_node_client(hello: &Hello) -> bool {
+    matches!(hello.role, Role::Client {}) && hello.protocol_min == PROTOCOL_TOPOLOGY
 }
 
 /// The error for a client of another protocol, by its `first` bytes.

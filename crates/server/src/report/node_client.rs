@@ -8,8 +8,8 @@ use quorate_wire::internal::{
     Request, RequestBody, Response, ResponseBody, SeedReport, TopologyEntries, decode,
 };
 use quorate_wire::{
-    Admin, AdminReply, FrameWriter, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, RepairView, Role,
-    WireError,
+    Admin, AdminReply, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_TOPOLOGY,
+    RepairView, Role, WireError,
 };
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -40,6 +40,18 @@ impl CallError {
         matches!(
             self,
             CallError::Transport(TransportError::HandshakeRefused { .. } | TransportError::Tls { .. })
+        )
+    }
+
+    /// Whether the other node wants a login for the request, which a node has only by its certificate.
+    pub(crate) fn needs_certificate(&self) -> bool {
+        matches!(
+            self,
+            CallError::Refused(Refusal::Denied { .. })
+                | CallError::Transport(TransportError::HandshakeRefused {
+                    refusal: HandshakeRefusal::LoginRequired,
+                    ..
+                })
         )
     }
 }

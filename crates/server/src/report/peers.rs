@@ -72,7 +72,7 @@ impl PeerReports {
 pub(super) fn peers_to_ask(state: &NodeState) -> BTreeMap<(NodeId, Generation), String> {
     let (policy, topology) = (state.security.policy(), state.info.topology());
     // A node has no user: it logs in by its certificate.
-    let can_log_in = policy.tls.is_some() || policy.users.anonymous().is_some();
+    let can_log_in = policy.tls.is_some() || policy.answers_nodes_without_tls();
     if !can_log_in || state.run_state.is_paused() {
         return BTreeMap::new();
     }

@@ -112,7 +112,11 @@ enum Failure {
 
 impl From<CallError> for Failure {
     fn from(why: CallError) -> Failure {
-        Failure::NotNow(why.to_string())
+        if why.needs_certificate() {
+            Failure::Final(JoinError::NeedsTls)
+        } else {
+            Failure::NotNow(why.to_string())
+        }
     }
 }
 

@@ -16,7 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use quorate_auth::{Action, Decision, FAILED_LOGINS_MAX, FailedLogins, LOGIN_DELAY, Principal, User};
+use quorate_auth::{
+    Action, DEFAULT_USER, Decision, FAILED_LOGINS_MAX, FailedLogins, LOGIN_DELAY, Principal, User,
+};
 use quorate_http::LoginRefused;
 use quorate_transport::tls::{ClientCertificate, Stream, TlsPeer, TlsTransport, begins_with_tls, explain};
 use quorate_transport::{Tcp, TcpOptions, Transport};
@@ -180,14 +182,16 @@ impl Security {
         }
     }
 
-    /// The user of a native or HTTP client. Without a users file its login is ignored.
+    /// The user of a native or HTTP client. Without a users file and a password, its login is ignored.
     pub(crate) fn log_in(&self, caller: &Caller, login: Option<&Login>) -> Result<Principal, LoginRefused> {
         let policy = self.policy();
         self.admit(&policy, caller)?;
-        let Some(Login { user, secret }) = login.filter(|_| policy.config.has_users()) else {
+        let has_secrets = policy.config.has_users() || policy.users.password().is_some();
+        let Some(login) = login.filter(|_| has_secrets) else {
             return Ok(policy.users.anonymous().ok_or(HandshakeRefusal::LoginRequired)?);
         };
-        policy.users.log_in(user.as_bytes(), secret).ok_or_else(|| {
+        let user = if login.is_password() { DEFAULT_USER } else { &login.user };
+        policy.users.log_in(user.as_bytes(), &login.secret).ok_or_else(|| {
             let known = policy.users.named(user.as_bytes()).map(|known| known.name());
             LoginRefused { why: HandshakeRefusal::LoginFailed, delay: self.login_failed(caller, known) }
         })

@@ -74,7 +74,10 @@ impl Config {
     pub fn check_files(&self, node: &str) -> Result<(), StartError> {
         let node =
             OwnNode { name: node.to_owned(), cluster: None, exposed: Vec::new(), has_redis_listener: false };
-        Policy::load(Arc::new(self.clone()), node, None).map(drop)
+        let mut config = self.clone();
+        // It may be a pipe, which only the node must read.
+        config.resp.password_file.clear();
+        Policy::load(Arc::new(config), node, None).map(drop)
     }
 }
 
@@ -92,7 +95,7 @@ impl Policy {
             sources.file = read_users(&config.auth.users_file)?.records();
         }
         let file = &config.resp.password_file;
-        if node.has_redis_listener && !file.as_os_str().is_empty() {
+        if !file.as_os_str().is_empty() {
             // A pipe can be read only once.
             let is_pipe = file.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir());
             let kept = old.filter(|_| is_pipe).and_then(|old| old.users.password());
@@ -123,9 +126,11 @@ impl Policy {
             hashes.push(("tls.client_ca", SecretHash::of(&of_clients)));
         }
         values.extend(hashes.into_iter().map(|(name, hash)| (name.to_owned(), SettingValue::Hash(hash.0))));
-        // The settings of a listener that the node lacks have no effect.
+        // The settings of a listener that the node lacks have no effect, but the password guards all listeners.
         let has_http = self.config.node(&self.node.name).is_some_and(|node| !node.http_addr.is_empty());
-        values.retain(|name, _| self.node.has_redis_listener || !name.starts_with("resp."));
+        values.retain(|name, _| {
+            self.node.has_redis_listener || !name.starts_with("resp.") || name == "resp.password_file"
+        });
         values.retain(|name, _| has_http || !name.starts_with("http."));
         values.retain(|name, _| name != "users" || !self.awaits_users());
         values
@@ -145,6 +150,13 @@ impl Policy {
 
     pub(crate) fn requires_tls(&self) -> bool {
         self.config.tls.mode == TlsMode::Required
+    }
+
+    /// Whether a node without a certificate may ask about the cluster, as it must to find moved members or to notice an old disk.
+    /// A password does not prevent that, because such a caller could learn the same by linking as a peer.
+    pub(crate) fn answers_nodes_without_tls(&self) -> bool {
+        let requires_users = self.config.has_users() && self.config.auth.required;
+        !requires_users && !self.requires_tls()
     }
 
     /// `client` with the permissions that it has now. `None`: its connection must be closed.
