@@ -142,7 +142,10 @@ impl Serialize for JsonReply<'_> {
             Reply::Integer(value) => value.serialize(serializer),
             Reply::Status(text) => text.serialize(serializer),
             Reply::Error(text) => serializer.collect_map([("error", text)]),
-            Reply::Bulk(bytes) | Reply::Double(bytes) => JsonBytes(bytes).serialize(serializer),
+            Reply::Bulk(bytes) | Reply::Double(bytes) | Reply::BigNumber(bytes) => {
+                JsonBytes(bytes).serialize(serializer)
+            }
+            Reply::Verbatim(bytes) => JsonBytes(Reply::verbatim_text(bytes)).serialize(serializer),
             Reply::Array(items) | Reply::Set(items) => serializer.collect_seq(items.iter().map(JsonReply)),
             Reply::Map(pairs) | Reply::Pairs(pairs) => {
                 serializer.collect_seq(pairs.iter().map(|(name, value)| [name, value].map(JsonReply)))

@@ -38,7 +38,10 @@ impl<'a> Writer<'a> {
             Reply::Null | Reply::NullArray => self.null(),
             Reply::Boolean(value) if self.proto == Proto::Resp2 => self.integer((*value).into()),
             Reply::Boolean(value) => self.line(b'#', if *value { "t" } else { "f" }),
-            Reply::Double(text) if self.proto == Proto::Resp2 => self.bulk(text),
+            Reply::Double(text) | Reply::BigNumber(text) if self.proto == Proto::Resp2 => self.bulk(text),
+            Reply::BigNumber(digits) => self.encoded(&[b"(", &digits[..], b"\r\n"].concat()),
+            Reply::Verbatim(bytes) if self.proto == Proto::Resp2 => self.bulk(Reply::verbatim_text(bytes)),
+            Reply::Verbatim(bytes) => self.string(b'=', bytes),
             Reply::Double(text) => self.line(b',', &String::from_utf8_lossy(text)),
             Reply::Status(text) => self.status(text),
             Reply::Error(text) => self.error(text),
@@ -100,7 +103,12 @@ impl<'a> Writer<'a> {
 
     /// A bulk string.
     pub fn bulk(&mut self, bytes: &[u8]) {
-        self.length(b'$', bytes.len());
+        self.string(b'$', bytes);
+    }
+
+    #[inline]
+    fn string(&mut self, kind: u8, bytes: &[u8]) {
+        self.length(kind, bytes.len());
         self.out.reserve(bytes.len() + 2);
         self.out.extend_from_slice(bytes);
         self.out.extend_from_slice(b"\r\n");
@@ -168,15 +176,7 @@ impl<'a> Writer<'a> {
 
     /// A verbatim string; in RESP2 a bulk string.
     pub fn verbatim(&mut self, text: &str) {
-        match self.proto {
-            Proto::Resp2 => self.bulk(text.as_bytes()),
-            Proto::Resp3 => {
-                self.length(b'=', text.len() + 4);
-                self.out.extend_from_slice(b"txt:");
-                self.out.extend_from_slice(text.as_bytes());
-                self.out.extend_from_slice(b"\r\n");
-            }
-        }
+        self.reply(&Reply::Verbatim(format!("txt:{text}").into()));
     }
 
     fn line(&mut self, kind: u8, text: &str) {
@@ -248,11 +248,12 @@ mod tests {
     #[test]
     fn each_type_is_encoded_as_its_protocol_version_requires() {
         type Case = (fn(&mut Writer<'_>), &'static str, &'static str);
-        let cases: [Case; 7] = [
+        let cases: [Case; 8] = [
             (|w| w.status("OK"), "+OK\r\n", "+OK\r\n"),
             (|w| w.error("ERR no"), "-ERR no\r\n", "-ERR no\r\n"),
             (|w| w.bulk(b"a\r\n"), "$3\r\na\r\n\r\n", "$3\r\na\r\n\r\n"),
             (|w| w.null(), "$-1\r\n", "_\r\n"),
+            (|w| w.reply(&Reply::BigNumber("12".into())), "$2\r\n12\r\n", "(12\r\n"),
             (|w| w.map(2), "*4\r\n", "%2\r\n"),
             (|w| w.set(1), "*1\r\n", "~1\r\n"),
             (|w| w.verbatim("a"), "$1\r\na\r\n", "=5\r\ntxt:a\r\n"),

@@ -187,7 +187,8 @@ unsafe fn push(state: *mut lua_State, reply: Reply) {
             Reply::Null | Reply::NullArray => ffi::lua_pushboolean(state, 0),
             Reply::Boolean(flag) => ffi::lua_pushnumber(state, u8::from(flag).into()),
             Reply::Integer(integer) => ffi::lua_pushnumber(state, integer as f64),
-            Reply::Double(bytes) | Reply::Bulk(bytes) => push_string(state, &bytes),
+            Reply::Double(bytes) | Reply::Bulk(bytes) | Reply::BigNumber(bytes) => push_string(state, &bytes),
+            Reply::Verbatim(bytes) => push_string(state, Reply::verbatim_text(&bytes)),
             Reply::Status(text) => {
                 push_string(state, text.as_bytes());
                 tag(state, c"ok");

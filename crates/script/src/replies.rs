@@ -79,6 +79,22 @@ impl ReplyBuilder {
         self.count(line.len()).map(|()| line)
     }
 
+    /// As in Redis, the digits are not checked. Only a line break, which would end the reply, becomes a blank.
+    fn big_number(&mut self, digits: &[u8]) -> Result<Reply> {
+        self.count(digits.len())?;
+        Ok(Reply::BigNumber(
+            digits.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }).collect(),
+        ))
+    }
+
+    /// As in Redis, the format is cut or padded to three bytes.
+    fn verbatim(&mut self, format: &[u8], text: &[u8]) -> Result<Reply> {
+        self.count(text.len())?;
+        let format: Vec<u8> =
+            format.iter().take_while(|byte| **byte != 0).chain(b"   ").take(3).copied().collect();
+        Ok(Reply::Verbatim([&format[..], b":", text].concat().into()))
+    }
+
     /// Converts the table at the index `table`, and leaves further values above it.
     ///
     /// # Safety
@@ -86,10 +102,10 @@ impl ReplyBuilder {
     /// The table must be on top of the stack.
     unsafe fn table(&mut self, table: c_int, depth: usize) -> Result<Reply> {
         let state = self.state;
-        // SAFETY: the caller guarantees the table, and the first call makes room for five fields and a pair.
+        // SAFETY: the caller guarantees the table, and the first call makes room for nine fields and a pair.
         // `has` leaves its field on top, and each turn of a loop removes what it has pushed.
         unsafe {
-            ffi::lua_rawcheckstack(state, 7);
+            ffi::lua_rawcheckstack(state, 11);
             let has = |name: &CStr, kind| ffi::lua_rawgetfield(state, table, name.as_ptr()) == kind;
             let mut position = 0;
             let mut push_pair = || {
@@ -102,6 +118,13 @@ impl ReplyBuilder {
                 Ok(Reply::Status(self.line(string_at(state, -1))?.into()))
             } else if has(c"double", ffi::LUA_TNUMBER) {
                 Ok(Reply::Double(double_text(ffi::lua_tonumber(state, -1)).into()))
+            } else if has(c"big_number", ffi::LUA_TSTRING) {
+                self.big_number(string_at(state, -1))
+            } else if has(c"verbatim_string", ffi::LUA_TTABLE)
+                && ffi::lua_rawgetfield(state, -1, c"format".as_ptr()) == ffi::LUA_TSTRING
+                && ffi::lua_rawgetfield(state, -2, c"string".as_ptr()) == ffi::LUA_TSTRING
+            {
+                self.verbatim(string_at(state, -2), string_at(state, -1))
             } else if has(c"map", ffi::LUA_TTABLE) {
                 let mut pairs = Vec::new();
                 while push_pair() {

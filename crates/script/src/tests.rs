@@ -62,6 +62,17 @@ fn assert_replies(cases: &[(&str, &str)]) {
 }
 
 #[test]
+fn big_numbers_and_verbatim_strings_are_returned_as_in_redis() {
+    assert_replies(&[
+        ("return {big_number = '1\\r\\n2'}", r#"BigNumber(b"1  2")"#),
+        ("return {verbatim_string = {format = 'markdown', string = 'hi'}}", r#"Verbatim(b"mar:hi")"#),
+        ("return {{verbatim_string = {format = 'a', string = ''}}, 1}", r#"[Verbatim(b"a  :") :1]"#),
+        ("return {big_number = 1, verbatim_string = {format = 'txt', string = 1}, 7}", "[:7]"),
+        ("return {verbatim_string = {format = 'txt'}, set = {a = true}}", r#"Set([Bulk(b"a")])"#),
+    ]);
+}
+
+#[test]
 fn values_are_converted_as_in_redis() {
     assert_replies(&[
         ("return {KEYS[1], ARGV[1], -3.9, true, false, {}, nil, 1}", "[k a :-3 :1 Null []]"),

@@ -34,6 +34,10 @@ pub enum Reply {
     /// An array of arrays with two elements each; one flat array in RESP2. If the second elements are arrays, as in the reply of
     /// `XREAD`, it has the nested form in RESP2, and is a map in RESP3.
     Pairs(Vec<(Reply, Reply)>),
+    /// The digits of an integer of any size; a string in RESP2.
+    BigNumber(Bytes),
+    /// A format of three bytes, a colon, and a text; only the text in RESP2.
+    Verbatim(Bytes),
 }
 
 impl Reply {
@@ -45,6 +49,11 @@ impl Reply {
         Reply::Integer(count.try_into().unwrap_or(i64::MAX))
     }
 
+    /// The text in the bytes of a [`Reply::Verbatim`].
+    pub fn verbatim_text(bytes: &[u8]) -> &[u8] {
+        bytes.get("txt:".len()..).unwrap_or_default()
+    }
+
     /// The memory that its strings and elements take.
     pub fn bytes(&self) -> usize {
         let element = |reply: &Reply| size_of::<Reply>() + reply.bytes();
@@ -52,7 +61,9 @@ impl Reply {
             Reply::Null | Reply::NullArray | Reply::Boolean(_) | Reply::Integer(_) => 0,
             Reply::Status(text) => text.len(),
             Reply::Error(text) => text.len(),
-            Reply::Double(bytes) | Reply::Bulk(bytes) => bytes.len(),
+            Reply::Double(bytes) | Reply::Bulk(bytes) | Reply::BigNumber(bytes) | Reply::Verbatim(bytes) => {
+                bytes.len()
+            }
             Reply::Array(items) | Reply::Set(items) => items.iter().map(element).sum(),
             Reply::Map(pairs) | Reply::Pairs(pairs) => {
                 pairs.iter().map(|(a, b)| element(a) + element(b)).sum()

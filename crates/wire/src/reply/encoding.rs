@@ -1,4 +1,7 @@
 //! Encodes a reply as a flat list, in which the elements of a container follow its length. Decoding can then limit the depth.
+//!
+//! A big number or a verbatim string is one pair of a status and a string, which no other reply is. Journals store replies, and
+//! every release can decode this form.
 
 use std::borrow::Cow;
 
@@ -10,6 +13,8 @@ use super::Reply;
 
 /// Well above the nesting that a script may return.
 const DEPTH_MAX: usize = 256;
+const BIG_NUMBER: &str = "big_number";
+const VERBATIM: &str = "verbatim_string";
 
 #[derive(Serialize, Deserialize)]
 enum Part<'a> {
@@ -41,6 +46,7 @@ fn first_part(reply: &Reply) -> Part<'_> {
         Reply::Set(elements) => Part::Set(elements.len()),
         Reply::Map(pairs) => Part::Map(pairs.len()),
         Reply::Pairs(pairs) => Part::Pairs(pairs.len()),
+        Reply::BigNumber(_) | Reply::Verbatim(_) => Part::Pairs(1),
     }
 }
 
@@ -51,6 +57,10 @@ fn flatten<'a>(reply: &'a Reply, parts: &mut Vec<Part<'a>>) {
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
             pairs.iter().flat_map(|(name, value)| [name, value]).for_each(|one| flatten(one, parts));
         }
+        Reply::BigNumber(digits) => {
+            parts.extend([Part::Status(BIG_NUMBER.into()), Part::Bulk(digits.clone())])
+        }
+        Reply::Verbatim(text) => parts.extend([Part::Status(VERBATIM.into()), Part::Bulk(text.clone())]),
         _ => {}
     }
 }
@@ -71,14 +81,25 @@ fn rebuild<'a>(parts: &mut impl Iterator<Item = Part<'a>>, depth_left: usize) ->
         Part::Array(length) => Reply::Array((0..length).map(|_| next()).collect::<Option<_>>()?),
         Part::Set(length) => Reply::Set((0..length).map(|_| next()).collect::<Option<_>>()?),
         Part::Map(length) => Reply::Map((0..length).map(|_| next().zip(next())).collect::<Option<_>>()?),
-        Part::Pairs(length) => Reply::Pairs((0..length).map(|_| next().zip(next())).collect::<Option<_>>()?),
+        Part::Pairs(length) => of_pairs((0..length).map(|_| next().zip(next())).collect::<Option<_>>()?),
     })
+}
+
+fn of_pairs(pairs: Vec<(Reply, Reply)>) -> Reply {
+    match &pairs[..] {
+        [(Reply::Status(kind), Reply::Bulk(digits))] if kind == BIG_NUMBER => {
+            Reply::BigNumber(digits.clone())
+        }
+        [(Reply::Status(kind), Reply::Bulk(text))] if kind == VERBATIM => Reply::Verbatim(text.clone()),
+        _ => Reply::Pairs(pairs),
+    }
 }
 
 impl Serialize for Reply {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if !matches!(self, Reply::Array(_) | Reply::Set(_) | Reply::Map(_) | Reply::Pairs(_)) {
-            return [first_part(self)][..].serialize(serializer);
+        let first = first_part(self);
+        if !matches!(first, Part::Array(_) | Part::Set(_) | Part::Map(_) | Part::Pairs(_)) {
+            return [first][..].serialize(serializer);
         }
         let mut parts = Vec::new();
         flatten(self, &mut parts);
@@ -100,6 +121,18 @@ mod tests {
 
     fn decoded(parts: &[Part<'_>]) -> Option<Reply> {
         postcard::from_bytes(&postcard::to_allocvec(parts).unwrap()).ok()
+    }
+
+    #[test]
+    fn a_big_number_and_a_verbatim_string_are_encoded_as_pairs() {
+        for (kind, reply) in [
+            ("big_number", Reply::BigNumber("1234".into())),
+            ("verbatim_string", Reply::Verbatim("1234".into())),
+        ] {
+            let parts = [Part::Pairs(1), Part::Status(kind.into()), Part::Bulk("1234".into())];
+            assert_eq!(postcard::to_allocvec(&reply), postcard::to_allocvec(&parts[..]));
+            assert_eq!(decoded(&parts), Some(reply));
+        }
     }
 
     #[test]

@@ -277,7 +277,9 @@ pub(super) fn describe(reply: &Reply) -> String {
             }
             _ => format!("-{error}"),
         },
-        Reply::Bulk(bytes) | Reply::Double(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        Reply::Bulk(bytes) | Reply::Double(bytes) | Reply::BigNumber(bytes) | Reply::Verbatim(bytes) => {
+            String::from_utf8_lossy(bytes).into_owned()
+        }
         Reply::Array(replies) => array(replies.iter().map(describe)),
         Reply::Set(members) => {
             let mut members: Vec<_> = members.iter().map(describe).collect();
