@@ -5,6 +5,7 @@ mod conversion;
 mod databases;
 mod memory;
 mod notifications;
+mod pairs;
 mod programs;
 mod script_keys;
 mod sentinel;

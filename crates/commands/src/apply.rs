@@ -121,7 +121,11 @@ fn count(number: u64) -> CommandResult {
 /// Whether a command nearly always writes, so that reading first would save nothing.
 pub fn is_unconditional(command: &Command) -> bool {
     match command {
-        Command::Get | Command::GetBits(_) | Command::ExpiresAt | Command::ExpireIf(..) => false,
+        Command::Get
+        | Command::GetBits(_)
+        | Command::ExpiresAt
+        | Command::Expire(_)
+        | Command::ExpireIf(..) => false,
         Command::Set { condition, .. } | Command::Delete(condition) => *condition == Condition::Always,
         Command::SetRange(_, part) => !part.is_empty(),
         _ => true,

@@ -11,7 +11,7 @@ use crate::statement::{Context, Parse, Parsed, Part, Statement, count};
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "expire" -3 Write WRITE ONE Generic "1.0.0" expire::<SECONDS, FROM_NOW>; protocol 7, event Expiry, import EDITS_WITH_TIME;
         "EXPIRE key seconds [NX | XX | GT | LT]"
-        "Sets the time to live of a key in seconds, without overwriting a concurrent write of its value.";
+        "Sets the time to live of a key in seconds.";
     "expireat" -3 Write WRITE ONE Generic "1.2.0" expire::<SECONDS, FROM_1970>; protocol 7, event Expiry, import EDITS;
         "EXPIREAT key unix-time-seconds [NX | XX | GT | LT]"
         "Sets the time at which a key expires.";

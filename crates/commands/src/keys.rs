@@ -55,7 +55,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns string, hash, set, zset or list, or none if the key does not exist.";
     "unlink" -2 Write WRITE ALL Generic [Drains] "4.0.0" |_, _| Ok(Statement::Unlink); protocol 7, event None, import WHOLE_KEYS;
         "UNLINK key [key ...]"
-        "Deletes keys, and returns how many of them existed. Unlike with DEL, two clients can both count a key.";
+        "Deletes keys, and returns how many of them existed. From QUORUM up, it is the same as DEL.";
 };
 
 fn exists(args: &Args<'_>, _: Context) -> Parsed {

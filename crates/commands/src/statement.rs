@@ -21,6 +21,8 @@ use crate::state::{KeyState, WRONG_TYPE};
 pub type Parse = fn(&Args<'_>, Context) -> Result<Statement, Error>;
 pub(crate) type Parsed = Result<Statement, Error>;
 
+const PERSIST: Command = Command::ExpireIf(ExpiryRequest::Never, ExpiryCondition::Exists);
+
 /// What arguments are checked against.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Context {
@@ -33,7 +35,7 @@ pub struct Context {
 /// A command with valid arguments.
 ///
 /// Most commands are a `Read` or a `Write`. The variants from `Get` on have requests of their own, which cost less than a
-/// round of Paxos. In a program, every variant runs in the round.
+/// round of Paxos, or serve the levels at which none is possible. In a program, every variant runs in the round.
 #[derive(Debug)]
 pub enum Statement {
     /// Replies without looking at a key.
@@ -64,7 +66,7 @@ pub enum Statement {
     CountExisting(usize),
     /// Deletes keys, and counts those that existed.
     Delete,
-    /// Deletes keys without a round of consensus, and counts those that a read found.
+    /// The same, but where no round is possible, it deletes even a key that it can't read.
     Unlink,
 }
 
@@ -154,6 +156,20 @@ impl Statement {
         }
     }
 
+    /// The native commands of a statement that writes a value or its expiry.
+    pub fn into_atomic(self) -> Option<Atomic> {
+        let (commands, reply): (_, Format) = match self {
+            Statement::GetEx(expiry) => (vec![Command::Get, Command::Expire(expiry)], first),
+            Statement::Put(value, expiry) => {
+                (vec![Command::Set { value, expiry, condition: Condition::Always }], first)
+            }
+            Statement::Expire(expiry) => (vec![Command::Expire(expiry)], count),
+            Statement::Persist => (vec![PERSIST], count),
+            _ => return None,
+        };
+        Some(Atomic { commands, reply })
+    }
+
     /// Runs it on `key`. All keys that it names must be the same.
     pub(crate) fn run(self, key: &mut KeyState) -> Result<Reply, Error> {
         match self {
@@ -168,9 +184,7 @@ impl Statement {
                 reply_to(key, &[Command::Set { value, expiry, condition: Condition::Always }], first)
             }
             Statement::Expire(expiry) => reply_to(key, &[Command::Expire(expiry)], count),
-            Statement::Persist => {
-                reply_to(key, &[Command::ExpireIf(ExpiryRequest::Never, ExpiryCondition::Exists)], count)
-            }
+            Statement::Persist => reply_to(key, &[PERSIST], count),
             Statement::GetEach(keys) => {
                 let value = key.value.clone().filter(|value| !has_mark(value));
                 Ok(Reply::Array(vec![value.into(); keys]))

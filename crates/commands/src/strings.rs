@@ -28,7 +28,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Deletes a key, and returns its value.";
     "getex" -2 Write READ_WRITE ONE String "6.2.0" get_ex; protocol 7, event Expiry, import LIKE_GETEX;
         "GETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"
-        "Returns the value of a key, and then sets its expiry in a separate write.";
+        "Returns the value of a key, and sets its expiry.";
     "getrange" 4 Read READ ONE String "2.4.0" get_range;
         "GETRANGE key start end"
         "Returns a part of the value of a key.";

@@ -230,9 +230,10 @@ impl ClientChange {
     /// Whether it has commands that may well write nothing, so that a read could save its round.
     #[inline]
     pub fn is_conditional(&self) -> bool {
-        // A commit nearly always finds its condition true.
+        // A commit nearly always finds its condition true, and the write of a part has just read its key.
         matches!(&self.work, Work::Commands(commands) if !commands.iter().any(is_unconditional))
             && !matches!(self.head.owner, Owner::Runner(_))
+            && !matches!(self.kind, ChangeKind::Part(_))
     }
 
     /// Whether it is a client's change or program that no replica has seen.

@@ -2,7 +2,7 @@
 //!
 //! | write level | requests |
 //! |---|---|
-//! | below a majority; levels of data centres; sloppy keyspaces; siblings; `UNLINK` | a read to count the key, then a delete |
+//! | below a majority; levels of data centres; sloppy keyspaces; siblings | a read to count the key, then a delete |
 //! | a majority | a change, which deletes the key if it exists |
 //! | above a majority, or a majority in a session | a read at that level, the change, and a last request that brings the deletion to the level |
 //!
@@ -61,7 +61,7 @@ impl AtomicPlan {
     }
 
     /// Whether the change alone could miss a replica that the level needs, or a write that the session has seen.
-    fn needs_more(self, options: RequestOptions) -> bool {
+    pub(crate) fn needs_more(self, options: RequestOptions) -> bool {
         self.required > self.majority || options.is_in_session
     }
 
@@ -92,7 +92,7 @@ pub(crate) struct Deletion {
 }
 
 impl Deletion {
-    /// An `UNLINK`, whose first request is a plain read.
+    /// An `UNLINK` without an [`AtomicPlan`], whose first request is a plain read.
     pub(crate) const UNLINK: Deletion = Deletion { step: Step::CountingIfPossible, existed: false };
 
     /// Whether its read must have no influence on what is deleted.

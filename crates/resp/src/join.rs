@@ -6,7 +6,7 @@
 //! | changes, and expiries after them | one change with all their commands |
 //! | single commands that write a collection, and expiries after them | one program |
 //!
-//! A put and an unconditional expiry may need no majority. So such an expiry neither follows a put nor is the first part.
+//! A put, and an expiry that is no change, may need no majority. So such an expiry neither follows a put nor is the first part.
 //!
 //! The joined request is atomic, so its parts take effect in order, and all or none of them. If it is certain that none did,
 //! each part is sent alone: the reason may concern only one of them.
@@ -96,6 +96,7 @@ fn expiry_instruction(part: &RequestBody) -> Option<Instruction> {
     let (expiry, option) = match part {
         RequestBody::Expire { expiry, .. } => (*expiry, ""),
         RequestBody::Change { commands, .. } => match commands[..] {
+            [Command::Expire(expiry)] => (expiry, ""),
             [Command::ExpireIf(expiry, ExpiryCondition::Absent)] => (expiry, "NX"),
             [Command::ExpireIf(expiry, ExpiryCondition::Exists)] => (expiry, "XX"),
             [Command::ExpireIf(expiry, ExpiryCondition::Later)] => (expiry, "GT"),

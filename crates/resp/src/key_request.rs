@@ -5,7 +5,7 @@ mod reply;
 use bytes::Bytes;
 use quorate_commands::{Part, Read, Reply};
 use quorate_types::collection::has_mark;
-use quorate_types::{Consistency, KeyspaceId, KeyspacePolicy, ReadOutcome, Record, Version, WriteOutcome};
+use quorate_types::{KeyspaceId, KeyspacePolicy, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Watch};
 
@@ -83,26 +83,13 @@ impl KeyRequest {
     pub(crate) fn may_join(&self, settings: &Settings, policy: Option<KeyspacePolicy>) -> bool {
         let is_joinable = match self.operation {
             Operation::Set | Operation::Change(_) | Operation::Program => true,
-            Operation::Expire => policy.is_some_and(|policy| self.is_met_by_round(settings, policy)),
+            Operation::Expire => policy.is_some_and(|policy| self.options.is_met_by_round(settings, policy)),
             _ => false,
         };
         is_joinable
             && !self.is_in_session()
             && !settings.about.has_siblings
             && self.sent_bytes as usize <= settings.limits.value_bytes_max
-    }
-
-    /// Whether the majority that decides a round also meets its levels. It does not meet `ALL`, and may be in another data centre.
-    fn is_met_by_round(&self, settings: &Settings, policy: KeyspacePolicy) -> bool {
-        let datacenters = settings.about.datacenters.as_ref();
-        let (write, voters) = datacenters
-            .map_or((policy.write_level.into(), policy.n), |it| (it.write_level, it.home_replicas));
-        let is_met = |level: Consistency| {
-            (datacenters.is_none() || level != Consistency::All && !level.uses_datacenters())
-                && level.required(voters).is_ok_and(|required| required <= voters / 2 + 1)
-        };
-        is_met(self.options.write.unwrap_or(write))
-            && is_met(self.options.read.unwrap_or(policy.read_level.into()))
     }
 
     pub(crate) fn is_done(&self) -> bool {

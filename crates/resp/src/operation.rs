@@ -1,7 +1,7 @@
 //! The operations on one key, and what the pipeline must know to order them.
 //!
-//! Most are one request. Some are several, one after the other: `GETEX` reads and then sets the expiry, and `DEL` has up to
-//! three steps. Other operations on the key wait until the last one is answered.
+//! Most are one request. Some are several, one after the other: at levels without rounds, `GETEX` reads and then sets the
+//! expiry, and `DEL` has up to three steps. Other operations on the key wait until the last one is answered.
 
 use bytes::Bytes;
 use quorate_commands::Read;

@@ -1,9 +1,11 @@
 //! Builds the requests on one key.
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, Consistency, KeyspaceId, Version};
+use quorate_types::{CausalContext, Consistency, KeyspaceId, KeyspacePolicy, Version};
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{Command, ExpiryRequest, Program, SENT_ONCE};
+
+use crate::settings::Settings;
 
 /// Keyspace, levels and version of requests.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +20,18 @@ pub(crate) struct RequestOptions {
 }
 
 impl RequestOptions {
+    /// Whether the majority that decides a round also meets its levels. It does not meet `ALL`, and may be in another data centre.
+    pub(crate) fn is_met_by_round(self, settings: &Settings, policy: KeyspacePolicy) -> bool {
+        let datacenters = settings.about.datacenters.as_ref();
+        let (write, voters) = datacenters
+            .map_or((policy.write_level.into(), policy.n), |it| (it.write_level, it.home_replicas));
+        let is_met = |level: Consistency| {
+            (datacenters.is_none() || level != Consistency::All && !level.uses_datacenters())
+                && level.required(voters).is_ok_and(|required| required <= voters / 2 + 1)
+        };
+        is_met(self.write.unwrap_or(write)) && is_met(self.read.unwrap_or(policy.read_level.into()))
+    }
+
     pub(crate) fn get(self, key: Bytes) -> RequestBody {
         if self.is_in_session {
             return self.causal_get(key, Box::default());

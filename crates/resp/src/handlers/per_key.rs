@@ -1,6 +1,7 @@
 //! Starts commands in a keyspace where each key has its own replicas. What the commands mean is defined in `quorate-commands`.
 //!
 //! A command becomes the cheapest request that has its effect, and a script or a transaction becomes a program on one key.
+//! A command that reads and then writes is one change, unless the client's levels rule that out.
 
 use std::ops::Range;
 
@@ -13,7 +14,7 @@ use quorate_commands::{
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{Consistency, Token};
 use quorate_wire::internal::RequestBody;
-use quorate_wire::{Instruction, Program, Writes};
+use quorate_wire::{ExpiryRequest, Instruction, Program, Writes};
 
 use super::program;
 use crate::call::{Call, Command, Handled};
@@ -40,6 +41,14 @@ pub(super) fn command(call: &mut Call<'_>, statement: Statement, args: &Args<'_>
     }
     let options = call.context.request_options();
     match statement {
+        Statement::GetEx(_)
+        | Statement::Persist
+        | Statement::Expire(_)
+        | Statement::Put(_, ExpiryRequest::Keep)
+            if takes_changes(call, options) =>
+        {
+            change_part(call, args.bytes(1), statement)
+        }
         Statement::Reply(reply) => call.reply(|w| w.reply(&reply)),
         Statement::Get => call.begin(Operation::Get, args.bytes(1), options, |key| options.get(key)),
         Statement::Read(read) => get(call, Operation::Read(read), args.bytes(row.keys.first as usize)),
@@ -64,14 +73,32 @@ pub(super) fn command(call: &mut Call<'_>, statement: Statement, args: &Args<'_>
         Statement::GetEach(_) => on_each(call, ForEach::Get, args),
         Statement::PutEach(_) => on_each(call, ForEach::Set, args),
         Statement::CountExisting(_) => on_each(call, ForEach::Exists, args),
-        Statement::Unlink => on_each(call, ForEach::Unlink, args),
-        Statement::Delete => {
-            let datacenters = call.context.settings.about.datacenters.as_ref();
-            let plan =
-                call.context.policy.and_then(|policy| AtomicPlan::of(policy, datacenters, options.write));
-            on_each(call, ForEach::Del(plan), args)
+        Statement::Unlink if atomic_plan(call, options).is_none() => on_each(call, ForEach::Unlink, args),
+        Statement::Delete | Statement::Unlink => {
+            on_each(call, ForEach::Del(atomic_plan(call, options)), args)
         }
     }
+}
+
+/// `None` if the keyspace or the write level must keep working without a majority.
+fn atomic_plan(call: &Call<'_>, options: RequestOptions) -> Option<AtomicPlan> {
+    AtomicPlan::of(call.context.policy?, call.context.settings.about.datacenters.as_ref(), options.write)
+}
+
+/// Whether the majority of a change is what the client's levels ask for, neither more nor less.
+fn takes_changes(call: &Call<'_>, options: RequestOptions) -> bool {
+    atomic_plan(call, options).is_some_and(|plan| !plan.needs_more(options))
+        && call.context.policy.is_some_and(|policy| options.is_met_by_round(&call.context.settings, policy))
+}
+
+/// Starts a write of only the value or only the expiry as a change. It reveals no more than its command does, so it needs no
+/// further permission.
+fn change_part(call: &mut Call<'_>, key: Bytes, statement: Statement) -> Handled {
+    let only_expires = matches!(statement, Statement::Persist | Statement::Expire(_));
+    let atomic = statement.into_atomic().expect("a write of one part has native commands");
+    let operation = if only_expires { Operation::Expire } else { Operation::Change(Change::of(&atomic)) };
+    let options = call.context.request_options();
+    call.begin(operation, key, options, |key| options.change(key, atomic.commands))
 }
 
 /// The result of a command that only reads or deletes the empty key.

@@ -1,4 +1,4 @@
-//! The requests of `DEL` at each level. tests/faults lets clients race for keys on real nodes.
+//! The requests of `DEL`, and of the other commands that read and then write, at each level. tests/faults lets clients race for keys on real nodes.
 
 use quorate_types::{
     ConflictPolicy, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Record, Refusal, Version, WriteOutcome,
@@ -151,4 +151,28 @@ fn unlink_deletes_even_if_it_cannot_count() {
     client.sends("UNLINK k\r\n".into());
     client.answer_with(ResponseBody::Read(ReadOutcome::Unavailable { required: 2, alive: 1 }));
     assert_eq!(client.call("GET k"), ":1\r\n$-1\r\n");
+}
+
+#[test]
+fn a_command_that_reads_and_then_writes_is_a_change_only_where_its_levels_are_a_majority() {
+    let policy = KeyspacePolicy::default();
+    for (policy, setup, is_change) in [
+        (policy, "PING", true),
+        (policy, "KV.CONSISTENCY READ ONE", true),
+        (KeyspacePolicy { n: 1, ..policy }, "KV.CONSISTENCY READ ONE WRITE ONE", true),
+        (policy, "KV.CONSISTENCY READ ONE WRITE ONE", false),
+        (policy, ALL, false),
+        (policy, "KV.SESSION ON", false),
+        (KeyspacePolicy { sloppy: true, ..policy }, "PING", false),
+        (KeyspacePolicy { conflict: ConflictPolicy::Siblings, ..policy }, "PING", false),
+    ] {
+        for command in
+            ["GETEX k EX 9", "PERSIST k", "EXPIRE k 0", "PEXPIREAT k 1", "SET k v KEEPTTL", "UNLINK k"]
+        {
+            let mut client = client(policy, setup);
+            client.sends(format!("{command}\r\n").into());
+            let first = &client.waiting[0].body;
+            assert_eq!(matches!(first, RequestBody::Change { .. }), is_change, "{setup}: {first:?}");
+        }
+    }
 }

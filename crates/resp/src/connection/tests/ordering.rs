@@ -166,7 +166,7 @@ fn a_write_takes_along_the_removals_and_expiries_of_its_packet() {
         ("SADD k m; SREM k m; EXPIRE k 9", ":1 :1 :0", 1),
         ("SADD a m; SADD b m; EXPIRE a 9; EXPIRE b 9", ":1 :1 :1 :1", 2),
         ("SET k v; EXPIRE k 9", "+OK :1", 2),
-        ("EXPIRE k 9; INCR k", ":0 :1", 2),
+        ("EXPIRE k 9; INCR k", ":0 :1", 1),
         ("LPUSH k a; LPOP k", ":1 $1 a", 2),
     ] {
         let mut client = quorum_client();
