@@ -74,11 +74,15 @@ fn expire_changes_what_ttl_prints_and_keeps_the_value() {
 }
 
 #[test]
-fn a_scan_at_its_limit_names_all_and_export_and_all_lists_every_key() {
+fn a_scan_at_its_limit_names_all_and_export_and_only_a_terminal_has_a_limit_by_default() {
     let cluster = Cluster::start(&one_node());
     assert_eq!(cluster.run("scan -o json").json()["entries"], Value::Array(Vec::new()));
     cluster.run("bench --preset read --keys 1100 --duration 10ms --connections 4 --keep");
-    let limited = cluster.run("scan --keys-only");
+    let config = cluster.config();
+    let args = ["scan", "--keys-only", "--config", config.to_str().unwrap()];
+    crate::pty::Pty::run(cluster.folder(), &args, &[]).wait_for("1000 listed");
+    assert_eq!(cluster.run("scan --keys-only").stdout.lines().count(), 1100);
+    let limited = cluster.run("scan --keys-only --limit 1000");
     assert_eq!(limited.stdout.lines().count(), 1000);
     assert!(
         limited.stderr.contains("--all") && limited.stderr.contains("kvctl export"),

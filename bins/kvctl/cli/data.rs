@@ -26,9 +26,9 @@ pub struct Get {
 pub struct GetValue {
     #[command(flatten)]
     pub read: Get,
-    /// Print at most this many elements of a collection or stream in a serial keyspace; the next four flags imply 100
+    /// Print at most this many elements of a collection or stream in a serial keyspace; with the next four flags, it is 100 on a terminal, and needed elsewhere if more match
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=i64::from(Selection::LIMIT_MAX)), value_name = "N")]
-    limit: Option<u32>,
+    pub limit: Option<u32>,
     /// Skip this many elements of a collection
     #[arg(long, conflicts_with_all = ["from", "to", "reverse"], value_name = "N")]
     offset: Option<u32>,
@@ -233,10 +233,10 @@ pub struct Scan {
     /// Begin with the highest key
     #[arg(long)]
     pub reverse: bool,
-    /// Most keys to list
-    #[arg(long, default_value_t = 1000, value_name = "N")]
-    pub limit: u64,
-    /// List all keys, without a limit
+    /// Most keys to list [default: 1000 on a terminal, else all]
+    #[arg(long, value_name = "N")]
+    pub limit: Option<u64>,
+    /// List all keys, also on a terminal
     #[arg(long, conflicts_with = "limit")]
     pub all: bool,
     /// Continue an earlier scan

@@ -47,7 +47,7 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
     let answer = match request {
         Request::Get(args) => match args.selection() {
             None => data::get(session, &args.read).await,
-            Some(selection) => range::range(session, &args.read, &selection).await,
+            Some(selection) => range::range(session, args, selection, screen).await,
         },
         Request::Ttl(args) => data::ttl(session, args).await,
         Request::Expire(args) => atomic::expire(session, args).await,

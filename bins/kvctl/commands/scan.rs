@@ -20,6 +20,8 @@ use crate::output::failure::RequestInfo;
 use crate::output::terminal::{Terminal, begin, width};
 use crate::output::text::{Names, bytes, json_bytes, json_value, plain_value, raw_value, time};
 
+/// The most keys that a terminal shows, unless a flag says otherwise.
+const LIMIT_ON_TERMINAL: u64 = 1000;
 /// `-o json` is one object. It is written entry by entry, so that `--all` needs no more memory than a page.
 const JSON_START: &str = "{\n  \"entries\": [";
 /// What a cursor has in place of a partition if its scan is in the order of keys.
@@ -40,11 +42,14 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
     }
     let request = RequestInfo { verb: "scan", key: None, level: args.request.read_level() };
     let has_siblings = !args.keys_only && session.call(request, session.has_siblings(&args.request)).await?;
-    let page_limit = if args.all { 1000 } else { args.limit.clamp(1, 1000) as u32 };
+    // A program would take the first keys for all.
+    let is_for_person = !args.all && (screen.look)().is_some();
+    let limit = args.limit.unwrap_or(if is_for_person { LIMIT_ON_TERMINAL } else { u64::MAX });
+    let page_limit = limit.clamp(1, 1000) as u32;
     let scan = ScanOptions { from, page_limit, ..ScanOptions::default() };
     let content = if args.keys_only { ScanContent::Keys } else { ScanContent::Records };
     let mut walk = session.client.scan_in(order, args.prefix.0.clone().into(), content, scan, &options);
-    let mut listing = Listing::new(args, &session.names, walk.cursor());
+    let mut listing = Listing::new(args, limit, &session.names, walk.cursor());
     while !listing.is_full() {
         let Some(mut page) = walk.next().await else { break };
         if has_siblings && let Ok(found) = page {
@@ -96,6 +101,7 @@ fn order(args: &Scan) -> Result<ScanOrder, Answer> {
 /// What has been listed, and where to go on.
 struct Listing<'a> {
     args: &'a Scan,
+    limit: u64,
     names: &'a Names,
     listed: u64,
     /// The concurrent values of the keys of this page, if the keyspace has siblings.
@@ -106,12 +112,12 @@ struct Listing<'a> {
 }
 
 impl<'a> Listing<'a> {
-    fn new(args: &'a Scan, names: &'a Names, next: Option<Cursor>) -> Listing<'a> {
-        Listing { args, names, listed: 0, siblings: BTreeMap::new(), next, is_cut: false }
+    fn new(args: &'a Scan, limit: u64, names: &'a Names, next: Option<Cursor>) -> Listing<'a> {
+        Listing { args, limit, names, listed: 0, siblings: BTreeMap::new(), next, is_cut: false }
     }
 
     fn is_full(&self) -> bool {
-        !self.args.all && self.listed >= self.args.limit
+        self.listed >= self.limit
     }
 
     /// Reads the keys of `page`, which has only their newest values.
@@ -314,14 +320,14 @@ mod tests {
             from: None,
             to: None,
             reverse: false,
-            limit: 2,
+            limit: Some(2),
             all: false,
             cursor: None,
             keys_only: false,
             request: crate::cli::RequestArgs::default(),
         };
         let names = Names::default();
-        let mut listing = Listing::new(&args, &names, None);
+        let mut listing = Listing::new(&args, 2, &names, None);
         let version = quorate_types::Version::new(quorate_types::Timestamp(0), quorate_types::NodeId(1));
         let entry = |key: &'static str| (bytes::Bytes::from(key), Record::put(version, "v", None));
         let (mut out, mut err) = (Vec::new(), Vec::new());
