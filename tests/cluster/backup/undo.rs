@@ -177,12 +177,12 @@ fn a_snapshot_is_read_from_all_nodes_and_every_reader_says_what_it_lacks() {
     run(&cluster, "truncate default --yes", 0, "");
 
     let of_one = format!("--from {}/snapshots/all", cluster.data_dir(1).display());
-    for reader in [
-        format!("restore {of_one} --into test --dry-run"),
-        format!("snapshot dump {of_one}"),
-        "snapshot dump all --node n1".to_owned(),
+    for (reader, code) in [
+        (format!("restore {of_one} --into test --dry-run"), 8),
+        (format!("snapshot dump {of_one}"), 8),
+        ("snapshot dump all --node n1".to_owned(), 0),
     ] {
-        let warned = run(&cluster, &reader, 0, "keyspace default lacks 1,024 partitions");
+        let warned = run(&cluster, &reader, code, "keyspace default lacks 1,024 partitions");
         assert!(warned.stderr.contains("restore --snapshot"), "{warned:?}");
     }
     assert_eq!(run(&cluster, "snapshot dump all", 0, "").stderr, "");

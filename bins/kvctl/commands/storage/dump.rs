@@ -35,7 +35,8 @@ pub fn dump(links: &[Arc<Link>], args: &Dump, screen: &mut Screen<'_>) -> Ended 
     let DumpReport { warnings, missing } = dumped.map_err(failed)??;
     write!(screen.err, "{}", notes(&warnings))?;
     if missing.is_empty() {
-        return Ok(Exit::Ok);
+        let has_chosen_nodes = !args.nodes.only.is_empty() || !args.nodes.skip.is_empty();
+        return Ok(if gaps.is_empty() || has_chosen_nodes { Exit::Ok } else { Exit::Partial });
     }
     let errors = missing.iter().map(ToString::to_string).collect();
     let advice = "another backup or snapshot for these; all other keys were printed".to_owned();

@@ -68,7 +68,7 @@ impl Restoration<'_> {
             }
         };
         let (mut warnings, mut lacks) = (contents.warnings(), Vec::new());
-        // A script may restore the snapshot of each node in turn, so the gaps of a directory stop nothing.
+        // A script may restore the snapshot of each node in turn, so the gaps of a directory only change the exit code.
         match archive {
             Some(_) => warnings.extend(contents.gaps().into_iter().map(Warning::Gap)),
             None => lacks.extend(contents.gaps().iter().map(warning::lack)),
@@ -126,6 +126,7 @@ impl Restoration<'_> {
         });
         let mut note = notes(warnings);
         note.extend(left_out.iter().flat_map(|what| ["kvctl: left out: ", what, "\n"]));
-        Answer::new(if left_out.is_empty() { Exit::Ok } else { Exit::Partial }, text, fields).with_note(note)
+        let is_whole = left_out.is_empty() && !shown.iter().any(|warning| matches!(warning, Warning::Gap(_)));
+        Answer::new(if is_whole { Exit::Ok } else { Exit::Partial }, text, fields).with_note(note)
     }
 }
