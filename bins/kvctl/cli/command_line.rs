@@ -7,6 +7,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
 use super::{CLUSTER_ARGS, OFFLINE, help};
+use crate::output::text::without_password;
 
 /// The id of `-k`, before and after a verb.
 const KEYSPACE: &str = "keyspace";
@@ -28,7 +29,7 @@ impl CommandLine {
         let mut matches = grammar
             .clone()
             .try_get_matches_from(&words)
-            .map_err(|error| with_advice(error, &grammar, &words))?;
+            .map_err(|error| with_advice(without_passwords(error), &grammar, &words))?;
         let leading = matches.get_one::<String>(KEYSPACE).map(String::as_str);
         let (verb, given) = innermost(&grammar, &matches);
         // `-k` is no global flag, because a verb such as `backup` must not seem to be limited to one keyspace.
@@ -67,6 +68,16 @@ fn is_given(matches: &ArgMatches, id: &str) -> bool {
 fn innermost<'a>(verb: &'a Command, matches: &'a ArgMatches) -> (&'a Command, &'a ArgMatches) {
     let inner = matches.subcommand().and_then(|(name, matches)| Some((verb.find_subcommand(name)?, matches)));
     inner.map_or((verb, matches), |(verb, matches)| innermost(verb, matches))
+}
+
+/// `error` without the password of a URL that it repeats.
+fn without_passwords(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand] {
+        if let Some(ContextValue::String(word)) = error.get(kind) {
+            error.insert(kind, ContextValue::String(without_password(word)));
+        }
+    }
+    error
 }
 
 /// Replaces clap's suggestion of a similar spelling if we know what an unknown verb means.

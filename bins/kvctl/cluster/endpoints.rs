@@ -13,6 +13,7 @@ use crate::cli::Global;
 use crate::cli::security::CredentialArgs;
 use crate::output::answer::Answer;
 use crate::output::files::refused;
+use crate::output::text::without_password;
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:7381";
 /// The cluster in the `cluster.toml` of a clone, and that of `replica --single` and the package.
@@ -55,7 +56,8 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
     let named =
         || global.endpoints.iter().map(|addr| addr.trim_matches(quotes)).filter(|addr| !addr.is_empty());
     if named().next().is_some() {
-        let addrs = named().map(with_port).collect();
+        // A URL is no endpoint, and the error repeats it.
+        let addrs = named().map(|addr| with_port(&without_password(addr))).collect();
         let (source, credentials) = ("--endpoints or KV_ENDPOINTS".to_owned(), credentials(global, None)?);
         return Ok(Endpoints { addrs, cluster: None, source, credentials, redis: vec![], is_sample: false });
     }

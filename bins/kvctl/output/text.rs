@@ -13,6 +13,13 @@ use quorate_types::{KeyspaceId, NodeId, TruncationMark, Version};
 use quorate_wire::{Datacenters, RingView};
 use serde_json::{Value, json};
 
+/// `text` without the login and the query of a URL in it, since either may have a password.
+pub fn without_password(text: &str) -> String {
+    let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
+    let rest = rest.rsplit('@').next().unwrap_or_default();
+    format!("{scheme}://{}", rest.split('?').next().unwrap_or_default())
+}
+
 /// A measured duration: `740us`, `1.2ms`, `3.41s`.
 pub fn elapsed(us: u64) -> String {
     match us {

@@ -10,14 +10,20 @@ pub fn first(line: &str) -> &str {
     line.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\''])
 }
 
-/// Whether `line` is a Redis command that may have a password.
+/// Whether `line` may have a password: in a URL, a variable, or the arguments of a command.
 pub fn has_secret(line: &str) -> bool {
     let line = line.to_lowercase();
-    match first(&line) {
-        "auth" | "acl" | "migrate" => true,
-        "hello" | "config" => line.contains("auth") || line.contains("pass"),
+    // A pasted line may begin with a prompt.
+    let is_prefix = |word: &&str| word.ends_with(['>', '$']) || is_kvctl(word);
+    let name = line.split_whitespace().find(|word| !is_prefix(word)).unwrap_or_default();
+    let is_in_arguments = match first(name.rsplit('>').next().unwrap_or_default()) {
+        "auth" | "acl" | "migrate" | "redis-cli" | "valkey-cli" => true,
+        "hello" | "config" | "sentinel" => line.contains("auth") || line.contains("pass"),
         _ => false,
-    }
+    };
+    is_in_arguments
+        || line.split_once("://").is_some_and(|(_, rest)| rest.contains('@'))
+        || ["password=", "_auth=", "secret_access_key="].iter().any(|name| line.contains(name))
 }
 
 /// The words of `line`; `Err`: a quote is not closed.
@@ -73,6 +79,25 @@ pub fn lines(text: &str) -> Vec<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_is_found_in_a_url_behind_a_prompt_and_in_a_variable() {
+        for line in [
+            "import redis://:pw@host",
+            "kvctl import 'rediss://ann:p w@host/1' --dry-run",
+            "import redis://host?password=pw",
+            "kvctl[db1]> AUTH pw",
+            "kvctl auth pw",
+            "REDISCLI_AUTH=pw kvctl import redis://host",
+            "$ redis-cli -a pw",
+            "SENTINEL SET main auth-pass pw",
+        ] {
+            assert!(has_secret(line), "{line}");
+        }
+        for line in ["import redis://host/1", "get auth", "put ann@example.com 1", "config get maxmemory"] {
+            assert!(!has_secret(line), "{line}");
+        }
+    }
 
     #[test]
     fn lines_end_at_their_ends_but_not_within_quotes() {
