@@ -9,6 +9,7 @@ pub mod completion;
 mod config;
 mod dashboard;
 mod data;
+mod databases;
 mod delete_prefix;
 mod demo;
 mod diff;

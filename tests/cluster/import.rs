@@ -1,5 +1,7 @@
 //! `kvctl import` and `kvctl export` with real nodes. The formats themselves are tested in `crates/interchange`.
 
+mod complete;
+
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::ops::Range;
@@ -168,7 +170,12 @@ impl Cache {
         let (value, is_set) = (vec![b'v'; 100_000], command.get(1).is_some_and(|key| key.starts_with("set")));
         match command[0].as_str() {
             name if self.refused.contains(&name) => b"-NOPERM\r\n".into(),
-            "INFO" => bulk(format!("evicted_keys:{evicted}\r\n").as_bytes()),
+            "AUTH" => {
+                format!("-ERR unknown command 'AUTH', with args beginning with: '{}'\r\n", command[1]).into()
+            }
+            "INFO" => bulk(
+                format!("evicted_keys:{evicted}\r\ncmdstat_rename:calls={evicted},usec=1\r\n").as_bytes(),
+            ),
             "SCAN" => {
                 let keys = (0..20).flat_map(|key| [format!("string{key}"), format!("set{key}")]);
                 [b"*2\r\n$1\r\n0\r\n*40\r\n".into()]
@@ -207,7 +214,7 @@ fn an_import_makes_a_cache_evict_nothing_and_reports_what_it_evicts_anyway() {
         (&[], 3, 2, 8, "error: the source evicted 3 keys meanwhile"),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("redis://{}", listener.local_addr().unwrap());
+        let url = format!("redis://{}/0", listener.local_addr().unwrap());
         let cache = Cache { refused, evicted_by_others };
         let cache = std::thread::spawn(move || cache.serve(&listener.accept().unwrap().0));
         let ran = cluster.kvctl_in(&["import", &url, "--dry-run"], b"");
@@ -216,5 +223,32 @@ fn an_import_makes_a_cache_evict_nothing_and_reports_what_it_evicts_anyway() {
         assert_eq!((ran.status.code(), &*summary), (Some(code), "40 records checked; nothing was written\n"));
         assert!(notes.contains(note) && notes.is_empty() == note.is_empty(), "{notes}");
         assert_eq!(cache.join().unwrap(), (evicted_by_others, values_at_once), "{refused:?}");
+    }
+}
+
+#[test]
+fn an_import_from_a_server_says_what_it_may_lack_and_no_error_has_a_password() {
+    let cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
+    for (login, refused, evicted_by_others, code, note) in [
+        ("", &["INFO"][..], 0, 8, "other databases may have keys too"),
+        ("", &[], 1, 8, "have moved keys or elements meanwhile"),
+        (":sesame@", &[], 0, 2, "unknown command"),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("redis://{login}{}", listener.local_addr().unwrap());
+        let cache = Cache { refused, evicted_by_others };
+        let cache = std::thread::spawn(move || cache.serve(&listener.accept().unwrap().0));
+        let ran = cluster.kvctl(&["import", &url, "--timeout", "30s"]);
+        assert!(ran.code == code && ran.stderr.contains(note) && !ran.stderr.contains("sesame"), "{ran:?}");
+        cache.join().unwrap();
+    }
+    let url = format!("redis://:sesame@{}", cluster.addr(1));
+    for words in [&["import", "file", &url][..], &[&url], &["export", &url], &["status", "--endpoints", &url]]
+    {
+        let ran = cluster.kvctl(&[words, &["-o", "json"]].concat());
+        assert!(
+            ran.code != 0 && ran.stderr.contains("redis://") && !format!("{ran:?}").contains("sesame"),
+            "{ran:?}"
+        );
     }
 }

@@ -46,7 +46,7 @@ pub fn is_gzip(path: &Path) -> bool {
 pub struct Export {
     /// The file, which is compressed if it ends with .gz; - is standard output
     pub file: PathBuf,
-    /// jsonl, csv, tsv or rdb [default: by the file's ending, else jsonl]
+    /// jsonl, csv, tsv, or rdb, which has all Redis databases unless -k names one [default: by the file's ending, else jsonl]
     #[arg(long, ignore_case = true, hide_possible_values = true)]
     pub format: Option<FileFormat>,
     /// Only keys with this prefix
@@ -106,7 +106,7 @@ pub struct Import {
     /// The encoding of a text file, such as windows-1251 [default: detected]
     #[arg(long, value_parser = encoding, value_name = "NAME")]
     pub encoding: Option<&'static Encoding>,
-    /// The database of Redis [default: 0]
+    /// The database of Redis; without -k, it goes to the keyspace that SELECT of that number uses [default: 0]
     #[arg(long, value_name = "NUMBER")]
     pub db: Option<u64>,
     #[command(flatten)]

@@ -4,12 +4,13 @@
 //! that record. What would go wrong with all others too, such as a missing permission, a quota or a full disk, ends the import.
 
 mod collisions;
+mod database;
 mod duplicates;
 mod forecast;
 mod manifest;
 mod parts;
 mod reasons;
-mod redis;
+pub(super) mod redis;
 mod rejects;
 mod source;
 
@@ -45,12 +46,19 @@ use crate::output::failure;
 use crate::output::failure::RequestInfo;
 use crate::output::problem::Problem;
 use crate::output::progress::KeyProgress;
-use crate::output::text::{count, counted, wall_ms};
+use crate::output::text::{count, counted, wall_ms, without_password};
 
 const SERIAL_ADVICE: &str = "a serial keyspace takes streams, and collections of any size";
 
 /// Imports what `args` name.
 pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -> Ended {
+    let mut session = session.clone();
+    let mut args = args.clone();
+    args.request.keyspace = Box::pin(database::keyspace(&mut session, &args)).await?;
+    Box::pin(import_into_keyspace(&session, &args, screen)).await
+}
+
+async fn import_into_keyspace(session: &Session, args: &Import, screen: &mut Screen<'_>) -> Ended {
     let request = RequestInfo { verb: "import", key: None, level: args.request.write_level() };
     let options = session.options(&args.request, request.level)?;
     let transactions = Transactions::new(&session.client, args.request.keyspace.as_deref(), options.clone());
@@ -76,26 +84,12 @@ pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -
         rejects: Rejects::new(rejects_path(args)?),
         caveats: Reasons::default(),
     };
-    if let Some(note) = database_note(args) {
-        writeln!(screen.err, "kvctl: {note}")?;
-    }
     let ended = importer.run(screen).await.and_then(|()| importer.forecast.check());
     Ok(screen.show(&importer.answer(ended.err()))?)
 }
 
-/// A note if the keys of a Redis database go where `SELECT` of its number does not find them.
-fn database_note(args: &Import) -> Option<String> {
-    let database = args.db.or_else(|| Url::of(&args.source)?.database())?;
-    (database > 0 && args.request.keyspace.is_none()).then(|| {
-        format!(
-            "database {database} goes to the keyspace default, which is database 0 to Redis clients; \
-             for SELECT {database}, send that command once to create its keyspace, and import with -k db{database}"
-        )
-    })
-}
-
 /// The limit of one node, or the highest possible one if the user may not read its status.
-async fn value_bytes_max(session: &Session) -> usize {
+pub(super) async fn value_bytes_max(session: &Session) -> usize {
     let status = session.client.status(&Options::default().deadline(session.timeout)).await.ok();
     let limit = status.and_then(|reply| Figure::ValueBytesMax.of(&reply.value));
     limit.map_or(VALUE_BYTES_MAX, |bytes| bytes as usize)
@@ -122,6 +116,8 @@ struct Counts {
     deleted: u64,
     /// Keys that the source has evicted meanwhile, whether or not they had been read.
     evicted: u64,
+    /// Why the source has, or may have, keys that were not read.
+    gaps: Vec<String>,
 }
 
 struct Importer<'a> {
@@ -185,6 +181,7 @@ impl Importer<'_> {
                 // The import goes on without standard error.
                 Event::Note(note) => drop(writeln!(screen.err, "kvctl: {}", harmless(&note))),
                 Event::Evicted(keys) => self.counts.evicted += keys,
+                Event::Incomplete(why) => self.counts.gaps.push(harmless(&why)),
                 _ => self.counts.deleted += 1,
             }
         }
@@ -339,7 +336,7 @@ impl Importer<'_> {
             _ if url.is_some() => Exit::NotConnected,
             _ => Exit::Files,
         };
-        let name = url.map_or_else(|| self.args.source.display().to_string(), |url| url.without_password());
+        let name = without_password(&self.args.source.to_string_lossy());
         Problem::new(
             exit,
             harmless(&format!("can't import {name}: {error}")),
@@ -348,7 +345,7 @@ impl Importer<'_> {
     }
 
     fn answer(&self, problem: Option<Problem>) -> Answer {
-        let Counts { sent, imported, existing, expired, deleted, evicted } = self.counts;
+        let Counts { sent, imported, existing, expired, deleted, evicted, ref gaps } = self.counts;
         let (duplicates, rejected) = (self.duplicates.count(), self.rejects.reasons.count());
         let result = if self.args.dry_run { "checked" } else { "imported" };
         let others = [
@@ -369,7 +366,8 @@ impl Importer<'_> {
             Some(problem) => problem
                 .answer("import", &format!("the import is incomplete, and what it wrote stays: {summary}")),
             None => {
-                let exit = if rejected == 0 && evicted == 0 { Exit::Ok } else { Exit::Partial };
+                let exit =
+                    if rejected == 0 && evicted == 0 && gaps.is_empty() { Exit::Ok } else { Exit::Partial };
                 let end = if self.args.dry_run { "; nothing was written" } else { "" };
                 Answer::new(exit, format!("{summary}{end}\n"), json!({ "verb": "import", "result": result }))
             }
@@ -389,6 +387,8 @@ impl Importer<'_> {
         }
         answer.note += &self.rejects.note();
         answer.note.extend((evicted > 0).then(|| eviction_note(evicted)));
+        answer.json["left_out"] = json!(gaps);
+        answer.note.extend(gaps.iter().flat_map(|why| ["error: ", why, "\n"]));
         answer
     }
 }

@@ -33,6 +33,7 @@ use crate::commands::request::perform;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::terminal::is_dumb;
+use crate::output::text::without_password;
 
 const HELP: &str = "  get KEY      put KEY VALUE [--ttl 30s]      del KEY...      scan [--prefix P]
                -r LEVEL, -w LEVEL: one, two, three, quorum, all, linearizable
@@ -91,7 +92,7 @@ pub fn run(
             keyspace.into_iter().try_for_each(|name| session.check_keyspace(name))?;
             let mut shell = Shell::open(None, session, global, &background)?;
             shell.redis.keyspace = keyspace.map(str::to_owned);
-            shell.redis.addrs.extend(resp_addr.map(str::to_owned));
+            shell.redis.addrs.extend(resp_addr.map(without_password));
             if let Some(view) = shell.session.view.as_ref().filter(|_| shell.lines.are_typed()) {
                 writeln!(
                     screen.err,
@@ -241,8 +242,11 @@ impl<'a> Shell<'a> {
             }
             return Ok(Exit::Ok);
         }
+        // After `SELECT 0`, these two still choose the keyspace by the database, as they do in a new shell.
+        let knows_databases = matches!(&*words[0], "import" | "export");
+        let keyspace = self.redis.keyspace.as_deref().filter(|name| !knows_databases || *name != "default");
         let words = ["kvctl".to_owned()].into_iter().chain(words).map(OsString::from).collect();
-        let parsed = CommandLine::parse(self.grammar(), words, self.redis.keyspace.as_deref());
+        let parsed = CommandLine::parse(self.grammar(), words, keyspace);
         let exit = match &parsed {
             Ok(line) => self.run_parsed(line, screen)?,
             Err(error) => explained(error, screen).map(|()| Exit::of_code(error.exit_code()))?,

@@ -6,6 +6,7 @@ mod dump;
 mod info;
 mod load;
 mod lost;
+pub mod present;
 mod restore;
 mod snapshot;
 mod undelete;
@@ -14,6 +15,7 @@ mod warning;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_backup::{Error, Link, Pause, has_data};
 use quorate_client::Options;
@@ -92,7 +94,18 @@ struct Copied {
 /// The same nodes, with the means to pause serial keyspaces unless `args` forbid that.
 fn connect_for_snapshots(cli: &Cli, here: &Path, nodes: &Nodes, args: &PauseArgs) -> Result<Copied, Abort> {
     let runtime = runtime()?;
-    let (mut links, session) = connect_on(&runtime, cli, here, nodes)?;
+    let (links, session) = connect_on(&runtime, cli, here, nodes)?;
+    select_for_snapshots(runtime, session, links, nodes, args)
+}
+
+/// Those of the `links` whose data is current. `session` was connected on `runtime`.
+fn select_for_snapshots(
+    runtime: Runtime,
+    session: Session,
+    mut links: Vec<Arc<Link>>,
+    nodes: &Nodes,
+    args: &PauseArgs,
+) -> Result<Copied, Abort> {
     let topology = runtime.block_on(session.topology(&Options::default().deadline(session.timeout)));
     let aside = topology.and_then(|topology| Some(topology.member(topology.aside()?.node())?.name.clone()));
     let is_left_out = |name: &String| {
@@ -116,36 +129,37 @@ fn connect_on(
     here: &Path,
     nodes: &Nodes,
 ) -> Result<(Vec<Arc<Link>>, Session), Abort> {
-    let timeout = cli.global.timeout;
     runtime.block_on(async {
         let session = Session::open(&cli.global, here).await?;
-        let options = Options::default().deadline(timeout);
-        let view = session.members("connect").await?.all;
-        for name in nodes.only.iter().chain(&nodes.skip) {
-            session.node(name)?;
-        }
-        let (topology, dialled) = (session.topology(&options).await, session.client.nodes());
-        let has_data = |node| topology.as_deref().is_none_or(|topology| has_data(topology, node));
-        let mut links = Vec::new();
-        for node in &view.nodes {
-            let by_default = nodes.only.is_empty() && !nodes.skip.contains(&node.name) && has_data(node.node);
-            if by_default || nodes.only.contains(&node.name) {
-                let addr = dialled
-                    .iter()
-                    .find(|(id, _)| *id == Some(node.node))
-                    .map_or(&node.addr, |(_, addr)| addr);
-                let link = Link::new(
-                    &node.name,
-                    addr,
-                    &session.endpoints.credentials,
-                    cli.has_timeout.then_some(timeout),
-                );
-                links.push(Arc::new(link.within(session.client.lineage())));
-            }
-        }
-        links.sort_by(|a, b| a.node.cmp(&b.node));
-        if links.is_empty() { Err(rejected("--skip leaves no node").into()) } else { Ok((links, session)) }
+        let links = links_to(&session, nodes, cli.has_timeout.then_some(cli.global.timeout)).await?;
+        Ok((links, session))
     })
+}
+
+async fn links_to(
+    session: &Session,
+    nodes: &Nodes,
+    timeout: Option<Duration>,
+) -> Result<Vec<Arc<Link>>, Answer> {
+    let options = Options::default().deadline(session.timeout);
+    let view = session.members("connect").await?.all;
+    for name in nodes.only.iter().chain(&nodes.skip) {
+        session.node(name)?;
+    }
+    let (topology, dialled) = (session.topology(&options).await, session.client.nodes());
+    let has_data = |node| topology.as_deref().is_none_or(|topology| has_data(topology, node));
+    let mut links = Vec::new();
+    for node in &view.nodes {
+        let by_default = nodes.only.is_empty() && !nodes.skip.contains(&node.name) && has_data(node.node);
+        if by_default || nodes.only.contains(&node.name) {
+            let addr =
+                dialled.iter().find(|(id, _)| *id == Some(node.node)).map_or(&node.addr, |(_, addr)| addr);
+            let link = Link::new(&node.name, addr, &session.endpoints.credentials, timeout);
+            links.push(Arc::new(link.within(session.client.lineage())));
+        }
+    }
+    links.sort_by(|a, b| a.node.cmp(&b.node));
+    if links.is_empty() { Err(rejected("--skip leaves no node")) } else { Ok(links) }
 }
 
 /// Makes the answer of `verb` for an error; `state` says what became of the data.

@@ -10,7 +10,7 @@ mod writes;
 pub use capacity::{Capacity, Need};
 pub(crate) use local_keyspace::LocalKeyspace;
 pub use parts::{Parts, Stopped};
-pub use transactions::{Failure, Transactions, of_read, replies};
+pub use transactions::{Commit, Failure, Transactions, of_read, replies};
 pub(crate) use transactions::{check_write, execute, write_bytes};
 pub use upload::{Upload, check_serial, split_if_large};
 pub(crate) use writes::is_about_one_key;

@@ -5,18 +5,20 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use quorate_interchange::Value;
 use quorate_types::Record;
-use quorate_wire::KeyspaceSpec;
+use quorate_wire::{KeyspaceSpec, SnapshotSummary};
 
 use crate::archive::Archive;
 use crate::bulk::Stopped;
-use crate::coverage::Gap;
+use crate::coverage::{Coverage, Gap, IfDown};
 use crate::damage::Damage;
-use crate::error::{Damaged, Error, Refused};
+use crate::error::{Damaged, Error, Refused, Unavailable};
 use crate::examples::Examples;
 use crate::link::Link;
 use crate::pages::Pages;
 use crate::parallel::{all, each, partition};
+use crate::pause::Pause;
 use crate::records::{Entry, Records, keyspaces};
+use crate::snapshot::create_on_all;
 use crate::source::{Source, created_ms};
 use crate::warning::Warning;
 
@@ -94,6 +96,25 @@ impl Contents {
     /// Those of the snapshot `name` on the `links` that can deliver it. It fails only if none can.
     pub fn of_available(links: &[Arc<Link>], name: &str, keyspace: Option<&str>) -> Result<Contents, Error> {
         Contents::of_readable(each(links, |link| Source::on_node(link, name, None)), keyspace)
+    }
+
+    /// The present state of the keyspaces `names`, in temporary snapshots that end with the `links`. Nodes may be down, provided
+    /// that the others have every write that was acknowledged at `QUORUM`.
+    pub fn of_present(links: &[Arc<Link>], pause: &Pause, names: &[String]) -> Result<Contents, Error> {
+        let links = Coverage::connect(links, Vec::new(), IfDown::Skip)?.links;
+        let open = |created: &[SnapshotSummary]| -> Result<Contents, Error> {
+            let named: Vec<_> = links.iter().zip(created).collect();
+            let sources = all(&named, |(link, one)| Source::on_node(link, &one.name, None))?;
+            let mut contents = Contents::new(sources, None, Damage::default())?;
+            contents.keyspaces.retain(|spec| names.contains(&spec.name));
+            match contents.gaps().pop() {
+                Some(Gap { keyspace, missing, incomplete, .. }) => {
+                    Err(Unavailable::Quorum { keyspace, partitions: missing + incomplete }.into())
+                }
+                None => Ok(contents),
+            }
+        };
+        open(&create_on_all(&links, Some(pause), None, |created| open(created).map(drop))?)
     }
 
     pub(crate) fn of_readable(

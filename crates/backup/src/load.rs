@@ -20,7 +20,7 @@ use quorate_client::{Client, Options};
 use quorate_status::ClusterStatus;
 use quorate_wire::{KeyspaceEdit, KeyspaceSpec};
 
-pub(crate) use self::serial::{is_journal, unused_key};
+pub(crate) use self::serial::{is_journal, journal_key, unused_key};
 use self::survey::Survey;
 use self::target::Target;
 use crate::archive::Archive;

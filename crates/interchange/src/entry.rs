@@ -144,6 +144,8 @@ pub enum Event {
     Deleted,
     /// The source has evicted this many keys while it was read. Some of them may have had no event.
     Evicted(u64),
+    /// The source has, or may have, keys that had no event. The text says why, and what to do about it.
+    Incomplete(String),
     /// An assumption about the input that the user should know of.
     Note(String),
 }

@@ -51,7 +51,7 @@ impl Importer<'_> {
                 upload.discard().await;
                 Ok(Some(event))
             }
-            Event::Note(_) | Event::Evicted(_) => Ok(Some(event)),
+            Event::Note(_) | Event::Evicted(_) | Event::Incomplete(_) => Ok(Some(event)),
             _ => self.abandon_open().await.map(|()| Some(event)),
         }
     }

@@ -87,7 +87,7 @@ fn send_batches(args: &Import, limits: Limits, sender: &mpsc::Sender<Batch>) -> 
 fn read(args: &Import, limits: Limits, part: &Cell<Option<f64>>, sink: Sink<'_>) -> io::Result<()> {
     if let Some(url) = Url::of(&args.source) {
         check_flags(args, FileFormat::Rdb)?;
-        return url.read(args.db, limits.collections, part, sink);
+        return url.read(args, limits.collections, part, sink);
     }
     let mut replay = Replay::new(Context { wall_ms: wall_ms(), value_bytes_max: limits.value_bytes_max });
     if let Some(manifest) = manifest::of_source(&args.source)? {

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
@@ -11,6 +12,7 @@ use quorate_status::text::duration_to_text;
 
 use crate::cli::security::CredentialArgs;
 use crate::cli::{CommandLine, Global};
+use crate::commands::import::redis::{PASSWORD_VARIABLE, Url};
 
 /// Whether `line` needs another connection than that of the shell.
 pub fn has_own_connection(line: &CommandLine) -> bool {
@@ -37,7 +39,19 @@ fn own_program() -> io::Result<PathBuf> {
 pub fn command(line: &CommandLine, shell: &Global) -> Command {
     let name = std::env::args_os().next().unwrap_or_else(|| "kvctl".into());
     let mut kvctl = Command::new(own_program().unwrap_or_else(|_| name.clone().into()));
-    kvctl.arg0(name).args(&line.words[1..]);
+    kvctl.arg0(name);
+    let source =
+        line.matches.subcommand_matches("import").and_then(|import| import.get_one::<PathBuf>("source"));
+    for word in &line.words[1..] {
+        // All users of the machine see the arguments of a process, but not its variables.
+        match source
+            .filter(|source| source.as_os_str() == word)
+            .and_then(|url| Url::of(url)?.split_password())
+        {
+            Some((url, password)) => kvctl.arg(url).env(PASSWORD_VARIABLE, OsString::from_vec(password)),
+            None => kvctl.arg(word),
+        };
+    }
     let format = shell.output.to_possible_value().expect("no format is hidden");
     kvctl.env("KV_OUTPUT", format.get_name()).env("KV_TIMEOUT", duration_to_text(shell.timeout));
     if names_cluster(line) {

@@ -3,14 +3,15 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_client::{Client, ClientError, Options};
-use quorate_types::KeyspaceId;
 use quorate_types::internal::{Cause, Scope};
+use quorate_types::{KeyspaceId, Version};
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Instruction, Output, Program, Reply};
+use quorate_wire::{CopyView, Instruction, Output, Program, ReplicaView, Reply};
 
 use super::local_keyspace::LocalKeyspace;
 use super::writes::Patience;
 use crate::clock::wall_ms;
+use crate::load::journal_key;
 
 /// The reply to `PEXPIRETIME` for a key that does not exist.
 pub(crate) const ABSENT: i64 = -2;
@@ -27,6 +28,10 @@ pub enum Failure {
     #[error(transparent)]
     Cluster(#[from] ClientError),
 }
+
+/// The version of a keyspace's journal, if it has one. Every commit changes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Commit(Option<Version>);
 
 /// A serial keyspace.
 #[derive(Clone)]
@@ -74,6 +79,23 @@ impl Transactions {
             Err(ClientError::Rejected { reason, .. }) if is_not_offered(reason.cause()) => Ok(false),
             ran => ran.map(|_| true),
         }
+    }
+
+    /// The last commit of the keyspace; `None` if the newest copy is not known to be committed.
+    /// Unlike a `Settle` request, this needs only the permission to read.
+    pub async fn last_commit(&self) -> Option<Commit> {
+        let Transactions::Cluster { client, keyspace, options } = self else { return None };
+        let body = RequestBody::Explain { keyspace: *keyspace, key: journal_key(*keyspace) };
+        let ResponseBody::Explain(found) = client.forward(body, options).await.ok()?.value else {
+            return None;
+        };
+        let has_newest = |replica: &&ReplicaView| match replica.copy {
+            CopyView::Present { version, .. } => Some(version) == found.winner,
+            CopyView::Absent => found.winner.is_none(),
+            _ => false,
+        };
+        (found.replicas.iter().filter(has_newest).count() * 2 > found.replicas.len())
+            .then_some(Commit(found.winner))
     }
 
     /// Runs `commands` as one transaction, at most once.

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_commands::{instruction, is_absent_token, transaction_start};
+use quorate_types::KeyspaceId;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_wire::{Instruction, KeyspaceSpec, Output, Reply};
 
@@ -134,6 +135,10 @@ pub(super) fn can_copy(entry: &Entry, value_bytes_max: usize) -> bool {
     !entry.is_lost
         && check_write(bytes, value_bytes_max).is_ok()
         && entry.record.version.timestamp.wall_ms() <= wall_ms() + AHEAD_MS_MAX
+}
+
+pub(crate) fn journal_key(keyspace: KeyspaceId) -> Bytes {
+    [&RESERVED_KEY_PREFIX[..], &[JOURNAL_TAG], &keyspace.0.to_be_bytes()].concat().into()
 }
 
 pub(crate) fn is_journal(key: &[u8]) -> bool {

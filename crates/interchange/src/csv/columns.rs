@@ -52,6 +52,11 @@ impl<'a> Columns<'a> {
         }
         let (key, mapping) = match (&options.key[..], &with_name[..]) {
             ([], _) if names == export::COLUMNS => (vec![0], Mapping::Export),
+            _ if names == export::COLUMNS => {
+                return Err(invalid(
+                    "it is an export, whose encodings and expiries would be lost; leave out --key and --value",
+                ));
+            }
             ([], &[value, key]) if is_called(&names[key], "key") => (vec![key], Mapping::Pair(value)),
             ([], &[key, value]) => (vec![key], Mapping::Pair(value)),
             ([], [_]) => {
@@ -79,10 +84,6 @@ impl<'a> Columns<'a> {
     pub(super) fn note(&self) -> Option<String> {
         match self.mapping {
             Mapping::Export | Mapping::Pair(_) => None,
-            _ if self.names == export::COLUMNS => Some(
-                "this is an export, whose expiries, base64 and apostrophes are only read without --key"
-                    .to_owned(),
-            ),
             _ => expiry::unused(self.names.iter().map(String::as_str)).filter(|_| self.expiry.is_none()),
         }
     }

@@ -17,7 +17,7 @@ use super::collection::parse_exported;
 use super::object::{Object, parse, text_of};
 use crate::entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value, checked_string, invalid};
 use crate::expiry;
-use crate::text::{listed, quoted};
+use crate::text::{TextOptions, listed, quoted};
 
 const FIELDS: [&str; 13] = [
     "key",
@@ -110,6 +110,21 @@ impl Listing {
     pub(super) fn flush(&mut self, sink: Sink<'_>) -> io::Result<()> {
         self.siblings.take().map_or(Ok(()), |(line, entry)| sink(line, Event::Entry(entry)))
     }
+}
+
+/// Refuses a line of a listing that would lose its encoding, expiry or siblings, because `options` take one field as its value.
+pub(super) fn check_value_is_plain(object: &Object<'_>, options: &TextOptions) -> Result<(), String> {
+    let has = |name: &str| object.json(name).is_some();
+    let has_expiry = has("expires_at_ms") || (has("expires_at") && is_wrapped(object));
+    let would_change = has("key64")
+        || has("siblings")
+        || object.json("type") == Some("\"sibling\"")
+        || matches!(object.json("encoding"), Some("\"base64\"" | "\"collection\""))
+        || (has_expiry && options.expiry.is_none());
+    if options.value.is_some() && would_change && object.names().all(|name| FIELDS.contains(&name)) {
+        return Err("it is a line of an export, whose encoding, expiry or siblings would be lost; leave out --key and --value".to_owned());
+    }
+    Ok(())
 }
 
 /// Whether key and values are objects that name their encoding.

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead};
 
-use super::listing::Listing;
+use super::listing::{Listing, check_value_is_plain};
 use super::object::{Object, parse, text_of};
 use super::records::{Record, Records};
 use super::{document, dynamodb, stores};
@@ -147,9 +147,13 @@ impl Reader<'_> {
             Shape::Records if options.key.is_empty() => {
                 return self.listing.on_line(line, &object, text, sink);
             }
-            Shape::Records => Event::of_record(document::entry(&object, text, options), text, || {
-                document::key(&object, options).ok().map(|keyed| keyed.key.into())
-            }),
+            Shape::Records => {
+                let read = check_value_is_plain(&object, options)
+                    .and_then(|()| document::entry(&object, text, options));
+                Event::of_record(read, text, || {
+                    document::key(&object, options).ok().map(|keyed| keyed.key.into())
+                })
+            }
             Shape::Object => Event::of_record(pair(&object), text, || object.names().next().map(Vec::from)),
             Shape::Etcd => {
                 Event::of_record(stores::etcd_entry(&object), text, || stores::etcd_key(&object).ok())
@@ -191,10 +195,11 @@ impl Reader<'_> {
 
     fn finish(mut self, sink: Sink<'_>) -> io::Result<()> {
         self.listing.flush(sink)?;
-        let mut note = |note: &str| sink(0, Event::Note(note.to_owned()));
         if self.seen.has_open_cursor {
-            note("the last page says that more follow, so this file has only a part of the keys")?;
+            let why = "the last page says that more follow, so this file has only a part of the keys; import all pages";
+            sink(0, Event::Incomplete(why.to_owned()))?;
         }
+        let mut note = |note: &str| sink(0, Event::Note(note.to_owned()));
         match (&self.options.expiry, self.shape) {
             _ if self.seen.with_field > 0 => Ok(()),
             (Some(expiry), _) => {

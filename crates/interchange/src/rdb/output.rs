@@ -17,20 +17,31 @@ use crate::stream::Row;
 /// A snapshot that is being written. It keeps all parts of one key in memory, because their number of elements comes first.
 pub struct Snapshot {
     digest: Digest<'static, u64, Table<16>>,
+    database: u64,
     parts: Vec<Value>,
     now_ms: u64,
     unreadable: Vec<Bytes>,
 }
 
 impl Snapshot {
-    /// Writes the beginning of a file whose keys are in `database`. The consumers of its streams count as seen at `now_ms`.
+    /// Writes the beginning of a file whose first keys are in `database`. The consumers of its streams count as seen at `now_ms`.
     pub fn begin(out: &mut dyn Write, database: u64, now_ms: u64) -> io::Result<Snapshot> {
         let mut snapshot =
-            Snapshot { digest: CRC.digest(), parts: Vec::new(), now_ms, unreadable: Vec::new() };
+            Snapshot { digest: CRC.digest(), database, parts: Vec::new(), now_ms, unreadable: Vec::new() };
         let mut header = [&b"REDIS0010"[..], &[DATABASE]].concat();
         put_number(&mut header, database);
         snapshot.put(out, &header)?;
         Ok(snapshot)
+    }
+
+    /// Puts the keys that follow into `database`.
+    pub fn select(&mut self, out: &mut dyn Write, database: u64) -> io::Result<()> {
+        if std::mem::replace(&mut self.database, database) == database {
+            return Ok(());
+        }
+        let mut item = vec![DATABASE];
+        put_number(&mut item, database);
+        self.put(out, &item)
     }
 
     /// Adds a key, or its next part. One that Redis can't hold gives an error of the kind `InvalidData`.

@@ -23,6 +23,7 @@ struct Found {
     rejected: Vec<(u64, String, String)>,
     rejected_keys: Vec<bytes::Bytes>,
     notes: Vec<String>,
+    gaps: Vec<String>,
 }
 
 /// Reads `bytes` in pieces of seven, so that every item crosses the end of a buffer in some test.
@@ -36,6 +37,7 @@ fn read(reader: Reader, bytes: impl AsRef<[u8]>, options: &TextOptions) -> io::R
                 found.rejected_keys.extend(key);
             }
             Event::Note(note) => found.notes.push(note),
+            Event::Incomplete(why) => found.gaps.push(why),
             _ => {}
         }
         Ok(())

@@ -21,7 +21,8 @@ fn an_export_of_etcd_is_decoded_and_a_key_with_a_lease_is_rejected() {
         assert!(found.rejected_keys == ["b"] && found.rejected[0].1.contains("lease"));
     }
     let note = |text: String| read(json::read, text, &columns("", "")).unwrap().notes.concat();
-    assert!(note(file(keys, r#""more":true,"#)).contains("only a part"));
+    let page = read(json::read, file(keys, r#""more":true,"#), &columns("", "")).unwrap();
+    assert!(page.gaps[0].contains("only a part"));
     assert!(note(file(r#"{"key":"YQ=="}"#, "")).contains("--keys-only"));
     assert!(refusal(json::read, &file(keys, "")[..100], &columns("", "")).contains("incomplete"));
 }
@@ -84,7 +85,7 @@ fn items_of_dynamodb_become_plain_json() {
         [entry("u", export.trim())]
     );
     let page = format!(r#"{{"Items":[{item}],"LastEvaluatedKey":{{"pk":{{"S":"u"}}}}}}"#);
-    assert!(read(json::read, page, &options).unwrap().notes[0].contains("only a part"));
+    assert!(read(json::read, page, &options).unwrap().gaps[0].contains("only a part"));
     let deep = format!(r#"{{"Item":{{"pk":{}{}}}}}"#, r#"{"L":["#.repeat(500), "]}".repeat(500));
     assert!(read(json::read, deep, &options).unwrap().rejected[0].1.contains("depth_max"));
 }

@@ -196,3 +196,28 @@ fn an_expiry_is_read_in_its_unit_or_rejected() {
     assert_eq!(found.entries, [Entry::new("a", [Value::new("1", Some(1_893_456_000_000))])]);
     assert!(found.rejected[0].1.contains("seconds instead of milliseconds"));
 }
+
+#[test]
+fn no_record_of_an_export_is_changed_by_naming_its_key_and_value() {
+    let entries = [
+        entry("plain", "text"),
+        entry("binary", b"\xff"),
+        entry(b"\xff", "text"),
+        Entry::new("expiring", [Value::new("text", Some(1_893_456_000_000))]),
+        Entry::new("siblings", [Value::new("1", None), Value::new("2", None)]),
+    ];
+    let (mut lines, mut table) = (Vec::new(), Vec::new());
+    for entry in &entries {
+        json::write(&mut lines, entry).unwrap();
+    }
+    let mut options = columns("key", "value");
+    let found = read(json::read, &lines, &options).unwrap();
+    assert_eq!((&found.entries[..], found.rejected.len()), (&entries[..1], 4));
+    assert!(found.rejected.iter().all(|(_, reason, _)| reason.contains("leave out --key")));
+    csv::write_header(&mut table, ',').unwrap();
+    csv::write(&mut table, ',', &entries[0]).unwrap();
+    assert!(refusal(csv::read, table, &options).contains("leave out --key"));
+
+    options.expiry = Some(Expiry::At("expires_at_ms".to_owned()));
+    assert_eq!(read(json::read, &lines, &options).unwrap().entries[1], entries[3]);
+}

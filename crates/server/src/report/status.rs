@@ -118,6 +118,11 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     sums.extend(conditions::figures(state));
     let needs_restart = state.security.needs_restart.lock().clone();
     sums.extend(needs_restart.iter().map(|path| LabelledFigure::NeedsRestart.entry(path, 1)));
+    let resp = &state.settings.at_start().resp;
+    for (name, number) in resp.databases.all(&resp.keyspace).iter().zip(0..) {
+        // `SELECT` refuses a database whose keyspace belongs to an earlier one.
+        sums.entry(format!("database:{name}")).or_insert(number);
+    }
     for keyspace in state.keyspaces(&state.info.topology()) {
         let sum = |counts: fn(&ShardStatus) -> &[(quorate_types::KeyspaceId, u64)]| {
             parts.iter().flat_map(counts).filter(|(id, _)| *id == keyspace.id).map(|(_, count)| count).sum()
