@@ -22,12 +22,12 @@ use crate::usage::RESULT_BYTES_MAX;
 /// A consumer that finds nothing is noted as seen only this often. Each write of a stream wakes its waiters, so otherwise they
 /// would wake each other without end.
 const SEEN_INTERVAL_MS: u64 = 1_000;
-/// The size of the entries that a read without `COUNT` returns at most. The rest of a reply is for the names of the streams.
+/// The size of the entries that `XREADGROUP` without `COUNT` returns at most. The rest of a reply is for the names of the streams.
 const PORTION_BYTES_MAX: usize = RESULT_BYTES_MAX - (64 << 10);
 /// About what a pending entry takes in pages, besides twice the names of its group and consumer.
 const PENDING_BYTES: usize = 64;
 
-/// Ends a read without `COUNT` before it is too large for a small run. Its client asks again, and gets the following entries.
+/// Ends an `XREADGROUP` without `COUNT` before it is too large for a small run. Its client asks again, and gets the following entries.
 struct Portion {
     bytes_left: usize,
     entries_left: usize,
@@ -177,7 +177,6 @@ fn read(args: &Args<'_>, options: Options, database: &mut Database) -> Outcome {
         _ => Ok(Id::parse(id)?),
     })?;
     let (mut found, mut budget) = (Vec::new(), Budget::new(&database.run));
-    let mut portion = Portion::new(options, usize::MAX);
     for (key, id) in options.keys(args).zip(&ids) {
         let stream = open(database, key)?;
         let (positions, mut entries) = (options.positions_after(&stream, *id), Vec::new());
@@ -185,9 +184,6 @@ fn read(args: &Args<'_>, options: Options, database: &mut Database) -> Outcome {
             continue;
         }
         for entry in stream.entries(positions).map(Entry::reply) {
-            if !portion.admits(&entry, &entries) {
-                break;
-            }
             entries.push(budget.admit(entry)?);
         }
         found.push((bulk(key), Reply::Array(entries)));

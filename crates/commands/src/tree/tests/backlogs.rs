@@ -183,14 +183,13 @@ fn a_scan_continues_in_an_environment_that_shares_the_cursors() {
 }
 
 #[test]
-fn a_read_of_a_stream_without_count_stops_before_its_reply_is_too_large() {
+fn without_count_only_a_consumer_stops_before_its_reply_is_too_large() {
     let mut keyspace = Keyspace::new(1_024);
     keyspace.call("XGROUP CREATE s g 0 MKSTREAM");
     for _ in 0..12 {
         keyspace.call(&format!("XADD s * f {}", "v".repeat(1_000_000)));
     }
     for (line, len) in [
-        ("XREAD STREAMS s 0", 8),
         ("XREAD STREAMS s 1000-7", 4),
         ("XREADGROUP GROUP g c STREAMS s >", 8),
         ("XREADGROUP GROUP g c STREAMS s >", 4),
@@ -198,7 +197,7 @@ fn a_read_of_a_stream_without_count_stops_before_its_reply_is_too_large() {
     ] {
         assert_eq!(len_of(&keyspace.call(line)), len, "{line}");
     }
-    for line in ["XRANGE s - +", "XREAD COUNT 99 STREAMS s 0"] {
+    for line in ["XRANGE s - +", "XREAD STREAMS s 0", "XREAD COUNT 99 STREAMS s 0"] {
         assert_eq!(len_of(&keyspace.call_large(line)), 12, "{line}");
     }
 }
