@@ -66,7 +66,7 @@ pub(crate) const BUILTINS: &[Builtin] = builtins! {
     "flushall" Write Rights::WRITE, NONE [InScripts, SerialPrograms, FindsKeys], Flush, protocol 8;
     "flushdb" Write Rights::WRITE, NONE [InScripts, SerialPrograms, FindsKeys], Flush, protocol 8;
     "info" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "keys" Read Rights::READ, NONE [InScripts, SerialPrograms, FindsKeys], ListKeys, protocol 7;
+    "keys" Read Rights::READ, NONE [InScripts, SerialPrograms], ListKeys, protocol 7;
     "kv.expect" Read Rights::READ, ONE [FromTools], Expect, protocol 9;
     // It can write the pages of any collection.
     "kv.load" Write Rights::WRITE.with(Rights::OPERATE), ONE [FromTools, SerialPrograms], LoadRecord, protocol 7;

@@ -39,7 +39,10 @@ pub use self::eviction::{Offer, Size};
 pub(crate) use self::finish::flat_bytes_max;
 use self::keys::Keys;
 use self::listing::Window;
-pub use self::listing::{check_flush, listed_keys_max, listed_prefix};
+pub use self::listing::{
+    KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, check_flush, is_keys_command, listed_bytes, listed_keys_max,
+    listed_pattern,
+};
 pub use self::watches::{flushed_in_token, is_absent_token, transaction_start};
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};

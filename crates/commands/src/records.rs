@@ -104,9 +104,9 @@ pub trait Records: Debug + Send + Sync {
         self.get(key).map(Stored::summary)
     }
 
-    /// What a scan for the keys with `prefix` has found from the token `from` on, in the order of the ring, and further keys with that
-    /// prefix which the records may lack. `None` if there was no such scan.
-    fn keys_with_prefix(&self, _from: Token, _prefix: &[u8]) -> Option<(&[Bytes], Vec<Bytes>)> {
+    /// What the [scan](crate::listed_pattern) for `pattern` has found from the token `from` on, and further keys which the records may
+    /// lack. Some of them may not match. `None` if there was no such scan.
+    fn listed_keys(&self, _from: Option<Token>, _pattern: &[u8]) -> Option<(&[Bytes], Vec<Bytes>)> {
         None
     }
 

@@ -47,7 +47,7 @@ impl Accessed {
             self.body,
             ResponseBody::Read(
                 ReadOutcome::Found { .. } | ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }
-            ) | ResponseBody::Page(PageOutcome::Page { .. })
+            ) | ResponseBody::Page(PageOutcome::Page { .. } | PageOutcome::WithFurther { .. })
         )
     }
 }

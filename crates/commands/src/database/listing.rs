@@ -1,4 +1,4 @@
-//! The commands of a script or a transaction that concern all keys: `KEYS`, `SCAN`, `DBSIZE`, `RANDOMKEY` and `FLUSHDB`.
+//! `KEYS`, and the other commands on all keys if a script or a transaction has them: `SCAN`, `DBSIZE`, `RANDOMKEY` and `FLUSHDB`.
 //!
 //! The runner has to scan the records for them. The list that it lacks is a guess like any other: a reserved key stands for it, and
 //! the run is repeated when the scan has ended. A scan stops after [`listed_keys_max`] keys, so it gives a *window* of the ring.
@@ -11,12 +11,12 @@ use quorate_types::Token;
 use quorate_types::collection::type_name;
 use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_wire::{ExpiryRequest, Reply};
+use quorate_wire::{ExpiryRequest, Instruction, Program, Reply};
 
 use super::Database;
 use crate::allowance::Allowance;
 use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
-use crate::error::Error;
+use crate::error::{Code, Error};
 use crate::glob::{self, PATTERN_TOO_SLOW};
 use crate::records::{Guess, Need};
 use crate::scan_arguments::{Cursor, SCAN_COUNT_DEFAULT, ScanArguments};
@@ -25,16 +25,37 @@ use crate::usage::RECORD_BYTES;
 /// The limit `serial_keys_listed_max`, for small runs.
 const LISTED_KEYS_MAX: usize = 10_000;
 const TAG: u8 = b'l';
+/// The limit `keys_listed_max`: the size of the reply to `KEYS`. It holds a million names of 64 bytes.
+pub const KEYS_REPLY_BYTES_MAX: usize = 72 << 20;
+/// The reply to a `KEYS` that exceeds it.
+pub const KEYS_REPLY_TOO_LARGE: Error = Error::fixed(
+    Code::Unsupported,
+    "KEYS returns at most 75497472 bytes of keys (keys_listed_max), and there are more. Use SCAN with MATCH.",
+)
+.with_limit(Limit::KeysListed);
+
+/// What `key` takes of [`KEYS_REPLY_BYTES_MAX`].
+pub fn listed_bytes(key: &[u8]) -> usize {
+    let digits = key.len().max(1).ilog10() as usize + 1;
+    "$\r\n\r\n".len() + digits + key.len()
+}
+
+/// Whether `program` is a `KEYS` outside any script or transaction.
+pub fn is_keys_command(program: &Program) -> bool {
+    matches!(&program.instructions[..], [Instruction::Command(buffer, spans)] if Args::new(buffer, 0, spans).is(0, "KEYS"))
+}
 
 /// The number of keys beyond which a scan stops.
 pub fn listed_keys_max(allowance: Option<Allowance>) -> usize {
     allowance.map_or(0, |allowance| allowance.bytes / RECORD_BYTES).max(LISTED_KEYS_MAX)
 }
 
-/// If the guess `key` stands for a scan: the token at which that begins, and the prefix of its keys.
-pub fn listed_prefix(key: &Bytes) -> Option<(Token, Bytes)> {
-    let (from, prefix) = key.strip_prefix(&RESERVED_KEY_PREFIX)?.strip_prefix(&[TAG])?.split_first_chunk()?;
-    Some((Token(u64::from_be_bytes(*from)), key.slice_ref(prefix)))
+/// If the guess `key` stands for a scan: the token at which that begins, and the pattern of its keys. A scan without a token is of use
+/// only if it finds all keys, so it may list them in any order.
+pub fn listed_pattern(key: &Bytes) -> Option<(Option<Token>, Bytes)> {
+    let (has_start, rest) = key.strip_prefix(&RESERVED_KEY_PREFIX)?.strip_prefix(&[TAG])?.split_first()?;
+    let (from, pattern) = rest.split_first_chunk()?;
+    Some(((*has_start == 1).then_some(Token(u64::from_be_bytes(*from))), key.slice_ref(pattern)))
 }
 
 /// Checks the arguments of `FLUSHDB` or `FLUSHALL`.
@@ -43,10 +64,10 @@ pub fn check_flush(args: &Args<'_>) -> Result<(), &'static str> {
     is_valid.then_some(()).ok_or(SYNTAX_ERROR)
 }
 
-/// The keys with a prefix that may exist in a part of the ring.
+/// The keys that may exist in a part of the ring. Those that match a pattern are among them.
 #[derive(Debug)]
 pub(super) struct Window {
-    prefix: Bytes,
+    pattern: Bytes,
     from: Token,
     /// The place at which the next window begins, unless this one reaches the end of the ring.
     until: Option<Token>,
@@ -60,7 +81,7 @@ impl Database {
         if args.len() != 2 {
             return Err(wrong_arity("keys"));
         }
-        let mut found = self.load_matching(args.at(1), "Use SCAN")?;
+        let mut found = self.matching(args.at(1), "Use SCAN")?;
         found.sort_unstable();
         Ok(Reply::Array(found.into_iter().map(Reply::Bulk).collect()))
     }
@@ -72,7 +93,7 @@ impl Database {
             return Err(unsupported("flushing a protected keyspace", "use `kvctl truncate NAME --force`"));
         }
         self.has_flushed = true;
-        for name in self.load_matching(b"*", "Send FLUSHDB on its own")? {
+        for name in self.matching(b"*", "Send FLUSHDB on its own")? {
             self.open(&name, Need::Summary)?.write(None, ExpiryRequest::Never);
             self.count_key(&name);
         }
@@ -93,7 +114,7 @@ impl Database {
         {
             return Ok(Reply::count(count + used().filter(|(_, key)| key.value.is_some()).count() as u64));
         }
-        let window = self.window(Token(0), b"")?;
+        let window = self.window(Some(Token(0)), b"*")?;
         let count = self.existing(&window).count() as u128;
         Ok(Reply::count(window.until.map_or(count, |until| (count << u64::BITS) / u128::from(until.0))))
     }
@@ -105,7 +126,7 @@ impl Database {
         }
         let mut next = Some(Token(0));
         while let Some(from) = next {
-            let window = self.window(from, b"")?;
+            let window = self.window(Some(from), b"*")?;
             let names: Vec<_> = self.existing(&window).collect();
             if let Some(at) = self.keyless.random().checked_rem(names.len() as u64) {
                 return Ok(Reply::Bulk(names[at as usize].clone()));
@@ -122,12 +143,13 @@ impl Database {
         }
         let ScanArguments { cursor, pattern, count, type_name: wanted_type } = ScanArguments::parse(args)?;
         let pattern = pattern.unwrap_or("*".into());
-        let (from, prefix) =
-            (Cursor::START.place(cursor.unwrap_or(Cursor::START).from), glob::literal_prefix(&pattern));
+        let from = Cursor::START.place(cursor.unwrap_or(Cursor::START).from);
+        // With the whole pattern, one call could hold up the keyspace until all keys are examined.
+        let with_prefix = [glob::literal_prefix(&pattern), b"*"].concat();
         // A scan need not return the keys that were created after its first call, so its further calls share a window.
         let continues = |window: &Arc<Window>| {
             cursor.is_some()
-                && window.prefix == prefix
+                && window.pattern == with_prefix
                 && window.from <= from
                 && window.until.is_none_or(|end| from < end)
         };
@@ -135,7 +157,7 @@ impl Database {
             .scanned
             .take()
             .filter(continues)
-            .map_or_else(|| self.window(from, prefix).map(Arc::new), Ok)?;
+            .map_or_else(|| self.window(Some(from), &with_prefix).map(Arc::new), Ok)?;
         self.scanned = Some(Arc::clone(&window));
         let rest = &window.keys[window.keys.partition_point(|(place, _)| *place < from)..];
         // A script that returns its cursor to the client scans for each page, so pages are not small. They end between two places.
@@ -158,16 +180,16 @@ impl Database {
         Ok(Reply::Array(vec![Reply::Bulk(next.to_string().into()), Reply::Array(found)]))
     }
 
-    /// Loads the summaries of all keys that match `pattern`, and returns their names. `advice` is for the error if they are too many.
-    fn load_matching(&mut self, pattern: &[u8], advice: &str) -> Result<Vec<Bytes>, Error> {
-        let window = self.window(Token(0), glob::literal_prefix(pattern))?;
+    /// The names of all keys that match `pattern`. `advice` is for the error if they are too many.
+    fn matching(&mut self, pattern: &[u8], advice: &str) -> Result<Vec<Bytes>, Error> {
+        let window = self.window(None, pattern)?;
         if window.until.is_some() {
             return Err(too_many_keys(advice));
         }
         let (mut found, mut steps) = (Vec::new(), self.run.work_max(glob::STEPS_MAX));
         for (_, name) in window.keys {
             if glob::matches_within(pattern, &name, &mut steps).ok_or(PATTERN_TOO_SLOW)?
-                && self.open(&name, Need::Summary)?.value.is_some()
+                && self.is_listed_key_live(&name)
             {
                 found.push(name);
             }
@@ -175,11 +197,14 @@ impl Database {
         Ok(found)
     }
 
-    /// The window that begins at the place `from`. It is empty if the runner has yet to scan it.
-    fn window(&mut self, from: Token, prefix: &[u8]) -> Result<Window, Error> {
+    /// The window that begins at the place `start`, as in [`listed_pattern`]. It is empty if the runner has yet to scan it.
+    fn window(&mut self, start: Option<Token>, pattern: &[u8]) -> Result<Window, Error> {
         let records = &self.run.records;
-        let (scanned, known) = records.keys_with_prefix(from, prefix).unwrap_or_else(|| {
-            let key = [&RESERVED_KEY_PREFIX[..], &[TAG], &from.0.to_be_bytes(), prefix].concat();
+        let from = start.unwrap_or(Token(0));
+        let (scanned, known) = records.listed_keys(start, pattern).unwrap_or_else(|| {
+            let key =
+                [&RESERVED_KEY_PREFIX[..], &[TAG, start.is_some().into()], &from.0.to_be_bytes(), pattern]
+                    .concat();
             self.guessed.push(Guess::of_value(key.into()));
             (&[], Vec::new())
         });
@@ -190,7 +215,7 @@ impl Database {
         if until.is_some_and(|until| until <= from) {
             return Err(too_many_keys("Use a longer prefix"));
         }
-        let names = self.keys.names_with_prefix(prefix).chain(scanned).chain(&known);
+        let names = self.keys.names_with_prefix(glob::literal_prefix(pattern)).chain(scanned).chain(&known);
         let mut keys: Vec<_> = names
             .filter(|name| !name.starts_with(&RESERVED_KEY_PREFIX))
             .map(|name| (place(name), name.clone()))
@@ -198,7 +223,7 @@ impl Database {
             .collect();
         keys.sort_unstable();
         keys.dedup();
-        Ok(Window { prefix: Bytes::copy_from_slice(prefix), from, until, keys })
+        Ok(Window { pattern: Bytes::copy_from_slice(pattern), from, until, keys })
     }
 
     fn existing<'w>(&self, window: &'w Window) -> impl Iterator<Item = &'w Bytes> {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quorate_coordinator::machine::ClientWrite;
 use quorate_coordinator::{
-    ClientChange, ClientPage, Environment, Head, KeyId, Liveness as _, Owner, RecordPart, RunnerTicket,
-    WriteVersion,
+    ClientChange, ClientPage, ClientRange, Environment, Head, KeyId, Liveness as _, Owner, RecordPart,
+    RunnerTicket, WriteVersion,
 };
 use quorate_serial::{Access, journal_key};
 use quorate_types::{
@@ -101,11 +101,15 @@ impl Requests {
     }
 
     fn start_scan(&mut self, cx: &Context, ticket: RunnerTicket, scan: RequestBody) -> Result<(), Refusal> {
+        let owner = Owner::Runner(ticket);
+        let deadline = cx.now.mono + TIMEOUT + 3 * cx.peers.detector().distance_max();
+        if let RequestBody::Range(page) = scan {
+            self.begin_range(cx, ClientRange::new(owner, page, deadline));
+            return Ok(());
+        }
         let RequestBody::Scan { keyspace, partition, start, limit, level, scope } = scan else {
-            unreachable!("a scanner sends only scans")
+            unreachable!("a scanner sends only scans and ranges")
         };
-        let (owner, deadline) =
-            (Owner::Runner(ticket), cx.now.mono + TIMEOUT + 3 * cx.peers.detector().distance_max());
         self.begin_page(
             cx,
             ClientPage { owner, keyspace, partition, start, scope: Some(scope), limit, level, deadline },

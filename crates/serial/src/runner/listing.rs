@@ -1,55 +1,91 @@
-//! Scans the records for the keys with some prefixes, when programs call `KEYS` or `SCAN`.
+//! Scans the records for the keys that match some patterns, when programs call `KEYS` or `SCAN`.
 //!
-//! A scan asks every partition, however few keys it finds. So one scan serves all prefixes that a run has guessed for one token.
+//! A scan asks every partition, however few keys it finds. So one scan serves all patterns that a run has guessed for one token.
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use quorate_commands::{Allowance, listed_keys_max};
+use bytes::{Bytes, BytesMut};
+use quorate_commands::{
+    Allowance, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, glob, listed_bytes, listed_keys_max,
+};
 use quorate_types::{KeyspaceId, PageStart, Refusal, Timestamp, Token};
-use quorate_wire::WorkResult;
+use quorate_wire::internal::ScanOrder;
+use quorate_wire::{Output, Scanner, WorkResult};
 
 use super::RunnerEffect;
 use super::host::Tickets;
 use super::key_scan::KeyScan;
+use super::step::executed;
 
 /// As much as one request may read in a small run.
 const FOUND_BYTES_MAX: usize = 32 << 20;
 
-/// The keys that begin with each prefix, in the order of the ring.
+/// Names share buffers of this size, because a short one is smaller than an allocation of its own.
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// The keys that match each pattern, in the order of the scan.
 pub(super) type Listed = BTreeMap<Bytes, Vec<Bytes>>;
+
+/// What limits the names that a scan keeps.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum NameRoom {
+    SmallRun,
+    LargeRun(Allowance),
+    /// The size of the reply to `KEYS`.
+    KeysReply,
+}
 
 #[derive(Debug)]
 pub(super) struct Listing {
-    /// The keys that stand for the prefixes among the guesses.
+    /// The keys that stand for the patterns among the guesses.
     pub(super) guesses: Vec<Bytes>,
-    /// Where the scan begins.
-    pub(super) from: Token,
+    /// Where the scan begins, if it must follow the ring.
+    pub(super) from: Option<Token>,
     /// The latest expiry of a key that it has left out, or 0.
     pub(super) expired_ms: u64,
     pub(super) scan: KeyScan,
     found: Listed,
+    buffer: BytesMut,
     found_bytes: usize,
-    allowance: Option<Allowance>,
+    room: NameRoom,
+    /// The steps that matching may still take.
+    match_steps: usize,
 }
 
 impl Listing {
-    /// The scan for `guesses`, each with its prefix, if there are any.
+    /// The scan for `guesses`, each with its pattern, if there are any.
     pub(super) fn new(
         keyspace: KeyspaceId,
-        from: Token,
+        from: Option<Token>,
         guesses: Vec<(Bytes, Bytes)>,
-        allowance: Option<Allowance>,
+        room: NameRoom,
     ) -> Option<Listing> {
         let (guesses, found): (_, Listed) =
-            guesses.into_iter().map(|(guess, prefix)| (guess, (prefix, Vec::new()))).unzip();
-        let (first, last) = (found.keys().next()?, found.keys().next_back()?);
-        let mut scan = KeyScan::new(keyspace, 1_000, from.partition().0.into(), PageStart::At(from));
-        scan.scanner.query.prefix = first.slice(..first.iter().zip(last).take_while(|(a, b)| a == b).count());
-        Some(Listing { guesses, from, expired_ms: 0, scan, found, found_bytes: 0, allowance })
+            guesses.into_iter().map(|(guess, pattern)| (guess, (pattern, Vec::new()))).unzip();
+        let prefixes = || found.keys().map(|pattern| pattern.slice_ref(glob::literal_prefix(pattern)));
+        let first = prefixes().min()?;
+        let shared = first.iter().zip(&prefixes().max()?).take_while(|(a, b)| a == b).count();
+        let start = from.unwrap_or(Token(0));
+        let mut scan = KeyScan::new(keyspace, 1_000, start.partition().0.into(), PageStart::At(start));
+        scan.scanner.query.prefix = first.slice(..shared);
+        if from.is_none() && shared > 0 {
+            scan.scanner = Scanner::resume(scan.scanner.query.clone(), ScanOrder::KeysIfOrdered, None);
+        }
+        let buffer = BytesMut::with_capacity(BUFFER_BYTES);
+        Some(Listing {
+            guesses,
+            from,
+            expired_ms: 0,
+            scan,
+            found,
+            buffer,
+            found_bytes: 0,
+            room,
+            match_steps: glob::STEPS_MAX,
+        })
     }
 
-    /// Asks for further pages. Returns the keys at the end, or as soon as they are too many for each prefix. It leaves out the
+    /// Asks for further pages. Returns the keys at the end, or as soon as they are too many for each pattern. It leaves out the
     /// records up to the time `flushed`, which replicas may still have, and the keys that have expired at the run's `wall_ms`.
     pub(super) fn poll(
         &mut self,
@@ -70,13 +106,10 @@ impl Listing {
                 }
             }
         }
-        if let Some(allowance) = self.allowance.filter(|allowance| self.found_bytes > allowance.bytes) {
-            return Some(Err(WorkResult::Refused(allowance.memory_error().into())));
-        } else if self.allowance.is_none() && self.found_bytes > FOUND_BYTES_MAX {
-            let what = "listing keys in a script or transaction, if they are too large together (serial_read_bytes_max); use SCAN on its own".into();
-            return Some(Err(WorkResult::Refused(Refusal::Unsupported { what })));
+        if let Some(failure) = self.excess() {
+            return Some(Err(failure));
         }
-        let keys_max = listed_keys_max(self.allowance);
+        let keys_max = self.keys_max();
         if self.scan.has_ended() || self.found.values().all(|keys| keys.len() > keys_max) {
             return Some(Ok(std::mem::take(&mut self.found)));
         }
@@ -84,11 +117,42 @@ impl Listing {
         None
     }
 
+    fn keys_max(&self) -> usize {
+        match self.room {
+            NameRoom::SmallRun => listed_keys_max(None),
+            NameRoom::LargeRun(allowance) => listed_keys_max(Some(allowance)),
+            NameRoom::KeysReply => usize::MAX,
+        }
+    }
+
+    /// The result of its requests if the names exceed their room.
+    fn excess(&self) -> Option<WorkResult> {
+        match self.room {
+            NameRoom::SmallRun => (self.found_bytes > FOUND_BYTES_MAX).then(|| {
+                let what = "listing keys, if they are too large together (serial_read_bytes_max); use SCAN on its own".into();
+                WorkResult::Refused(Refusal::Unsupported { what })
+            }),
+            NameRoom::LargeRun(allowance) => {
+                (self.found_bytes > allowance.bytes).then(|| WorkResult::Refused(allowance.memory_error().into()))
+            }
+            NameRoom::KeysReply => (self.found_bytes > KEYS_REPLY_BYTES_MAX)
+                .then(|| executed(Output::Aborted(KEYS_REPLY_TOO_LARGE.to_string()))),
+        }
+    }
+
     fn add(&mut self, key: &[u8]) {
-        let lists = self.found.iter_mut().filter(|(prefix, _)| key.starts_with(prefix));
-        for (_, keys) in lists.filter(|(_, keys)| keys.len() <= listed_keys_max(self.allowance)) {
-            keys.push(Bytes::copy_from_slice(key));
-            self.found_bytes += key.len() + size_of::<Bytes>();
+        let keys_max = self.keys_max();
+        for (pattern, keys) in self.found.iter_mut().filter(|(_, keys)| keys.len() <= keys_max) {
+            self.match_steps += glob::STEPS_PER_KEY_BYTE * key.len();
+            // A key stays if its pattern is too slow for this thread, because the command matches each key again.
+            if glob::matches_within(pattern, key, &mut self.match_steps) != Some(false) {
+                self.buffer.extend_from_slice(key);
+                keys.push(self.buffer.split().freeze());
+                self.found_bytes += match self.room {
+                    NameRoom::KeysReply => listed_bytes(key),
+                    NameRoom::SmallRun | NameRoom::LargeRun(_) => key.len() + size_of::<Bytes>(),
+                };
+            }
         }
     }
 }

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Allowance, Guess, Need, Stored, listed_prefix};
+use quorate_commands::{Allowance, Guess, Need, Stored, listed_pattern};
 use quorate_types::{KeyspaceId, Mono, Now, Refusal, Timestamp, mutant};
 use quorate_wire::WorkResult;
 use quorate_wire::internal::ResponseBody;
 
 use super::host::Tickets;
 use super::kept::cached_bytes;
-use super::listing::Listing;
+use super::listing::{Listing, NameRoom};
 use super::room::{Demand, Room};
 use super::step::Attempt;
 use super::view::View;
@@ -32,8 +32,8 @@ const AHEAD_BYTES_MAX: usize = 1 << 20;
 /// A read that an overloaded or starting shard has refused is tried again after this time, a limited number of times in a row.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 const RETRIES_MAX: u32 = 25;
-/// The prefixes that one scan looks for. The others, and those for another token, are guessed again.
-const PREFIXES_MAX: usize = 256;
+/// The patterns that one scan looks for. The others, and those for another token, are guessed again.
+const PATTERNS_MAX: usize = 256;
 
 /// The records that a run asks for.
 #[derive(Debug, Default)]
@@ -71,8 +71,10 @@ pub(super) struct Reads {
     ahead_bytes_left: Option<usize>,
     /// What is needed of each key. Several requests may have guessed one key.
     demands: BTreeMap<Bytes, Demand>,
-    /// The scan for the guesses that stand for all keys with a prefix.
+    /// The scan for the guesses that stand for all keys that match a pattern.
     listing: Option<Listing>,
+    /// Whether the run is the large one of a `KEYS`, which only `keys_listed_max` limits.
+    pub(super) is_keys_command: bool,
     window: usize,
     pub(super) room: Room,
     retry_at: Option<Mono>,
@@ -90,22 +92,26 @@ impl Reads {
 
     /// Begins to read, in the order of the guesses, so that the first request is served first.
     pub(super) fn begin(&mut self, keyspace: KeyspaceId, wanted: Wanted) {
-        let (mut prefixes, mut start) = (BTreeMap::new(), None);
+        let (mut patterns, mut start) = (BTreeMap::new(), None);
         for (at, Guess { key, need }) in wanted.guessed.into_iter().enumerate() {
-            match listed_prefix(&key) {
-                Some((from, prefix))
-                    if prefixes.len() < PREFIXES_MAX && *start.get_or_insert(from) == from =>
+            match listed_pattern(&key) {
+                Some((from, pattern))
+                    if patterns.len() < PATTERNS_MAX && *start.get_or_insert(from) == from =>
                 {
-                    prefixes.insert(key, prefix);
+                    patterns.insert(key, pattern);
                 }
                 Some(_) => {}
                 None => self.queue(key, Demand { need, is_later: at >= wanted.first }),
             }
         }
         (self.ahead, self.ahead_bytes_left) = (wanted.ahead, None);
-        self.listing = start.and_then(|from| {
-            Listing::new(keyspace, from, prefixes.into_iter().collect(), self.room.allowance)
-        });
+        let room = match self.room.allowance {
+            None => NameRoom::SmallRun,
+            Some(_) if self.is_keys_command => NameRoom::KeysReply,
+            Some(allowance) => NameRoom::LargeRun(allowance),
+        };
+        self.listing =
+            start.and_then(|from| Listing::new(keyspace, from, patterns.into_iter().collect(), room));
         self.room.on_new_reads();
     }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{Need, Records, Stored, Summary};
+use quorate_commands::{Need, Records, Stored, Summary, glob};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Token, Version, mutant};
 use quorate_wire::Work;
@@ -71,8 +71,8 @@ pub(super) struct View {
     pub(super) own: OwnReads,
     /// The latest expiry of a key that the scans of the current run have left out, or 0.
     pub(super) expired_ms: u64,
-    /// The keys that the current run has found in the records, by the token and the prefix that it has looked for.
-    pub(super) listings: BTreeMap<Token, Listed>,
+    /// The keys that the current run has found in the records, by the token and the pattern that it has looked for.
+    pub(super) listings: BTreeMap<Option<Token>, Listed>,
     /// These two come from the node at the start of each run.
     hash_seed: u64,
     pub(super) is_protected: bool,
@@ -116,9 +116,10 @@ impl Records for View {
         self.is_protected
     }
 
-    fn keys_with_prefix(&self, from: Token, prefix: &[u8]) -> Option<(&[Bytes], Vec<Bytes>)> {
+    fn listed_keys(&self, from: Option<Token>, pattern: &[u8]) -> Option<(&[Bytes], Vec<Bytes>)> {
         // A write that the scan has missed was in the journal when the run began, and is there or newly stored now.
-        let listed = self.listings.get(&from)?.get(prefix)?;
+        let listed = self.listings.get(&from)?.get(pattern)?;
+        let prefix = glob::literal_prefix(pattern);
         let written =
             [&self.uncommitted, &self.unstored, &self.newly_stored].into_iter().flat_map(States::iter);
         let known = written.filter(|(key, state)| key.starts_with(prefix) && state.value.is_some());
@@ -286,9 +287,9 @@ mod tests {
         let (mut view, state) = (View::default(), Stored { value: Some("v".into()), ..Stored::default() });
         view.write(&["a1", "a2", "b"].map(|key| (key.into(), state.clone())));
         view.commit();
-        view.listings.insert(Token(0), [("a".into(), Vec::new())].into());
+        view.listings.insert(None, [("a*".into(), Vec::new())].into());
         assert!(view.on_stored(b"a1", None) && view.on_stored(b"b", None));
-        assert_eq!(view.keys_with_prefix(Token(0), b"a").unwrap().1, ["a2", "a1"]);
+        assert_eq!(view.listed_keys(None, b"a*").unwrap().1, ["a2", "a1"]);
     }
 
     #[test]
