@@ -1,11 +1,12 @@
-//! Finds the databases that `INFO` lists. Tools that copy data skip all others.
+//! Finds the databases that have keys. Tools that copy data skip those that `INFO` does not list, and `FLUSHALL` must not overlook one.
 //!
-//! A node estimates the keys of a database from its own copies. If it has none but the cluster may, it scans the database.
+//! For `DBSIZE` and `INFO keyspace`, the nodes add up their copies. Any other `INFO` waits for no peer, and estimates from the copies of
+//! its node. If these show no key but the cluster may have one, the database is scanned.
 //!
 //! Invariant: a database whose scan fails is listed, with 0 keys. So are those after it, so that `INFO` waits for one timeout only.
 
 use quorate_types::{Consistency, KeyspaceId, Mono, PARTITIONS};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::internal::{KeyCounts, RequestBody, ResponseBody};
 use quorate_wire::{LabelledFigure, NodeStatus};
 
 use crate::cluster::ClusterMap;
@@ -19,7 +20,7 @@ pub(crate) const PAGE_TIME_MS: u32 = 500;
 /// A scan ends after about so many keys.
 const COUNTED_KEYS: usize = 1_000;
 
-/// The counts of one `INFO`.
+/// The counts of one `INFO`, or of the databases that a `FLUSHALL` leaves out.
 #[derive(Debug, Default)]
 pub(crate) struct Census {
     counts: Vec<KeyCount>,
@@ -29,21 +30,28 @@ pub(crate) struct Census {
 }
 
 impl Census {
-    /// The census of a node with `status` that replaces `taken_over` others.
+    /// The census of a node with `status` that replaces `taken_over` others. `counted` is empty, or has a row for each database.
     pub(crate) fn new(
         sections: &Sections,
-        status: &NodeStatus,
+        (status, counted): (&NodeStatus, &[KeyCounts]),
         taken_over: usize,
         settings: &Settings,
         level: Option<Consistency>,
     ) -> Census {
         let mut census = Census { taken_over, ..Census::default() };
+        let ring = ring_of(settings);
         // A copy can also lag, but only for a short time. That is not worth a scan for each client that connects.
         let may_lag = sections.is_named("keyspace") && settings.about.names.len() > 1;
-        for &(database, ref name) in sections.databases.iter().filter(|_| sections.has("keyspace")) {
-            let (keys, expires) = estimated_keys(settings, name, status, taken_over);
+        for (at, &(database, ref name)) in
+            sections.databases.iter().enumerate().filter(|_| sections.has("keyspace"))
+        {
+            let total = totals(settings, name, status, counted.get(at));
+            let keys = ring.share(total.keys, taken_over);
             let is_partial = settings.cluster.is_some() || settings.about.partitions_of(name) < PARTITIONS;
-            if keys > 0 {
+            // With few keys, some nodes have no share and would scan. Their results add up only if all do.
+            let do_all_scan = may_lag && ring.count > 1 && total.keys < COUNTED_KEYS as u64;
+            if keys > 0 && !do_all_scan {
+                let expires = ring.share(total.expiring, taken_over).min(keys);
                 census.counts.push(KeyCount { database, keys, expires });
             } else if settings
                 .about
@@ -51,16 +59,17 @@ impl Census {
                 .get(name)
                 .is_some_and(|it| it.is_serial || is_partial || may_lag)
             {
-                let ring = settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
-                let wanted =
-                    ScanOptions { count: COUNTED_KEYS, ..ScanOptions::all(ScanReply::Count { estimate: 0 }) };
-                census.scans.push((
-                    database,
-                    Scan::new(KeyspaceId::of_name(name), settings.hash_seed, level, wanted, ring),
-                ));
+                census.scans.push((database, scan(settings, name, level, ring)));
             }
         }
         census
+    }
+
+    /// A scan of the whole ring for the keys of each database but the selected one.
+    pub(crate) fn of_other_databases(settings: &Settings) -> Census {
+        let scans =
+            settings.about.other_databases().map(|(name, _)| scan(settings, name, None, RingSections::WHOLE));
+        Census { scans: scans.enumerate().collect(), ..Census::default() }
     }
 
     /// The first pages of the next database; none if all are counted.
@@ -101,22 +110,38 @@ impl Census {
     }
 }
 
-/// Estimates, from the copies on this node, the number of live keys of `keyspace` in its part of the ring, and how many of them have
-/// an expiry.
-pub(crate) fn estimated_keys(
+fn scan(settings: &Settings, keyspace: &str, level: Option<Consistency>, ring: RingSections) -> Scan {
+    let wanted = ScanOptions { count: COUNTED_KEYS, ..ScanOptions::all(ScanReply::Count { estimate: 0 }) };
+    Scan::new(KeyspaceId::of_name(keyspace), settings.hash_seed, level, wanted, ring)
+}
+
+/// The division of the ring among the nodes.
+pub(crate) fn ring_of(settings: &Settings) -> RingSections {
+    settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections)
+}
+
+/// One copy of `keyspace`, from what the nodes have `counted`, or else from the copies in the `status` of this node.
+pub(crate) fn totals(
     settings: &Settings,
     keyspace: &str,
     status: &NodeStatus,
-    taken_over: usize,
-) -> (u64, u64) {
-    let sections = settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
-    let (covered, partitions) =
-        (sections.covered(taken_over) as u64, settings.about.partitions_of(keyspace) as u64);
-    let estimate = |copies: u64| (copies * covered).checked_div(partitions).unwrap_or(0);
+    counted: Option<&KeyCounts>,
+) -> KeyCounts {
+    if let Some(counted) = counted.filter(|counted| counted.partitions > 0) {
+        return counted.of_one_copy();
+    }
     let id = KeyspaceId::of_name(keyspace);
-    let held = status.keyspaces.iter().find(|held| held.id == id).map_or(0, |held| held.keys);
+    let (held, bytes) =
+        status.keyspaces.iter().find(|held| held.id == id).map_or((0, 0), |held| (held.keys, held.bytes));
     let [expiring, expired, reserved] =
         [LabelledFigure::KeysExpiring, LabelledFigure::KeysExpired, LabelledFigure::KeysReserved]
             .map(|figure| figure.of(status, keyspace).unwrap_or(0));
-    (estimate(held.saturating_sub(expired + reserved)), estimate(expiring.saturating_sub(expired)))
+    let own = KeyCounts {
+        partitions: settings.about.partitions_of(keyspace) as u64,
+        keys: held.saturating_sub(expired + reserved),
+        expiring: expiring.saturating_sub(expired),
+        bytes,
+        ..KeyCounts::default()
+    };
+    own.of_one_copy()
 }

@@ -63,7 +63,7 @@ fn stated_limits() -> Vec<String> {
     let (channels, patterns) = (count(&CHANNELS_MAX), count(&PATTERNS_MAX));
     vec![
         row("resp.output_bytes_max", size(limits.output_bytes_max)),
-        row("keys_listed_max", size(crate::scan::REPLY_BYTES_MAX)),
+        row("keys_listed_max", size(quorate_commands::KEYS_REPLY_BYTES_MAX)),
         row("transaction_size_max", format!("{per_change} commands, {}", size(TRANSACTION_BYTES_MAX))),
         row("change_commands_max", per_change + " |"),
         row("subscriptions_max", format!("{channels} channels, as many sharded ones, {patterns} patterns")),

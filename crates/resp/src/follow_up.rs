@@ -64,6 +64,8 @@ pub(crate) struct FollowUp {
     questions: usize,
     /// The elements of the reply to `EXEC` that are not written yet.
     elements: std::vec::IntoIter<Next>,
+    /// Whether the program has not started, because the other databases are checked for its `FLUSHALL`.
+    pub(crate) awaits_check: bool,
     /// Whether the client gets no reply.
     pub(crate) muted: bool,
     /// An estimate of its memory.
@@ -83,13 +85,22 @@ impl FollowUp {
             asked: None,
             questions: 0,
             elements,
+            awaits_check: false,
             muted: false,
             bytes,
         }
     }
 
-    /// Takes the reply of the program or of a question.
+    /// Takes the reply of the check, of the program or of a question.
     pub(crate) fn on_held(&mut self, HeldReply { encoded, output }: HeldReply) -> Next {
+        if std::mem::take(&mut self.awaits_check) {
+            let has_failed = encoded.starts_with(b"-");
+            return if has_failed {
+                Next::Encoded(encoded)
+            } else {
+                Next::Restart(self.form, self.program.clone())
+            };
+        }
         if let Some(question) = self.asked.take() {
             let reply = decode(&mut &encoded[..]).expect("the connection has encoded this reply");
             self.program.instructions.push(question.answer(reply));

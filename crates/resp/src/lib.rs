@@ -20,7 +20,7 @@
 //!
 //! # Not guaranteed
 //! - Atomicity of commands on several keys: each key is a request of its own.
-//! - An exact `DBSIZE` of a large store, or that `SCAN` returns each key once while keys change.
+//! - An exact `DBSIZE` of a large store while nodes are down or copies differ, or that `SCAN` returns each key once while keys change.
 //!
 //! Sources: the RESP specification and command reference (redis.io); recorded handshakes of client libraries.
 //!

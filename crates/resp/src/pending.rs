@@ -9,6 +9,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_commands::Reply;
+use quorate_types::KeyspaceId;
+use quorate_wire::internal::KeyCounts;
 use quorate_wire::{Executed, Publication};
 
 use crate::Proto;
@@ -77,6 +79,8 @@ pub(crate) enum Work {
     Status {
         reply: StatusReply,
         taken_over: usize,
+        /// What the nodes have counted before that, for [`StatusReply::keyspaces_to_count`].
+        counted: Vec<KeyCounts>,
         answer: Option<Box<quorate_wire::internal::ResponseBody>>,
     },
     /// A request to the driver that waits for earlier commands.
@@ -123,7 +127,25 @@ pub(crate) enum StatusReply {
     DbSize,
 }
 
+impl StatusReply {
+    /// The keyspaces whose keys the nodes must count for it, if `selected` is that of the connection.
+    pub(crate) fn keyspaces_to_count(&self, selected: KeyspaceId) -> Vec<KeyspaceId> {
+        match self {
+            StatusReply::DbSize => vec![selected],
+            StatusReply::Info(sections, _) if sections.is_named("keyspace") => {
+                sections.databases.iter().map(|(_, name)| KeyspaceId::of_name(name)).collect()
+            }
+            StatusReply::Info(..) => Vec::new(),
+        }
+    }
+}
+
 impl Work {
+    /// A request for the node's status that has not started.
+    pub(crate) fn status(reply: StatusReply) -> Work {
+        Work::Status { reply, taken_over: 0, counted: Vec::new(), answer: None }
+    }
+
     /// Bytes buffered for the reply.
     pub(crate) fn buffered_bytes(&self) -> usize {
         match self {

@@ -413,12 +413,7 @@ impl Pipeline {
                 }
             }
             Work::Status { .. } => self.on_status(id, body, context, effects),
-            Work::Flush(flush) => {
-                flush.on_response(&body);
-                if flush.result.is_some() {
-                    self.flow.remove_barrier();
-                }
-            }
+            Work::Flush(_) => self.on_flush_response(id, body, context, effects),
             _ => return,
         }
         if self.flow.has_barrier() {

@@ -20,7 +20,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Cursor, PATTERN_TOO_SLOW, glob};
+use quorate_commands::{
+    Cursor, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, PATTERN_TOO_SLOW, glob, listed_bytes,
+};
 use quorate_types::collection::type_name;
 use quorate_types::internal::{KeyRange, Limit};
 use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
@@ -39,8 +41,6 @@ const TIME_MAX: Duration = Duration::from_millis(500);
 const PAGES_AHEAD_MAX: usize = 16;
 /// The most keys that `DBSIZE` counts itself, and that a call reads as a range.
 const SMALL_STORE_KEYS: usize = 100_000;
-/// The limit `keys_listed_max`: the size of a reply after which a call ends. It holds a million names of 64 bytes.
-pub(crate) const REPLY_BYTES_MAX: usize = 72 << 20;
 /// `RANDOMKEY` chooses among this many keys or more. The first key alone would be as likely as the gap before it is long.
 const RANDOM_CHOICES: usize = 16;
 
@@ -88,8 +88,7 @@ impl Found {
     fn push(&mut self, key: &[u8]) {
         self.bytes.extend_from_slice(key);
         self.lengths.push(key.len() as u32);
-        let digits = key.len().max(1).ilog10() as usize + 1;
-        self.reply_bytes += "$\r\n\r\n".len() + digits + key.len();
+        self.reply_bytes += listed_bytes(key);
     }
 
     fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
@@ -310,7 +309,7 @@ impl Scan {
     }
 
     fn has_enough(&self) -> bool {
-        self.listed() >= self.wanted.count || self.found.reply_bytes > REPLY_BYTES_MAX
+        self.listed() >= self.wanted.count || self.found.reply_bytes > KEYS_REPLY_BYTES_MAX
     }
 
     /// Examines the records of a page. If it ends within its partition, those of its last place wait, as the place may have more.
@@ -381,10 +380,7 @@ impl Scan {
             (Some(Ok(0)), ScanReply::Count { .. }) => w.count(self.seen as u64),
             (_, ScanReply::Count { estimate }) => w.count(estimate),
             (Some(Ok(0)), ScanReply::Keys) => w.bulks(self.found.iter()),
-            (Some(Ok(_)), ScanReply::Keys) => w.error(&format!(
-                "UNSUPPORTED KEYS returns at most {REPLY_BYTES_MAX} bytes of keys (keys_listed_max), and there are more. \
-                 Use SCAN with MATCH."
-            )),
+            (Some(Ok(_)), ScanReply::Keys) => w.error(&KEYS_REPLY_TOO_LARGE.to_string()),
             (Some(Ok(cursor)), ScanReply::Page) => {
                 w.array(2);
                 w.bulk(cursor.to_string().as_bytes());

@@ -53,10 +53,12 @@ impl RingSections {
         sections.map(|(section, _)| self.partitions(section)).collect()
     }
 
-    /// The number of partitions that the node covers with `taken_over` sections of others.
-    pub(crate) fn covered(self, taken_over: usize) -> usize {
-        let sections = (0..=taken_over).map(|back| (self.own + self.count - back) % self.count);
-        sections.map(|section| self.partitions(section).len()).sum()
+    /// The part of `total` for a node with `taken_over` sections of others. The parts of all nodes add up to exactly `total`.
+    pub(crate) fn share(self, total: u64, taken_over: usize) -> u64 {
+        let before = |partition: usize| total.saturating_mul(partition as u64) / PARTITIONS as u64;
+        let sections =
+            (0..=taken_over).map(|back| self.partitions((self.own + self.count - back) % self.count));
+        sections.map(|partitions| before(partitions.end) - before(partitions.start)).sum()
     }
 }
 
@@ -90,7 +92,12 @@ mod tests {
         assert_eq!(route(2, 2), [1, 0, 3]);
         assert_eq!(route(1, 0), [1, 0], "one that came back during the scan");
         assert_eq!(route(0, 3), [1, 0, 3, 2], "three that went down during the scan");
-        assert_eq!(sections.covered(0), 1_024);
-        assert_eq!(sections.covered(3), 4_096);
+    }
+
+    #[test]
+    fn the_shares_of_all_nodes_add_up_to_the_total() {
+        let shares = [0, 1, 2].map(|own| RingSections { count: 3, own }.share(30_001, 0));
+        assert_eq!(shares, [10_005, 9_998, 9_998]);
+        assert_eq!(RingSections { count: 3, own: 1 }.share(30_001, 2), 30_001);
     }
 }

@@ -48,6 +48,8 @@ pub(crate) struct Block {
     pub(crate) after_commit: BTreeMap<usize, OwnedArgs>,
     /// Whether it has such commands, or scripts that may call some.
     pub(crate) needs_follow_up: bool,
+    /// Whether it has `FLUSHALL`, or a script that may call it.
+    pub(crate) may_flush_all: bool,
 }
 
 /// The kind of all commands of a transaction, which decides whether it is split by default.
@@ -161,6 +163,11 @@ impl Transaction {
     /// Notes that one of its scripts may call commands on the node.
     pub(crate) fn expect_questions(&mut self) {
         self.block.needs_follow_up = true;
+    }
+
+    /// Notes that it has `FLUSHALL`, or a script that may call it.
+    pub(crate) fn expect_flush_all(&mut self) {
+        self.block.may_flush_all = true;
     }
 
     /// Adds a call of a script to the program of its first key.

@@ -1,12 +1,14 @@
-//! The keys of writes that some replicas had not acknowledged at the time of the reply, for `WAIT`.
+//! The flushes and the keys of writes that some replicas had not acknowledged at the time of the reply, for `WAIT`.
 //!
 //! Invariants:
 //! - all such keys since the last successful `WAIT` are stored, unless they exceed [`KEYS_BYTES_MAX`], which is recorded.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 use quorate_commands::{OwnedArgs, Span};
+use quorate_types::{KeyspaceId, PARTITIONS, Timestamp, WriteOutcome};
+use quorate_wire::internal::{KeyCounts, ResponseBody};
 
 use crate::key_request::KeyRequest;
 use crate::order::Mode;
@@ -23,6 +25,8 @@ pub(crate) struct UnreplicatedWrites {
     are_keys_forgotten: bool,
     /// The lowest number of acknowledgements of these writes.
     acked: Option<u8>,
+    /// The last truncation of each keyspace, and how many replicas of every key are known to have it.
+    flushes: BTreeMap<KeyspaceId, (Timestamp, u8)>,
     /// Whether a `WAIT` succeeded: the next write clears the keys.
     settled: bool,
     /// Whether there was any write since [`UnreplicatedWrites::take_has_written`].
@@ -69,6 +73,50 @@ impl UnreplicatedWrites {
         }
         self.keys.extend_from_slice(request.key());
         self.ends.push(self.keys.len() as u32);
+    }
+
+    /// Records the response to a truncation of `keyspace`.
+    pub(crate) fn record_flush(&mut self, keyspace: &str, response: &ResponseBody, about: &ServerInfo) {
+        let &ResponseBody::Write(
+            WriteOutcome::Written { version, acked, .. }
+            | WriteOutcome::Indeterminate { version: Some(version), acked, .. },
+        ) = response
+        else {
+            return;
+        };
+        if self.settled {
+            *self = UnreplicatedWrites::default();
+        }
+        self.has_written = true;
+        if !about.existing.get(keyspace).is_some_and(|it| it.is_serial) {
+            self.flushes.insert(KeyspaceId::of_name(keyspace), (version.timestamp, acked));
+        } else if usize::from(acked) < about.replicas {
+            // It is a commit like any other, and its version is not the mark of the replicas.
+            self.acked = Some(self.acked.map_or(acked, |least| least.min(acked)));
+            self.forget_keys();
+        }
+    }
+
+    /// How many replicas are known to have all flushes.
+    pub(crate) fn flushed(&self) -> u8 {
+        self.flushes.values().map(|(_, acked)| *acked).min().unwrap_or(u8::MAX)
+    }
+
+    pub(crate) fn flushed_keyspaces(&self) -> Vec<KeyspaceId> {
+        self.flushes.keys().copied().collect()
+    }
+
+    /// Takes what all nodes have reported for [`UnreplicatedWrites::flushed_keyspaces`].
+    pub(crate) fn on_counted(&mut self, counted: &[KeyCounts], about: &ServerInfo) {
+        for ((truncated, acked), counts) in self.flushes.values_mut().zip(counted) {
+            // Unless all copies are there, some key may have a replica on each member that is missing.
+            let is_complete = counts.partitions >= (about.replicas * PARTITIONS) as u64;
+            let missing =
+                if is_complete { 0 } else { about.names.len().saturating_sub(counts.nodes as usize) };
+            if counts.truncated >= truncated.0 {
+                *acked = (about.replicas.saturating_sub(missing) as u8).max(*acked);
+            }
+        }
     }
 
     pub(crate) fn take_has_written(&mut self) -> bool {

@@ -17,6 +17,8 @@ pub(crate) struct Wait {
     wanted: u8,
     /// Replicas known to have the writes.
     have: u8,
+    /// Replicas known to have the flushes. No more than these count.
+    flushed: u8,
     timeout: Duration,
     /// When it times out, once it has started.
     until: Option<Mono>,
@@ -37,6 +39,7 @@ impl Wait {
         Wait {
             wanted: others as u8 + 1,
             have: 0,
+            flushed: u8::MAX,
             timeout,
             until: None,
             due: Mono::default(),
@@ -51,13 +54,24 @@ impl Wait {
         Wait { have: self.have.max(have.unwrap_or(0)), ..self }
     }
 
+    /// Updates the number of replicas that have the flushes. The pause ends when they become enough.
+    pub(crate) fn with_flushed(self, flushed: u8) -> Wait {
+        let due = if self.lacks_flushes() && flushed >= self.wanted { Mono::default() } else { self.due };
+        Wait { flushed, due, ..self }
+    }
+
+    /// Whether too few replicas are known to have the flushes.
+    pub(crate) fn lacks_flushes(&self) -> bool {
+        self.flushed < self.wanted
+    }
+
     /// Whether the pause lasts.
     pub(crate) fn is_paused(&self, now: Mono) -> bool {
         now < self.due
     }
 
     pub(crate) fn has_enough(&self) -> bool {
-        self.have >= self.wanted
+        self.have >= self.wanted && !self.lacks_flushes()
     }
 
     /// Whether it has enough replicas or has timed out.
@@ -90,10 +104,11 @@ impl Wait {
     }
 
     pub(crate) fn reply(&self, w: &mut Writer<'_>) {
+        let have = self.have.min(self.flushed);
         if self.is_aof {
             w.array(2);
-            w.count(self.have.min(1).into());
+            w.count(have.min(1).into());
         }
-        w.count(self.have.saturating_sub(1).into());
+        w.count(have.saturating_sub(1).into());
     }
 }

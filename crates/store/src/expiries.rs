@@ -78,6 +78,12 @@ impl Expiries {
         self.at(wall_ms).values
     }
 
+    /// Whether [`Expiries::expired`] may lack values. The moment of such a value is the next multiple of its step after `wall_ms`.
+    pub fn may_lag(&self, wall_ms: u64) -> bool {
+        (STEP_BITS_MIN..u64::BITS)
+            .any(|bits| self.by_moment.contains_key(&(wall_ms | ((1 << bits) - 1)).wrapping_add(1)))
+    }
+
     /// Sets the time of [`Expiries::passed`]. It may go back.
     pub fn pass_to(&mut self, wall_ms: u64) {
         (self.passed, self.passed_ms) = (self.at(wall_ms), wall_ms);

@@ -1,9 +1,11 @@
 //! Which buckets of a store are in use, and how much memory and disk space its keyspaces need.
 
-use quorate_types::{KeyspaceId, PartitionId};
+use quorate_types::{KeyspaceId, PartitionId, Timestamp};
 
 use crate::cache::MemoryLimits;
 use crate::counts::{Counts, Totals};
+use crate::due::Notes;
+use crate::held::Held;
 use crate::keyspace::Keyspace;
 use crate::memory::Store;
 use crate::slab::Pool;
@@ -15,6 +17,10 @@ const EXPIRY_BYTES: u64 = 8;
 const TABLE_BYTES: u64 = 12;
 /// This much overhead, that of a few keyspaces, is a fixed cost of the process and does not count for the index.
 const FIXED_OVERHEAD_BYTES: u64 = 2 << 20;
+/// A count of expired values gives up after about so many records, so that it takes a millisecond or two at most.
+const EXAMINED_RECORDS_MAX: usize = 1 << 16;
+/// Looking at so many slots takes about as long as reading one record.
+const SLOTS_PER_RECORD: usize = 32;
 
 /// The sizes of one keyspace, or their sums over several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,7 +100,28 @@ impl Keyspace {
             + if self.is_ordered() { ordered_index_bytes(self.counts.totals) } else { 0 }
     }
 
-    /// About the part of that which is neither deleted nor expired at `wall_ms`.
+    /// The values that have expired at `wall_ms`, by their exact times. As a purge does, it reads only the records that may be dead.
+    /// `None` if those are too many.
+    fn count_expired(&self, wall_ms: u64) -> Option<u64> {
+        let through = Timestamp::from_parts(wall_ms + 1, 0);
+        let buckets = self.buckets.allocated().iter().filter(|bucket| bucket.is_due(through));
+        let mut records_left = EXAMINED_RECORDS_MAX;
+        let mut expired = 0;
+        for slice in buckets.flat_map(|bucket| bucket.slices.all()).filter(|it| it.summary.due <= through) {
+            records_left = records_left.checked_sub(slice.summary.len as usize / SLOTS_PER_RECORD)?;
+            for (_, held) in
+                slice.stored(Notes::dying(slice.summary.due, through), &self.records).map(Held::unpack)
+            {
+                records_left = records_left.checked_sub(1)?;
+                expired += u64::from(
+                    !held.record.is_deleted() && held.expiry().at_ms.is_some_and(|at| at <= wall_ms),
+                );
+            }
+        }
+        Some(expired)
+    }
+
+    /// About the part of [`Keyspace::index_bytes_needed`] which is neither deleted nor expired at `wall_ms`.
     fn live_index_bytes(&self, wall_ms: u64) -> u64 {
         let Counts { totals, expiries, .. } = &self.counts;
         let live = totals.keys.saturating_sub(expiries.expired(wall_ms));
@@ -197,6 +224,19 @@ impl Store {
         self.totals(keyspace).tombstones + expired
     }
 
+    /// The values of a keyspace that have not expired at `wall_ms`, how many of them have an expiry, and how many have reserved keys.
+    /// If very many records are dead, the values that have just expired still count, as in [`Store::expired`].
+    #[doc(hidden)]
+    pub fn live_keys(&self, keyspace: KeyspaceId, wall_ms: u64) -> [u64; 3] {
+        let Some(keyspace) = self.keyspaces.get(&keyspace) else { return [0; 3] };
+        let counts = &keyspace.counts;
+        // During a sweep, the slices have records that the counts lack.
+        let is_read = counts.expiries.may_lag(wall_ms) && !keyspace.is_sweeping();
+        let read = is_read.then(|| keyspace.count_expired(wall_ms)).flatten().unwrap_or(0);
+        let expired = counts.expiries.expired(wall_ms).max(read);
+        [counts.totals.keys - expired, counts.expiring - expired, counts.reserved]
+    }
+
     /// The bytes and the number of the values of a keyspace that have not expired, and how many of them have reserved keys.
     #[doc(hidden)]
     pub fn live_counts(&self, keyspace: KeyspaceId) -> [u64; 3] {
@@ -241,6 +281,20 @@ mod tests {
             store.are_values_small()
         });
         assert_eq!(are_small, [true, false, false, true]);
+    }
+
+    #[test]
+    fn a_key_stops_counting_in_the_millisecond_of_its_expiry() {
+        let mut store = store();
+        let written = Version::new(Timestamp::from_parts(5, 0), NodeId(1));
+        let expiries = [None, Some(1_500), Some(86_400_001), Some(86_400_002)];
+        let puts = expiries.map(|at_ms| Record::put(written, "v", at_ms));
+        for (key, record) in (0u8..).zip(puts.iter().chain([&Record::tombstone(written)])) {
+            let _ = store.apply(KEYSPACE, Token::of(&[key], 0), &[key], record);
+        }
+        let counts = [1_499, 1_500, 86_400_000, 86_400_001, 86_400_002]
+            .map(|wall_ms| store.live_keys(KEYSPACE, wall_ms));
+        assert_eq!(counts, [[4, 3, 0], [3, 2, 0], [3, 2, 0], [2, 1, 0], [1, 0, 0]]);
     }
 
     #[test]

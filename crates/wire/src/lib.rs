@@ -199,6 +199,7 @@ pub use watcher::Watcher;
 
 /// The requests, responses and messages that nodes use. Unlike the released types of the same names, they may change with any release.
 pub mod internal {
+    pub use crate::broadcast::KeyCounts;
     pub use crate::clients::{ClientCounters, ClientKey, ClientsReport, Traffic};
     pub use crate::decode::{Messages, decode};
     pub use crate::delays::{Delays, SlowCause, SlowNode, SyncTime};

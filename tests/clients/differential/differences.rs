@@ -217,7 +217,7 @@ pub const DIFFERENCES: &[Difference] = &[
     }),
     difference(
         &["DBSIZE"],
-        "an estimate in a large store of a cluster, and keys may count for a moment after they expire",
+        "an estimate in a large store while nodes are down or their copies differ, and expired keys do not count",
         &[],
         same_type,
     ),

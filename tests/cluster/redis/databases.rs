@@ -89,21 +89,39 @@ impl Client {
 }
 
 #[test]
-fn every_node_lists_a_database_with_one_copy_of_one_key_and_flushall_logs_that_it_stays() {
+fn every_node_lists_a_database_with_one_copy_of_one_key_and_flushall_is_refused() {
     let mut cluster = start(2, "[[keyspace]]\nname = \"db1\"\nn = 1\n");
     let mut clients = [1, 2].map(|k| Client::at(&cluster, k));
-    clients[0].check("SELECT 1; SET k v EX 9999; SELECT 0; FLUSHALL", "+OK; +OK; +OK; +OK");
+    clients[0].check("FLUSHALL; SELECT 1; SET k v EX 9999; SELECT 0; SET k v", "+OK; +OK; +OK; +OK; +OK");
+    for client in &mut clients {
+        client.check("FLUSHALL; GET k", "-UNSUPPORTED FLUSHALL while another database has keys…; v");
+    }
+    clients[0].check("FLUSHDB", "+OK");
     for client in &mut clients {
         cluster.await_that(
             "it is listed",
             || matches!(&client.databases()[..], [line] if line.starts_with("db1:") && !line.contains("=0,")),
         );
     }
-    cluster.await_that("it is logged", || {
-        std::fs::read_to_string(cluster.log(1)).unwrap().contains("resp.all_databases is not set")
-    });
     cluster.kill(2);
     assert_eq!(clients[0].databases().len(), 2, "a database that can't be scanned may have keys");
+    clients[0].check("FLUSHALL", "-TRYAGAIN FLUSHALL can't find out…");
+}
+
+#[test]
+fn flushall_in_a_transaction_or_script_runs_only_while_the_other_databases_are_empty() {
+    let cluster = super::start_with_both_kinds();
+    let mut client = Client::at(&cluster, 1);
+    let refusal = "-UNSUPPORTED FLUSHALL while another database has keys…";
+    let script = "EVAL return(redis.call('flushall')) 0";
+    client.check("SET other v; SELECT 1; SET k v", "+OK; +OK; +OK");
+    client.check("MULTI; SET k new; FLUSHALL; EXEC", &format!("+OK; +QUEUED; +QUEUED; {refusal}"));
+    client.check(&format!("MULTI; {script}; EXEC; {script}"), &format!("+OK; +QUEUED; {refusal}; {refusal}"));
+    client.check("EVAL redis.call(ARGV[1]) 0 FLUSHALL; GET k", &format!("{refusal}; v"));
+
+    client.check("SELECT 0; DEL other; SELECT 1", "+OK; :1; +OK");
+    client.check("MULTI; FLUSHALL; SET new v; EXEC; KEYS *", "+OK; +QUEUED; +QUEUED; *[+OK +OK]; *[new]");
+    client.check(&format!("{script}; KEYS *"), "+OK; *[]");
 }
 
 #[test]

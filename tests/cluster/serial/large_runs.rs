@@ -172,6 +172,21 @@ fn a_request_above_the_allowance_writes_nothing_and_status_names_the_setting_if_
 }
 
 #[test]
+#[all_tests::only("long")]
+fn keys_returns_more_names_than_the_allowance_holds_up_to_its_own_limit() {
+    let cluster = start(1, &[("SERIAL_WORK_BYTES_MAX", "16MiB"), ("SERIAL_TIME_MAX", "1m")]);
+    let mut client = Client::of(&cluster, 1);
+    for first in (0..2_600).step_by(100) {
+        client.repeat(100, &format!("redis.call('SET', ({first} + i) .. string.rep('k', 30000), 1)"));
+    }
+    let error = client.call("KEYS *");
+    assert!(error.starts_with("-UNSUPPORTED") && error.contains("keys_listed_max"), "{error}");
+    let error = client.eval("return #redis.call('KEYS', '1*')");
+    assert!(error.starts_with("-UNSUPPORTED") && error.contains("serial_work_bytes_max"), "{error}");
+    assert_eq!(client.call("KEYS 1*"), "*1111");
+}
+
+#[test]
 fn a_consumer_without_count_gets_each_entry_once_and_in_order_over_several_replies() {
     let cluster = start(1, &[SMALL_COMMITS, ("SERIAL_TIME_MAX", "1m")]);
     let mut client = Client::of(&cluster, 1);
@@ -195,7 +210,7 @@ fn a_script_adds_up_a_hundred_declared_keys_that_are_not_cached_in_a_small_run()
     let mut client = Client::of(&cluster, 1);
     client.repeat(100, "redis.call('SET', 'count:' .. i, i)");
     // A scan waits until the records have the writes, and the next commit drops those from the journal.
-    assert_eq!(client.call("KEYS none"), "*0");
+    assert!(client.call("RANDOMKEY").starts_with("count:"));
     assert_eq!(client.call("SET other 1"), "+OK");
     cluster.kill(1);
     start_all(&mut cluster);

@@ -54,10 +54,6 @@ impl LentStore {
         run(&(Arc::clone(lent) as Arc<dyn OwnStore>));
         exchange(lent);
     }
-
-    fn own<T: Default>(&self, mut counts: impl Iterator<Item = (KeyspaceId, T)>) -> T {
-        counts.find(|(id, _)| *id == self.keyspace).map(|(_, count)| count).unwrap_or_default()
-    }
 }
 
 impl OwnStore for LentStore {
@@ -90,8 +86,9 @@ impl OwnStore for LentStore {
         };
         let others =
             others.filter(|key| !key.starts_with(&RESERVED_KEY_PREFIX)).filter(is_live).count() as u64;
-        let not_counted = self.own(store.expired(self.wall_ms)) + self.own(store.reserved()) + others;
-        Some((self.own(store.stats()).keys.saturating_sub(not_counted), self.own(store.expiring()) == 0))
+        let [keys, _, reserved] = store.live_keys(self.keyspace, self.wall_ms);
+        let is_exact = store.expiring().all(|(id, expiring)| id != self.keyspace || expiring == 0);
+        Some((keys.saturating_sub(reserved + others), is_exact))
     }
 }
 

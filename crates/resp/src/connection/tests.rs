@@ -471,7 +471,7 @@ fn keys_sees_earlier_writes_of_its_pipeline_and_refuses_a_large_store() {
     client.sends("KEYS [a]\r\n".into());
     let record = quorate_types::Record::tombstone("1.0@00000001".parse().unwrap());
     let long = bytes::Bytes::from("b".repeat(30_000));
-    let too_many = crate::scan::REPLY_BYTES_MAX / long.len() + 1;
+    let too_many = quorate_commands::KEYS_REPLY_BYTES_MAX / long.len() + 1;
     let mut entries = vec![(long.clone(), record.clone()); too_many];
     entries.push(("a".into(), record.clone()));
     client.answer_with(ResponseBody::Page(PageOutcome::Page { entries, next: None }));

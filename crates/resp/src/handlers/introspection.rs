@@ -88,7 +88,7 @@ pub(super) fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 pub(super) fn info(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let sections = Sections::new(args.skip(1).owned(), call.login, &call.context.settings.about);
     let reply = StatusReply::Info(Box::new(sections), Box::default());
-    call.start(Work::Status { reply, taken_over: 0, answer: None })
+    call.start(Work::status(reply))
 }
 
 pub(super) fn time(call: &mut Call<'_>, _: &Args<'_>) -> Handled {

@@ -5,6 +5,7 @@ use quorate_commands::{Args, Error, ScanArguments, check_flush, unsupported};
 use quorate_types::Token;
 
 use crate::call::{Call, Handled};
+use crate::census::{Census, ring_of};
 use crate::effects::Names;
 use crate::flush::Flush;
 use crate::pending::{StatusReply, Work};
@@ -25,6 +26,10 @@ pub(super) fn scan_in_order(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 pub(super) fn keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    // Only the runner sees one state. A cluster client combines the sections of several nodes, which can't be of one state anyway.
+    if call.context.settings.about.is_serial && ring_of(&call.context.settings).count == 1 {
+        return super::serial::without_key(call, Step::without_key(args).into());
+    }
     let wanted = ScanOptions { pattern: Some(args.bytes(1)), ..ScanOptions::all(ScanReply::Keys) };
     call.start(Work::Deferred(Box::new(call.context.new_scan(wanted))))
 }
@@ -42,21 +47,35 @@ pub(super) fn db_size(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if about.is_alone && about.is_serial {
         return super::serial::without_key(call, Step::without_key(args).into());
     }
-    call.start(Work::Deferred(Box::new(Work::Status {
-        reply: StatusReply::DbSize,
-        taken_over: 0,
-        answer: None,
-    })))
+    call.start(Work::Deferred(Box::new(Work::status(StatusReply::DbSize))))
 }
 
 pub(super) fn flush(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     check_flush(args)?;
-    let mut keyspaces = if args.is(0, "FLUSHALL") { others_to_flush(call)? } else { Vec::new() };
+    let (mut keyspaces, others) = if args.is(0, "FLUSHALL") {
+        (others_to_flush(call)?, others_to_check(call))
+    } else {
+        Default::default()
+    };
     // A transaction has flushed its own database already, and may have written to it since.
     if call.context.follow_up.is_none() {
         keyspaces.insert(0, call.context.settings.about.keyspace.clone());
     }
-    if keyspaces.is_empty() { call.ok() } else { call.start(Work::Flush(Box::new(Flush::new(keyspaces)))) }
+    match Flush::new(keyspaces, others) {
+        Some(flush) => call.start(Work::Flush(Box::new(flush))),
+        None => call.ok(),
+    }
+}
+
+/// What must succeed before a script or transaction with `FLUSHALL` starts, if anything.
+pub(super) fn check_before_flush_all(call: &Call<'_>) -> Option<Work> {
+    Flush::new(Vec::new(), others_to_check(call)).map(|check| Work::Flush(Box::new(check)))
+}
+
+/// The databases that `FLUSHALL` does not empty, and which must therefore have no keys.
+fn others_to_check(call: &Call<'_>) -> Census {
+    let settings = &call.context.settings;
+    if settings.limits.all_databases { Census::default() } else { Census::of_other_databases(settings) }
 }
 
 /// The keyspaces that `FLUSHALL` empties besides the selected one. Fails if it may not empty all of them.
@@ -64,7 +83,6 @@ pub(super) fn others_to_flush(call: &mut Call<'_>) -> Result<Vec<String>, Error>
     let settings = &call.context.settings;
     let names = settings.about.other_databases().map(|(name, _)| name.clone()).collect();
     if !settings.limits.all_databases {
-        call.effects.leave_out("FLUSHALL", names);
         return Ok(Vec::new());
     }
     for (name, _) in settings.about.other_databases() {

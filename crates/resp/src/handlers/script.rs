@@ -74,10 +74,12 @@ fn run(call: &mut Call<'_>, args: &Args<'_>, access: Access, cached: Option<(Sha
             cached.ok_or(Error::fixed(Code::NoScript, "No matching script. Please use EVAL."))?;
         Ok((keys, parse_header(sha, cached.source)?, cached.traits))
     });
-    let (keys, mut script, traits) = match parsed {
+    let (keys, mut script, mut traits) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => return program::fail(call, error),
     };
+    // Such a script may take the name of a command from its arguments.
+    traits.may_flush_all |= traits.may_ask && (keys.end..args.len()).any(|at| args.is(at, "FLUSHALL"));
     if traits.may_flush_all && !keyspace::others_to_flush(call)?.is_empty() {
         let why =
             "a script uses one database, and nothing was run. Call FLUSHDB, or send FLUSHALL on its own";

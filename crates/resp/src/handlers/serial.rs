@@ -16,7 +16,7 @@ use quorate_types::internal::Limit;
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{Program, Writes};
 
-use super::program;
+use super::{keyspace, program};
 use crate::call::{Call, Command, Handled};
 use crate::effects::AccessEvent;
 use crate::follow_up::{FollowUp, Form};
@@ -101,7 +101,7 @@ pub(super) fn script(
     mut script: Script,
     args: &Args<'_>,
     keys: Range<usize>,
-    Traits { may_ask, needs_receivers, .. }: Traits,
+    Traits { may_ask, needs_receivers, may_flush_all, .. }: Traits,
 ) -> Handled {
     (script.keys, script.arguments) =
         (keys.len(), (keys.start..args.len()).map(|at| args.bytes(at)).collect());
@@ -111,30 +111,40 @@ pub(super) fn script(
             if may_ask {
                 open.expect_questions();
             }
+            if may_flush_all {
+                open.expect_flush_all();
+            }
             open.add_step(None, step)
         });
-    } else if may_ask || needs_receivers {
+    }
+    let check = may_flush_all.then(|| keyspace::check_before_flush_all(call)).flatten();
+    if may_ask || needs_receivers || check.is_some() {
         let mut program = step.into();
         if needs_receivers {
             Question::offer_receivers(&mut program);
         }
-        return begin_with_follow_up(call, Form::Script, program, BTreeMap::new());
+        return begin_with_follow_up(call, Form::Script, program, BTreeMap::new(), check);
     }
     begin(call, Operation::Program, step.into())
 }
 
-/// Starts a program that has commands on the node, or whose scripts may call some.
+/// Starts a program that has commands on the node, or whose scripts may call some. If there is a `check`, that must succeed first.
 fn begin_with_follow_up(
     call: &mut Call<'_>,
     form: Form,
     program: Program,
     after_commit: BTreeMap<usize, OwnedArgs>,
+    check: Option<Work>,
 ) -> Handled {
     let mut follow_up = Box::new(FollowUp::new(form, program.clone(), after_commit));
     follow_up.muted = call.context.muted;
+    follow_up.awaits_check = check.is_some();
     call.context.follow_up = Some(follow_up);
     call.pipeline.hold_next_reply();
-    restart(call, form, program)
+    match check {
+        Some(check) => call.start(check),
+        None => restart(call, form, program),
+    }
 }
 
 /// Starts the program of a follow-up, for the first time or with a further answer.
@@ -220,8 +230,9 @@ pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watch
         return call.reply(|w| w.reply(&Reply::NullArray));
     }
     program.instructions.insert(0, transaction_start(tokens));
-    if block.needs_follow_up {
-        return begin_with_follow_up(call, Form::Transaction, program, block.after_commit);
+    let check = block.may_flush_all.then(|| keyspace::check_before_flush_all(call)).flatten();
+    if block.needs_follow_up || check.is_some() {
+        return begin_with_follow_up(call, Form::Transaction, program, block.after_commit, check);
     }
     begin(call, Operation::Transaction, program)
 }

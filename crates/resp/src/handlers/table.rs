@@ -103,7 +103,7 @@ const OWN: &[Command] = commands! {
         "Returns the few settings that clients ask for.";
     "dbsize" 1 Read READ NONE Server [InTransactions, SerialPrograms] "1.0.0" Handler(keyspace::db_size);
         "DBSIZE"
-        "Returns the number of keys in the keyspace, or with resp.cluster in this node's part of the ring. Above about 10,000 keys or 16 MiB, it is estimated from this node's share.";
+        "Returns the number of keys in the keyspace, or with resp.cluster in this node's part of the ring. Above about 10,000 keys or 16 MiB, it is exact if all nodes are up and their copies agree.";
     "discard" 1 None LOGIN NONE Transactions "2.0.0" Unqueued(transaction::discard);
         "DISCARD"
         "Drops the commands since MULTI.";
@@ -112,7 +112,7 @@ const OWN: &[Command] = commands! {
         "Runs the commands since MULTI, atomically if they are on one key.";
     "flushall" -1 Write WRITE NONE Server [InTransactions, SerialPrograms] "1.0.0" Handler(keyspace::flush);
         "FLUSHALL [ASYNC | SYNC]"
-        "Deletes all keys of the selected database, or with `resp.all_databases` those of all databases.";
+        "Deletes all keys of all databases. Without `resp.all_databases`, it is refused while any but the selected one has keys.";
     "flushdb" -1 Write WRITE NONE Server [InTransactions, SerialPrograms] "1.0.0" Handler(keyspace::flush);
         "FLUSHDB [ASYNC | SYNC]"
         "Deletes all keys of the keyspace, on all nodes, unless it is protected; memory is freed soon after, either way.";

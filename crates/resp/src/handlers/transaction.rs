@@ -84,10 +84,13 @@ pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> 
     let context = call.context.for_parsing();
     if command.name == "flushall"
         && selected::takes_any_keys(call)
-        && !keyspace::others_to_flush(call)?.is_empty()
+        && let others = keyspace::others_to_flush(call)?
         && let Some(open) = call.context.session.transaction.as_mut().filter(|open| !open.is_aborted())
     {
-        open.run_after_commit(args);
+        open.expect_flush_all();
+        if !others.is_empty() {
+            open.run_after_commit(args);
+        }
     }
     program::queue(call, |open| match command.verb {
         Verb::Statement(parse) => match parse(args, context) {

@@ -6,6 +6,7 @@
 use bytes::BytesMut;
 use quorate_commands::unsupported;
 use quorate_types::internal::Limit;
+use quorate_wire::internal::{KeyCounts, RequestBody};
 use quorate_wire::{Broadcast, BroadcastReply};
 
 use crate::context::Context;
@@ -76,10 +77,23 @@ impl Pipeline {
         {
             return;
         }
-        let Some(PendingCommand { proto, work: Work::Driver(format, answer), .. }) =
-            self.pending.at(command_and_request(id).0)
-        else {
+        let Some(PendingCommand { proto, work, .. }) = self.pending.at(command_and_request(id).0) else {
             return;
+        };
+        let counts =
+            || if let DriverReply::Broadcast(all) = reply { KeyCounts::all(all) } else { Vec::new() };
+        let (format, answer) = match work {
+            Work::Driver(format, answer) => (format, answer),
+            Work::Status { counted, .. } => {
+                *counted = counts();
+                return context.submit(id, RequestBody::Status, effects);
+            }
+            Work::Wait(wait) => {
+                self.last.writes.on_counted(&counts(), &context.settings.about);
+                *wait = wait.with_flushed(self.last.writes.flushed());
+                return self.advance(context, effects);
+            }
+            _ => return,
         };
         let mut encoded = BytesMut::new();
         let w = &mut Writer::new(&mut encoded, *proto);

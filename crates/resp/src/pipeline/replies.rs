@@ -5,10 +5,9 @@ use quorate_auth::{Principal, Rights};
 use quorate_commands::{Error, channel_of};
 use quorate_types::internal::Limit;
 use quorate_wire::NodeStatus;
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::internal::Traffic;
+use quorate_wire::internal::{KeyCounts, ResponseBody, Traffic};
 
-use crate::census::estimated_keys;
+use crate::census::{ring_of, totals};
 use crate::context::Context;
 use crate::effects::{AccessEvent, Counts, Effects, Names};
 use crate::encode::{Proto, Writer};
@@ -153,8 +152,8 @@ impl Replies<'_> {
                 None => w.null(),
             },
             Work::SlowLog(query) => slow_commands.answer(query, &mut effects.access, w),
-            Work::Status { reply, taken_over, answer: Some(answer) } => match &**answer {
-                ResponseBody::Status(status) => self.status(reply, *taken_over, status, w),
+            Work::Status { reply, taken_over, counted, answer: Some(answer) } => match &**answer {
+                ResponseBody::Status(status) => self.status(reply, *taken_over, (status, counted), w),
                 other => w.error(outcome::error(other).as_deref().unwrap_or("ERR unexpected response type")),
             },
             Work::Driver(_, None)
@@ -166,11 +165,20 @@ impl Replies<'_> {
         }
     }
 
-    fn status(&mut self, reply: &StatusReply, taken_over: usize, status: &NodeStatus, w: &mut Writer<'_>) {
+    fn status(
+        &mut self,
+        reply: &StatusReply,
+        taken_over: usize,
+        (status, counted): (&NodeStatus, &[KeyCounts]),
+        w: &mut Writer<'_>,
+    ) {
         let Context { settings, now, labels, command_totals, .. } = self.context;
-        let (keys, _) = estimated_keys(settings, &settings.about.keyspace, status, taken_over);
+        let keys = |counted| {
+            ring_of(settings)
+                .share(totals(settings, &settings.about.keyspace, status, counted).keys, taken_over)
+        };
         match reply {
-            StatusReply::DbSize => w.count(keys),
+            StatusReply::DbSize => w.count(keys(counted.first())),
             StatusReply::Info(sections, census) => {
                 let last_info = self.last.info.replace(Box::new((info::totals(status), now.wall_ms)));
                 let since =
@@ -181,7 +189,7 @@ impl Replies<'_> {
                     status,
                     wall_ms: now.wall_ms,
                     since,
-                    keys,
+                    keys: keys(None),
                     databases: &census.counts(),
                     commands: if sections.has("commandstats") {
                         command_totals.fields(labels)
@@ -206,10 +214,11 @@ impl Counts {
         }
     }
 
-    /// Counts the hit of a limit on replies or patterns. Other limits are counted where their programs run.
+    /// Counts the hit of a limit on replies, lists of keys or patterns. Other limits are counted where their programs run.
     pub(crate) fn add_limit(&mut self, limit: Option<Limit>) {
-        self.limits
-            .extend(limit.filter(|limit| matches!(limit, Limit::CollectionReplyBytes | Limit::MatchSteps)));
+        self.limits.extend(limit.filter(|limit| {
+            matches!(limit, Limit::CollectionReplyBytes | Limit::KeysListed | Limit::MatchSteps)
+        }));
     }
 
     fn of(&mut self, request: &KeyRequest) {

@@ -1,17 +1,18 @@
 //! Runs the commands that concern all keys: `SCAN`, `KEYS`, `DBSIZE`, `INFO` and `FLUSHDB`.
 
+use quorate_types::PARTITIONS;
+use quorate_wire::Broadcast;
 use quorate_wire::internal::{Request, RequestBody, ResponseBody};
 
 use super::request_pages;
-use crate::census::{Census, PAGE_TIME_MS, estimated_keys};
+use crate::census::{Census, PAGE_TIME_MS, ring_of, totals};
 use crate::context::Context;
 use crate::effects::{DriverRequest, Effects};
 use crate::pending::{PendingCommand, StatusReply, Work, command_and_request, number};
 use crate::pipeline::Pipeline;
 use crate::scan::{ScanOptions, ScanReply};
-use crate::sections::RingSections;
 
-/// `DBSIZE` counts up to about this many keys, and bytes on this node; above, it estimates.
+/// `DBSIZE` scans up to about this many keys and bytes, which also finds the writes that some replicas lack.
 const COUNTED_KEYS_MAX: u64 = 10_000;
 const COUNTED_BYTES_MAX: u64 = 16 << 20;
 
@@ -26,7 +27,7 @@ impl Pipeline {
         effects: &mut Effects,
     ) {
         let (position, part) = command_and_request(id);
-        let Some(PendingCommand { work: Work::Status { reply, taken_over, answer }, .. }) =
+        let Some(PendingCommand { work: Work::Status { reply, taken_over, counted, answer }, .. }) =
             self.pending.at(position)
         else {
             return;
@@ -38,7 +39,7 @@ impl Pipeline {
             } else {
                 if let ResponseBody::Status(status) = &body {
                     let level = context.session.read.or(settings.read);
-                    **census = Census::new(sections, status, taken_over, settings, level);
+                    **census = Census::new(sections, (status, counted), taken_over, settings, level);
                 }
                 *answer = Some(Box::new(body));
                 census.begin_scan(context.now.mono)
@@ -52,13 +53,14 @@ impl Pipeline {
             }
         } else if let ResponseBody::Status(status) = &body
             // A node lacks what is only in the journal of a serial keyspace.
-            && (settings.cluster.is_some() || settings.about.is_serial || settings.about.partitions_of(&settings.about.keyspace) < RingSections::WHOLE.covered(0))
-            && let (estimate @ ..=COUNTED_KEYS_MAX, _) = estimated_keys(settings, &settings.about.keyspace, status, taken_over)
-            && status
-                .keyspaces
-                .iter()
-                .all(|held| held.id != settings.keyspace || held.bytes <= COUNTED_BYTES_MAX)
+            && (settings.cluster.is_some() || settings.about.is_serial || settings.about.partitions_of(&settings.about.keyspace) < PARTITIONS)
+            // All nodes decide by the same total, because the results of scans don't add up with shares of it.
+            && let total = totals(settings, &settings.about.keyspace, status, counted.first())
+            && let ring = ring_of(settings)
+            && total.keys <= COUNTED_KEYS_MAX * ring.count as u64
+            && total.bytes <= COUNTED_BYTES_MAX * ring.count as u64
         {
+            let estimate = ring.share(total.keys, taken_over);
             let scan = context.new_scan(ScanOptions::all(ScanReply::Count { estimate }));
             if let Some(entry) = self.pending.at(position) {
                 entry.work = scan;
@@ -104,22 +106,47 @@ impl Pipeline {
                 let pages = scan.begin(context.now.mono, taken_over);
                 request_pages(position, pages, context, effects);
             }
-            Some(Work::Status { taken_over: known, .. }) => {
+            Some(Work::Status { reply, taken_over: known, .. }) => {
                 *known = taken_over;
-                context.submit(id, RequestBody::Status, effects);
+                let keyspaces = reply.keyspaces_to_count(context.settings.keyspace);
+                if keyspaces.is_empty() {
+                    context.submit(id, RequestBody::Status, effects);
+                } else {
+                    let count = Broadcast::CountKeys { keyspaces, asks_all: false };
+                    effects.driver_requests.push((id, DriverRequest::Broadcast(count)));
+                }
             }
             _ => return false,
         }
         true
     }
 
-    /// Starts the next truncation if the oldest command is a flush.
+    /// Starts the next step if the oldest command is a flush.
     pub(super) fn begin_flush(&mut self, context: &Context, effects: &mut Effects) {
         let Some((position, Work::Flush(_))) = self.pending.oldest() else { return };
         let Some(PendingCommand { work: Work::Flush(flush), .. }) = self.pending.at(position) else { return };
-        let Some(keyspace) = flush.begin_next() else { return };
-        let level = context.request_options().write;
-        let body = RequestBody::Truncate { keyspace, level, version: None, force: false };
-        context.submit(number(position, 0), body, effects);
+        let requests = flush.begin_next(context.now.mono, context.request_options().write);
+        request_pages(position, requests, context, effects);
+    }
+
+    /// Continues the flush that has sent the request `id`.
+    pub(super) fn on_flush_response(
+        &mut self,
+        id: u64,
+        body: ResponseBody,
+        context: &Context,
+        effects: &mut Effects,
+    ) {
+        let (position, part) = command_and_request(id);
+        let Some(PendingCommand { work: Work::Flush(flush), .. }) = self.pending.at(position) else { return };
+        if let Some(keyspace) = flush.truncating() {
+            self.last.writes.record_flush(keyspace, &body, &context.settings.about);
+            flush.on_response(&body);
+        } else {
+            request_pages(position, flush.on_page(context.now.mono, part, body), context, effects);
+        }
+        if flush.result.is_some() {
+            self.flow.remove_barrier();
+        }
     }
 }

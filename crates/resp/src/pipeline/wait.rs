@@ -3,13 +3,16 @@
 //! The number of acknowledgements is known from the responses. If it is too low, each key is read from the requested number of
 //! replicas, with read repair, and then explained to count the replicas that have it. This is repeated with pauses until there
 //! are enough or the timeout ends, as replicas may become available.
+//!
+//! A flush has no key. So the nodes are asked for their last truncations first, in the same rhythm.
 
 use quorate_types::Consistency;
+use quorate_wire::Broadcast;
 
 use crate::context::Context;
-use crate::effects::Effects;
+use crate::effects::{DriverRequest, Effects};
 use crate::multi_key::{ForEach, MultiKey};
-use crate::pending::Work;
+use crate::pending::{Work, number};
 use crate::pipeline::Pipeline;
 use crate::request_options::RequestOptions;
 use crate::wait::Wait;
@@ -29,8 +32,15 @@ impl Pipeline {
             return;
         }
         let (have, keys) = self.last.writes.known(context.settings.about.replicas.max(1));
-        let wait = wait.with_acked(Some(have as u8));
+        let wait = wait.with_acked(Some(have as u8)).with_flushed(self.last.writes.flushed());
         let Some(entry) = self.pending.at(position) else { return };
+        // Without a timeout it ends when the client has disconnected.
+        if wait.lacks_flushes() && !wait.is_over(now) && (wait.has_end() || !context.eof) {
+            entry.work = Work::Wait(wait.checking(now).paused(now));
+            let count =
+                Broadcast::CountKeys { keyspaces: self.last.writes.flushed_keyspaces(), asks_all: true };
+            return effects.driver_requests.push((number(position, 0), DriverRequest::Broadcast(count)));
+        }
         let Some(keys) = keys.filter(|_| !wait.is_over(now)) else {
             entry.work = Work::Waited(wait);
             self.flow.remove_barrier();

@@ -354,8 +354,8 @@ section! {
         pipeline_bytes_max: ByteSize = ByteSize(redis().pipeline_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
         /// Maximum total size of the incomplete and waiting commands of all clients.
         commands_bytes_max: ByteSize = ByteSize(redis().commands_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
-        /// Whether FLUSHALL and CONFIG SET notify-keyspace-events cover all databases, as in Redis. Otherwise they cover the
-        /// selected one, and log which they have left out.
+        /// Whether FLUSHALL and CONFIG SET notify-keyspace-events cover all databases, as in Redis. Otherwise FLUSHALL is
+        /// refused while another database has keys, and CONFIG SET covers the selected one and logs which it has left out.
         all_databases: bool = false; [private, reloadable]
         /// Whether CLIENT LIST covers all nodes, so that BullMQ finds its workers behind a load balancer.
         all_clients: bool = false; [private, reloadable]

@@ -16,7 +16,7 @@ use tracing::Span;
 
 use crate::connection_id::ConnectionId;
 use crate::inbox::new_connection::{NewConnection, NewRedisClient};
-use crate::inbox::scatter_gather::{RepairRequest, ScrapeRequest, StatusRequest};
+use crate::inbox::scatter_gather::{CountRequest, RepairRequest, ScrapeRequest, StatusRequest};
 use crate::release_memory::Pace;
 
 /// One message for a shard.
@@ -46,6 +46,10 @@ pub(crate) enum ShardMessage {
     RedisTimeouts,
     /// Close the Redis clients that the node can't serve.
     RedisOutage,
+    /// Add the keys of this shard.
+    CountKeys(Arc<CountRequest>),
+    /// All shards have added their keys to a count that this one has begun.
+    KeysCounted(Arc<CountRequest>, Box<quorate_wire::BroadcastReply>),
     /// Send this to the peers.
     ReportReadiness(Box<Readiness>),
     /// Another client asked to close this connection.

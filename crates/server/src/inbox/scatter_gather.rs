@@ -7,9 +7,10 @@ use quorate_coordinator::Origin;
 use quorate_node::ShardStatus;
 use quorate_status::Requests;
 use quorate_types::{KeyspaceId, NodeId};
-use quorate_wire::{GossipRow, RepairView};
+use quorate_wire::{BroadcastReply, GossipRow, RepairView};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use crate::connection_id::ConnectionId;
 use crate::metrics::keyspace_traffic::Traffic;
 use crate::metrics::request_counts::RequestCounts;
 use crate::mutex::Mutex;
@@ -23,6 +24,7 @@ const STATUS_REQUESTS_MAX: usize = 16_384;
 pub(crate) type StatusRequest = ScatterGather<Vec<Origin>, (ShardStatus, Requests)>;
 pub(crate) type ScrapeRequest = ScatterGather<ScrapeReply, ShardMetrics>;
 pub(crate) type RepairRequest = ScatterGather<RepairRequester, RepairView>;
+pub(crate) type CountRequest = ScatterGather<CountRequester, BroadcastReply>;
 
 /// One request to all shards.
 #[derive(Debug)]
@@ -52,6 +54,16 @@ pub(crate) struct RepairRequester {
     pub(crate) origin: Origin,
     /// Whether the shards begin to compare their copies now.
     pub(crate) start: bool,
+}
+
+/// Who requested a count of keys.
+#[derive(Debug)]
+pub(crate) struct CountRequester {
+    /// A Redis client of this node, or the link from another node.
+    pub(crate) connection: ConnectionId,
+    /// The id of the broadcast.
+    pub(crate) id: u64,
+    pub(crate) keyspaces: Vec<KeyspaceId>,
 }
 
 /// A shard's part of the metrics.

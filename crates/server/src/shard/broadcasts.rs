@@ -1,6 +1,6 @@
 //! Sends the broadcasts of a shard's Redis clients to all nodes, and collects the answers.
 //!
-//! A broadcast is a published message, a loaded script, or a question about subscribers or clients. A message takes these steps:
+//! A broadcast is a published message, a loaded script, or a question about subscribers, clients or keys. A message takes these steps:
 //! 1. The publisher's shard sends it to shard 0 of every other node.
 //! 2. Each node, including the publisher's, queues it for its own subscribers, and answers with their number
 //!    (`resp/subscriptions.rs`).
@@ -20,6 +20,7 @@
 //! - no publisher waits for another data centre. Its message goes there when the [writes before it](HeldMessages) have arrived.
 
 mod deliveries;
+pub(crate) mod key_counts;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -31,11 +32,12 @@ use quorate_node::{Direction, LinkId, LinkPeer};
 use quorate_resp::{DriverReply, HeldMessages};
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId};
-use quorate_wire::internal::PROTOCOL_CLIENT_LISTS;
+use quorate_wire::internal::KeyCounts;
 use quorate_wire::{Broadcast, BroadcastReply, PROTOCOL_PROGRAMS, PeerMessage};
 
 use self::deliveries::{ChannelHash, Deliveries};
 use crate::connection_id::ConnectionId;
+use crate::inbox::scatter_gather::CountRequester;
 use crate::shard::connections::ConnectionTable;
 use crate::shard::redis::connections::{NewBroadcast, RedisConnections, Requester};
 use crate::state::NodeState;
@@ -75,10 +77,6 @@ struct Link {
 }
 
 impl Link {
-    fn understands(&self, request: &Broadcast) -> bool {
-        self.protocol >= PROTOCOL_CLIENT_LISTS || !matches!(request, Broadcast::ListClients { .. })
-    }
-
     /// Whether a broadcast waits for its answer. Only a message has a `channel`.
     fn is_awaited(&self, channel: Option<ChannelHash>) -> bool {
         !self.is_late && (!self.is_slow || channel.is_none_or(|it| self.deliveries.has_subscribers(it)))
@@ -94,7 +92,9 @@ impl Link {
 struct Pending {
     requester: Requester,
     deadline: Mono,
+    /// The links that have not answered. For a count, the requester stands for this node.
     awaited: Vec<ConnectionId>,
+    is_count: bool,
     reply: BroadcastReply,
 }
 
@@ -167,8 +167,26 @@ impl Broadcasts {
         request: &Broadcast,
         connections: &mut ConnectionTable,
     ) {
+        if let Broadcast::CountKeys { keyspaces, .. } = request {
+            return key_counts::begin(&self.state, link, id, keyspaces);
+        }
         let reply = Box::new(self.apply(request));
         connections.send(LinkId(link.0), &PeerMessage::BroadcastReply { id, reply });
+    }
+
+    /// All shards of this node have counted their keys.
+    pub(crate) fn on_counted(
+        &mut self,
+        requester: &CountRequester,
+        reply: Box<BroadcastReply>,
+        connections: &mut ConnectionTable,
+    ) {
+        let &CountRequester { connection, id, .. } = requester;
+        if connection.is_redis() {
+            self.on_reply(connection, id, *reply);
+        } else {
+            connections.send(LinkId(connection.0), &PeerMessage::BroadcastReply { id, reply });
+        }
     }
 
     pub(crate) fn on_reply(&mut self, from: ConnectionId, id: u64, reply: BroadcastReply) {
@@ -178,7 +196,11 @@ impl Broadcasts {
         }
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.awaited.retain(|link| *link != from);
-            pending.reply.merge(reply);
+            if pending.is_count {
+                KeyCounts::merge(&mut pending.reply, &reply);
+            } else {
+                pending.reply.merge(reply);
+            }
         }
     }
 
@@ -232,7 +254,7 @@ impl Broadcasts {
         redis: &mut RedisConnections,
         connections: &ConnectionTable,
     ) {
-        let is_open = |link: &ConnectionId| connections.kind(*link).is_some();
+        let is_open = |link: &ConnectionId| link.is_redis() || connections.kind(*link).is_some();
         let waits = |pending: &Pending| now < pending.deadline && pending.awaited.iter().any(is_open);
         // Broadcasts end in their order, unless only some of them wait for a slow node.
         let first_waiting = || self.pending.iter().find(|(_, pending)| waits(pending)).map(|(id, _)| *id);
@@ -279,7 +301,10 @@ impl Broadcasts {
         for (node, link) in links.iter_mut().filter_map(|(node, links)| Some((*node, links.first_mut()?))) {
             if let Some(datacenter) = topology.as_deref().and_then(|it| self.other_datacenter(it, node)) {
                 datacenters.insert(datacenter);
-            } else if link.understands(&request) && self.send_on(link, &message, connections) {
+            } else if link.protocol >= request.protocol_min()
+                && self.concerns(&request, node)
+                && self.send_on(link, &message, connections)
+            {
                 awaited.extend(link.is_awaited(channel).then_some(link.id));
                 if let Some(channel) = channel {
                     link.deliveries.on_sent(id, channel, request.bytes());
@@ -297,8 +322,22 @@ impl Broadcasts {
         }
         if let Some(requester) = requester {
             let deadline = now + self.deadline;
-            self.pending.insert(self.last_id, Pending { requester, deadline, awaited, reply });
+            if let Broadcast::CountKeys { keyspaces, .. } = &request {
+                key_counts::begin(&self.state, requester.0, id, keyspaces);
+                awaited.push(requester.0);
+            }
+            let is_count = matches!(request, Broadcast::CountKeys { .. });
+            self.pending.insert(id, Pending { requester, deadline, awaited, is_count, reply });
         }
+    }
+
+    /// Whether `peer` gets `request`.
+    fn concerns(&self, request: &Broadcast, peer: NodeId) -> bool {
+        let Broadcast::CountKeys { keyspaces, asks_all: false } = request else { return true };
+        let topology = self.state.info.topology();
+        let is_local = |node| self.other_datacenter(&topology, node).is_none();
+        let mut existing = keyspaces.iter().filter_map(|id| topology.keyspace(*id));
+        existing.any(|keyspace| key_counts::needs(keyspace, self.state.identity.node, peer, is_local))
     }
 
     /// Sends the held messages whose writes have arrived. Those for a data centre without links are lost, as on a broken link.
@@ -376,6 +415,8 @@ impl Broadcasts {
                 self.state.counters.hits.add_many(Limit::ScriptCacheBytes, scripts.take_evictions());
             }
             Broadcast::FlushScripts => self.state.redis_clients.scripts.clear(),
+            // The shards answer it later.
+            Broadcast::CountKeys { .. } => {}
             Broadcast::ListClients { subscribers, ids } => {
                 return self.state.redis_clients.lines(
                     *subscribers,

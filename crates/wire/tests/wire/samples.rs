@@ -110,6 +110,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("delays", vec![health::delays()]);
     add("broadcast", broadcast::all());
     add("list_clients", vec![broadcast::list_clients()]);
+    add("count_keys", vec![broadcast::count_keys()]);
     add("confirm", confirm::all());
     add("changed_keys", changed_keys::all());
     add("pause", pauses().into_iter().map(Message::Peer).collect());

@@ -23,6 +23,7 @@ use crate::inbox::scatter_gather::{
 use crate::release_memory::Pace;
 use crate::report::{repair, status};
 use crate::shard::admission::authorize;
+use crate::shard::broadcasts::key_counts;
 use crate::shard::connections::ConnectionKind;
 use crate::shard::cross_shard::is_counted;
 use crate::shard::event_loop::{Draining, ShardLoop, TICK_BYTES_MAX, TICK_MESSAGES_MAX};
@@ -139,6 +140,10 @@ impl ShardLoop {
             ShardMessage::HotKeys(reply) => self.on_hot_keys(now, reply),
             ShardMessage::SearchLargestKeys => self.search_largest_keys(now),
             ShardMessage::Status(request) => self.on_status(now, &request),
+            ShardMessage::CountKeys(request) => key_counts::add_shard(&self.state, &self.shard, now, request),
+            ShardMessage::KeysCounted(request, reply) => {
+                self.broadcasts.on_counted(&request.requester, reply, &mut self.connections);
+            }
             ShardMessage::Repair(request) => self.on_repair(now, &request),
             ShardMessage::Scrape(request) => self.on_scrape(now, &request),
             ShardMessage::Drain(drain) if self.draining == Draining::No => self.begin_drain(drain),

@@ -104,6 +104,38 @@ fn wait_waits_for_a_replica_that_comes_back() {
 }
 
 #[test]
+fn wait_after_a_flush_counts_only_the_replicas_that_have_it() {
+    let mut cluster = Cluster::start(4, "[server]\nshards = 2\n");
+    cluster.wait_for_links();
+    let mut client = Client::new(cluster.resp_addr("n1"));
+    client.assert_reply("FLUSHDB\r\nSET k v\r\nWAIT 2 0", "+OK\r\n+OK\r\n:2\r\n");
+    cluster.kill("n4");
+    client.assert_reply("FLUSHALL\r\nWAIT 2 100\r\nWAITAOF 1 2 100", "+OK\r\n:1\r\n*2\r\n:1\r\n:1\r\n");
+    client.send(b"WAIT 2 15000\r\n");
+    cluster.restart("n4");
+    client.expect(":2\r\n");
+}
+
+#[test]
+fn dbsize_adds_up_the_live_keys_of_more_nodes_than_copies() {
+    let cluster = Cluster::start(4, "[server]\nshards = 2\n[limits]\nrequest_deadline = \"20s\"\n");
+    cluster.wait_for_links();
+    let mut client = Client::new(cluster.resp_addr("n1"));
+    client.assert_reply("KV.CONSISTENCY WRITE ALL", "+OK\r\n");
+    // DBSIZE would scan fewer keys.
+    let pairs: Vec<_> = (0..10_010).map(|k| format!("{k} v")).collect();
+    for pairs in pairs.chunks(1_000) {
+        client.assert_reply(&format!("MSET {}", pairs.join(" ")), "+OK\r\n");
+    }
+    client.assert_reply("DEL 0 1\r\nSET 2 v PXAT 1\r\nSET 3 v EX 9999", ":2\r\n+OK\r\n+OK\r\n");
+    for node in ["n1", "n2", "n3", "n4"] {
+        let info = "# Keyspace\r\ndb0:keys=10007,expires=1,avg_ttl=0\r\n";
+        let replies = format!(":10007\r\n${}\r\n{info}\r\n", info.len());
+        Client::new(cluster.resp_addr(node)).assert_reply("DBSIZE\r\nINFO keyspace", &replies);
+    }
+}
+
+#[test]
 fn info_has_the_number_of_keys_and_of_those_that_expire() {
     let cluster = Cluster::start(1, &format!("{ONE}[server]\nshards = 2\n"));
     let mut client = Client::new(cluster.resp_addr("n1"));

@@ -24,6 +24,25 @@ fn three_nodes(limits: &str) -> Cluster {
 }
 
 #[test]
+fn keys_sees_each_renamed_key_under_one_name() {
+    let cluster = three_nodes("");
+    let mut writer = Client::new(cluster.resp_addr("n1"));
+    let mut reader = Client::new(cluster.resp_addr("n2"));
+    let for_jobs = |line: &dyn Fn(usize) -> String| (10..60).map(line).collect::<Vec<_>>().concat();
+    writer.assert_reply(&format!("MSET{}", for_jobs(&|job| format!(" job:{job}:0 v"))), "+OK\r\n");
+    for round in 0..9 {
+        writer.send(
+            for_jobs(&|job| format!("RENAME job:{job}:{round} job:{job}:{}\r\n", round + 1)).as_bytes(),
+        );
+        reader.send(b"KEYS job:*\r\nPING\r\n");
+        let reply = reader.until("+PONG\r\n");
+        let jobs: Vec<_> = reply.lines().filter_map(|line| line.strip_prefix("job:")?.get(..2)).collect();
+        assert_eq!(jobs.concat(), for_jobs(&|job| job.to_string()));
+        writer.expect(&"+OK\r\n".repeat(50));
+    }
+}
+
+#[test]
 fn transactions_scripts_and_pipelines_use_any_keys_through_every_node() {
     let cluster = three_nodes("");
     let mut clients = NODES.map(|node| Client::new(cluster.resp_addr(node)));

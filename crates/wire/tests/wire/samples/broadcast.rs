@@ -26,3 +26,8 @@ pub fn list_clients() -> Message {
     let request = Box::new(Broadcast::ListClients { subscribers: Some(true), ids: Some(vec![5]) });
     Message::Peer(PeerMessage::Broadcast { id: 7, request })
 }
+
+pub fn count_keys() -> Message {
+    let request = Box::new(Broadcast::CountKeys { keyspaces: vec![super::KS], asks_all: true });
+    Message::Peer(PeerMessage::Broadcast { id: 7, request })
+}
