@@ -490,7 +490,7 @@ impl Runner {
         if let Some(sealed) = self.puts.sealed().filter(|_| stamp.is_some() && run.allowance().is_none()) {
             run.rewrite(&self.view, sealed);
         }
-        self.reads.is_keys_command = run.exempt_keys_command();
+        self.reads.is_keys_command = listing::exempt_keys_command(&mut run);
         self.reads.on_new_run(cx, run.allowance());
         let view = exclusive(&mut self.view);
         view.set_hash_seed(cx.hash_seed);

@@ -6,15 +6,17 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use quorate_commands::{
-    Allowance, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, glob, listed_bytes, listed_keys_max,
+    Allowance, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, glob, is_keys_command, listed_bytes,
+    listed_keys_max,
 };
 use quorate_types::{KeyspaceId, PageStart, Refusal, Timestamp, Token};
 use quorate_wire::internal::ScanOrder;
-use quorate_wire::{Output, Scanner, WorkResult};
+use quorate_wire::{Output, Scanner, Work, WorkResult};
 
 use super::RunnerEffect;
 use super::host::Tickets;
 use super::key_scan::KeyScan;
+use super::run::{Purpose, Run};
 use super::step::executed;
 
 /// As much as one request may read in a small run.
@@ -22,6 +24,8 @@ const FOUND_BYTES_MAX: usize = 32 << 20;
 
 /// Names share buffers of this size, because a short one is smaller than an allocation of its own.
 const BUFFER_BYTES: usize = 64 << 10;
+/// The least allowance of a `KEYS`. It uses far less, but this lets any reply up to `keys_listed_max` pass the limits of a large run.
+const KEYS_ALLOWANCE_BYTES: usize = 2 << 30;
 
 /// The keys that match each pattern, in the order of the scan.
 pub(super) type Listed = BTreeMap<Bytes, Vec<Bytes>>;
@@ -33,6 +37,17 @@ pub(super) enum NameRoom {
     LargeRun(Allowance),
     /// The size of the reply to `KEYS`.
     KeysReply,
+}
+
+/// If `run` is the large run of a `KEYS`, frees it from the node's limit on memory, and returns true. [`NameRoom::KeysReply`] must then
+/// limit its scan.
+pub(super) fn exempt_keys_command(run: &mut Run) -> bool {
+    let Purpose::Large(allowance) = &mut run.purpose else { return false };
+    let is_keys = matches!(&run.batches[0].works[0], Work::Program(program) if is_keys_command(program));
+    if is_keys {
+        allowance.bytes = allowance.bytes.max(KEYS_ALLOWANCE_BYTES);
+    }
+    is_keys
 }
 
 #[derive(Debug)]

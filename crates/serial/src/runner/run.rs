@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Allowance, Announcing, Conditions, Database, Guess, Records, Size, Stored, is_due_key, is_keys_command,
-    time,
+    Allowance, Announcing, Conditions, Database, Guess, Records, Size, Stored, is_due_key, time,
 };
 use quorate_types::internal::Limit;
 use quorate_types::{NodeId, Timestamp, Version, mutant};
@@ -37,8 +36,6 @@ const RUN_TIME: Duration = Duration::from_millis(10);
 const STEP_WRITES_BYTES: usize = 8 << 20;
 /// Single commands don't measure their time, so their number is limited too.
 const RUN_STEPS: usize = 1_024;
-/// The least allowance of a `KEYS`. It uses far less, but this lets any reply up to `keys_listed_max` pass the limits of a large run.
-const KEYS_ALLOWANCE_BYTES: usize = 2 << 30;
 
 /// A request with its batch and its result.
 type Answered<'a> = (&'a Arrived, &'a Work, &'a WorkResult);
@@ -149,16 +146,6 @@ impl Run {
 
     pub(super) fn allowance(&self) -> Option<Allowance> {
         if let Purpose::Large(allowance) = self.purpose { Some(allowance) } else { None }
-    }
-
-    /// If it is the large run of a `KEYS`, frees it from the node's limit on memory, and returns true. Its scan then has a limit of its own.
-    pub(super) fn exempt_keys_command(&mut self) -> bool {
-        let Purpose::Large(allowance) = &mut self.purpose else { return false };
-        let is_keys = matches!(&self.batches[0].works[0], Work::Program(program) if is_keys_command(program));
-        if is_keys {
-            allowance.bytes = allowance.bytes.max(KEYS_ALLOWANCE_BYTES);
-        }
-        is_keys
     }
 
     /// Runs the steps that have no result yet. Returns the keys that must be read to confirm the guesses.
