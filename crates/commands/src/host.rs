@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::internal::Limit;
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_wire::{ChannelKind, ChannelRequest, Instruction, Program, Publication, Reply, Script};
+use quorate_wire::{ChannelKind, ChannelRequest, Program, Publication, Reply, Script};
 
 use crate::allowance::Allowance;
 use crate::args::{Args, wrong_arity};
@@ -41,11 +41,6 @@ pub trait Interpreter: Debug + Send {
         0
     }
 
-    /// Whether `PUBLISH` in a script or transaction returns 0, as it did up to release 0.4.0.
-    fn publish_returns_0(&self) -> bool {
-        false
-    }
-
     /// What counts the receivers for `PUBLISH` in a program.
     fn receivers(&self) -> Option<Arc<dyn Receivers>> {
         None
@@ -73,13 +68,13 @@ enum Scope<'a> {
 pub struct Host<'a> {
     /// The time that the scripts of this program have taken. The interpreter adds to it, so that they share one limit.
     pub time_used: Duration,
-    /// See [`Interpreter::publish_returns_0`].
-    pub(crate) publish_returns_0: bool,
     pub(crate) receivers: Option<Arc<dyn Receivers>>,
     /// Whether a command that fails aborts the program, as it does from a `KV.EXPECT` on.
     pub(crate) aborts_on_error: bool,
     program: &'a Program,
     scope: Scope<'a>,
+    /// Whether the current instruction is a script.
+    is_in_script: bool,
     /// Whether the current script was called by `EVAL_RO` or `EVALSHA_RO`.
     is_read_only: bool,
     /// Whether the current instruction has called `TIME`.
@@ -100,11 +95,11 @@ impl<'a> Host<'a> {
     fn with_scope(program: &'a Program, scope: Scope<'a>) -> Host<'a> {
         Host {
             time_used: Duration::ZERO,
-            publish_returns_0: false,
             receivers: None,
             aborts_on_error: false,
             program,
             scope,
+            is_in_script: false,
             is_read_only: false,
             has_read_time: false,
             publications: Vec::new(),
@@ -282,7 +277,9 @@ impl<'a> Host<'a> {
         interpreter: &mut dyn Interpreter,
     ) -> Result<Reply, Error> {
         self.is_read_only = script.is_read_only;
+        self.is_in_script = true;
         let reply = interpreter.run(script, self);
+        self.is_in_script = false;
         self.share_memory(0);
         if let (Some(database), Err(_) | Ok(Reply::Error(_))) = (self.database(), &reply) {
             database.suggest_keys(&script.arguments[..script.keys.min(script.arguments.len())]);
@@ -319,8 +316,8 @@ impl<'a> Host<'a> {
         Ok(Reply::Array(seconds_and_micros.map(|number| Reply::Bulk(number.to_string().into())).into()))
     }
 
-    /// Keeps a message until the commit. Only their own nodes know the subscribers, so in a cluster the reply is 1 unless the
-    /// script can ask for them. Scripts take a 0 as a reason to stop publishing.
+    /// Keeps a message until the commit. Only their own nodes know the subscribers, so in a cluster a script asks for their number.
+    /// No client sees the 1 that remains: its script ignores it, or its connection replaces it when it sends the message.
     fn publish(&mut self, kind: ChannelKind, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 3 {
             return Err(wrong_arity(&args.text(0).to_lowercase()));
@@ -354,12 +351,9 @@ impl<'a> Host<'a> {
         }
         let known = self.receivers.as_ref().and_then(|receivers| receivers.count(&kept));
         self.publications.push(kept);
-        // That setting concerns only scripts and transactions.
-        let is_alone = matches!(self.program.instructions[..], [Instruction::Command(..)]);
         let receivers = match known {
-            _ if self.publish_returns_0 && !is_alone => Some(0),
-            Some(count) => Some(count),
-            None => questions::receivers(self.program, args)?,
+            None if self.is_in_script => questions::receivers(self.program, args)?,
+            known => known,
         };
         Ok(Reply::Integer(receivers.unwrap_or(1)))
     }

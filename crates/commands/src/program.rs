@@ -159,7 +159,6 @@ fn run_instructions(
 ) -> Result<Vec<Reply>, Error> {
     let omitted = || Reply::from(Error::from(CommandError::ResultsTooLarge));
     let (mut replies, mut returned) = (Vec::with_capacity(instructions.len()), 0);
-    host.publish_returns_0 = environment.interpreter.as_ref().is_some_and(|it| it.publish_returns_0());
     host.receivers = environment.interpreter.as_ref().and_then(|it| it.receivers());
     // Even one command of a large run is timed, because its attempts share one limit.
     let is_timed = instructions.len() > 1 || host.allowance().is_some();

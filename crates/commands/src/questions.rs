@@ -6,6 +6,8 @@
 //!
 //! A script that uses the reply of `PUBLISH` learns it in the same way. The question is that command without its message.
 
+mod source;
+
 use bytes::Bytes;
 use quorate_wire::{ChannelKind, Instruction, Output, Program, Reply};
 
@@ -15,9 +17,7 @@ use crate::error::{Error, Reason};
 
 /// A question travels in the text of an error, and is recorded in the journal.
 const QUESTION_BYTES_MAX: usize = 64 << 10;
-/// A script asks for no further receivers once it has this many answers. Its channels may differ in each run.
-const ANSWERS_WITH_RECEIVERS_MAX: usize = 16;
-/// The second instruction of a program whose connection counts receivers for it.
+/// Follows the commands of a program whose connection counts receivers for it.
 const COUNTING_OFFERED: &str = "RECEIVERS";
 
 /// The words of a command that a script needs the reply to.
@@ -39,20 +39,14 @@ impl Question {
         Some((kind_published_by(name)?, channel.clone()))
     }
 
-    /// Whether a script uses the reply of `PUBLISH`, because the call is part of an expression. Most don't, and need no second run.
+    /// Whether a script may use the reply of `PUBLISH`. Most can't, and need no second run.
     pub fn needs_receivers(source: &[u8]) -> bool {
-        let source = String::from_utf8_lossy(source);
-        source.match_indices("call(").any(|(at, call)| {
-            let literal = source[at + call.len()..].trim_start().strip_prefix(['\'', '"']);
-            let name = literal.and_then(|literal| literal.split(['\'', '"']).next());
-            let before =
-                source[..at].trim_end_matches(|it: char| it.is_ascii_alphabetic() || it == '.').trim_end();
-            name.is_some_and(|name| kind_published_by(name.as_bytes()).is_some())
-                && ["=", "+", "(", "{", ",", "if", "return"].iter().any(|end| before.ends_with(end))
+        source::may_use_reply(&String::from_utf8_lossy(source), |name| {
+            kind_published_by(name.as_bytes()).is_some()
         })
     }
 
-    /// Lets `program`, which is one script, ask for receivers. The connections of older nodes can't answer that.
+    /// Lets the scripts of `program` ask for receivers.
     pub fn offer_receivers(program: &mut Program) {
         program.instructions.push(Instruction::Reply(Reply::Status(COUNTING_OFFERED.into())));
     }
@@ -66,7 +60,8 @@ impl Question {
     }
 }
 
-fn kind_published_by(name: &[u8]) -> Option<ChannelKind> {
+/// The kind of channel on which the command `name` publishes, if it does.
+pub fn kind_published_by(name: &[u8]) -> Option<ChannelKind> {
     match Builtin::find(name)?.action {
         Action::Publish => Some(ChannelKind::Plain),
         Action::PublishSharded => Some(ChannelKind::Sharded),
@@ -74,22 +69,20 @@ fn kind_published_by(name: &[u8]) -> Option<ChannelKind> {
     }
 }
 
-/// The number of receivers of the `PUBLISH` in `args`, or else the error that asks for it. `None` if it can't be known.
+/// The number of receivers of the `PUBLISH` in `args`, or else the error that asks for it. `None` if no script needs it.
 pub(crate) fn receivers(program: &Program, args: &Args<'_>) -> Result<Option<i64>, Error> {
-    let answers = match &program.instructions[..] {
-        [_, Instruction::Reply(Reply::Status(offer)), answers @ ..] if offer == COUNTING_OFFERED => answers,
-        _ => return Ok(None),
-    };
-    match ask(program, &args.upto(2)) {
-        Ok(Reply::Integer(count)) => Ok(Some(count)),
-        Err(error)
-            if matches!(error.reason, Reason::NeedsReply(_))
-                && answers.len() < ANSWERS_WITH_RECEIVERS_MAX =>
-        {
-            Err(error)
-        }
-        _ => Ok(None),
+    let is_offer =
+        |it: &Instruction| matches!(it, Instruction::Reply(Reply::Status(text)) if text == COUNTING_OFFERED);
+    // Only answers follow the offer, and perhaps one command that reports keys for the audit log.
+    let last = program.instructions.iter().rev().enumerate();
+    if !last
+        .take_while(|(at, it)| *at == 0 || matches!(it, Instruction::Reply(_)))
+        .any(|(_, it)| is_offer(it))
+    {
+        return Ok(None);
     }
+    let answer = ask(program, &args.upto(2)).map_err(Error::aborting)?;
+    Ok(if let Reply::Integer(count) = answer { Some(count) } else { None })
 }
 
 fn is_question(name: &[u8]) -> bool {
@@ -159,10 +152,21 @@ mod tests {
     }
 
     #[test]
-    fn only_a_script_that_uses_the_reply_of_publish_needs_receivers() {
+    fn only_a_script_that_may_use_the_reply_of_publish_needs_receivers() {
         for (source, needs) in [
             ("local n = redis.call('publish', c, m)", true),
-            ("if rcall( \"SPUBLISH\", c, m) > 0 then end", true),
+            ("local r = redis.call if r( \"SPUBLISH\", c, m) > 0 then end", true),
+            ("while a and redis.pcall('publish', c, m) == 0 do end", true),
+            ("local n = -- a count\n redis.call('publish', c, m)", true),
+            ("return redis.call(ARGV[1], c, m)", true),
+            ("return redis.call('pub' .. 'lish', c, m)", true),
+            ("return pcall(redis.call, 'publish', c, m)", true),
+            ("return redis['call']('publish', c, m)", true),
+            ("local t = {f = redis.call} return t.f('publish', c, m)", true),
+            ("local s = '\\'--' return redis.call('publish', c, m)", true),
+            ("local rcall = redis.call -- Tell them.\n rcall('PUBLISH', c, m) return rcall('get', k)", false),
+            ("--[=[ ]] return\n]=] redis.call(ARGV[1], 'é') local s = [[ = redis.call(]]", false),
+            ("return pcall(redis.call, 'get', k)", false),
             ("if a then redis.call('publish', c, m) end", false),
             ("return redis.call('get', 'publish')", false),
             ("call('", false),

@@ -173,8 +173,8 @@ pub struct Effects {
     pub asks: Vec<Request>,
     /// Requests to the driver, with their numbers.
     pub driver_requests: Vec<(u64, DriverRequest)>,
-    /// Requests to all nodes whose answers no command waits for.
-    pub broadcasts: Vec<Broadcast>,
+    /// Requests to all nodes that can't be refused. One has a number if a command waits for its answers.
+    pub broadcasts: Vec<(Option<u64>, Broadcast)>,
     /// Logins and commands for the audit log.
     pub access: Vec<AccessEvent>,
     /// Whether [`Connection::client_info`](crate::internal::Connection::client_info) has changed.

@@ -1,4 +1,5 @@
-//! A program of a serial keyspace that also has commands on the node or the connection, such as `INFO` or `CLIENT SETNAME`.
+//! A program that also has commands on the node or the connection, such as `INFO` or `CLIENT SETNAME`. Outside a serial keyspace,
+//! that is only a script which needs the number of receivers of its `PUBLISH`.
 //!
 //! Its runner may be another node, so the connection runs those commands itself, as if the client had sent them:
 //! - one in a script is a [`Question`]. The program starts again with the answer;
@@ -13,6 +14,8 @@ use bytes::Bytes;
 use quorate_commands::{Error, OwnedArgs, Question, Reply};
 use quorate_types::internal::Limit;
 use quorate_wire::{ChannelKind, Output, Program};
+
+use crate::key_search::Declaration;
 
 /// A program starts again for each question, so they count against `serial_runs_max`.
 const QUESTIONS_MAX: usize = 64;
@@ -32,6 +35,17 @@ pub(crate) enum Form {
     Transaction,
 }
 
+/// What a follow-up starts, and starts again with each answer.
+#[derive(Clone, Debug)]
+pub(crate) struct Run {
+    pub(crate) form: Form,
+    pub(crate) program: Program,
+    /// Whether its scripts may use the reply of `PUBLISH`.
+    pub(crate) needs_receivers: bool,
+    /// Outside a serial keyspace: the key on which it starts, and the calls of its scripts.
+    pub(crate) one_key: Option<(Option<Bytes>, Vec<Declaration>)>,
+}
+
 /// What the connection does next.
 #[derive(Debug)]
 pub(crate) enum Next {
@@ -40,7 +54,7 @@ pub(crate) enum Next {
     /// Count the receivers of a message on this channel, and hold that reply.
     CountReceivers(ChannelKind, Bytes),
     /// Start the program again, and hold its reply.
-    Restart(Form, Program),
+    Restart(Run),
     /// Run this command for the client.
     Run(OwnedArgs),
     /// Begin an array with this many elements.
@@ -52,9 +66,8 @@ pub(crate) enum Next {
 
 #[derive(Debug)]
 pub(crate) struct FollowUp {
-    form: Form,
-    /// The program with the answers so far.
-    program: Program,
+    /// Its program has the answers so far.
+    pub(crate) run: Run,
     /// The number of its instructions without those answers.
     commands: usize,
     /// The commands that run after the commit, by their positions in the transaction.
@@ -73,13 +86,16 @@ pub(crate) struct FollowUp {
 }
 
 impl FollowUp {
-    /// It follows `program`, which starts now. That of a transaction begins with an instruction that has no reply.
-    pub(crate) fn new(form: Form, program: Program, after_commit: BTreeMap<usize, OwnedArgs>) -> FollowUp {
-        let commands = if form == Form::Script { 1 } else { program.instructions.len() - 1 };
-        let (bytes, elements) = (program.bytes(), Vec::new().into_iter());
+    /// It follows `run`, which starts now. A transaction of a serial keyspace begins with an instruction that has no reply.
+    pub(crate) fn new(mut run: Run, after_commit: BTreeMap<usize, OwnedArgs>) -> FollowUp {
+        let has_start = run.form == Form::Transaction && run.one_key.is_none();
+        let commands = run.program.instructions.len() - usize::from(has_start);
+        if run.needs_receivers {
+            Question::offer_receivers(&mut run.program);
+        }
+        let (bytes, elements) = (run.program.bytes(), Vec::new().into_iter());
         FollowUp {
-            form,
-            program,
+            run,
             commands,
             after_commit,
             asked: None,
@@ -95,24 +111,20 @@ impl FollowUp {
     pub(crate) fn on_held(&mut self, HeldReply { encoded, output }: HeldReply) -> Next {
         if std::mem::take(&mut self.awaits_check) {
             let has_failed = encoded.starts_with(b"-");
-            return if has_failed {
-                Next::Encoded(encoded)
-            } else {
-                Next::Restart(self.form, self.program.clone())
-            };
+            return if has_failed { Next::Encoded(encoded) } else { Next::Restart(self.run.clone()) };
         }
         if let Some(question) = self.asked.take() {
             let reply = decode(&mut &encoded[..]).expect("the connection has encoded this reply");
-            self.program.instructions.push(question.answer(reply));
-            self.bytes = self.program.bytes();
-            return Next::Restart(self.form, self.program.clone());
+            self.run.program.instructions.push(question.answer(reply));
+            self.bytes = self.run.program.bytes();
+            return Next::Restart(self.run.clone());
         }
         if let Some(question) = output.as_ref().and_then(Question::of) {
             return self.ask(question);
         }
         let Some(Output::Finished { mut replies, .. }) = output else { return Next::Encoded(encoded) };
         replies.truncate(self.commands);
-        if self.form == Form::Script {
+        if self.run.form == Form::Script {
             return replies.pop().map_or(Next::Encoded(encoded), Next::Reply);
         }
         self.bytes += encoded.len();
@@ -132,8 +144,8 @@ impl FollowUp {
             return Next::Refuse(Error::exceeds(
                 Limit::SerialRuns,
                 format!(
-                    "a script makes at most {QUESTIONS_MAX} different calls of commands on the node, such as INFO and PUBSUB \
-                 (serial_runs_max); nothing was written. Send them on their own"
+                    "a script makes at most {QUESTIONS_MAX} different calls of commands on the node, such as INFO and PUBSUB, \
+                 or uses the reply of PUBLISH for as many channels (serial_runs_max); nothing was written. Send them on their own"
                 ),
             ));
         }

@@ -6,6 +6,7 @@ mod acl;
 mod client;
 mod cluster;
 mod database;
+pub(crate) mod follow_up;
 mod help;
 mod introspection;
 mod keys;

@@ -7,7 +7,7 @@ use quorate_commands::{Part, Read, Reply};
 use quorate_types::collection::has_mark;
 use quorate_types::{KeyspaceId, KeyspacePolicy, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Watch};
+use quorate_wire::{Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Output, Watch};
 
 use crate::operation::Operation;
 use crate::order::Mode;
@@ -122,6 +122,12 @@ impl KeyRequest {
     /// The result of its program, if that was decided.
     pub(crate) fn executed(&self) -> Option<&Executed> {
         if let Some(ResponseBody::Executed(executed)) = &self.answer { Some(executed) } else { None }
+    }
+
+    /// The replies of its program, if that has finished.
+    pub(crate) fn replies_mut(&mut self) -> Option<&mut [Reply]> {
+        let Some(ResponseBody::Executed(executed)) = &mut self.answer else { return None };
+        if let Output::Finished { replies, .. } = &mut executed.output { Some(replies) } else { None }
     }
 
     /// The state of the key that it has read.

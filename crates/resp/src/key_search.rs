@@ -54,7 +54,7 @@ pub(crate) fn pass_keys_as_arguments(script: &mut Script, keys: impl ExactSizeIt
 }
 
 /// A call of a script.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Declaration {
     pub(crate) sha: Sha1,
     pub(crate) source: Bytes,

@@ -63,6 +63,7 @@ mod command_stats;
 mod connection;
 mod context;
 mod deletion;
+mod deliveries;
 #[cfg(test)]
 mod docs;
 mod effects;

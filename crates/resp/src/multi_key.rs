@@ -6,7 +6,7 @@
 //! - of a finished request only its value is kept, if the reply has values, else only counts.
 
 use bytes::Bytes;
-use quorate_commands::OwnedArgs;
+use quorate_commands::{OwnedArgs, Reply};
 use quorate_types::collection::has_mark;
 use quorate_types::internal::Limit;
 use quorate_types::{Token, key_to_text};
@@ -169,6 +169,11 @@ impl MultiKey {
             Source::Transaction(split) if self.results.failures == 0 => split.publications(),
             _ => &[],
         }
+    }
+
+    /// The replies of the first program of a transaction, which has the commands without a key.
+    pub(crate) fn first_replies_mut(&mut self) -> Option<&mut [Reply]> {
+        if let Source::Transaction(split) = &mut self.source { Some(split.first_replies_mut()) } else { None }
     }
 
     fn keys(&self) -> usize {

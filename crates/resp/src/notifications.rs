@@ -90,9 +90,15 @@ pub(crate) fn authorize_channel(
 #[inline(never)]
 pub(crate) fn drop_forbidden_messages(login: &Login, about: &ServerInfo, effects: &mut Effects) {
     let mut broadcasts = std::mem::take(&mut effects.broadcasts);
-    broadcasts.retain(|broadcast| {
-        let Broadcast::Channels(_, ChannelRequest::Publish { channel, .. }) = broadcast else { return true };
-        authorize_channel(("publish", Rights::WRITE), channel, login, about, effects).is_ok()
+    broadcasts.retain_mut(|(number, broadcast)| {
+        let Broadcast::Channels(_, request) = broadcast else { return true };
+        let ChannelRequest::Publish { kind, channel, .. } = request else { return true };
+        if authorize_channel(("publish", Rights::WRITE), channel, login, about, effects).is_ok() {
+            return true;
+        }
+        // A command that waits for the message needs an answer, which is 0.
+        *request = ChannelRequest::Count(*kind, Vec::new());
+        number.is_some()
     });
     effects.broadcasts = broadcasts;
 }

@@ -42,7 +42,7 @@ pub(crate) struct Traits {
     pub(crate) key_use: KeyUse,
     /// Whether it [may call](quorate_commands::may_ask) commands on the node.
     pub(crate) may_ask: bool,
-    /// Whether it uses the reply of `PUBLISH`.
+    /// Whether it may use the reply of `PUBLISH`.
     pub(crate) needs_receivers: bool,
     /// Whether it has `FLUSHALL` as a literal.
     pub(crate) may_flush_all: bool,

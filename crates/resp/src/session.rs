@@ -9,6 +9,7 @@ use quorate_types::{Consistency, Mono, Receipt};
 use quorate_wire::Watch;
 
 use crate::Proto;
+use crate::deliveries::Deliveries;
 use crate::effects::Counts;
 use crate::key_request::KeyRequest;
 use crate::operation::Operation;
@@ -67,6 +68,7 @@ pub(crate) struct LastResults {
     pub(crate) tokens: BTreeMap<Bytes, Bytes>,
     /// The position and the user of each pending script whose messages go to the audit log, in order.
     pub(crate) audited_scripts: VecDeque<(u64, Principal)>,
+    pub(crate) deliveries: Deliveries,
     /// The position and the invalidations of each pending command that has any, in order.
     pub(crate) invalidations: VecDeque<(u64, Invalidations)>,
     pub(crate) repeats: Option<Box<Repeats>>,

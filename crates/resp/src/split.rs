@@ -46,6 +46,10 @@ impl SplitTransaction {
         self.publications.extend_from_slice(executed.publications());
     }
 
+    pub(crate) fn first_replies_mut(&mut self) -> &mut [Reply] {
+        &mut self.replies[0]
+    }
+
     pub(crate) fn publications(&self) -> &[Publication] {
         &self.publications
     }

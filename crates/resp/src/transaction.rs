@@ -48,6 +48,8 @@ pub(crate) struct Block {
     pub(crate) after_commit: BTreeMap<usize, OwnedArgs>,
     /// Whether it has such commands, or scripts that may call some.
     pub(crate) needs_follow_up: bool,
+    /// Whether one of its scripts may use the reply of `PUBLISH`.
+    pub(crate) needs_receivers: bool,
     /// Whether it has `FLUSHALL`, or a script that may call it.
     pub(crate) may_flush_all: bool,
 }
@@ -168,6 +170,12 @@ impl Transaction {
     /// Notes that it has `FLUSHALL`, or a script that may call it.
     pub(crate) fn expect_flush_all(&mut self) {
         self.block.may_flush_all = true;
+    }
+
+    /// Notes that one of its scripts may use the reply of `PUBLISH`.
+    pub(crate) fn expect_receivers(&mut self) {
+        self.expect_questions();
+        self.block.needs_receivers = true;
     }
 
     /// Adds a call of a script to the program of its first key.

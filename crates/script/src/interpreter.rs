@@ -24,7 +24,6 @@ thread_local! {
 pub struct Luau {
     limits: Limits,
     writes_all_digits: bool,
-    publish_returns_0: bool,
     receivers: Option<Arc<dyn Receivers>>,
     on_limit: Box<dyn Fn(Limit) + Send>,
 }
@@ -32,25 +31,13 @@ pub struct Luau {
 impl Luau {
     /// An interpreter that calls `on_limit` for each script that it stops. Its virtual machine is created for the first script.
     pub fn new(limits: Limits, on_limit: impl Fn(Limit) + Send + 'static) -> Luau {
-        Luau {
-            limits,
-            writes_all_digits: false,
-            publish_returns_0: false,
-            receivers: None,
-            on_limit: Box::new(on_limit),
-        }
+        Luau { limits, writes_all_digits: false, receivers: None, on_limit: Box::new(on_limit) }
     }
 
     /// Lets a number that is used as a string keep all its digits, where Redis writes 14. `tostring` and `cjson` don't change.
     #[must_use]
     pub fn with_all_digits(self) -> Luau {
         Luau { writes_all_digits: true, ..self }
-    }
-
-    /// Lets `PUBLISH` in a script or transaction return 0 instead of 1.
-    #[must_use]
-    pub fn with_publish_returning_0(self) -> Luau {
-        Luau { publish_returns_0: true, ..self }
     }
 
     /// Lets `PUBLISH` in a program return the number that `receivers` knows.
@@ -131,10 +118,6 @@ impl Luau {
 impl Interpreter for Luau {
     fn wall_us(&self) -> u64 {
         std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64)
-    }
-
-    fn publish_returns_0(&self) -> bool {
-        self.publish_returns_0
     }
 
     fn receivers(&self) -> Option<Arc<dyn Receivers>> {

@@ -40,7 +40,6 @@ limits:
   "script_time_max": {default: "100ms", range: ["20ms", "5s"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "script_memory_max": {default: "32MiB", range: ["4MiB", "256MiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "script_all_digits": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
-  "script_publish_returns_0": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "serial_page_bytes": {default: "1KiB", range: ["64B", "64KiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "serial_work_bytes_max": {default: "0B", range: ["0B", "64GiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "serial_time_max": {default: "10s", range: ["20ms", "10m"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}

@@ -94,19 +94,6 @@ const WATCH_IN_ANOTHER_DATABASE: Difference = Difference {
     },
 };
 
-const RECEIVERS_IN_A_TRANSACTION: Difference = Difference {
-    statement: "A cluster returns 1 whether or not there are any.",
-    remove: |_, [_, theirs]| {
-        for reply in &mut theirs.replies {
-            if let Reply::Array(of_exec) = reply
-                && let [Reply::Status(_), Reply::Integer(receivers)] = &mut of_exec[..]
-            {
-                *receivers = 1;
-            }
-        }
-    },
-};
-
 /// The events of each database and the messages of the client must still keep their own orders.
 const SEVERAL_PUBLISHERS: Difference = Difference {
     statement: "Elsewhere, the events of each keyspace are like the messages of a further connection.",
@@ -139,7 +126,7 @@ pub fn on_three_nodes() -> Result<Option<String>, Failed> {
         .replace("[[keyspace]]\n", "[[keyspace]]\nserial = true\nnotify_keyspace_events = \"KA\"\n")
         + "[server]\nshards = 2\n\n[checkpoint]\nundelete_window = \"0s\"\n";
     let cluster = Cluster::start_config(&config, 3);
-    let differences = [WATCH_IN_ANOTHER_DATABASE, RECEIVERS_IN_A_TRANSACTION, SEVERAL_PUBLISHERS];
+    let differences = [WATCH_IN_ANOTHER_DATABASE, SEVERAL_PUBLISHERS];
     compare_all(&[7501, 7502, 7503].map(|port| cluster.at(port)), &peer, &differences).map(|()| None)
 }
 

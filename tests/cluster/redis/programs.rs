@@ -54,30 +54,71 @@ fn a_script_that_stops_at_0_receivers_publishes_all_its_messages_on_either_kind_
 
 /// The `JCache` of Redisson waits for as many acknowledgements as its script has counted.
 #[test]
-fn a_script_of_a_serial_keyspace_learns_the_receivers_at_all_nodes() {
-    let cluster = start_serial(2, SLOW);
+fn scripts_and_transactions_learn_the_receivers_at_all_nodes() {
+    let cluster = start(2, "[limits]\nrequest_deadline = \"30s\"\n[resp]\nsplit = \"all\"\n");
+    cluster.await_members(&[1, 2]);
+    cluster.run("keyspace create db1 --serial --yes --wait");
     let [mut client, mut near, mut far] = [1, 1, 2].map(|k| Client::at(&cluster, k));
-    let script = eval("return redis.call('PUBLISH', 'c', redis.call('INCR', 'n'))");
-    client.check(&format!("{}; GET n", script.replace("'c'", "'other'")), ":0; 1");
     near.check("SUBSCRIBE c", "*[subscribe c :1]");
     far.check("PSUBSCRIBE c*", "*[psubscribe c* :1]");
-    client.check(&format!("{script}; PUBSUB NUMSUB c; PUBLISH c end"), ":2; *[c :1]; :2");
-    far.expect("*[pmessage c* c 2]; *[pmessage c* c end]");
-    client.check(
-        &eval("local n = 0 for i = 1, 100 do n = n + redis.call('PUBLISH', i, 'm') end return n"),
-        ":84",
+    let script = eval("return redis.call('PUBLISH', 'c', redis.call('INCR', 'n'))");
+    let by_name = eval("return redis.call(ARGV[1], ARGV[2], 'm')");
+    let on_channels = |count, call| eval(&format!("local n = 0 for i = 1, {count} do {call} end return n"));
+    for database in [0, 1] {
+        client.check(&format!("SELECT {database}"), "+OK");
+        client.check(&format!("{}; GET n", script.replace("'c'", "'other'")), ":0; 1");
+        client.check(&format!("{script}; PUBSUB NUMSUB c; PUBLISH c end"), ":2; *[c :1]; :2");
+        client.check_exec(
+            "PUBLISH other 3; INCR n; PUBLISH c 4; PUBLISH c2 5; SPUBLISH c 6",
+            "*[:0 :3 :2 :1 :0]",
+        );
+        client.check_exec(
+            &format!("PUBLISH other 7; {script}; {by_name} publish c2; PUBLISH c 8"),
+            "*[:0 :2 :1 :2]",
+        );
+        client.check_exec("INCR a; PUBLISH c 9; INCR b", "*[:1 :2 :1]");
+        far.expect("… c 2]; … c end]; … c 4]; … c2 5]; … c 4]; … c2 m]; … c 8]; … c 9]");
+
+        let counting = "n = n + redis.call('PUBLISH', i, 'm')";
+        client.check(&on_channels(20, counting), ":0");
+        client.check(&on_channels(100, counting), "-UNSUPPORTED…reply of PUBLISH…nothing was written…");
+        client.check(&on_channels(100, "redis.call('PUBLISH', i, 'm')"), ":0");
+    }
+    client.check("SELECT 0", "+OK");
+    client.check_exec(
+        &format!("INCR a; INCR b; {by_name} publish c"),
+        "-EXECABORT…Send that script on its own.",
+    );
+    client.check("GET a", "1");
+}
+
+#[test]
+fn a_transaction_counts_its_own_subscription_and_its_reply_precedes_the_message() {
+    let cluster = start(2, SLOW);
+    let mut client = Client::at(&cluster, 1);
+    client.check("HELLO 3; SUBSCRIBE c", "%[…]; >[subscribe c :1]");
+    client.check_exec("PING; PUBLISH c m; PING", "*[+PONG :1 +PONG]; >[message c m]");
+}
+
+#[test]
+fn the_setting_for_a_fixed_reply_of_publish_is_refused_with_advice() {
+    let config = "[[node]]\nid = \"n1\"\naddr = \"h:1\"\n[limits]\nscript_publish_returns_0 = true\n";
+    let error =
+        quorate_server::config::Config::parse(config, "cluster.toml".as_ref()).unwrap_err().to_string();
+    assert!(
+        error.contains("5:1: a fixed reply of PUBLISH is not supported by this version; remove it"),
+        "{error}"
     );
 }
 
 #[test]
 fn waitaof_counts_only_replicas_that_sync_each_write() {
-    let mut cluster = prepare(1, "[limits]\nscript_publish_returns_0 = true\n");
+    let mut cluster = prepare(1, "");
     cluster.start_all();
     let mut client = Client::at(&cluster, 1);
     client.check("WAITAOF 0 0 0; SET k v; WAITAOF 1 5 0", "*[:1 :0]; +OK; *[:1 :0]");
     client
         .check("WAITAOF 2 0 0; WAITAOF 0 -1 0; WAITAOF 0 0 -1", "-ERR…0 and 1; -ERR…positive; -ERR…negative");
-    client.check_exec("PUBLISH c m", "*[:0]");
     let mut cluster = prepare(1, "");
     cluster.edit_config(|text| text.replace("[wal]\n", "[wal]\nsync = \"interval\"\n"));
     cluster.start_all();

@@ -37,10 +37,9 @@ impl Connection {
                     self.error(&error.to_string(), effects);
                 }
             }
-            Next::Restart(form, program) => {
+            Next::Restart(run) => {
                 self.pipeline.hold_next_reply();
-                if let Err(error) =
-                    handlers::serial::restart(&mut self.call(Value::Present, effects), form, program)
+                if let Err(error) = handlers::follow_up::restart(&mut self.call(Value::Present, effects), run)
                 {
                     self.error(&error.to_string(), effects);
                 }

@@ -3,6 +3,7 @@
 //! A command becomes the cheapest request that has its effect, and a script or a transaction becomes a program on one key.
 //! A command that reads and then writes is one change, unless the client's levels rule that out.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -16,10 +17,11 @@ use quorate_types::{Consistency, Token};
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{ExpiryRequest, Instruction, Program, Writes};
 
-use super::program;
+use super::{follow_up, program};
 use crate::call::{Call, Command, Handled};
 use crate::change::Change;
 use crate::deletion::AtomicPlan;
+use crate::follow_up::{Form, Run};
 use crate::key_request::KeyRequest;
 use crate::key_search::{Declaration, KeySearch, pass_keys_as_arguments, rights_of};
 use crate::limits::Split;
@@ -193,7 +195,7 @@ pub(super) fn script(
     mut script: Script,
     args: &Args<'_>,
     keys: Range<usize>,
-    Traits { key_use, .. }: Traits,
+    Traits { key_use, needs_receivers, .. }: Traits,
 ) -> Handled {
     script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
     let first_key =
@@ -217,7 +219,16 @@ pub(super) fn script(
     }
     let step = program::script_step(call, script, key.iter().cloned())?;
     if call.context.session.transaction.is_some() {
-        return program::queue(call, |open| open.add_script(declaration, step));
+        return program::queue(call, |open| {
+            if needs_receivers {
+                open.expect_receivers();
+            }
+            open.add_script(declaration, step)
+        });
+    } else if needs_receivers {
+        let one_key = Some((key, vec![declaration]));
+        let run = Run { form: Form::Script, program: step.into(), needs_receivers, one_key };
+        return follow_up::begin(call, run, BTreeMap::new(), None);
     }
     begin_search(call, Operation::Program, key, step.into(), vec![declaration])
 }
@@ -269,6 +280,11 @@ pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watch
         return call.reply(|w| w.reply(&Reply::NullArray));
     }
     program.needs_upgrade |= program.watch.is_some();
+    if block.needs_receivers {
+        let one_key = Some((key, block.declarations));
+        let run = Run { form: Form::Transaction, program, needs_receivers: true, one_key };
+        return follow_up::begin(call, run, BTreeMap::new(), None);
+    }
     begin_transaction(call, key, program, block.declarations)
 }
 
@@ -276,7 +292,18 @@ fn known_reply(instruction: &Instruction) -> Option<Reply> {
     if let Instruction::Reply(reply) = instruction { Some(reply.clone()) } else { None }
 }
 
-fn split(call: &mut Call<'_>, Block { programs, commands, .. }: Block) -> Handled {
+fn split(call: &mut Call<'_>, Block { programs, commands, needs_receivers, .. }: Block) -> Handled {
+    let about = &call.context.settings.about;
+    // Such a script starts again with the number, by when the other keys would be written.
+    if needs_receivers && about.names.len() > 1 {
+        call.effects.counts.refused += 1;
+        return Err(Error::fixed(
+            Code::ExecAbort,
+            "Transaction discarded, nothing was executed: it has several keys, and a script that may use the reply of \
+             PUBLISH. Send that script on its own.",
+        ));
+    }
+    call.pipeline.count_deliveries(&programs[0].1.instructions, about);
     let requests = programs.into_iter().map(|(key, program)| program::request(call, key, program));
     let split = SplitTransaction::new(requests.collect::<Result<_, _>>()?, commands);
     call.effects.counts.splits += 1;
@@ -294,12 +321,13 @@ fn audit_scripts(call: &mut Call<'_>, key: Option<&Bytes>, program: &Program) ->
 }
 
 /// Starts the only program of a transaction.
-fn begin_transaction(
+pub(super) fn begin_transaction(
     call: &mut Call<'_>,
     key: Option<Bytes>,
     program: Program,
     declarations: Vec<Declaration>,
 ) -> Handled {
+    call.pipeline.count_deliveries(&program.instructions, &call.context.settings.about);
     let names_key = |instruction: &Instruction| match instruction {
         Instruction::Command(buffer, spans) => {
             quorate_commands::find(Args::new(buffer, 0, spans).at(0)).is_some()
@@ -317,7 +345,7 @@ fn begin_transaction(
 }
 
 /// Starts scripts that may turn out to use another key.
-fn begin_search(
+pub(super) fn begin_search(
     call: &mut Call<'_>,
     operation: Operation,
     key: Option<Bytes>,

@@ -58,7 +58,7 @@ fn eval(call: &mut Call<'_>, args: &Args<'_>, access: Access) -> Handled {
     let sha = checked_sha(call, args.at(1))?;
     let cached = call.context.scripts.script(sha).unwrap_or_else(|| {
         let source = call.context.scripts.insert(args.at(1));
-        call.effects.broadcasts.push(Broadcast::LoadScript(source.clone()));
+        call.effects.broadcasts.push((None, Broadcast::LoadScript(source.clone())));
         Cached::new(source)
     });
     run(call, args, access, Some((sha, cached)))

@@ -8,18 +8,17 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{
-    Access, Args, Error, OwnedArgs, Question, Reply, Script, Statement, is_absent_token, transaction_start,
-    used_keys,
+    Access, Args, Error, Reply, Script, Statement, is_absent_token, transaction_start, used_keys,
 };
 use quorate_types::Token;
 use quorate_types::internal::Limit;
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{Program, Writes};
 
-use super::{keyspace, program};
+use super::{follow_up, keyspace, program};
 use crate::call::{Call, Command, Handled};
 use crate::effects::AccessEvent;
-use crate::follow_up::{FollowUp, Form};
+use crate::follow_up::{Form, Run};
 use crate::key_request::KeyRequest;
 use crate::operation::Operation;
 use crate::pending::Work;
@@ -111,6 +110,9 @@ pub(super) fn script(
             if may_ask {
                 open.expect_questions();
             }
+            if needs_receivers {
+                open.expect_receivers();
+            }
             if may_flush_all {
                 open.expect_flush_all();
             }
@@ -119,40 +121,17 @@ pub(super) fn script(
     }
     let check = may_flush_all.then(|| keyspace::check_before_flush_all(call)).flatten();
     if may_ask || needs_receivers || check.is_some() {
-        let mut program = step.into();
-        if needs_receivers {
-            Question::offer_receivers(&mut program);
-        }
-        return begin_with_follow_up(call, Form::Script, program, BTreeMap::new(), check);
+        let run = Run { form: Form::Script, program: step.into(), needs_receivers, one_key: None };
+        return follow_up::begin(call, run, BTreeMap::new(), check);
     }
     begin(call, Operation::Program, step.into())
 }
 
-/// Starts a program that has commands on the node, or whose scripts may call some. If there is a `check`, that must succeed first.
-fn begin_with_follow_up(
-    call: &mut Call<'_>,
-    form: Form,
-    program: Program,
-    after_commit: BTreeMap<usize, OwnedArgs>,
-    check: Option<Work>,
-) -> Handled {
-    let mut follow_up = Box::new(FollowUp::new(form, program.clone(), after_commit));
-    follow_up.muted = call.context.muted;
-    follow_up.awaits_check = check.is_some();
-    call.context.follow_up = Some(follow_up);
-    call.pipeline.hold_next_reply();
-    match check {
-        Some(check) => call.start(check),
-        None => restart(call, form, program),
+pub(super) fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
+    if matches!(operation, Operation::Transaction) {
+        // Its first instruction has no reply.
+        call.pipeline.count_deliveries(&program.instructions[1..], &call.context.settings.about);
     }
-}
-
-/// Starts the program of a follow-up, for the first time or with a further answer.
-pub(crate) fn restart(call: &mut Call<'_>, form: Form, program: Program) -> Handled {
-    begin(call, if form == Form::Script { Operation::Program } else { Operation::Transaction }, program)
-}
-
-fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
     let mut body = program::request(call, None, program)?;
     if let RequestBody::Program { keyspace, key, program } = &mut body {
         // This takes the request straight to the shard that has the queue.
@@ -232,7 +211,9 @@ pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watch
     program.instructions.insert(0, transaction_start(tokens));
     let check = block.may_flush_all.then(|| keyspace::check_before_flush_all(call)).flatten();
     if block.needs_follow_up || check.is_some() {
-        return begin_with_follow_up(call, Form::Transaction, program, block.after_commit, check);
+        let run =
+            Run { form: Form::Transaction, program, needs_receivers: block.needs_receivers, one_key: None };
+        return follow_up::begin(call, run, block.after_commit, check);
     }
     begin(call, Operation::Transaction, program)
 }

@@ -77,6 +77,11 @@ impl Pipeline {
         {
             return;
         }
+        if let DriverReply::Broadcast(all) = reply
+            && self.on_deliveries(id, all)
+        {
+            return self.advance(context, effects);
+        }
         let Some(PendingCommand { proto, work, .. }) = self.pending.at(command_and_request(id).0) else {
             return;
         };

@@ -2,21 +2,22 @@
 
 use bytes::BytesMut;
 use quorate_auth::{Principal, Rights};
-use quorate_commands::{Error, channel_of};
+use quorate_commands::{Error, Reply, channel_of};
 use quorate_types::internal::Limit;
-use quorate_wire::NodeStatus;
 use quorate_wire::internal::{KeyCounts, ResponseBody, Traffic};
+use quorate_wire::{BroadcastReply, Instruction, NodeStatus};
 
 use crate::census::{ring_of, totals};
 use crate::context::Context;
 use crate::effects::{AccessEvent, Counts, Effects, Names};
 use crate::encode::{Proto, Writer};
 use crate::key_request::KeyRequest;
-use crate::pending::{PendingCommand, StatusReply, Work};
+use crate::pending::{PendingCommand, StatusReply, Work, command_and_request};
 use crate::pipeline::holding::is_question;
 use crate::pipeline::{Pipeline, is_error};
 use crate::program::broadcast_of;
 use crate::session::LastResults;
+use crate::settings::ServerInfo;
 use crate::tracking::Invalidations;
 use crate::{info, kv_replies, outcome};
 
@@ -41,6 +42,31 @@ impl Pipeline {
         // A split transaction has several programs at one position.
         scripts.pop_back_if(|(earlier, _)| *earlier == position);
         scripts.push_back((position, user));
+    }
+
+    /// Has the `PUBLISH` commands among the `instructions` of the current command reply with their [deliveries](crate::deliveries).
+    pub(crate) fn count_deliveries(&mut self, instructions: &[Instruction], about: &ServerInfo) {
+        let positions = self.pending.positions();
+        self.last.deliveries.forget_before(positions.start);
+        self.last.deliveries.add(positions.end, instructions, about);
+    }
+
+    /// Takes the answer to the request `id`, and returns whether that is a message of a transaction.
+    pub(super) fn on_deliveries(&mut self, id: u64, all: &BroadcastReply) -> bool {
+        let (position, index) = command_and_request(id);
+        let replies = match self.pending.at(position).map(|entry| &mut entry.work) {
+            Some(Work::One(request)) => request.replies_mut(),
+            Some(Work::MultiKey(command)) => command.first_replies_mut(),
+            _ => None,
+        };
+        let (Some(replies), Some(awaited)) = (replies, &mut self.last.deliveries.awaited) else {
+            return false;
+        };
+        if let Some(reply @ Reply::Integer(_)) = replies.get_mut(index) {
+            *reply = Reply::count(all.counts.iter().copied().fold(0, u64::saturating_add));
+        }
+        *awaited -= 1;
+        true
     }
 
     /// Sends `pushes` directly after the reply to the newest command.
@@ -76,22 +102,13 @@ impl Pipeline {
             let (Some((position, _)), Some(entry)) = (pending.oldest(), pending.oldest_done()) else {
                 return;
             };
+            if !replies.publish(position, &entry.work, effects) {
+                return;
+            }
             let hold = hold.as_mut().filter(|hold| hold.position == position);
             let is_counted = hold.is_none() || !is_question(&entry.work);
             if is_counted {
                 effects.counts.add(&entry.work);
-            }
-            let publisher = replies.last.audited_scripts.pop_front_if(|(at, _)| *at <= position);
-            for publication in entry.work.publications() {
-                let keyspace = settings.about.channels_keyspace();
-                effects.broadcasts.push(broadcast_of(publication, keyspace));
-                effects.access.extend(publisher.iter().map(|(_, user)| AccessEvent::Command {
-                    user: user.clone(),
-                    name: "publish".into(),
-                    needs: Rights::WRITE,
-                    keyspace: Some(keyspace),
-                    names: Names::Channels(vec![channel_of(publication).1]),
-                }));
             }
             let start = output.len();
             if !entry.muted || hold.is_some() || matches!(entry.work, Work::SlowLog(_)) {
@@ -130,6 +147,30 @@ struct Replies<'a> {
 }
 
 impl Replies<'_> {
+    /// Sends the messages of the oldest command, unless that is done. Returns whether its reply has all counts of receivers.
+    #[inline]
+    fn publish(&mut self, position: u64, work: &Work, effects: &mut Effects) -> bool {
+        let LastResults { audited_scripts, deliveries, .. } = &mut *self.last;
+        if deliveries.awaited.is_some() {
+            return deliveries.awaited.take_if(|awaited| *awaited == 0).is_some();
+        }
+        let publisher = audited_scripts.pop_front_if(|(at, _)| *at <= position);
+        for publication in work.publications() {
+            let keyspace = self.context.settings.about.channels_keyspace();
+            effects
+                .broadcasts
+                .push((deliveries.on_sent(position, publication), broadcast_of(publication, keyspace)));
+            effects.access.extend(publisher.iter().map(|(_, user)| AccessEvent::Command {
+                user: user.clone(),
+                name: "publish".into(),
+                needs: Rights::WRITE,
+                keyspace: Some(keyspace),
+                names: Names::Channels(vec![channel_of(publication).1]),
+            }));
+        }
+        deliveries.awaited.is_none()
+    }
+
     fn write(&mut self, entry: &PendingCommand, effects: &mut Effects, output: &mut BytesMut) {
         let Context { settings, now, slow_commands, .. } = self.context;
         let w = &mut Writer::new(output, entry.proto);

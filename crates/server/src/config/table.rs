@@ -291,8 +291,6 @@ section! {
         script_memory_max: ByteSize = mib(32), mib(4) => mib(256); [private, reloadable]
         /// Whether `..`, `table.concat` and `%s` in scripts write all digits of a number, instead of 14 as in Redis.
         script_all_digits: bool = false; [private, reloadable]
-        /// Whether `PUBLISH` in a script or transaction returns 0, as it did up to release 0.4.0, instead of 1.
-        script_publish_returns_0: bool = false; [private, reloadable]
         /// Size of the pages in which a serial keyspace keeps a large collection or a stream.
         serial_page_bytes: ByteSize = kib(1), ByteSize(64) => kib(64); [private]
         /// Memory of the one request of a serial keyspace that may exceed the usual limits at a time. It is taken from the cache of

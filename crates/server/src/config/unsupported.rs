@@ -27,6 +27,9 @@ pub(super) fn value(section: &str, key: &str, text: &str) -> Option<ProblemKind>
         }
         ("keyspace", "siblings_max") => ("another limit of siblings", "remove it; a key has at most 64"),
         ("keyspace" | "checkpoint", "cold_tier") => (COLD_TIER, INSTEAD_OF_COLD_TIER),
+        ("limits", "script_publish_returns_0") => {
+            ("a fixed reply of PUBLISH", "remove it; scripts and transactions get the number of subscribers")
+        }
         ("cluster", "vnodes") => {
             ("a number of vnodes", "remove it; it follows from the `capacity` of each node")
         }

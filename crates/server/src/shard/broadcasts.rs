@@ -219,7 +219,7 @@ impl Broadcasts {
             for (node, links) in &mut self.links {
                 links[0].is_slow = delays.is_slow(*node);
             }
-            match new.requester {
+            match new.requester.filter(|_| new.may_be_refused) {
                 Some(requester) if self.has_backlog(&new.request, connections) => {
                     self.state.counters.hits.add(Limit::BroadcastBacklog);
                     redis.on_driver_reply(requester, &DriverReply::LinkFull);
@@ -290,7 +290,7 @@ impl Broadcasts {
     }
 
     fn send(&mut self, now: Mono, new: NewBroadcast, connections: &mut ConnectionTable) {
-        let NewBroadcast { request, requester, last_write } = new;
+        let NewBroadcast { request, requester, last_write, .. } = new;
         self.state.counters.broadcasts.increment();
         self.last_id += 1;
         let (reply, mut awaited) = (self.apply(&request), Vec::new());

@@ -15,7 +15,6 @@ pub(crate) fn interpreter(config: &Config, state: &Arc<NodeState>) -> Box<dyn In
     let limits = Limits::new(config.script_time_max, config.script_memory_max.0 as usize);
     let luau = Luau::new(limits, move |limit| counters.hits.add(limit));
     let luau = luau.with_receivers(Arc::new(OwnSubscribers(Arc::downgrade(state))));
-    let luau = if config.script_publish_returns_0 { luau.with_publish_returning_0() } else { luau };
     Box::new(if config.script_all_digits { luau.with_all_digits() } else { luau })
 }
 

@@ -65,6 +65,8 @@ pub(crate) struct NewBroadcast {
     pub(crate) request: Broadcast,
     /// The client that waits for the answers.
     pub(crate) requester: Option<Requester>,
+    /// Whether it is refused if a link has no room. The message of a committed program waits instead.
+    pub(crate) may_be_refused: bool,
     /// See [`Connection::last_write`].
     pub(crate) last_write: Option<Mono>,
 }
@@ -380,8 +382,8 @@ impl RedisConnections {
     /// Answers the requests of the machine in order, and then those of the commands that waited for them.
     fn answer_driver_requests(&mut self, id: ConnectionId) {
         while !self.effects.driver_requests.is_empty() || !self.effects.broadcasts.is_empty() {
-            for broadcast in std::mem::take(&mut self.effects.broadcasts) {
-                self.broadcast(id, None, broadcast);
+            for (number, broadcast) in std::mem::take(&mut self.effects.broadcasts) {
+                self.broadcast(id, number, broadcast);
             }
             for (number, request) in std::mem::take(&mut self.effects.driver_requests) {
                 if let Some(answer) = self.answer(id, number, request)
@@ -419,7 +421,7 @@ impl RedisConnections {
                 DriverReply::Broadcast(self.state.answer_for_channels(&request))
             }
             DriverRequest::Broadcast(broadcast) => {
-                self.broadcast(id, Some(number), broadcast);
+                self.broadcast(id, Some(number), broadcast).may_be_refused = true;
                 return None;
             }
             DriverRequest::Clients(filter) => DriverReply::Clients(self.state.redis_clients.list(&filter)),

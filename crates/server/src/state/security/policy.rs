@@ -28,7 +28,6 @@ const AGREED: &[&str] = &[
     "auth.shared",
     "http.keyspace",
     "limits.script_all_digits",
-    "limits.script_publish_returns_0",
     "repair.purge_delay",
     "resp.all_databases",
     "resp.all_clients",

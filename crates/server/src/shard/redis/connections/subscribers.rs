@@ -14,14 +14,21 @@ use crate::connection_id::ConnectionId;
 
 impl RedisConnections {
     /// Queues a broadcast of client `id`. `number` is that of the command that waits for the answers.
-    pub(super) fn broadcast(&mut self, id: ConnectionId, number: Option<u64>, request: Broadcast) {
+    pub(super) fn broadcast(
+        &mut self,
+        id: ConnectionId,
+        number: Option<u64>,
+        request: Broadcast,
+    ) -> &mut NewBroadcast {
         let now = self.state.clock.mono();
         let last_write = self.open.get_mut(&id.0).map_or(Some(now), |client| client.machine.last_write(now));
         self.broadcasts.push(NewBroadcast {
             request,
             requester: number.map(|number| (id, number)),
+            may_be_refused: false,
             last_write,
         });
+        self.broadcasts.last_mut().expect("it was just added")
     }
 
     /// Publishes the messages of a program that was committed after its client had gone.
@@ -43,7 +50,12 @@ impl RedisConnections {
         for publication in publications_of(events, &name, &resp.databases.all(&resp.keyspace)) {
             // No write has to arrive first, because a serial keyspace is read through its runner in every data centre.
             let request = broadcast_of(&publication, channels);
-            self.broadcasts.push(NewBroadcast { request, requester: None, last_write: None });
+            self.broadcasts.push(NewBroadcast {
+                request,
+                requester: None,
+                may_be_refused: false,
+                last_write: None,
+            });
         }
     }
 
