@@ -65,8 +65,11 @@ impl Census {
         census
     }
 
-    /// A scan of the whole ring for the keys of each database but the selected one.
-    pub(crate) fn of_other_databases(settings: &Settings) -> Census {
+    /// A scan of the whole ring for the keys of each database that `FLUSHALL` does not empty.
+    pub(crate) fn before_flush_all(settings: &Settings) -> Census {
+        if settings.limits.all_databases {
+            return Census::default();
+        }
         let scans =
             settings.about.other_databases().map(|(name, _)| scan(settings, name, None, RingSections::WHOLE));
         Census { scans: scans.enumerate().collect(), ..Census::default() }

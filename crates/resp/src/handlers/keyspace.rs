@@ -53,7 +53,7 @@ pub(super) fn db_size(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 pub(super) fn flush(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     check_flush(args)?;
     let (mut keyspaces, others) = if args.is(0, "FLUSHALL") {
-        (others_to_flush(call)?, others_to_check(call))
+        (others_to_flush(call)?, Census::before_flush_all(&call.context.settings))
     } else {
         Default::default()
     };
@@ -65,17 +65,6 @@ pub(super) fn flush(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         Some(flush) => call.start(Work::Flush(Box::new(flush))),
         None => call.ok(),
     }
-}
-
-/// What must succeed before a script or transaction with `FLUSHALL` starts, if anything.
-pub(super) fn check_before_flush_all(call: &Call<'_>) -> Option<Work> {
-    Flush::new(Vec::new(), others_to_check(call)).map(|check| Work::Flush(Box::new(check)))
-}
-
-/// The databases that `FLUSHALL` does not empty, and which must therefore have no keys.
-fn others_to_check(call: &Call<'_>) -> Census {
-    let settings = &call.context.settings;
-    if settings.limits.all_databases { Census::default() } else { Census::of_other_databases(settings) }
 }
 
 /// The keyspaces that `FLUSHALL` empties besides the selected one. Fails if it may not empty all of them.

@@ -15,9 +15,11 @@ use quorate_types::internal::Limit;
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{Program, Writes};
 
-use super::{follow_up, keyspace, program};
+use super::{follow_up, program};
 use crate::call::{Call, Command, Handled};
+use crate::census::Census;
 use crate::effects::AccessEvent;
+use crate::flush::Flush;
 use crate::follow_up::{Form, Run};
 use crate::key_request::KeyRequest;
 use crate::operation::Operation;
@@ -119,7 +121,7 @@ pub(super) fn script(
             open.add_step(None, step)
         });
     }
-    let check = may_flush_all.then(|| keyspace::check_before_flush_all(call)).flatten();
+    let check = may_flush_all.then(|| check_before_flush_all(call)).flatten();
     if may_ask || needs_receivers || check.is_some() {
         let run = Run { form: Form::Script, program: step.into(), needs_receivers, one_key: None };
         return follow_up::begin(call, run, BTreeMap::new(), check);
@@ -209,11 +211,17 @@ pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watch
         return call.reply(|w| w.reply(&Reply::NullArray));
     }
     program.instructions.insert(0, transaction_start(tokens));
-    let check = block.may_flush_all.then(|| keyspace::check_before_flush_all(call)).flatten();
+    let check = block.may_flush_all.then(|| check_before_flush_all(call)).flatten();
     if block.needs_follow_up || check.is_some() {
         let run =
             Run { form: Form::Transaction, program, needs_receivers: block.needs_receivers, one_key: None };
         return follow_up::begin(call, run, block.after_commit, check);
     }
     begin(call, Operation::Transaction, program)
+}
+
+/// What must succeed before a script or transaction with `FLUSHALL` starts, if anything.
+fn check_before_flush_all(call: &Call<'_>) -> Option<Work> {
+    let check = Flush::new(Vec::new(), Census::before_flush_all(&call.context.settings))?;
+    Some(Work::Flush(Box::new(check)))
 }
