@@ -320,8 +320,8 @@ section! {
         keyspace: String = "default".to_owned();
         /// Keyspaces of databases 1, 2 and so on. Beyond this list and up to 15, database N is the keyspace dbN.
         databases: Databases = Databases::default();
-        /// File with the password of clients (AUTH) in its first line, relative to this file; empty: no password. With a users file
-        /// it is a secret of the user `default`.
+        /// File with a password in its first line, relative to this file; empty: no password. All ports demand it, also those for
+        /// HTTP and kvctl. It is a secret of the user `default`, who has all permissions if there is no users file.
         password_file: PathBuf = PathBuf::new(); [reloadable]
         /// Whether cluster clients get the addresses of all nodes (CLUSTER SLOTS), to distribute their requests.
         cluster: bool = false;
@@ -371,8 +371,8 @@ section! {
     pub struct HttpConfig = http {
         /// Keyspace for requests that don't name one.
         keyspace: String = "default".to_owned();
-        /// Host names of the nodes in addition to those in their addresses. Requests from web pages for other host names are
-        /// refused.
+        /// Host names of the nodes in addition to those in their addresses. Requests for other names with a dot are refused,
+        /// except health checks, scrapes, and those of programs beyond loopback if the node requires a login.
         hosts: HostNames = HostNames::default();
         /// Maximum number of connections from HTTP clients.
         connections_max: usize = http().connections_max, 1 => 1_000_000; [reloadable]
@@ -406,7 +406,7 @@ section! {
     pub struct AdminConfig = admin {
         /// Maximum number of connections to `admin_addr`.
         connections_max: usize = 16, 1 => 1_024; [reloadable]
-        /// Whether other machines may reach `admin_addr`. Without users, everyone who reaches it can drain the node.
+        /// Whether other machines may reach `admin_addr`. Without users or a password, everyone who reaches it can drain the node.
         allow_remote: bool = false;
         /// Whether operators may fail, pause or isolate this node at its `admin_addr`, for at most 10 minutes.
         faults: bool = false; [private]
@@ -441,7 +441,7 @@ section! {
         /// File with the users and their permissions, relative to this file; `kvctl user add` writes it. Empty: no users.
         users_file: PathBuf = PathBuf::new(); [reloadable]
         /// Whether clients must log in if there is a users file. If false, a client that does not log in has all permissions,
-        /// so use that only while you introduce users in a running cluster.
+        /// so use that only while you introduce users in a running cluster. With `resp.password_file`, they always must.
         required: bool = true; [reloadable]
         /// Whether the cluster keeps the users, so that `kvctl user` changes them on all nodes at once. Its first change copies
         /// the users file. From then on, the file only adds users whose names the cluster has never had.
@@ -464,7 +464,7 @@ section! {
         /// Whether the node may listen beyond loopback without TLS and users. Everyone who reaches it can then read and change
         /// everything.
         insecure: bool = false; [reloadable]
-        /// Time between two checks whether certificates, users or the password for Redis clients have changed on disk.
+        /// Time between two checks whether certificates, users or the password have changed on disk.
         reload_interval: Duration = secs(30), millis(100) => secs(86_400); [reloadable]
     }
 }
