@@ -6,7 +6,7 @@ mod acl;
 mod client;
 mod cluster;
 mod database;
-pub(crate) mod follow_up;
+mod follow_up;
 mod help;
 mod introspection;
 mod keys;
@@ -30,6 +30,7 @@ use quorate_commands::{Args, Flag, Group, Keys, err, wrong_arity};
 
 use crate::call::{Call, Command, Handled, Verb};
 use crate::encode::Proto;
+use crate::follow_up::Run;
 use crate::login::NO_AUTH;
 use crate::unsupported::{UNSUPPORTED, is_among, refusal};
 
@@ -40,6 +41,11 @@ const QUOTED_BYTES_MAX: usize = 128;
 pub fn is_command(name: &str) -> bool {
     table::command(name.as_bytes()).is_some()
         || UNSUPPORTED.iter().any(|row| row.parent.is_empty() && is_among(row.names, name.as_bytes()))
+}
+
+/// Starts the program of a follow-up again, in the kind of keyspace for which it was made.
+pub(crate) fn restart(call: &mut Call<'_>, run: Run) -> Handled {
+    if run.one_key.is_some() { per_key::start_run(call, run) } else { serial::start_run(call, run) }
 }
 
 pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {

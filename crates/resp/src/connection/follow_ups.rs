@@ -39,8 +39,7 @@ impl Connection {
             }
             Next::Restart(run) => {
                 self.pipeline.hold_next_reply();
-                if let Err(error) = handlers::follow_up::restart(&mut self.call(Value::Present, effects), run)
-                {
+                if let Err(error) = handlers::restart(&mut self.call(Value::Present, effects), run) {
                     self.error(&error.to_string(), effects);
                 }
             }

@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_commands::OwnedArgs;
 
-use super::{per_key, serial};
 use crate::call::{Call, Handled};
-use crate::follow_up::{FollowUp, Form, Run};
-use crate::operation::Operation;
+use crate::follow_up::{FollowUp, Run};
 use crate::pending::Work;
 
 /// Starts a program that has commands on the node, or whose scripts may call some. If there is a `check`, that must succeed first.
@@ -16,6 +14,7 @@ pub(super) fn begin(
     run: Run,
     after_commit: BTreeMap<usize, OwnedArgs>,
     check: Option<Work>,
+    start: fn(&mut Call<'_>, Run) -> Handled,
 ) -> Handled {
     let mut follow_up = Box::new(FollowUp::new(run, after_commit));
     follow_up.muted = call.context.muted;
@@ -25,18 +24,6 @@ pub(super) fn begin(
     call.pipeline.hold_next_reply();
     match check {
         Some(check) => call.start(check),
-        None => restart(call, run),
-    }
-}
-
-/// Starts the program for the first time, or with a further answer.
-pub(crate) fn restart(call: &mut Call<'_>, Run { form, program, one_key, .. }: Run) -> Handled {
-    match (one_key, form) {
-        (None, Form::Script) => serial::begin(call, Operation::Program, program),
-        (None, Form::Transaction) => serial::begin(call, Operation::Transaction, program),
-        (Some((key, calls)), Form::Script) => {
-            per_key::begin_search(call, Operation::Program, key, program, calls)
-        }
-        (Some((key, calls)), Form::Transaction) => per_key::begin_transaction(call, key, program, calls),
+        None => start(call, run),
     }
 }

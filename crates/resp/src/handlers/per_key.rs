@@ -228,7 +228,7 @@ pub(super) fn script(
     } else if needs_receivers {
         let one_key = Some((key, vec![declaration]));
         let run = Run { form: Form::Script, program: step.into(), needs_receivers, one_key };
-        return follow_up::begin(call, run, BTreeMap::new(), None);
+        return follow_up::begin(call, run, BTreeMap::new(), None, start_run);
     }
     begin_search(call, Operation::Program, key, step.into(), vec![declaration])
 }
@@ -283,7 +283,7 @@ pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watch
     if block.needs_receivers {
         let one_key = Some((key, block.declarations));
         let run = Run { form: Form::Transaction, program, needs_receivers: true, one_key };
-        return follow_up::begin(call, run, BTreeMap::new(), None);
+        return follow_up::begin(call, run, BTreeMap::new(), None, start_run);
     }
     begin_transaction(call, key, program, block.declarations)
 }
@@ -320,8 +320,17 @@ fn audit_scripts(call: &mut Call<'_>, key: Option<&Bytes>, program: &Program) ->
     Ok(())
 }
 
+/// Starts the program of a follow-up, for the first time or with a further answer.
+pub(super) fn start_run(call: &mut Call<'_>, Run { form, program, one_key, .. }: Run) -> Handled {
+    let (key, declarations) = one_key.unwrap_or_default();
+    match form {
+        Form::Script => begin_search(call, Operation::Program, key, program, declarations),
+        Form::Transaction => begin_transaction(call, key, program, declarations),
+    }
+}
+
 /// Starts the only program of a transaction.
-pub(super) fn begin_transaction(
+fn begin_transaction(
     call: &mut Call<'_>,
     key: Option<Bytes>,
     program: Program,
@@ -345,7 +354,7 @@ pub(super) fn begin_transaction(
 }
 
 /// Starts scripts that may turn out to use another key.
-pub(super) fn begin_search(
+fn begin_search(
     call: &mut Call<'_>,
     operation: Operation,
     key: Option<Bytes>,

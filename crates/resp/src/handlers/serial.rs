@@ -124,12 +124,17 @@ pub(super) fn script(
     let check = may_flush_all.then(|| check_before_flush_all(call)).flatten();
     if may_ask || needs_receivers || check.is_some() {
         let run = Run { form: Form::Script, program: step.into(), needs_receivers, one_key: None };
-        return follow_up::begin(call, run, BTreeMap::new(), check);
+        return follow_up::begin(call, run, BTreeMap::new(), check, start_run);
     }
     begin(call, Operation::Program, step.into())
 }
 
-pub(super) fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
+/// Starts the program of a follow-up, for the first time or with a further answer.
+pub(super) fn start_run(call: &mut Call<'_>, Run { form, program, .. }: Run) -> Handled {
+    begin(call, if form == Form::Script { Operation::Program } else { Operation::Transaction }, program)
+}
+
+fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
     if matches!(operation, Operation::Transaction) {
         // Its first instruction has no reply.
         call.pipeline.count_deliveries(&program.instructions[1..], &call.context.settings.about);
@@ -215,7 +220,7 @@ pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watch
     if block.needs_follow_up || check.is_some() {
         let run =
             Run { form: Form::Transaction, program, needs_receivers: block.needs_receivers, one_key: None };
-        return follow_up::begin(call, run, block.after_commit, check);
+        return follow_up::begin(call, run, block.after_commit, check, start_run);
     }
     begin(call, Operation::Transaction, program)
 }
