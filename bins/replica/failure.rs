@@ -230,7 +230,10 @@ fn join_remedy(error: &JoinError) -> (u8, &'static str, &'static str) {
         JoinError::NodeRunning { .. } => {
             (ADDRESS, "stop that process first, or give this node another name with --node")
         }
-        _ => (CONFIG, "correct --addr, --datacenter, --zone or --node; `kvctl topology` shows the members"),
+        _ => (
+            CONFIG,
+            "what the error says, or correct --addr, --datacenter, --zone or --node; `kvctl topology` shows the members",
+        ),
     };
     (code, "the node does not run, the cluster is unchanged", remedy)
 }

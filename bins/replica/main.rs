@@ -190,8 +190,8 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
     }
     let node = node(args, &config)?;
     let data_dir = data_dir(args, &config, node)?;
-    if args.redis {
-        single::check_eviction(&config, &data_dir)?;
+    if args.single().is_some() {
+        single::check_kind(&config, &data_dir)?;
     }
     logs::start(&config.log).map_err(Failure::logs)?;
     let options = StartOptions {

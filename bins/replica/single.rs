@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use quorate_server::config::Config;
-use quorate_server::internal::{has_keys, new_eviction};
+use quorate_server::internal::{OtherKind, has_keys, other_kind};
 
 use crate::data_dir;
 use crate::failure::Failure;
@@ -50,17 +50,29 @@ impl Single {
     }
 }
 
-/// Refuses to evict from data that was made without `--cache`, which may have jobs, and to take a cache for a store that keeps them.
-pub(crate) fn check_eviction(config: &Config, dir: &Path) -> Result<(), Failure> {
-    let (made, remedy) = match new_eviction(config, dir) {
+/// Refuses a directory of another kind: the node would evict jobs, take a cache for a store that keeps them, or split transactions.
+pub(crate) fn check_kind(config: &Config, dir: &Path) -> Result<(), Failure> {
+    let (made, remedy) = match other_kind(config, dir) {
         None => return Ok(()),
-        Some(true) => (
-            "without --cache, and its keys must not be evicted",
+        Some(OtherKind::KeepsKeys) => (
+            "without --cache, and its keys must not be evicted".to_owned(),
             "leave out --cache, or name another --data-dir",
         ),
-        Some(false) => {
-            ("with --cache, and its databases evict keys", "add --cache SIZE, or name another --data-dir")
-        }
+        Some(OtherKind::Cache) => (
+            "with --cache, and is a cache that is not serial".to_owned(),
+            "start it with --single --cache SIZE, or name another --data-dir",
+        ),
+        Some(OtherKind::Evicting) => (
+            "with --cache, and its databases evict keys".to_owned(),
+            "start it with --redis --cache SIZE, or name another --data-dir",
+        ),
+        Some(OtherKind::Ordinary(names)) => (
+            format!(
+                "without --redis or --serial, and has keyspaces that are not serial: {}",
+                names.join(", ")
+            ),
+            "start it with --single and run `kvctl keyspace alter NAME --serial` for each, or name another --data-dir",
+        ),
     };
     Err(Failure::usage(format!("{} was made {made}", dir.display()), remedy))
 }

@@ -78,3 +78,8 @@ fn a_node_that_stands_in_for_redis_grows_to_three_as_shown() {
 fn a_single_node_names_its_kind_and_the_other_directories_with_keys() {
     replay("transcripts/single.md");
 }
+
+#[test]
+fn a_single_node_copies_its_keys_to_new_members_and_the_loss_of_a_last_copy_must_be_accepted() {
+    replay("transcripts/last_copy.md");
+}

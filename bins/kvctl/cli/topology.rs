@@ -148,6 +148,8 @@ pub enum TopologyVerb {
     },
     /// Takes back the last change that moved copies, finished or not
     Undo(ChangeArgs),
+    /// Accepts that the last copies of some keys are lost, so that the status is healthy again
+    AcceptLoss(ChangeArgs),
     /// Goes on without a majority that is gone for good; acknowledged writes may be lost
     #[command(
         after_help = "Make sure that the lost members are stopped. If they are only cut off, there are two clusters afterwards."
@@ -200,7 +202,7 @@ pub enum KeyspaceVerb {
     List,
     /// Creates a keyspace
     #[command(
-        after_help = "Defaults: -n 3 (or the number of nodes), quorum, blocking read repair, hinted handoff"
+        after_help = "Defaults: -n 3 (or fewer nodes, if no keyspace has 3), quorum, blocking read repair, hinted handoff"
     )]
     Create(KeyspaceChange),
     /// Changes settings of a keyspace; another n or --copies moves data

@@ -72,7 +72,9 @@ impl RepairStatus {
 
     /// Whether all partitions are identical on all replicas.
     pub fn are_identical(&self, only: Option<&str>) -> bool {
-        self.keyspaces(only).iter().all(|(keyspace, repair)| keyspace.n < 2 || is_identical(repair))
+        self.keyspaces(only)
+            .iter()
+            .all(|(keyspace, repair)| self.cluster.replicas_of(keyspace) < 2 || is_identical(repair))
     }
 
     /// Whether all partitions were found identical at `since` or later, by each node's clock.

@@ -78,7 +78,7 @@ async fn compare_now(session: &Session, only: Option<&str>, wait: Duration) -> R
 
 fn identical_part(copies: &RepairStatus, only: Option<&str>) -> f64 {
     let keyspaces = copies.keyspaces(only);
-    let replicated = keyspaces.iter().filter(|(keyspace, _)| keyspace.n > 1);
+    let replicated = keyspaces.iter().filter(|(keyspace, _)| copies.cluster.replicas_of(keyspace) > 1);
     let identical: usize = replicated.clone().map(|(_, repair)| repair.identical as usize).sum();
     identical as f64 / (replicated.count() * PARTITIONS).max(1) as f64
 }
@@ -154,7 +154,7 @@ fn keyspace_text(
     repair: &KeyspaceRepair,
     text: &mut String,
 ) {
-    let (name, n, now) = (&keyspace.name, keyspace.n, copies.total.wall_ms);
+    let (name, n, now) = (&keyspace.name, copies.cluster.replicas_of(keyspace), copies.total.wall_ms);
     if n < 2 {
         let _ = writeln!(text, "{name}: one replica per partition, nothing to compare");
     } else {

@@ -133,7 +133,7 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
     if !empty.is_empty() {
         let _ = writeln!(
             text,
-            "NOTE  started without data: {}. Their keys are copied from other replicas: see `kvctl repair`",
+            "NOTE  started without data: {}. Their keys come back if other replicas have them: see `kvctl repair`",
             empty.join(", ")
         );
     }
@@ -178,6 +178,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
             |spec| format!("{} home={}", spec.copies(), spec.options.home.as_deref().unwrap_or("none")),
         );
         let fewer = match covered.reduced {
+            0 if cluster.is_single() && keyspace.n > 1 => "; one copy until more nodes join".to_owned(),
             0 => String::new(),
             reduced => format!("; {} have fewer than {} {state}", count(reduced as u64), keyspace.n),
         };

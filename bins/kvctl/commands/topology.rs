@@ -71,6 +71,7 @@ fn change_of(verb: &TopologyVerb) -> Result<Option<(ClusterChange, &ChangeArgs)>
         }
         TopologyVerb::Set { nodes, share, how } => (Change::Set(settings(nodes, &[], share)?).into(), how),
         TopologyVerb::Undo(how) => (Change::Undo.into(), how),
+        TopologyVerb::AcceptLoss(how) => (ClusterChange::AcceptLoss, how),
         TopologyVerb::Force { lost, how, .. } => (Change::Force(lost.clone()).into(), how),
     }))
 }

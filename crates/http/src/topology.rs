@@ -32,6 +32,7 @@ const OF_MEMBERS: &Actions = &[
     ("set", &["node", "capacity", "zone"]),
     ("force", &["node", "confirm"]),
     ("undo", &[]),
+    ("accept-loss", &[]),
     ("rename-datacenter", &["datacenter", "to"]),
     ("remove-datacenter", &["datacenter", "lost", "confirm"]),
 ];
@@ -80,6 +81,7 @@ pub(crate) async fn change_members(State(frontend): Shared, request: Request) ->
             ClusterChange::RenameDatacenter { name: owned("datacenter")?, to: owned("to")? }
         }
         "remove-datacenter" => ClusterChange::RemoveDatacenter { name: owned("datacenter")?, is_lost },
+        "accept-loss" => ClusterChange::AcceptLoss,
         _ => Change::Undo.into(),
     };
     if is_lost || action == "force" {

@@ -473,7 +473,13 @@ impl Agreement {
             return Some(Decree { step: Step::Found(Box::new(goal)), entries });
         }
         let is_unregistered = self.topology().member(node).is_some_and(|own| own.disk != Some(disk));
-        if is_unregistered { Some(Step::Admit { node, disk }.into()) } else { self.wanted.clone() }
+        let decree = if is_unregistered { Step::Admit { node, disk }.into() } else { self.wanted.clone()? };
+        // What a peer without a link has reported may be older than its registration.
+        let has_new_disk = |peer| {
+            self.peers.contains(&peer)
+                && self.reported_disk(peer).is_some_and(|disk| self.topology().disk_of(peer) != Some(disk))
+        };
+        Some(self.topology().noting_losses(decree, has_new_disk))
     }
 
     fn on_accepted(&mut self, from: NodeId, disk: DiskId, ballot: Ballot) -> Result<(), TopologyInvalid> {

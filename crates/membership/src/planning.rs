@@ -6,6 +6,7 @@ mod copies;
 mod datacenters;
 mod keyspaces;
 mod members;
+mod single;
 mod users;
 mod vnodes;
 
@@ -14,6 +15,7 @@ use quorate_wire::ChangeRefusedKind::{Conflict, Invalid};
 use quorate_wire::internal::{Decree, TopologyEntries};
 use quorate_wire::{Change, ChangeRefused, ClusterChange, Goal, GoalChange, MemberState, Step};
 
+pub(crate) use self::single::mark_copies_as_chosen;
 use crate::rings::Replication;
 use crate::{Topology, TopologyInvalid};
 
@@ -48,7 +50,8 @@ impl Topology {
         let description = planner.apply(&change)?;
         let (follows, is_undo) = (self.last_change(), change == Change::Undo.into());
         let planned = GoalChange { id, follows, description, goal: planner.goal, is_undo, time };
-        let entries = change.sets_entries().then_some(planner.entries);
+        let entries =
+            Some(planner.entries).filter(|entries| change.sets_entries() || entries != self.entries());
         let next = match change {
             ClusterChange::Basic(Change::Force(_)) => self.forced(&planned),
             _ => self.after_decree(&Decree { step: Step::Change(Box::new(planned.clone())), entries }),
@@ -87,6 +90,10 @@ impl Planner<'_> {
             ClusterChange::FinishUpgrade => {
                 self.entries = self.topology.entries_when_finished();
                 return Ok("finish the upgrade".to_owned());
+            }
+            ClusterChange::AcceptLoss => {
+                self.entries = self.topology.entries_without_losses();
+                return Ok("accept the loss of keys".to_owned());
             }
             ClusterChange::User(change) => return self.change_user(change),
             ClusterChange::Basic(change) => return self.apply_basic(change),

@@ -35,7 +35,7 @@ pub(crate) struct Target {
     /// `None` also if all replicas are in one data centre, or if the home has no active member yet.
     pub(crate) home: Option<DatacenterId>,
     /// The replicas of each partition. They are fewer than the copies if a data centre has too few members.
-    width: usize,
+    pub(crate) width: usize,
     lists: PreferenceLists,
 }
 

@@ -7,11 +7,13 @@ mod entries;
 mod exploration;
 mod heartbeats;
 mod lineages;
+mod losses;
 mod moves;
 mod planning;
 mod rebalancing;
 mod refill;
 mod saving;
+mod single;
 mod steps;
 mod validation;
 mod world;
@@ -77,6 +79,8 @@ fn change(command: &str) -> ClusterChange {
                 Some(words[1]),
             );
         }
+        "accept" => return ClusterChange::AcceptLoss,
+        "finish" => return ClusterChange::FinishUpgrade,
         "rename" => return ClusterChange::RenameDatacenter { name: name(), to: words[2].to_owned() },
         "close" => return ClusterChange::RemoveDatacenter { name: name(), is_lost },
         "add" => Change::Add(nodes()),
@@ -133,9 +137,9 @@ impl Topology {
     fn after_each(&self, step_of: impl Fn(&Topology, NodeId) -> Option<Step>) -> Topology {
         self.members().iter().fold(self.clone(), |topology, member| {
             let Some(step) = step_of(&topology, member.node) else { return topology };
-            let next = topology.after(&step).unwrap();
+            let next = topology.after_decree(&topology.noting_losses(step.into(), |_| false)).unwrap();
             // A node that missed the step must accept its result.
-            next.with_view(next.view().clone()).unwrap()
+            next.with_view(next.view().clone()).unwrap().with_entries(next.entries().clone())
         })
     }
 

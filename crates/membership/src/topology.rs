@@ -12,6 +12,7 @@ mod datacenters;
 mod entries;
 mod first;
 mod goal;
+mod losses;
 mod majorities;
 mod moves;
 mod steps;
@@ -105,6 +106,23 @@ impl Topology {
     /// The members, ordered by node id.
     pub fn members(&self) -> &[TopologyMember] {
         &self.view.members
+    }
+
+    /// Whether it has only one member.
+    pub fn is_single(&self) -> bool {
+        self.view.members.len() == 1
+    }
+
+    /// The most replicas that a partition with `n` copies can have among the members.
+    #[inline]
+    pub fn replicas_for(&self, n: usize) -> usize {
+        n.min(self.view.members.len())
+    }
+
+    /// Whether the partitions of some keyspace belong on only one node. O(layouts).
+    #[inline]
+    pub fn has_unreplicated_keyspace(&self) -> bool {
+        self.targets.iter().any(|target| target.width == 1)
     }
 
     /// The member `node`, if it is one.

@@ -285,8 +285,10 @@ impl Serial {
                 if let Some(limit) = clients::limit_of(&result) {
                     cx.counters.hits.add(limit);
                 }
-                let copies =
-                    cx.topology.current().keyspace(keyspace).map_or(1, |it| it.spec().counted_copies());
+                let topology = cx.topology.current();
+                let copies = topology
+                    .keyspace(keyspace)
+                    .map_or(1, |it| topology.replicas_for(it.spec().counted_copies()));
                 requests.sessions_mut().respond(
                     cx,
                     origin,

@@ -96,6 +96,6 @@ pub use state::security::policy::read_secret;
 /// What only other crates of Quorate need. It may change with any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::disk::stored_keys::{has_keys, new_eviction};
+    pub use crate::disk::stored_keys::{OtherKind, has_keys, other_kind};
     pub use crate::start::reload::needs_restart;
 }

@@ -353,6 +353,7 @@ impl Starter<'_> {
         )
         .map_err(|source| StartError::Topology { path: disk::topology_path(&setup.data_dir), source })?;
         crate::state::topology_log::warn_if_log_is_short(&agreement);
+        let agreement = agreement.keeping_copies(|spec| config.leaves_copies_open(&spec.name));
         Ok((opened, if config.has_keyspace_entries() { agreement } else { agreement.without_edits() }))
     }
 

@@ -7,7 +7,7 @@ use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::NodeId;
 use quorate_wire::{
-    Figure, LabelledFigure, MemberState, NodeStatus, PeerStatus, RepairView, RingNode, RingView,
+    Figure, LabelledFigure, MemberState, NodeStatus, PeerStatus, RepairView, RingKeyspace, RingNode, RingView,
 };
 use serde::Serialize;
 
@@ -191,7 +191,17 @@ impl ClusterStatus {
 
     /// The largest number of replicas of a keyspace.
     pub fn n(&self) -> usize {
-        self.view.keyspaces.iter().map(|keyspace| usize::from(keyspace.n)).max().unwrap_or(1)
+        self.view.keyspaces.iter().map(|keyspace| self.replicas_of(keyspace)).max().unwrap_or(1)
+    }
+
+    /// The replicas of each partition of `keyspace`: its `n`, or all nodes if they are fewer.
+    pub fn replicas_of(&self, keyspace: &RingKeyspace) -> usize {
+        usize::from(keyspace.n).min(self.view.nodes.len())
+    }
+
+    /// Whether the cluster has only one member.
+    pub fn is_single(&self) -> bool {
+        self.topology.as_ref().is_some_and(|topology| topology.is_single())
     }
 
     /// The nodes that started without the data that they had before, and how many milliseconds ago.

@@ -24,7 +24,7 @@ pub struct Coverage<'a> {
     /// Partitions with fewer replicas up than the keyspace's levels need. Stand-ins count where the levels allow them, and a
     /// member that is set aside does not count.
     pub lacking: usize,
-    /// Partitions with fewer than `n` replicas up and complete.
+    /// Partitions with fewer than `n` replicas up and complete. A single node needs only itself.
     pub reduced: usize,
 }
 
@@ -62,7 +62,7 @@ impl ClusterStatus {
         let widest = self.view.keyspaces.iter().max_by_key(|keyspace| keyspace.n)?;
         let indexes: BTreeMap<NodeId, u16> =
             self.lines().iter().map(|line| line.node.node).zip(0..).collect();
-        let of = |partition| self.holders(widest, partition).iter().cycle().take(widest.n.into());
+        let of = |partition| self.holders(widest, partition).iter().cycle().take(self.replicas_of(widest));
         PartitionId::all().flat_map(of).map(|node| indexes.get(node).copied()).collect()
     }
 
@@ -183,6 +183,7 @@ impl ClusterStatus {
         let is_uniform = outdated.is_none()
             && reaches.iter().all(|reach| reach.up.len() == self.view.nodes.len() && reach.behind.is_empty())
             && self.topology.as_ref().is_some_and(|topology| topology.is_balanced());
+        let copies = if self.is_single() { 1 } else { usize::from(keyspace.n) };
         let step = if is_uniform { PARTITIONS } else { 1 };
         // Many partitions have the same replicas.
         let mut partitions: BTreeMap<_, usize> = BTreeMap::new();
@@ -201,7 +202,7 @@ impl ClusterStatus {
             covered.lacking_in.extend(lacking.filter_map(|reach| reach.datacenter));
             let alive =
                 holders.iter().filter(|node| complete.contains(node) && Some(**node) != outdated).count();
-            covered.reduced += count * usize::from(alive < usize::from(keyspace.n));
+            covered.reduced += count * usize::from(alive < copies);
         }
         covered
     }

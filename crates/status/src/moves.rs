@@ -211,7 +211,7 @@ fn missing_members(topology: &TopologyView, spec: &KeyspaceSpec) -> Vec<String> 
                 format!("--copies {datacenter}={active}"),
             ),
         };
-        (n > active)
+        (n > active && topology.members.len() > 1)
             .then(|| format!("keyspace {name} has {has}: add nodes, or `kvctl keyspace alter {name} {flag}`"))
     };
     copies.iter().filter_map(shortage).collect()

@@ -255,7 +255,7 @@ fn repair(cluster: &ClusterStatus) -> Repair {
         let known = total.keyspaces.iter().find(|repair| repair.keyspace == keyspace.id);
         comparison(cluster, keyspace, known.unwrap_or(&KeyspaceRepair::new(keyspace.id)))
     };
-    let replicated = cluster.view.keyspaces.iter().filter(|keyspace| keyspace.n > 1);
+    let replicated = cluster.view.keyspaces.iter().filter(|keyspace| cluster.replicas_of(keyspace) > 1);
     Repair { pulls: total.pulls, keyspaces: replicated.map(compared).collect() }
 }
 

@@ -7,6 +7,9 @@ use crate::{
     Capacity, ClusterChange, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY,
 };
 
+/// The first protocol with [`ClusterChange::AcceptLoss`].
+const PROTOCOL_LOSSES: u16 = 12;
+
 /// A request about the topology. Any node answers it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Admin {
@@ -109,6 +112,7 @@ impl Admin {
             } => edit.options_protocol().unwrap_or(PROTOCOL_DATACENTERS),
             Admin::Extended { change: ClusterChange::User(_), .. } => crate::handshake::PROTOCOL_SETTINGS,
             Admin::Extended { change: ClusterChange::FinishUpgrade, .. } => crate::internal::PROTOCOL_ENTRIES,
+            Admin::Extended { change: ClusterChange::AcceptLoss, .. } => PROTOCOL_LOSSES,
             Admin::Extended { .. } => PROTOCOL_DATACENTERS,
             Admin::DryRun(change) | Admin::Apply { change, .. } => {
                 let sets_conflict = matches!(change,
@@ -157,7 +161,7 @@ pub enum Change {
     CreateKeyspace {
         /// Its name.
         name: String,
-        /// The settings that are not the default; `n` defaults to 3, or the number of nodes if that is less.
+        /// The settings that are not the default; `n` defaults to 3, or to fewer nodes if no other keyspace has 3.
         settings: KeyspaceSettings,
     },
     /// Changes a keyspace.

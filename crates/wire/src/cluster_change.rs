@@ -51,6 +51,8 @@ pub enum ClusterChange {
     /// Changes a user, on nodes that have `auth.shared`.
     #[doc(hidden)]
     User(Box<crate::internal::UserChange>),
+    /// Accepts that the last copies of some keys are lost, so that the status stops reporting it.
+    AcceptLoss,
 }
 
 impl ClusterChange {

@@ -234,6 +234,9 @@ quorate_types::labels! {
     // By voter and the peer that has named it, with a colon between them
     UnconfirmedVoter = "unconfirmed_voter:",
 
+    // By member and keyspace, with a colon between them
+    LastCopyLost = "last_copy_lost:",
+
     // By setting
     NeedsRestart = "needs_restart:",
     ValueLimitOfSetting = "value_limit_of_setting:",

@@ -74,6 +74,22 @@ groups:
         annotations:
           summary: "Members have been silent for replace_after, but acknowledged writes may be only on them. Reported by {{ $labels.instance }}."
           action: "Start them. If they are stopped for good, accept the loss with the command that `kvctl status` shows."
+      - alert: QuorateLastCopyLost
+        expr: "quorate_health_reason{reason=\"last-copy-lost\"} == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The only copy of some partitions was on a disk that is gone or went back, so their keys are lost or outdated. Reported by {{ $labels.instance }}."
+          action: "Restore the keys from a backup if there is one. Then run `kvctl topology accept-loss`."
+      - alert: QuorateTwoMembers
+        expr: "quorate_health_reason{reason=\"two-members\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster has two members and needs both, because a majority of two copies is two. Reported by {{ $labels.instance }}."
+          action: "Add a third node."
       - alert: QuorateRingsDiffer
         expr: "quorate_health_reason{reason=\"rings-differ\"} == 1"
         for: 5m

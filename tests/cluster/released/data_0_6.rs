@@ -115,4 +115,19 @@ pub(super) fn assert_single_node_replies(mut cluster: Cluster, reads: &str) {
     cluster.set_flags(1, "--redis --resp-addr @.1:7339 --http-addr @.1:7330");
     cluster.spawn(1);
     assert_same_lines(&replies(&cluster, reads), &cluster.text("replies-of-redis.txt"));
+    assert_copies_must_be_chosen(&cluster);
+}
+
+/// The upgrade has kept the one copy of each key, which nobody had chosen.
+fn assert_copies_must_be_chosen(cluster: &Cluster) {
+    cluster.edit_config(|_| format!("[cluster]\nseeds = \"{}\"\n", cluster.addr(1)));
+    let add = || cluster.kvctl(&["topology", "add", "n2"]);
+    let refused = add().stderr;
+    let names = refused.split_once("has n = 1 in ").and_then(|(_, rest)| rest.split_once(", so "));
+    for name in names.expect(&refused).0.split(", ") {
+        let n = if name == "default" { "3" } else { "1" };
+        assert_eq!(add().code, 2, "{name} is still to be chosen");
+        assert_eq!(cluster.kvctl(&["keyspace", "alter", name, "-n", n]).code, 0);
+    }
+    assert_eq!(add().code, 0);
 }

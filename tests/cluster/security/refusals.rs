@@ -38,7 +38,7 @@ const COMMANDS: [(&str, &str); 4] = [
     (
         "operate",
         "repair --now; repair 7 --now; topology add n9; topology remove n3; topology replace n3 --with n9; \
-         topology rename-datacenter default eu; \
+         topology rename-datacenter default eu; topology accept-loss; \
          topology set n1 --capacity 2; topology undo; topology force --lost n3 --yes; keyspace create new -n 1; \
          keyspace alter carts -n 1; keyspace drop carts --yes; snapshot create t; snapshot verify s; \
          snapshot delete s; snapshot dump s; backup --to @other; lost give-up --yes; vacuum --now; topology scale db 2",

@@ -243,7 +243,8 @@ pub fn header(
     let read_repair = known.map(|known| known.read_repair);
     let later = config.is_some_and(|config| config.wal.sync != config::SyncPolicy::Always);
     let sync = if later { Sync::Later } else { Sync::Always };
-    let promise = Promise { read_repair, sync, ..Promise::of(name, keyspace.n) };
+    let replicas = usize::from(keyspace.n).min(view.nodes.len()) as u8;
+    let promise = Promise { read_repair, sync, ..Promise::of(name, replicas) };
     let names = view.nodes.iter().map(|node| NodeName { node: node.node, name: node.name.clone() });
     let header = Header {
         version: FORMAT_VERSION,

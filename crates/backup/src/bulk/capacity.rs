@@ -188,11 +188,11 @@ impl Capacity {
         self.cluster.statuses.iter().flatten().flat_map(|it| &it.keyspaces).filter(move |it| it.id == id)
     }
 
-    /// The `n` that the keyspace has in the cluster, or gets there.
+    /// The copies that the keyspace has in the cluster, or gets there.
     fn copies(&self, spec: &KeyspaceSpec) -> u64 {
         let view = &self.cluster.view;
         let existing = view.keyspaces.iter().find(|keyspace| keyspace.id == spec.id);
-        existing.map_or(spec.policy.n.min(view.nodes.len()) as u64, |keyspace| keyspace.n.into())
+        existing.map_or(spec.policy.n, |keyspace| keyspace.n.into()).min(view.nodes.len()) as u64
     }
 }
 

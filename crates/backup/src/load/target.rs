@@ -9,7 +9,7 @@ use quorate_membership::Topology;
 use quorate_status::ClusterStatus;
 use quorate_types::{ConflictPolicy, KeyspaceId, Refusal};
 use quorate_wire::{
-    Change, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyMember,
+    Change, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyView,
 };
 
 use super::overlap::Present;
@@ -82,7 +82,7 @@ impl Target {
                 let checked = target.check_existing(client, ours, &theirs, args).await;
                 target.problems.extend(checked.err());
             } else {
-                match creation(client, &mut theirs, &report.topology.members, args).await {
+                match creation(client, &mut theirs, &report.topology, args).await {
                     Ok(edit) => target.creations.extend([(ours.id, edit)]),
                     Err(problem) => target.problems.push(problem),
                 }
@@ -170,17 +170,22 @@ fn fewer_copies<'a>(new: &KeyspaceSpec, others: impl Iterator<Item = &'a Keyspac
     })
 }
 
-/// The settings that create a keyspace like `spec` in a cluster of `members`. If these are in one data centre, the keyspace gets
+/// The settings that create a keyspace like `spec` in `topology`. If its members are in one data centre, the keyspace gets
 /// as many copies as it had in its largest one, and `spec` gets that `n`.
 async fn creation(
     client: &Client,
     spec: &mut KeyspaceSpec,
-    members: &[TopologyMember],
+    topology: &TopologyView,
     args: &LoadOptions,
 ) -> Result<KeyspaceEdit, Error> {
+    let members = &topology.members;
     let mut edit = KeyspaceEdit::creating(spec);
     if members.iter().all(|member| member.datacenter == members[0].datacenter) {
-        edit.settings.n = spec.copies().iter().map(|(_, copies)| copies.min(members.len())).max();
+        // A cluster that is still growing has keyspaces with more copies than members.
+        let is_in_use = |copies| topology.keyspaces.iter().any(|other| other.spec.policy.n == copies);
+        let possible =
+            |(_, copies): (_, usize)| if is_in_use(copies) { copies } else { copies.min(members.len()) };
+        edit.settings.n = spec.copies().iter().map(possible).max();
         (edit.copies, edit.home) = (Copies::default(), None);
         spec.policy.n = edit.settings.n.unwrap_or(spec.policy.n);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_types::KeyspacePolicy;
 use quorate_types::limits::{COPIES_MAX, REPLICAS_MAX};
 use quorate_wire::ChangeRefusedKind::{Conflict, Invalid};
 use quorate_wire::{ChangeRefused, Copies, KeyspaceEdit, KeyspaceSpec, NO_HOME};
@@ -24,6 +25,7 @@ impl Planner<'_> {
 
     /// Checks `spec`, which is the result of `edit`. The `old` copies are accepted even with too few nodes, as after a forced change.
     /// A new keyspace may have those of another, so that the first node of a cluster can create the databases of Redis clients.
+    /// A single node may have the usual copies, which it makes as members join.
     pub(super) fn check_copies(
         &self,
         edit: &KeyspaceEdit,
@@ -37,7 +39,8 @@ impl Planner<'_> {
             old.0.is_empty() && self.goal.keyspaces.iter().any(|other| other.copies() == spec.copies());
         for (name, n) in spec.copies().iter() {
             let nodes = self.active_in(name);
-            if n > nodes.max(old.of(name)) && !is_in_use {
+            let is_growing = self.topology.is_single() && n <= KeyspacePolicy::default().n;
+            if n > nodes.max(old.of(name)) && !is_in_use && !is_growing {
                 let wanted =
                     if edit.copies.0.is_empty() { format!("n = {n}") } else { format!("{name}={n}") };
                 let there =
@@ -56,6 +59,9 @@ impl Planner<'_> {
         for datacenter in self.topology.datacenters() {
             let (name, before) =
                 (&datacenter.name, datacenter.ring.as_ref().map_or(0, |ring| ring.members().len()));
+            // A single node may take back members that were never started.
+            let started = self.topology.members().iter().filter(|member| member.disk.is_some()).count();
+            let before = if started == 1 { before.min(1) } else { before };
             let nodes = self.active_in(name);
             let mut copies = self.goal.keyspaces.iter().map(|spec| (&spec.name, spec.copies().of(name)));
             let Some((keyspace, n)) = copies.find(|(_, n)| nodes < before.min(*n)) else { continue };

@@ -33,7 +33,14 @@ impl Planner<'_> {
         let mut spec = edit.new_keyspace(name);
         let copies = if edit.copies.0.is_empty() {
             let datacenter = self.datacenter_with_all_copies()?;
-            let n = edit.settings.n.unwrap_or(spec.policy.n.min(self.active_in(&datacenter)));
+            // A cluster that is still growing to the usual copies gives them to a new keyspace too.
+            let usual = spec.policy.n;
+            let is_in_use = self.goal.keyspaces.iter().any(|other| other.policy.n == usual);
+            let n = edit.settings.n.unwrap_or(if is_in_use {
+                usual
+            } else {
+                usual.min(self.active_in(&datacenter))
+            });
             spec.set_copies(Copies::only_in(&datacenter, n));
             format!("n = {n}")
         } else {
@@ -89,6 +96,9 @@ impl Planner<'_> {
             let problem =
                 format!("{level} would fail while partitions of {name} have only {fewest} replicas");
             return Err(Conflict.because(problem, "raise n first, and the level when the copies are made"));
+        }
+        if edit.settings.n == Some(1) && spec.options.home == old.options.home {
+            self.confirm_one_copy(at);
         }
         self.goal.keyspaces[at] = spec;
         Ok(format!("alter keyspace {name} to {edit}"))

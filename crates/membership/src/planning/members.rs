@@ -20,6 +20,7 @@ impl Planner<'_> {
         datacenter: Option<&str>,
     ) -> Result<String, ChangeRefused> {
         check_count(nodes.len())?;
+        self.check_copies_chosen()?;
         let destination = match datacenter {
             None => String::new(),
             Some(name) if self.has_datacenter(name) => format!(" to data centre {name}"),

@@ -3,7 +3,7 @@
 //! The *floor* is the oldest protocol to which a node may go back. Only the founding and the operator set it.
 //!
 //! The hash of a topology leaves its entries out, because clients see that hash and could test guessed secrets against it. They
-//! change only with the founding, or with a change whose id the hash covers.
+//! change only with the founding, with a change whose id the hash covers, or with the step that gives up a last copy.
 
 use quorate_wire::TopologyView;
 use quorate_wire::internal::PROTOCOL_STORED;
@@ -11,6 +11,7 @@ use quorate_wire::internal::{Decree, PROTOCOL_ENTRIES, TopologyEntries};
 
 use super::Topology;
 use crate::TopologyInvalid;
+use crate::planning::mark_copies_as_chosen;
 
 const FLOOR: &str = "floor";
 
@@ -44,7 +45,13 @@ impl Topology {
 
     /// Its entries with a floor that admits the oldest founder, which speaks `protocol` and knows entries.
     pub(crate) fn entries_when_founded(&self, protocol: u16) -> TopologyEntries {
-        self.entries_with_floor(if protocol >= PROTOCOL_STORED { PROTOCOL_STORED } else { PROTOCOL_ENTRIES })
+        let mut entries = self.entries_with_floor(if protocol >= PROTOCOL_STORED {
+            PROTOCOL_STORED
+        } else {
+            PROTOCOL_ENTRIES
+        });
+        mark_copies_as_chosen(&mut entries);
+        entries
     }
 
     fn entries_with_floor(&self, floor: u16) -> TopologyEntries {

@@ -82,8 +82,7 @@ impl Job for Purges {
         if replica.seals.is_purging() || replica.log().has_failed() || replica.is_ending() {
             return None;
         }
-        let layouts = &topology.current().view().layouts;
-        let round = self.round_due.filter(|_| layouts.iter().any(|layout| layout.n == 1));
+        let round = self.round_due.filter(|_| topology.current().has_unreplicated_keyspace());
         let due = if self.agreed.is_empty() { round? } else { Mono(0) };
         Some(due.max(self.step_due))
     }
@@ -212,7 +211,11 @@ fn has_backlog(now: Now, replica: &LocalReplica, keyspace: KeyspaceId) -> bool {
     replica.store().dead_records(keyspace, now.wall_ms) > BACKLOG_RECORDS.max(records / 10)
 }
 
-/// The keyspaces with one replica, in order.
+/// The keyspaces with one replica, in order. On a single node these are all, whatever their `n`.
 fn unreplicated_keyspaces(topology: &ShardTopology) -> impl Iterator<Item = KeyspaceId> {
-    topology.current().keyspaces().filter(|keyspace| keyspace.policy().n == 1).map(Placement::id)
+    topology
+        .current()
+        .keyspaces()
+        .filter(|keyspace| keyspace.goal(PartitionId(0)).len() == 1)
+        .map(Placement::id)
 }

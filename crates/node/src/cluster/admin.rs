@@ -43,8 +43,16 @@ struct AdminRequest {
     /// Whether the deadline was moved for slow disks.
     is_extended: bool,
     planned: Option<GoalChange>,
-    /// The entries after the planned change, if it sets one.
-    entries: Option<TopologyEntries>,
+    /// The entries before and after the planned change, if it sets one.
+    entries: Option<[TopologyEntries; 2]>,
+}
+
+impl AdminRequest {
+    /// Its plan, if that still follows `topology`. A change replaces all entries, so it would undo one that was set since.
+    fn plan_after(&self, topology: &Topology) -> Option<&GoalChange> {
+        let has_entries = self.entries.as_ref().is_none_or(|[before, _]| before == topology.entries());
+        self.planned.as_ref().filter(|planned| has_entries && planned.follows == topology.last_change())
+    }
 }
 
 impl AdminRequests {
@@ -124,11 +132,9 @@ impl AgreementDriver {
             };
             respond(cx, request.origin, reply);
         }
-        let AdminRequest { planned: Some(planned), entries, .. } = self.requests.0.first()? else {
-            return None;
-        };
-        (planned.follows == self.machine.topology().last_change())
-            .then(|| Decree { step: Step::Change(Box::new(planned.clone())), entries: entries.clone() })
+        let request = self.requests.0.first()?;
+        let step = Step::Change(Box::new(request.plan_after(self.machine.topology())?.clone()));
+        Some(Decree { step, entries: request.entries.as_ref().map(|[_, after]| after.clone()) })
     }
 
     /// `None`: the request waits.
@@ -159,8 +165,7 @@ impl AgreementDriver {
                 moves: pending_moves(cx, replica, &topology),
             })));
         }
-        let is_planned =
-            request.planned.as_ref().is_some_and(|planned| planned.follows == topology.last_change());
+        let is_planned = request.plan_after(&topology).is_some();
         let is_next = self.requests.0.is_empty() && topology == *self.machine.topology();
         if is_planned || (id.is_some() && !is_next) {
             return Ok(None);
@@ -182,7 +187,8 @@ impl AgreementDriver {
             };
             return Ok(Some(AdminReply::Planned(report)));
         }
-        request.entries = change.sets_entries().then(|| next.entries().clone());
+        request.entries = (change.sets_entries() || next.entries() != topology.entries())
+            .then(|| [topology.entries().clone(), next.entries().clone()]);
         if let (ClusterChange::Basic(Change::Force(_)), Some(forced)) = (change, next.view().history.last()) {
             planned.id = forced.id;
             self.machine.force(next, &mut self.effects);

@@ -102,6 +102,20 @@ impl AgreementStart {
         AgreementStart { edits: Vec::new(), ..self }
     }
 
+    /// For the entries of the keyspaces that `is_open` selects, which leave `n` to the cluster: they keep the one that they last had.
+    #[must_use]
+    pub fn keeping_copies(mut self, is_open: impl Fn(&KeyspaceSpec) -> bool) -> AgreementStart {
+        self.edits.retain_mut(|spec| {
+            let Some((policy, options)) = self.saved.configured.get(&spec.id) else { return true };
+            if is_open(spec) {
+                spec.policy.n = policy.n;
+                spec.options.copies.clone_from(&options.copies);
+            }
+            (&spec.policy, &spec.options) != (policy, options)
+        });
+        self
+    }
+
     /// With the answer of another node, which the only voter of a topology compares with its own before it serves.
     #[doc(hidden)]
     #[must_use]

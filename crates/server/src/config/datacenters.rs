@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_types::limits::COPIES_MAX;
-use quorate_types::{DEFAULT_DATACENTER, DatacenterId, is_name};
+use quorate_types::{DEFAULT_DATACENTER, DatacenterId, KeyspacePolicy, is_name};
 use quorate_wire::{Copies, KeyspaceSpec, NO_HOME};
 
 use super::check::Located;
@@ -92,6 +92,10 @@ pub(super) fn check_copies(
         return Some(("home", misfit(problem, "name a data centre of `copies`, or remove `home`")));
     }
     if !config.has_member_list() || config.nodes.is_empty() {
+        return None;
+    }
+    // A single node makes the usual copies as members join.
+    if config.nodes.len() == 1 && !is_set("copies") && n <= KeyspacePolicy::default().n {
         return None;
     }
     let (datacenters, copies) = (config.by_datacenter(&config.nodes), spec.copies());

@@ -179,7 +179,7 @@ section! {
     pub struct KeyspaceConfig = keyspace {
         /// Name of the keyspace.
         name: String = "default".to_owned();
-        /// Replication factor; at most the number of nodes. With several data centres, set `copies` instead.
+        /// Replication factor; at most the number of nodes, or 3 on a single node. With several data centres, set `copies` instead.
         n: usize = 3, 1 => REPLICAS_MAX;
         /// How a read updates stale replicas. Reads at LINEARIZABLE always use "blocking".
         read_repair: ReadRepairPolicy = ReadRepairPolicy::Blocking;
@@ -573,7 +573,7 @@ section! {
         repair_interval: Duration = secs(10), secs(1) => secs(86_400); [reloadable]
         /// Maximum rate at which this node reads from others for repair and moves.
         background_bytes_per_second: ByteSize = mib(32), kib(64) => ByteSize(1 << 40); [reloadable]
-        /// Deleted and expired keys are removed from memory after about twice this time, or after this time if n = 1. A value
+        /// Deleted and expired keys are removed from memory after about twice this time, or after this time with one copy. A value
         /// below 2 × (request_deadline + clock_skew_max) is raised to that.
         purge_delay: Duration = secs(30), secs(1) => secs(86_400);
         /// When a member is silent for this long, and deleted keys take a quarter of the memory that other keys leave, the others

@@ -193,12 +193,12 @@ fn two_ids_with_one_number_are_refused() {
 fn nodes_and_replicas_must_go_together() {
     let node = "[[node]]\nid = \"n1\"\naddr = \"h:1\"\n";
     assert_eq!(
-        refused(node),
-        "cluster.toml: keyspace \"default\" has n = 3, but there is only 1 node; add nodes or lower n"
+        refused(&format!("{node}[[node]]\nid = \"n2\"\naddr = \"h:2\"\n")),
+        "cluster.toml: keyspace \"default\" has n = 3, but there are only 2 nodes; add nodes or lower n"
     );
     assert_eq!(
-        refused(&format!("{node}[[keyspace]]\nname = \"a\"\nn = 2\n")),
-        "cluster.toml:6:5: keyspace \"a\" has n = 2, but there is only 1 node; add nodes or lower n"
+        refused(&format!("{node}[[keyspace]]\nname = \"a\"\nn = 4\n")),
+        "cluster.toml:6:5: keyspace \"a\" has n = 4, but there is only 1 node; add nodes or lower n"
     );
     assert_eq!(
         refused(&format!("{node}[[keyspace]]\nn = 1\nwrite = \"TWO\"\n")),

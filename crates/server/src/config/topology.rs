@@ -99,6 +99,11 @@ impl Config {
         if self.has_keyspace_entries() || self.has_member_list() { self.keyspace_specs() } else { Vec::new() }
     }
 
+    /// Whether it does not say how many copies `keyspace` has. A new keyspace then gets the usual number, and an existing one keeps its own.
+    pub(crate) fn leaves_copies_open(&self, keyspace: &str) -> bool {
+        !["n", "copies"].iter().any(|key| self.is_set(&format!("keyspace.{keyspace}.{key}")))
+    }
+
     pub(crate) fn has_keyspace_entries(&self) -> bool {
         self.origins.keys().any(|path| path.starts_with("keyspace."))
     }

@@ -7,19 +7,50 @@ use std::sync::Arc;
 use quorate_membership::Saved;
 use quorate_store::disk::{Manifest, for_each_record, read_topology, wal_dir};
 use quorate_store::log::{LogEntry, decode};
-use quorate_types::RecordRef;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
+use quorate_types::{KeyspaceId, RecordRef};
 use quorate_wal::{Io, StdIo, inspect};
-use quorate_wire::{Evict, KeyspaceSpec};
+use quorate_wire::Evict;
 
 use crate::config::Config;
 
-/// Whether `config` has a keyspace with `evict`, if that differs from the configuration with which `dir` was last used.
-pub fn new_eviction(config: &Config, dir: &Path) -> Option<bool> {
+/// How the keyspaces in a data directory differ from those that the configuration of a single node promises.
+#[derive(Debug, PartialEq, Eq)]
+pub enum OtherKind {
+    /// They keep their keys, and the configuration is that of a cache.
+    KeepsKeys,
+    /// The configured keyspace is a cache, and the configuration has none.
+    Cache,
+    /// They are serial and evict, and those of the configuration don't.
+    Evicting,
+    /// Those with these names are not serial.
+    Ordinary(Vec<String>),
+}
+
+/// How `dir` differs from `config` in a way that a start would not mend. `None` also if it is new or can't be read.
+pub fn other_kind(config: &Config, dir: &Path) -> Option<OtherKind> {
     let saved = Saved::decode(&read_topology(&StdIo, dir).ok()??, None).ok()?;
-    let has_evicted = saved.configured.values().any(|(_, options)| options.evict != Evict::None);
-    Some(config.configured_keyspaces().iter().any(KeyspaceSpec::evicts_at_quota))
-        .filter(|it| *it != has_evicted)
+    let wanted = config.configured_keyspaces().into_iter().next()?;
+    let actual = saved.topology.keyspace(wanted.id)?.spec();
+    // `evict` can be altered, so it is compared with the configuration of the last start.
+    let (_, last) = saved.configured.get(&wanted.id)?;
+    let has_evicted = last.evict != Evict::None;
+    if actual.is_cache() && !wanted.is_cache() {
+        return Some(OtherKind::Cache);
+    }
+    if has_evicted && !wanted.evicts_at_quota() {
+        return Some(OtherKind::Evicting);
+    }
+    if (wanted.is_cache() && !actual.is_cache()) || (wanted.evicts_at_quota() && !has_evicted) {
+        return Some(OtherKind::KeepsKeys);
+    }
+    // Once the node has run as a serial one, an ordinary database is the operator's choice.
+    let names = if last.serial { vec![wanted.name.clone()] } else { config.resp.databases.all(&wanted.name) };
+    let is_ordinary = |name: &String| {
+        saved.topology.keyspace(KeyspaceId::of_name(name)).is_some_and(|it| !it.spec().is_serial())
+    };
+    let ordinary: Vec<String> = names.into_iter().filter(is_ordinary).collect();
+    (wanted.is_serial() && !ordinary.is_empty()).then_some(OtherKind::Ordinary(ordinary))
 }
 
 /// Whether the last checkpoint in `dir` or the log after it has a value of a client. It only reads, so a node may be running there.

@@ -40,6 +40,11 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         figures.push(LabelledFigure::OverloadedNode.entry(state.info.name_of(node), 1));
     }
     figures.extend(missing_keyspaces(state));
+    for (member, keyspaces) in state.info.topology().losses() {
+        figures.extend(
+            keyspaces.iter().map(|name| LabelledFigure::LastCopyLost.entry(format!("{member}:{name}"), 1)),
+        );
+    }
     let large = state.large_collections.report(now, &state.info.topology()).largest;
     figures.extend(
         large.iter().map(|key| LabelledFigure::LargeCollectionBytes.entry(key.name.keyspace.0, key.bytes)),

@@ -68,7 +68,11 @@ fn per_setting(snapshot: &Snapshot, figure: LabelledFigure) -> Vec<Sample> {
 
 /// One sample for each keyspace that has more than one replica.
 fn per_repaired(snapshot: &Snapshot, value: impl Fn(&KeyspaceRepair) -> u32) -> Vec<Sample> {
-    let replicated = snapshot.status.keyspaces.iter().filter(|keyspace| keyspace.n > 1);
+    let replicated = snapshot
+        .status
+        .keyspaces
+        .iter()
+        .filter(|keyspace| snapshot.topology.replicas_for(keyspace.n.into()) > 1);
     let sample = |keyspace: &KeyspaceStatus| {
         let repair = snapshot.repair.keyspaces.iter().find(|repair| repair.keyspace == keyspace.id)?;
         Some(Sample::of(&keyspace.name, u64::from(value(repair))))

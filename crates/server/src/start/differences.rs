@@ -28,7 +28,7 @@ pub(super) fn log_members(old: &Config, config: &Config, topology: &Topology) {
 /// The keyspaces whose entries in `new` differ both from `old` and from the cluster, which a restart would change.
 pub(super) fn edited_keyspaces(old: &Config, new: &Config, topology: &Topology) -> Vec<String> {
     let (old, mut edited) = (old.configured_keyspaces(), new.configured_keyspaces());
-    edited.retain(|spec| !old.contains(spec) && of_keyspace(spec.clone(), topology).is_some());
+    edited.retain(|spec| !old.contains(spec) && of_keyspace(new, spec.clone(), topology).is_some());
     edited.into_iter().map(|spec| format!("keyspace.{}", spec.name)).collect()
 }
 
@@ -51,11 +51,11 @@ fn log(config: &Config, topology: &Topology) {
     config
         .configured_keyspaces()
         .into_iter()
-        .filter_map(|spec| of_keyspace(spec, topology))
+        .filter_map(|spec| of_keyspace(config, spec, topology))
         .for_each(log_difference);
     for keyspace in topology.keyspaces() {
         let (n, nodes) = (keyspace.policy().n, keyspace.goal(PartitionId(0)).len());
-        if n > nodes {
+        if n > nodes && !topology.is_single() {
             warn!(
                 keyspace = keyspace.spec().name,
                 n, nodes, "keys have fewer than n copies until more nodes have joined"
@@ -103,13 +103,16 @@ fn of_members(old: &Config, config: &Config, topology: &Topology) -> Vec<(String
     found
 }
 
-fn of_keyspace(spec: KeyspaceSpec, topology: &Topology) -> Option<(String, String)> {
+fn of_keyspace(config: &Config, spec: KeyspaceSpec, topology: &Topology) -> Option<(String, String)> {
     let name = spec.name.clone();
     let Some(keyspace) = topology.keyspace(spec.id) else {
         let command = format!("kvctl keyspace create {name} {}", flags(&KeyspaceEdit::creating(&spec)));
         return Some((format!("there is no keyspace {name}"), command));
     };
     let mut spec = spec.located_in(keyspace.spec().copies().only_datacenter());
+    if config.leaves_copies_open(&name) {
+        spec.set_copies(keyspace.spec().copies());
+    }
     // The entry of a keyspace that has become serial may stay as it was.
     spec.options.conversion = keyspace.spec().options.conversion;
     spec.options.serial |= spec.converted_at().is_some();

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::PARTITIONS;
+use quorate_membership::Placement;
+use quorate_types::{PARTITIONS, PartitionId};
 use quorate_wire::{Figure, LabelledFigure, NodeStatus, PeerStatus, RingKeyspace};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
@@ -93,6 +94,24 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "Members have been silent for replace_after, but acknowledged writes may be only on them.",
         action: "Start them. If they are stopped for good, accept the loss with the command that `kvctl status` shows.",
         check: Check::Cluster(replacement_waits),
+    },
+    Reason {
+        name: "last-copy-lost",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateLastCopyLost", "0m"),
+        meaning: "The only copy of some partitions was on a disk that is gone or went back, so their keys are lost or outdated.",
+        action: "Restore the keys from a backup if there is one. Then run `kvctl topology accept-loss`.",
+        check: Check::Cluster(last_copies_lost),
+    },
+    Reason {
+        name: "two-members",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateTwoMembers", "1h"),
+        meaning: "The cluster has two members and needs both, because a majority of two copies is two.",
+        action: "Add a third node.",
+        check: Check::Cluster(two_members),
     },
     Reason {
         name: "rings-differ",
@@ -333,6 +352,38 @@ fn replacement_waits(cluster: &ClusterStatus) -> Vec<String> {
         accepting_loss(topology, &names),
         them = if names.len() == 1 { "it" } else { "them" }
     )]
+}
+
+/// Every node reports the losses in its topology, and each is named once.
+fn last_copies_lost(cluster: &ClusterStatus) -> Vec<String> {
+    let figures = cluster.statuses.iter().flatten().flat_map(|node| LabelledFigure::LastCopyLost.all(node));
+    let mut losses: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (member, keyspace) in figures.filter_map(|(label, _)| label.split_once(':')) {
+        losses.entry(member).or_default().insert(keyspace);
+    }
+    let describe = |(member, keyspaces): (&str, BTreeSet<&str>)| {
+        format!(
+            "{member} has lost the last copy of a part of {}, so keys there are missing or outdated; restore them if you have \
+             a backup, and then run `kvctl topology accept-loss`",
+            Vec::from_iter(keyspaces).join(", ")
+        )
+    };
+    losses.into_iter().map(describe).collect()
+}
+
+/// A keyspace with `n = 2` has its two copies on purpose.
+fn two_members(cluster: &ClusterStatus) -> Vec<String> {
+    let Some(topology) = &cluster.topology else { return Vec::new() };
+    let [one, other] = topology.members() else { return Vec::new() };
+    let waits_for_third = |it: Placement<'_>| it.policy().n > 2 && it.goal(PartitionId(0)).len() == 2;
+    let text = || {
+        format!(
+            "both members are needed: while {} or {} is down, requests at QUORUM and atomic commands fail; add a third node",
+            (&one.name).min(&other.name),
+            (&one.name).max(&other.name)
+        )
+    };
+    topology.keyspaces().any(waits_for_third).then(text).into_iter().collect()
 }
 
 fn rings_differ(cluster: &ClusterStatus) -> Vec<String> {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use quorate_membership::Placement;
 use quorate_node::ActiveTopology;
 use quorate_resp::{ClusterEndpoint, DatabaseSettings, DatacenterSettings, Limits, Settings};
 use quorate_types::{KeyspaceId, KeyspacePolicy, PartitionId};
@@ -28,9 +27,12 @@ impl CurrentSettings {
     }
 
     /// The policy of the keyspace `name`, if it exists. Another name with the same hash does not find it.
+    /// Its `n` is at most the number of members, because commands choose their route by the replicas that a level needs.
     pub(super) fn policy(&self, name: &str) -> Option<KeyspacePolicy> {
-        let keyspace = self.active.topology.keyspace(KeyspaceId::of_name(name));
-        keyspace.filter(|keyspace| keyspace.entry.spec.name == name).map(Placement::policy)
+        let topology = &self.active.topology;
+        let keyspace = topology.keyspace(KeyspaceId::of_name(name));
+        let policy = keyspace.filter(|keyspace| keyspace.entry.spec.name == name)?.policy();
+        Some(KeyspacePolicy { n: topology.replicas_for(policy.n), ..policy })
     }
 
     /// The settings of the clients of `listener` that have selected the keyspace `name`.
