@@ -41,7 +41,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Verbs that need no cluster, and the flags that they refuse.
 const OFFLINE: [&str; 5] = ["check", "sim", "wal", "completions", "man"];
-const CLUSTER_ARGS: [&str; 9] = [
+const CLUSTER_ARGS: [&str; 10] = [
     "endpoints",
     "config",
     "local_datacenter",
@@ -51,6 +51,7 @@ const CLUSTER_ARGS: [&str; 9] = [
     "client_key",
     "user",
     "secret_file",
+    "password_file",
 ];
 
 /// The grammar of the command line. Verbs that need no cluster hide the flags about it.

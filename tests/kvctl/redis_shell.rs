@@ -131,10 +131,11 @@ fn ctrl_c_ends_a_blocking_command_and_the_login_stays_but_not_in_the_history() {
     cluster.write("pw", "open-sesame");
     cluster.spawn(1);
     let await_blocked = |count: u8| {
-        let info = || shell(&cluster, "", "AUTH open-sesame\nINFO clients").out;
+        let info = || shell(&cluster, "--password-file pw", "INFO clients").out;
         cluster.await_that("the count is right", || info().contains(&format!("blocked_clients:{count}\n")));
     };
-    let mut terminal = Pty::run(cluster.folder(), &["shell", "--timeout", "30s"], &[]);
+    let mut terminal =
+        Pty::run(cluster.folder(), &["shell", "--timeout", "30s"], &[("KV_PASSWORD_FILE", "pw")]);
     let mut press = |keys, shown: &[&str]| {
         terminal.press(keys);
         for text in shown {
@@ -149,7 +150,7 @@ fn ctrl_c_ends_a_blocking_command_and_the_login_stays_but_not_in_the_history() {
     await_blocked(0);
     press("select 1\r", &["kvctl[db1]> "]);
     press("subscribe news\r", &["(integer) 1"]);
-    shell(&cluster, "", "AUTH open-sesame\nSELECT 1\nPUBLISH news hello");
+    shell(&cluster, "--password-file pw", "SELECT 1\nPUBLISH news hello");
     press("", &["3) \"hello\""]);
     press("\x03", &["interrupted", "kvctl[db1]> "]);
     press("multi\r", &["kvctl[db1](TX)> "]);

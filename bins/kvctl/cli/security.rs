@@ -27,6 +27,9 @@ pub struct CredentialArgs {
     /// File with the user's secret in its first line
     #[arg(long, global = true, env = "KV_SECRET_FILE", value_parser = Unquoted(PathBufValueParser::new()), value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
+    /// Log in with the password of resp.password_file, which is in this file. It is sent also without TLS
+    #[arg(long, global = true, env = "KV_PASSWORD_FILE", value_parser = Unquoted(PathBufValueParser::new()), value_name = "FILE")]
+    pub password_file: Option<PathBuf>,
 }
 
 /// `cert`

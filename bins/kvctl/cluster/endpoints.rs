@@ -95,7 +95,8 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
 
 /// TLS by `--ca`, else as in `config`; and the user.
 pub fn credentials(global: &Global, config: Option<&Config>) -> Result<Credentials, Answer> {
-    let CredentialArgs { ca, client_cert, client_key, user, secret_file } = &global.credentials;
+    let CredentialArgs { ca, client_cert, client_key, user, secret_file, password_file } =
+        &global.credentials;
     let unusable = |why: TlsFileError| {
         refused(&why.to_string(), "the right file with --ca, --client-cert or --client-key")
     };
@@ -114,20 +115,17 @@ pub fn credentials(global: &Global, config: Option<&Config>) -> Result<Credentia
         let key = client_key.clone().unwrap_or_else(|| cert.with_extension("key"));
         credentials = credentials.with_certificate(cert, key).map_err(unusable)?;
     }
-    match (user, secret_file) {
-        (None, None) => Ok(credentials),
-        (Some(user), Some(file)) => {
-            let unreadable = |why| {
-                refused(
-                    &format!("can't read a secret from {}: {why}", file.display()),
-                    "another --secret-file",
-                )
-            };
-            Ok(credentials.with_user(user, read_secret(file).map_err(unreadable)?))
-        }
+    let read = |file: &Path, advice| {
+        read_secret(file)
+            .map_err(|why| refused(&format!("can't read a secret from {}: {why}", file.display()), advice))
+    };
+    match (user, secret_file, password_file) {
+        (None, None, None) => Ok(credentials),
+        (None, None, Some(file)) => Ok(credentials.with_password(read(file, "another --password-file")?)),
+        (Some(user), Some(file), _) => Ok(credentials.with_user(user, read(file, "another --secret-file")?)),
         _ => Err(refused(
             "a login needs a user and a secret",
-            "both --user (KV_USER) and --secret-file (KV_SECRET_FILE)",
+            "both --user (KV_USER) and --secret-file (KV_SECRET_FILE), or only --password-file",
         )),
     }
 }

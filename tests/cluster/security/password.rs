@@ -13,7 +13,7 @@ const SENTINEL: u16 = 7383;
 const PASSWORD: &str = "pass:word.1";
 const SETTING: &str = "[resp]\npassword_file = \"default.secret\"\n";
 const USERS: &str = "[auth]\nusers_file = \"users.toml\"\n";
-const LOGIN: &str = "--user default --secret-file @default.secret";
+const LOGIN: &str = "--password-file @default.secret";
 
 /// A cluster whose n1 has all five ports, with the password in a file that no setting names yet.
 fn prepare_ports(nodes: usize) -> Cluster {

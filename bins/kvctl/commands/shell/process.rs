@@ -17,7 +17,7 @@ use crate::commands::import::redis::{PASSWORD_VARIABLE, Url};
 /// Whether `line` needs another connection than that of the shell.
 pub fn has_own_connection(line: &CommandLine) -> bool {
     names_cluster(line)
-        || ["local_datacenter", "ca", "client_cert", "client_key", "user", "secret_file"]
+        || ["local_datacenter", "ca", "client_cert", "client_key", "user", "secret_file", "password_file"]
             .iter()
             .any(|id| line.has(id))
 }
@@ -58,8 +58,9 @@ pub fn command(line: &CommandLine, shell: &Global) -> Command {
         kvctl.env_remove("KV_ENDPOINTS");
         return kvctl;
     }
-    let CredentialArgs { ca, client_cert, client_key, user, secret_file } = shell.credentials.clone();
-    let variables: [(_, Option<OsString>); 8] = [
+    let CredentialArgs { ca, client_cert, client_key, user, secret_file, password_file } =
+        shell.credentials.clone();
+    let variables: [(_, Option<OsString>); 9] = [
         ("KV_ENDPOINTS", Some(shell.endpoints.join(",").into())),
         ("KV_CONFIG", shell.config.clone().map(Into::into)),
         ("KV_LOCAL_DATACENTER", shell.local_datacenter.clone().map(Into::into)),
@@ -68,6 +69,7 @@ pub fn command(line: &CommandLine, shell: &Global) -> Command {
         ("KV_CLIENT_KEY", client_key.map(Into::into)),
         ("KV_USER", user.map(Into::into)),
         ("KV_SECRET_FILE", secret_file.map(Into::into)),
+        ("KV_PASSWORD_FILE", password_file.map(Into::into)),
     ];
     // An empty variable counts as unset.
     kvctl.envs(variables.map(|(name, value)| (name, value.unwrap_or_default())));
