@@ -54,6 +54,9 @@ LOADS: dict[str, Callable[[int, int], Command]] = {
     "GET": lambda key, _: ["GET", f"key:{key:012}"],
     "SET": lambda key, _: ["SET", f"key:{key:012}", VALUE],
     "INCR": lambda key, _: ["INCR", f"cnt:{key:012}"],
+    "GETEX": lambda key, _: ["GETEX", f"key:{key:012}", "EX", "3600"],
+    # Each UNLINK deletes a key that was set half a pass earlier.
+    "SET/UNLINK": lambda key, _: ["UNLINK", f"key:{(key + KEYS // 2 + 1) % KEYS:012}"] if key % 2 else ["SET", f"key:{key:012}", VALUE],
     "HSET": lambda key, nth: ["HSET", f"hash:{key:012}", f"field{nth % 10}", f"{nth:032}"],
     "LPUSH/RPOP": lambda _, nth: ["RPOP", "list"] if nth % 2 else ["LPUSH", "list", VALUE],
     "job": lambda _, nth: job_step("finish" if nth % 2 else "add"),
@@ -127,7 +130,7 @@ def profile(options: Options, stack: ExitStack) -> Iterator[tuple[str, int, Coun
 
 
 def count(options: Options, stack: ExitStack) -> None:
-    """each of --commands, which are GET, SET, INCR, HSET, LPUSH/RPOP or job; --functions lists so many of the most expensive, and --keep names a folder for the profiles"""
+    """each of --commands, which are GET, SET, INCR, GETEX, SET/UNLINK, HSET, LPUSH/RPOP or job; --functions lists so many of the most expensive, and --keep names a folder for the profiles"""
     for command, sent, counts in profile(options, stack):
         print(f"{command}: {counts.total() // sent:,} instructions per request", flush=True)
         for function, instructions in counts.most_common(options.functions):
