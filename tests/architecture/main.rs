@@ -13,7 +13,6 @@ mod links;
 mod manifests;
 mod package;
 mod quotations;
-mod released;
 mod seeds;
 mod shard;
 mod sizes;

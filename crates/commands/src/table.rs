@@ -162,13 +162,15 @@ mod tests {
     use crate::builtins::BUILTINS;
     use crate::{BASE_PROTOCOL, Event, OwnedArgs};
 
-    /// The protocol of the commands that each release has added, and their names.
-    const RELEASED: [(u16, &str); 5] = [
-        (BASE_PROTOCOL, include_str!("../../../tests/released/0.2.0/redis-commands.txt")),
-        (BASE_PROTOCOL, include_str!("../../../tests/released/0.3.0/redis-commands.txt")),
-        (BASE_PROTOCOL, include_str!("../../../tests/released/0.4.0/redis-commands.txt")),
-        (8, include_str!("../../../tests/released/0.5.0/redis-commands.txt")),
-        (9, include_str!("../../../tests/released/0.6.0/redis-commands.txt")),
+    /// The released commands by their protocol. The first row that has a name counts.
+    const RELEASED: [(u16, &str); 3] = [
+        (9, "hsetex"),
+        (
+            8,
+            "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch \
+             geosearchstore hgetdel kv.scan pfadd pfcount pfmerge randomkey role waitaof",
+        ),
+        (BASE_PROTOCOL, include_str!("../../../tests/released/0.8.0/redis-commands.txt")),
     ];
 
     #[test]

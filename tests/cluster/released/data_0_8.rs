@@ -1,5 +1,7 @@
 //! What 0.8.0 left: a serial keyspace that evicts, one with a default time to live, siblings in runs beside a manifest of version 4,
 //! and a hint for n3. Its three nodes were killed. There is also a log with a stored checkpoint.
+//!
+//! A second archive has the nodes of 0.7.0 after 0.8.0 has run and written on them, without the finish of that upgrade.
 
 use quorate_test_support::cluster::Cluster;
 use quorate_wal::{Error, Options, StdIo, Wal};
@@ -42,6 +44,22 @@ fn the_backup_of_release_0_8_0_is_restored() {
     let cluster = unpacked();
     restore(&cluster, |_| "@backup".to_owned());
     assert_contents(cluster, "replies-of-backup.txt");
+}
+
+#[test]
+fn an_upgrade_that_release_0_8_0_has_not_finished_is_finished_by_this_one() {
+    let mut cluster = Cluster::prepare_shipped(include_str!("../../released/0.7.0/cluster.toml"), 3);
+    unpack(include_bytes!("../../released/0.8.0/unfinished.tar.gz"), &cluster);
+    cluster.start_all();
+    let assert_replies = || {
+        let reads = include_str!("../../released/0.7.0/reads.txt");
+        assert_same_lines(&replies(&cluster, reads), &cluster.text("replies-of-data.txt"));
+        assert_eq!(replies(&cluster, "GET upgraded\nHGET profile:8 name"), "yes\nann\n");
+    };
+    assert_replies();
+    assert_eq!(cluster.run("upgrade -o json").json()["floor"], 9);
+    cluster.await_that("the upgrade is finished", || cluster.attempt("upgrade finish --yes").code == 0);
+    assert_replies();
 }
 
 #[test]
