@@ -206,6 +206,7 @@ quorate_types::labels! {
     PagesMissing = "pages_missing:",
     NothingToEvict = "nothing_to_evict:",
     ListenerKeyspaceMissing = "listener_keyspace_missing:",
+    Database = "database:",
 
     // By keyspace, for the user who has asked
     ReadOnly = "read_only:",

@@ -121,7 +121,8 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     let resp = &state.settings.at_start().resp;
     for (name, number) in resp.databases.all(&resp.keyspace).iter().zip(0..) {
         // `SELECT` refuses a database whose keyspace belongs to an earlier one.
-        sums.entry(format!("database:{name}")).or_insert(number);
+        let (name, number) = LabelledFigure::Database.entry(name, number);
+        sums.entry(name).or_insert(number);
     }
     for keyspace in state.keyspaces(&state.info.topology()) {
         let sum = |counts: fn(&ShardStatus) -> &[(quorate_types::KeyspaceId, u64)]| {
