@@ -79,15 +79,16 @@ impl Url<'_> {
         let _ = server.call(&[b"CLIENT", b"NO-TOUCH", b"ON"]);
         let info = server.call(&[b"INFO", b"all"]).unwrap_or_default();
         let keys: Option<f64> = server.call(&[b"DBSIZE"]).ok().and_then(|keys| keys.parse().ok());
-        if info.lines().any(|line| line == "cluster_enabled:1") {
-            sink(0, Event::Note("this is a node of a Redis Cluster; import from each primary".to_owned()))?;
-        }
         server.read(wall_ms, &mut |number, event| {
             part.set(keys.map(|keys| number as f64 / keys));
             sink(number, event)
         })?;
         let after = server.call(&[b"INFO", b"all"]).unwrap_or_default();
         let mut gaps = if database.is_empty() { other_databases(&after) } else { Vec::new() };
+        if database.is_empty() && info.lines().any(|line| line == "cluster_enabled:1") {
+            let why = "this node of a Redis Cluster has only its own keys";
+            gaps.push(format!("{why}; import from each primary, with /0 after its address"));
+        }
         if !args.dry_run && moves(&after) > moves(&info) {
             let why = "clients of the source have moved keys or elements meanwhile, and those may be missing";
             gaps.push(format!("{why}; stop them, or import a snapshot"));
