@@ -128,11 +128,8 @@ fn released_rows_keep_their_places_and_a_new_one_follows_with_a_new_protocol() {
     let (old, new) = ROWS.split_at(released.len());
     assert_eq!(old, released);
     // Release 0.8.0 speaks protocol 11.
-    let is_unreleased = |protocol: u16| protocol > 11 && protocol <= PROTOCOL_STORED;
-    assert!(
-        new.iter().all(|(_, protocol)| is_unreleased(*protocol)),
-        "{new:?} need a protocol above 11, up to PROTOCOL_STORED"
-    );
+    assert!(new.iter().all(|(_, protocol)| *protocol > 11), "{new:?} need a later protocol");
+    assert!(ROWS.iter().all(|(_, protocol)| *protocol <= PROTOCOL_STORED), "raise PROTOCOL_STORED");
     assert!(new.is_sorted_by_key(|(_, protocol)| protocol));
 }
 

@@ -58,7 +58,7 @@ fn flatten<'a>(reply: &'a Reply, parts: &mut Vec<Part<'a>>) {
             pairs.iter().flat_map(|(name, value)| [name, value]).for_each(|one| flatten(one, parts));
         }
         Reply::BigNumber(digits) => {
-            parts.extend([Part::Status(BIG_NUMBER.into()), Part::Bulk(digits.clone())])
+            parts.extend([Part::Status(BIG_NUMBER.into()), Part::Bulk(digits.clone())]);
         }
         Reply::Verbatim(text) => parts.extend([Part::Status(VERBATIM.into()), Part::Bulk(text.clone())]),
         _ => {}

@@ -122,10 +122,7 @@ impl ShardLoop {
             ShardMessage::DialFailed { peer, why } => self.event(now, Event::DialFailed { peer, why }),
             ShardMessage::CrossShardRequests(requests) => {
                 taken.messages += requests.len();
-                self.state.inboxes[self.index].batch_handled();
-                for (origin, request) in requests {
-                    self.shard.on_request(now, origin, request, &mut self.effects);
-                }
+                self.on_cross_shard_requests(now, requests);
             }
             ShardMessage::CrossShardResponses(finished) => {
                 taken.messages += finished.responses.len();
@@ -156,6 +153,13 @@ impl ShardLoop {
             ShardMessage::DrainTimeout(_) => {}
             ShardMessage::Heartbeat => self.on_heartbeat(now),
             ShardMessage::ReleaseMemory(pace) => self.release_memory(pace),
+        }
+    }
+
+    fn on_cross_shard_requests(&mut self, now: Now, requests: Vec<(Origin, Request)>) {
+        self.state.inboxes[self.index].batch_handled();
+        for (origin, request) in requests {
+            self.shard.on_request(now, origin, request, &mut self.effects);
         }
     }
 
