@@ -174,7 +174,10 @@ impl Cache {
                 format!("-ERR unknown command 'AUTH', with args beginning with: '{}'\r\n", command[1]).into()
             }
             "INFO" => bulk(
-                format!("evicted_keys:{evicted}\r\ncmdstat_rename:calls={evicted},usec=1\r\n").as_bytes(),
+                format!(
+                    "cluster_enabled:1\r\nevicted_keys:{evicted}\r\ncmdstat_rename:calls={evicted},usec=1\r\n"
+                )
+                .as_bytes(),
             ),
             "SCAN" => {
                 let keys = (0..20).flat_map(|key| [format!("string{key}"), format!("set{key}")]);
@@ -232,6 +235,7 @@ fn an_import_from_a_server_says_what_it_may_lack_and_no_error_has_a_password() {
     for (login, refused, evicted_by_others, code, note) in [
         ("", &["INFO"][..], 0, 8, "other databases may have keys too"),
         ("", &[], 1, 8, "have moved keys or elements meanwhile"),
+        ("", &[], 0, 8, "import from each primary, with /0"),
         (":sesame@", &[], 0, 2, "unknown command"),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
