@@ -79,7 +79,7 @@ fn circles(modules: &BTreeMap<String, String>) -> Vec<String> {
 }
 
 #[test]
-pub(crate) fn modules_import_each_other_in_no_circle() {
+fn modules_import_each_other_in_no_circle() {
     let found =
         ["commands", "coordinator", "http", "node", "resp"].map(|name| (name, circles(&modules(name))));
     assert!(

@@ -21,7 +21,7 @@ pub(crate) fn checked(frontend: &Frontend, request: Request) -> Result<Request, 
     let (parts, body) = request.into_parts();
     check_size(frontend, &parts)?;
     check_host(&parts)?;
-    frontend.info.hosts.check(&parts, frontend.security.as_deref())?;
+    frontend.info.hosts.check(&parts, || frontend.security.as_ref().is_some_and(|it| it.requires_login()))?;
     check_encoding(&parts)?;
     check_headers(&parts)?;
     check_origin(frontend, &parts)?;

@@ -13,7 +13,6 @@ use std::net::{IpAddr, Ipv6Addr};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header, request};
 
-use crate::access::Security;
 use crate::problem::Problem;
 
 /// Health checks and scrapers use names of their own, such as that of a pod. These routes show no key and change nothing.
@@ -37,18 +36,14 @@ impl Hosts {
     pub(crate) fn check(
         &self,
         parts: &request::Parts,
-        security: Option<&dyn Security>,
+        requires_login: impl Fn() -> bool,
     ) -> Result<(), Problem> {
         let header = parts.headers.get(header::HOST).and_then(|value| value.to_str().ok()?.parse().ok());
         // RFC 9112 §3.2.2: the host of an absolute target takes precedence.
         let named: Option<Authority> = parts.uri.authority().cloned().or(header);
         let Some(named) = named.filter(|named| named.host().contains('.')) else { return Ok(()) };
         let name = normalized(named.host());
-        let is_guarded = || {
-            !self.is_loopback
-                && !is_from_page(&parts.headers)
-                && security.is_some_and(Security::requires_login)
-        };
+        let is_guarded = || !self.is_loopback && !is_from_page(&parts.headers) && requires_login();
         if self.is_known(&name) || UNCHECKED.contains(&parts.uri.path()) || is_guarded() {
             return Ok(());
         }
@@ -88,47 +83,23 @@ fn is_from_page(headers: &HeaderMap<HeaderValue>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::net::SocketAddr;
-    use std::sync::Arc;
-
     use axum::http::Request;
-    use quorate_transport::tls::Stream;
-    use tokio::net::TcpStream;
 
     use super::*;
-    use crate::{BoxFuture, Caller};
 
     const LOOPBACK: &str = "127.0.0.1";
     const OTHERS: [&str; 3] = ["0.0.0.0", "::", "10.0.0.1"];
 
-    struct Logins {
-        are_required: bool,
-    }
-
-    impl Security for Logins {
-        fn accept(&self, _: TcpStream, _: SocketAddr) -> BoxFuture<'_, Option<(Stream, Arc<dyn Caller>)>> {
-            Box::pin(async { None })
-        }
-
-        fn requires_tls(&self) -> bool {
-            false
-        }
-
-        fn requires_login(&self) -> bool {
-            self.are_required
-        }
-    }
-
     /// Whether a listener at `listener` answers a request with these headers, one a line.
-    fn answers_with(logins: &Logins, listener: &str, target: &str, headers: &str) -> bool {
+    fn answers_with(requires_login: fn() -> bool, listener: &str, target: &str, headers: &str) -> bool {
         let hosts = Hosts::new(listener.parse().unwrap(), ["n1.example", "KV.example"]);
         let lines = headers.lines().filter_map(|line| line.split_once(": "));
         let request = lines.fold(Request::get(target), |request, (name, value)| request.header(name, value));
-        hosts.check(&request.body(()).unwrap().into_parts().0, Some(logins)).is_ok()
+        hosts.check(&request.body(()).unwrap().into_parts().0, requires_login).is_ok()
     }
 
     fn answers(listener: &str, target: &str, headers: &str) -> bool {
-        answers_with(&Logins { are_required: false }, listener, target, headers)
+        answers_with(|| false, listener, target, headers)
     }
 
     #[test]
@@ -180,8 +151,7 @@ mod tests {
 
     #[test]
     fn with_a_login_programs_use_any_name_beyond_loopback_and_pages_do_not() {
-        let answers =
-            |listener, headers: &str| answers_with(&Logins { are_required: true }, listener, "/", headers);
+        let answers = |listener, headers: &str| answers_with(|| true, listener, "/", headers);
         assert!(!answers(LOOPBACK, "host: any.example"));
         for listener in OTHERS {
             assert!(answers(listener, "host: any.example"));
