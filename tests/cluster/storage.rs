@@ -175,7 +175,7 @@ fn rot_in_the_only_copy_is_refused_by_name_until_the_key_is_written() {
         let refused = cluster.get(1, "key-7", Level::One).unwrap_err();
         assert!(refused.to_string().contains("can't read a value from its disk"), "{refused}");
         assert_all(&cluster, 7, bytes, Level::One);
-        cluster.await_log(1, "default/key-7");
+        cluster.await_log(1, "default/key-…78ed7d2b");
         cluster.await_that("the run is replaced", || !damaged.exists());
         cluster.kill(1);
     }

@@ -177,7 +177,9 @@ fn both_sides_say_which_one_went_back_to_older_disks_and_each_can_be_backed_up()
             0,
             "",
         );
-        assert_eq!(dump(&cluster, &format!("--from @/b{k}")).contains_key("order"), k == 2);
+        // The backup of n2 is that of a minority, so its dump is not known to be whole.
+        let dumped = run(&cluster, &format!("snapshot dump --from @/b{k}"), if k == 2 { 8 } else { 0 }, "");
+        assert_eq!(dumped.stdout.contains(r#""key":{"utf8":"order"}"#), k == 2);
     }
 }
 

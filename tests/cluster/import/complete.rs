@@ -128,7 +128,15 @@ fn without_the_permission_for_snapshots_only_the_export_of_a_quiet_keyspace_succ
             ran.code == 8 && ran.stderr.contains("may have changed while it was read")
         });
     });
-    assert_one_moment(&run(&cluster, &by("reader"), 0, ""));
+    // The runner commits once more a moment after the last write, and an export can't tell that from a write.
+    let quiet_export = || {
+        let mut ran = None;
+        cluster.await_that("an export without a commit", || {
+            ran.insert(cluster.attempt(&by("reader"))).code == 0
+        });
+        ran.expect("it has run")
+    };
+    assert_one_moment(&quiet_export());
 
     // Snapshots give the same records as a scan.
     let elements = words(2_100, |number| number.to_string());
@@ -136,7 +144,8 @@ fn without_the_permission_for_snapshots_only_the_export_of_a_quiet_keyspace_succ
         &cluster,
         &format!("{login}; RPUSH list {elements}; ZADD zset {elements}; EXPIRE list 9999; XADD log 1-1 a b"),
     );
-    let [scanned, copied] = ["reader", "admin"].map(|user| run(&cluster, &by(user), 0, "53 keys").stdout);
+    let scanned = quiet_export().stdout;
+    let copied = run(&cluster, &by("admin"), 0, "53 keys").stdout;
     assert!(scanned.lines().collect::<BTreeSet<_>>() == copied.lines().collect());
 }
 

@@ -98,7 +98,7 @@ fn the_status_names_a_large_collection_to_its_readers_until_the_keyspace_is_seri
     cluster.await_that("a count of the bitmap and the list, and a line in the log", || {
         let log = std::fs::read_to_string(cluster.log(1)).unwrap();
         cluster.status(1).is_some_and(|status| status.counters.contains(&("values_large".to_owned(), 2)))
-            && log.lines().any(|line| line.contains("private") && line.contains("use a serial keyspace"))
+            && log.lines().any(|line| line.contains("…715dc849") && line.contains("use a serial keyspace"))
     });
     cluster.run(&format!("keyspace alter default --serial --timeout 1m {AS_ADMIN}"));
     cluster.await_that("a status without the note", || {
