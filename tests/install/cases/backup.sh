@@ -20,7 +20,8 @@ copies_of_all_stopped_nodes_restore_the_cluster() {
         tar -C "$ROOT/var/lib/quorate" -xzf $k.tar.gz
         start_pod $k $k
     done
-    await kvctl status --exit-code
+    # All copies of the later writes are gone, which the status reports.
+    await eval 'kvctl topology accept-loss; kvctl status --exit-code'
     kvctl repair --now
     prints '^1$' kvctl get kept
     prints '^1$' kvctl get after0
