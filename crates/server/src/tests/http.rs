@@ -20,10 +20,15 @@ pub(super) fn connect(addr: SocketAddr) -> TcpStream {
 
 /// Status and body, without its last end of line.
 pub(super) fn send(addr: SocketAddr, line: &str, body: &str) -> (u16, String) {
+    send_with(addr, line, "", body)
+}
+
+/// Each of the `headers` ends with a line break.
+pub(super) fn send_with(addr: SocketAddr, line: &str, headers: &str, body: &str) -> (u16, String) {
     let mut stream = connect(addr);
     let length = body.len();
     let request = format!(
-        "{line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+        "{line} HTTP/1.1\r\nhost: localhost\r\n{headers}connection: close\r\ncontent-length: {length}\r\n\r\n{body}"
     );
     stream.write_all(request.as_bytes()).unwrap();
     answer(&mut stream)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_node::Drain;
 
 use super::super::cluster::{Cluster, poll};
-use super::super::http::send;
+use super::super::http::{send, send_with};
 use super::{Client, ONE};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -172,13 +172,17 @@ fn the_port_needs_the_password_unless_it_is_open_and_limits_its_clients() {
     let addr = open.sentinel_addr("n1");
     poll("it answers", || replies(addr, "PING") == "+PONG");
     assert!(replies(open.resp_addr("n1"), "GET k").starts_with("-NOAUTH"));
-    poll("no client is left", || has_metric(&open, "n1", "quorate_resp_sentinel_connections 0"));
+    let has_metric = |line: &str| {
+        let login = "authorization: Bearer default.secret\r\n";
+        send_with(open.http_addr("n1"), "GET /metrics", login, "").1.lines().any(|found| found == line)
+    };
+    poll("no client is left", || has_metric("quorate_resp_sentinel_connections 0"));
     let mut only = Client::new(addr);
     only.assert_reply("PING", "+PONG\r\n");
     assert_eq!(Client::new(addr).rest(), "-ERR max number of clients reached\r\n");
     only.send(b"*1\r\n$9999\r\n");
     assert!(only.rest().contains("sentinel_input_max"));
-    assert!(has_metric(&open, "n1", "quorate_limit_hits_total{limit=\"sentinel_input_max\"} 1"));
+    assert!(has_metric("quorate_limit_hits_total{limit=\"sentinel_input_max\"} 1"));
 }
 
 #[test]
