@@ -193,8 +193,8 @@ mod tests {
     #[test]
     fn every_mismatch_is_refused_with_both_sides_values() {
         assert_eq!(
-            refusal(&Hello { protocol_min: 12, protocol_max: 12, ..peer(N1, 0, 77) }),
-            "no common protocol: it speaks 1 to 11, the caller 12 to 12; upgrade the older of the two"
+            refusal(&Hello { protocol_min: 13, protocol_max: 13, ..peer(N1, 0, 77) }),
+            "no common protocol: it speaks 1 to 12, the caller 13 to 13; upgrade the older of the two"
         );
         assert_eq!(
             refusal(&Hello {
