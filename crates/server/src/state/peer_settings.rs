@@ -26,6 +26,10 @@ impl NodeState {
         self.peer_settings.lock().insert(peer, (self.clock.mono(), settings));
     }
 
+    pub(crate) fn does_any_peer_report(&self, name: &str) -> bool {
+        self.peer_settings.lock().values().any(|(_, settings)| settings.values.contains_key(name))
+    }
+
     /// The settings in which a peer differs from this node, each with a figure for every node that has it.
     pub(crate) fn differing_settings(&self) -> BTreeMap<String, Vec<(String, u64)>> {
         let (own, mut differing, mut peers) =

@@ -10,6 +10,7 @@ use quorate_wire::internal::{HashBytes, UserChange, UserEdit, UserRecords};
 
 use crate::inbox::message::ShardMessage;
 use crate::state::NodeState;
+use crate::state::security::policy::CLUSTER_HAS_USERS;
 
 impl NodeState {
     /// Puts the users of a new topology in force. All connections are checked again, as after a reload.
@@ -48,7 +49,9 @@ impl NodeState {
                 "set shared = true in [auth] on all nodes and reload them, or edit the file with --file";
             return Err(Conflict.because("not all nodes have auth.shared", advice));
         }
-        let is_first = sources.cluster.as_ref().is_none_or(UserRecords::is_empty);
+        // A peer may have applied a concurrent change before this node. Its users then differ although its file does not.
+        let is_first = sources.cluster.as_ref().is_none_or(UserRecords::is_empty)
+            && !self.does_any_peer_report(CLUSTER_HAS_USERS);
         if is_first && differing.contains_key("users") {
             let advice = "give all nodes the same users file and reload them; `kvctl status` names them";
             return Err(Unavailable

@@ -22,6 +22,9 @@ use crate::error::StartError;
 use crate::inbox::caller::Caller;
 use crate::inbox::new_connection::NativeClient;
 
+/// Only the nodes that know of the first change of the users report this, so it never differs.
+pub(crate) const CLUSTER_HAS_USERS: &str = "cluster_has_users";
+
 /// The settings that nodes compare, besides their users and CAs.
 const AGREED: &[&str] = &[
     "auth.required",
@@ -132,6 +135,9 @@ impl Policy {
         });
         values.retain(|name, _| has_http || !name.starts_with("http."));
         values.retain(|name, _| name != "users" || !self.awaits_users());
+        if self.sources.cluster.as_ref().is_some_and(|users| !users.is_empty()) {
+            values.insert(CLUSTER_HAS_USERS.to_owned(), SettingValue::Text("true".to_owned()));
+        }
         values
     }
 
