@@ -123,13 +123,14 @@ impl PendingWrite {
         cx.record_if_slow(self.origin(), since, || Some((keyspace, RequestTarget::Key(key.clone()), what)));
     }
 
-    /// The write as it starts now, from when a time to live counts. The default one counts from its `version`, if it has one yet, so
-    /// that a retry gets the same expiry.
+    /// The write as it starts now, from when a time to live counts. A retry does not renew the default one, which counts from its
+    /// `version` if that is earlier. A version can also be far ahead of the clock.
     fn started(self, cx: &Context, version: Option<Version>) -> ClientWrite {
         let now = cx.now;
         let expires_at_ms = match self.expiry {
             ExpiryRequest::UNSPECIFIED => {
-                let from_ms = version.map_or(now.wall_ms, |version| version.timestamp.wall_ms());
+                let from_ms =
+                    version.map_or(now.wall_ms, |version| version.timestamp.wall_ms().min(now.wall_ms));
                 cx.topology.default_ttl(self.write.head.keyspace).after(from_ms)
             }
             ExpiryRequest::Never | ExpiryRequest::Keep => None,
