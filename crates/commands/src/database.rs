@@ -35,7 +35,7 @@ use self::due::Cleanup;
 pub use self::events::Announcing;
 use self::events::Events;
 pub(crate) use self::events::redis_words;
-pub use self::eviction::{Offer, Size};
+pub use self::eviction::{Offer, Size, Sizes};
 pub(crate) use self::finish::flat_bytes_max;
 use self::keys::Keys;
 use self::listing::Window;
@@ -72,7 +72,7 @@ pub struct Finished {
     /// script that begins with one of those and adds little.
     pub grows: bool,
     /// How it changes the size of the keyspace, if it is a large run or was [asked](Database::measure_growth).
-    pub growth: Size,
+    pub growth: Sizes,
     /// If it has exceeded a limit or missed a page: the error that replaces its result. It has no writes then.
     pub refusal: Option<Error>,
     /// Whether a page was missing or invalid. That is damage only if all its guesses were right.

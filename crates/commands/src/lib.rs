@@ -81,9 +81,9 @@ pub use args::{
 pub use builtins::Builtin;
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
 pub use database::{
-    Announcing, Database, Finished, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, Offer, Size, check_flush,
-    flushed_in_token, is_absent_token, is_keys_command, listed_bytes, listed_keys_max, listed_pattern,
-    transaction_start,
+    Announcing, Database, Finished, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, Offer, Size, Sizes,
+    check_flush, flushed_in_token, is_absent_token, is_keys_command, listed_bytes, listed_keys_max,
+    listed_pattern, transaction_start,
 };
 pub use error::{Code, Error, Reason};
 pub use expiry::expiry_option;

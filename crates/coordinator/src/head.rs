@@ -18,6 +18,11 @@ pub struct Origin {
     pub tag: Tag,
 }
 
+impl Origin {
+    /// A bit of [`Origin::connection`]: several clients share it, and only their requests for the same key keep their order.
+    pub const SHARED: u64 = 1 << 61;
+}
+
 /// Who waits for the end of a request. It decides which [effect](crate::machine::Effect) reports that end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {

@@ -123,7 +123,7 @@ pub enum CrossShardMessage {
     /// What the sender has of a cache, if that has changed.
     Cache(KeyspaceId, CachePart),
     /// The same for all keyspaces with a quota.
-    Quotas(Vec<QuotaPart>),
+    Quotas(Counted, Vec<QuotaPart>),
     /// To shard 0: how long records wait for the log at the sender.
     SyncTime(SyncTime),
     /// From shard 0: which nodes are slow, and how long their disks take.
@@ -262,4 +262,13 @@ pub struct HintSlot {
     pub(crate) target: NodeId,
     pub(crate) page: u64,
     pub(crate) index: u32,
+}
+
+/// The records that a [`QuotaPart`] counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Counted {
+    /// All that have not expired.
+    All,
+    /// Those among them that have an expiry.
+    Expiring,
 }

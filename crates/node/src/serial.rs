@@ -74,7 +74,7 @@ pub struct SerialReport {
     pub lacks_pages: bool,
     /// The keys that this node has evicted as its runner.
     pub evicted_keys: u64,
-    /// Whether it is near a limit, and this node has found no key that it may evict.
+    /// Whether this node, as its runner, may evict too little to keep it away from its limits.
     pub has_nothing_to_evict: bool,
 }
 

@@ -477,7 +477,9 @@ impl Shard {
             CrossShardMessage::Identical(as_of_ms) => self.jobs.lag.on_shard_identical(cx, from, as_of_ms),
             CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
             CrossShardMessage::Serial(steps) => self.serial.on_steps(cx, replica, &mut self.requests, steps),
-            CrossShardMessage::Quotas(parts) => self.jobs.quotas.on_shard_report(from, parts),
+            CrossShardMessage::Quotas(counted, parts) => {
+                self.jobs.quotas.on_shard_report(from, counted, parts)
+            }
             CrossShardMessage::SyncTime(sync) => self.jobs.slowness.on_shard_report(cx, from, sync),
             CrossShardMessage::Delays(delays) => cx.peers.set_delays(*delays),
             CrossShardMessage::Cache(cache, part) => self.jobs.evictions.on_part(from, cache, part),

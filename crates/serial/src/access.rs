@@ -1,10 +1,17 @@
 //! What a runner asks its node to do with records.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use quorate_commands::Stored;
+use quorate_types::internal::Limit;
 use quorate_types::{ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Executed, Output, PageOutcome, Reply, WorkResult};
+
+/// The result of a request that must wait for evictions. Its sender queues it again, so no client gets this.
+pub(crate) static NO_ROOM: LazyLock<WorkResult> =
+    LazyLock::new(|| WorkResult::Refused(Refusal::overloaded(Limit::QuotaBytes)));
 
 /// An operation on records.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,6 +21,7 @@
 
 mod announcements;
 mod cache;
+mod candidates;
 mod ending;
 mod eviction;
 mod expiry_scan;
@@ -152,11 +153,8 @@ impl Runner {
     pub fn on_accessed(&mut self, now: Now, ticket: u64, accessed: Accessed, out: &mut Vec<RunnerEffect>) {
         if let Some(scan) = self.expiry_scan.scan_of(ticket) {
             return scan.on_page(ticket, accessed.body);
-        } else if let Some(scan) = self.eviction.scan_of(ticket) {
-            if self.inbox.awaits_room && accessed.has_found() {
-                self.inbox.progress = now.mono;
-            }
-            return scan.on_page(ticket, accessed.body);
+        } else if self.eviction.has(ticket) {
+            return self.eviction.on_page(now.mono, ticket, accessed);
         }
         self.phase = match std::mem::take(&mut self.phase) {
             Phase::ReadingJournal(awaited, run) if awaited == ticket => {
@@ -230,7 +228,6 @@ impl Runner {
         if self.eviction.poll(cx, (self.journal.is_own, &self.view), &mut self.tickets, out) {
             self.upkeep.free_soon();
         }
-        self.inbox.awaits_room = self.eviction.holds_writes();
         match std::mem::take(&mut self.phase) {
             Phase::Idle | Phase::Resting(_) => self.begin(cx, out),
             Phase::ReadingKeys(run) => self.continue_reads(cx, run, out),
@@ -288,6 +285,11 @@ impl Runner {
     /// The size of a keyspace that evicts, if it has no key that may be evicted. Its quotas must then refuse writes.
     pub fn size_without_candidates(&self) -> Option<Size> {
         self.eviction.size_without_candidates()
+    }
+
+    /// Whether too little may be evicted to keep the keyspace away from its quotas.
+    pub fn has_too_little_to_evict(&self) -> bool {
+        self.eviction.has_too_little()
     }
 
     /// What it has done since the last call.
@@ -487,6 +489,8 @@ impl Runner {
             }
         };
         let mut run = Box::new(Run::new(cx, purpose, batches, self.journal.header, stamp));
+        // A large run was admitted by the small one before it.
+        run.result_of_growth = self.eviction.result_of_growth(cx).filter(|_| run.allowance().is_none());
         if let Some(sealed) = self.puts.sealed().filter(|_| stamp.is_some() && run.allowance().is_none()) {
             run.rewrite(&self.view, sealed);
         }

@@ -3,6 +3,7 @@
 //! One batch is under way at a time, so requests take effect in their order, and all that arrive meanwhile share the next
 //! commit. A batch keeps its id and its content when it is sent to another runner, which finds it in the journal if it has
 //! run. So the death of a runner costs the clients of other nodes only time. Only the [`pauses`] of backups travel beside that batch.
+//! While a write waits for [`room`], the requests of other connections overtake it.
 //!
 //! Invariants:
 //! - each request gets exactly one result;
@@ -15,6 +16,7 @@ mod flight;
 mod pauses;
 mod peeks;
 mod request;
+mod room;
 mod waiters;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -30,6 +32,7 @@ use self::pauses::Pauses;
 use self::request::Request;
 pub(crate) use self::request::scripts_of_mut;
 pub use self::request::{Route, may_block};
+use self::room::AwaitingRoom;
 use self::waiters::Waiters;
 
 /// A batch takes no further request beyond these sizes.
@@ -67,6 +70,7 @@ pub struct Sender<Ticket> {
     runners: Runners,
     waiters: Waiters<Ticket>,
     pauses: Pauses<Ticket>,
+    awaiting_room: AwaitingRoom,
     /// When a runner last showed progress.
     last_progress: Mono,
     /// A batch was given up, and may still run. A client that reads to find out must not be overtaken by it.
@@ -89,6 +93,7 @@ impl<Ticket> Sender<Ticket> {
             runners: Runners::new(node),
             waiters: Waiters::default(),
             pauses: Pauses::new(),
+            awaiting_room: AwaitingRoom::default(),
             last_progress: Mono(0),
             fence_until: Mono(0),
             expire_at: Mono(0),
@@ -247,9 +252,10 @@ impl<Ticket> Sender<Ticket> {
         &mut self,
         now: Mono,
         mut flight: Flight<Ticket>,
-        results: Vec<WorkResult>,
+        mut results: Vec<WorkResult>,
         out: &mut Vec<SenderEffect<Ticket>>,
     ) {
+        self.awaiting_room.on_results(now, &flight.requests, &mut results);
         // Most batches have no blocking command, so their requests need not pass through the peeks and the waiters.
         let is_final = |result: &WorkResult| matches!(result, WorkResult::Executed(_));
         let is_plain = |request: &Request<Ticket>| request.wait.is_none() && request.replaced.is_none();
@@ -358,8 +364,8 @@ impl<Ticket> Sender<Ticket> {
 
     /// When [`Sender::poll`] is due if nothing else happens.
     pub fn next_timer(&self) -> Option<Mono> {
-        let paused =
-            (self.flight.is_none() && !self.queue.is_empty()).then_some(self.pauses.queue_held_until);
+        let held_until = self.pauses.queue_held_until.max(self.awaiting_room.next_attempt);
+        let paused = (self.flight.is_none() && !self.queue.is_empty()).then_some(held_until);
         let expiry = (!self.is_idle()).then_some(self.expire_at);
         let timers = [
             self.flight.as_ref().map(Flight::next_attempt),
@@ -382,14 +388,16 @@ impl<Ticket> Sender<Ticket> {
     }
 
     fn next_batch(&mut self, now: Now) -> Option<Flight<Ticket>> {
-        let may_move = !self.queue.is_empty() && self.pauses.queue_held_until <= now.mono;
+        let admitted = self.awaiting_room.admit(now.mono, &mut self.queue);
+        let may_move = admitted > 0 && self.pauses.queue_held_until <= now.mono;
         let is_turn_of_queue = may_move && self.has_settled;
         let settles = !self.settling.is_empty() && !is_turn_of_queue;
         let queue = if settles { &mut self.settling } else { Some(&mut self.queue).filter(|_| may_move)? };
-        let mut requests = Vec::with_capacity(queue.len().min(BATCH_REQUESTS));
+        let requests_max = if settles { queue.len() } else { admitted }.min(BATCH_REQUESTS);
+        let mut requests = Vec::with_capacity(requests_max);
         let (mut bytes, mut sources) = (0, BTreeSet::new());
         while bytes < BATCH_BYTES
-            && requests.len() < BATCH_REQUESTS
+            && requests.len() < requests_max
             && let Some(mut request) = queue.pop_front()
         {
             self.queue_bytes -= request.bytes;

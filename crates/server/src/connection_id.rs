@@ -9,7 +9,7 @@ const SHARD_BITS: u32 = quorate_types::limits::SHARDS_MAX.trailing_zeros();
 
 /// Serial numbers never get so large.
 const REDIS: u64 = 1 << 62;
-const HTTP: u64 = 1 << 61;
+const HTTP: u64 = quorate_coordinator::Origin::SHARED;
 
 impl ConnectionId {
     /// A connection of the native protocol.

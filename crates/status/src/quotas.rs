@@ -21,11 +21,11 @@ pub struct Quota {
 }
 
 impl ClusterStatus {
-    /// Whether the keyspace with this name evicts keys at its quotas, and has some to evict.
-    pub(crate) fn can_evict(&self, keyspace: &str) -> bool {
+    /// Whether the keyspace with this name, which evicts keys, may evict too little to stay away from its quotas. `None`: it evicts none.
+    pub(crate) fn has_too_little_to_evict(&self, keyspace: &str) -> Option<bool> {
         let reports =
             self.statuses.iter().flatten().filter_map(|it| LabelledFigure::NothingToEvict.of(it, keyspace));
-        reports.max() == Some(0)
+        reports.max().map(|most| most > 0)
     }
 
     /// The quotas of the keyspace with this name.

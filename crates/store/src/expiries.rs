@@ -4,7 +4,7 @@
 //! So a keyspace has at most a few thousand future entries, however many values it has.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Included};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use quorate_types::Expiry;
 
@@ -92,6 +92,14 @@ impl Expiries {
     /// What had expired at the last [`Expiries::pass_to`].
     pub fn passed(&self) -> Amount {
         self.passed
+    }
+
+    /// What had not expired at the last [`Expiries::pass_to`]. O(future moments).
+    pub fn pending(&self) -> Amount {
+        self.by_moment
+            .range((Excluded(self.passed_ms), Unbounded))
+            .map(|(_, amount)| amount)
+            .fold(Amount::default(), Amount::plus)
     }
 
     fn at(&self, wall_ms: u64) -> Amount {

@@ -246,6 +246,14 @@ impl Store {
         })
     }
 
+    /// The bytes and the number of those among them that have an expiry.
+    #[doc(hidden)]
+    pub fn expiring_counts(&self, keyspace: KeyspaceId) -> [u64; 2] {
+        let pending =
+            self.keyspaces.get(&keyspace).map(|it| it.counts.expiries.pending()).unwrap_or_default();
+        [pending.bytes, pending.values]
+    }
+
     /// The entry of one keyspace in [`Store::stats`]; all zero if it is unknown.
     #[doc(hidden)]
     pub fn totals(&self, keyspace: KeyspaceId) -> Totals {

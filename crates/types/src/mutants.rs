@@ -527,6 +527,8 @@ pub mod forgetting {
     mutants! {
         #[non_exhaustive]
         NewerWriteEvicted: "an eviction takes a key that was written after the scan had found it",
+        OutdatedCopyCounts: "a copy that has missed deletions raises the size from which a runner evicts",
+        EvictsInVain: "keys are evicted below the quota although that can't reach the target",
         RepairRenewsExpiry: "a read repair counts the default time to live from its own time",
     }
 }

@@ -97,6 +97,8 @@ pub const PROTOCOL_WITHOUT_VALUES: u16 = 11;
 pub const PROTOCOL_OVERLOAD: u16 = 11;
 /// The first protocol in which a serial keyspace can evict, and another one can have a default time to live.
 pub const PROTOCOL_FORGETTING: u16 = 11;
+/// The first protocol in which nodes report the size of the keys that expire, and their senders let writes wait for evictions.
+pub const PROTOCOL_KNOWN_SIZES: u16 = 12;
 /// The bit of its topology tag that a [local read](PROTOCOL_LOCAL_READS) inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

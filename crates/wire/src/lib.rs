@@ -207,8 +207,8 @@ pub mod internal {
     pub use crate::figure::ShownIn;
     pub use crate::handshake::PROTOCOL_UNDELETE;
     pub use crate::handshake::{
-        PROTOCOL_CLIENT_LISTS, PROTOCOL_DELAYS, PROTOCOL_ENTRIES, PROTOCOL_FORGETTING, PROTOCOL_OVERLOAD,
-        PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED, PROTOCOL_WITHOUT_VALUES, release_of,
+        PROTOCOL_CLIENT_LISTS, PROTOCOL_DELAYS, PROTOCOL_ENTRIES, PROTOCOL_FORGETTING, PROTOCOL_KNOWN_SIZES,
+        PROTOCOL_OVERLOAD, PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED, PROTOCOL_WITHOUT_VALUES, release_of,
     };
     pub use crate::keyspace::{Conversion, ConversionReport, KeyEvent, KeyEvents};
     pub use crate::message::{Kind, Message};

@@ -87,6 +87,7 @@ kinds! {
     Undelete = 94,
     Delays = 98,
     KeysThatFit = 99,
+    Expiring = 100,
 }
 
 impl Request {
@@ -144,6 +145,7 @@ impl PeerMessage {
             M::Settings(_) => handshake::PROTOCOL_SETTINGS,
             M::Quotas(_) => handshake::PROTOCOL_QUOTAS,
             M::KeysThatFit(_) => handshake::PROTOCOL_FORGETTING,
+            M::Expiring(_) => handshake::PROTOCOL_KNOWN_SIZES,
             M::Delays(report)
                 if report.suspects.iter().any(|it| it.cause == crate::delays::SlowCause::Load) =>
             {

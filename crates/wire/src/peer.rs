@@ -190,6 +190,9 @@ pub enum PeerMessage {
     Health(crate::Health),
     /// What the sender's node holds of each keyspace with a quota. Sent to the dialler after changes, and each second. Needs protocol 9.
     Quotas(Vec<crate::room::QuotaPart>),
+    /// The part of that which has an expiry, for each keyspace that evicts only such keys. Sent with `Quotas`. Needs protocol 12.
+    #[doc(hidden)]
+    Expiring(Vec<crate::room::QuotaPart>),
     /// For each serial keyspace that evicts, how many keys it may have before they fill the sender's memory. Sent with `Quotas`.
     /// Needs protocol 11.
     #[doc(hidden)]

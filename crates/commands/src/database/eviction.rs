@@ -12,6 +12,8 @@ use crate::tree::Inner;
 
 /// Bytes and keys as quotas count them, or a change of both.
 pub type Size = [i64; 2];
+/// The [`Size`] of all records, and that of those which expire. The records of a large collection never do.
+pub type Sizes = [Size; 2];
 
 /// The keys that one run may evict.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -68,21 +70,23 @@ impl Database {
     }
 
     /// How `writes` change the size.
-    pub(super) fn growth(&self, writes: &[(Bytes, Stored)]) -> Size {
-        let [mut bytes, mut keys] = [0; 2];
+    pub(super) fn growth(&self, writes: &[(Bytes, Stored)]) -> Sizes {
+        let mut growth = Sizes::default();
         for (name, new) in writes {
-            let is_reserved = name.starts_with(&RESERVED_KEY_PREFIX);
-            let before = match self.run.records.summary(name) {
-                Some(old) => self.stored_bytes(name, old),
-                // A leaf is deleted without being read. It is between half full and full.
-                None if is_reserved && new.value.is_none() => signed(self.run.conditions.page_bytes) * 3 / 4,
-                None => 0,
-            };
-            let after = self.stored_bytes(name, new.summary());
-            bytes += after - before;
-            keys += if is_reserved { 0 } else { after.signum() - before.signum() };
+            let (old, is_reserved) = (self.run.records.summary(name), name.starts_with(&RESERVED_KEY_PREFIX));
+            // A leaf is deleted without being read. It is between half full and full.
+            if old.is_none() && is_reserved && new.value.is_none() {
+                growth[0][0] -= signed(self.run.conditions.page_bytes) * 3 / 4;
+            }
+            for (record, sign) in old.map(|old| (old, -1)).into_iter().chain([(new.summary(), 1)]) {
+                let added = sign * self.stored_bytes(name, record);
+                for [bytes, keys] in &mut growth[..=usize::from(record.record_expires_at_ms().is_some())] {
+                    *bytes += added;
+                    *keys += if is_reserved { 0 } else { added.signum() };
+                }
+            }
         }
-        [bytes, keys]
+        growth
     }
 
     /// What a record counts for the quota of bytes.

@@ -24,7 +24,7 @@ use crate::cross_shard::{CachePart, CrossShardMessage, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
-use crate::replica::memory::{count_partitions, index_bytes_max};
+use crate::replica::memory::{IndexLimit, count_partitions, index_limits};
 use crate::replica::seals::before;
 use crate::replica::truncation::EVICTED_AGE_MIN;
 use crate::topology::ShardTopology;
@@ -97,6 +97,7 @@ impl Job for Evictions {
             return;
         }
         self.due = Some(cx.now.mono + MEASURE_EVERY);
+        let limits = index_limits(cx, replica.store());
         for (placement, bytes_max) in caches(cx.topology) {
             let (id, store) = (placement.id(), replica.store());
             let cache = self.caches.entry(id).or_default();
@@ -110,7 +111,7 @@ impl Job for Evictions {
                 cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Cache(id, own)));
             }
             if let Some(all) = cache.sum(cx, own.mark)
-                && let Some(excess) = cache.excess(cx, store, id, all, bytes_max)
+                && let Some(excess) = cache.excess(cx, store, limits.get(&id), all, bytes_max)
                 && let Some(mark) = choose_mark(cx, store, id, excess, cache.ages.aged)
             {
                 replica.marks.evict(cx, &mut replica.storage, id, mark);
@@ -187,7 +188,7 @@ impl Cache {
         &self,
         cx: &Context,
         store: &Store,
-        id: KeyspaceId,
+        index: Option<&IndexLimit>,
         all: CachePart,
         bytes_max: u64,
     ) -> Option<Excess> {
@@ -195,14 +196,13 @@ impl Cache {
         let partitions =
             if is_settled { all.held } else { MOVING_PARTITIONS_MIN.max(all.held + all.surplus) };
         let own_bytes_max = bytes_max as f64 * partitions as f64 / PARTITIONS as f64;
-        let index_bytes = store.cache_usage(id).index_bytes;
         let free_bytes = store.disk_room().available_bytes.unwrap_or(u64::MAX);
         let counts_expired = all.expired_bytes > free_bytes / EXPIRED_DISK_ONE_IN;
         let bytes = all.bytes + if counts_expired { all.expired_bytes } else { 0 };
         let growth = self.growth_bytes as f64 / bytes.max(1) as f64;
         let excess = Excess {
             bytes: share_to_evict(bytes as f64, own_bytes_max, growth),
-            records: share_to_evict(index_bytes as f64, index_bytes_max(store, id), growth),
+            records: index.map_or(0.0, |it| share_to_evict(it.bytes, it.bytes_max, growth)),
             counts_expired,
         };
         (excess.bytes > 0.0 || excess.records > 0.0).then_some(excess)

@@ -1,12 +1,14 @@
 //! Estimates how much each keyspace with a quota holds, and tells the shard's coordinator and runners which ones are full.
 //!
-//! Each shard sends its counts to the other shards of its node, and the sum of the node to its peers. The sum of the live nodes,
-//! divided by the copies that they hold, is the size of one copy. Each of these three steps takes up to [`MEASURE_EVERY`].
+//! Each shard sends its counts to the other shards of its node, and the sum of the node to its peers. The reports of the live nodes
+//! give the [size of one copy](sizes). Each of these three steps takes up to [`MEASURE_EVERY`].
 //!
 //! A wrong estimate can't lose a write. A request is refused before anything is sent, and replicas never refuse for a quota, so
 //! hints, repair and moves go on.
 //!
 //! A serial keyspace that evicts is not refused here. Its runner gets the estimate, and how many keys fit into the smallest node.
+
+mod sizes;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,16 +19,18 @@ use quorate_store::{Held, Store};
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId, PARTITIONS, Refusal};
 use quorate_wire::internal::QuotaPart;
-use quorate_wire::{KeyspaceSpec, LabelledFigure, PeerMessage};
+use quorate_wire::{Evict, KeyspaceSpec, LabelledFigure, PeerMessage};
 
+use self::sizes::CopySize;
 use super::Job;
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::cross_shard::{CrossShardMessage, Recipient};
+use crate::cross_shard::{Counted, CrossShardMessage, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
-use crate::replica::memory::{count_partitions, index_bytes_max};
+use crate::replica::memory::{IndexLimit, count_partitions, index_limits};
 use crate::topology::ShardTopology;
 
 const MEASURE_EVERY: Duration = Duration::from_millis(200);
@@ -38,12 +42,8 @@ const SIZE_MAX: u64 = 1 << 56;
 /// The job that measures.
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
-    /// The last report of each shard of this node.
-    of_shards: BTreeMap<usize, Vec<QuotaPart>>,
-    /// The last report of each node, including this one.
-    of_nodes: BTreeMap<NodeId, Vec<QuotaPart>>,
-    /// The sums of the live nodes, if possible without the full ones.
-    totals: BTreeMap<KeyspaceId, QuotaPart>,
+    /// In the order of [`Counted`].
+    reports: [Reports; 2],
     /// For each node, including this one: the keyspaces that evict, each with the number of keys from which its memory is too full.
     keys_that_fit: BTreeMap<NodeId, Vec<(KeyspaceId, u64)>>,
     /// The results of [`count_partitions`] under the current topology.
@@ -51,6 +51,16 @@ pub(crate) struct Quotas {
     /// `None` while no keyspace has a quota.
     due: Option<Mono>,
     repeat_due: Mono,
+}
+
+#[derive(Debug, Default)]
+struct Reports {
+    /// The last one of each shard of this node.
+    of_shards: BTreeMap<usize, Vec<QuotaPart>>,
+    /// The last one of each node, including this one.
+    of_nodes: BTreeMap<NodeId, Vec<QuotaPart>>,
+    /// What follows from those of the live nodes.
+    sizes: BTreeMap<KeyspaceId, CopySize>,
 }
 
 impl Job for Quotas {
@@ -80,12 +90,12 @@ impl Job for Quotas {
 }
 
 impl Quotas {
-    pub(crate) fn on_shard_report(&mut self, shard: usize, parts: Vec<QuotaPart>) {
-        self.of_shards.insert(shard, parts);
+    pub(crate) fn on_shard_report(&mut self, shard: usize, counted: Counted, parts: Vec<QuotaPart>) {
+        self.reports[counted as usize].of_shards.insert(shard, parts);
     }
 
-    pub(crate) fn on_peer_report(&mut self, peer: NodeId, parts: Vec<QuotaPart>) {
-        self.of_nodes.insert(peer, parts);
+    pub(crate) fn on_peer_report(&mut self, peer: NodeId, counted: Counted, parts: Vec<QuotaPart>) {
+        self.reports[counted as usize].of_nodes.insert(peer, parts);
     }
 
     pub(crate) fn on_keys_that_fit(&mut self, peer: NodeId, counts: Vec<(KeyspaceId, u64)>) {
@@ -99,31 +109,28 @@ impl Quotas {
         let is_complete = !store.is_loading() && cx.topology.active().behind.is_empty();
         let own: Vec<_> =
             limited(topology).filter(|_| is_complete).map(|it| self.measure(cx, store, it)).collect();
-        let evicting = own
-            .iter()
-            .filter(|it| topology.keyspace(it.keyspace).is_some_and(|it| it.spec().evicts_at_quota()));
-        let fitting: Vec<_> = evicting.filter_map(|part| keys_that_fit(cx, store, part)).collect();
+        let policy = |part: &QuotaPart| topology.keyspace(part.keyspace).map(|it| it.spec().options.evict);
+        let limits = index_limits(cx, store);
+        let fitting: Vec<_> =
+            own.iter().filter_map(|part| keys_that_fit(part, limits.get(&part.keyspace)?)).collect();
+        let expiring = own.iter().filter(|part| policy(part) == Some(Evict::Expiring)).map(|part| {
+            let [bytes, keys] = store.expiring_counts(part.keyspace);
+            QuotaPart { bytes, keys, ..*part }
+        });
+        let expiring = expiring.collect();
         // The last report is empty, and ends the limit.
         let last = self.keys_that_fit.insert(cx.config.node, fitting.clone()).unwrap_or_default();
         if !fitting.is_empty() || !last.is_empty() {
             cx.peers.links().send_inbound(&PeerMessage::KeysThatFit(fitting), cx.out);
         }
         self.keys_that_fit.retain(|node, _| *node == cx.config.node || cx.peers.is_alive(*node));
-        if self.of_shards.insert(cx.config.shard, own.clone()).as_ref() != Some(&own) {
-            cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Quotas(own)));
-        }
-        let of_node: Vec<_> = sums(store, self.of_shards.values()).into_values().collect();
-        let last = self.of_nodes.insert(cx.config.node, of_node.clone());
-        if last.as_ref() != Some(&of_node) || self.repeat_due <= cx.now.mono {
+        let repeats = self.repeat_due <= cx.now.mono;
+        if repeats {
             self.repeat_due = cx.now.mono + REPEAT_EVERY;
-            cx.peers.links().send_inbound(&PeerMessage::Quotas(of_node), cx.out);
         }
-        self.of_nodes.retain(|node, _| *node == cx.config.node || cx.peers.is_alive(*node));
-        // A keyspace that is dropped and created again must not inherit the counts.
-        for parts in self.of_nodes.values_mut() {
-            parts.retain(|it| topology.keyspace(it.keyspace).is_some_and(|it| it.spec().has_quota()));
+        for (counted, own) in [(Counted::All, own), (Counted::Expiring, expiring)] {
+            self.reports[counted as usize].update(cx, replica, (counted, own), repeats);
         }
-        self.totals = self.totals_of_nodes(cx, replica);
         let reached =
             self.uses(topology).filter(|(spec, _, used, max)| used >= max && !spec.evicts_at_quota());
         let reached = reached
@@ -133,34 +140,28 @@ impl Quotas {
             .collect();
         replica.set_reached_quotas(reached);
         let evicting = limited(topology).map(Placement::spec).filter(|spec| spec.evicts_at_quota());
-        replica.evicting = evicting.map(|spec| (spec.id, self.fullness(spec))).collect();
+        replica.evicting = evicting.map(|spec| (spec.id, self.fullness(cx, spec))).collect();
     }
 
     /// What the runner of a keyspace that evicts needs to know.
-    fn fullness(&self, spec: &KeyspaceSpec) -> Fullness {
+    fn fullness(&self, cx: &Context, spec: &KeyspaceSpec) -> Fullness {
         let fitting = self.keys_that_fit.values().flatten().filter(|(id, _)| *id == spec.id);
         let [bytes_max, keys_max] = spec.quotas().map(|(_, max)| if max == 0 { u64::MAX } else { max });
         // Evictions begin at nine tenths of a limit.
         let keys_max = fitting.map(|(_, keys)| keys.saturating_add(keys / 9)).fold(keys_max, u64::min);
-        let [measured, limit] = [self.used(spec.id), [bytes_max, keys_max]]
-            .map(|size| size.map(|it| it.min(SIZE_MAX).cast_signed()));
-        Fullness { policy: spec.options.evict, measured, limit }
-    }
-
-    /// A full node misses the writes that the others take, and would lower the estimate. So it counts only for the keyspaces of
-    /// which the others hold less than one copy.
-    fn totals_of_nodes(&self, cx: &Context, replica: &LocalReplica) -> BTreeMap<KeyspaceId, QuotaPart> {
-        let has_room = |node| {
-            let is_own = node == cx.config.node;
-            let room =
-                if is_own { Some(replica.memory.headroom().room()) } else { cx.peers.rooms().of(node) };
-            room.is_none_or(|room| !room.is_memory_full && room.disk_bytes != Some(0))
-        };
-        let reports = self.of_nodes.iter().filter(|(node, _)| has_room(**node)).map(|(_, parts)| parts);
-        let with_room = sums(replica.store(), reports);
-        let mut totals = sums(replica.store(), self.of_nodes.values());
-        totals.extend(with_room.into_iter().filter(|(_, sum)| sum.partitions >= PARTITIONS as u64));
-        totals
+        let signed = |size: [u64; 2]| size.map(|it| it.min(SIZE_MAX).cast_signed());
+        let sizes = self.reports.each_ref().map(|it| it.size(spec.id));
+        Fullness {
+            policy: spec.options.evict,
+            least: sizes.map(|it| signed(it.least)),
+            likely: sizes.map(|it| signed(it.likely)),
+            limit: signed([bytes_max, keys_max]),
+            can_writes_wait: !cx
+                .peers
+                .links()
+                .peers_without(Feature::WaitsForRoom)
+                .any(|it| cx.peers.is_alive(it)),
+        }
     }
 
     /// The part of this shard. It leaves out tombstones and the journal, which no deletion would free.
@@ -187,20 +188,12 @@ impl Quotas {
         }
     }
 
-    /// The bytes and the keys of one copy.
-    fn used(&self, keyspace: KeyspaceId) -> [u64; 2] {
-        let (used, partitions) =
-            self.totals.get(&keyspace).map_or(([0; 2], 0), |it| ([it.bytes, it.keys], it.partitions));
-        // Less than one copy is not extrapolated, because a single large key could then seem to fill the quota.
-        used.map(|sum| sum.saturating_mul(PARTITIONS as u64) / partitions.max(PARTITIONS as u64))
-    }
-
     /// Each quota with what one copy uses of it, and with its maximum.
     fn uses<'a>(&self, topology: &'a Topology) -> impl Iterator<Item = (&'a KeyspaceSpec, Limit, u64, u64)> {
         let of_keyspace = |spec: &'a KeyspaceSpec| {
             spec.quotas()
                 .into_iter()
-                .zip(self.used(spec.id))
+                .zip(self.reports[Counted::All as usize].size(spec.id).likely)
                 .map(move |((limit, max), used)| (spec, limit, used, max))
         };
         limited(topology).map(Placement::spec).flat_map(of_keyspace).filter(|(.., max)| *max > 0)
@@ -216,31 +209,75 @@ impl Quotas {
     }
 }
 
+impl Reports {
+    /// Takes the `own` report of this shard, passes on what has changed, and estimates the sizes again.
+    fn update(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        (counted, own): (Counted, Vec<QuotaPart>),
+        repeats: bool,
+    ) {
+        let (topology, store) = (cx.topology.current(), replica.store());
+        if self.of_shards.insert(cx.config.shard, own.clone()).unwrap_or_default() != own {
+            cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Quotas(counted, own)));
+        }
+        let of_node = sums(store, self.of_shards.values());
+        let last = self.of_nodes.insert(cx.config.node, of_node.clone()).unwrap_or_default();
+        if last != of_node || repeats && !of_node.is_empty() {
+            let message = if counted == Counted::All { PeerMessage::Quotas } else { PeerMessage::Expiring };
+            cx.peers.links().send_inbound(&message(of_node), cx.out);
+        }
+        self.of_nodes.retain(|node, _| *node == cx.config.node || cx.peers.is_alive(*node));
+        let mut parts = BTreeMap::<_, Vec<_>>::new();
+        for (node, of_node) in &mut self.of_nodes {
+            // A keyspace that is dropped and created again must not inherit the counts.
+            of_node.retain(|it| topology.keyspace(it.keyspace).is_some_and(|it| it.spec().has_quota()));
+            let is_own = *node == cx.config.node;
+            let room =
+                if is_own { Some(replica.memory.headroom().room()) } else { cx.peers.rooms().of(*node) };
+            let has_room = room.is_none_or(|room| !room.is_memory_full && room.disk_bytes != Some(0));
+            for part in of_node.iter().filter(|part| is_current(store, part)) {
+                parts.entry(part.keyspace).or_default().push((*part, has_room));
+            }
+        }
+        let size = |keyspace: Placement<'_>| {
+            let copies = topology.replicas_for(keyspace.spec().counted_copies());
+            Some((keyspace.id(), CopySize::of(parts.get(&keyspace.id())?, copies)))
+        };
+        self.sizes = limited(topology).filter_map(size).collect();
+    }
+
+    fn size(&self, keyspace: KeyspaceId) -> CopySize {
+        self.sizes.get(&keyspace).copied().unwrap_or_default()
+    }
+}
+
 fn limited(topology: &Topology) -> impl Iterator<Item = Placement<'_>> {
     topology.keyspaces().filter(|keyspace| keyspace.spec().has_quota())
 }
 
 /// How many keys a keyspace may have in all, before the `part` of this shard takes more memory than a cache may. Deleted keys don't
 /// count, since evictions only add to them. `None`: it has less than half as many, which is too few to tell.
-fn keys_that_fit(cx: &Context, store: &Store, part: &QuotaPart) -> Option<(KeyspaceId, u64)> {
-    let (_, live_bytes) = store.live_index_bytes(cx.now.wall_ms).find(|(id, _)| *id == part.keyspace)?;
-    let share = live_bytes as f64 / index_bytes_max(store, part.keyspace);
+fn keys_that_fit(part: &QuotaPart, index: &IndexLimit) -> Option<(KeyspaceId, u64)> {
+    let share = index.bytes / index.bytes_max;
     let keys = (part.keys * PARTITIONS as u64).checked_div(part.partitions)?;
     (share > 0.5 && keys > 0).then(|| (part.keyspace, (keys as f64 / share) as u64))
 }
 
-/// Counts from before the last truncation are left out.
-fn sums<'a>(
-    store: &Store,
-    reports: impl Iterator<Item = &'a Vec<QuotaPart>>,
-) -> BTreeMap<KeyspaceId, QuotaPart> {
+/// Whether `part` was counted after the last truncation.
+fn is_current(store: &Store, part: &QuotaPart) -> bool {
+    part.mark >= store.truncation(part.keyspace)
+}
+
+fn sums<'a>(store: &Store, reports: impl Iterator<Item = &'a Vec<QuotaPart>>) -> Vec<QuotaPart> {
     let mut sums = BTreeMap::new();
-    for part in reports.flatten().filter(|part| part.mark >= store.truncation(part.keyspace)) {
+    for part in reports.flatten().filter(|part| is_current(store, part)) {
         let sum =
             sums.entry(part.keyspace).or_insert(QuotaPart { bytes: 0, keys: 0, partitions: 0, ..*part });
-        sum.bytes = sum.bytes.saturating_add(part.bytes);
-        sum.keys = sum.keys.saturating_add(part.keys);
-        sum.partitions = sum.partitions.saturating_add(part.partitions);
+        sum.bytes += part.bytes;
+        sum.keys += part.keys;
+        sum.partitions += part.partitions;
     }
-    sums
+    sums.into_values().collect()
 }

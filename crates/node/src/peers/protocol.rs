@@ -68,6 +68,8 @@ pub(crate) enum Feature {
     PromisesWithoutValues,
     /// They tell load from slowness.
     Overload,
+    /// Their senders hold back the writes for which a runner has no room yet.
+    WaitsForRoom,
 }
 
 /// Their programs can have every Redis command of this release.
@@ -116,6 +118,7 @@ impl Protocol {
             Feature::SiblingsOnDisk => wire::internal::PROTOCOL_SIBLINGS_ON_DISK,
             Feature::PromisesWithoutValues => wire::internal::PROTOCOL_WITHOUT_VALUES,
             Feature::Overload => wire::internal::PROTOCOL_OVERLOAD,
+            Feature::WaitsForRoom => wire::internal::PROTOCOL_KNOWN_SIZES,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first

@@ -1,10 +1,12 @@
 //! The shard's memory: eviction, and the measurements by which [`room`](super::room) refuses records.
 
+use std::collections::BTreeMap;
+
 use quorate_membership::Placement;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Changes, Store, Ticket};
 use quorate_types::{BucketId, KeyspaceId, Mono};
-use quorate_wire::{Health, PeerMessage};
+use quorate_wire::{Evict, Health, PeerMessage};
 
 use super::compression::MemoryCompression;
 use super::headroom::Headroom;
@@ -16,7 +18,7 @@ use crate::event::LinkId;
 
 /// The share of the memory for keys from which caches make room. Moves pause and new keys are refused at larger ones.
 const KEY_MEMORY_SHARE: f64 = 0.7;
-/// The part of that share which a cache always keeps, because evicting it would help the other keyspaces little.
+/// The part of that share which all caches together always keep, because evicting it would help the other keyspaces little.
 const KEY_MEMORY_KEPT: f64 = 0.1;
 
 /// Cached records that eviction looks at in a tick, well under a millisecond.
@@ -149,11 +151,55 @@ impl Memory {
     }
 }
 
-/// The memory that the keys of `cache` may take in this shard.
-pub(crate) fn index_bytes_max(store: &Store, cache: KeyspaceId) -> f64 {
+/// The memory that the keys of a keyspace which evicts take in this shard, and may take.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IndexLimit {
+    pub(crate) bytes: f64,
+    pub(crate) bytes_max: f64,
+}
+
+/// Divides the memory for keys among the keyspaces that evict. Those with the most that may be evicted give way first.
+///
+/// The deleted keys of a serial keyspace don't count, since its evictions only add to them.
+pub(crate) fn index_limits(cx: &Context, store: &Store) -> BTreeMap<KeyspaceId, IndexLimit> {
     let for_keys = store.limits().index_bytes_max as f64 * KEY_MEMORY_SHARE;
-    let of_others = (store.index_bytes_needed() - store.cache_usage(cache).index_bytes) as f64;
-    (for_keys - of_others).max(for_keys * KEY_MEMORY_KEPT)
+    let (mut left, mut evicting) = (for_keys - store.index_bytes_needed() as f64, Vec::new());
+    for (id, live_bytes) in store.live_index_bytes(cx.now.wall_ms) {
+        let Some(spec) = cx.topology.current().keyspace(id).map(Placement::spec) else { continue };
+        let all_bytes = store.cache_usage(id).index_bytes as f64;
+        let (bytes, evictable_share) = match spec.options.evict {
+            _ if spec.options.cache_bytes_max.is_some() => (all_bytes, 1.0),
+            _ if !spec.evicts_at_quota() => continue,
+            Evict::Expiring => (
+                live_bytes as f64,
+                store.expiring_counts(id)[1] as f64 / store.live_counts(id)[1].max(1) as f64,
+            ),
+            _ => (live_bytes as f64, 1.0),
+        };
+        let kept_bytes = bytes * (1.0 - evictable_share);
+        left += all_bytes - kept_bytes;
+        evicting.push((id, bytes, kept_bytes));
+    }
+    let evictable = evicting.iter().map(|(_, bytes, kept_bytes)| bytes - kept_bytes).collect();
+    let level = fair_level(evictable, left.max(for_keys * KEY_MEMORY_KEPT));
+    evicting
+        .into_iter()
+        .map(|(id, bytes, kept)| (id, IndexLimit { bytes, bytes_max: kept + level }))
+        .collect()
+}
+
+/// The most that each may have, so that all `sizes` fit into `room`. The largest may take whatever is left.
+fn fair_level(mut sizes: Vec<f64>, mut room: f64) -> f64 {
+    sizes.sort_by(f64::total_cmp);
+    let mut level = room;
+    for (others, size) in (0..sizes.len()).rev().zip(sizes) {
+        level = room / (others + 1) as f64;
+        if size >= level {
+            break;
+        }
+        room -= size;
+    }
+    level
 }
 
 /// The partitions of a keyspace of which this shard is a replica, and the others of which it has records.
@@ -167,4 +213,15 @@ pub(crate) fn count_partitions(cx: &Context, store: &Store, keyspace: Placement<
         }
     }
     (held, surplus)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_keyspaces_give_way_until_all_fit() {
+        let levels = [vec![100.0; 16], vec![10.0, 900.0, 30.0, 500.0], vec![10.0, 30.0], vec![]];
+        assert_eq!(levels.map(|sizes| fair_level(sizes, 800.0) as u64), [50, 380, 790, 800]);
+    }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_coordinator::Origin;
 use quorate_serial::{Route, is_journal_key, may_block, transaction_start};
 use quorate_types::internal::{CountedBy, Limit};
-use quorate_types::{KeyspaceId, ReadOutcome, Refusal, TruncationMark, WriteOutcome};
+use quorate_types::{KeyspaceId, ReadOutcome, Refusal, Token, TruncationMark, WriteOutcome};
 use quorate_wire::internal::{Request, RequestBody, ResponseBody};
 use quorate_wire::{
     Changed, Command, CommandResult, Condition, Executed, Instruction, Output, PageOutcome, Program, Reply,
@@ -35,7 +35,9 @@ pub(super) fn work_of(
     request.body.key().map_or(Ok(()), |key| check_key(key.len()))?;
     // The runner may be of an older release.
     request.body.specify_expiries();
-    let route = Route { connection: origin.connection, time_left_ms: request.time_left_ms };
+    let shared_key = request.body.key().filter(|_| origin.connection & Origin::SHARED != 0);
+    let connection = shared_key.map_or(origin.connection, |key| Token::of(key, 0).0 | Origin::SHARED);
+    let route = Route { connection, time_left_ms: request.time_left_ms };
     let target = target_of(&request.body);
     let set = |value, expiry| Command::Set { value, expiry, condition: Condition::Always };
     let (form, work) = match request.body {

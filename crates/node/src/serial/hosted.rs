@@ -148,7 +148,7 @@ impl Hosted {
             time_refusals,
             lacks_pages: self.activity.lacks_pages(now),
             evicted_keys: self.evicted_keys,
-            has_nothing_to_evict: self.runner.size_without_candidates().is_some(),
+            has_nothing_to_evict: self.runner.has_too_little_to_evict(),
         }
     }
 

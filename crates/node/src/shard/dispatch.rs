@@ -10,7 +10,7 @@ use quorate_wire::{PeerMessage, Promise};
 
 use super::Shard;
 use crate::context::Context;
-use crate::cross_shard::{CrossShardMessage, Recipient};
+use crate::cross_shard::{Counted, CrossShardMessage, Recipient};
 use crate::deletion::Deleter;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
@@ -367,7 +367,10 @@ impl Shard {
             }
             PeerMessage::Room(room) => cx.peers.on_room(link, peer.node, room),
             PeerMessage::KeysThatFit(counts) => self.jobs.quotas.on_keys_that_fit(peer.node, counts),
-            PeerMessage::Quotas(parts) => self.jobs.quotas.on_peer_report(peer.node, parts),
+            PeerMessage::Quotas(parts) => self.jobs.quotas.on_peer_report(peer.node, Counted::All, parts),
+            PeerMessage::Expiring(parts) => {
+                self.jobs.quotas.on_peer_report(peer.node, Counted::Expiring, parts)
+            }
             PeerMessage::Health(health) => cx.peers.on_health(peer.node, health),
             PeerMessage::Acks(acks) => {
                 self.jobs.hints.handoff_mut().on_credit(peer.node, acks.credit_bytes);

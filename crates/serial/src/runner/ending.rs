@@ -220,9 +220,8 @@ impl Runner {
                 mutant!(backlog::AnsweredBeforeDecision => out.push(staging.batch.reply(BatchReply::Ran(vec![staging.result.clone()]))));
             }
         }
-        if self.eviction.is_on {
-            self.counters.evicted_keys += self.eviction.on_committed(&run, &self.view.uncommitted);
-        }
+        self.counters.evicted_keys += run.freed().map_or(0, |freed| freed.evicted_keys);
+        self.eviction.on_committed(&run, &self.view.uncommitted);
         // Records are truncated and written only from here on, so a commit that fails leaves no trace in them.
         if run.purpose == Purpose::Flush {
             *exclusive(&mut self.view) = View::default();
@@ -238,6 +237,7 @@ impl Runner {
     /// `run` is known to be right, so its results may leave.
     fn succeed(&mut self, now: Now, mut run: Run, out: &mut Vec<RunnerEffect>) {
         self.upkeep.on_run(now.mono, &run);
+        self.eviction.on_run(now.mono, &run);
         // Counted only here, because a run that another runner has overtaken misses the pages which that one has freed.
         self.counters.pages_missing += run.pages_missing();
         if let Some(sealed) = run.rewritten_through() {

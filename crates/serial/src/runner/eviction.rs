@@ -1,72 +1,58 @@
 //! Keeps a keyspace with the option `evict` below its quotas.
 //!
-//! Near a limit, the runner scans the ring, whose order does not depend on the age of keys. The oldest quarter of each sample becomes
-//! candidates. The runs that free pages delete those whose version is unchanged. So an eviction is a commit like any other: it takes
-//! whole keys, has its place among the requests, and needs only a majority.
+//! The runner follows the [size](super::size) of the keyspace, and near a limit it keeps [candidates](super::candidates). The runs
+//! that free pages delete those whose version is unchanged. So an eviction is a commit like any other: it takes whole keys, has its
+//! place among the requests, and needs only a majority.
 //!
-//! At the limit, the batches that may write wait. They are refused only after a scan of the whole ring has found nothing to evict.
+//! Above the limit, the requests that add data return to their senders, and [wait there](crate::sender). They are refused only when
+//! no key is left that may be evicted.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_commands::{Offer, Size};
-use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{Mono, PARTITIONS, PageStart, Version};
-use quorate_wire::Evict;
+use quorate_commands::{Offer, Size, Sizes};
+use quorate_types::{Mono, Refusal};
+use quorate_wire::{Evict, WorkResult};
 
+use super::candidates::Candidates;
 use super::host::Tickets;
-use super::key_scan::KeyScan;
 use super::run::{Purpose, Run};
-use super::size::Estimate;
+use super::size::KnownSize;
 use super::view::{States, View};
 use super::{Context, RunnerEffect};
+use crate::access::{Accessed, NO_ROOM};
 
-/// The keys of a sample, and of one page.
-const SAMPLE_KEYS: usize = 2_048;
-/// One in so many keys of a sample becomes a candidate.
-const OLDEST_ONE_IN: usize = 4;
-/// If few keys can be evicted, a smaller sample ends after the scan has passed so many.
-const PASSED_KEYS_MAX: usize = 16 * SAMPLE_KEYS;
 /// The most keys that one run is offered.
 const OFFERED_MAX: i64 = 256;
-const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Writes stop waiting if evictions have not advanced for this long. The pause for a backup is shorter.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 
-/// What a node knows of the size of a keyspace that evicts.
+/// What a node knows of the size of a keyspace that evicts. Its figures are of one copy, and up to a second old.
 #[derive(Clone, Copy, Debug)]
 pub struct Fullness {
     /// The keys that may be evicted.
     pub policy: Evict,
-    /// The size of one copy, up to a second ago.
-    pub measured: Size,
-    /// The most that it should have.
+    /// The size by the nodes that hold the least. A node that has missed deletions can't raise it.
+    pub least: Sizes,
+    /// The size by most nodes.
+    pub likely: Sizes,
+    /// The most that the keyspace should have.
     pub limit: Size,
+    /// Whether the senders of all live nodes can make a write wait for room.
+    pub can_writes_wait: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Eviction {
-    /// Whether the keyspace evicts.
-    pub(super) is_on: bool,
-    size: [Estimate; 2],
-    search: Search,
-}
-
-/// The search for candidates.
-#[derive(Debug, Default)]
-struct Search {
+    /// It is [`Evict::None`] unless this runner has made the last commit.
     policy: Evict,
-    scan: Option<KeyScan>,
-    sample: Vec<(Bytes, Version)>,
-    passed_keys: usize,
-    /// The oldest comes first.
-    candidates: VecDeque<(Bytes, Version)>,
-    /// Whether the scan began at the start of the ring, and no key that may be evicted was found or written since.
-    has_found_nothing: bool,
-    retry_at: Mono,
+    size: KnownSize,
+    candidates: Candidates,
+    /// When there was room last, or a step was made towards it.
+    advanced: Mono,
 }
 
 impl Eviction {
-    /// Follows the size, and searches for candidates while that is too large. Returns whether it needs a commit.
+    /// Follows the size, and searches for candidates while that is near a limit. Returns whether it needs a commit.
     pub(super) fn poll(
         &mut self,
         cx: &Context,
@@ -74,118 +60,93 @@ impl Eviction {
         tickets: &mut Tickets,
         out: &mut Vec<RunnerEffect>,
     ) -> bool {
-        // Another runner may write keys that can be evicted.
-        let policy = cx.fullness.filter(|_| is_own).map_or(Evict::None, |it| it.policy);
-        if policy != self.search.policy {
-            self.search = Search { policy, ..Search::default() };
+        // After the commits of another runner, this one knows neither the size nor the candidates.
+        let fullness = cx.fullness.as_ref().filter(|_| is_own);
+        let policy = fullness.map_or(Evict::None, |it| it.policy);
+        if policy != self.policy {
+            *self = Eviction { policy, advanced: cx.now.mono, ..Eviction::default() };
         }
-        self.is_on = cx.fullness.is_some();
-        let Some(Fullness { measured, limit, .. }) = cx.fullness else { return false };
-        (0..2).for_each(|at| self.size[at].follow(cx.now.mono, measured[at], limit[at]));
-        if !self.is_able() || self.excess() == [0; 2] {
-            return false;
+        let Some(fullness) = fullness else { return false };
+        self.size.poll(cx, (fullness, view), tickets, out);
+        if self.size.is_near_limit() {
+            self.candidates.poll(cx, (policy, view), tickets, out);
         }
-        if self.search.candidates.is_empty() && cx.now.mono >= self.search.retry_at {
-            self.search.poll(cx, view, tickets, out);
+        if !self.lacks_room() {
+            self.advanced = cx.now.mono;
         }
-        !self.search.candidates.is_empty()
+        self.size.excess(policy) != [0; 2] && self.candidates.available() > 0
     }
 
     pub(super) fn next_timer(&self, now: Mono) -> Option<Mono> {
-        Some(self.search.retry_at).filter(|at| *at > now)
+        let surveys = self.size.survey().into_iter().chain(self.candidates.survey());
+        surveys.map(|it| it.retry_at).filter(|at| *at > now).min()
     }
 
-    /// The scan that waits for the access `ticket`.
-    pub(super) fn scan_of(&mut self, ticket: u64) -> Option<&mut KeyScan> {
-        self.search.scan.as_mut().filter(|scan| scan.has(ticket))
+    /// Whether one of its scans waits for the access `ticket`.
+    pub(super) fn has(&self, ticket: u64) -> bool {
+        self.size.survey().into_iter().chain(self.candidates.survey()).any(|it| it.scan.has(ticket))
     }
 
-    /// Whether writes must wait for evictions.
-    pub(super) fn holds_writes(&self) -> bool {
-        self.is_able() && self.size.iter().any(Estimate::is_full)
+    pub(super) fn on_page(&mut self, now: Mono, ticket: u64, accessed: Accessed) {
+        if accessed.has_found() {
+            self.advanced = now;
+        }
+        let mut surveys = self.size.survey_mut().into_iter().chain(self.candidates.survey_mut());
+        if let Some(survey) = surveys.find(|it| it.scan.has(ticket)) {
+            survey.scan.on_page(ticket, accessed.body);
+        }
+    }
+
+    /// The result of the requests that add data, if they must wait for evictions.
+    pub(super) fn result_of_growth(&self, cx: &Context) -> Option<WorkResult> {
+        let must_wait = self.lacks_room() && cx.fullness.is_some_and(|it| it.can_writes_wait);
+        let is_stalled = cx.now.mono > self.advanced + STALLED_AFTER;
+        must_wait
+            .then(|| if is_stalled { WorkResult::Refused(Refusal::DeadlinePassed) } else { NO_ROOM.clone() })
     }
 
     /// The size, if nothing can be evicted.
     pub(super) fn size_without_candidates(&self) -> Option<Size> {
-        (self.search.policy != Evict::None && !self.is_able()).then(|| self.size.each_ref().map(|it| it.used))
+        self.candidates.are_exhausted().then(|| self.size.used()[0])
+    }
+
+    /// Whether too little may be evicted to keep the keyspace away from its limits.
+    pub(super) fn has_too_little(&self) -> bool {
+        self.candidates.are_exhausted() || self.size.is_target_out_of_reach(self.policy)
     }
 
     /// The candidates for the next run: about as many as it needs, since it reads each of them.
-    pub(super) fn offer(&mut self) -> Offer {
-        let excess @ [bytes, keys] = if self.is_able() { self.excess() } else { [0; 2] };
-        let mean_bytes = (self.size[0].used / self.size[1].used.max(1)).max(1);
+    pub(super) fn offer(&self) -> Offer {
+        let excess @ [bytes, keys] = self.size.excess(self.policy);
+        let [all_bytes, all_keys] = self.size.used()[usize::from(self.policy == Evict::Expiring)];
+        let mean_bytes = (all_bytes / all_keys.max(1)).max(1);
         let wanted = keys.max((bytes + mean_bytes - 1) / mean_bytes).min(OFFERED_MAX) as usize;
-        let candidates = &mut self.search.candidates;
-        Offer { keys: candidates.drain(..wanted.min(candidates.len())).collect(), excess }
+        Offer { keys: self.candidates.oldest(wanted), excess }
     }
 
-    /// `run` has committed `writes`. Returns how many keys it has evicted.
-    pub(super) fn on_committed(&mut self, run: &Run, writes: &States) -> u64 {
-        let search = &mut self.search;
-        search.has_found_nothing = search.has_found_nothing && !has_evictable(writes, search.policy);
-        for (size, growth) in self.size.iter_mut().zip(run.growth()) {
-            size.add(if run.purpose == Purpose::Flush { -size.used } else { growth });
+    /// `run` has committed `writes`.
+    pub(super) fn on_committed(&mut self, run: &Run, writes: &States) {
+        if self.policy == Evict::None {
+            return;
         }
-        let Some(freed) = run.freed() else { return 0 };
-        freed.offer.keys[freed.seen_keys..]
-            .iter()
-            .rev()
-            .for_each(|key| search.candidates.push_front(key.clone()));
-        freed.evicted_keys
+        let flushed = || self.size.used().map(|size| size.map(|used| -used));
+        self.size.add(if run.purpose == Purpose::Flush { flushed() } else { run.growth() });
+        self.candidates.on_written(writes, self.policy);
+        self.candidates.shorten(run.wall_ms);
     }
 
-    fn excess(&self) -> Size {
-        self.size.each_ref().map(Estimate::excess)
-    }
-
-    /// Whether it may still evict something.
-    fn is_able(&self) -> bool {
-        let Search { policy, scan, has_found_nothing, .. } = &self.search;
-        let is_exhausted = *has_found_nothing && scan.as_ref().is_some_and(KeyScan::has_ended);
-        *policy != Evict::None && !is_exhausted
-    }
-}
-
-impl Search {
-    /// Continues the scan until there are candidates.
-    fn poll(&mut self, cx: &Context, view: &View, tickets: &mut Tickets, out: &mut Vec<RunnerEffect>) {
-        let (now, policy) = (cx.now, self.policy);
-        // If each new runner began at the same partition, the first ones would be left with only the newest keys.
-        let first = (now.wall_ms % PARTITIONS as u64) as usize;
-        let new = |first| KeyScan::new(cx.keyspace, SAMPLE_KEYS, first, PageStart::First);
-        let scan = self.scan.get_or_insert_with(|| new(first));
-        while self.candidates.is_empty() {
-            if scan.has_ended() && self.has_found_nothing {
-                return;
-            } else if scan.has_ended() {
-                (*scan, self.has_found_nothing) = (new(0), !has_evictable(&view.unstored, policy));
-            }
-            let page = match scan.scanner.next_page() {
-                Some(Ok(page)) => page,
-                Some(Err(_)) => return self.retry_at = now.mono + RETRY_AFTER,
-                None => return scan.ask(tickets, out),
-            };
-            self.passed_keys += page.entries.len();
-            for (key, record) in &page.entries {
-                if policy.takes(record.expiry.at_ms) && !record.is_expired(now.wall_ms) {
-                    self.has_found_nothing = false;
-                    let is_stored = view.unstored_state(key).is_none();
-                    self.sample.extend(is_stored.then(|| (Bytes::copy_from_slice(key), record.version)));
-                }
-            }
-            if self.sample.len() >= SAMPLE_KEYS || self.passed_keys >= PASSED_KEYS_MAX || scan.has_ended() {
-                self.sample.sort_unstable_by_key(|(_, version)| *version);
-                self.sample.truncate(self.sample.len().div_ceil(OLDEST_ONE_IN));
-                (self.candidates, self.passed_keys) = (std::mem::take(&mut self.sample).into(), 0);
-            }
+    /// `run` has ended, and is known to be right.
+    pub(super) fn on_run(&mut self, now: Mono, run: &Run) {
+        let Purpose::Freeing(freeing) = &run.purpose else { return };
+        if run.freed().is_some() {
+            self.advanced = now;
+            self.candidates.remove(&freeing.offer.keys[..freeing.seen_keys]);
+        } else {
+            self.candidates.give_up(&freeing.offer.keys);
         }
     }
-}
 
-/// Whether `policy` may take any of the keys that `writes` have given a value.
-fn has_evictable(writes: &States, policy: Evict) -> bool {
-    writes.iter().any(|(key, state)| {
-        let is_key = state.value.is_some() && !key.starts_with(&RESERVED_KEY_PREFIX);
-        is_key && policy.takes(state.summary().expires_at_ms())
-    })
+    fn lacks_room(&self) -> bool {
+        self.size.is_full() && !self.candidates.are_exhausted()
+    }
 }

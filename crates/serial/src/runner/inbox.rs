@@ -106,8 +106,6 @@ pub(super) struct Inbox {
     pub(super) progress: Mono,
     /// Whether the runner waits for the allowance for a large run.
     pub(super) awaits_loan: bool,
-    /// Whether the batches that may write wait for evictions.
-    pub(super) awaits_room: bool,
 }
 
 impl Inbox {
@@ -118,8 +116,8 @@ impl Inbox {
     fn turn(&self) -> Turn {
         match self.paused_until {
             _ if self.batches.iter().any(Arrived::is_pause) => Turn::Pauses,
-            None if !self.awaits_room => Turn::All,
-            _ => Turn::Reads,
+            None => Turn::All,
+            Some(_) => Turn::Reads,
         }
     }
 

@@ -31,7 +31,7 @@ pub(super) struct Staging {
     pub(super) batch: Arrived,
     pub(super) result: WorkResult,
     pub(super) events: Vec<KeyEvent>,
-    pub(super) growth: quorate_commands::Size,
+    pub(super) growth: quorate_commands::Sizes,
     /// The writes that are in no committed part yet.
     pub(super) writes: VecDeque<(Bytes, Stored)>,
     /// The latest timestamp in the ids of its pages. Its commits must have later ones.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Allowance, Announcing, Conditions, Database, Guess, Records, Size, Stored, is_due_key, time,
+    Allowance, Announcing, Conditions, Database, Guess, Records, Sizes, Stored, is_due_key, time,
 };
 use quorate_types::internal::Limit;
 use quorate_types::{NodeId, Timestamp, Version, mutant};
@@ -26,7 +26,7 @@ use super::reads::Wanted;
 use super::step::{ATTEMPTS_MAX, Attempt, Execution, aborted, executed, too_many_runs};
 use super::view::{View, exclusive};
 use super::{Context, RunnerEffect};
-use crate::access::error_of_blocked;
+use crate::access::{NO_ROOM, error_of_blocked};
 use crate::journal::{Expiries, Header, Times};
 
 /// A run takes no further request once its commit and its results have this many bytes, or once it has taken this long.
@@ -90,6 +90,8 @@ pub(super) struct Run {
     end: usize,
     /// Whether it has read so much that only its first step may still guess.
     pub(super) has_read_enough: bool,
+    /// What the requests that add data get instead of their results, while evictions make room.
+    pub(super) result_of_growth: Option<WorkResult>,
 }
 
 impl Run {
@@ -128,6 +130,7 @@ impl Run {
             attempts: (0, 1),
             end: RUN_STEPS,
             has_read_enough: false,
+            result_of_growth: None,
         }
     }
 
@@ -191,6 +194,7 @@ impl Run {
             let reads_too_much = self.has_read_enough && self.has_steps() && !step.guessed.is_empty();
             if follows_requests
                 || reads_too_much
+                || request.is_some_and(|(_, place, _)| place > 0 && self.would_overtake(&step))
                 || !view.has_room_for(step.written_bytes, self.journal_bytes_max(cx))
             {
                 break;
@@ -212,6 +216,14 @@ impl Run {
         }
         self.batches = batches;
         self.wanted()
+    }
+
+    /// Whether `step` would take effect before the last one, which waits for room and may be of the same client.
+    fn would_overtake(&self, step: &Attempt) -> bool {
+        let waits = |step: &Attempt| step.result == *NO_ROOM;
+        self.result_of_growth.is_some()
+            && self.steps.last().is_some_and(|(_, last)| waits(last))
+            && !waits(step)
     }
 
     /// Each commit repeats all writes that are not stored yet, so parts wait for their puts well before the journal is full.
@@ -393,11 +405,15 @@ impl Run {
         }
         let is_last = is_small && self.attempts == (self.steps.len(), ATTEMPTS_MAX) && !guessed.is_empty();
         if is_small && self.may_become_large(work) && (is_last || attempt.is_too_large(cx)) {
-            return Verdict::NeedsLargeRun;
+            // No key is evicted during a large run, so it waits for room before it begins.
+            match self.result_of_growth.clone().filter(|_| work.is_some_and(Work::may_write)) {
+                Some(result) => *attempt = Attempt::failed(result),
+                None => return Verdict::NeedsLargeRun,
+            }
         } else if is_last {
             *attempt = Attempt::failed(too_many_runs(work));
         } else if !matches!(self.purpose, Purpose::Parts(_)) {
-            attempt.check_limits(cx, work, conditions);
+            attempt.check_limits(cx, work, conditions, self.result_of_growth.as_ref());
         }
         Verdict::Stands
     }
@@ -467,10 +483,12 @@ impl Run {
     }
 
     /// How its commit changes the size of a keyspace that evicts.
-    pub(super) fn growth(&self) -> Size {
+    pub(super) fn growth(&self) -> Sizes {
         let of_writers =
             self.steps().filter(|step| !step.writes.is_empty()).map(|step| step.details().growth);
-        of_writers.fold([0; 2], |sum, growth| [sum[0] + growth[0], sum[1] + growth[1]])
+        of_writers.fold(Sizes::default(), |sum, growth| {
+            [0, 1].map(|of| [0, 1].map(|at| sum[of][at] + growth[of][at]))
+        })
     }
 
     /// How many of its requests have failed for a page that is missing or invalid.

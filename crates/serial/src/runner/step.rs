@@ -145,8 +145,14 @@ impl Attempt {
         self.details().is_too_large || self.small_run_error(cx).is_some()
     }
 
-    /// Replaces its result if it has exceeded a limit of the run with these `conditions`.
-    pub(super) fn check_limits(&mut self, cx: &Context, work: Option<&Work>, conditions: &Conditions) {
+    /// Replaces its result if it has exceeded a limit of the run with these `conditions`, or adds data for which there is no room.
+    pub(super) fn check_limits(
+        &mut self,
+        cx: &Context,
+        work: Option<&Work>,
+        conditions: &Conditions,
+        result_of_growth: Option<&WorkResult>,
+    ) {
         let error = if let Some(error) = self.details.as_mut().and_then(|it| it.refusal.take()) {
             Some(error)
         } else if self.written_bytes > 0 && !work.is_none_or(Work::may_write) {
@@ -156,7 +162,9 @@ impl Attempt {
         } else {
             self.small_run_error(cx)
         };
-        let shortage = || cx.shortage.clone().filter(|_| self.details().grows).map(WorkResult::Refused);
+        let without_room =
+            || cx.shortage.clone().map(WorkResult::Refused).or_else(|| result_of_growth.cloned());
+        let shortage = || self.details().grows.then(without_room).flatten();
         if let Some(refusal) = error.map(|error| aborted(work, error)).or_else(shortage) {
             (self.result_bytes, self.result) = (refusal.bytes(), refusal);
             (self.writes, self.written_bytes) = (Vec::new(), 0);

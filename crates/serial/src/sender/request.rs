@@ -17,7 +17,7 @@ const CLOSED_AT_ONCE: Duration = Duration::from_millis(20);
 /// Where a request comes from, and how long its client waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// The driver's number of its connection.
+    /// The driver's number of its connection. Requests with the same number run in their order.
     pub connection: u64,
     /// The time until its deadline, in milliseconds.
     pub time_left_ms: u32,

@@ -297,7 +297,7 @@ metrics! {
     Store Counter "quorate_cache_evicted_keys" ["keyspace"] = Found(|s| per_label(s, LabelledFigure::EvictedKeys)),
         "Keys that were evicted from this node's copies of such a keyspace, or by this node as the runner of one with `evict`.";
     Store Gauge "quorate_serial_nothing_to_evict" ["keyspace"] = Found(|s| per_label(s, LabelledFigure::NothingToEvict)),
-        "1 if a keyspace with `evict` is near a limit, and this node as its runner has found no key that it may evict.";
+        "1 if this node, as the runner of a keyspace with `evict`, may evict too little to keep it below 90 % of its limits.";
     Store Gauge "quorate_cache_oldest_key_age_seconds" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.oldest_age_ms as f64 / 1e3)),
         "Time since the oldest key of such a keyspace was written, estimated from a sample.";
     Store Gauge "quorate_memory_max_bytes" = Of(Figure::MemoryBytesMax),

@@ -131,13 +131,16 @@ fn budget_lowered(node: &NodeStatus) -> Option<String> {
 
 fn quotas(cluster: &ClusterStatus, percents: std::ops::Range<u64>, state: &str) -> Vec<String> {
     let mut cases = Vec::new();
-    for name in
-        cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name).filter(|name| !cluster.can_evict(name))
-    {
+    for name in cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name) {
+        let cause = match cluster.has_too_little_to_evict(name) {
+            Some(false) => continue,
+            Some(true) => ", and has too little that it may evict",
+            None => "",
+        };
         for quota in cluster.quotas(name).iter().filter(|quota| percents.contains(&quota.percent())) {
             let (used, flag) = (quota.text(), quota.setting.replace('_', "-"));
             cases.push(format!(
-                "keyspace {name} {state}, with {used}: delete keys, or raise it with `kvctl keyspace alter {name} --{flag}`"
+                "keyspace {name} {state}, with {used}{cause}: delete keys, or raise it with `kvctl keyspace alter {name} --{flag}`"
             ));
         }
     }

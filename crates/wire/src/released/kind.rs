@@ -36,7 +36,7 @@ released_kinds! {
 
     Resume => Truncate, Resumed => Truncated, Undelete => Truncate,
     Delegate => Propose, Decided => ProposeReply,
-    ValueSizes => Room, Health => Room, Quotas => Room, Delays => Room, KeysThatFit => Room,
+    ValueSizes => Room, Health => Room, Quotas => Room, Delays => Room, KeysThatFit => Room, Expiring => Room,
     Readiness => Reasons, Settings => Reasons,
     ReadRange => ReadPage,
     Serial => Propose, Conversion => Topology,
