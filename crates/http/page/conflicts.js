@@ -5,7 +5,7 @@
 
 import { RequestError } from "./api.js";
 import { escapeBytes } from "./bytes.js";
-import { ABSENT, describe, haveSameValues, readContent, typeOf } from "./content.js";
+import { ABSENT, describe, expiryOf, expiryText, haveSameValues, readContent, typeOf } from "./content.js";
 import { confirmed } from "./dialog.js";
 import { messageOf, shorten } from "./format.js";
 import { settingsOf } from "./listing.js";
@@ -50,10 +50,11 @@ export async function writeChecked(edit, seen, send) {
     const isForced = questions > 1 && typeOf(now) === typeOf(before);
     const hasChanged =
       (isOfExpiry ? typeOf(now) !== typeOf(before) : !haveSameValues(now, before)) ||
-      (changes.expiry && now.expiresAtMs !== before.expiresAtMs);
+      (edit.method === "PUT" && now.expiresAtMs !== before.expiresAtMs);
     if (!exists && !edit.value) return send({ ...edit, current: now });
-    const keepsExpiry = exists && edit.value && !changes.expiry;
-    if (keepsExpiry) edit.expiry = { "expires-at-ms": now.expiresAtMs ?? undefined };
+    // A value that replaces siblings gets the expiry in the editor, and a forced one gets that of the last question.
+    const keepsExpiry = exists && edit.value && !changes.expiry && !hasSiblings && !isForced;
+    if (keepsExpiry) edit.expiry = expiryOf(now.expiresAtMs);
     const alwaysAsks = edit.method === "DELETE" || (hasSiblings && exists);
     if (hasChanged ? !isForced : alwaysAsks && !questions) {
       const change = questions ? BUSY : seen ? "It has changed since you read it." : edit.value && "It exists already.";
@@ -80,7 +81,7 @@ export async function writeChecked(edit, seen, send) {
 /** What the user has edited. A put without any edit counts as one of the value, or for a collection of the expiry. @param {Operation} edit @param {Content} [seen] */
 function changesOf({ method, value, expiry }, seen) {
   if (method === "DELETE" || !seen?.values.length) return { value: true, expiry: method === "PUT" };
-  const isNewExpiry = Boolean(expiry?.ttl) || (expiry?.["expires-at-ms"] ?? null) !== seen.expiresAtMs;
+  const isNewExpiry = seen.expiresAtMs ? expiry?.["expires-at-ms"] !== seen.expiresAtMs : expiry?.ttl !== "never";
   const isNewValue = value && !haveSameValues({ ...seen, values: [value] }, seen);
   return { value: isNewValue || (value && !isNewExpiry), expiry: isNewExpiry || !value };
 }
@@ -94,7 +95,7 @@ function contextOf(content) {
 /** @param {Operation} edit @param {string} why @param {Content} [seen] @param {Content} [now] */
 function question({ method, keyspace, key, value, expiry }, why, seen, now) {
   const isDelete = method === "DELETE";
-  const own = value && { values: [value], expiresAtMs: expiry?.["expires-at-ms"] ?? null };
+  const { ttl, "expires-at-ms": expiresAtMs = null } = expiry ?? {};
   const isSame = seen && now && haveSameValues(seen, now) && seen.expiresAtMs === now.expiresAtMs;
   return {
     verb: isDelete ? "Delete" : value ? "Overwrite" : "Set the expiry of",
@@ -104,7 +105,9 @@ function question({ method, keyspace, key, value, expiry }, why, seen, now) {
     shown: [
       seen && !isSame && describe("You saw", seen),
       now && describe("Now", now),
-      own && describe("Yours", own, expiry?.ttl),
-    ],
+      value
+        ? describe("Yours", { values: [value], expiresAtMs }, ttl)
+        : expiry && { title: `Yours: ${expiryText(expiresAtMs, ttl)}` },
+    ].flat(),
   };
 }

@@ -3,7 +3,7 @@
 import { RequestError, request, requestJson } from "./api.js";
 import { compareBytes, textOf, toBase64Url, utf8 } from "./bytes.js";
 import { run } from "./collections.js";
-import { dateTime, plural } from "./format.js";
+import { dateTime } from "./format.js";
 import { settingsOf } from "./listing.js";
 import { hasPages } from "./ranges.js";
 import { rowOf } from "./rows.js";
@@ -44,7 +44,9 @@ async function contentOf(response) {
   const [{ headers }, bytes] = [response, new Uint8Array(await response.arrayBuffer())];
   if (headers.has("x-kv-absent")) return { ...ABSENT, headers };
   const json = headers.get("content-type")?.includes("json") && JSON.parse(textOf(bytes) ?? "");
-  const values = json ? (json.siblings ?? [json]).map(decodeValue) : [{ bytes }];
+  /** @param {JsonSibling} one */
+  const sibling = (one) => ({ ...decodeValue(one), expiresAtMs: one.expires_at_ms });
+  const values = json ? (json.siblings?.map(sibling) ?? [decodeValue(json)]) : [{ bytes }];
   return { values, expiresAtMs: headers.get("x-kv-expires-at-ms"), headers };
 }
 
@@ -57,16 +59,30 @@ export const haveSameValues = (a, b) =>
   a.values.length === b.values.length &&
   a.values.every(({ bytes }, at) => compareBytes(bytes, b.values[at].bytes) === 0);
 
-/** @param {string} title @param {Content} content @param {string} [ttl] as typed @returns {import("./dialog.js").Shown} */
+/** The parameters that give a key this expiry, or without one `ttl`. @param {string | null} expiresAtMs @returns {import("./editor.js").Expiry} */
+export const expiryOf = (expiresAtMs, ttl = "never") => (expiresAtMs ? { "expires-at-ms": expiresAtMs } : { ttl });
+
+/** @param {string | number | null} [expiresAtMs] @param {string} [ttl] as typed */
+export function expiryText(expiresAtMs, ttl = "never") {
+  if (expiresAtMs) return `expires on ${dateTime(Number(expiresAtMs))}`;
+  return ttl === "never" ? "no expiry" : `expires in ${ttl}`;
+}
+
+/** One entry for each sibling. @param {string} title @param {Content} content @param {string} [ttl] as typed @returns {import("./dialog.js").Shown[]} */
 export function describe(title, { values, expiresAtMs }, ttl) {
-  if (!values.length) return { title: `${title}: no value` };
-  const { type, extent } = rowOf(new Uint8Array(), values);
-  const expiry = ttl ? `expires in ${ttl}` : expiresAtMs && `expires on ${dateTime(Number(expiresAtMs))}`;
-  const facts = values.length > 1 ? plural(values.length, "sibling") : `${type}, ${extent}`;
+  if (!values.length) return [{ title: `${title}: no value` }];
+  if (values.length > 1)
+    return values.flatMap((one, at) =>
+      describe(`${title}, sibling ${at + 1}`, { values: [one], expiresAtMs: `${one.expiresAtMs ?? ""}` }),
+    );
+  const [{ type, extent }, { bytes, collection }] = [rowOf(new Uint8Array(), values), values[0]];
   /** @param {Bytes} bytes */
   const show = (bytes) => preview(bytes, EDITABLE_BYTES_MAX);
-  const lines = values.map(({ bytes, collection }) =>
-    collection ? (collection.elements ?? []).map((one) => partsOf(one).map(show).join(": ")).join(", ") : show(bytes),
-  );
-  return { title: `${title}: ${facts}, ${expiry || "no expiry"}`, text: lines.join("\n") };
+  const elements = collection && (collection.elements ?? []).map((one) => partsOf(one).map(show).join(": "));
+  return [
+    {
+      title: `${title}: ${type}, ${extent}, ${expiryText(expiresAtMs, ttl)}`,
+      text: elements?.join(", ") ?? show(bytes),
+    },
+  ];
 }

@@ -1,7 +1,11 @@
 // The fields for a value and its expiry. What the user has not edited is written back exactly as it was read.
+//
+// A put always names its expiry, so an empty field means never, also in a keyspace with a default time to live.
 
+import { expiryOf } from "./content.js";
 import { byId, field, render } from "./dom.js";
 import { dateTime, ttlText } from "./format.js";
+import { settingsOf } from "./listing.js";
 import { ValueField } from "./valuefield.js";
 
 /** The parameters of a put. @typedef {{ttl?: string, "expires-at-ms"?: string, "keep-ttl"?: string}} Expiry */
@@ -10,20 +14,30 @@ const ROWS_MAX = 20;
 
 /** @type {ValueField} */
 let value;
-/** The expiry that was read, until its field is edited. It is text because it may exceed 2^53. @type {string | null} */
+/** The expiry that was read. It is text because it may exceed 2^53. @type {string | null} */
 let expiresAtMs = null;
+/** The key to which that expiry belongs. @type {string | undefined} */
+let openName;
+let isTtlEdited = false;
 /** The server's time. */
 let nowMs = 0;
 
-const hasExpired = () => expiresAtMs !== null && Number(expiresAtMs) <= nowMs;
+const defaultTtl = () => settingsOf(field("keyspace").value)?.default_ttl;
+/** The keyspace's default, if the field shows it: for any key but the open one, until the field is edited. */
+const offeredTtl = () => !isTtlEdited && field("key").value !== openName && defaultTtl();
+/** The expiry that was read, if the field shows it. */
+const keptExpiry = () => (isTtlEdited || offeredTtl() ? null : expiresAtMs);
+const hasExpired = () => keptExpiry() !== null && Number(expiresAtMs) <= nowMs;
+const fieldTtl = () => field("ttl").value.trim().toLowerCase() || "never";
 
 export function enableEditor() {
   value = new ValueField(field("value"), field("format"));
   byId("value").addEventListener("input", refresh);
   byId("ttl").addEventListener("input", () => {
-    expiresAtMs = null;
+    isTtlEdited = true;
     refresh();
   });
+  byId("key").addEventListener("input", showExpiry);
   byId("format").addEventListener("change", refresh);
   byId("clear").addEventListener("click", clear);
   for (const id of ["value", "ttl"]) clickOnEnter(field(id), "put");
@@ -49,8 +63,8 @@ export function fitRows(input) {
 /** Counts the time to live down. @param {number} serverMs */
 export function updateEditor(serverMs) {
   nowMs = serverMs;
-  if (expiresAtMs !== null && document.activeElement !== byId("ttl")) showExpiry(expiresAtMs);
-  refresh();
+  if (document.activeElement === byId("ttl")) refresh();
+  else showExpiry();
 }
 
 /** @param {Bytes} bytes @param {string | null} expiry wall milliseconds */
@@ -61,15 +75,15 @@ export function openValue(bytes, expiry) {
 
 /** @param {string | null} expiry wall milliseconds */
 export function openExpiry(expiry) {
-  showExpiry(expiry);
-  refresh();
+  [expiresAtMs, openName, isTtlEdited] = [expiry, field("key").value, false];
+  showExpiry();
 }
 
 /** Removes the value and the expiry that were read, but not what the user has typed. */
 export function closeValue() {
   if (value.isUnedited()) value.open(new Uint8Array());
-  if (expiresAtMs !== null) showExpiry(null);
-  refresh();
+  [expiresAtMs, openName] = [null, undefined];
+  showExpiry();
 }
 
 /** What a put writes. Throws if the fields are not valid. @returns {{value: Value, expiry: Expiry}} */
@@ -77,26 +91,41 @@ export function editorContent() {
   if (hasExpired()) throw new Error("The value has expired. Enter a new time to live, or empty that field.");
   return {
     value: { bytes: value.bytes() },
-    expiry: expiresAtMs === null ? { ttl: field("ttl").value.trim() } : { "expires-at-ms": expiresAtMs },
+    expiry: expiryOf(keptExpiry(), fieldTtl()),
   };
 }
 
-const clear = () => openValue(new Uint8Array(), null);
-
-/** The field has the syntax of the parameter `ttl`, so that it can be edited. @param {string | null} expiry */
-function showExpiry(expiry) {
-  expiresAtMs = expiry;
-  field("ttl").value = expiry === null ? "" : hasExpired() ? "expired" : ttlText(Number(expiry) - nowMs);
+function clear() {
+  value.open(new Uint8Array());
+  [expiresAtMs, isTtlEdited] = [null, false];
+  showExpiry();
 }
+
+/** The field has the syntax of the parameter `ttl`, so that it can be edited. */
+function showExpiry() {
+  const left = keptExpiry() && (hasExpired() ? "expired" : ttlText(Number(expiresAtMs) - nowMs));
+  if (!isTtlEdited) field("ttl").value = left || offeredTtl() || "";
+  refresh();
+}
+
+function expiryNote() {
+  const advice = "For no expiry, empty the field Time to live.";
+  if (fieldTtl() === "never") return "The key will never expire.";
+  if (fieldTtl() === offeredTtl()) return `${defaultNote()} ${advice}`;
+  return keptExpiry() && !hasExpired() ? `The key will expire on ${dateTime(Number(expiresAtMs))}. ${advice}` : advice;
+}
+
+const defaultNote = () => defaultTtl() && `The key will expire after ${defaultTtl()}, the default of this keyspace.`;
 
 function refresh() {
   const { readOnly } = field("value");
   fitRows(field("value"));
   const notes = [
-    expiresAtMs !== null && !hasExpired() && `Put keeps the expiry of ${dateTime(Number(expiresAtMs))}.`,
     readOnly && "The value is too large to edit here; Put writes all of it.",
     !readOnly && value.isIndented() && "The JSON is indented only here; Put keeps its own spacing.",
     !readOnly && field("format").value === "bytes" && "\\xFF stands for one byte.",
   ];
   render("editor-note", notes.filter(Boolean).join(" "));
+  render("expiry-note", expiryNote());
+  render("default-note", defaultNote());
 }

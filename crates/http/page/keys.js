@@ -3,7 +3,7 @@
 import { RequestError, request } from "./api.js";
 import { escapeBytes, toBase64Url, unescapeBytes } from "./bytes.js";
 import { writeChecked } from "./conflicts.js";
-import { BINARY, readContent } from "./content.js";
+import { BINARY, expiryText, readContent } from "./content.js";
 import { badge, byId, element, field, onButton, render } from "./dom.js";
 import { closeValue, editorContent, enableEditor, openExpiry, openValue, updateEditor } from "./editor.js";
 import { closeElements, enableElements, openElements } from "./elements.js";
@@ -45,7 +45,6 @@ export function updateKeyForm({ may, read_only = [], keyspaces, details, at_ms, 
   const chosen = input.children.length
     ? input.value
     : (demo?.keyspace ?? (keyspaces.find(({ name }) => name === "default") ?? keyspaces[0])?.name);
-  updateEditor(at_ms);
   updateListing(at_ms, details);
   byId("keys").hidden = !may.keys;
   render(
@@ -54,6 +53,7 @@ export function updateKeyForm({ may, read_only = [], keyspaces, details, at_ms, 
   );
   // If the chosen keyspace does not exist, none is selected, so that no write goes to another one.
   if (input.value !== chosen) input.value = chosen;
+  updateEditor(at_ms);
   readOnlyKeyspaces = read_only;
   showPermission();
 }
@@ -152,11 +152,7 @@ async function write(operation) {
   if (current && !current.values.length && !value) return current;
   const isOfExpiry = method === "PUT" && !value;
   const query = { keyspace, level, version, ...expiry, key64: toBase64Url(key), return: isOfExpiry ? "" : "minimal" };
-  const options = {
-    method: isOfExpiry && !expiry?.ttl && !expiry?.["expires-at-ms"] ? "DELETE" : method,
-    body: value?.bytes,
-    headers: { "content-type": BINARY, ...operation.headers },
-  };
+  const options = { method, body: value?.bytes, headers: { "content-type": BINARY, ...operation.headers } };
   const { headers } = await request(isOfExpiry ? "expiry" : "store", query, options).catch((error) => {
     const { version, expires_at_ms } = error.problem;
     operation.version ??= version;
@@ -187,9 +183,12 @@ function success({ method }, headers, values) {
   if (values.length === 1) return [badge("good", "found"), receipt, " ", downloadLink(values[0])];
   const siblings = values.flatMap((value) => [
     element("pre", { tabindex: 0 }, preview(value.bytes, PREVIEW_LENGTH)),
+    element("span", { class: "expiry" }, expiryText(value.expiresAtMs)),
+    " · ",
     downloadLink(value),
   ]);
-  const advice = " The editor has the newest. Put replaces them all.";
+  const advice =
+    " The editor has the value and the expiry of the first, which is the newest. Put replaces all siblings with what is in the editor.";
   return [badge("warn", `${values.length} siblings`), receipt, advice, ...siblings];
 }
 

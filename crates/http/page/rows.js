@@ -15,7 +15,7 @@ export const decodeRow = (json) =>
   rowOf(
     json.key64 ? fromBase64(json.key64) : utf8(json.key ?? ""),
     json.event === "delete" ? [] : (json.siblings ?? [json]).map(decodeValue),
-    json.expires_at_ms,
+    (json.siblings?.[0] ?? json).expires_at_ms ?? undefined,
   );
 
 /** @param {Bytes} key @param {Value[]} values the newest first, none if it is deleted @param {number} [expiresAtMs] */

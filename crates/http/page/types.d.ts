@@ -163,6 +163,7 @@ interface KeyspaceSettings {
 
 /** A value in a JSON answer. */
 type JsonValue = { value: string; encoding?: "base64" } | { value: Collection; encoding: "collection" };
+type JsonSibling = JsonValue & { expires_at_ms: number | null };
 
 type BytesJson = string | { base64: string };
 type ElementJson = BytesJson | BytesJson[];
@@ -178,6 +179,8 @@ interface Collection {
 interface Value {
   bytes: Bytes;
   collection?: Collection;
+  /** Only a sibling has an expiry of its own. */
+  expiresAtMs?: number | null;
 }
 
 interface KeyspaceRepair {
@@ -283,7 +286,7 @@ type KeyChange = JsonValue & {
   event?: string;
   key?: string;
   key64?: string;
-  siblings?: JsonValue[];
+  siblings?: JsonSibling[];
   expires_at_ms?: number;
 };
 

@@ -44,11 +44,13 @@ async function editString(keyspace) {
   await showsValue(page, "40");
 
   await run("PEXPIREAT stock 4000000000000");
-  await save(page, { value: "41" });
+  await send(page, { value: "41" });
+  await shows(page, COMPARED, /\|Now: .* 2096.*\|40\|Yours: .* 2096.*\|41$/);
+  await confirm(page, /^written/);
   assert.deepEqual([await run("GET stock"), await run("PEXPIRETIME stock")], ["41", 4e12]);
   await run("PEXPIREAT stock 4100000000000");
   await send(page, { ttl: "" });
-  await shows(page, COMPARED, /^You saw: .* 2096.*\|41\|Now: .* 2099.*\|41$/);
+  await shows(page, COMPARED, /^You saw: .* 2096.*\|41\|Now: .* 2099.*\|41\|Yours: no expiry$/);
   await confirm(page, /^written/);
   assert.equal(await run("TTL stock"), -1);
   // In other tools, these stand for no expiry. They must not delete the key.
@@ -168,7 +170,7 @@ export async function without_a_majority_or_with_siblings_the_page_says_that_it_
   run("put -k carts ann b");
   await send(page, { value: "c" });
   await shows(page, "#consequence", /^It has changed since you read it. A keyspace with siblings allows no condition/);
-  await shows(page, "#compared pre", "a|b\na|c");
+  await shows(page, "#compared pre", "a|b|a|c");
   await confirm(page, /^written/);
   assert.equal(run("get -k carts ann -o raw"), "c");
 
