@@ -122,7 +122,7 @@ fn a_write_that_names_no_expiry_gets_the_default_and_others_keep_theirs() {
 
 #[all_tests::only("long")]
 #[test]
-fn a_restore_brings_permanent_keys_back_as_they_were_and_an_import_gives_them_the_default() {
+fn a_restore_and_an_import_bring_permanent_keys_back_as_they_were() {
     let (cluster, _) = with_redis(1, "default_ttl = \"1h\"");
     let run = |line: &str| cluster.run(&format!("{line} --timeout 1m"));
     run("keyspace create carts --conflict siblings --default-ttl 1h --wait");
@@ -140,7 +140,7 @@ fn a_restore_brings_permanent_keys_back_as_they_were_and_an_import_gives_them_th
         let keys = ["kept", "plain", "imported-kept"];
         assert_eq!(
             keys.map(|key| expires(&format!("{keyspace}-copy"), key)),
-            [false, true, true],
+            [false, true, false],
             "{keyspace}"
         );
     }

@@ -1,6 +1,7 @@
 //! `kvctl import` and `kvctl export` with real nodes. The formats themselves are tested in `crates/interchange`.
 
 mod complete;
+mod kept;
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};

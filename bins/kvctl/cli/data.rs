@@ -163,6 +163,9 @@ pub struct Resolve {
     /// Keep the newest sibling, with its expiry
     #[arg(long, conflicts_with = "value")]
     pub newest: bool,
+    /// Time to live of the value, such as 30s or 7d, or never [default: with --newest its own; else never if a sibling is permanent, or the keyspace's default_ttl]
+    #[arg(long, value_name = "TIME")]
+    pub ttl: Option<Ttl>,
     #[command(flatten)]
     pub request: RequestArgs,
 }

@@ -79,7 +79,7 @@ pub struct Import {
     /// Put this in front of each key
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub prefix: Key,
-    /// Time to live of the values that have no expiry of their own, or never [default: the keyspace's default_ttl]
+    /// Time to live of the values that have no expiry of their own, or never [default: never for those that are permanent in the source, else the keyspace's default_ttl]
     #[arg(long, value_name = "TIME")]
     pub ttl: Option<super::Ttl>,
     /// Leave keys that have a value as they are

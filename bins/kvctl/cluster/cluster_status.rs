@@ -7,8 +7,8 @@ use quorate_client::{Client, ClientError, Options, Round, ring_of};
 use quorate_ring::Ring;
 use quorate_status::moves::is_settled;
 use quorate_status::{ClusterStatus, NodeHealth, Topology};
-use quorate_types::NodeId;
-use quorate_wire::{Datacenters, Figure, NodeStatus, RingNode, RingView};
+use quorate_types::{KeyspaceId, NodeId};
+use quorate_wire::{Datacenters, Figure, LabelledFigure, NodeStatus, RingNode, RingView};
 
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
@@ -18,6 +18,8 @@ use crate::output::failure::{RequestInfo, is_denial};
 pub const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for a node that its peers see down, so that it does not delay every refresh.
 const DOWN_NODE_TIMEOUT: Duration = Duration::from_millis(100);
+/// A keyspace that has become too large evicts within this time.
+const EVICTION_DELAY: Duration = Duration::from_millis(1_500);
 
 /// Asks for the ring, then all nodes for their status.
 pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStatus, Answer> {
@@ -32,6 +34,31 @@ pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStat
         cluster.statuses = session.call(request, ask_each(session, &cluster.view, ask)).await?;
     }
     Ok(cluster)
+}
+
+/// A message for each of the `keyspaces` that has evicted keys since the status `before`. If any can evict, it waits for that.
+pub async fn evictions(session: &Session, before: &ClusterStatus, keyspaces: &[String]) -> Vec<String> {
+    let topology = session.topology(&Options::default().deadline(session.timeout)).await;
+    let spec = |name: &String| {
+        Some(topology.as_ref().or(before.topology.as_ref())?.keyspace(KeyspaceId::of_name(name))?.spec())
+    };
+    if !keyspaces.iter().filter_map(spec).any(|spec| spec.is_cache() || spec.evicts_at_quota()) {
+        return Vec::new();
+    }
+    tokio::time::sleep(EVICTION_DELAY).await;
+    let Ok(after) = gather(session, "status").await else {
+        return vec!["keys may have been evicted meanwhile; the nodes did not answer".to_owned()];
+    };
+    let has_evicted = |name: &&String| {
+        let count = |status: &NodeStatus| LabelledFigure::EvictedKeys.of(status, name).unwrap_or(0);
+        let has_grown = |old: &NodeStatus| {
+            after.statuses.iter().flatten().any(|new| new.node == old.node && count(new) > count(old))
+        };
+        before.statuses.iter().flatten().any(has_grown)
+    };
+    let message =
+        |name| format!("keyspace {name} has evicted keys meanwhile; raise its size, and repeat the command");
+    keyspaces.iter().filter(has_evicted).map(message).collect()
 }
 
 /// The next status after `last`, with that of the repair. Succeeds even if no node answers, but not if one

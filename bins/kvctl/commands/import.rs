@@ -23,7 +23,7 @@ use quorate_backup::bulk::{
     Destination, Finished, Stored, Transactions, Upload, Writes, check_serial, split_if_large,
 };
 use quorate_client::{ClientError, Options, Refusal};
-use quorate_interchange::{Collections, Entry, Event, is_about_size_or_stream};
+use quorate_interchange::{Collections, Entry, Event, Value, is_about_size_or_stream};
 use quorate_types::KeyspaceId;
 use quorate_types::collection::has_mark;
 use quorate_types::internal::Scope;
@@ -39,6 +39,7 @@ use self::redis::Url;
 use self::rejects::Rejects;
 use crate::cli::interchange::Import;
 use crate::cli::{Ttl, key};
+use crate::cluster::cluster_status::evictions;
 use crate::cluster::session::{Session, rejected};
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
@@ -67,24 +68,45 @@ async fn import_into_keyspace(session: &Session, args: &Import, screen: &mut Scr
         options: args.ttl.into_iter().fold(options, Ttl::add_to),
         has_siblings: session.call(request, session.has_siblings(&args.request)).await?,
         keeps_existing: args.if_absent,
+        keeps_permanent: args.ttl.is_none(),
     });
-    let keyspace = KeyspaceId::of_name(args.request.keyspace.as_deref().unwrap_or("default"));
+    let name = args.request.keyspace.as_deref().unwrap_or("default");
+    let keyspace = KeyspaceId::of_name(name);
     session.call(request, destination.probe(keyspace, session.timeout)).await?;
-    let mut importer = Importer {
+    let mut forecast = Box::pin(Forecast::new(session, args, keyspace, &destination)).await;
+    let serial = session.call(request, transactions.is_serial()).await?.then_some(transactions);
+    let (value_bytes_max, rejects) = (value_bytes_max(session).await, rejects_path(args)?);
+    let dry_run = Import { dry_run: true, ..args.clone() };
+    let importer = |args, forecast| Importer {
         args,
-        forecast: Box::pin(Forecast::new(session, args, keyspace, &destination)).await,
-        destination,
-        serial: session.call(request, transactions.is_serial()).await?.then_some(transactions),
+        forecast,
+        destination: Arc::clone(&destination),
+        serial: serial.clone(),
         open: None,
-        value_bytes_max: value_bytes_max(session).await,
+        value_bytes_max,
         writes: Writes::default(),
         counts: Counts::default(),
         duplicates: Duplicates::new(),
         collisions: Collisions::default(),
-        rejects: Rejects::new(rejects_path(args)?),
+        rejects: Rejects::new(rejects.clone()),
         caveats: Reasons::default(),
     };
-    let ended = importer.run(screen).await.and_then(|()| importer.forecast.check());
+    if !args.dry_run && forecast.evicting.is_some() && source::is_repeatable(&args.source) {
+        let mut rehearsal = importer(&dry_run, forecast);
+        // The real run meets the same faults of the source, and reports them.
+        let _ =
+            Box::pin(rehearsal.run(&mut Screen { err: &mut io::sink(), out: &mut io::sink(), ..*screen }))
+                .await;
+        rehearsal.forecast.check().map_err(|problem| rehearsal.answer(Some(problem)))?;
+        forecast = rehearsal.forecast;
+    } else if !args.dry_run {
+        forecast.scan(&destination).await;
+    }
+    let mut importer = importer(args, forecast);
+    let ended = Box::pin(importer.run(screen)).await.and_then(|()| importer.forecast.check());
+    if let Some((_, before)) = importer.forecast.evicting.as_ref().filter(|_| importer.counts.sent > 0) {
+        importer.counts.gaps.extend(Box::pin(evictions(session, before, &[name.to_owned()])).await);
+    }
     Ok(screen.show(&importer.answer(ended.err()))?)
 }
 
@@ -116,7 +138,7 @@ struct Counts {
     deleted: u64,
     /// Keys that the source has evicted meanwhile, whether or not they had been read.
     evicted: u64,
-    /// Why the source has, or may have, keys that were not read.
+    /// Why the source has, or may have, keys that the keyspace lacks.
     gaps: Vec<String>,
 }
 
@@ -160,6 +182,9 @@ impl Importer<'_> {
             }
         }
         self.abandon_open().await?;
+        if self.args.dry_run && self.forecast.shortage().is_some() {
+            self.forecast.scan(&self.destination).await;
+        }
         reader
             .join()
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -211,6 +236,7 @@ impl Importer<'_> {
         if !self.admit(line, &mut entry, now_ms, screen)? {
             return Ok(());
         }
+        self.reserve(&entry.key, entry.bytes(), &entry.values[0]).await?;
         if self.args.dry_run {
             self.forecast.add(&entry.key, entry.bytes());
             self.counts.imported += 1;
@@ -222,6 +248,20 @@ impl Importer<'_> {
         self.counts.sent += 1;
         self.writes.start(&self.destination, line, entry);
         Ok(())
+    }
+
+    /// Counts `key` with its `bytes` and the expiry of `value`. Ends a real import before a write that would cause evictions.
+    async fn reserve(&mut self, key: &[u8], bytes: usize, value: &Value) -> Result<(), Problem> {
+        let Some((room, _)) = &mut self.forecast.evicting else { return Ok(()) };
+        room.add(key, bytes);
+        room.has_expiries |= value.expires_at_ms.is_some() || matches!(self.args.ttl, Some(Ttl(Some(_))));
+        let checked = if self.args.dry_run { Ok(()) } else { self.forecast.check() };
+        while checked.is_err()
+            && let Some(finished) = self.writes.next().await
+        {
+            self.on_finished(finished)?;
+        }
+        checked
     }
 
     /// Makes `entry` ready to be written, or counts it and returns false.

@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-use quorate_client::{CausalContext, Options, Record, Values};
+use quorate_client::{CausalContext, Record, Values};
 use quorate_types::limits::SIBLINGS_MAX;
 use serde_json::{Value, json};
 
-use crate::cli::Resolve;
 use crate::cli::key::quoted_key;
+use crate::cli::{Resolve, Ttl};
 use crate::cluster::session::{Session, rejected};
 use crate::commands::data::{self, value_of};
 use crate::output::answer::Answer;
@@ -68,10 +68,14 @@ pub async fn resolve(session: &Session, args: &Resolve) -> Result<Answer, Answer
             micros(started.elapsed()),
         ));
     };
-    let (value, at_ms) =
-        given.map_or((newest.value.clone(), newest.expiry.at_ms), |value| (Some(value.into()), None));
     let options = session.options(&args.request, args.request.write_level())?.with_receipt();
-    let options = at_ms.into_iter().fold(options, Options::expires_at_ms);
+    let options = match (args.ttl, newest.expiry.at_ms) {
+        (Some(ttl), _) => Ttl::add_to(options, ttl),
+        (None, Some(at_ms)) if args.newest => options.expires_at_ms(at_ms),
+        _ if read.value.records().any(|record| record.expiry.at_ms.is_none()) => options.without_expiry(),
+        _ => options,
+    };
+    let value = given.map(Into::into).or_else(|| newest.value.clone());
     let request = RequestInfo { verb: "resolve", level: args.request.write_level(), ..request };
     let mut answer = data::write(session, request, value, Some(&read.value.context), &options).await?;
     let replaced = read.value.records().count() as u64;

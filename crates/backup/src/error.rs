@@ -127,6 +127,9 @@ pub enum Unavailable {
     /// By an estimate, the nodes have too little room for the keys, or too many are full or down.
     #[error("{0}")]
     Capacity(String),
+    /// A keyspace would evict keys, as [`crate::bulk::Room::shortage`] says.
+    #[error("{0}")]
+    WouldEvict(String),
 }
 
 /// A directory of this machine or a bucket is locked, full or unusable.

@@ -24,10 +24,10 @@ pub(crate) use self::serial::{is_journal, journal_key, unused_key};
 use self::survey::Survey;
 use self::target::Target;
 use crate::archive::Archive;
-use crate::bulk::Destination;
+use crate::bulk::{Destination, Room};
 use crate::contents::Contents;
 use crate::damage::Damage;
-use crate::error::{Damaged, Error, Refused};
+use crate::error::{Damaged, Error, Refused, Unavailable};
 use crate::examples::Examples;
 use crate::records::{Entry, Records};
 use crate::source::{Source, Summary};
@@ -132,6 +132,8 @@ impl<'a> Load<'a> {
         let Load { loader, survey } = self;
         let mut obstacles = loader.target.problems.clone();
         obstacles.extend(survey.overlap.if_any().map(|keys| Error::from(Refused::NewerValues { keys })));
+        let evictions = survey.rooms.values().filter_map(Room::shortage);
+        obstacles.extend(evictions.map(|why| Unavailable::WouldEvict(why).into()));
         if !loader.args.partial {
             obstacles.extend(loader.omissions(survey).into_iter().chain(loader.shortages(survey)));
         }
@@ -235,8 +237,9 @@ fn options(args: &LoadOptions) -> Options {
 fn destination(client: &Client, spec: &KeyspaceSpec, args: &LoadOptions) -> Destination {
     Destination {
         client: client.clone(),
-        options: options(args).keyspace(&spec.name).without_expiry(),
+        options: options(args).keyspace(&spec.name),
         has_siblings: spec.policy.has_siblings(),
         keeps_existing: args.existing != Existing::Replace,
+        keeps_permanent: true,
     }
 }

@@ -97,7 +97,7 @@ impl Client {
     }
 
     /// The value of `key`. If it has several, `merge` gets them, newest first, and its result replaces them, with the
-    /// expiry of `options`.
+    /// expiry of `options`. If those name none and one of the values is permanent, the result is permanent too.
     ///
     /// Concurrent writes remain as siblings, so `merge` may get its own result again: make it idempotent, like a union.
     pub async fn resolve(
@@ -113,6 +113,9 @@ impl Client {
             return Ok(read.map(|_| values.pop()));
         }
         let merged = Some(merge(values));
-        Ok(self.replace(key, merged.clone(), &read.value.context, options).await?.map(|_| merged))
+        let is_permanent =
+            options.expiry.is_none() && read.value.records().any(|it| it.expiry.at_ms.is_none());
+        let options = if is_permanent { options.clone().without_expiry() } else { options.clone() };
+        Ok(self.replace(key, merged.clone(), &read.value.context, &options).await?.map(|_| merged))
     }
 }

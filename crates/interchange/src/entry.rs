@@ -22,12 +22,15 @@ pub struct Entry {
     pub caveat: Option<&'static str>,
     /// The columns or fields that were joined to the key, if other ones could give the same key. Otherwise it is empty.
     pub ambiguous_parts: Vec<Vec<u8>>,
+    /// Whether the source does not say if the key expires. Otherwise a value without an expiry is permanent there.
+    pub is_expiry_unknown: bool,
 }
 
 impl Entry {
     /// An entry with these fields.
     pub fn new(key: impl Into<Bytes>, values: impl Into<Vec<Value>>) -> Entry {
-        Entry { key: key.into(), values: values.into(), caveat: None, ambiguous_parts: Vec::new() }
+        let (key, values) = (key.into(), values.into());
+        Entry { key, values, caveat: None, ambiguous_parts: Vec::new(), is_expiry_unknown: false }
     }
 
     /// The length of the key and all values.

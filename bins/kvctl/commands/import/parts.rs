@@ -1,7 +1,7 @@
 //! Follows the parts of a large collection or a stream through the events of a source. Together they count as one record.
 
 use bytes::Bytes;
-use quorate_backup::bulk::{Failure, Finished, Stored, Upload};
+use quorate_backup::bulk::{Failure, Finished, Stored, Upload, paged_bytes};
 use quorate_interchange::{Entry, Event, Part, Value};
 
 use super::Importer;
@@ -18,6 +18,8 @@ pub(super) struct Open {
     line: u64,
     /// The part that must come next.
     next: Part,
+    /// The size of its parts so far.
+    bytes: usize,
     /// `None` if the value has been counted already, so that its other parts are skipped.
     upload: Option<Upload>,
 }
@@ -31,7 +33,7 @@ impl Importer<'_> {
         first: &Value,
         upload: Option<Upload>,
     ) -> Result<(), Problem> {
-        self.open = first.part.map(|part| Open { key, line, next: Part::first(part.kind), upload });
+        self.open = first.part.map(|part| Open { key, line, next: Part::first(part.kind), bytes: 0, upload });
         self.add_part(first).await
     }
 
@@ -72,6 +74,11 @@ impl Importer<'_> {
             // An earlier record with the same key must not overwrite this one.
             while let Some(finished) = self.writes.make_room(&entry).await {
                 self.on_finished(finished)?;
+            }
+            open.bytes += paged_bytes(value);
+            if let Err(problem) = self.reserve(&entry.key, entry.key.len() + open.bytes, value).await {
+                upload.discard().await;
+                return Err(problem);
             }
             let is_next = (part.number, part.kind) == (open.next.number, open.next.kind);
             let added = if is_next {

@@ -41,6 +41,12 @@ pub(super) struct Limits {
     pub(super) collections: Collections,
 }
 
+/// Whether `source` can be read twice. On some systems, opening standard input by a path does not rewind it.
+pub(super) fn is_repeatable(source: &Path) -> bool {
+    let is_input = ["-", "/dev/stdin", "/dev/fd"].iter().any(|name| source.starts_with(name));
+    !is_input && (source.is_file() || source.is_dir())
+}
+
 /// Starts to read. The thread ends with the source, or when the receiver is dropped.
 pub(super) fn start(
     args: Import,

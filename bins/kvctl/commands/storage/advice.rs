@@ -164,6 +164,9 @@ fn of_unavailable(unavailable: &Unavailable) -> &'static str {
              and collections"
         }
         Unavailable::Replicas(_) => "`kvctl status`",
+        Unavailable::WouldEvict(_) => {
+            "make room, select fewer keys with --prefix, or name a new keyspace with --as"
+        }
         Unavailable::Capacity(_) => {
             "`kvctl status`; make room, add nodes, or select one --keyspace; --partial writes as much as \
              the cluster takes"

@@ -9,7 +9,7 @@ use super::warning::{self, notes};
 use super::{connect, failed};
 use crate::cli::storage::{Nodes, Restore};
 use crate::cli::{Cli, Global};
-use crate::cluster::cluster_status::gather;
+use crate::cluster::cluster_status::{evictions, gather};
 use crate::cluster::session::{Session, runtime};
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
@@ -51,9 +51,8 @@ impl Restoration<'_> {
     pub fn write(&self, contents: Contents, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
         let Restoration { verb, args, cluster, archive, .. } = *self;
         let unchanged = failed(verb, UNCHANGED);
-        let keyspaces = contents.keyspaces();
-        if args.renamed.is_some() && keyspaces.len() > 1 {
-            let names: Vec<&str> = keyspaces.iter().map(|spec| &*spec.name).collect();
+        let names: Vec<String> = contents.keyspaces().iter().map(|spec| spec.name.clone()).collect();
+        if args.renamed.is_some() && names.len() > 1 {
             let advice = format!("--keyspace with one of {}", names.join(", "));
             return Err(Problem::refused("--as is for one keyspace", advice).answer(verb, UNCHANGED).into());
         }
@@ -93,12 +92,15 @@ impl Restoration<'_> {
         let runtime = runtime()?;
         let session = runtime.block_on(Session::open(global, here))?;
         let status = runtime.block_on(gather(&session, verb))?;
-        let load =
-            runtime.block_on(Load::survey(contents, &session.client, status, &options)).map_err(unchanged)?;
+        let load = runtime
+            .block_on(Load::survey(contents, &session.client, status.clone(), &options))
+            .map_err(unchanged)?;
         write!(screen.err, "{}", notes(&load.damage()))?;
         let mut report = load.dry_run().map_err(unchanged)?;
         if !args.dry_run {
             report = runtime.block_on(load.write(archive)).map_err(failed(verb, incomplete))?;
+            let names = args.renamed.clone().map_or(names, |name| vec![name]);
+            lacks.extend(runtime.block_on(evictions(&session, &status, &names)));
         }
         Ok(screen.show(&self.render(&report, &warnings, lacks))?)
     }

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use quorate_interchange::Value;
-use quorate_status::ClusterStatus;
 use quorate_status::text::{bytes, count, counted};
+use quorate_status::{ClusterStatus, Quota};
 use quorate_store::Store;
 use quorate_types::KeyspaceId;
 use quorate_types::internal::Limit;
 use quorate_types::limits::{RESERVED_KEY_PREFIX, SIBLINGS_MAX, VALUE_BYTES_MAX};
-use quorate_wire::{Figure, KeyspaceSpec, KeyspaceStatus, NodeStatus, RingKeyspace};
+use quorate_wire::{Figure, KeyspaceSpec, KeyspaceStatus, LabelledFigure, NodeStatus, RingKeyspace};
 
+use super::Room;
 use super::transactions::{check_write, write_bytes};
 
 /// The least memory that a key takes beside its own bytes.
@@ -163,14 +164,43 @@ impl Capacity {
         needs.into_iter().filter_map(shortage).chain(self.exceeded_quotas(need)).collect()
     }
 
+    /// The room in the keyspace `id`, if the cluster has it and it evicts.
+    pub fn room(&self, id: KeyspaceId) -> Option<Room> {
+        let spec = self.cluster.topology.as_ref()?.keyspace(id)?.spec().clone();
+        let keyspace = self
+            .cluster
+            .view
+            .keyspaces
+            .iter()
+            .find(|it| it.id == id && (spec.is_cache() || spec.evicts_at_quota()))?;
+        let mut reported = [self.cluster.cache(keyspace).map_or(0, |cache| cache.bytes), 0];
+        self.quotas(keyspace).for_each(|(at, quota)| reported[at] = quota.used);
+        let expiring = |status| LabelledFigure::KeysExpiring.of(status, &spec.name) > Some(0);
+        let has_expiries = self.cluster.statuses.iter().flatten().any(expiring);
+        let stored = [0, 1].map(|at| self.stored_sum(id, at) / self.copies(&spec).max(1));
+        Some(Room { spec, reported, stored, has_expiries, sizes: BTreeMap::new(), growth: [0; 2] })
+    }
+
+    /// The quotas of `keyspace`, each with 0 if it is for bytes and 1 if for keys.
+    fn quotas(&self, keyspace: &RingKeyspace) -> impl Iterator<Item = (usize, Quota)> {
+        self.cluster.quotas(&keyspace.name).into_iter().map(|mut quota| {
+            // The figure of the quota is up to a second old, which matters right after a truncation.
+            let at = usize::from(quota.setting == Limit::QuotaKeys.name());
+            quota.used = quota.used.min(self.stored_sum(keyspace.id, at));
+            (at, quota)
+        })
+    }
+
+    fn stored_sum(&self, id: KeyspaceId, at: usize) -> u64 {
+        self.stored(id).map(|it| [it.bytes, it.keys][at]).sum()
+    }
+
     fn exceeded_quotas(&self, need: &Need) -> Vec<String> {
         let mut exceeded = Vec::new();
-        for RingKeyspace { id, name, .. } in &self.cluster.view.keyspaces {
-            let Some(added) = need.added.get(id) else { continue };
-            for mut quota in self.cluster.quotas(name) {
-                // The figure of the quota is up to a second old, which matters right after a truncation.
-                let at = usize::from(quota.setting == Limit::QuotaKeys.name());
-                let used = quota.used.min(self.stored(*id).map(|it| [it.bytes, it.keys][at]).sum());
+        for keyspace @ RingKeyspace { id, name, .. } in &self.cluster.view.keyspaces {
+            let Some(added) = need.added.get(id).filter(|_| self.room(*id).is_none()) else { continue };
+            for (at, mut quota) in self.quotas(keyspace) {
+                let used = quota.used;
                 quota.used = used + added[at];
                 if used >= quota.max || quota.used > quota.max {
                     let (size, flag) = (quota.text(), quota.setting.replace('_', "-"));

@@ -35,6 +35,11 @@ pub fn split_if_large(value: &mut Value, value_bytes_max: usize) {
     }
 }
 
+/// The least that `part` takes as pages. A sorted set has each element twice: by its name, and by its score.
+pub fn paged_bytes(part: &Value) -> usize {
+    part.bytes.len() * if part.part.is_some_and(|it| it.kind == Some(Kind::SortedSet)) { 2 } else { 1 }
+}
+
 /// Refuses a key, or a value that is not in parts, if a serial keyspace would.
 pub fn check_serial(key: &[u8], value: &Value, value_bytes_max: usize) -> Result<(), String> {
     if key.starts_with(&RESERVED_KEY_PREFIX) {

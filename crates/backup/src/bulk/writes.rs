@@ -84,6 +84,8 @@ pub struct Destination {
     pub has_siblings: bool,
     /// Whether a key that exists is left as it is.
     pub keeps_existing: bool,
+    /// Whether a value that is permanent in its source stays so. Otherwise it gets the expiry of `options`.
+    pub keeps_permanent: bool,
 }
 
 /// What became of a key that the cluster accepted.
@@ -124,14 +126,14 @@ impl Destination {
         let (mut patience, mut keeps_existing) = (Patience::default(), self.keeps_existing);
         let mut may_be_applied = false;
         loop {
-            let (key, value) = (entry.key.clone(), &entry.values[0]);
+            let value = &entry.values[0];
             let attempt = if self.has_siblings {
                 self.write_siblings(entry, &mut keeps_existing).await
             } else if keeps_existing {
-                self.create(key, value, may_be_applied.then_some(&value.bytes)).await
+                self.create(entry, may_be_applied.then_some(&value.bytes)).await
             } else {
                 self.client
-                    .put(key, value.bytes.clone(), &self.options_of(value))
+                    .put(entry.key.clone(), value.bytes.clone(), &self.options_of(entry, value))
                     .await
                     .map(|_| Stored::Written)
             };
@@ -144,8 +146,10 @@ impl Destination {
     }
 
     /// Writes a key that has no value. It counts as written too if it has `sent`, the value of an attempt whose outcome is unknown.
-    async fn create(&self, key: Bytes, value: &Value, sent: Option<&Bytes>) -> Result<Stored, ClientError> {
-        let created = self.client.create(key.clone(), value.bytes.clone(), &self.options_of(value)).await?;
+    async fn create(&self, entry: &Entry, sent: Option<&Bytes>) -> Result<Stored, ClientError> {
+        let (key, value) = (entry.key.clone(), &entry.values[0]);
+        let created =
+            self.client.create(key.clone(), value.bytes.clone(), &self.options_of(entry, value)).await?;
         let is_written = matches!(created.value, Conditional::Applied { .. })
             || sent.is_some()
                 && matches!(self.client.get(key, &self.options).await?.value, Read::Found(found) if found.value.as_ref() == sent);
@@ -162,14 +166,23 @@ impl Destination {
         }
         for value in entry.values.iter().rev() {
             self.client
-                .replace(entry.key.clone(), Some(value.bytes.clone()), &seen.context, &self.options_of(value))
+                .replace(
+                    entry.key.clone(),
+                    Some(value.bytes.clone()),
+                    &seen.context,
+                    &self.options_of(entry, value),
+                )
                 .await?;
         }
         Ok(Stored::Written)
     }
 
-    fn options_of(&self, value: &Value) -> Options {
-        value.expires_at_ms.into_iter().fold(self.options.clone(), Options::expires_at_ms)
+    fn options_of(&self, entry: &Entry, value: &Value) -> Options {
+        match value.expires_at_ms {
+            Some(at_ms) => self.options.clone().expires_at_ms(at_ms),
+            None if self.keeps_permanent && !entry.is_expiry_unknown => self.options.clone().without_expiry(),
+            None => self.options.clone(),
+        }
     }
 }
 
@@ -197,7 +210,7 @@ impl<T> Write<T> {
 
     fn put(&self) -> (Bytes, Bytes, Options) {
         let value = &self.entry.values[0];
-        (self.entry.key.clone(), value.bytes.clone(), self.destination.options_of(value))
+        (self.entry.key.clone(), value.bytes.clone(), self.destination.options_of(&self.entry, value))
     }
 }
 

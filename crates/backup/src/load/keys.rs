@@ -14,7 +14,7 @@ use super::survey::Survey;
 use super::{Existing, Loader, Written, check_no_new_damage, destination, options};
 use crate::bulk::{
     Failure, Finished, Stopped, Stored, Transactions, Upload, Writes, check_serial, entry_of,
-    is_about_one_key, split_if_large,
+    is_about_one_key, paged_bytes, split_if_large,
 };
 use crate::clock::wall_ms;
 use crate::damage::Damage;
@@ -67,7 +67,7 @@ impl Loader<'_> {
     ) -> Result<Result<(Stored, usize), Stopped<Failure>>, Error> {
         let (mut upload, mut bytes) = (Upload::new(keyspace, &entry.key), 0);
         let mut add = async |part: Value| {
-            bytes += part.bytes.len();
+            bytes += paged_bytes(&part);
             upload.add(&part).await
         };
         let added = match entry.head() {

@@ -1,12 +1,13 @@
 //! Reads all that a restore would write, and finds what would stop it. Changes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::KeyspaceId;
+use quorate_wire::KeyspaceSpec;
 
 use super::keys::Prepared;
-use super::{Loader, serial};
-use crate::bulk::{Failure, Need, Stopped, Transactions};
+use super::{Loader, destination, serial};
+use crate::bulk::{Failure, Need, Room, Stopped, Transactions};
 use crate::clock::wall_ms;
 use crate::coverage::Gap;
 use crate::damage::Damage;
@@ -35,6 +36,8 @@ pub(crate) struct Survey {
     /// The keyspaces that have a record which can't be copied as it is.
     not_whole: BTreeSet<KeyspaceId>,
     pub(super) need: Need,
+    /// The keyspaces that evict in the cluster, by their ids in the backup.
+    pub(super) rooms: BTreeMap<KeyspaceId, Room>,
 }
 
 impl Survey {
@@ -70,6 +73,8 @@ impl Loader<'_> {
 
     async fn survey_records(&self, damage: Damage) -> Result<Survey, Error> {
         let (mut survey, mut pages) = (Survey::default(), Pages::default());
+        let room = |(id, theirs): (&_, &KeyspaceSpec)| Some((*id, self.target.capacity.room(theirs.id)?));
+        survey.rooms = self.target.specs.iter().filter_map(room).collect();
         let mut records = Records::of(&self.sources, &self.keyspaces, damage)?;
         while let Some(entry) = records.next()? {
             if self.target.copied.contains(&entry.keyspace) {
@@ -78,7 +83,18 @@ impl Loader<'_> {
                 self.survey_key(&entry, &mut pages, &mut survey).await?;
             }
         }
+        for (id, room) in survey.rooms.iter_mut().filter(|(_, room)| room.shortage().is_some()) {
+            room.scan(&destination(self.client, &self.target.specs[id], self.args)).await;
+        }
         Ok(Survey { damage: records.into_damage(), ..survey })
+    }
+
+    fn add_need(&self, survey: &mut Survey, entry: &Entry, bytes: usize) {
+        self.target.capacity.add(&mut survey.need, &self.target.specs[&entry.keyspace], &entry.key, bytes);
+        if let Some(room) = survey.rooms.get_mut(&entry.keyspace) {
+            room.add(&entry.key, bytes);
+            room.has_expiries |= entry.values(wall_ms()).iter().any(|value| value.expiry.at_ms.is_some());
+        }
     }
 
     async fn survey_copy(&self, entry: &Entry, pages: &mut Pages, survey: &mut Survey) -> Result<(), Error> {
@@ -90,7 +106,7 @@ impl Loader<'_> {
                 return self.survey_key(entry, pages, survey).await;
             };
             survey.selected += 1;
-            capacity.add(&mut survey.need, &self.target.specs[&entry.keyspace], &entry.key, whole.data_bytes);
+            self.add_need(survey, entry, whole.data_bytes);
         }
         Ok(())
     }
@@ -115,13 +131,11 @@ impl Loader<'_> {
                 uploaded.map(|(_, bytes)| bytes)
             }
         };
-        let mut add =
-            |bytes| capacity.add(&mut survey.need, &self.target.specs[&entry.keyspace], &entry.key, bytes);
         match size {
-            Ok(bytes) => add(bytes),
+            Ok(bytes) => self.add_need(survey, entry, bytes),
             Err(Stopped::Read(_)) => survey.unreadable.add(name()),
             Err(Stopped::Write(_)) if self.fits_before_conversion(entry) => {
-                add(entry.record.value.as_ref().map_or(0, bytes::Bytes::len));
+                self.add_need(survey, entry, entry.record.value.as_ref().map_or(0, bytes::Bytes::len));
                 survey.before_conversion.insert((entry.keyspace, entry.key.clone()));
             }
             Err(Stopped::Write(why)) => survey.refused.add(format!("{} ({why})", name())),

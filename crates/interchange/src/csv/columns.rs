@@ -117,10 +117,11 @@ impl<'a> Columns<'a> {
             Mapping::Pair(value) => self.cell(cells, value)?,
             Mapping::Row => self.object(cells)?,
         };
-        let expiry = self.expiry.map_or(Ok(None), |(at, expiry)| {
+        let stated = self.expiry.filter(|(at, _)| is_filled(&cells[*at]));
+        let expiry = stated.map_or(Ok(None), |(at, expiry)| {
             expiry.at_ms(&String::from_utf8_lossy(cells[at].as_deref().unwrap_or_default()))
         })?;
-        let mut entry = self.key(cells)?;
+        let mut entry = Entry { is_expiry_unknown: stated.is_none(), ..self.key(cells)? };
         entry.values = vec![Value::new(checked_string(value)?, expiry)];
         entry.caveat = self.key.iter().find_map(|at| key_caveat(cells[*at].as_deref()?));
         Ok(entry)

@@ -12,7 +12,9 @@ const WRAPPERS: [&str; 7] =
 pub(super) fn entry(object: &Object<'_>, text: &str, options: &TextOptions) -> Result<Entry, String> {
     let value =
         options.value.as_deref().map_or_else(|| Ok(text.to_owned()), |path| text_of(object.find(path)?))?;
-    let keyed = key(object, options)?;
+    let stated = options.expiry.as_ref().and_then(|expiry| object.find(expiry.name()).ok());
+    let keyed =
+        Entry { is_expiry_unknown: stated.is_none_or(|json| json == "\"\""), ..key(object, options)? };
     Ok(Entry { values: vec![Value::new(checked_string(value.into())?, expiry(object, options)?)], ..keyed })
 }
 
@@ -20,7 +22,7 @@ pub(super) fn key(object: &Object<'_>, options: &TextOptions) -> Result<Entry, S
     joined_key(options.key.iter().map(|path| scalar(path, object.find(path)?).map(String::into_bytes)))
 }
 
-/// A record without the field does not expire.
+/// `None` also for a record without the field.
 pub(super) fn expiry(object: &Object<'_>, options: &TextOptions) -> Result<Option<u64>, String> {
     let Some(expiry) = &options.expiry else { return Ok(None) };
     object.find(expiry.name()).map_or(Ok(None), |json| expiry.at_ms(&scalar(expiry.name(), json)?))

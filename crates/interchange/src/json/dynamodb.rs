@@ -39,6 +39,8 @@ pub(super) fn entry(item: &Object<'_>, options: &TextOptions) -> Result<Entry, S
     let keyed = key(item, options)?;
     Ok(Entry {
         values: vec![Value::new(checked_string(value)?, document::expiry(&plain, options)?)],
+        // DynamoDB keeps an item that lacks the table's attribute for expiry.
+        is_expiry_unknown: options.expiry.is_none(),
         ..keyed
     })
 }

@@ -217,5 +217,5 @@ impl Reader<'_> {
 /// The entry of an object that has one field.
 fn pair(object: &Object<'_>) -> Result<Entry, String> {
     let (key, json) = object.only().filter(|(_, json)| *json != "null").ok_or("its value is null")?;
-    Ok(Entry::new(key.to_owned(), [Value::new(text_of(json)?, None)]))
+    Ok(Entry { is_expiry_unknown: true, ..Entry::new(key.to_owned(), [Value::new(text_of(json)?, None)]) })
 }

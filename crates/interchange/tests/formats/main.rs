@@ -31,7 +31,11 @@ fn read(reader: Reader, bytes: impl AsRef<[u8]>, options: &TextOptions) -> io::R
     let mut found = Found::default();
     reader(&mut BufReader::with_capacity(7, bytes.as_ref()), options, &mut |line, event| {
         match event {
-            Event::Entry(entry) => found.entries.push(entry),
+            // The tests of imports into a cluster check this field.
+            Event::Entry(mut entry) => {
+                entry.is_expiry_unknown = false;
+                found.entries.push(entry);
+            }
             Event::Rejected { key, reason, text } => {
                 found.rejected.push((line, reason, text));
                 found.rejected_keys.extend(key);
