@@ -1,13 +1,15 @@
 //! Serial keyspaces that evict, default times to live, and the figures of `INFO`, on real processes.
 
+use quorate_client::Options;
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_test_support::connection::Connection;
 use quorate_test_support::http::request;
+use quorate_types::{Level, Timestamp, Version};
 
 use crate::hot_keys::{HTTP, REDIS, start};
 use crate::transcript::replay_on;
 
-fn with_redis(nodes: usize, keyspace: &'static str) -> (Cluster, impl FnMut(&str) -> String) {
+pub(super) fn with_redis(nodes: usize, keyspace: &'static str) -> (Cluster, impl FnMut(&str) -> String) {
     let more = "[limits]\nserial_page_bytes = \"64B\"\nrequest_deadline = \"30s\"\n";
     let cluster = start(&Spec { nodes, n: nodes, shards: 1, keyspace, more, ..Spec::default() });
     cluster.await_members(&(1..=nodes).collect::<Vec<_>>());
@@ -15,7 +17,7 @@ fn with_redis(nodes: usize, keyspace: &'static str) -> (Cluster, impl FnMut(&str
     (cluster, move |command: &str| connection.redis(command).expect("a reply"))
 }
 
-fn number(reply: &str) -> i64 {
+pub(super) fn number(reply: &str) -> i64 {
     reply.trim_start_matches(':').parse().unwrap_or_else(|_| panic!("{reply} is no number"))
 }
 
@@ -144,6 +146,18 @@ fn a_restore_and_an_import_bring_permanent_keys_back_as_they_were() {
             "{keyspace}"
         );
     }
+}
+
+/// questdb#5461
+#[test]
+fn the_default_counts_from_the_clock_although_the_version_is_ahead() {
+    let (cluster, mut redis) = with_redis(1, "default_ttl = \"1h\"");
+    let version = cluster.put(1, "session", "first", Level::One).unwrap();
+    let ahead = Version::new(Timestamp::from_parts(version.timestamp.wall_ms() + 4_000, 0), version.node);
+    let client = cluster.client_of(&[1]).unwrap();
+    cluster.block_on(client.put("session", "ahead", &Options::default().version(ahead))).unwrap();
+    assert_eq!(redis("SET session later"), "+OK");
+    assert!((3_000_000..=3_600_000).contains(&number(&redis("PTTL session"))));
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod dashboard;
 mod deleting;
 mod emptied;
 mod erasure;
+mod eviction;
 mod forgetting;
 mod founding;
 mod health;

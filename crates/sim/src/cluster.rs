@@ -74,7 +74,7 @@ pub use disks::DiskImage;
 pub(crate) use disks::{files, is_run};
 pub(crate) use inspect::{Contents, counter_names};
 use invariants::Invariants;
-pub(crate) use invariants::counted_groups;
+pub(crate) use invariants::{Written, counted_groups};
 pub(crate) use kinds::REUSED_KEYSPACE;
 pub use kinds::{KeyspaceKind, Kinds};
 use links::Links;

@@ -87,7 +87,8 @@ const LISTS: &[List] = &[
 const NEEDS: &[(&[&str], &str)] = &[
     (&["GuardOnlyIfConverted"], "reuse,crashes,no-lost-disks,no-corruption,no-changes"),
     (&["JournalKeyRunsAsOrdinary"], "reuse,lost-disks"),
-    (&["NewerWriteEvicted"], "eviction,no-ordinary,no-faults,no-changes,no-undelete"),
+    (&["NewerWriteEvicted", "EvictsInVain"], "eviction,no-ordinary,no-faults,no-changes,no-undelete"),
+    (&["OutdatedCopyCounts"], "eviction,faults,no-ordinary,no-crashes,no-changes,no-undelete"),
     (&["OldDiskBackedUp"], "restore,repair,no-faults,no-changes"),
     (&["OldValueInRange"], "returns,repair,ordered,no-faults,no-changes"),
     (&["ForkUnexplained"], "returns,serial,no-ordinary,no-faults,no-changes"),

@@ -63,6 +63,8 @@ pub const OF_SERIAL: &[&str] = &[
     "blocked client woken",
     "blocked client disconnected",
     "prepared commit after a flush",
+    "eviction checked",
+    "eviction beside permanent keys checked",
 ];
 
 /// Counters of plans with a job queue.

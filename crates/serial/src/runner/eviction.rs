@@ -78,8 +78,7 @@ impl Eviction {
     }
 
     pub(super) fn next_timer(&self, now: Mono) -> Option<Mono> {
-        let surveys = self.size.survey().into_iter().chain(self.candidates.survey());
-        surveys.map(|it| it.retry_at).filter(|at| *at > now).min()
+        self.candidates.survey().map(|it| it.retry_at).filter(|at| *at > now)
     }
 
     /// Whether one of its scans waits for the access `ticket`.
@@ -126,13 +125,13 @@ impl Eviction {
 
     /// `run` has committed `writes`.
     pub(super) fn on_committed(&mut self, run: &Run, writes: &States) {
-        if self.policy == Evict::None {
-            return;
+        if run.purpose == Purpose::Flush {
+            *self = Eviction::default();
+        } else if self.policy != Evict::None {
+            self.size.on_committed(run.growth(), writes);
+            self.candidates.on_written(writes, self.policy);
+            self.candidates.shorten(run.wall_ms);
         }
-        let flushed = || self.size.used().map(|size| size.map(|used| -used));
-        self.size.add(if run.purpose == Purpose::Flush { flushed() } else { run.growth() });
-        self.candidates.on_written(writes, self.policy);
-        self.candidates.shorten(run.wall_ms);
     }
 
     /// `run` has ended, and is known to be right.

@@ -7,8 +7,10 @@
 //! An eviction can't be undone, so the two directions differ. The size falls as soon as most nodes report less. It rises only if all
 //! report more, and as far as a count of the keys at `QUORUM` confirms that, because each node may have missed other deletions.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_commands::{Size, Sizes};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Mono, PARTITIONS, mutant};
@@ -17,13 +19,15 @@ use quorate_wire::Evict;
 use super::eviction::Fullness;
 use super::host::Tickets;
 use super::key_scan::Survey;
-use super::view::View;
+use super::view::{States, View};
 use super::{Context, RunnerEffect};
 
 /// A figure is compared with the estimates of at least this time, and at most twice as long. Counts are this far apart.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Evictions begin when less than the first share of the limit is free, and end at the second.
 const FREE_PERCENT: [i64; 2] = [10, 11];
+/// Far from the limit, a rise by this share of it is not worth a count.
+const UNCHECKED_PERCENT_MAX: i64 = 5;
 /// A count ends after so many keys. It then refutes a size that is 7 % too large.
 const COUNTED_KEYS: usize = 4_096;
 
@@ -68,13 +72,28 @@ pub(super) struct KnownSize {
     limit: Size,
     /// Writes wait above this. It exceeds the limit after that was lowered, so that they go on while the size falls.
     allowed: Size,
-    /// The count under way, and the keys that only the journal had when it began.
-    count: Option<(Survey, usize)>,
+    count: Option<Count>,
     next_count: Mono,
 }
 
+/// A count of the keys that is under way.
+#[derive(Debug)]
+struct Count {
+    survey: Survey,
+    scanned: Vec<Bytes>,
+    /// The keys whose last state the scan may not see, each with whether it has a value.
+    written: BTreeMap<Bytes, bool>,
+}
+
+impl Count {
+    fn on_written(&mut self, writes: &States) {
+        let keys = writes.iter().filter(|(key, _)| !key.starts_with(&RESERVED_KEY_PREFIX));
+        self.written.extend(keys.map(|(key, state)| (Bytes::copy_from_slice(key), state.value.is_some())));
+    }
+}
+
 impl KnownSize {
-    /// Takes the latest figures of the nodes, and checks those that would lead to evictions.
+    /// Takes the latest figures of the nodes, and checks a rise.
     pub(super) fn poll(
         &mut self,
         cx: &Context,
@@ -84,19 +103,30 @@ impl KnownSize {
     ) {
         self.follow(cx.now.mono, fullness);
         let has_rise = self.estimates.as_flattened().iter().any(|it| it.rise > 0);
-        let is_near = (0..2).any(|at| self.estimates[0][at].reported() > self.marks(at)[0]);
-        if has_rise && is_near && self.next_count <= cx.now.mono {
-            self.count.get_or_insert_with(|| (Survey::new(cx), unstored_keys(view)));
+        let matters = |at: usize| {
+            let estimate = &self.estimates[0][at];
+            estimate.reported() > self.marks(at)[0]
+                || estimate.rise > self.limit[at] * UNCHECKED_PERCENT_MAX / 100
+        };
+        if has_rise && (0..2).any(matters) && self.next_count <= cx.now.mono && self.count.is_none() {
+            let count = Count { survey: Survey::new(cx), scanned: Vec::new(), written: BTreeMap::new() };
+            self.count.insert(count).on_written(&view.unstored);
+            self.next_count = cx.now.mono + PERIOD;
         }
-        while let Some((survey, unstored)) = &mut self.count
+        while let Some(Count { survey, scanned, written }) = &mut self.count
             && let Some(page) = survey.next_page(cx, tickets, out)
         {
+            scanned.extend(page.entries.into_iter().map(|(key, _)| key));
             if page.next.is_none() && (survey.keys >= COUNTED_KEYS || survey.partitions == PARTITIONS) {
-                let (found, unstored) = ([survey.keys, survey.partitions], *unstored + unstored_keys(view));
-                self.on_counted(found, unstored);
-                (self.count, self.next_count) = (None, cx.now.mono + PERIOD);
+                let found =
+                    [scanned.iter().filter(|key| !written.contains_key(*key)).count(), survey.partitions];
+                let written = written.values().filter(|has_value| **has_value).count();
+                self.count = None;
+                self.on_counted(found, written);
             }
         }
+        // A scan that fails could go on for long, and the writes meanwhile would take ever more memory.
+        self.count.take_if(|count| count.survey.retry_at > cx.now.mono);
     }
 
     fn follow(&mut self, now: Mono, fullness: &Fullness) {
@@ -115,9 +145,9 @@ impl KnownSize {
         self.allowed = [0, 1].map(|at| self.allowed[at].min(self.used()[0][at]).max(self.limit[at]));
     }
 
-    /// A scan has found `keys` in so many `partitions`. It may have missed the `unstored` ones.
-    fn on_counted(&mut self, [keys, partitions]: [usize; 2], unstored: usize) {
-        let of_ring = |keys: f64| keys * PARTITIONS as f64 / partitions as f64 + unstored as f64;
+    /// A scan has found `keys` in so many `partitions`. So many others were `written` just before or meanwhile.
+    fn on_counted(&mut self, [keys, partitions]: [usize; 2], written: usize) {
+        let of_ring = |keys: f64| keys * PARTITIONS as f64 / partitions as f64 + written as f64;
         // A hash spreads the keys, so a part of the ring is hardly ever four standard deviations below the mean.
         let most = if partitions == PARTITIONS { keys as f64 } else { ((keys as f64).sqrt() + 2.0).powi(2) };
         let reported = self.estimates[0][1].reported() as f64;
@@ -131,15 +161,15 @@ impl KnownSize {
     }
 
     pub(super) fn survey(&self) -> Option<&Survey> {
-        self.count.as_ref().map(|(survey, _)| survey)
+        self.count.as_ref().map(|count| &count.survey)
     }
 
     pub(super) fn survey_mut(&mut self) -> Option<&mut Survey> {
-        self.count.as_mut().map(|(survey, _)| survey)
+        self.count.as_mut().map(|count| &mut count.survey)
     }
 
-    /// Counts a commit.
-    pub(super) fn add(&mut self, growth: Sizes) {
+    pub(super) fn on_committed(&mut self, growth: Sizes, writes: &States) {
+        self.count.iter_mut().for_each(|count| count.on_written(writes));
         for (estimate, growth) in self.estimates.as_flattened_mut().iter_mut().zip(growth.as_flattened()) {
             estimate.add(*growth);
         }
@@ -187,12 +217,6 @@ impl KnownSize {
     }
 }
 
-/// The keys with values that the records may lack.
-fn unstored_keys(view: &View) -> usize {
-    let values = view.unstored.iter().filter(|(_, state)| state.value.is_some());
-    values.filter(|(key, _)| !key.starts_with(&RESERVED_KEY_PREFIX)).count()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,7 +235,7 @@ mod tests {
     fn of_keys(keys: i64, expiring: i64) -> KnownSize {
         let mut size = KnownSize::default();
         report(&mut size, 0, 0, 0);
-        size.add(size_of(keys, expiring));
+        size.on_committed(size_of(keys, expiring), &States::default());
         size
     }
 
@@ -223,7 +247,7 @@ mod tests {
             size.on_counted([950, PARTITIONS], 0);
             assert_eq!((size.excess(Evict::All), size.is_full()), ([0, 60], false), "at {ms} ms");
         }
-        size.add(size_of(51, 0));
+        size.on_committed(size_of(51, 0), &States::default());
         assert!(size.is_full());
     }
 
@@ -264,7 +288,7 @@ mod tests {
         report(&mut size, 0, 5_000, 5_000);
         size.on_counted([5_000, PARTITIONS], 0);
         let is_full_after = |growth| {
-            size.add(size_of(growth, 0));
+            size.on_committed(size_of(growth, 0), &States::default());
             report(&mut size, 0, 5_000, 5_000);
             size.is_full()
         };

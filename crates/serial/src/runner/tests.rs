@@ -1,3 +1,4 @@
+mod evictions;
 mod summaries;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -23,6 +24,7 @@ struct Records {
     committed_bytes: usize,
     put_bytes: usize,
     reads: usize,
+    scans: usize,
 }
 
 impl Records {
@@ -67,6 +69,7 @@ impl Records {
             }
             // All keys are in the first partition.
             Access::Scan(scan) => {
+                self.scans += 1;
                 let is_first = matches!(*scan, RequestBody::Scan { partition: PartitionId(0), .. });
                 let entry = |(key, state): (&Bytes, &Stored)| {
                     Some((
@@ -100,6 +103,7 @@ struct Host {
     page_bytes: usize,
     notifications: quorate_wire::Notifications,
     events: Vec<String>,
+    fullness: Option<Fullness>,
 }
 
 impl Host {
@@ -120,6 +124,7 @@ impl Host {
             page_bytes: 1_024,
             notifications: quorate_wire::Notifications::default(),
             events: Vec::new(),
+            fullness: None,
         }
     }
 
@@ -158,7 +163,7 @@ impl Host {
             are_all_upgraded: self.are_all_upgraded,
             notifications: self.notifications,
             shortage: None,
-            fullness: None,
+            fullness: self.fullness,
             own_store: None,
             environment: &mut Environment::default(),
             stamp: &mut |above| Ok(Some(Timestamp(above.0 + u64::from(self.node.0)))),

@@ -94,7 +94,8 @@ impl Datacenters {
             spec.options.ordered = kinds.is_ordered(space);
             spec.options.default_ttl = kinds.default_ttl(space);
             if kind.is_serial() && kinds.evicts {
-                (spec.options.evict, spec.options.keys_max) = (quorate_wire::Evict::Expiring, 100);
+                (spec.options.evict, spec.options.keys_max) =
+                    (quorate_wire::Evict::Expiring, kinds.keys_max.unwrap_or(100));
             }
             if kind.is_notifying() {
                 spec.options.notify_keyspace_events = "EA".parse().expect("the flags are valid");

@@ -51,6 +51,7 @@ use super::replica::Replicas;
 use super::tasks::ShardId;
 use conversions::Converted;
 use journals::Journals;
+pub(crate) use journals::Written;
 use logged::Logged;
 use promises::Promises;
 use purged::Purged;

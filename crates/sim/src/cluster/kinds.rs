@@ -68,9 +68,12 @@ pub struct Kinds {
     /// The keyspaces that have a default time to live of a day.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) default_ttl: BTreeSet<String>,
-    /// Whether the serial keyspace has a quota of 100 keys, and evicts those with an expiry.
+    /// Whether the serial keyspace has a quota of keys, and evicts those with an expiry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) evicts: bool,
+    /// That quota at first; `None`: 100 keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) keys_max: Option<u64>,
     #[serde(flatten)]
     pub(crate) by_name: BTreeMap<String, KeyspaceKind>,
 }

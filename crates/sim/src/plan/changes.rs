@@ -61,6 +61,8 @@ pub enum Change {
         space: usize,
         ordered: bool,
     },
+    /// Sets the quota of keys of the keyspace with this index.
+    Quota { space: usize, keys_max: u64 },
     /// Changes the copies of a keyspace in the named data centres, or its home, which may be `none`.
     Place {
         #[serde(default)]
@@ -104,6 +106,7 @@ impl Change {
             | Change::PurgeByMajority { .. }
             | Change::Serial { .. }
             | Change::Order { .. }
+            | Change::Quota { .. }
             | Change::Place { .. }
             | Change::Create { .. }
             | Change::Drop
@@ -149,6 +152,7 @@ impl Change {
             Change::PurgeByMajority { space } => alter(space, &|edit| edit.purge_by_majority = Some(true)),
             Change::Serial { space } => alter(space, &|edit| edit.serial = Some(true)),
             Change::Order { space, ordered } => alter(space, &|edit| edit.ordered = Some(ordered)),
+            Change::Quota { space, keys_max } => alter(space, &|edit| edit.keys_max = Some(keys_max)),
             Change::Place { space, ref copies, ref home } => alter(space, &|edit| {
                 edit.copies = Copies(copies.iter().map(|(name, count)| (present(name), *count)).collect());
                 edit.home = home.as_deref().map(present);

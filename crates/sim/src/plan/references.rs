@@ -119,6 +119,7 @@ impl EarlierRequests {
                     Change::Alter { space, .. }
                     | Change::Place { space, .. }
                     | Change::PurgeByMajority { space }
+                    | Change::Quota { space, .. }
                     | Change::Order { space, .. },
                 ..
             } if *space >= cluster.keyspaces.len() => {

@@ -5,9 +5,10 @@ use std::fmt;
 use quorate_types::BucketId;
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Fault, Plan, Step};
+use super::{Action, Change, Fault, Plan, Restart, Step};
 use crate::clocks::ClockError;
 use crate::cluster::{KeyspaceKind, KeyspaceSpec, Tuning, node_id};
+use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
 /// A command may wait for the commit before its own. Each takes a round trip to the runner, one for reads, and two for its phases.
@@ -111,6 +112,8 @@ pub enum SerialKind {
     Pairs,
     /// Writes of new keys with an expiry, and others that write one of the older ones again without it.
     Evictable,
+    /// Writes of 900 keys without an expiry.
+    Permanent,
 }
 
 impl SerialClients {
@@ -251,6 +254,29 @@ pub(super) fn eviction(_: &mut Stream, plan: &mut Plan) {
     plan.kinds.evicts = true;
     plan.steps.retain(|step| !matches!(&step.act, Action::Serial(it) if it.what == [SerialKind::Pairs]));
     plan.add_serial_clients(0, SerialClients::new(30, vec![SerialKind::Evictable]));
+}
+
+/// In half of the plans, the quota is lowered while a replica of the journal is away. Its copy is then too large when it returns.
+pub(super) fn lowered_quota(draw: &mut Stream, plan: &mut Plan) {
+    let Some(space) = plan.serial_space().filter(|_| draw.one_in(2)) else { return };
+    plan.kinds.keys_max = Some(1_000);
+    plan.add_serial_clients(0, SerialClients::new(30, vec![SerialKind::Evictable]));
+    let (node, at_ms, ms) = (pick(draw, &plan.journal_replicas()), plan.run_ms / 2, 500 + draw.below(2_500));
+    let back = Restart { after_ms: ms, ..Restart::default() };
+    let cut = Fault::Cut { ways: Cut::Sides { side: vec![node] }, ms, flap_ms: 0 };
+    plan.add_fault(
+        at_ms,
+        [Fault::Kill { node, back }, Fault::Pause { node, ms }, cut][draw.below(3) as usize].clone(),
+    );
+    plan.add_change(draw, at_ms + 1, Change::Quota { space, keys_max: 100 });
+}
+
+/// In a third of the other plans, keys without an expiry fill the keyspace so far that evictions can't reach their target.
+pub(super) fn permanent_keys(draw: &mut Stream, plan: &mut Plan) {
+    if plan.kinds.keys_max.is_none() && draw.one_in(3) {
+        plan.kinds.keys_max = Some(1_000);
+        plan.add_serial_clients(0, SerialClients::new(50, vec![SerialKind::Permanent]));
+    }
 }
 
 /// In half of the plans all clocks differ. In an eighth, all are far ahead for a while.

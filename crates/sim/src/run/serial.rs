@@ -151,10 +151,15 @@ impl Serial {
                 self.pair_reads.insert((at, by), read_of_pair(draw, self.requests.next_id()));
             }
             for _ in 0..if kind == SerialKind::Bursts { BURST_REQUESTS } else { 1 } {
-                let program = if kind == SerialKind::Evictable {
-                    Program::of([evictions::draw_command(draw, &self.requests.operations)])
-                } else {
-                    draw_program(draw, kind, self.requests.next_id())
+                let program = match kind {
+                    SerialKind::Evictable => {
+                        Program::of([evictions::draw_command(draw, &self.requests.operations)])
+                    }
+                    SerialKind::Permanent => match evictions::next_filling(&self.requests.operations) {
+                        Some(command) => Program::of([command]),
+                        None => break,
+                    },
+                    _ => draw_program(draw, kind, self.requests.next_id()),
                 };
                 let program = Program { expect: clients.expect, ..program };
                 let disconnects = kind == SerialKind::Blocking && draw.one_in(2);

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use quorate_node::Topology;
 use quorate_serial::{Journal, journal_key};
 use quorate_store::log::LogEntry;
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{
     BucketId, Consistency, KeyspaceId, Mono, NodeId, RecordRef, Timestamp, Version, value_hash,
 };
@@ -34,6 +35,8 @@ pub(crate) struct Journals {
     newest: Option<(Version, Journal)>,
     /// The version and the hash of each value of a key that may be committed.
     committed: BTreeMap<Bytes, BTreeSet<(Version, Option<u64>)>>,
+    /// What each commit that may have succeeded has done to the keys of clients, by its timestamp.
+    commits: BTreeMap<Timestamp, BTreeMap<Bytes, Written>>,
     /// The timestamps of all committed flushes.
     flushes: BTreeSet<Timestamp>,
     /// The nodes whose disks have gone back to an older state, or were lost.
@@ -51,6 +54,14 @@ pub(crate) struct Journals {
     notifications: Vec<(Mono, KeyEvent)>,
 }
 
+/// The state that a commit gives to a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Written {
+    Deleted,
+    Expiring,
+    Permanent,
+}
+
 struct Proposed {
     journal: Option<Journal>,
     /// With the incarnation of each.
@@ -65,6 +76,15 @@ impl Journals {
     /// All keys that were ever written.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
         self.committed.keys()
+    }
+
+    pub fn commits(&self) -> &BTreeMap<Timestamp, BTreeMap<Bytes, Written>> {
+        &self.commits
+    }
+
+    /// Whether a flush has followed the commit `earlier`, and preceded the commit `later`.
+    pub fn has_flushed_between(&self, earlier: Timestamp, later: Timestamp) -> bool {
+        self.flushes.range(earlier..later).next().is_some()
     }
 
     pub fn requests(&self) -> &BTreeMap<(Timestamp, usize), (usize, Mono)> {
@@ -205,6 +225,13 @@ impl Journals {
                 .entry(key.clone())
                 .or_default()
                 .insert((written, write.value.as_deref().map(value_hash)));
+            let state = match (&write.value, write.expires_at_ms) {
+                _ if key.starts_with(&RESERVED_KEY_PREFIX) => continue,
+                (None, _) => Written::Deleted,
+                (_, Some(_)) => Written::Expiring,
+                (_, None) => Written::Permanent,
+            };
+            self.commits.entry(written.timestamp).or_default().insert(key.clone(), state);
         }
         let is_kept = |node| {
             let replica = &cx.replicas[cx.replicas.number_of(node)];

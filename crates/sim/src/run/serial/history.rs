@@ -19,7 +19,7 @@ use std::time::Duration;
 use quorate_types::{Mono, Timestamp, Version};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::evictions::SET_PAGE;
+use super::evictions::is_on_pages;
 use super::expiries::is_on_pair;
 use super::model::Model;
 use super::workload::{ORDER, Program};
@@ -74,7 +74,7 @@ impl Operation {
         let watched = watched.iter().chain(kept).map(|(command, reply)| (command, Some(reply)));
         let own = commands.iter().enumerate().map(|(at, command)| (command, replies.get(at)));
         for (command, reply) in
-            watched.chain(own).filter(|(command, _)| !is_on_pair(command) && !command.starts_with(SET_PAGE))
+            watched.chain(own).filter(|(command, _)| !is_on_pair(command) && !is_on_pages(command))
         {
             let (expected, if_expired) = model.run(command);
             if let Some(reply) = reply.filter(|it| **it != expected && Some(*it) != if_expired.as_ref()) {

@@ -277,7 +277,9 @@ pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Prog
         // It scans all partitions, which takes long.
         SerialKind::Scripts if draw.one_in(20) => format!("{SORTED_KEYS} s*"),
         SerialKind::Scripts => format!("{} {list}", pick(draw, &[ROUTE, ROUTE, ROUTE_AND_ABORT])),
-        SerialKind::Evictable => unreachable!("its commands depend on the earlier ones"),
+        SerialKind::Evictable | SerialKind::Permanent => {
+            unreachable!("their commands depend on the earlier ones")
+        }
         SerialKind::Pairs => format!("{WRITE_PAIR} pair-{id} {PAIR_TTL_MS}"),
         SerialKind::Backups => format!("KV.SETTLE {}", pick(draw, &[0, 30, 300])),
         SerialKind::Sets => set_command(draw),

@@ -43,6 +43,11 @@ pub fn delays() -> Message {
     })))
 }
 
+pub fn expiring() -> Message {
+    let part = QuotaPart { keyspace: super::KS, mark: None, bytes: 300, keys: 2, partitions: 7 };
+    Message::Peer(PeerMessage::Expiring(vec![part]))
+}
+
 pub fn quotas_and_clients() -> Vec<Message> {
     let client = ClientKey { user: "u".into(), host: "h".into(), protocol: "resp".into(), name: "n".into() };
     vec![
