@@ -225,7 +225,7 @@ impl Runner {
         if self.expiry_scan.poll(cx, (&self.journal, &self.view), &mut self.tickets, out) {
             self.upkeep.free_soon();
         }
-        if self.eviction.poll(cx, (self.journal.is_own, &self.view), &mut self.tickets, out) {
+        if self.eviction.poll(cx, (&self.journal, &self.view), &mut self.tickets, out) {
             self.upkeep.free_soon();
         }
         match std::mem::take(&mut self.phase) {

@@ -15,6 +15,7 @@ use quorate_wire::{Evict, WorkResult};
 
 use super::candidates::Candidates;
 use super::host::Tickets;
+use super::last_journal::LastJournal;
 use super::run::{Purpose, Run};
 use super::size::KnownSize;
 use super::view::{States, View};
@@ -56,18 +57,18 @@ impl Eviction {
     pub(super) fn poll(
         &mut self,
         cx: &Context,
-        (is_own, view): (bool, &View),
+        (journal, view): (&LastJournal, &View),
         tickets: &mut Tickets,
         out: &mut Vec<RunnerEffect>,
     ) -> bool {
         // After the commits of another runner, this one knows neither the size nor the candidates.
-        let fullness = cx.fullness.as_ref().filter(|_| is_own);
+        let fullness = cx.fullness.as_ref().filter(|_| journal.is_own);
         let policy = fullness.map_or(Evict::None, |it| it.policy);
         if policy != self.policy {
             *self = Eviction { policy, advanced: cx.now.mono, ..Eviction::default() };
         }
         let Some(fullness) = fullness else { return false };
-        self.size.poll(cx, (fullness, view), tickets, out);
+        self.size.poll(cx, (fullness, view, journal.header.times.flushed), tickets, out);
         if self.size.is_near_limit() {
             self.candidates.poll(cx, (policy, view), tickets, out);
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{Size, Sizes};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{Mono, PARTITIONS, mutant};
+use quorate_types::{Mono, PARTITIONS, Timestamp, mutant};
 use quorate_wire::Evict;
 
 use super::eviction::Fullness;
@@ -97,7 +97,7 @@ impl KnownSize {
     pub(super) fn poll(
         &mut self,
         cx: &Context,
-        (fullness, view): (&Fullness, &View),
+        (fullness, view, flushed): (&Fullness, &View, Timestamp),
         tickets: &mut Tickets,
         out: &mut Vec<RunnerEffect>,
     ) {
@@ -116,7 +116,9 @@ impl KnownSize {
         while let Some(Count { survey, scanned, written }) = &mut self.count
             && let Some(page) = survey.next_page(cx, tickets, out)
         {
-            scanned.extend(page.entries.into_iter().map(|(key, _)| key));
+            // The replicas may not have applied the last flush yet.
+            let records = page.entries.into_iter().filter(|(_, record)| record.version.timestamp > flushed);
+            scanned.extend(records.map(|(key, _)| key));
             if page.next.is_none() && (survey.keys >= COUNTED_KEYS || survey.partitions == PARTITIONS) {
                 let found =
                     [scanned.iter().filter(|key| !written.contains_key(*key)).count(), survey.partitions];

@@ -115,7 +115,7 @@ stages! {
     "clients beside jobs" [Backlog] call!(backlogs::clients),
     "eviction" [Eviction] call!(serial::eviction),
     "lowered quota" [Eviction Faults] call!(serial::lowered_quota),
-    "permanent keys" [Eviction !Backlog] call!(serial::permanent_keys),
+    "permanent keys" [Eviction !Backlog !Datacenters] call!(serial::permanent_keys),
     "clocks of a serial keyspace" [Serial Faults] call!(serial::clocks),
     "checkpoints and purges for watchers" [Watchers] call!(watches::checkpoints_and_purges),
     "watched writes" [Watchers Ordinary] call!(watches::writes),

@@ -14,7 +14,7 @@ use super::history::{Operation, Outcome};
 use super::notifications::time_of_effect;
 use super::records::Records;
 use crate::cluster::Written;
-use crate::plan::SerialKind;
+use crate::plan::{Action, Fault, SerialKind};
 use crate::random::Stream;
 use crate::run::context::Context;
 use crate::run::losses::Losses;
@@ -58,6 +58,7 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
     check_kept_keys(cx, operations);
     // The memory for keys is a further limit, a lost disk can bring evicted keys back, and such a flush looks like an eviction.
     let is_excused = cx.plan.storage.full_memory.is_some()
+        || cx.plan.steps.iter().any(|step| matches!(step.act, Action::Fault(Fault::MemoryFull { .. })))
         || !Losses::of_cluster(cx).is_empty()
         || cx.plan.has_serial_clients(&[SerialKind::FlushingTransactions]);
     if cx.plan.kinds.evicts && !is_excused {
