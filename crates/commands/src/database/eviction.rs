@@ -10,6 +10,9 @@ use super::due::{FREED_PAGES_MAX, JOURNAL_BYTES_PER_PAGE};
 use crate::records::{Conditions, Need, Stored, Summary};
 use crate::tree::Inner;
 
+/// The time until the figures of the nodes have told a runner that a key has expired.
+const EXPIRED_COUNTS_FOR_MS: u64 = 3_000;
+
 /// Bytes and keys as quotas count them, or a change of both.
 pub type Size = [i64; 2];
 /// The [`Size`] of all records, and that of those which expire. The records of a large collection never do.
@@ -89,10 +92,11 @@ impl Database {
         growth
     }
 
-    /// What a record counts for the quota of bytes.
+    /// What a record counts for the quota of bytes. A key that has just expired still counts, so a write in its place adds nothing.
     fn stored_bytes(&self, name: &[u8], record: Summary<'_>) -> i64 {
-        let has_expired =
-            record.record_expires_at_ms().is_some_and(|at_ms| at_ms <= self.run.conditions.wall_ms);
+        let has_expired = record
+            .record_expires_at_ms()
+            .is_some_and(|at_ms| at_ms.saturating_add(EXPIRED_COUNTS_FOR_MS) <= self.run.conditions.wall_ms);
         record.value_bytes().filter(|_| !has_expired).map_or(0, |bytes| signed(name.len() + bytes))
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{PARTITIONS, Version};
+use quorate_types::{PARTITIONS, Version, mutant};
 use quorate_wire::Evict;
 
 use super::host::Tickets;
@@ -118,6 +118,7 @@ impl Candidates {
 
     pub(super) fn on_written(&mut self, writes: &States, policy: Evict) {
         for (key, state) in writes.iter().filter(|(key, _)| !key.starts_with(&RESERVED_KEY_PREFIX)) {
+            mutant!(forgetting::NewerWriteEvicted if state.value.is_some() && self.versions.contains_key(key) => continue);
             self.forget(key);
             let expires_at_ms = state.summary().expires_at_ms();
             let is_wanted =

@@ -69,6 +69,8 @@ pub(super) struct KnownSize {
     /// In the order of [`Sizes`].
     estimates: [[Estimate; 2]; 2],
     period_ends: Mono,
+    /// What most nodes report of the records that don't expire.
+    likely_permanent: Size,
     limit: Size,
     /// Writes wait above this. It exceeds the limit after that was lowered, so that they go on while the size falls.
     allowed: Size,
@@ -143,6 +145,7 @@ impl KnownSize {
             }
             estimate.follow(*least, *likely);
         }
+        self.likely_permanent = [0, 1].map(|at| fullness.likely[0][at] - fullness.likely[1][at]);
         self.limit = fullness.limit;
         self.allowed = [0, 1].map(|at| self.allowed[at].min(self.used()[0][at]).max(self.limit[at]));
     }
@@ -205,7 +208,10 @@ impl KnownSize {
 
     fn can_reach_target(&self, policy: Evict, at: usize) -> bool {
         mutant!(forgetting::EvictsInVain => return true);
-        policy != Evict::Expiring || self.used()[1][at].max(0) >= self.above_target(at)
+        let [all, expiring] = self.used();
+        // The known size errs on the low side, which must not make the target seem nearer.
+        let permanent = (all[at] - expiring[at]).max(self.likely_permanent[at]);
+        policy != Evict::Expiring || self.above_target(at) == 0 || permanent <= self.marks(at)[1]
     }
 
     fn above_target(&self, at: usize) -> i64 {
