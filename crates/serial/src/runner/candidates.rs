@@ -31,9 +31,9 @@ enum Extent {
     /// The oldest of the last sample.
     #[default]
     Oldest,
-    /// Those that were found or written since the sample began, less those that runs have `taken`. It may have missed some if its
-    /// scan has read ahead before that.
-    Sample { taken: usize, may_have_missed: bool },
+    /// Those that the scan has `found` since the sample began, less those that runs have `taken`. It `follows_writes` if it also has
+    /// all that were written since the scan began, so that none is missing once that has gone round the ring.
+    Sample { found: usize, taken: usize, follows_writes: bool },
     /// All that may be evicted. Above `len_max`, the expired ones are dropped.
     All { len_max: usize },
 }
@@ -62,27 +62,29 @@ impl Candidates {
         }
         loop {
             if self.extent == Extent::Oldest && self.by_age.is_empty() {
-                self.extent = Extent::Sample { taken: 0, may_have_missed: self.survey.is_some() };
+                self.extent = Extent::Sample { found: 0, taken: 0, follows_writes: self.survey.is_none() };
                 self.survey.get_or_insert_with(|| Survey::new(cx)).restart_counts();
                 self.on_written(&view.unstored, policy);
             }
-            let (Extent::Sample { .. }, Some(survey)) = (self.extent, &mut self.survey) else { return };
-            let Some(page) = survey.next_page(cx, tickets, out) else { return };
-            let (passed, is_whole) = (survey.keys, survey.partitions == PARTITIONS);
-            for (key, record) in &page.entries {
-                if policy.takes(record.expiry.at_ms) && view.unstored_state(key).is_none() {
-                    self.insert(key, record.version, record.expiry.at_ms);
-                }
-            }
-            match self.extent {
-                Extent::Sample { taken, .. } if self.by_age.len() + taken >= sparse_max(passed) => {
-                    self.keep_oldest(taken)
-                }
-                Extent::Sample { may_have_missed: true, .. } if is_whole => *self = Candidates::default(),
-                _ if is_whole => {
-                    (self.extent, self.survey) = (Extent::All { len_max: 2 * sparse_max(passed) }, None)
-                }
-                _ => {}
+            let (Extent::Sample { found, follows_writes, .. }, Some(survey)) =
+                (&mut self.extent, &mut self.survey)
+            else {
+                return;
+            };
+            let Some(mut page) = survey.next_page(cx, tickets, out) else { return };
+            page.entries
+                .retain(|(key, it)| policy.takes(it.expiry.at_ms) && view.unstored_state(key).is_none());
+            *found += page.entries.len();
+            let (is_dense, len_max) = (*found >= sparse_max(survey.keys), 2 * sparse_max(survey.keys));
+            let (is_whole, follows_writes) = (survey.partitions == PARTITIONS, *follows_writes);
+            page.entries
+                .iter()
+                .for_each(|(key, record)| self.insert(key, record.version, record.expiry.at_ms));
+            self.survey.take_if(|_| is_whole);
+            if is_whole && follows_writes {
+                self.extent = Extent::All { len_max };
+            } else if is_whole || is_dense {
+                self.keep_oldest(self.oldest_of_sample());
             }
         }
     }
@@ -97,9 +99,10 @@ impl Candidates {
 
     /// How many may be evicted now. A long sample gives its oldest before it ends.
     pub(super) fn available(&self) -> usize {
-        let Extent::Sample { taken, .. } = self.extent else { return self.by_age.len() };
-        let is_long = self.survey.as_ref().is_some_and(|it| it.keys >= SPARSE_ONE_IN * SAMPLE_KEYS);
-        if is_long { self.count_oldest(taken) } else { 0 }
+        match (self.extent, &self.survey) {
+            (Extent::Sample { .. }, Some(survey)) if survey.keys < SPARSE_ONE_IN * SAMPLE_KEYS => 0,
+            _ => self.oldest_of_sample(),
+        }
     }
 
     /// Whether the keyspace has no key that may be evicted.
@@ -117,28 +120,34 @@ impl Candidates {
     }
 
     pub(super) fn on_written(&mut self, writes: &States, policy: Evict) {
+        let follows_writes =
+            matches!(self.extent, Extent::All { .. } | Extent::Sample { follows_writes: true, .. });
         for (key, state) in writes.iter().filter(|(key, _)| !key.starts_with(&RESERVED_KEY_PREFIX)) {
             mutant!(forgetting::NewerWriteEvicted if state.value.is_some() && self.versions.contains_key(key) => continue);
             self.forget(key);
             let expires_at_ms = state.summary().expires_at_ms();
-            let is_wanted =
-                self.extent != Extent::Oldest && state.value.is_some() && policy.takes(expires_at_ms);
+            let is_wanted = follows_writes && state.value.is_some() && policy.takes(expires_at_ms);
             if let Some(version) = state.version.filter(|_| is_wanted) {
                 self.insert(key, version, expires_at_ms);
             }
         }
     }
 
-    /// Bounds the memory of a list of all candidates, at a constant cost for each write.
+    /// Bounds the memory for the written keys, at a constant cost for each.
     pub(super) fn shorten(&mut self, wall_ms: u64) {
-        let Extent::All { len_max } = self.extent else { return };
-        if self.by_age.len() > len_max {
-            for ((_, key), _) in self.by_age.extract_if(.., |_, at_ms| has_passed(*at_ms, wall_ms)) {
-                self.versions.remove(&key);
+        match (&mut self.extent, &self.survey) {
+            (Extent::Sample { follows_writes, .. }, Some(survey)) => {
+                *follows_writes &= self.by_age.len() <= 2 * sparse_max(survey.keys);
             }
-            if self.by_age.len() > len_max * 3 / 4 {
-                self.keep_oldest(0);
+            (&mut Extent::All { len_max }, _) if self.by_age.len() > len_max => {
+                for ((_, key), _) in self.by_age.extract_if(.., |_, at_ms| has_passed(*at_ms, wall_ms)) {
+                    self.versions.remove(&key);
+                }
+                if self.by_age.len() > len_max * 3 / 4 {
+                    self.keep_oldest(self.by_age.len() / OLDEST_ONE_IN);
+                }
             }
+            _ => {}
         }
     }
 
@@ -177,13 +186,13 @@ impl Candidates {
         }
     }
 
-    /// How many are old enough to be evicted, after so many were `taken`.
-    fn count_oldest(&self, taken: usize) -> usize {
-        (self.by_age.len() + taken).div_ceil(OLDEST_ONE_IN).saturating_sub(taken)
+    /// How many are old enough to be evicted.
+    fn oldest_of_sample(&self) -> usize {
+        let Extent::Sample { found, taken, .. } = self.extent else { return self.by_age.len() };
+        found.div_ceil(OLDEST_ONE_IN).saturating_sub(taken).min(self.by_age.len())
     }
 
-    fn keep_oldest(&mut self, taken: usize) {
-        let kept = self.count_oldest(taken);
+    fn keep_oldest(&mut self, kept: usize) {
         self.by_age = std::mem::take(&mut self.by_age).into_iter().take(kept).collect();
         self.versions = self.by_age.keys().map(|(version, key)| (key.clone(), *version)).collect();
         self.extent = Extent::Oldest;
