@@ -56,7 +56,7 @@ fn locks_stay_beside_a_backlog_that_fills_most_of_the_quota_and_the_status_warns
     let (cluster, mut redis) = with_redis(1, "serial = true\nkeys_max = 1000\nevict = \"expiring\"");
     fill(&mut redis, "job", 930, "");
     fill(&mut redis, "lock", 10, ", 'EX', 1000");
-    let warning = "is near its quota, with 940 of 1,000 keys (94 %), and has too little that it may evict";
+    let warning = "is near its quota, with 940 of 1,000 keys (94 %), mostly of keys without an expiry";
     cluster.await_that("the status warns", || cluster.attempt("status").stdout.contains(warning));
     assert_eq!(number(&redis(COUNT)), 940);
     fill(&mut redis, "late", 60, "");

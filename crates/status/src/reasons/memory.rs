@@ -134,7 +134,7 @@ fn quotas(cluster: &ClusterStatus, percents: std::ops::Range<u64>, state: &str) 
     for name in cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name) {
         let cause = match cluster.has_too_little_to_evict(name) {
             Some(false) => continue,
-            Some(true) => ", and has too little that it may evict",
+            Some(true) => ", mostly of keys without an expiry or of large collections",
             None => "",
         };
         for quota in cluster.quotas(name).iter().filter(|quota| percents.contains(&quota.percent())) {
