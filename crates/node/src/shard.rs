@@ -478,7 +478,7 @@ impl Shard {
             CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
             CrossShardMessage::Serial(steps) => self.serial.on_steps(cx, replica, &mut self.requests, steps),
             CrossShardMessage::Quotas(counted, parts) => {
-                self.jobs.quotas.on_shard_report(from, counted, parts)
+                self.jobs.quotas.on_shard_report(from, counted, parts);
             }
             CrossShardMessage::SyncTime(sync) => self.jobs.slowness.on_shard_report(cx, from, sync),
             CrossShardMessage::Delays(delays) => cx.peers.set_delays(*delays),

@@ -50,7 +50,6 @@ pub(crate) struct Quotas {
     partitions: BTreeMap<KeyspaceId, (usize, usize)>,
     /// `None` while no keyspace has a quota.
     due: Option<Mono>,
-    repeat_due: Mono,
 }
 
 #[derive(Debug, Default)]
@@ -61,6 +60,7 @@ struct Reports {
     of_nodes: BTreeMap<NodeId, Vec<QuotaPart>>,
     /// What follows from those of the live nodes.
     sizes: BTreeMap<KeyspaceId, CopySize>,
+    repeat_due: Mono,
 }
 
 impl Job for Quotas {
@@ -124,13 +124,8 @@ impl Quotas {
             cx.peers.links().send_inbound(&PeerMessage::KeysThatFit(fitting), cx.out);
         }
         self.keys_that_fit.retain(|node, _| *node == cx.config.node || cx.peers.is_alive(*node));
-        let repeats = self.repeat_due <= cx.now.mono;
-        if repeats {
-            self.repeat_due = cx.now.mono + REPEAT_EVERY;
-        }
-        for (counted, own) in [(Counted::All, own), (Counted::Expiring, expiring)] {
-            self.reports[counted as usize].update(cx, replica, (counted, own), repeats);
-        }
+        self.reports[Counted::All as usize].update(cx, replica, Counted::All, own);
+        self.reports[Counted::Expiring as usize].update(cx, replica, Counted::Expiring, expiring);
         let reached =
             self.uses(topology).filter(|(spec, _, used, max)| used >= max && !spec.evicts_at_quota());
         let reached = reached
@@ -151,16 +146,13 @@ impl Quotas {
         let keys_max = fitting.map(|(_, keys)| keys.saturating_add(keys / 9)).fold(keys_max, u64::min);
         let signed = |size: [u64; 2]| size.map(|it| it.min(SIZE_MAX).cast_signed());
         let sizes = self.reports.each_ref().map(|it| it.size(spec.id));
+        let mut older = cx.peers.links().peers_without(Feature::WaitsForRoom);
         Fullness {
             policy: spec.options.evict,
             least: sizes.map(|it| signed(it.least)),
             likely: sizes.map(|it| signed(it.likely)),
             limit: signed([bytes_max, keys_max]),
-            can_writes_wait: !cx
-                .peers
-                .links()
-                .peers_without(Feature::WaitsForRoom)
-                .any(|it| cx.peers.is_alive(it)),
+            can_writes_wait: !older.any(|peer| cx.peers.is_alive(peer)),
         }
     }
 
@@ -211,20 +203,15 @@ impl Quotas {
 
 impl Reports {
     /// Takes the `own` report of this shard, passes on what has changed, and estimates the sizes again.
-    fn update(
-        &mut self,
-        cx: &mut Context,
-        replica: &LocalReplica,
-        (counted, own): (Counted, Vec<QuotaPart>),
-        repeats: bool,
-    ) {
+    fn update(&mut self, cx: &mut Context, replica: &LocalReplica, counted: Counted, own: Vec<QuotaPart>) {
         let (topology, store) = (cx.topology.current(), replica.store());
         if self.of_shards.insert(cx.config.shard, own.clone()).unwrap_or_default() != own {
             cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Quotas(counted, own)));
         }
         let of_node = sums(store, self.of_shards.values());
         let last = self.of_nodes.insert(cx.config.node, of_node.clone()).unwrap_or_default();
-        if last != of_node || repeats && !of_node.is_empty() {
+        if last != of_node || self.repeat_due <= cx.now.mono && !of_node.is_empty() {
+            self.repeat_due = cx.now.mono + REPEAT_EVERY;
             let message = if counted == Counted::All { PeerMessage::Quotas } else { PeerMessage::Expiring };
             cx.peers.links().send_inbound(&message(of_node), cx.out);
         }

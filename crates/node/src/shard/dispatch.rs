@@ -369,7 +369,7 @@ impl Shard {
             PeerMessage::KeysThatFit(counts) => self.jobs.quotas.on_keys_that_fit(peer.node, counts),
             PeerMessage::Quotas(parts) => self.jobs.quotas.on_peer_report(peer.node, Counted::All, parts),
             PeerMessage::Expiring(parts) => {
-                self.jobs.quotas.on_peer_report(peer.node, Counted::Expiring, parts)
+                self.jobs.quotas.on_peer_report(peer.node, Counted::Expiring, parts);
             }
             PeerMessage::Health(health) => cx.peers.on_health(peer.node, health),
             PeerMessage::Acks(acks) => {

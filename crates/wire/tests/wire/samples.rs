@@ -106,8 +106,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("room", room::all());
     add("health", health::all());
     add("tenants", health::quotas_and_clients());
-    add("keys_that_fit", vec![Message::Peer(PeerMessage::KeysThatFit(vec![(KS, 300)]))]);
-    add("expiring", vec![health::expiring()]);
+    add("keys_that_fit", vec![Message::Peer(PeerMessage::KeysThatFit(vec![(KS, 300)])), health::expiring()]);
     add("delays", vec![health::delays()]);
     add("broadcast", broadcast::all());
     add("list_clients", vec![broadcast::list_clients()]);
