@@ -28,7 +28,7 @@ fn hours(cluster: &Cluster, key: &str) -> Option<u64> {
 fn table(cluster: &Cluster, name: &str, keys: Range<u32>) -> String {
     let rows: Vec<_> = keys.map(|key| format!("{key:04},{}\n", "x".repeat(996))).collect();
     let text = format!("key,value\n{}", rows.concat());
-    std::fs::write(cluster.file(name), &text).unwrap();
+    std::fs::write(cluster.file(name), &text).expect("it is written");
     text
 }
 

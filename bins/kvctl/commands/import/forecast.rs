@@ -89,7 +89,7 @@ impl Forecast {
 
     /// Fails if the import would stop.
     pub(super) fn check(&self) -> Result<(), Problem> {
-        let mut errors = Vec::from_iter(self.unavailable.clone().into_iter().chain(self.shortage()));
+        let mut errors: Vec<_> = self.unavailable.clone().into_iter().chain(self.shortage()).collect();
         if let Some((capacity, spec)) = &self.known {
             errors.extend(
                 capacity.shortages(&self.need, COMPRESSED).into_iter().chain(capacity.unwritable(spec)),
