@@ -14,7 +14,7 @@ use super::bucket_reader::{BucketReader, Reading};
 use super::checkpoints::{Droppable, Truncations};
 use super::run::{Contents, Section};
 use super::runs::Runs;
-use crate::entry::{Entry, Kind};
+use crate::entry::{Entry, Kind, write_record};
 use crate::error::DiskError;
 use crate::held::Held;
 
@@ -120,7 +120,12 @@ impl Survivors {
         mut visit: impl FnMut(Entry<'_>, Fate) -> Result<(), DiskError>,
     ) -> Result<(), DiskError> {
         for entry in self.own.next_piece()? {
-            visit(entry, if self.judge.keeps(bucket, &entry)? { Fate::Kept } else { Fate::Dropped })?;
+            let is_kept = self.judge.keeps(bucket, &entry)?;
+            let rest = is_kept.then(|| without_truncated_value(&entry, bucket.marks)).flatten();
+            visit(entry, if is_kept && rest.is_none() { Fate::Kept } else { Fate::Dropped })?;
+            if let Some(bytes) = rest {
+                visit(Entry::new(entry.hashed, Kind::Pinned, &bytes, entry.checkpoint), Fate::Kept)?;
+            }
         }
         Ok(())
     }
@@ -183,8 +188,20 @@ impl Judge {
     }
 }
 
-fn is_negative(entry: &Entry<'_>, Droppable { mark, with_votes }: Droppable) -> bool {
-    let is_truncated =
-        |held: Held<'_>| held.over(if held.chain.is_empty() { mark } else { with_votes }).is_none();
-    entry.kind == Kind::Removed || (mark.is_some() && entry.held().is_some_and(is_truncated))
+fn is_negative(entry: &Entry<'_>, marks: Droppable) -> bool {
+    let is_truncated = |held| left_by(marks, held).is_none();
+    entry.kind == Kind::Removed || (marks.mark.is_some() && entry.held().is_some_and(is_truncated))
+}
+
+/// The entry that replaces one whose value is truncated, and whose expiry was changed later. Otherwise no erasure would reach that value.
+fn without_truncated_value(entry: &Entry<'_>, marks: Droppable) -> Option<Vec<u8>> {
+    let held = marks.mark.and_then(|_| entry.held()).filter(|held| held.record.value.is_some())?;
+    let left = left_by(marks, held).filter(|left| left.record.value.is_none())?;
+    let mut bytes = Vec::new();
+    write_record(&mut bytes, entry.hashed.key, left);
+    Some(bytes)
+}
+
+fn left_by(Droppable { mark, with_votes }: Droppable, held: Held<'_>) -> Option<Held<'_>> {
+    held.over(if held.chain.is_empty() { mark } else { with_votes })
 }

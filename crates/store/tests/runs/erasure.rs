@@ -2,7 +2,7 @@
 
 use quorate_store::disk::{Merger, lock_checkpoints};
 use quorate_store::internal::{ErasureStep, RunErasure};
-use quorate_types::Record;
+use quorate_types::{Expiry, Record, TruncationMark};
 
 use crate::node::*;
 
@@ -73,4 +73,22 @@ fn an_erasure_ends_under_writes_and_covers_a_merge_that_began_before_the_deletio
     });
     assert!((1..=3).all(|ms| !is_on_disk(&node, &value_of(key, ms, 100))));
     node.check_records(&mut oracle);
+}
+
+/// A cache evicts by the version of a value, although `EXPIRE` may have come later.
+#[test]
+fn a_truncated_value_is_erased_although_its_expiry_is_newer_than_the_mark() {
+    let ((mut node, mut oracle), key) = (Node::new(1), &KEYS[0]);
+    let record =
+        Record { expiry: Expiry { version: version(30), at_ms: Some(u64::MAX) }, ..value_of(key, 10, 100) };
+    node.put(&mut oracle, &KEYS[1..], 40, 100);
+    node.write(&mut oracle, &Write::Record(KEYSPACE, key.clone(), record.clone()));
+    node.checkpoint();
+    node.write(&mut oracle, &Write::Truncation(KEYSPACE, TruncationMark(version(20).timestamp)));
+    node.checkpoint();
+    assert!(is_on_disk(&node, &record));
+    erase(&mut node, |_, _| {});
+    assert!(!is_on_disk(&node, &record));
+    node.restart(1);
+    node.check(&mut oracle);
 }
