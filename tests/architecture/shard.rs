@@ -51,8 +51,11 @@ fn places_of(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_shard_is_implemented_in_three_files_and_wrapped_in_one() {
-    assert_eq!(places_of("impl Shard {"), ["released", "shard", "shard/access", "shard/dispatch"]);
+fn the_shard_is_implemented_in_four_files_and_wrapped_in_one() {
+    assert_eq!(
+        places_of("impl Shard {"),
+        ["released", "shard", "shard/access", "shard/dispatch", "shard/peer_messages"]
+    );
 }
 
 #[test]

@@ -11,6 +11,7 @@
 
 mod access;
 mod dispatch;
+mod peer_messages;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -4,18 +4,18 @@
 //! the first wrong guess keep their results, and the others run again. For example, 50 jobs are added under new keys: one
 //! round trip confirms that none of the 50 keys exists, and nothing runs twice.
 
+mod attempts;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{
-    Allowance, Announcing, Conditions, Database, Guess, Records, Sizes, Stored, is_due_key, time,
-};
-use quorate_types::internal::Limit;
+use quorate_commands::{Allowance, Announcing, Conditions, Guess, Sizes, Stored, is_due_key, time};
 use quorate_types::{NodeId, Timestamp, Version, mutant};
 use quorate_wire::{Work, WorkResult};
 
+use self::attempts::Verdict;
 use super::cache::PREFETCHED_KEYS;
 use super::expiry_scan::Found;
 use super::freeing::Freeing;
@@ -23,10 +23,10 @@ use super::inbox::Arrived;
 use super::lacking::LackingPages;
 use super::parts::{PartChange, Staging};
 use super::reads::Wanted;
-use super::step::{ATTEMPTS_MAX, Attempt, Execution, aborted, executed, too_many_runs};
+use super::step::{Attempt, Execution, aborted};
 use super::view::{View, exclusive};
 use super::{Context, RunnerEffect};
-use crate::access::{NO_ROOM, error_of_blocked};
+use crate::access::NO_ROOM;
 use crate::journal::{Expiries, Header, Times};
 
 /// A run takes no further request once its commit and its results have this many bytes, or once it has taken this long.
@@ -52,13 +52,6 @@ pub(super) enum Purpose {
     Large(Allowance),
     /// It has one step, which is no request unless it decides a large run.
     Parts(PartChange),
-}
-
-/// Whether an attempt is the result of its request.
-#[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    Stands,
-    NeedsLargeRun,
 }
 
 #[derive(Debug)]
@@ -321,101 +314,6 @@ impl Run {
             flushed: self.before.times.flushed,
             allowance: self.allowance(),
         }
-    }
-
-    fn attempt(
-        &mut self,
-        cx: &mut Context,
-        view: &Arc<View>,
-        work: Option<&Work>,
-        conditions: Conditions,
-        time_us: u64,
-    ) -> Attempt {
-        if let Some(attempt) = work.and_then(|work| Attempt::of_plain(cx, work, view, &conditions)) {
-            return attempt;
-        }
-        let Times { top, written, flushed } = self.before.times;
-        if let (None, Purpose::Parts(change)) = (work, &self.purpose) {
-            let guessed = change.lacking(self.before.parts, view).map(Guess::of_value).into_iter().collect();
-            let writes = change.writes(self.before.parts, view, conditions.version);
-            return Attempt::of(WorkResult::Settled { written, flushed }, writes, guessed);
-        }
-        let mut database = Database::new(Arc::clone(view) as Arc<dyn Records>, conditions);
-        database.announce(self.announcing);
-        database.set_time(time_us);
-        if cx.fullness.is_some() {
-            database.measure_growth();
-        }
-        if self.may_become_large(work) {
-            database.allow_large_run();
-        }
-        let result = match work {
-            Some(Work::Program(program)) => Ok(executed(database.run_program(program, cx.environment))),
-            Some(Work::Read(key)) => database.read(key).map(|outcome| WorkResult::Read(Box::new(outcome))),
-            Some(Work::Change(key, commands)) => {
-                database.run_commands(key, commands).map(|changed| WorkResult::Changed(Box::new(changed)))
-            }
-            Some(Work::Peek(keys)) => {
-                keys.iter().map(|key| database.peek(key)).collect::<Result<_, _>>().map(WorkResult::Peeked)
-            }
-            Some(Work::Flush) => Ok(WorkResult::Settled { written: self.stamp.unwrap_or(top), flushed: top }),
-            Some(_) => Ok(WorkResult::Settled { written, flushed }),
-            None => {
-                if let Purpose::Freeing(freeing) = &mut self.purpose {
-                    freeing.run(&mut database);
-                }
-                Ok(WorkResult::Settled { written, flushed })
-            }
-        };
-        let mut attempt =
-            Attempt::new(database, result.unwrap_or_else(|error| aborted(work, error)), conditions.version);
-        // A sender of release 0.4.0 would let even a new pop wait for a key of another type.
-        if !self.is_upgraded
-            && let Some(error) = error_of_blocked(&attempt.result)
-        {
-            (attempt.result_bytes, attempt.result) = (error.bytes(), error);
-        }
-        attempt
-    }
-
-    fn may_become_large(&self, work: Option<&Work>) -> bool {
-        self.is_upgraded && matches!(work, Some(Work::Program(_)))
-    }
-
-    /// Replaces an `attempt` by a failure if it has exceeded a limit, unless a large run can follow.
-    fn judge(
-        &self,
-        cx: &Context,
-        work: Option<&Work>,
-        attempt: &mut Attempt,
-        conditions: &Conditions,
-    ) -> Verdict {
-        let guessed = &attempt.guessed;
-        let mut failure = guessed.iter().find_map(|guess| self.unreadable.get(&guess.key));
-        mutant!(backlog::ReadAheadFailsRequest => failure = self.unreadable.values().next());
-        let is_small = conditions.allowance.is_none();
-        if let Some(why) = failure {
-            let lists_too_much =
-                matches!(why, WorkResult::Refused(why) if why.limit() == Some(Limit::SerialReadBytes));
-            if lists_too_much && is_small && self.may_become_large(work) {
-                return Verdict::NeedsLargeRun;
-            }
-            *attempt = Attempt::failed(why.clone());
-            return Verdict::Stands;
-        }
-        let is_last = is_small && self.attempts == (self.steps.len(), ATTEMPTS_MAX) && !guessed.is_empty();
-        if is_small && self.may_become_large(work) && (is_last || attempt.is_too_large(cx)) {
-            // No key is evicted during a large run, so it waits for room before it begins.
-            match self.result_of_growth.clone().filter(|_| work.is_some_and(Work::may_write)) {
-                Some(result) => *attempt = Attempt::failed(result),
-                None => return Verdict::NeedsLargeRun,
-            }
-        } else if is_last {
-            *attempt = Attempt::failed(too_many_runs(work));
-        } else if !matches!(self.purpose, Purpose::Parts(_)) {
-            attempt.check_limits(cx, work, conditions, self.result_of_growth.as_ref());
-        }
-        Verdict::Stands
     }
 
     /// The guessed keys were read, as far as the limits allow. Returns whether all guesses were right; otherwise it must be
