@@ -66,7 +66,7 @@ fn the_views_show_which_node_is_down_and_its_hints() {
 
 fn cluster_and_keyspaces(snapshot: &Snapshot) {
     let (n1, n3) = (snapshot.get("n1", "/cluster"), snapshot.get("n3", "/cluster"));
-    let keyspaces = json!([{ "name": "default", "n": 3, "read": "QUORUM", "write": "QUORUM" }]);
+    let keyspaces = json!([{ "name": "default", "n": 3, "read": "QUORUM", "write": "QUORUM", "evict": "none", "default_ttl": null }]);
     let expected = json!({
         "cluster": "in-process",
         "id": n3["id"],
