@@ -210,7 +210,7 @@ impl Reports {
         }
         let of_node = sums(store, self.of_shards.values());
         let last = self.of_nodes.insert(cx.config.node, of_node.clone()).unwrap_or_default();
-        if last != of_node || self.repeat_due <= cx.now.mono && !of_node.is_empty() {
+        if last != of_node || self.repeat_due <= cx.now.mono {
             self.repeat_due = cx.now.mono + REPEAT_EVERY;
             let message = if counted == Counted::All { PeerMessage::Quotas } else { PeerMessage::Expiring };
             cx.peers.links().send_inbound(&message(of_node), cx.out);

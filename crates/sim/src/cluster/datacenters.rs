@@ -93,7 +93,7 @@ impl Datacenters {
             spec.options.serial = kind.is_serial();
             spec.options.ordered = kinds.is_ordered(space);
             spec.options.default_ttl = kinds.default_ttl(space);
-            if kind.is_serial() && kinds.evicts {
+            if kind.is_serial() && kinds.evicts && space.name != super::REUSED_KEYSPACE {
                 (spec.options.evict, spec.options.keys_max) =
                     (quorate_wire::Evict::Expiring, kinds.keys_max.unwrap_or(100));
             }
