@@ -10,7 +10,7 @@ use super::due::{FREED_PAGES_MAX, JOURNAL_BYTES_PER_PAGE};
 use crate::records::{Conditions, Need, Stored, Summary};
 use crate::tree::Inner;
 
-/// The time until the figures of the nodes have told a runner that a key has expired.
+/// How long a runner counts an expired key, because the reports of the nodes lag.
 const EXPIRED_COUNTS_FOR_MS: u64 = 3_000;
 
 /// Bytes and keys as quotas count them, or a change of both.

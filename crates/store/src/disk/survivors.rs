@@ -193,7 +193,7 @@ fn is_negative(entry: &Entry<'_>, marks: Droppable) -> bool {
     entry.kind == Kind::Removed || (marks.mark.is_some() && entry.held().is_some_and(is_truncated))
 }
 
-/// The entry that replaces one whose value is truncated, and whose expiry was changed later. Otherwise no erasure would reach that value.
+/// `entry` without its value, if a mark hides that value but not its newer expiry. An erasure must remove such a value too.
 fn without_truncated_value(entry: &Entry<'_>, marks: Droppable) -> Option<Vec<u8>> {
     let held = marks.mark.and_then(|_| entry.held()).filter(|held| held.record.value.is_some())?;
     let left = left_by(marks, held).filter(|left| left.record.value.is_none())?;
