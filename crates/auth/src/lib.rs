@@ -14,8 +14,8 @@
 //! let shop = users.log_in(b"shop", b"4kq7").expect("the secret is right");
 //!
 //! let get = |keyspace| RequestBody::Get { keyspace: KeyspaceId::of_name(keyspace), key: "k".into(), level: None };
-//! assert_eq!(shop.decide(&Action::of_request(&get("cache"))), Decision::Allow);
-//! assert_eq!(shop.decide(&Action::of_request(&get("orders"))), Decision::Deny { missing: Rights::READ });
+//! assert_eq!(shop.decide(&Action::of_body(&get("cache"))), Decision::Allow);
+//! assert_eq!(shop.decide(&Action::of_body(&get("orders"))), Decision::Deny { missing: Rights::READ });
 //! # Ok::<(), quorate_auth::UsersInvalid>(())
 //! ```
 //!
@@ -32,7 +32,6 @@
 mod action;
 mod failed_logins;
 mod file;
-mod released;
 mod rights;
 mod secret;
 mod users;

@@ -20,7 +20,6 @@ mod memory;
 mod outcome;
 mod promise;
 mod reader;
-mod released;
 pub mod text;
 mod value;
 mod writer;

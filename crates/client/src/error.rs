@@ -111,14 +111,6 @@ pub enum DataState {
     Unknown,
 }
 
-/// The old name of [`DataState`].
-#[deprecated(note = "renamed to `DataState`")]
-pub type Aftermath = DataState;
-
-/// The old name of [`Failure`].
-#[deprecated(note = "renamed to `Failure`")]
-pub type Fate = Failure;
-
 /// A request failed; [`ClientError::data_state`] is the state of the data.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -275,12 +267,6 @@ impl ClientError {
             | ClientError::ChangeUndecided { .. }
             | ClientError::Nonsense { .. } => DataState::Unknown,
         }
-    }
-
-    /// The state of the data.
-    #[deprecated(note = "renamed to `data_state`")]
-    pub fn aftermath(&self) -> DataState {
-        self.data_state()
     }
 
     /// All attempts, if any.

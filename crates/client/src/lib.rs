@@ -132,8 +132,6 @@ pub use causal::Values;
 pub use client::{Client, Force, Page, PageRequest, Read, Reply, Written};
 pub use config::ClientConfig;
 pub use credentials::Credentials;
-#[expect(deprecated, reason = "aliases for programs written against release 0.1.0")]
-pub use error::{Aftermath, Fate};
 pub use error::{Attempt, ClientError, DataState, Failure, Trail};
 pub use mirror::{Mirror, MirrorStatus};
 pub use options::{Options, Receipts, Retries};

@@ -111,12 +111,6 @@
 //! - Monotonic pages: a page merges what its replicas hold and repairs nothing.
 //!
 //! Sources: Dynamo (SOSP 2007) §4–5; Attiya, Bar-Noy, Dolev (1995); riak_kv's get and put FSMs; Cassandra's read repair (CASSANDRA-10726).
-//!
-//! # Released wrappers
-//! [`Coordinator`], [`Effect`], `ClientRead`, `ClientWrite`, `UnstampedWrite` and `Attempt` at the root of this crate keep programs
-//! compiling that were written for earlier releases. They wrap only plain reads and writes, and no node uses them. The guarantees
-//! above also hold for [`Coordinator::on_tick`], [`Coordinator::next_timer`], [`Coordinator::on_topology`], [`Effect::Answer`] and
-//! [`Effect::Stamp`].
 
 #![forbid(unsafe_code)]
 
@@ -147,7 +141,6 @@ mod query;
 mod quorum;
 mod range;
 mod read;
-mod released;
 mod replicas;
 mod request;
 mod shortage;
@@ -176,9 +169,6 @@ pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use range::ClientRange;
 pub use read::direct::{DirectReader, ReadRoute};
 pub use read::watched::WatchRead;
-#[expect(deprecated, reason = "an alias for programs written against release 0.1.0")]
-pub use released::Part;
-pub use released::{Attempt, ClientRead, ClientWrite, Coordinator, Effect, UnstampedWrite};
 pub use request::{
     ClientPage, Liveness, PageHandle, PageReply, ProposeReply, ReadHandle, ReadReply, RecordPart,
     StampHandle, WriteHandle, WriteReply, WriteResult, WriteVersion,

@@ -72,7 +72,6 @@ mod range;
 mod read;
 mod recording;
 mod recovering;
-mod released;
 mod repair;
 mod reply;
 mod retry;
@@ -106,7 +105,6 @@ pub use node::{
 };
 pub use quota::{Permit, Quota};
 pub use recovering::recovering;
-pub use released::*;
 pub use token::Token;
 
 #[cfg(test)]

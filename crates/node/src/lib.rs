@@ -37,11 +37,7 @@
 //! Sources: DeCandia et al., Dynamo (SOSP 2007) §4.6 (hinted handoff); Kulkarni et al., Logical Physical Clocks
 //! (2014); Castro and Liskov (OSDI 1999) for the numbered requests of a session.
 //!
-//! # Released wrappers
-//! [`Shard`], [`Event`] and [`Effects`] at the root of this crate keep programs compiling that were written for earlier releases.
-//! No node uses them. They have only the events and effects of clients, links and the log. [`Shard::with_agreement`],
-//! [`Shard::on_event`], [`Shard::end_tick`] and [`Shard::next_timer`] call the methods of the same names.
-//!
+//! # Example
 //! ```
 //! use std::{collections::BTreeMap, sync::Arc};
 //! use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, Origin, Tag};
@@ -101,7 +97,6 @@ mod loading;
 mod number_hasher;
 mod outcome;
 mod peers;
-mod released;
 mod replica;
 mod report;
 mod requests;
@@ -127,6 +122,7 @@ pub use counters::NodeCounters;
 pub use cross_shard::{ActiveTopology, CachePart, CrossShardMessage, Recipient};
 pub use effects::{DownReason, LargeRun, LogBuffer, LogRecord, PeerChange, TopologyState};
 pub use event::{DialFailure, Direction, Drain, LinkId, LinkLoss, LinkPeer, TracedRequest};
+pub use internal::{Effects, Event, Shard};
 pub use labels::{LEVELS, Labels};
 pub use number_hasher::NumberHasher;
 pub use peers::liveness::PeerView;
@@ -136,7 +132,6 @@ pub use quorate_membership::{
 };
 #[doc(inline)]
 pub use quorate_store::internal::{HintBacklog, HintCommand};
-pub use released::{Effects, Event, Shard};
 pub use replica::headroom::{Fullness, Shortage};
 pub use replica::log_waits::LogWait;
 pub use serial::SerialReport;

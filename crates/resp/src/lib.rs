@@ -24,10 +24,7 @@
 //!
 //! Sources: the RESP specification and command reference (redis.io); recorded handshakes of client libraries.
 //!
-//! # Released wrappers
-//! [`Connection`] and [`Effects`] at the root of this crate keep programs compiling that were written for earlier releases. No node
-//! uses them. They support only the commands that need nothing but requests to the node.
-//!
+//! # Example
 //! ```
 //! use std::sync::Arc;
 //!
@@ -93,7 +90,6 @@ mod program;
 mod purges;
 mod push;
 mod range;
-mod released;
 mod rename;
 mod request_options;
 mod scan;
@@ -119,21 +115,17 @@ pub use command_stats::{CommandStats, CommandTotals};
 pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Names};
 pub use encode::{Proto, Writer};
 pub use held_messages::HeldMessages;
+pub use internal::{Connection, Effects};
 pub use limits::{Limits, Split};
 pub use notifications::publications_of;
 pub use parse::ProtocolError;
 pub use program::broadcast_of;
 pub use purges::PurgeHorizon;
 pub use push::Push;
-pub use released::{Connection, Effects};
 pub use script_cache::ScriptCache;
 pub use settings::{DatabaseSettings, DatacenterSettings, REDIS_VERSION, ServerInfo, Settings};
 pub use slow_commands::SlowCommands;
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
-
-/// The former name of [`ServerInfo`].
-#[deprecated(note = "renamed to `ServerInfo`")]
-pub type About = ServerInfo;
 
 /// The whole connection, which the server and the simulator drive. It may change with any release.
 ///

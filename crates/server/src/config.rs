@@ -70,13 +70,6 @@ use section::{Found, InvalidValue};
 
 const LIGHT_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The former name of [`ProblemKind`].
-#[deprecated(note = "renamed to `ProblemKind`")]
-pub type Wrong = ProblemKind;
-/// The former name of [`EffectiveValue`].
-#[deprecated(note = "renamed to `EffectiveValue`")]
-pub type Shown = EffectiveValue;
-
 /// A checked configuration of a cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {

@@ -62,13 +62,10 @@ use crate::kernel::{Kernel, TraceEvent};
 use crate::observe::{Change, MessageEvent};
 use crate::plan::Plan;
 use crate::random::Streams;
-#[doc(hidden)]
-pub use crate::released::cluster::*;
 pub use capacity::Capacity;
 use changes::Changes;
 pub(crate) use client::put_body;
 pub use client::{ClientResponse, WriteResult};
-pub(crate) use control::SESSION;
 pub use datacenters::Datacenters;
 pub use disks::DiskImage;
 pub(crate) use disks::{files, is_run};

@@ -82,11 +82,6 @@ impl<W: Write> Observer for EventWriter<W> {
         true
     }
 
-    #[allow(deprecated, reason = "an observer of 0.1.0 passes its events on by this")]
-    fn see(&mut self, at_ns: u64, sight: crate::observe::Sight<'_>) {
-        self.on_event(at_ns, sight.into());
-    }
-
     fn on_event(&mut self, at_ns: u64, event: RunEvent<'_>) {
         let value = match event {
             RunEvent::Text(text) => json!({ "at_ns": at_ns, "say": text }),

@@ -14,8 +14,6 @@ use crate::random::{Stream, Streams};
 
 mod trace;
 
-#[doc(hidden)]
-pub use crate::released::kernel::*;
 pub use trace::{CHECKPOINT_EVERY, Trace, TraceEvent};
 
 /// After so many steps at one instant, a run fails instead of hanging.

@@ -51,7 +51,6 @@ pub mod observe;
 mod pairs;
 pub mod plan;
 pub mod random;
-mod released;
 pub mod rules;
 pub mod run;
 pub mod scenarios;
@@ -60,16 +59,5 @@ pub mod sometimes;
 pub mod sweep;
 pub mod testkit;
 
-/// The consistency checker: see [`quorate_checker`].
-pub mod check {
-    #[doc(hidden)]
-    pub use crate::released::check::*;
-    pub use quorate_checker::*;
-}
-
-/// Recorded histories: see [`quorate_checker::history`].
-pub mod history {
-    #[doc(hidden)]
-    pub use crate::released::history::*;
-    pub use quorate_checker::history::*;
-}
+pub use quorate_checker as check;
+pub use quorate_checker::history;

@@ -14,8 +14,6 @@ use quorate_types::mutants::{
 use quorate_wal::mutants as log;
 
 use crate::plan::{FIRST_CURRENT_SEED, Forced, Plan, Shape};
-#[doc(hidden)]
-pub use crate::released::mutants::*;
 use crate::run::{Report, run};
 
 /// Every mutant must be found within this many seeds.

@@ -6,23 +6,11 @@ use serde::Serialize;
 use crate::history;
 use crate::kernel::TraceEvent;
 use crate::plan::{Condition, Fault};
-#[doc(hidden)]
-pub use crate::released::observe::*;
 
 /// Receives the events of a run. It can't change the run: the trace is the same with and without an observer.
 pub trait Observer {
     /// Something happened, `at_ns` nanoseconds after the cluster had started.
-    #[allow(deprecated, reason = "an observer of 0.1.0 has only `see`")]
-    fn on_event(&mut self, at_ns: u64, event: RunEvent<'_>) {
-        if let Some(sight) = Sight::of(event) {
-            self.see(at_ns, sight);
-        }
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "replaced by `on_event`"]
-    #[allow(deprecated)]
-    fn see(&mut self, _at_ns: u64, _sight: Sight<'_>) {}
+    fn on_event(&mut self, at_ns: u64, event: RunEvent<'_>);
 
     /// Whether it needs [`RunEvent::Change`], which makes the run slower.
     fn wants_changes(&self) -> bool {

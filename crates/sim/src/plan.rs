@@ -54,8 +54,6 @@ use crate::cluster::{
     Capacity, ClusterSpec, Datacenters, KeyspaceKind, Kinds, Membership, REPAIR_INTERVAL_MS, Storage, listed,
 };
 use crate::history::text;
-#[doc(hidden)]
-pub use crate::released::plan::*;
 pub use backlogs::Jobs;
 pub use bursts::{Burst, BurstKind};
 pub use cache::CacheClients;

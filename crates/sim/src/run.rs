@@ -318,7 +318,7 @@ impl<'a> Run<'a> {
 
     /// Passes each new answer to the client that has asked.
     fn take_answers(&mut self) {
-        for answer in self.cx.cluster.drain_responses() {
+        for answer in self.cx.cluster.take_responses() {
             let cx = &mut self.cx;
             self.relays.on_answer(cx.now(), &answer);
             match cx.take_sender(&answer) {

@@ -190,20 +190,6 @@ impl ClusterStatus {
             Some(Severity::Impaired) => ClusterHealth::Impaired,
         }
     }
-
-    /// The problems that degrade the cluster, apart from nodes that are down.
-    #[deprecated = "use `findings`"]
-    pub fn warnings(&self) -> Vec<String> {
-        let degrading =
-            Reason::all().filter(|it| it.severity == Severity::Degraded && it.name != "node-down");
-        degrading.flat_map(|reason| reason.cases(self)).collect()
-    }
-
-    /// The problems with certificates, users and the audit log.
-    #[deprecated = "use `findings`"]
-    pub fn security_warnings(&self) -> Vec<String> {
-        security::REASONS.iter().flat_map(|reason| reason.cases(self)).collect()
-    }
 }
 
 /// The value of `figure`, unless it is 0 or missing.

@@ -98,7 +98,3 @@ fn lock(io: &dyn Io, dir: &Path) -> Result<Box<dyn LockGuard>, DiskError> {
         _ => DiskError::io("lock", path)(e),
     })
 }
-
-/// The former name of [`PartSummary`].
-#[deprecated = "renamed to `PartSummary`"]
-pub type Part = PartSummary;

@@ -31,12 +31,6 @@ impl RedialHandle {
     pub fn redial_now(&self) {
         self.0.notify_one();
     }
-
-    /// The former name of [`Self::redial_now`].
-    #[deprecated = "renamed to `redial_now`"]
-    pub fn nudge(&self) {
-        self.redial_now();
-    }
 }
 
 impl Dialer {
@@ -60,12 +54,6 @@ impl Dialer {
     /// A handle that ends its backoff.
     pub fn redial_handle(&self) -> RedialHandle {
         self.handle.clone()
-    }
-
-    /// The former name of [`Self::redial_handle`].
-    #[deprecated = "renamed to `redial_handle`"]
-    pub fn nudger(&self) -> RedialHandle {
-        self.redial_handle()
     }
 
     /// Waits until a dial is due, dials, and reports. An earlier connection counts as lost.

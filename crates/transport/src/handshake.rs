@@ -167,15 +167,5 @@ async fn first_frame(
 }
 
 fn unexpected(message: &Message, expected: &'static str) -> TransportError {
-    WireError::Unexpected { kind: message.kind().into(), expected }.into()
-}
-
-/// The former name of [`initiate`].
-#[deprecated = "renamed to `initiate`"]
-pub async fn greet(
-    connection: &mut Connection,
-    hello: &Hello,
-    within: Duration,
-) -> Result<Welcome, TransportError> {
-    initiate(connection, hello, within).await
+    WireError::Unexpected { kind: message.kind(), expected }.into()
 }

@@ -81,7 +81,6 @@ mod hot_keys;
 pub mod memory;
 mod ports;
 mod redial;
-mod released;
 mod socket;
 mod tcp;
 pub mod tls;
@@ -90,7 +89,6 @@ pub use connection::{Connection, Detached, FrameSink, FrameSource, Listener, Tra
 pub use dialer::{Dialer, RedialHandle};
 pub use error::{SendError, TransportError};
 pub use redial::{Redial, RedialOptions};
-pub use released::*;
 pub use socket::{DetachedSocket, Socket};
 pub use tcp::{Tcp, TcpOptions};
 

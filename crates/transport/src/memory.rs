@@ -19,11 +19,3 @@ pub use fabric::{Fabric, FabricOptions, Memory};
 pub use faults::{Delay, LinkFaults, Probability};
 pub use network::{Delivery, Endpoint, Network};
 pub use statistics::NetworkStatistics;
-
-/// The former name of [`Endpoint`].
-#[deprecated = "renamed to `Endpoint`"]
-pub type Place = Endpoint;
-
-/// The former name of [`Probability`].
-#[deprecated = "renamed to `Probability`"]
-pub type Chance = Probability;

@@ -106,12 +106,6 @@ impl Redial {
         }
     }
 
-    /// The former name of [`Self::redial_now`].
-    #[deprecated = "renamed to `redial_now`"]
-    pub fn nudge(&mut self, now: Mono) {
-        self.redial_now(now);
-    }
-
     fn wait(&self, jitter: u64) -> Duration {
         let RedialOptions { first, max, .. } = self.options;
         let longest = first.saturating_mul(1 << self.failures.min(20)).min(max).max(first);

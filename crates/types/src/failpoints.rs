@@ -277,12 +277,6 @@ impl Failpoints {
         (self.crash, self.seeds, self.noted) = (None, None, None);
     }
 
-    /// The former name of [`Self::disable`].
-    #[deprecated = "renamed to `disable`"]
-    pub fn be_plain(&mut self) {
-        self.disable();
-    }
-
     /// Takes the failpoint of a deferred crash.
     pub fn take_noted(&mut self) -> Option<Point> {
         self.noted.take()

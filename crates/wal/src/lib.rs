@@ -128,7 +128,6 @@ mod checkpoint;
 mod debug;
 mod directory;
 mod error;
-mod released;
 mod task;
 /// Runs the examples of the README.
 #[cfg(doctest)]
@@ -183,8 +182,6 @@ pub use options::{
     SPARE_SEGMENTS_MAX, STAGED_BYTES_MAX, SyncPolicy,
 };
 pub use recovery::{Recovery, TailState};
-#[allow(deprecated)]
-pub use released::{Chore, ChoreDone, Chores};
 pub use replay::{Replay, ReplayAhead};
 pub use segment::{Begun, FORMAT_VERSION, MAGIC, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
 pub use space::MakeRoom;

@@ -90,7 +90,7 @@ fn split_message(rest: &[u8]) -> Result<(Kind, &[u8]), WireError> {
 fn known_kind(byte: u8, version: u8) -> Result<Kind, WireError> {
     let kind = Kind::of_byte(byte).ok_or(WireError::UnknownType { found: byte })?;
     if version != kind.version() {
-        return Err(WireError::UnknownVersion { kind: kind.into(), found: version, known: kind.version() });
+        return Err(WireError::UnknownVersion { kind, found: version, known: kind.version() });
     }
     Ok(kind)
 }

@@ -62,10 +62,7 @@ impl FrameWriter {
             self.buffer.truncate(frame_bytes);
         }
         pushed.map_err(|_| match frame_bytes {
-            0 => WireError::MessageTooLarge {
-                kind: message.body_kind().into(),
-                bytes_max: self.bytes_max as u64,
-            },
+            0 => WireError::MessageTooLarge { kind: message.body_kind(), bytes_max: self.bytes_max as u64 },
             bytes => WireError::FrameFull { bytes: bytes as u64 },
         })
     }
@@ -125,10 +122,8 @@ pub fn handshake_frame_with_lineage(message: &impl Encode, lineage: &Lineage) ->
     let mut writer = FrameWriter::new(HANDSHAKE_BYTES_MAX);
     writer.push(message)?;
     let mut room = vec![0; HANDSHAKE_BYTES_MAX.saturating_sub(writer.bytes_len() + MESSAGE_HEADER_BYTES)];
-    let too_large = WireError::MessageTooLarge {
-        kind: message.body_kind().into(),
-        bytes_max: HANDSHAKE_BYTES_MAX as u64,
-    };
+    let too_large =
+        WireError::MessageTooLarge { kind: message.body_kind(), bytes_max: HANDSHAKE_BYTES_MAX as u64 };
     let body = postcard::to_slice(lineage, &mut room).map_err(|_| too_large)?;
     writer
         .buffer

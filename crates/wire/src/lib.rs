@@ -4,9 +4,6 @@
 //! state. The format is not self-describing (both sides must know a message's version) and not compressed. The checksum
 //! detects corruption, not attacks.
 //!
-//! Nodes use [`internal::Message`], [`internal::Request`] and [`internal::Response`]. The types of the same names at the root of
-//! this crate are frozen copies, which keep programs compiling that were written for earlier releases.
-//!
 //! ```
 //! use quorate_wire::{FrameReader, FrameWriter, Message, PeerMessage, decode};
 //!
@@ -89,7 +86,6 @@ mod proposal;
 mod range;
 mod readiness;
 mod reading;
-mod released;
 mod repair;
 mod repair_view;
 mod replication;
@@ -149,6 +145,7 @@ pub use handshake::{
     PROTOCOL_TRACED, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
+pub use internal::{Kind, Message, Request, RequestBody, Response, ResponseBody, decode};
 pub use keyspace::{
     Aside, Copies, DefaultTtl, Evict, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME, Notifications,
     OUTDATED_READ_MARK,
@@ -163,7 +160,6 @@ pub use proposal::{
 pub use quorate_types::KeyspaceSettings;
 pub use readiness::Readiness;
 pub use reading::{Entries, FullIf, PageResult, ReadDigest, ReadResult};
-pub use released::{Kind, Message, Request, RequestBody, Response, ResponseBody, decode};
 pub use repair::{
     BucketSummary, Compare, CompareSum, Difference, DifferenceKind, Inventory, Outline, OutlineRequest,
     Outlined, Stage,

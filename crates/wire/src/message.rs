@@ -5,6 +5,8 @@
 //! - the version of a kind changes when a byte of its body changes its meaning; fields are never added in place,
 //!   enum variants never reordered (postcard is not self-describing).
 
+use std::fmt;
+
 use crate::encode::sealed::Body;
 use crate::internal::{Request, RequestBody, Response, ResponseBody};
 use crate::{Hello, HelloReply, Login, PeerMessage, StorageReply, StorageRequest, WireError, handshake};
@@ -13,7 +15,7 @@ use crate::{Hello, HelloReply, Login, PeerMessage, StorageReply, StorageRequest,
 macro_rules! kinds {
     ($($name:ident = $byte:literal),*; $($peer:ident = $peer_byte:literal,)*) => {
         /// The type byte of a message.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum Kind {
             $(#[doc = concat!("`", stringify!($name), "`.")] $name = $byte,)*
@@ -169,6 +171,12 @@ impl Kind {
     }
 }
 
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
 /// Any message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
@@ -205,7 +213,7 @@ macro_rules! try_from_message {
             fn try_from(message: Message) -> Result<Self, WireError> {
                 match message {
                     Message::$variant(message) => Ok(message),
-                    other => Err(WireError::Unexpected { kind: other.kind().into(), expected: $expected }),
+                    other => Err(WireError::Unexpected { kind: other.kind(), expected: $expected }),
                 }
             }
         }

@@ -5,9 +5,7 @@ use quorate_types::{Consistency, KeyspaceId, Version, WriteOutcome};
 use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::RequestBody;
 
-#[doc(hidden)]
-pub use crate::released::client::*;
-pub use crate::released::requests::ClientResponse;
+pub use super::responses::ClientResponse;
 
 /// The response to a write.
 #[derive(Clone, Debug, PartialEq, Eq)]

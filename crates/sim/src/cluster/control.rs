@@ -9,7 +9,7 @@ use quorate_node::internal::Event;
 use quorate_store::{DiskError, LostValue};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::failpoints::{Kind, Point};
-use quorate_types::{Consistency, Mono, ReadOutcome, SessionId, Trace};
+use quorate_types::{Consistency, ReadOutcome, SessionId, Trace};
 use quorate_wal::testkit::SplitMix;
 use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{Admin, AdminReply, Explanation, Target};
@@ -22,19 +22,16 @@ use super::responses::ClientResponse;
 use super::start_queues::{ClientKind, Started};
 use super::tasks::Work;
 use super::{Capacity, Cluster, Storage, WriteResult, backups, node_id};
-use crate::history::HintCounts;
-use crate::kernel::TraceEvent;
-use crate::observe::MessageEvent;
 
 /// The session of the cluster's own client.
-pub(crate) const SESSION: u64 = 0;
+const SESSION: u64 = 0;
 /// The longest wait for a response. The timeout in the request is two seconds.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// # Requests
 impl Cluster {
     /// The responses since the last call.
-    pub(crate) fn drain_responses(&mut self) -> Vec<ClientResponse> {
+    pub fn take_responses(&mut self) -> Vec<ClientResponse> {
         self.clients.take_responses()
     }
 
@@ -53,7 +50,7 @@ impl Cluster {
     }
 
     fn write(&mut self, k: usize, body: RequestBody) -> WriteResult {
-        match self.execute(k, body) {
+        match self.call(k, body) {
             ResponseBody::Write(outcome) => WriteResult::Outcome(outcome),
             ResponseBody::Refused(refusal) => WriteResult::Refused(refusal),
             other => panic!("{other:?} answers a write"),
@@ -63,8 +60,7 @@ impl Cluster {
     /// Reads through replica `k`, and waits for the response.
     pub fn get(&mut self, k: usize, key: &str, level: impl Into<Consistency>) -> ReadOutcome {
         let key = Bytes::copy_from_slice(key.as_bytes());
-        match self.execute(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level.into()) })
-        {
+        match self.call(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level.into()) }) {
             ResponseBody::Read(outcome) => outcome,
             other => panic!("{other:?} answers a get"),
         }
@@ -83,7 +79,7 @@ impl Cluster {
     /// The copies of `key`, as replica `k` reports them.
     pub fn explain(&mut self, k: usize, key: &str) -> Explanation {
         let key = Bytes::copy_from_slice(key.as_bytes());
-        match self.execute(k, RequestBody::Explain { keyspace: self.keyspace(), key }) {
+        match self.call(k, RequestBody::Explain { keyspace: self.keyspace(), key }) {
             ResponseBody::Explain(explanation) => *explanation,
             other => panic!("{other:?} answers an explain request"),
         }
@@ -91,30 +87,44 @@ impl Cluster {
 
     /// Sends an operator's request to node `k`, and waits for the reply.
     pub fn admin(&mut self, k: usize, admin: Admin) -> AdminReply {
-        match self.execute(k, RequestBody::Admin(Box::new(admin))) {
+        match self.call(k, RequestBody::Admin(Box::new(admin))) {
             ResponseBody::Admin(reply) => *reply,
             other => panic!("{other:?} answers an operator's request"),
         }
     }
 
+    /// A put request to send with [`Cluster::send`], also more than once.
+    pub fn put_request(&mut self, key: &str, value: &str, level: impl Into<Consistency>) -> Request {
+        let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
+        self.request(put_body(self.keyspace(), key, value, level.into()))
+    }
+
     /// A request with the next number of the cluster's own client.
-    #[doc(hidden)]
-    pub fn new_request(&mut self, body: RequestBody) -> Request {
+    pub fn request(&mut self, body: RequestBody) -> Request {
         self.clients.request(body)
     }
 
     /// Sends a new request with this body to replica `k`, and waits for the answer.
-    #[doc(hidden)]
-    pub fn execute(&mut self, k: usize, body: RequestBody) -> ResponseBody {
-        let request = self.new_request(body);
-        self.exchange(k, request).body
+    pub fn call(&mut self, k: usize, body: RequestBody) -> ResponseBody {
+        let request = self.request(body);
+        self.ask(k, request).body
     }
 
     /// Sends a request to replica `k`, and waits for the response.
-    pub(crate) fn exchange(&mut self, k: usize, request: Request) -> Response {
+    pub fn ask(&mut self, k: usize, request: Request) -> Response {
         let number = request.number;
-        self.send_traced(SESSION, k, request, None);
-        self.await_response(number)
+        self.send(k, request);
+        self.answer(number)
+    }
+
+    /// Sends a request to replica `k`. [`Cluster::answer`] waits for the response.
+    pub fn send(&mut self, k: usize, request: Request) {
+        self.send_in(SESSION, k, request);
+    }
+
+    /// Sends a request to replica `k` in another session. [`Cluster::take_responses`] has the response.
+    pub fn send_in(&mut self, session: u64, k: usize, request: Request) {
+        self.send_traced(session, k, request, None);
     }
 
     /// Sends a request to replica `k` in this session, for a client that may name a trace.
@@ -161,7 +171,7 @@ impl Cluster {
     }
 
     /// Waits for the response to the request with this number.
-    pub(crate) fn await_response(&mut self, number: u64) -> Response {
+    pub fn answer(&mut self, number: u64) -> Response {
         let key = (SESSION, number);
         self.run_until("a request is answered", TIMEOUT, |cluster| cluster.clients.is_answered(key))
             .unwrap_or_else(|late| panic!("request {number}: {late}"));
@@ -499,27 +509,4 @@ impl Cluster {
 
 fn pairs<'a>(left: &'a [usize], right: &'a [usize]) -> impl Iterator<Item = (usize, usize)> + 'a {
     left.iter().flat_map(|a| right.iter().map(move |b| (*a, *b)))
-}
-
-/// # The names of 0.1.0
-#[allow(missing_docs)]
-impl Cluster {
-    crate::released::renamed_methods! {
-        forget_disk_faults = clear_disk_faults(&mut Self, k: usize);
-        hint_ledger = hint_counts(&Self, k: usize, at_ns: u64) -> Option<HintCounts>;
-        keep_sights = record_events(&mut Self);
-        life = incarnation(&Self, k: usize) -> u64;
-        lose_power_if_dark = restore_power(&mut Self, k: usize) -> bool;
-        lost_its_tail = has_lost_records(&Self, k: usize) -> bool;
-        passed = point_count(&Self, k: usize, point: Point) -> u64;
-        put_disk_back = restore_disk(&mut Self, k: usize, image: &DiskImage);
-        rot_disk = flip_bits(&mut Self, k: usize, bits: u64) -> usize;
-        run_until_news = run_until_event(&mut Self, until: Mono);
-        set_room = set_free_space(&mut Self, k: usize, bytes: Option<u64>);
-        set_weather = set_all_links(&mut Self, faults: LinkFaults);
-        take_dark = take_power_losses(&mut Self) -> Vec<usize>;
-        take_fall = take_crash_point(&mut Self, k: usize) -> Option<Point>;
-        take_sights = take_events(&mut Self) -> (Vec<TraceEvent>, Vec<MessageEvent>);
-        unite = heal_partition(&mut Self, left: &[usize], right: &[usize]);
-    }
 }

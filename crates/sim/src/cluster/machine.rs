@@ -439,10 +439,7 @@ fn describe(event: &Event) -> (&'static str, [u64; 2]) {
         Event::Fetched(fetched) => ("fetched", [fetched.ticket().0, 0]),
         Event::Runs(runs) => ("runs", [runs.checkpoint(), 0]),
         Event::CrossShard { shard, message } => match &**message {
-            CrossShardMessage::Truncation(message) => {
-                // The released kind, so that a seed keeps its trace.
-                ("sibling", [*shard as u64, quorate_wire::Kind::from(message.kind()) as u64])
-            }
+            CrossShardMessage::Truncation(message) => ("sibling", [*shard as u64, message.kind() as u64]),
             _ => ("standing", [0, 0]),
         },
         Event::Seed(_) => ("standing", [0, 0]),

@@ -42,7 +42,7 @@ fn convert(cx: &mut Context<'_>, space: usize) -> Result<(), String> {
             _ => Change::Serial { space },
         };
         let change = change.request(&cx.plan, cx.cluster.topology());
-        let reply = cx.cluster.execute(by, RequestBody::Admin(Box::new(Admin::apply(id, change))));
+        let reply = cx.cluster.call(by, RequestBody::Admin(Box::new(Admin::apply(id, change))));
         if !is_applied(&reply) {
             last = format!("{reply:?}");
             cx.cluster.run_for(Duration::from_secs(2));

@@ -96,7 +96,7 @@ impl Client<'_> {
         let keys_max = 20 * FREE_BYTES as usize / VALUE_BYTES;
         for number in 0..keys_max {
             let k = self.members[number % self.members.len()];
-            let reply = self.cluster.execute(k, put(FILLER, number));
+            let reply = self.cluster.call(k, put(FILLER, number));
             if matches!(reply, ResponseBody::Refused(why) if why.is_disk_full()) {
                 return Ok((k, number));
             }

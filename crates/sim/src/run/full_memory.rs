@@ -62,8 +62,8 @@ fn fill(client: &mut Client<'_>, running: &[usize]) -> Result<(Vec<Bytes>, Vec<B
     for (number, &k) in (0..KEYS_MAX).zip(running.iter().cycle()) {
         let key = Bytes::from(format!("{number:0KEY_BYTES$}"));
         let put = put_body(KeyspaceId::of_name(FILLER), key.clone(), "v".into(), Consistency::Quorum);
-        let request = client.cluster.new_request(put);
-        let response = client.cluster.exchange(k, request);
+        let request = client.cluster.request(put);
+        let response = client.cluster.ask(k, request);
         match response.body {
             ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason })
                 if reason.is_memory_full() =>

@@ -66,12 +66,12 @@ fn overwrite(run: &mut Run<'_>, name: &Key) {
         run.run_for(PAUSE);
         let may_be_missed = newest_of_a_minority(&run.cx, name);
         let answer =
-            run.cx.cluster.execute(by, put_body(keyspace, key.clone(), value.clone(), Consistency::Quorum));
+            run.cx.cluster.call(by, put_body(keyspace, key.clone(), value.clone(), Consistency::Quorum));
         let ResponseBody::Write(WriteOutcome::Written { version, .. }) = answer else {
             let what = format!("a put through n{by} fails after the faults (O4): {answer:?}");
             return run.cx.fail_key(name, what);
         };
-        let answer = run.cx.cluster.execute(by, RequestBody::Get { keyspace, key: key.clone(), level });
+        let answer = run.cx.cluster.call(by, RequestBody::Get { keyspace, key: key.clone(), level });
         let has_value = matches!(&answer, ResponseBody::Read(ReadOutcome::Found { record }) if record.value == Some(value));
         if !has_value
             && may_be_missed < Some(version)
@@ -93,14 +93,14 @@ fn check_keys_given_up(run: &mut Run<'_>) {
         let has_siblings = keyspaces[space].has_siblings();
         let (partition, start) = (lost.token.partition(), PageStart::First);
         let page =
-            run.cx.cluster.execute(1, RequestBody::Page { keyspace, partition, start, limit: 1_000, level });
+            run.cx.cluster.call(1, RequestBody::Page { keyspace, partition, start, limit: 1_000, level });
         if !matches!(page, ResponseBody::Page(PageOutcome::Page { .. })) {
             run.cx.fail_key(&key, format!("a scan fails after the value was given up: {page:?}"));
         }
         if has_siblings {
             continue;
         }
-        let read = run.cx.cluster.execute(1, RequestBody::Get { keyspace, key: lost.key, level });
+        let read = run.cx.cluster.call(1, RequestBody::Get { keyspace, key: lost.key, level });
         if !is_read(&read) {
             run.cx.fail_key(&key, format!("a read fails after the value was given up: {read:?}"));
         }

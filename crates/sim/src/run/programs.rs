@@ -135,7 +135,7 @@ impl Programs {
             }
             cx.judges(key, &[Feature::Programs]);
             let (body, running) = (read(cx, key), cx.running().collect::<Vec<_>>());
-            let left = running.into_iter().find_map(|by| match cx.cluster.execute(by, body.clone()) {
+            let left = running.into_iter().find_map(|by| match cx.cluster.call(by, body.clone()) {
                 ResponseBody::Read(outcome) => elements(&outcome),
                 _ => None,
             });

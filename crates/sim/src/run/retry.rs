@@ -21,7 +21,7 @@ pub(super) fn repeat(
 ) -> Result<ResponseBody, String> {
     let mut last = None;
     for _ in 0..REPEAT_FOR.as_millis() / pause.as_millis() {
-        match cluster.execute(by, body.clone()) {
+        match cluster.call(by, body.clone()) {
             response if is_success(&response) => return Ok(response),
             response => last = Some(response),
         }

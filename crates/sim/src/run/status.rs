@@ -136,7 +136,7 @@ pub(super) fn check(cx: &mut Context<'_>) {
     for (by, body) in reads {
         let until = cx.now() + PATIENCE;
         loop {
-            let answer = cx.cluster.execute(by, body.clone());
+            let answer = cx.cluster.call(by, body.clone());
             if is_answer(&answer) || !is_healthy(&cx.cluster) {
                 break;
             } else if cx.now() >= until {

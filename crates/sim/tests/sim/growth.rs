@@ -75,7 +75,7 @@ fn apply(cluster: &mut Cluster, by: usize, change: impl Into<ClusterChange>) {
 fn call(cluster: &mut Cluster, by: usize, line: &str) -> Option<Reply> {
     let (keyspace, instructions) = (KeyspaceId::of_name("serial"), vec![instruction(line.split(' '))]);
     let program = Box::new(Program { instructions, may_write: line.contains("PUSH"), ..Program::default() });
-    match cluster.execute(by, RequestBody::Program { keyspace, key: Some(journal_key(keyspace)), program }) {
+    match cluster.call(by, RequestBody::Program { keyspace, key: Some(journal_key(keyspace)), program }) {
         ResponseBody::Executed(executed) => executed.replies().first().cloned(),
         _ => None,
     }
@@ -249,7 +249,7 @@ impl Case {
                 let keyspace = cluster.keyspace();
                 let flush = RequestBody::Truncate { keyspace, level: None, version: None, force: true };
                 assert!(matches!(
-                    cluster.execute(node, flush),
+                    cluster.call(node, flush),
                     ResponseBody::Write(WriteOutcome::Written { .. })
                 ));
             }

@@ -28,7 +28,6 @@ mod programs;
 mod quotas;
 mod ranges;
 mod recordings;
-mod released;
 mod reports;
 mod scans;
 mod scenarios;

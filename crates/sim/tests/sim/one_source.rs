@@ -55,7 +55,7 @@ fn answers(keyspace: &str, member: Member) -> bool {
         is_sealed(&cluster)
             && cluster.running_shards(1)[0].store().purged(keyspace, partition) == Timestamp(0)
     );
-    let answer = cluster.execute(1, RequestBody::Get { keyspace, key: key.into(), level: Some(Quorum) });
+    let answer = cluster.call(1, RequestBody::Get { keyspace, key: key.into(), level: Some(Quorum) });
     matches!(answer, ResponseBody::Read(ReadOutcome::Found { .. } | ReadOutcome::NotFound { .. }))
 }
 

@@ -31,7 +31,7 @@ fn put(cluster: &mut Cluster, number: usize) -> bool {
         (KeyspaceId::of_name("tenant"), format!("{number:090}").into(), vec![7; 10].into());
     let put =
         RequestBody::Put { keyspace, key, value, level: None, expiry: ExpiryRequest::Never, version: None };
-    match cluster.execute(1 + number % 3, put) {
+    match cluster.call(1 + number % 3, put) {
         ResponseBody::Write(WriteOutcome::Written { .. }) => true,
         ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason })
             if reason.cause() == Cause::QuotaReached =>
@@ -64,7 +64,7 @@ fn with_a_node_down_a_tenant_stops_within_a_second_and_gets_its_room_back_by_del
         cluster.run_for(3 * SECOND);
         for number in fill(&mut cluster) {
             let key = format!("{number:090}").into();
-            cluster.execute(1, RequestBody::Delete { keyspace, key, level: None, version: None });
+            cluster.call(1, RequestBody::Delete { keyspace, key, level: None, version: None });
         }
         cluster.run_for(SECOND);
         fill(&mut cluster);
@@ -111,7 +111,7 @@ fn hints_and_moves_go_on_above_a_quota_and_no_refused_write_appears() {
             key: format!("{number:090}").into(),
             level: Some(Level::All.into()),
         };
-        let is_found = matches!(cluster.execute(1, get), ResponseBody::Read(ReadOutcome::Found { .. }));
+        let is_found = matches!(cluster.call(1, get), ResponseBody::Read(ReadOutcome::Found { .. }));
         assert_eq!(is_found, written.contains(&number));
     }
 }

@@ -29,7 +29,7 @@ fn pages(cluster: &mut Cluster, k: usize, direction: Direction) -> Vec<Vec<Strin
     while let Some(range) = rest {
         let (keyspace, level, content) = (cluster.keyspace(), Some(Quorum), ScanContent::Records);
         let request = RangeRequest { keyspace, range: range.clone(), limit: 100, level, content };
-        let response = cluster.execute(k, RequestBody::Range(Box::new(request)));
+        let response = cluster.call(k, RequestBody::Range(Box::new(request)));
         let ResponseBody::Page(PageOutcome::Page { entries, next }) = response else {
             panic!("{response:?}")
         };
@@ -62,7 +62,7 @@ fn a_page_examines_only_a_part_of_the_deleted_and_expired_keys_before_the_next_l
                 version,
             }
         };
-        assert!(matches!(cluster.execute(1, body), ResponseBody::Write(WriteOutcome::Written { .. })));
+        assert!(matches!(cluster.call(1, body), ResponseBody::Write(WriteOutcome::Written { .. })));
     }
     cluster.run_for(Duration::from_secs(1));
     let mut capacity = Capacity::default();

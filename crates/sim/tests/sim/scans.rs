@@ -33,7 +33,7 @@ fn list(cluster: &mut Cluster, k: usize, query: ScanQuery) -> (Vec<String>, usiz
         let round: Vec<_> = std::iter::from_fn(|| scanner.next_request()).collect();
         // In reverse, so that later partitions are answered first.
         for (ticket, body) in round.into_iter().rev() {
-            scanner.on_response(ticket, cluster.execute(k, body), |failure| failure);
+            scanner.on_response(ticket, cluster.call(k, body), |failure| failure);
             requests += 1;
         }
         while let Some(page) = scanner.next_page() {
@@ -146,7 +146,7 @@ fn a_scan_does_not_count_a_new_disk_for_the_partitions_that_it_has_not_pulled() 
             scope,
         };
         let before = [1, 2].map(|k| peer_reads(&cluster, k..=k));
-        if let ResponseBody::Page(PageOutcome::WithFurther { further, .. }) = cluster.execute(3, body) {
+        if let ResponseBody::Page(PageOutcome::WithFurther { further, .. }) = cluster.call(3, body) {
             assert!(further.iter().all(|(_, entries)| !entries.is_empty()), "{further:?}");
             // n2 has the first partition, so n1 is asked too only for those that n2 has left out.
             let were_both_asked = (1..=2).all(|k| peer_reads(&cluster, k..=k) > before[k - 1]);
@@ -191,7 +191,7 @@ fn a_page_that_does_not_end_its_partition_asks_only_the_replicas_of_that() {
     let (k, before) = (cluster.replicas_of(b"k0")[0], peer_reads(&cluster, 1..=12));
     let query = ScanQuery::new(cluster.keyspace(), LEVEL, 2);
     let (_, body) = Scanner::<()>::new(query, 0..PARTITIONS, PageStart::First).next_request().unwrap();
-    let page = cluster.execute(k, body);
+    let page = cluster.call(k, body);
     assert!(matches!(page, ResponseBody::Page(PageOutcome::Page { next: Some(_), .. })), "{page:?}");
     assert!(peer_reads(&cluster, 1..=12) - before <= 2);
 }

@@ -53,7 +53,7 @@ impl<'a> Body<'a> {
         };
         match self.rest.len() {
             0 => Ok(message),
-            bytes => Err(WireError::TrailingBytes { kind: self.kind.into(), bytes: bytes as u64 }),
+            bytes => Err(WireError::TrailingBytes { kind: self.kind, bytes: bytes as u64 }),
         }
     }
 
@@ -136,7 +136,7 @@ impl<'a> Body<'a> {
             | Kind::Login
             | Kind::StorageRequest
             | Kind::StorageReply => {
-                Err(WireError::Unexpected { kind: self.kind.into(), expected: "a message between nodes" })
+                Err(WireError::Unexpected { kind: self.kind, expected: "a message between nodes" })
             }
         }
     }
@@ -144,7 +144,7 @@ impl<'a> Body<'a> {
     #[inline]
     pub(super) fn take<T: Deserialize<'a>>(&mut self) -> Result<T, WireError> {
         let (value, rest) = postcard::take_from_bytes(self.rest)
-            .map_err(|source| WireError::Body { kind: self.kind.into(), source })?;
+            .map_err(|source| WireError::Body { kind: self.kind, source })?;
         self.rest = rest;
         Ok(value)
     }
@@ -332,10 +332,7 @@ impl<'a> Body<'a> {
             && let Ok((.., REQUEST_CHANGE, _, _, ADMIN_BYTES_MAX..)) =
                 postcard::from_bytes::<(u64, u32, bool, u32, KeyspaceId, &Slice, usize)>(self.rest)
         {
-            return Err(WireError::Body {
-                kind: self.kind.into(),
-                source: postcard::Error::DeserializeBadEncoding,
-            });
+            return Err(WireError::Body { kind: self.kind, source: postcard::Error::DeserializeBadEncoding });
         }
         let Request { number, time_left_ms, want_receipt, body }: Request<&'a Slice> = self.take()?;
         Ok(Request { number, time_left_ms, want_receipt, body: self.request_body(&body)? })

@@ -42,7 +42,7 @@ impl<'a> Body<'a> {
             return Ok(partition);
         }
         let partitions = PARTITIONS as u16;
-        Err(WireError::NoSuchPartition { kind: self.kind.into(), partition: partition.0, partitions })
+        Err(WireError::NoSuchPartition { kind: self.kind, partition: partition.0, partitions })
     }
 
     pub(super) fn check_scope(&self, scope: &ScanScope) -> Result<(), WireError> {
@@ -94,7 +94,7 @@ impl<'a> Body<'a> {
     #[expect(clippy::fn_params_excessive_bools, reason = "it is a condition, as in an assertion")]
     pub(super) fn check_encoding(&self, is_valid: bool) -> Result<(), WireError> {
         let source = postcard::Error::DeserializeBadEncoding;
-        if is_valid { Ok(()) } else { Err(WireError::Body { kind: self.kind.into(), source }) }
+        if is_valid { Ok(()) } else { Err(WireError::Body { kind: self.kind, source }) }
     }
 
     pub(super) fn check_range(&self, range: BatchRange) -> Result<(), WireError> {
@@ -102,7 +102,7 @@ impl<'a> Body<'a> {
         if first >= 1 && first <= last {
             return Ok(());
         }
-        Err(WireError::BatchNumber { kind: self.kind.into(), first, last })
+        Err(WireError::BatchNumber { kind: self.kind, first, last })
     }
 
     pub(super) fn check_entries(&self, entries: &[(Bytes, Record)]) -> Result<(), WireError> {
@@ -117,7 +117,7 @@ impl<'a> Body<'a> {
     pub(super) fn check_key(&self, key: &[u8]) -> Result<(), WireError> {
         let (bytes, bytes_max) = (key.len() as u64, KEY_BYTES_MAX as u64);
         if bytes == 0 || bytes > bytes_max {
-            return Err(WireError::KeyLength { kind: self.kind.into(), bytes, bytes_max });
+            return Err(WireError::KeyLength { kind: self.kind, bytes, bytes_max });
         }
         Ok(())
     }
@@ -125,7 +125,7 @@ impl<'a> Body<'a> {
     pub(super) fn check_value(&self, value: &[u8]) -> Result<(), WireError> {
         let (bytes, bytes_max) = (value.len() as u64, VALUE_BYTES_MAX as u64);
         if bytes > bytes_max {
-            return Err(WireError::ValueLength { kind: self.kind.into(), bytes, bytes_max });
+            return Err(WireError::ValueLength { kind: self.kind, bytes, bytes_max });
         }
         Ok(())
     }

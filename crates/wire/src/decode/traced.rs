@@ -32,7 +32,7 @@ impl Body<'_> {
         for _ in 0..count {
             let (index, id, parent, flags): (u32, [u8; 16], [u8; 8], u8) = self.take()?;
             let (Some(id), Some(parent)) = (TraceId::new(id), SpanId::new(parent)) else {
-                return Err(WireError::TraceOfZeros { kind: self.kind.into(), index });
+                return Err(WireError::TraceOfZeros { kind: self.kind, index });
             };
             traces.push((index, Trace { id, parent, flags }));
         }
@@ -44,7 +44,7 @@ impl Body<'_> {
         let (byte, version): (u8, u8) = self.take()?;
         let kind = super::known_kind(byte, version)?;
         if !matches!(kind, Kind::Writes | Kind::Read | Kind::ReadPage) {
-            return Err(WireError::Unexpected { kind: kind.into(), expected: "a traceable request" });
+            return Err(WireError::Unexpected { kind, expected: "a traceable request" });
         }
         self.kind = kind;
         self.peer_message()

@@ -65,12 +65,6 @@ impl Host {
         self.check_hello(&Hello { protocol_max: hello.protocol_max | IS_FOUNDED, ..hello.clone() }, session)
     }
 
-    /// The former name of [`Self::check_hello`].
-    #[deprecated = "renamed to `check_hello`"]
-    pub fn judge(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
-        self.check_hello(hello, session)
-    }
-
     /// Before the founding, nodes serve together only if they have the same configuration.
     fn check_configured(&self, peer: NodeId, ring_hash: u64) -> Result<(), HandshakeRefusal> {
         if peer == self.node || !self.nodes.contains(&peer) {

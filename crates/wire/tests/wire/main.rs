@@ -5,6 +5,6 @@ mod datacenter_view;
 mod frames;
 mod golden;
 mod laws;
-mod released;
 mod samples;
+mod settle;
 mod traced;

@@ -265,7 +265,7 @@ fn put(cx: &mut Context<'_>, by: usize, name: &str) -> Result<(Key, Values), Str
     let put =
         put_body(cx.cluster.keyspace(), name.to_owned().into(), name.to_owned().into(), Consistency::All);
     // It uses up the number of a request, so that a seed keeps its trace.
-    let body = cx.cluster.new_request(put).body;
+    let body = cx.cluster.request(put).body;
     repeat(&mut cx.cluster, by, &body, PAUSE, is_written).map_err(|why| format!("a put of {name} {why}"))?;
     Ok((Key { space: 0, name: name.to_owned() }, vec![(name.to_owned().into(), None)]))
 }

@@ -222,7 +222,7 @@ impl Client {
 
     pub fn check_after_restore(&mut self, cx: &mut Context<'_>, by: usize) {
         let first = (0..EMPTY_ANSWERS_MAX).find_map(|_| {
-            let ResponseBody::Watched(watched) = cx.cluster.execute(by, self.watcher.next_request(WAIT_MS))
+            let ResponseBody::Watched(watched) = cx.cluster.call(by, self.watcher.next_request(WAIT_MS))
             else {
                 return None;
             };

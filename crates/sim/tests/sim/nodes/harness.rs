@@ -273,7 +273,7 @@ impl Cluster {
 impl Cluster {
     /// Sends a request to a node; see [`Cluster::answer`].
     pub fn ask(&mut self, node: usize, body: RequestBody) -> Asked {
-        let asked = Asked(node, self.sim.new_request(body.clone()).number);
+        let asked = Asked(node, self.sim.request(body.clone()).number);
         self.ask_again(asked, body);
         asked
     }
@@ -285,7 +285,7 @@ impl Cluster {
 
     /// [`Cluster::ask`], of a client that names a trace.
     pub fn ask_traced(&mut self, node: usize, body: RequestBody, trace: Trace) -> Asked {
-        let asked = Asked(node, self.sim.new_request(body.clone()).number);
+        let asked = Asked(node, self.sim.request(body.clone()).number);
         self.send(asked, body, Some(trace));
         asked
     }

@@ -26,7 +26,7 @@ fn request(keyspace: KeyspaceId, limit: u32) -> RangeRequest {
 }
 
 fn page(cluster: &mut Cluster, k: usize, request: &RangeRequest) -> PageOutcome {
-    match cluster.execute(k, RequestBody::Range(Box::new(request.clone()))) {
+    match cluster.call(k, RequestBody::Range(Box::new(request.clone()))) {
         ResponseBody::Page(outcome) => outcome,
         other => panic!("{other:?}"),
     }

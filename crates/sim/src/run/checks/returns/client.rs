@@ -75,14 +75,14 @@ impl Written {
     /// Overwrites all keys at a node that is cut off. These writes must be lost.
     pub fn overwrite_alone(&self, cluster: &mut Cluster, by: usize) {
         for number in 0..KEYS {
-            cluster.execute(by, put_body(self.spec.id, key(number), "alone".into(), One));
+            cluster.call(by, put_body(self.spec.id, key(number), "alone".into(), One));
         }
     }
 
     /// Tries to write a key that is not judged, at a node that is cut off. Returns its version.
     pub fn write_other_key(&self, cluster: &mut Cluster, by: usize, number: usize) -> Option<Version> {
         let body = put_body(self.spec.id, format!("alone-{number}").into(), "alone".into(), One);
-        match (!self.spec.is_serial()).then(|| cluster.execute(by, body))? {
+        match (!self.spec.is_serial()).then(|| cluster.call(by, body))? {
             ResponseBody::Write(WriteOutcome::Written { version, .. }) => Some(version),
             _ => None,
         }
@@ -114,7 +114,7 @@ impl Written {
                 })),
                 RequestBody::Get { keyspace, key: key.clone(), level },
             ] {
-                let is_found = match cluster.execute(by, body.clone()) {
+                let is_found = match cluster.call(by, body.clone()) {
                     ResponseBody::Page(PageOutcome::Page { entries, .. }) => !entries.is_empty(),
                     answer => matches!(answer, ResponseBody::Read(ReadOutcome::Found { .. })),
                 };
@@ -130,7 +130,7 @@ impl Written {
     pub fn renew_alone(&self, cluster: &mut Cluster, by: usize) {
         let (keyspace, expiry, level) = (self.spec.id, ExpiryRequest::TtlMs(1 << 40), Some(One));
         for key in (0..KEYS).filter(|number| self.values[*number].is_none()).map(key) {
-            cluster.execute(
+            cluster.call(
                 by,
                 RequestBody::Expire { keyspace, key, expiry, read: level, write: level, version: None },
             );
@@ -139,7 +139,7 @@ impl Written {
 
     /// Reads each key once. A read may fail, but its answer must be right.
     pub fn check_if_answered(&self, cluster: &mut Cluster, by: usize) -> Result<(), String> {
-        (0..KEYS).try_for_each(|number| self.judge(by, number, &cluster.execute(by, self.get(number))))
+        (0..KEYS).try_for_each(|number| self.judge(by, number, &cluster.call(by, self.get(number))))
     }
 
     pub fn check(&self, cluster: &mut Cluster, by: usize) -> Result<(), String> {

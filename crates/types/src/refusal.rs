@@ -1,6 +1,4 @@
-//! The names and shapes of earlier releases.
-//!
-//! [`Refusal`] is such a shape. This module converts it to a [`Cause`], with the texts in `cause/texts.rs`.
+//! Builds a [`Refusal`] and converts it to a [`Cause`], with the texts in `cause/texts.rs`.
 
 use std::time::Duration;
 
@@ -11,20 +9,6 @@ use crate::cause::texts::{
 };
 use crate::limit::Limit;
 use crate::outcome::Refusal;
-use crate::token_range::RangeCount;
-
-/// The former name of [`RangeCount`].
-#[deprecated = "renamed to `RangeCount`"]
-pub type Cut = RangeCount;
-
-/// The former name of [`failpoints`](crate::failpoints).
-#[deprecated = "renamed to `failpoints`"]
-pub mod points {
-    pub use crate::failpoints::{
-        Crash, Crashed as Died, Failpoints as Scene, Kind, Point, Seeds as Chance, fires, pass,
-        with_failpoints as in_scene,
-    };
-}
 
 /// The `limit` of each result of [`Refusal::of_needed_replica`], with the end of its text.
 const NEEDED_REPLICA: [(&str, &str); 5] = [
