@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use quorate_server::config::Config;
-use quorate_server::internal::{OtherKind, has_keys, other_kind};
+use quorate_server::{OtherKind, has_keys, other_kind};
 
 use crate::data_dir;
 use crate::failure::Failure;

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_store::disk::Catalog;
-use quorate_store::internal::replaced_dirs;
+use quorate_store::replaced_dirs;
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
 use quorate_wal::StdIo;

@@ -3,8 +3,7 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, Throughput};
-use quorate_wire::internal::{Request, RequestBody};
-use quorate_wire::{Chain, Command, MadeChange, SENT_ONCE};
+use quorate_wire::{Chain, Command, MadeChange, Request, RequestBody, SENT_ONCE};
 
 use super::cluster::{Cluster, Log};
 use super::samples::{MEASURED_FOR, keyspace, version};

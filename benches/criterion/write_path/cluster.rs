@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::internal::{Effects, Event};
-use quorate_node::{LinkId, ShardStatus};
+use quorate_node::{Effects, Event, LinkId, ShardStatus};
 use quorate_types::{NodeId, PartitionId, ReadOutcome, SessionId, WriteOutcome};
 use quorate_wal::{Lead, Wal};
-use quorate_wire::internal::{Request, Response, ResponseBody, decode};
-use quorate_wire::{FrameWriter, PROTOCOL_MAX, PeerMessage};
+use quorate_wire::{FrameWriter, PROTOCOL_MAX, PeerMessage, Request, Response, ResponseBody, decode};
 
 use super::manual::{Driver, other_end};
 use super::samples::{KEYS, keys, keyspace, put, ring, value};

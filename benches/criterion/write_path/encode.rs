@@ -4,8 +4,7 @@ use std::hint::black_box;
 
 use criterion::{BenchmarkGroup, Criterion, Throughput, measurement::WallTime};
 use quorate_types::Generation;
-use quorate_wire::internal::{Message, Request, decode};
-use quorate_wire::{Encode, FrameWriter, LinkEpoch, PeerMessage, WriteBatch};
+use quorate_wire::{Encode, FrameWriter, LinkEpoch, Message, PeerMessage, Request, WriteBatch, decode};
 
 use super::samples::{MEASURED_FOR, keys, put, replica_write, value};
 

@@ -1,7 +1,7 @@
 //! Whole reads at `QUORUM`, on one replica and on three. A read with a receipt has a task, and one without is direct.
 
 use criterion::{Criterion, Throughput};
-use quorate_wire::internal::{Request, RequestBody};
+use quorate_wire::{Request, RequestBody};
 
 use super::cluster::{Cluster, Log};
 use super::samples::{KEYS, MEASURED_FOR, keyspace, put, value};

@@ -6,8 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_ring::{Member, Ring};
 use quorate_types::{KeyspaceId, NodeId, Record, Timestamp, Version};
-use quorate_wire::internal::{Request, RequestBody};
-use quorate_wire::{ExpiryRequest, Purpose, ReplicaWrite};
+use quorate_wire::{ExpiryRequest, Purpose, ReplicaWrite, Request, RequestBody};
 
 /// Distinct keys: more than fit a core's second-level cache with their records.
 pub(crate) const KEYS: usize = 1 << 14;

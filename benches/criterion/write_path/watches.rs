@@ -6,8 +6,7 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput};
-use quorate_wire::internal::{Request, RequestBody};
-use quorate_wire::{WatchFilter, WatchQuery, WatchRequest, WatchStart};
+use quorate_wire::{Request, RequestBody, WatchFilter, WatchQuery, WatchRequest, WatchStart};
 
 use super::cluster::{Cluster, Log};
 use super::samples::{KEYS, MEASURED_FOR, keys, keyspace, put, value};

@@ -37,7 +37,7 @@ const FOREIGN_VERBS: [(&[&str], &str); 15] = [
 /// Our command line for a verb that another store has.
 pub fn instead_of(verb: &str) -> Option<&'static str> {
     let ours = FOREIGN_VERBS.iter().find(|(verbs, _)| verbs.contains(&verb)).map(|(_, ours)| *ours);
-    ours.or(quorate_resp::internal::is_command(verb).then_some("shell"))
+    ours.or(quorate_resp::is_command(verb).then_some("shell"))
 }
 
 /// `root` with its verbs listed in groups, and examples in the help of each.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_transport::internal::{ReportError, request_report};
+use quorate_transport::{ReportError, request_report};
 use quorate_wire::{HotKeys, RingView, StorageFailureKind, StorageReply, StorageRequest};
 use tokio::task::JoinSet;
 

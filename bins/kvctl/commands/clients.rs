@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::internal::escape_controls;
-use quorate_wire::internal::{ClientKey, ClientsReport};
-use quorate_wire::{StorageReply, StorageRequest};
+use quorate_types::escape_controls;
+use quorate_wire::{ClientKey, ClientsReport, StorageReply, StorageRequest};
 use serde_json::json;
 
 use crate::cli::ClientsArgs;

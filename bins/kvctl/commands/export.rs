@@ -18,9 +18,8 @@ use futures_util::future::try_join_all;
 use quorate_backup::bulk::{Failure, Parts, Patience, Stopped, Transactions, entry_of};
 use quorate_client::{CausalContext, Client, ClientError, Options, Read, Refusal, ScanOptions};
 use quorate_interchange::Entry;
-use quorate_types::PARTITIONS;
-use quorate_types::internal::Head;
-use quorate_wire::internal::ALL_PARTITIONS;
+use quorate_types::{Head, PARTITIONS};
+use quorate_wire::ALL_PARTITIONS;
 use tempfile::NamedTempFile;
 
 use self::output::{Exported, Output};

@@ -24,10 +24,9 @@ use quorate_backup::bulk::{
 };
 use quorate_client::{ClientError, Options, Refusal};
 use quorate_interchange::{Collections, Entry, Event, Value, is_about_size_or_stream};
-use quorate_types::KeyspaceId;
 use quorate_types::collection::has_mark;
-use quorate_types::internal::Scope;
 use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
+use quorate_types::{KeyspaceId, Scope};
 use quorate_wire::Figure;
 use serde_json::json;
 

@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 use quorate_client::{CausalContext, Client, ClientError, Cursor, Options, ScanOptions, ScanPage, Values};
-use quorate_types::internal::{Direction, escape_controls};
-use quorate_types::{PARTITIONS, PartitionId, Record};
-use quorate_wire::ScanContent;
-use quorate_wire::internal::{ALL_PARTITIONS, ScanOrder, keys_between};
+use quorate_types::{Direction, PARTITIONS, PartitionId, Record, escape_controls};
+use quorate_wire::{ALL_PARTITIONS, ScanContent, ScanOrder, keys_between};
 use serde_json::{Value, json};
 
 use crate::cli::key;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use clap::error::ErrorKind;
 use clap::{FromArgMatches as _, Subcommand as _};
 use quorate_http::DemoControls as _;
-use quorate_resp::internal::{is_command, split_line};
+use quorate_resp::{is_command, split_line};
 use serde_json::json;
 
 use self::lines::{Lines, Typed};

@@ -7,7 +7,7 @@
 
 use std::io::{self, Write};
 
-use quorate_types::internal::escape_controls;
+use quorate_types::escape_controls;
 use serde_json::{Value, json};
 
 use crate::cli::Format;

@@ -4,8 +4,7 @@ use std::fmt::Write;
 
 use quorate_client::{Attempt, ChangeRefusedKind, ClientError, DataState, Failure, Trail};
 use quorate_transport::TransportError;
-use quorate_types::internal::{Cause, Scope};
-use quorate_types::{Consistency, NodeId, Receipt, Refusal};
+use quorate_types::{Cause, Consistency, NodeId, Receipt, Refusal, Scope};
 use quorate_wire::{HandshakeRefusal, WireError};
 use serde_json::{Value, json};
 

@@ -8,8 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_interchange::json::JsonCollection;
 use quorate_server::config::Config;
 pub use quorate_status::text::{age, bytes, count, counted, time, with_causes};
-use quorate_types::internal::Head;
-use quorate_types::{KeyspaceId, NodeId, TruncationMark, Version};
+use quorate_types::{Head, KeyspaceId, NodeId, TruncationMark, Version};
 use quorate_wire::{Datacenters, RingView};
 use serde_json::{Value, json};
 

@@ -1,8 +1,7 @@
 //! What each request of the native protocol needs. HTTP requests become such requests; Redis commands have their own table.
 
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Admin, ClusterChange, Command, StorageRequest, Writes};
+use quorate_wire::{Admin, ClusterChange, Command, RequestBody, StorageRequest, Writes};
 
 use crate::Rights;
 

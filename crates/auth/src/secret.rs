@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_wire::internal::HashBytes;
+use quorate_wire::HashBytes;
 use sha2::{Digest as _, Sha256};
 
 const PREFIX: &str = "sha256:";

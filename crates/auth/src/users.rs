@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::{UserRecord, UserRecords};
+use quorate_wire::{UserRecord, UserRecords};
 use serde::Deserialize;
 
 use crate::{Action, Rights, SecretHash};

@@ -8,10 +8,9 @@ use std::time::Duration;
 use quorate_client::Credentials;
 use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::NodeId;
-use quorate_wire::internal::decode;
 use quorate_wire::{
     Figure, HandshakeRefusal, Hello, Lineage, PROTOCOL_MAX, PROTOCOL_MIN, Role, SnapshotSummary,
-    StorageReply, StorageRequest, frame_of,
+    StorageReply, StorageRequest, decode, frame_of,
 };
 use tokio::runtime::Runtime;
 use tokio::time::timeout;

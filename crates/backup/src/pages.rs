@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use quorate_commands::pages_below;
 use quorate_interchange::Value;
-use quorate_types::KeyspaceId;
-use quorate_types::internal::Head;
 use quorate_types::limits::VALUE_BYTES_MAX;
+use quorate_types::{Head, KeyspaceId};
 use quorate_wire::KeyspaceSpec;
 
 use crate::bulk::{Failure, LocalKeyspace, Parts, Stopped, Transactions};

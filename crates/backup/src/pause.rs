@@ -11,8 +11,7 @@ use futures_util::future::join_all;
 use quorate_client::{Client, ClientError, Options};
 use quorate_membership::Topology;
 use quorate_types::{KeyspaceId, NodeId, Refusal};
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{KeyspaceSpec, Reply};
+use quorate_wire::{KeyspaceSpec, Reply, RequestBody};
 use tokio::runtime::Runtime;
 
 use crate::bulk::{Transactions, execute, replies};

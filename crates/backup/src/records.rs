@@ -11,9 +11,10 @@ use std::sync::{Arc, mpsc};
 use bytes::Bytes;
 use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{Stored, for_each_selected};
-use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{BucketId, KeyspaceId, Record, Sibling, Token, TruncationMark, Version, key_to_text};
+use quorate_types::{
+    BucketId, Head, KeyspaceId, Record, Sibling, Token, TruncationMark, Version, key_to_text,
+};
 use quorate_wire::KeyspaceSpec;
 
 use crate::damage::Damage;

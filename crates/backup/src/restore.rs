@@ -18,7 +18,7 @@ use quorate_store::disk::snapshot::{self, Restore, Snapshot};
 use quorate_store::disk::{Identity, new_disk_id};
 use quorate_types::NodeId;
 use quorate_wal::{Io as _, StdIo};
-use quorate_wire::internal::UserRecords;
+use quorate_wire::UserRecords;
 use rustix::fs::Access;
 
 use crate::archive::{Archive, share_lock};

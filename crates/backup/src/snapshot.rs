@@ -23,7 +23,6 @@ pub type OnNode = (String, SnapshotSummary);
 
 /// The names of the nodes that may have an older copy of their data, with keys that were deleted since. If that applies to all
 /// that answer, there is no better copy, and none is named.
-#[doc(hidden)]
 pub fn old_copies(links: &[Arc<Link>]) -> Vec<String> {
     let may_be_old = |link: &Arc<Link>| Some(Figure::MayBeOldCopy.in_report(&link.report().ok()?) == Some(1));
     let begun = Instant::now();

@@ -8,8 +8,10 @@ use quorate_client::{Client, ClientError, Options, Read};
 use quorate_commands::flushed_in_token;
 use quorate_store::disk::snapshot::{Stored, for_each_selected};
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, Refusal, Timestamp, TruncationMark};
-use quorate_wire::internal::{Deletion, JournalState, KeptSnapshot, UnkeptDeletion};
-use quorate_wire::{Figure, StorageFailureKind, StorageReply, StorageRequest};
+use quorate_wire::{
+    Deletion, Figure, JournalState, KeptSnapshot, StorageFailureKind, StorageReply, StorageRequest,
+    UnkeptDeletion,
+};
 
 use crate::bulk::Transactions;
 use crate::contents::Contents;

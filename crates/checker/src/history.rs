@@ -30,7 +30,6 @@ pub use event::{
     HintCounts, Initial, Invoke, NetworkCounts, NodeEvent, NodeEventKind, NodeLocation, NodeName, NodeState,
     PlacementEvent, QueueDepth, Request, RequestCounts, StateTime,
 };
-#[doc(hidden)]
 pub use insight::{Insight, KeyInsight};
 pub use memory::{Answer, History, KeyName, KeyNumber, Observed, Op, OpKind, ReplicaCopy};
 pub use outcome::{Absent, Entry, Outcome, StoredRecord};

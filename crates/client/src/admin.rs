@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_types::NodeId;
-use quorate_wire::internal::{RequestBody, ResponseBody, UserRecords};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeReport, ClusterChange, ClusterReport, Figure, NodeStatus,
+    Admin, AdminReply, Change, ChangeReport, ClusterChange, ClusterReport, Figure, NodeStatus, RequestBody,
+    ResponseBody, UserRecords,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};

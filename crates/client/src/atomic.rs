@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use quorate_types::{Key, Version};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Changed, Command, CommandError, CommandResult, Condition, ExpiryRequest};
+use quorate_wire::{
+    Changed, Command, CommandError, CommandResult, Condition, ExpiryRequest, RequestBody, ResponseBody,
+};
 
 use crate::client::keyspace;
 use crate::{Client, ClientError, Options, Reply};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_types::WriteOutcome;
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
+use quorate_wire::{Request, RequestBody, ResponseBody};
 use tokio::time::Instant;
 
 use crate::client::{Client, keyspace};

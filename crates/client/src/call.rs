@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_types::{NodeId, Refusal, Version};
-use quorate_wire::ChangeRefusedKind;
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{ChangeRefusedKind, Request, RequestBody, Response, ResponseBody};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Reply;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{CausalContext, Key, Record, Sibling, Siblings};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use crate::client::keyspace;
 use crate::{Client, ClientError, Options, Read, Reply, Written};

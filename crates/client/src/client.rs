@@ -9,8 +9,10 @@ use quorate_transport::Transport;
 use quorate_types::{
     Key, KeyspaceId, NodeId, PartitionId, ReadOutcome, Receipt, Record, Version, WriteOutcome,
 };
-use quorate_wire::internal::{RequestBody, ResponseBody, ScanOrder};
-use quorate_wire::{Datacenters, Explanation, NodeStatus, PageOutcome, RingView, ScanContent};
+use quorate_wire::{
+    Datacenters, Explanation, NodeStatus, PageOutcome, RequestBody, ResponseBody, RingView, ScanContent,
+    ScanOrder,
+};
 use tokio::task::AbortHandle;
 
 use crate::call::Call;

@@ -14,8 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_transport::{Connection as Wire, FrameSink, SendError};
 use quorate_types::{NodeId, Refusal};
-use quorate_wire::internal::{Message, Request, RequestBody, Response, decode};
-use quorate_wire::{Command, Welcome, WireError};
+use quorate_wire::{Command, Message, Request, RequestBody, Response, Welcome, WireError, decode};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 

@@ -1,8 +1,8 @@
 //! Requests that nodes of earlier releases can answer in an older form.
 
-use quorate_wire::internal::{PROTOCOL_FORGETTING, RequestBody, ResponseBody};
 use quorate_wire::{
-    Datacenters, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_KEY_SCANS, PROTOCOL_ORDER, ScanContent,
+    Datacenters, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_FORGETTING, PROTOCOL_KEY_SCANS,
+    PROTOCOL_ORDER, RequestBody, ResponseBody, ScanContent,
 };
 
 /// Replaces `body` by an older request if a node with `protocol` does not know it.

@@ -6,8 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_transport::Transport;
 use quorate_types::NodeId;
-use quorate_wire::internal::{Request, RequestBody};
-use quorate_wire::{Datacenters, Login, RingNode};
+use quorate_wire::{Datacenters, Login, Request, RequestBody, RingNode};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 

@@ -5,8 +5,7 @@
 
 use quorate_types::Refusal;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_wire::internal::{Kind, Request, RequestBody, decode};
-use quorate_wire::{Command, Instruction, WireError, frame_of};
+use quorate_wire::{Command, Instruction, Kind, Request, RequestBody, WireError, decode, frame_of};
 
 use crate::ClientError;
 use crate::connection::payload_bytes;

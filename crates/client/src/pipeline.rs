@@ -11,8 +11,7 @@
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use quorate_wire::internal::{Request, Response};
-use quorate_wire::{FrameWriter, WireError};
+use quorate_wire::{FrameWriter, Request, Response, WireError};
 use tokio::time::Instant;
 
 /// Why a request has no response.
@@ -245,7 +244,7 @@ mod tests {
     use std::time::Duration;
 
     use quorate_types::Refusal;
-    use quorate_wire::internal::{Message, RequestBody, ResponseBody, decode};
+    use quorate_wire::{Message, RequestBody, ResponseBody, decode};
 
     use super::*;
 

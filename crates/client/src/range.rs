@@ -6,10 +6,8 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::Stream;
-use quorate_types::Record;
-use quorate_types::internal::{Direction, KeyRange};
-use quorate_wire::ScanContent;
-use quorate_wire::internal::{ALL_PARTITIONS, ScanOrder, keys_between};
+use quorate_types::{Direction, KeyRange, Record};
+use quorate_wire::{ALL_PARTITIONS, ScanContent, ScanOrder, keys_between};
 
 use crate::{Client, ClientError, Cursor, Options, Scan, ScanOptions};
 

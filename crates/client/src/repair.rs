@@ -1,8 +1,7 @@
 //! Compares the copies of replicas.
 
 use quorate_types::{AsOf, BucketId, Timestamp};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Outline, Outlined, RepairView};
+use quorate_wire::{Outline, Outlined, RepairView, RequestBody, ResponseBody};
 
 use crate::{Client, ClientError, Options, Reply};
 

@@ -3,10 +3,8 @@
 //! A write is repeated only if it was not sent, or with the version that it already has. A new version would overwrite what
 //! others have written since.
 
-use quorate_types::internal::Cause;
-use quorate_types::{ReadOutcome, Refusal, Version, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{AdminReply, ChangeRefusedKind, PageOutcome};
+use quorate_types::{Cause, ReadOutcome, Refusal, Version, WriteOutcome};
+use quorate_wire::{AdminReply, ChangeRefusedKind, PageOutcome, ResponseBody};
 
 use crate::error::Failure;
 use crate::pipeline::{Lost, NoAnswer};

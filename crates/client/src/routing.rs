@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use quorate_ring::{Member, Ring};
 use quorate_types::{KeyspaceId, NodeId, PartitionId};
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Datacenters, RingNode, RingView};
+use quorate_wire::{Datacenters, RequestBody, RingNode, RingView};
 
 use crate::error::ClientError;
 use crate::node::Node;

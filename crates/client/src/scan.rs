@@ -11,10 +11,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_types::internal::Cause;
-use quorate_types::{PartitionId, Record};
-use quorate_wire::internal::{ResponseBody, ScanOrder};
-use quorate_wire::{ScanContent, ScanQuery, ScanTicket, Scanner};
+use quorate_types::{Cause, PartitionId, Record};
+use quorate_wire::{ResponseBody, ScanContent, ScanOrder, ScanQuery, ScanTicket, Scanner};
 use tokio::task::JoinHandle;
 
 use crate::client::keyspace;

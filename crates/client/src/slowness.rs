@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use quorate_types::internal::Suspicion;
+use quorate_types::Suspicion;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::inner::Inner;

@@ -10,8 +10,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use quorate_types::Limit;
 use quorate_types::collection::{Builder, Element, Kind, score_text, type_name};
-use quorate_types::internal::Limit;
 use quorate_wire::{ExpiryRequest, Reply, Writes};
 
 use crate::args::{Args, SYNTAX_ERROR};

@@ -24,11 +24,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_types::internal::{Head, Limit};
 use quorate_types::limits::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX};
-use quorate_types::{ReadOutcome, Record, Timestamp, Version};
-use quorate_wire::internal::KeyEvent;
-use quorate_wire::{Blocked, Reply};
+use quorate_types::{Head, Limit, ReadOutcome, Record, Timestamp, Version};
+use quorate_wire::{Blocked, KeyEvent, Reply};
 
 use self::counting::STATE_BYTES;
 use self::due::Cleanup;

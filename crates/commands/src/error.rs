@@ -4,8 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_types::Refusal;
-use quorate_types::internal::Limit;
+use quorate_types::{Limit, Refusal};
 use quorate_wire::Reply;
 
 macro_rules! codes {

@@ -1,6 +1,6 @@
 //! Reads an error back from its text, which is all that messages and journals have of it in every release.
 
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 use crate::error::{Code, Error, Reason};
 

@@ -3,7 +3,7 @@
 //! Invariant: at most (pattern × text) steps, whatever the pattern: after a mismatch only the last star is tried again.
 //! (Redis's own matcher takes exponential time for many stars: CVE-2022-36021.)
 
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 use crate::error::{Code, Error};
 

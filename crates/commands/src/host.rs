@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_wire::{ChannelKind, ChannelRequest, Program, Publication, Reply, Script};
 

@@ -3,8 +3,8 @@
 mod parts;
 
 use quorate_interchange::rdb::{self, PayloadError};
+use quorate_types::Head;
 use quorate_types::collection::{Kind, has_mark, type_name};
-use quorate_types::internal::Head;
 use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest, Reply, Writes};
 
 use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};

@@ -5,8 +5,8 @@
 //! command: for a tree, an expired key, a key that is written twice, a limit or an error. The request then runs on a `Database`.
 
 use bytes::Bytes;
+use quorate_types::Head;
 use quorate_types::collection::has_mark;
-use quorate_types::internal::Head;
 use quorate_wire::{ExpiryRequest, Instruction, Program, Reply};
 
 use crate::args::Args;

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use quorate_types::internal::Head;
-use quorate_types::{Timestamp, Token, Version};
+use quorate_types::{Head, Timestamp, Token, Version};
 
 use crate::allowance::Allowance;
 

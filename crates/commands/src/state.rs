@@ -3,9 +3,8 @@
 use std::cell::{Cell, OnceCell};
 
 use bytes::{Bytes, BytesMut};
-use quorate_types::Version;
 use quorate_types::collection::{Collection, Kind, MARK, has_mark};
-use quorate_types::internal::{Limit, NOT_ONE_VALUE};
+use quorate_types::{Limit, NOT_ONE_VALUE, Version};
 use quorate_wire::{CommandError, CommandResult, Condition, DefaultTtl, ExpiryRequest};
 
 use crate::args::needs_serial;

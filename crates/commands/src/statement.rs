@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
+use quorate_types::Limit;
 use quorate_types::collection::has_mark;
-use quorate_types::internal::Limit;
 use quorate_wire::{
     Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest, Reply, Writes,
 };

@@ -9,7 +9,7 @@
 use std::iter::once;
 
 use bytes::Bytes;
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use quorate_wire::{Reply, Writes};
 
 use self::layout::Stream;

@@ -155,8 +155,7 @@ pub(crate) fn run_statement(
 
 #[cfg(test)]
 mod tests {
-    use quorate_wire::internal::release_of;
-    use quorate_wire::{Notifications, PROTOCOL_MAX};
+    use quorate_wire::{Notifications, PROTOCOL_MAX, release_of};
 
     use super::*;
     use crate::builtins::BUILTINS;

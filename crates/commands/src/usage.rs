@@ -3,7 +3,7 @@
 //! A *small run* holds the thread of its shard, and has a fixed limit for each thing that it uses. A *large run* has a thread of
 //! its own, and everything counts against one [`Allowance`](crate::Allowance).
 
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use quorate_types::limits::VALUE_BYTES_MAX;
 
 use crate::error::{Code, Error};

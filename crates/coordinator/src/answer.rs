@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{NodeId, ReadOutcome, Receipt, Record, Refusal, Siblings, Version};
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 
 /// Why a request was not accepted. Nothing was sent.
 #[derive(Debug, PartialEq, Eq)]

@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use quorate_commands::Environment;
 use quorate_membership::Topology;
-use quorate_types::internal::Limit;
 use quorate_types::{
-    KeyspaceId, Mono, NodeId, Now, ReadOutcome, Receipt, Record, Refusal, TruncationMark, mutant,
+    KeyspaceId, Limit, Mono, NodeId, Now, ReadOutcome, Receipt, Record, Refusal, TruncationMark, mutant,
 };
-use quorate_wire::Decision;
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::{Decision, Response, ResponseBody};
 
 use crate::answer::{Findings, NotServed, PlanError, ReadEnd, WatchReadResult};
 use crate::caches::Caches;

@@ -13,8 +13,7 @@ use quorate_types::{
     BucketId, CausalContext, Consistency, KeyspaceId, Mono, NodeId, Now, ReadOutcome, Refusal,
     TruncationMark, Version, WriteOutcome, mutant,
 };
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{CacheFigures, ChainedRecord, Promise, ReadResult};
+use quorate_wire::{CacheFigures, ChainedRecord, Promise, ReadResult, ResponseBody};
 
 use crate::answer::{NotServed, PlanError, ReadEnd};
 use crate::caches::Caches;
@@ -545,7 +544,6 @@ impl Coordinator {
     }
 
     /// Whether it may still send a write or a proposal for `keyspace`, apart from read repairs. O(requests in flight).
-    #[doc(hidden)]
     pub fn has_writes_in(&self, keyspace: KeyspaceId) -> bool {
         self.writes.tasks.values().any(|task| task.head.keyspace == keyspace)
             || self.queries.values().any(|task| task.write.head.keyspace == keyspace)

@@ -1,6 +1,6 @@
 //! What happened, counted since the start; the server exports it.
 
-use quorate_types::internal::Hits;
+use quorate_types::Hits;
 
 quorate_types::counters! {
     /// Counts since the start of the process. Each only grows.

@@ -21,8 +21,9 @@ use std::time::Duration;
 
 use quorate_membership::Placement;
 use quorate_types::{Consistency, Mono, NodeId, Record, Refusal, WriteOutcome, mutant};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{ChainedRecord, Decision, Delegation, FullIf, Purpose, ReadResult, SENT_ONCE};
+use quorate_wire::{
+    ChainedRecord, Decision, Delegation, FullIf, Purpose, ReadResult, ResponseBody, SENT_ONCE,
+};
 
 use crate::client_change::{ChangeKind, ClientChange};
 use crate::context::Context;

@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Receipt, Token, Version};
-use quorate_wire::internal::{RangeAsk, Response, ResponseBody};
-use quorate_wire::{CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, ScanScope};
+use quorate_wire::{
+    CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, RangeAsk, Response, ResponseBody,
+    ScanScope,
+};
 
 use crate::answer::{ReadEnd, WatchReadResult};
 use crate::client_change::ClientChange;

@@ -6,8 +6,7 @@
 //! - nothing is repaired, no value is fetched (except empty ones and siblings), and expiry is not judged.
 
 use quorate_types::{NodeId, Siblings, Version};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{CopyView, Explanation, FullIf, ReadDigest, ReadResult, ReplicaView};
+use quorate_wire::{CopyView, Explanation, FullIf, ReadDigest, ReadResult, ReplicaView, ResponseBody};
 
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};

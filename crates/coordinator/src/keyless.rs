@@ -2,8 +2,7 @@
 
 use quorate_commands::{KeyState, run_program};
 use quorate_types::Mono;
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Executed, Program};
+use quorate_wire::{Executed, Program, ResponseBody};
 
 use crate::context::Context;
 use crate::head::Owner;

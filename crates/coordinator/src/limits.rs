@@ -1,7 +1,6 @@
 //! The limits besides the load: the room on the disk, the time for programs, and the budget for hedged reads.
 
-use quorate_types::Refusal;
-use quorate_types::internal::Limit;
+use quorate_types::{Limit, Refusal};
 
 use crate::config::HedgePolicy;
 

@@ -3,8 +3,7 @@
 //! Each task keeps its part of the sum as a [`Charge`], and the sum changes only together with a charge. So a request that is
 //! answered twice, or whose task is ended before its answer, fails an assertion here and does not falsify the sum.
 
-use quorate_types::Refusal;
-use quorate_types::internal::Limit;
+use quorate_types::{Limit, Refusal};
 
 use crate::config::CoordinatorConfig;
 

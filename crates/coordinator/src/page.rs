@@ -11,8 +11,7 @@
 //! Source: CASSANDRA-8933 (short reads).
 
 use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, Refusal, mutant};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Entries, PageOutcome, PageResult, ScanContent};
+use quorate_wire::{Entries, PageOutcome, PageResult, ResponseBody, ScanContent};
 
 use self::further::Further;
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};

@@ -24,8 +24,7 @@
 //! Shvartsman (FTCS 1997) for several writers.
 
 use quorate_types::{BucketId, NodeId, Record, Refusal, Version, WriteOutcome, crash_point, mutant, rarely};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{FullIf, ReadResult};
+use quorate_wire::{FullIf, ReadResult, ResponseBody};
 
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};

@@ -18,10 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::internal::{Cause, Limit};
-use quorate_types::{BucketId, Mono, NodeId, PARTITIONS, Receipt, Refusal};
-use quorate_wire::internal::{RangeAsk, RangeRequest, RangeValues, ResponseBody};
-use quorate_wire::{PageOutcome, PageResult, ScanContent};
+use quorate_types::{BucketId, Cause, Limit, Mono, NodeId, PARTITIONS, Receipt, Refusal};
+use quorate_wire::{PageOutcome, PageResult, RangeAsk, RangeRequest, RangeValues, ResponseBody, ScanContent};
 
 use self::cover::Covers;
 use self::merge::{MissingValue, merge};

@@ -20,7 +20,6 @@ impl Tag {
 
     /// The same tag with a further number of the driver, below 2,048. It replaces the lowest bits of the time, which is then
     /// exact to about 2 µs.
-    #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn with_slot(self, slot: usize) -> Tag {
@@ -29,7 +28,6 @@ impl Tag {
     }
 
     /// The number that was given to [`Tag::with_slot`].
-    #[doc(hidden)]
     #[inline]
     pub fn slot(self) -> usize {
         ((self.0 & SLOT_MASK) >> 8) as usize

@@ -23,8 +23,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_types::internal::Limit;
-use quorate_types::{BucketId, NodeId, Refusal, Version, crash_point, mutant};
+use quorate_types::{BucketId, Limit, NodeId, Refusal, Version, crash_point, mutant};
 
 use self::conflict::Next;
 use self::task::WriteTask;

@@ -13,8 +13,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_auth::{Action, Principal, Rights, Subject};
 use quorate_transport::tls::Stream;
 use quorate_types::{KeyspaceId, Refusal};
-use quorate_wire::internal::{ClientCounters, RequestBody};
-use quorate_wire::{HandshakeRefusal, Login};
+use quorate_wire::{ClientCounters, HandshakeRefusal, Login, RequestBody};
 use tokio::net::TcpStream;
 
 use crate::node::BoxFuture;

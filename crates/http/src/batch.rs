@@ -15,8 +15,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, Version, decode_text};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
 use crate::condition::refuse_conditions;

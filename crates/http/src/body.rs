@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 use crate::frontend::Frontend;
 use crate::node::Counter;

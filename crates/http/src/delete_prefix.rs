@@ -11,8 +11,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use quorate_types::WriteOutcome;
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{DeletionQuery, PrefixDeletion};
+use quorate_wire::{DeletionQuery, PrefixDeletion, ResponseBody};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 

@@ -22,7 +22,7 @@ use std::task::{Context, Poll, ready};
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Response, StatusCode};
 use hyper::body::{Frame, SizeHint};
-use quorate_wire::internal::{ClientCounters, Traffic};
+use quorate_wire::{ClientCounters, Traffic};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tracing::Span;
 

@@ -3,8 +3,7 @@
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, RequestOptions, Shared};

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use bytes::Bytes;
-use quorate_types::KeyspaceId;
-use quorate_types::internal::Limit;
-use quorate_wire::internal::{Request, RequestBody, Response};
+use quorate_types::{KeyspaceId, Limit};
+use quorate_wire::{Request, RequestBody, Response};
 use tokio::sync::{oneshot, watch};
 
 use crate::access::{self, Security};

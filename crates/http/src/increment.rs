@@ -3,8 +3,9 @@
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryRequest};
+use quorate_wire::{
+    Command, CommandError, CommandResult, Condition, ExpiryRequest, RequestBody, ResponseBody,
+};
 use serde_json::json;
 
 use crate::accept::Format;

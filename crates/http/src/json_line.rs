@@ -1,6 +1,6 @@
 //! JSON as it is sent, with control characters escaped.
 
-use quorate_types::internal::escape_controls;
+use quorate_types::escape_controls;
 use serde::Serialize;
 
 /// `value` as one line of JSON, with its newline.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::Router;
 use quorate_transport::tls::Stream;
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;

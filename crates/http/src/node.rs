@@ -6,10 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_status::{ClusterStatus, Fault, FaultAction};
-use quorate_types::internal::Limit;
-use quorate_types::{SpanId, Trace};
-use quorate_wire::internal::{Request, Response};
-use quorate_wire::{HotKeys, StorageReply, StorageRequest};
+use quorate_types::{Limit, SpanId, Trace};
+use quorate_wire::{HotKeys, Request, Response, StorageReply, StorageRequest};
 use tokio::sync::oneshot;
 
 use crate::feed::Feed;
@@ -72,7 +70,6 @@ pub trait Node: Send + Sync + 'static {
     }
 
     /// Those reasons of [`unready`](Self::unready) for which clients are better off at another node.
-    #[doc(hidden)]
     fn not_serving(&self) -> Vec<String> {
         self.unready()
     }

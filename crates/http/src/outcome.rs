@@ -13,10 +13,8 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use quorate_types::internal::{Cause, Limit};
-use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
-use quorate_wire::PageOutcome;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_types::{Cause, Limit, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
+use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 
 use crate::problem::Problem;
 use crate::retry::Retry;

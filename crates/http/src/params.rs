@@ -6,8 +6,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use quorate_status::text::{DURATION_SYNTAX, duration_from_text};
 use quorate_types::{Consistency, KeyspaceId};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{ExpiryRequest, RequestBody};
 
 use crate::frontend::Frontend;
 use crate::key::{self, Plus, percent_decoded};

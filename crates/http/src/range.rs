@@ -5,8 +5,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use quorate_commands::{Selection, Slice};
 use quorate_types::Refusal;
-use quorate_wire::Program;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{Program, RequestBody};
 
 use crate::frontend::Shared;
 use crate::params::{self, Params};

@@ -4,9 +4,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::collection::{has_mark, type_name};
-use quorate_types::internal::Cause;
-use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Receipt, Record};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_types::{CausalContext, Cause, Consistency, KeyspaceId, ReadOutcome, Receipt, Record};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
 use crate::context::Seen;
@@ -41,10 +40,7 @@ impl KeyRead {
     }
 
     /// Asks the node.
-    pub(crate) async fn send(
-        &self,
-        frontend: &Frontend,
-    ) -> Result<quorate_wire::internal::Response, Problem> {
+    pub(crate) async fn send(&self, frontend: &Frontend) -> Result<quorate_wire::Response, Problem> {
         let (keyspace, key, level) = (self.keyspace, self.key.clone(), self.level);
         let body = match causal_context(frontend, keyspace, &self.seen) {
             Some(context) => RequestBody::CausalGet { keyspace, key, level, context },
@@ -57,7 +53,7 @@ impl KeyRead {
     pub(crate) async fn response(
         &self,
         frontend: &Frontend,
-        reply: quorate_wire::internal::Response,
+        reply: quorate_wire::Response,
         headers: &HeaderMap,
     ) -> Result<Response, Problem> {
         let names = frontend.node.names();

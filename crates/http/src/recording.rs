@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_status::ClusterStatus;
 use quorate_types::Trace;
-use quorate_wire::internal::{Request, Response};
+use quorate_wire::{Request, Response};
 use tokio::sync::oneshot;
 
 use crate::feed::Feed;

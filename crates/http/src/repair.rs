@@ -5,8 +5,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate_status::admin_json;
 use quorate_types::KeyspaceId;
-use quorate_wire::RepairView;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{RepairView, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
 use crate::condition::refuse_conditions;

@@ -12,8 +12,7 @@
 //! once, so its expiry is left out.
 
 use quorate_types::{KeyspaceId, Version};
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Command, ExpiryRequest};
+use quorate_wire::{Command, ExpiryRequest, RequestBody};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::problem::Problem;

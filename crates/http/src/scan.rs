@@ -18,12 +18,11 @@ use base64::Engine as _;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use quorate_types::internal::Direction;
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, Record};
-use quorate_wire::internal::{
-    ALL_PARTITIONS, RequestBody, ResponseBody, ScanOrder, ScanPosition, keys_between,
+use quorate_types::{Consistency, Direction, KeyspaceId, PARTITIONS, PartitionId, Record};
+use quorate_wire::{
+    ALL_PARTITIONS, KeyspaceSpec, RequestBody, ResponseBody, ScanContent, ScanOrder, ScanPosition, ScanQuery,
+    ScanTicket, ScannedPage, Scanner, keys_between,
 };
-use quorate_wire::{KeyspaceSpec, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::Instant;
@@ -64,7 +63,7 @@ struct Scan<'a> {
     deadline_ms: u32,
     left: u64,
     lines: Vec<u8>,
-    pending: FuturesUnordered<BoxFuture<'a, (ScanTicket, Result<quorate_wire::internal::Response, Problem>)>>,
+    pending: FuturesUnordered<BoxFuture<'a, (ScanTicket, Result<quorate_wire::Response, Problem>)>>,
 }
 
 #[derive(Serialize)]

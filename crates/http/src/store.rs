@@ -8,8 +8,7 @@ use axum::http::{HeaderMap, StatusCode, request};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::{CausalContext, KeyspaceId, Version};
-use quorate_wire::Command;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Command, RequestBody, ResponseBody};
 
 use crate::accept::Format;
 use crate::body::{self, BufferedBody, Media};

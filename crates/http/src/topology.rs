@@ -8,9 +8,9 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate_status::{Topology, admin_json, moves, node_settings};
-use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeRefused, ChangeRefusedKind, ClusterChange, ClusterReport, KeyspaceEdit,
+    RequestBody, ResponseBody,
 };
 use xxhash_rust::xxh3::xxh3_64;
 

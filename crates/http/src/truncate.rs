@@ -3,7 +3,7 @@
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::RequestBody;
 use serde_json::json;
 
 use crate::condition::refuse_conditions;

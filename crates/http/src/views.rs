@@ -4,8 +4,9 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate_types::{Expiry, Version};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{CopyView, Explanation, KeyspaceSpec, NodeStatus, RingNode, RingView};
+use quorate_wire::{
+    CopyView, Explanation, KeyspaceSpec, NodeStatus, RequestBody, ResponseBody, RingNode, RingView,
+};
 use serde_json::{Value, json};
 
 use crate::frontend::{Frontend, RequestOptions, Shared};

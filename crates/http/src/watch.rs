@@ -17,8 +17,7 @@ use std::time::Duration;
 
 use quorate_auth::Principal;
 use quorate_types::Refusal;
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
-use quorate_wire::{WatchEvent, WatchQuery, WatchStart, Watcher};
+use quorate_wire::{Request, RequestBody, ResponseBody, WatchEvent, WatchQuery, WatchStart, Watcher};
 use tokio::time::{Instant, sleep};
 
 use crate::access::{self, USER};

@@ -12,7 +12,7 @@ mod stores;
 use std::io::{self, Write};
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
-use quorate_types::internal::escape_controls;
+use quorate_types::escape_controls;
 
 pub use self::collection::{JsonBytes, JsonCollection, bytes as parse_bytes, exported, parse_collection};
 pub use self::reader::{Shape, read};

@@ -27,9 +27,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_types::{DiskId, NodeId, crash_point};
-use quorate_wire::internal::{Decree, TopologyEntries};
 use quorate_wire::{
-    Ballot, DiskMark, DiskReport, PeerMessage, Phase, Step, TopologyMessage, TopologyView, Vote,
+    Ballot, Decree, DiskMark, DiskReport, PeerMessage, Phase, Step, TopologyEntries, TopologyMessage,
+    TopologyView, Vote,
 };
 
 pub(crate) use self::acceptor::Acceptor;

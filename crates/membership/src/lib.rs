@@ -82,7 +82,6 @@ pub use lineage::LineageGuard;
 pub use partitions::PartitionSet;
 pub use placement::Placement;
 pub use quorate_wire::Step;
-#[doc(hidden)]
 pub use refill::{CopyState, RefillObstacle, RefillSource, decide_refill};
 pub use replica_sets::ReplicaSets;
 pub use saved::{Contacts, KnownContact, Saved};

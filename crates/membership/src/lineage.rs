@@ -37,7 +37,6 @@ impl Topology {
     }
 
     /// Whether a node that goes from `older` to this topology has left its peers behind, and must close its links.
-    #[doc(hidden)]
     pub fn is_separated_from(&self, older: &Topology) -> bool {
         older.is_founded() && self.is_founded() && self.founding() != older.founding()
     }
@@ -50,13 +49,11 @@ impl Topology {
     }
 
     /// Whether its nodes have left the lineage `other`, because the nodes there went back to older disks.
-    #[doc(hidden)]
     pub fn has_left(&self, other: u64) -> bool {
         self.lineage().is_some_and(|own| own >> u32::BITS == upper_half_after(other))
     }
 
     /// Whether the nodes of the lineage `other` have left this one for the same reason.
-    #[doc(hidden)]
     pub fn was_left_by(&self, other: u64) -> bool {
         self.lineage().is_some_and(|own| other >> u32::BITS == upper_half_after(own))
     }

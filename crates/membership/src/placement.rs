@@ -86,7 +86,6 @@ impl<'a> Placement<'a> {
     }
 
     /// Whether `node` is set aside in this keyspace, and has not yet been taken back.
-    #[doc(hidden)]
     pub fn is_set_aside(self, node: NodeId) -> bool {
         self.entry.spec.options.aside.is_some_and(|aside| aside.node() == node)
     }

@@ -12,8 +12,9 @@ mod vnodes;
 
 use quorate_types::{NAME_BYTES_MAX, Timestamp, is_name};
 use quorate_wire::ChangeRefusedKind::{Conflict, Invalid};
-use quorate_wire::internal::{Decree, TopologyEntries};
-use quorate_wire::{Change, ChangeRefused, ClusterChange, Goal, GoalChange, MemberState, Step};
+use quorate_wire::{
+    Change, ChangeRefused, ClusterChange, Decree, Goal, GoalChange, MemberState, Step, TopologyEntries,
+};
 
 pub(crate) use self::single::mark_copies_as_chosen;
 use crate::rings::Replication;

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId};
-use quorate_wire::internal::TopologyEntries;
-use quorate_wire::{Contact, DiskMark, KeyspaceOptions, PROTOCOL_MAX, PROTOCOL_QUOTAS, TopologyView};
+use quorate_wire::{
+    Contact, DiskMark, KeyspaceOptions, PROTOCOL_MAX, PROTOCOL_QUOTAS, TopologyEntries, TopologyView,
+};
 
 use crate::agreement::Acceptor;
 use crate::{PartitionSet, Topology, TopologyInvalid};

@@ -23,8 +23,7 @@ use std::sync::Arc;
 
 use quorate_ring::Ring;
 use quorate_types::{BucketId, DiskId, KeyspaceId, NodeId};
-use quorate_wire::internal::TopologyEntries;
-use quorate_wire::{Goal, MemberState, TopologyMember, TopologyView};
+use quorate_wire::{Goal, MemberState, TopologyEntries, TopologyMember, TopologyView};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::datacenters::Datacenter;
@@ -204,7 +203,6 @@ impl Topology {
     }
 
     /// Whether the cluster is founded, and `node` is its only voter.
-    #[doc(hidden)]
     pub fn has_only_voter(&self, node: NodeId) -> bool {
         self.voters == [node] && self.is_founded()
     }

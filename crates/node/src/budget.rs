@@ -19,8 +19,7 @@
 use std::time::Duration;
 
 use quorate_types::{Mono, mutant};
-use quorate_wire::Command;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{Command, RequestBody};
 
 /// The smallest limit, and the weight of the largest request.
 const LIMIT_MIN: u32 = 64;

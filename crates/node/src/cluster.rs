@@ -40,8 +40,7 @@ use std::time::Duration;
 
 use quorate_membership::{Agreement, Due, Effect, PartitionSet, Topology, TopologyInvalid};
 use quorate_types::{Mono, NodeId, PartitionId, mutant};
-use quorate_wire::internal::{Decree, DerivedFloor};
-use quorate_wire::{DiskMark, DiskReport, PeerMessage, StartReport, TopologyMessage};
+use quorate_wire::{Decree, DerivedFloor, DiskMark, DiskReport, PeerMessage, StartReport, TopologyMessage};
 
 use self::admin::AdminRequests;
 use self::automatic::Automatic;

@@ -109,7 +109,6 @@ pub struct ClockConfig {
 impl ClockConfig {
     /// Makes the clock idle before the ceiling of a lone write is renewed, which is due after half of `ahead`. Otherwise each shard
     /// syncs that often between rare writes.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_early_idling(self) -> ClockConfig {
         ClockConfig { idle_after: self.ahead * 2 / 5, ..self }

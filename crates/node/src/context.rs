@@ -7,8 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_coordinator::{Origin, RequestTarget};
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Trace};
+use quorate_types::{KeyspaceId, Limit, Mono, NodeId, Now, Refusal, Trace};
 use quorate_wire::ReplicaWrite;
 
 use crate::clock::Clock;

@@ -1,7 +1,6 @@
 //! What happened, counted since the start; the server exports it.
 
-use quorate_types::counters;
-use quorate_types::internal::Hits;
+use quorate_types::{Hits, counters};
 
 counters! {
     /// Counts of one shard since its start. Each only grows.

@@ -9,8 +9,10 @@ use quorate_coordinator::{
 use quorate_membership::{Contacts, PartitionSet, Topology};
 use quorate_serial::{Access, Accessed, Route};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestamp, Token, TruncationMark};
-use quorate_wire::internal::{ConversionReport, QuotaPart, RangeAsk, Request, SyncTime};
-use quorate_wire::{ChangesAsk, ChangesReply, PageResult, PeerMessage, PlaceId, Work, WorkResult};
+use quorate_wire::{
+    ChangesAsk, ChangesReply, ConversionReport, PageResult, PeerMessage, PlaceId, QuotaPart, RangeAsk,
+    Request, SyncTime, Work, WorkResult,
+};
 
 use crate::delays::KnownDelays;
 
@@ -34,7 +36,6 @@ pub struct ActiveTopology {
 impl ActiveTopology {
     /// Whether the data with which this node has started may be an older copy, with keys that the other replicas have deleted and
     /// purged since. That holds until its peers have confirmed the disk, or it has caught up.
-    #[doc(hidden)]
     pub fn may_be_old_copy(&self) -> bool {
         quorate_types::mutant!(old_disks::OldDiskBackedUp => return false);
         self.topology.is_founded() && !(self.is_disk_verified && self.behind.is_empty())
@@ -91,7 +92,7 @@ pub enum CrossShardMessage {
     /// From shard 0: no member holds an older write as a stand-in.
     HandedOver(Timestamp),
     /// From shard 0: this node's floor has risen. The driver saves it.
-    Floor(quorate_wire::internal::DerivedFloor),
+    Floor(quorate_wire::DerivedFloor),
     /// To shard 0: this partition was pulled from all its other replicas.
     Pulled(PartitionId),
     /// To shard 0: the state of the sender's copies.
@@ -117,7 +118,7 @@ pub enum CrossShardMessage {
     /// A step of a truncation, which the other shards take like those of other nodes.
     Truncation(PeerMessage),
     /// The same for the count of keys that precedes it.
-    Undelete(Box<quorate_wire::internal::UndeleteMessage>),
+    Undelete(Box<quorate_wire::UndeleteMessage>),
     /// Between the shard that hosts a serial keyspace, and those of its requests and records.
     Serial(Vec<SerialStep>),
     /// What the sender has of a cache, if that has changed.

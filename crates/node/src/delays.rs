@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{NodeId, mutant};
-use quorate_wire::internal::SlowNode;
+use quorate_wire::SlowNode;
 
 /// A longer wait is that of a disk which hangs, and no request has time for it.
 pub(crate) const SYNC_TIME_MAX: Duration = Duration::from_secs(2);

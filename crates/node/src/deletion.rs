@@ -2,8 +2,7 @@
 
 use quorate_coordinator::Origin;
 use quorate_types::{KeyspaceId, Mono, Now, Timestamp};
-use quorate_wire::Admin;
-use quorate_wire::internal::JournalState;
+use quorate_wire::{Admin, JournalState};
 
 /// What goes on after the snapshots.
 #[derive(Clone, Debug, PartialEq)]
@@ -16,7 +15,7 @@ pub(crate) enum Deleter {
     Admin(Origin, Box<Admin>, Mono),
 }
 
-/// What is known of a [`Deletion`](quorate_wire::internal::Deletion) before the shards are asked.
+/// What is known of a [`Deletion`](quorate_wire::Deletion) before the shards are asked.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PlannedDeletion {
     pub(crate) keyspace: KeyspaceId,

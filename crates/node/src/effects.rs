@@ -10,11 +10,9 @@ use std::fmt;
 use quorate_coordinator::{Environment, Origin};
 use quorate_membership::TopologyInvalid;
 use quorate_serial::Execution;
-use quorate_store::Fetch;
-use quorate_store::internal::HintCommand;
+use quorate_store::{Fetch, HintCommand};
 use quorate_types::{NodeId, prefetch_after};
-use quorate_wire::internal::Response;
-use quorate_wire::{ChangeRefused, PeerMessage};
+use quorate_wire::{ChangeRefused, PeerMessage, Response};
 
 use crate::cross_shard::{CrossShardMessage, Recipient, RunnerId};
 use crate::event::{DialFailure, Event, ExecutedRun, LinkId, LinkLoss, SnapshotOrder};
@@ -45,7 +43,7 @@ pub struct Effects {
     /// Snapshots to take, for another thread; each is answered by [`Event::SnapshotEnded`].
     pub snapshots: Vec<SnapshotOrder>,
     /// Keyspace notifications for the Redis subscribers of all nodes, in order.
-    pub notifications: Vec<quorate_wire::internal::KeyEvents>,
+    pub notifications: Vec<quorate_wire::KeyEvents>,
     /// Peers to dial now: a message came from them, but they count as down here.
     pub redial: Vec<NodeId>,
     /// Links to close. No `LinkDown` is needed for them.

@@ -3,7 +3,7 @@
 //! Invariants that the driver keeps:
 //! - a [`LinkId`] identifies one connection and is never reused; `LinkUp` is the first event of a link and `LinkDown`
 //!   the last;
-//! - everything appended by [`Effects::log`](crate::internal::Effects) is answered by `Logged` (in order, cumulative) or by
+//! - everything appended by [`Effects::log`](crate::Effects) is answered by `Logged` (in order, cumulative) or by
 //!   `LogFailed` (once, permanently);
 //! - each `Append` of a hint is counted in one `HintsStored`; each `ReadPage` is answered by one `HintPage` or
 //!   `HintPageFailed`;
@@ -14,11 +14,9 @@ use std::fmt;
 use quorate_coordinator::Origin;
 use quorate_serial::Attempt;
 use quorate_store::disk::Runs;
-use quorate_store::internal::{HintBacklog, HintResult};
-use quorate_store::{Fetched, Hint, HintNumber};
+use quorate_store::{Fetched, Hint, HintBacklog, HintNumber, HintResult};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
-use quorate_wire::internal::Request;
-use quorate_wire::{LinkEpoch, PeerMessage};
+use quorate_wire::{LinkEpoch, PeerMessage, Request};
 
 use crate::cross_shard::{CrossShardMessage, RunnerId};
 
@@ -36,10 +34,8 @@ pub enum Direction {
         /// The protocol that both sides speak.
         protocol: u16,
     },
-    /// The peer. Its protocol is unknown, so it only gets responses.
-    Inbound,
     /// The peer: this node responds on the link.
-    InboundSpeaking {
+    Inbound {
         /// The protocol that both sides speak.
         protocol: u16,
     },
@@ -104,7 +100,7 @@ impl fmt::Display for DialFailure {
     }
 }
 
-/// The input of a [`Shard`](crate::internal::Shard).
+/// The input of a [`Shard`](crate::Shard).
 #[derive(Debug)]
 pub enum Event {
     /// A client request. The driver answers `Status` and `Ring` itself.
@@ -156,7 +152,7 @@ pub enum Event {
         /// The message.
         message: PeerMessage,
     },
-    /// A message from another shard of this node ([`Effects::cross_shard`](crate::internal::Effects::cross_shard)).
+    /// A message from another shard of this node ([`Effects::cross_shard`](crate::Effects::cross_shard)).
     CrossShard {
         /// The sender.
         shard: usize,
@@ -164,8 +160,8 @@ pub enum Event {
         message: Box<CrossShardMessage>,
     },
     /// For shard 0: the answer of a seed, if the node reaches none of the members that it knows.
-    Seed(Box<quorate_wire::internal::SeedReport>),
-    /// The agreement's state `number` is durable ([`Effects::topology`](crate::internal::Effects::topology)).
+    Seed(Box<quorate_wire::SeedReport>),
+    /// The agreement's state `number` is durable ([`Effects::topology`](crate::Effects::topology)).
     TopologySaved {
         /// Its number.
         number: u64,
@@ -210,15 +206,15 @@ pub enum Event {
         /// The node that they are for.
         target: NodeId,
     },
-    /// One of [`Effects::fetches`](crate::internal::Effects::fetches) is done.
+    /// One of [`Effects::fetches`](crate::Effects::fetches) is done.
     Fetched(Box<Fetched>),
-    /// One of [`Effects::executions`](crate::internal::Effects::executions) is done.
+    /// One of [`Effects::executions`](crate::Effects::executions) is done.
     Executed(Box<ExecutedRun>),
     /// This snapshot is durable, or will not be taken.
     SnapshotEnded(Box<SnapshotOrder>),
     /// A checkpoint or merge is published.
     Runs(Box<Runs>),
-    /// Time passed: send it when [`Shard::next_timer`](crate::internal::Shard::next_timer) is due.
+    /// Time passed: send it when [`Shard::next_timer`](crate::Shard::next_timer) is due.
     Tick,
     /// Refuse new requests; those in flight are finished.
     Drain(Drain),
@@ -241,7 +237,7 @@ impl From<HintResult> for Event {
 #[derive(Debug)]
 pub struct SnapshotOrder {
     /// The deletion that waits for it.
-    pub deletion: quorate_wire::internal::Deletion,
+    pub deletion: quorate_wire::Deletion,
     /// The link of the shard that waits, if that is another one.
     pub(crate) link: Option<LinkId>,
 }

@@ -17,8 +17,7 @@ use std::collections::BTreeMap;
 
 use quorate_coordinator::{Location, Missed, WriteResult, keeps_hint};
 use quorate_membership::ReplicaSets;
-use quorate_types::internal::Limit;
-use quorate_types::{KeyedRecord, NodeId, mutant};
+use quorate_types::{KeyedRecord, Limit, NodeId, mutant};
 use quorate_wire::Purpose;
 
 use crate::background::hints::Hints;

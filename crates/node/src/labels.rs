@@ -3,8 +3,7 @@
 use quorate_coordinator::Tag;
 use quorate_types::Consistency;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_wire::Verb;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{RequestBody, Verb};
 
 /// The label values of consistency levels; `none`: the verb has no level.
 pub const LEVELS: [&str; 18] = [

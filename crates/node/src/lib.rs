@@ -1,9 +1,9 @@
 //! One shard of a replica as one machine: events in, effects out.
 //!
-//! A node runs an [`internal::Shard`] (`shard.rs`) for each of its shards. It coordinates client requests for its partitions
+//! A node runs an [`Shard`] (`shard.rs`) for each of its shards. It coordinates client requests for its partitions
 //! (`quorate-coordinator`), stores this node's copies of them (`quorate-store`), issues timestamps, and manages the links to the
-//! shards of its peers: write batches, acknowledgements, liveness, hints. Input is an [`internal::Event`] (`event.rs`), output is
-//! [`internal::Effects`] (`effects.rs`); sockets, files, threads and clocks belong to the driver.
+//! shards of its peers: write batches, acknowledgements, liveness, hints. Input is an [`Event`] (`event.rs`), output is
+//! [`Effects`] (`effects.rs`); sockets, files, threads and clocks belong to the driver.
 //!
 //! Internal to Quorate: its interface may change with any release.
 //!
@@ -120,9 +120,11 @@ pub use config::{
 };
 pub use counters::NodeCounters;
 pub use cross_shard::{ActiveTopology, CachePart, CrossShardMessage, Recipient};
-pub use effects::{DownReason, LargeRun, LogBuffer, LogRecord, PeerChange, TopologyState};
-pub use event::{DialFailure, Direction, Drain, LinkId, LinkLoss, LinkPeer, TracedRequest};
-pub use internal::{Effects, Event, Shard};
+pub use delays::KnownDelays;
+pub use effects::{DownReason, Effects, LargeRun, LogBuffer, LogRecord, PeerChange, TopologyState};
+pub use event::{
+    DialFailure, Direction, Drain, Event, LinkId, LinkLoss, LinkPeer, SnapshotOrder, TracedRequest,
+};
 pub use labels::{LEVELS, Labels};
 pub use number_hasher::NumberHasher;
 pub use peers::liveness::PeerView;
@@ -131,23 +133,13 @@ pub use quorate_membership::{
     Contacts, Founder, KnownContact, LineageGuard, Placement, ReplicaSets, Saved, Topology, TopologyInvalid,
 };
 #[doc(inline)]
-pub use quorate_store::internal::{HintBacklog, HintCommand};
+pub use quorate_store::{HintBacklog, HintCommand};
 pub use replica::headroom::{Fullness, Shortage};
 pub use replica::log_waits::LogWait;
 pub use serial::SerialReport;
+pub use shard::Shard;
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};
 pub use start_queue::{Refused, SERIAL_SHARE, StartQueue, ValueRoom, Waiting};
 pub use status::{Queue, ShardStatus};
 pub use watches::WatchLoad;
-
-/// The whole shard, which the server and the simulator drive. It may change with any release.
-///
-/// The released types of the same names wrap a part of it.
-pub mod internal {
-    pub use crate::delays::KnownDelays;
-    pub use crate::effects::Effects;
-    pub use crate::event::Event;
-    pub use crate::event::SnapshotOrder;
-    pub use crate::shard::Shard;
-}

@@ -13,8 +13,7 @@ use std::time::Duration;
 use quorate_coordinator::Origin;
 use quorate_serial::program_may_block;
 use quorate_types::{Mono, Now, PARTITIONS, PartitionId, rarely};
-use quorate_wire::internal::{Request, RequestBody};
-use quorate_wire::{PeerMessage, ReplicaWrite};
+use quorate_wire::{PeerMessage, ReplicaWrite, Request, RequestBody};
 
 use crate::context::Context;
 use crate::event::Event;

@@ -10,8 +10,7 @@ use quorate_store::log::PartitionMark;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark,
 };
-use quorate_wire::internal::{Request, ResponseBody};
-use quorate_wire::{Admin, ChangesReply, IssuedDot, Promise, WatchRequest};
+use quorate_wire::{Admin, ChangesReply, IssuedDot, Promise, Request, ResponseBody, WatchRequest};
 
 use crate::cross_shard::{ActiveTopology, FormerCopies};
 use crate::deletion::{Deleter, PlannedDeletion};
@@ -71,7 +70,7 @@ pub(crate) enum Outcome {
     /// No member holds an older write as a stand-in.
     HandedOver(Timestamp),
     /// This node's floor has risen.
-    Floor(quorate_wire::internal::DerivedFloor),
+    Floor(quorate_wire::DerivedFloor),
     /// Every background job gets this.
     Job(JobResult),
 }

@@ -298,12 +298,8 @@ impl Peers {
         peer: LinkPeer,
         direction: Direction,
     ) -> Option<Vec<LinkId>> {
-        let protocol = match direction {
-            Direction::Inbound => Protocol::OLDEST,
-            Direction::Outbound { protocol, .. } | Direction::InboundSpeaking { protocol } => {
-                Protocol(protocol)
-            }
-        };
+        let (Direction::Outbound { protocol, .. } | Direction::Inbound { protocol }) = direction;
+        let protocol = Protocol(protocol);
         // A caller that is no member may bring a newer topology, or need ours.
         let may_be_other =
             !matches!(direction, Direction::Outbound { .. }) && protocol.has(Feature::Topology);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_coordinator::Origin;
 use quorate_types::{Mono, Trace};
-use quorate_wire::internal::Response;
+use quorate_wire::Response;
 
 use self::slow_requests::RequestKey;
 use self::traces::SpanKey;

@@ -33,13 +33,11 @@ use quorate_coordinator::{
 use quorate_membership::Topology;
 use quorate_serial::{is_journal_key, journal_key};
 use quorate_store::Store;
-use quorate_types::internal::Limit;
 use quorate_types::{
-    CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
-    mutant,
+    CausalContext, Consistency, Dot, KeyspaceId, Limit, Mono, NodeId, Now, Refusal, Sibling, Siblings,
+    Version, mutant,
 };
-use quorate_wire::internal::{Request, RequestBody, Response};
-use quorate_wire::{ExpiryRequest, Target};
+use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
 use self::causal::check_context;
 pub(crate) use self::changes::check_newer_commands;

@@ -40,8 +40,9 @@ use std::collections::BTreeMap;
 use quorate_coordinator::{Origin, RunnerTicket};
 use quorate_serial::{Access, Accessed, Caller, Route, SenderEffect, journal_key};
 use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark};
-use quorate_wire::internal::{JournalState, Request, RequestBody, ResponseBody};
-use quorate_wire::{Batch, BatchReply, SerialMessage, Work, WorkResult};
+use quorate_wire::{
+    Batch, BatchReply, JournalState, Request, RequestBody, ResponseBody, SerialMessage, Work, WorkResult,
+};
 
 use self::hosted::Hosted;
 use self::lender::Lender;

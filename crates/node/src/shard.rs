@@ -24,7 +24,7 @@ use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::disk::SpaceLevel;
 use quorate_types::{Mono, Now, Timestamp, mutant};
-use quorate_wire::internal::Request;
+use quorate_wire::Request;
 
 use crate::background::{Jobs, Schedule};
 use crate::clock::Clock;

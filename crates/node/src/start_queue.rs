@@ -19,11 +19,9 @@ use std::time::Duration;
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 use quorate_coordinator::{Origin, Tag};
-use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::{KeyspaceId, Mono, Refusal, SessionId, Trace, mutant};
-use quorate_wire::Verb;
-use quorate_wire::internal::Request;
+use quorate_types::{KeyspaceId, Limit, Mono, Refusal, SessionId, Trace, mutant};
+use quorate_wire::{Request, Verb};
 
 use crate::budget::Budget;
 use crate::labels::Labels;

@@ -23,8 +23,7 @@ use quorate_store::LostValue;
 use quorate_types::{
     BucketId, KeyspaceId, NodeId, PARTITIONS, PartitionId, Refusal, Timestamp, Token, mutant,
 };
-use quorate_wire::internal::{Conversion, RequestBody};
-use quorate_wire::{LOCAL_READ_MARK, OUTDATED_READ_MARK, Target};
+use quorate_wire::{Conversion, LOCAL_READ_MARK, OUTDATED_READ_MARK, RequestBody, Target};
 
 use self::inventories::Inventories;
 use crate::checks::{check_key, wrong_shard};

@@ -15,8 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_coordinator::Origin;
 use quorate_store::Store;
 use quorate_types::{KeyspaceId, Mono, NodeId, PartitionId, Timestamp, mutant};
-use quorate_wire::internal::{Deletion, JournalState, KeyCount, UndeleteMessage};
-use quorate_wire::{Admin, Change, ClusterChange, PeerMessage};
+use quorate_wire::{
+    Admin, Change, ClusterChange, Deletion, JournalState, KeyCount, PeerMessage, UndeleteMessage,
+};
 
 use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Recipient};

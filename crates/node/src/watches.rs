@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_coordinator::{HoldersCache, Origin, Watch, WatchContext, WatchEffect, WatchReadResult};
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, Mono, NodeId, PartitionId, Refusal, SessionId};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, WatchFilter, WatchRequest, WatchStart};
+use quorate_types::{KeyspaceId, Limit, Mono, NodeId, PartitionId, Refusal, SessionId};
+use quorate_wire::{
+    ChangesAsk, ChangesReply, PeerMessage, ResponseBody, WatchFilter, WatchRequest, WatchStart,
+};
 
 use self::reads::Reads;
 use self::served::{Served, respond};

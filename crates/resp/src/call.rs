@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use quorate_commands::{Args, Error, Parse, Reply, Spec};
 use quorate_types::Token;
-use quorate_wire::Broadcast;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{Broadcast, RequestBody};
 
 use crate::context::Context;
 use crate::effects::{DriverRequest, Effects};

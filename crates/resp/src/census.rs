@@ -6,8 +6,7 @@
 //! Invariant: a database whose scan fails is listed, with 0 keys. So are those after it, so that `INFO` waits for one timeout only.
 
 use quorate_types::{Consistency, KeyspaceId, Mono, PARTITIONS};
-use quorate_wire::internal::{KeyCounts, RequestBody, ResponseBody};
-use quorate_wire::{LabelledFigure, NodeStatus};
+use quorate_wire::{KeyCounts, LabelledFigure, NodeStatus, RequestBody, ResponseBody};
 
 use crate::cluster::ClusterMap;
 use crate::info::{KeyCount, Sections};

@@ -4,8 +4,7 @@
 
 use quorate_commands::{Atomic, Format, failure};
 use quorate_types::{Refusal, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Command, CommandResult};
+use quorate_wire::{Command, CommandResult, ResponseBody};
 
 use crate::encode::Writer;
 use crate::outcome;

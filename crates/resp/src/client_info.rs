@@ -53,7 +53,7 @@ pub struct ClientInfo {
     pub traffic: [u64; 4],
     /// Its subscriptions to channels, patterns and sharded channels.
     pub subscriptions: [usize; 3],
-    /// Its last command, from [`ClientCounters::activity`](quorate_wire::internal::ClientCounters::activity).
+    /// Its last command, from [`ClientCounters::activity`](quorate_wire::ClientCounters::activity).
     pub activity: u64,
 }
 

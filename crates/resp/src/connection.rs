@@ -28,10 +28,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_auth::{Rights, Users};
 use quorate_commands::Args;
-use quorate_types::internal::Limit;
-use quorate_types::{Consistency, KeyspacePolicy, Mono, Now};
-use quorate_wire::internal::Response;
-use quorate_wire::internal::{ClientCounters, Traffic};
+use quorate_types::{Consistency, KeyspacePolicy, Limit, Mono, Now};
+use quorate_wire::{ClientCounters, Response, Traffic};
 
 use crate::call::{Call, Value};
 use crate::client_info::{Activity, ClientInfo, Peer};

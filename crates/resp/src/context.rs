@@ -5,8 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_commands::Cursor;
 use quorate_types::{Consistency, KeyspaceId, KeyspacePolicy, Now, Token};
-use quorate_wire::internal::{ClientCounters, Traffic};
-use quorate_wire::internal::{Request, RequestBody};
+use quorate_wire::{ClientCounters, Request, RequestBody, Traffic};
 
 use crate::client_info::{ClientInfo, ClientType, Peer};
 use crate::cluster::ClusterMap;

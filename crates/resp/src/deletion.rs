@@ -16,10 +16,10 @@
 //! - once the change may have written, every failure is an unknown outcome.
 
 use bytes::Bytes;
-use quorate_types::internal::Scope;
-use quorate_types::{Consistency, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Version, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Command, Condition};
+use quorate_types::{
+    Consistency, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Scope, Version, WriteOutcome,
+};
+use quorate_wire::{Command, Condition, RequestBody, ResponseBody};
 
 use crate::outcome;
 use crate::request_options::RequestOptions;

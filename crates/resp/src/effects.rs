@@ -5,16 +5,14 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use quorate_auth::{Principal, Rights, Subject};
 use quorate_commands::ReadCache;
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, NodeId};
-use quorate_wire::internal::Request;
-use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Notifications};
+use quorate_types::{KeyspaceId, Limit, NodeId};
+use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Notifications, Request};
 
 use crate::client_info::{ClientInfo, ClientType};
 use crate::command_stats::CommandStats;
 use crate::subscriptions::{Confirmation, SubscriptionChange};
 
-/// A request to the driver, for connections or peers of this node. Pass its reply to [`Connection::on_driver_reply`](crate::internal::Connection::on_driver_reply).
+/// A request to the driver, for connections or peers of this node. Pass its reply to [`Connection::on_driver_reply`](crate::Connection::on_driver_reply).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DriverRequest {
     /// List the matching connections.
@@ -169,7 +167,7 @@ pub enum DriverReply {
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Requests to the node, in order; a deadline of 0 is the default. Pass their responses to
-    /// [`Connection::on_response`](crate::internal::Connection::on_response).
+    /// [`Connection::on_response`](crate::Connection::on_response).
     pub asks: Vec<Request>,
     /// Requests to the driver, with their numbers.
     pub driver_requests: Vec<(u64, DriverRequest)>,
@@ -177,7 +175,7 @@ pub struct Effects {
     pub broadcasts: Vec<(Option<u64>, Broadcast)>,
     /// Logins and commands for the audit log.
     pub access: Vec<AccessEvent>,
-    /// Whether [`Connection::client_info`](crate::internal::Connection::client_info) has changed.
+    /// Whether [`Connection::client_info`](crate::Connection::client_info) has changed.
     pub client_info_changed: bool,
     /// Whether the connection closes because the client speaks HTTP, possibly a browser controlled by a web page.
     pub cross_protocol: bool,

@@ -4,7 +4,7 @@
 
 use quorate_commands::unsupported;
 use quorate_types::{Consistency, KeyspaceId, Mono};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use crate::census::Census;
 use crate::outcome;

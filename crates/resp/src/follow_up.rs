@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_commands::{Error, OwnedArgs, Question, Reply};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use quorate_wire::{ChannelKind, Output, Program};
 
 use crate::key_search::Declaration;

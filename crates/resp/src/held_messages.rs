@@ -39,7 +39,7 @@ impl HeldMessages {
         self.bytes
     }
 
-    /// Adds a message of a connection with this [last write](crate::internal::Connection::last_write).
+    /// Adds a message of a connection with this [last write](crate::Connection::last_write).
     pub fn push(&mut self, last_write: Option<Mono>, message: Broadcast) {
         self.last_number += 1;
         self.bytes += message.bytes();

@@ -14,10 +14,9 @@
 use quorate_commands::{Args, Flag, find, instruction};
 use quorate_types::collection::has_mark;
 use quorate_types::{Refusal, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
     Changed, Command, CommandError, CommandResult, Executed, ExpiryCondition, ExpiryRequest, Instruction,
-    Output, Program, Reply, Writes,
+    Output, Program, Reply, RequestBody, ResponseBody, Writes,
 };
 
 /// The most bytes of commands in a joined change or program.

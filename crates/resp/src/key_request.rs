@@ -6,8 +6,10 @@ use bytes::Bytes;
 use quorate_commands::{Part, Read, Reply};
 use quorate_types::collection::has_mark;
 use quorate_types::{KeyspaceId, KeyspacePolicy, ReadOutcome, Record, Version, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Output, Watch};
+use quorate_wire::{
+    Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Output, RequestBody,
+    ResponseBody, Watch,
+};
 
 use crate::operation::Operation;
 use crate::order::Mode;

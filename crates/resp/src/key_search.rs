@@ -18,8 +18,7 @@ use bytes::Bytes;
 use quorate_auth::{Principal, Rights};
 use quorate_commands::{Code, Error, Reason, Reply, Script};
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Instruction, Output, Program};
+use quorate_wire::{Instruction, Output, Program, RequestBody};
 
 use crate::effects::{AccessEvent, Names};
 use crate::script_cache::{KeyUse, ScriptCache, Sha1, sha1};

@@ -1,8 +1,8 @@
 //! The connection of a Redis client as a state machine: commands become requests to the node, and responses become replies,
 //! in order.
 //!
-//! A node has an [`internal::Connection`] (`connection.rs`) for each client. The server passes the client's input to `on_bytes`,
-//! starts the requests that appear in [`internal::Effects`], passes their responses to `on_response`, and sends `output` to the
+//! A node has an [`Connection`] (`connection.rs`) for each client. The server passes the client's input to `on_bytes`,
+//! starts the requests that appear in [`Effects`], passes their responses to `on_response`, and sends `output` to the
 //! client.
 //!
 //! This crate is internal to Quorate: its API may change in any release.
@@ -112,31 +112,21 @@ mod wait;
 pub use client_info::{ClientInfo, ClientType, Peer};
 pub use cluster::{ClusterEndpoint, ClusterMap};
 pub use command_stats::{CommandStats, CommandTotals};
-pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Names};
+pub use connection::{Connection, client_line};
+pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Effects, Names};
 pub use encode::{Proto, Writer};
+pub use handlers::is_command;
 pub use held_messages::HeldMessages;
-pub use internal::{Connection, Effects};
 pub use limits::{Limits, Split};
-pub use notifications::publications_of;
-pub use parse::ProtocolError;
+pub use notifications::{is_notification, publications_of};
+pub use parse::{ProtocolError, split_line};
 pub use program::broadcast_of;
 pub use purges::PurgeHorizon;
 pub use push::Push;
 pub use script_cache::ScriptCache;
+pub use sentinel::{
+    Observation, OtherSentinel, Ranking, SentinelAccess, SentinelConnection, SentinelStep, SentinelView,
+};
 pub use settings::{DatabaseSettings, DatacenterSettings, REDIS_VERSION, ServerInfo, Settings};
 pub use slow_commands::SlowCommands;
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
-
-/// The whole connection, which the server and the simulator drive. It may change with any release.
-///
-/// The released types of the same names wrap a part of it.
-pub mod internal {
-    pub use crate::connection::{Connection, client_line};
-    pub use crate::effects::Effects;
-    pub use crate::handlers::is_command;
-    pub use crate::notifications::is_notification;
-    pub use crate::parse::split_line;
-    pub use crate::sentinel::{
-        Observation, OtherSentinel, Ranking, SentinelAccess, SentinelConnection, SentinelStep, SentinelView,
-    };
-}

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_auth::{Action, Decision, Principal, Rights, Subject, Users};
 use quorate_commands::{Code, Error};
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::RequestBody;
 
 use crate::effects::{AccessEvent, Effects, Names};
 use crate::settings::Settings;

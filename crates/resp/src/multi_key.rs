@@ -8,10 +8,8 @@
 use bytes::Bytes;
 use quorate_commands::{OwnedArgs, Reply};
 use quorate_types::collection::has_mark;
-use quorate_types::internal::Limit;
-use quorate_types::{Token, key_to_text};
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{ExpiryRequest, Publication};
+use quorate_types::{Limit, Token, key_to_text};
+use quorate_wire::{ExpiryRequest, Publication, RequestBody};
 
 use crate::deletion::{AtomicPlan, Deletion};
 use crate::effects::Counts;

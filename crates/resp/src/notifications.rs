@@ -9,8 +9,7 @@ use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{Error, channel_of};
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::KeyEvents;
-use quorate_wire::{Broadcast, ChannelRequest, Publication};
+use quorate_wire::{Broadcast, ChannelRequest, KeyEvents, Publication};
 
 use crate::effects::{DriverReply, Effects, Names};
 use crate::login::Login;

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 use hashbrown::HashTable;
 use quorate_types::mutant;
-use quorate_wire::internal::{Request, ResponseBody};
+use quorate_wire::{Request, ResponseBody};
 
 use crate::join::{join, split};
 
@@ -183,7 +183,7 @@ impl KeyOrder {
 
 #[cfg(test)]
 mod tests {
-    use quorate_wire::internal::RequestBody;
+    use quorate_wire::RequestBody;
 
     use super::*;
 

@@ -12,10 +12,8 @@
 //! | `UNSUPPORTED` | the same command will be refused again; nothing was changed |
 
 use quorate_commands::{Code, Error};
-use quorate_types::internal::Cause;
-use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::PageOutcome;
-use quorate_wire::internal::ResponseBody;
+use quorate_types::{Cause, ReadOutcome, Refusal, WriteOutcome};
+use quorate_wire::{PageOutcome, ResponseBody};
 
 /// The error for `body`, if it is a failure.
 pub(crate) fn error(body: &ResponseBody) -> Option<String> {

@@ -10,8 +10,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_commands::Reply;
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::KeyCounts;
-use quorate_wire::{Executed, Publication};
+use quorate_wire::{Executed, KeyCounts, Publication};
 
 use crate::Proto;
 use crate::census::Census;
@@ -72,7 +71,7 @@ pub(crate) enum Work {
     /// A scan or status request that waits for earlier commands.
     Deferred(Box<Work>),
     /// An operation and its first request, which wait for all earlier commands.
-    DeferredOne(Box<(KeyRequest, quorate_wire::internal::RequestBody)>),
+    DeferredOne(Box<(KeyRequest, quorate_wire::RequestBody)>),
     /// A scan.
     Scan(Box<Scan>),
     /// A request for the node's status, on a node that replaces `taken_over` others.
@@ -81,7 +80,7 @@ pub(crate) enum Work {
         taken_over: usize,
         /// What the nodes have counted before that, for [`StatusReply::keyspaces_to_count`].
         counted: Vec<KeyCounts>,
-        answer: Option<Box<quorate_wire::internal::ResponseBody>>,
+        answer: Option<Box<quorate_wire::ResponseBody>>,
     },
     /// A request to the driver that waits for earlier commands.
     DeferredDriver(Box<DriverRequest>, ReplyFormat),

@@ -22,8 +22,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_commands::Reply;
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{CommandResult, Output, Program, Watch};
+use quorate_wire::{CommandResult, Output, Program, Request, RequestBody, Response, ResponseBody, Watch};
 
 use self::holding::Hold;
 use crate::context::Context;

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use quorate_commands::{Args, Error, SCAN_COUNT_MAX, SYNTAX_ERROR, err};
 use quorate_types::collection::has_mark;
-use quorate_types::internal::{Direction, KeyRange};
-use quorate_wire::internal::{ForeignCursor, RequestBody, ResponseBody, ScanOrder, keys_between};
-use quorate_wire::{Entries, ScanContent, ScanQuery, ScanTicket, Scanner};
+use quorate_types::{Direction, KeyRange};
+use quorate_wire::{
+    Entries, ForeignCursor, RequestBody, ResponseBody, ScanContent, ScanOrder, ScanQuery, ScanTicket,
+    Scanner, keys_between,
+};
 
 use crate::encode::Writer;
 use crate::outcome;

@@ -3,8 +3,7 @@
 
 use bytes::Bytes;
 use quorate_types::{ReadOutcome, WriteOutcome};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use crate::outcome;
 use crate::request_options::RequestOptions;

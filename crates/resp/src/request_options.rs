@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{CausalContext, Consistency, KeyspaceId, KeyspacePolicy, Version};
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Command, ExpiryRequest, Program, SENT_ONCE};
+use quorate_wire::{Command, ExpiryRequest, Program, RequestBody, SENT_ONCE};
 
 use crate::settings::Settings;
 

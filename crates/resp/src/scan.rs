@@ -24,10 +24,10 @@ use quorate_commands::{
     Cursor, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, PATTERN_TOO_SLOW, glob, listed_bytes,
 };
 use quorate_types::collection::type_name;
-use quorate_types::internal::{KeyRange, Limit};
-use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Entries, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner};
+use quorate_types::{Consistency, KeyRange, KeyspaceId, Limit, Mono, PageStart, PartitionId, Record, Token};
+use quorate_wire::{
+    Entries, RequestBody, ResponseBody, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner,
+};
 
 use crate::effects::Counts;
 use crate::encode::Writer;

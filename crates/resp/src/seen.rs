@@ -6,9 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::internal::Limit;
-use quorate_types::{CausalContext, KeyspaceId, ReadOutcome, Token, Version, WriteOutcome};
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
+use quorate_types::{CausalContext, KeyspaceId, Limit, ReadOutcome, Token, Version, WriteOutcome};
+use quorate_wire::{Request, RequestBody, ResponseBody};
 
 use crate::effects::Counts;
 use crate::key_request::KeyRequest;

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use quorate_auth::Principal;
-use quorate_types::internal::Limit;
-use quorate_types::{Consistency, Mono, Receipt};
+use quorate_types::{Consistency, Limit, Mono, Receipt};
 use quorate_wire::Watch;
 
 use crate::Proto;

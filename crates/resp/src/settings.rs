@@ -24,7 +24,7 @@ pub struct Settings {
     pub read: Option<Consistency>,
     /// The level of writes; `None`: that of the keyspace.
     pub write: Option<Consistency>,
-    /// The password of `AUTH` for [`Connection::new`](crate::internal::Connection::new); `None`: no authentication.
+    /// The password of `AUTH` for [`Connection::new`](crate::Connection::new); `None`: no authentication.
     pub password: Option<Vec<u8>>,
     /// The nodes for cluster clients; `None`: cluster support is disabled.
     pub cluster: Option<ClusterMap>,

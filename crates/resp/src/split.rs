@@ -1,8 +1,7 @@
 //! A transaction that runs as one program for each key, and puts their replies back into the order of its commands.
 
 use quorate_commands::Reply;
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Executed, Publication, Writes};
+use quorate_wire::{Executed, Publication, RequestBody, Writes};
 
 use crate::encode::Writer;
 use crate::transaction::Position;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use quorate_commands::glob;
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use quorate_wire::{BroadcastReply, ChannelKind, ChannelRequest};
 
 use crate::push::Push;

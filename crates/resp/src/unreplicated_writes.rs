@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Bytes, BytesMut};
 use quorate_commands::{OwnedArgs, Span};
 use quorate_types::{KeyspaceId, PARTITIONS, Timestamp, WriteOutcome};
-use quorate_wire::internal::{KeyCounts, ResponseBody};
+use quorate_wire::{KeyCounts, ResponseBody};
 
 use crate::key_request::KeyRequest;
 use crate::order::Mode;

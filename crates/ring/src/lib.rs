@@ -47,7 +47,6 @@
 //!   zones. Taking all zones away moves as much as introducing them did.
 //!
 //! # Not guaranteed
-//! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - That the owners of single keys are even: a hot key is hot on its replicas.
 //! - Balance to 1.05 for other `n`, nor for a node whose share is below about twenty partitions.
 //!
@@ -70,7 +69,3 @@ pub use member::{MEMBERS_MAX, Member};
 pub use movement::{Move, movement};
 pub use ownership::Ownership;
 pub use ring::Ring;
-
-/// What only other crates of Quorate need. It may change with any release.
-#[doc(hidden)]
-pub mod internal {}

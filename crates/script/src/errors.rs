@@ -4,7 +4,7 @@ use std::fmt;
 
 use mlua::{Error, IntoLua, Lua, LuaString, Result, Value};
 use quorate_commands::{self as commands, Code, unsupported};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 use crate::limits::{DEPTH_MAX, Excess, Stop};
 use crate::running::{LINE, REFUSAL, check_time, stop};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_commands::{Allowance, Args, Error, Host, Interpreter, Receivers, Reply, Script, err};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 use crate::clock::thread_time;
 use crate::errors::{one_line, refusal_within};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mlua::chunk::ChunkMode;
 use mlua::{Error, Function, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Thread, Value};
 use quorate_commands::{SCRIPT_BYTES_MAX, unsupported};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 use crate::clock::thread_time;
 use crate::limits::{Excess, PATTERN_STEPS_MAX, Stop, VALUES_MAX};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_commands::Error;
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 /// The deepest nesting of tables in a reply, in JSON or in MessagePack. It bounds the recursion of the code that converts them.
 pub(crate) const DEPTH_MAX: usize = 128;

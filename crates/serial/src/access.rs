@@ -4,10 +4,8 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use quorate_commands::Stored;
-use quorate_types::internal::Limit;
-use quorate_types::{ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Executed, Output, PageOutcome, Reply, WorkResult};
+use quorate_types::{Limit, ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
+use quorate_wire::{Executed, Output, PageOutcome, Reply, RequestBody, ResponseBody, WorkResult};
 
 /// The result of a request that must wait for evictions. Its sender queues it again, so no client gets this.
 pub(crate) static NO_ROOM: LazyLock<WorkResult> =

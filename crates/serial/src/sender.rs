@@ -23,8 +23,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::internal::Limit;
-use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Now, Refusal, mutant};
+use quorate_types::{Generation, KeyspaceId, Limit, Mono, NodeId, Now, Refusal, mutant};
 use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
 
 use self::flight::{Flight, Runners};

@@ -12,7 +12,7 @@ pub(crate) mod snapshots;
 pub(crate) mod stored_keys;
 pub(crate) mod topology;
 
-use quorate_store::internal::{DiskContext, DiskSettings};
+use quorate_store::{DiskContext, DiskSettings};
 
 use crate::state::NodeState;
 

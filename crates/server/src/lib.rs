@@ -54,7 +54,6 @@
 //! - When the log fails, the node refuses writes, reports the reason in [`Replica::failed`], and still answers reads.
 //!
 //! # Not guaranteed
-//! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - The order of responses on one connection: each has the number of its request.
 //! - A response to every request in progress at a shutdown: `drain_timeout` limits the wait.
 //!
@@ -83,17 +82,12 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub use disk::stored_keys::{OtherKind, has_keys, other_kind};
 pub use error::{JoinError, StartError};
 pub use quorate_store::DiskError;
 pub use release_memory::{Pace, ReleaseMemory};
 pub use start::process::{Ended, Process};
+pub use start::reload::needs_restart;
 pub use start::replica::{Replica, ShutDown, StartOptions};
 pub use state::descriptors::raise_descriptor_limit;
 pub use state::security::policy::read_secret;
-
-/// What only other crates of Quorate need. It may change with any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::disk::stored_keys::{OtherKind, has_keys, other_kind};
-    pub use crate::start::reload::needs_restart;
-}

@@ -37,16 +37,14 @@ use std::sync::mpsc;
 
 use quorate_http::Frontend;
 use quorate_http::NodeEvent;
-use quorate_node::internal::Shard;
-use quorate_node::{AgreementStart, Topology};
-use quorate_store::Store;
+use quorate_node::{AgreementStart, Shard, Topology};
 use quorate_store::disk::{
     self, Catalog, Checkpoints, DiskSpace, FirstTopology, Manifest, OpenOptions, Opened, SpaceLimits,
 };
-use quorate_store::internal::Eraser;
+use quorate_store::{Eraser, Store};
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wal::Io;
-use quorate_wire::internal::SeedReport;
+use quorate_wire::SeedReport;
 use tracing::{error, info, warn};
 
 use crate::config::Config;

@@ -47,14 +47,12 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use quorate_node::Topology;
-use quorate_node::internal::Effects;
+use quorate_node::{Effects, Topology};
 use quorate_store::DiskError;
 use quorate_transport::memory::{LinkFaults, Network};
 use quorate_types::{KeyspaceId, Mono, NodeId};
 use quorate_wal::testkit::SimIo;
-use quorate_wire::internal::SeedReport;
-use quorate_wire::{Admin, AdminReply};
+use quorate_wire::{Admin, AdminReply, SeedReport};
 
 use crate::clocks::ClockError;
 pub use crate::history::ReadRepairPolicy;

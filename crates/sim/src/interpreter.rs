@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{Allowance, Error, Host, Interpreter, OwnedArgs, Reply, Script};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 /// Appends a random number to its argument. Pushes, publishes and returns the result.
 pub(crate) const PUSH: &str = "push";

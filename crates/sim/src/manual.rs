@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
-use quorate_node::internal::{Effects, Event, Shard};
-use quorate_node::{Direction, LinkId, LinkLoss, LinkPeer, ShardConfig};
+use quorate_node::{Direction, Effects, Event, LinkId, LinkLoss, LinkPeer, Shard, ShardConfig};
 use quorate_ring::Ring;
 use quorate_store::{Store, StoreConfig};
 use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Now, Timestamp};
@@ -105,7 +104,7 @@ impl Driver {
     pub fn connect(&mut self, from: NodeId, to: NodeId, protocol: u16) {
         let (link, generation) = (link(from, to), Generation(self.generation));
         let peer = |node| LinkPeer { node, generation, shard: 0, shards: 1 };
-        let direction = Direction::InboundSpeaking { protocol };
+        let direction = Direction::Inbound { protocol };
         self.feed(to, Event::LinkUp { link, peer: peer(from), direction });
         let direction = Direction::Outbound { epoch: self.epoch(link), protocol };
         self.feed(from, Event::LinkUp { link, peer: peer(to), direction });

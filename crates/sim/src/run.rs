@@ -54,8 +54,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_types::Mono;
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Entries, PageOutcome};
+use quorate_wire::{Entries, PageOutcome, ResponseBody};
 
 use crate::cluster::KeyspaceKind;
 use crate::cluster::responses::ClientResponse;

@@ -6,8 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId};
-use quorate_wire::internal::ShownIn;
-use quorate_wire::{Figure, LabelledFigure, NodeStatus, RingKeyspace};
+use quorate_wire::{Figure, LabelledFigure, NodeStatus, RingKeyspace, ShownIn};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 

@@ -148,7 +148,6 @@ pub fn risks(moves: &Moves) -> Vec<String> {
 }
 
 /// The members that `change` declares lost.
-#[doc(hidden)]
 pub fn declared_lost(change: &ClusterChange) -> &[String] {
     match change {
         ClusterChange::Basic(Change::Remove { names, is_lost: true }) => names,
@@ -158,7 +157,6 @@ pub fn declared_lost(change: &ClusterChange) -> &[String] {
 }
 
 /// A warning if the members `names`, with those that are lost already, could go on answering as a majority.
-#[doc(hidden)]
 pub fn lost_majority(topology: &Topology, names: &[String]) -> Option<String> {
     let nodes: Vec<_> = names.iter().map(|name| NodeId::of_name(name)).collect();
     Some(format!(

@@ -1,7 +1,6 @@
 //! How full the keyspaces with a quota are.
 
-use quorate_types::KeyspaceId;
-use quorate_types::internal::Limit;
+use quorate_types::{KeyspaceId, Limit};
 use quorate_wire::LabelledFigure;
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-pub use quorate_types::internal::{DURATION_SYNTAX, duration_from_text, duration_to_text};
+pub use quorate_types::{DURATION_SYNTAX, duration_from_text, duration_to_text};
 
 /// `1234567` as `1,234,567`.
 pub fn count(number: u64) -> String {

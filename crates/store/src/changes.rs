@@ -359,7 +359,6 @@ impl Store {
     }
 
     /// Keeps the next checkpoint from being deferred, because the cursor of a watch advances only with it.
-    #[doc(hidden)]
     pub fn note_watch(&mut self) {
         self.changes.is_watched = true;
     }
@@ -380,7 +379,6 @@ impl Store {
     }
 
     /// Whether a higher format waits for a checkpoint to begin.
-    #[doc(hidden)]
     #[inline]
     pub fn awaits_format(&self) -> bool {
         self.changes.is_needed && self.changes.format > self.runs.format()

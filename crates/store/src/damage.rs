@@ -106,7 +106,6 @@ impl Store {
     }
 
     /// Whether the key has siblings that could not be read. No write can merge with them.
-    #[doc(hidden)]
     pub fn has_lost_siblings(&self, keyspace: KeyspaceId, token: Token, key: &Bytes) -> bool {
         !self.damage.lost.is_empty()
             && self.damage.lost.contains_key(&LostValue { keyspace, token, key: key.clone() })

@@ -38,14 +38,12 @@ pub struct SampledRecord {
 
 impl Store {
     /// As [`Store::truncate`], for a mark that leaves most records. The counts stay, and fall as [`Store::sweep`] frees records.
-    #[doc(hidden)]
     pub fn evict_through(&mut self, keyspace: KeyspaceId, mark: TruncationMark) -> Merge {
         self.newest = self.newest.max(mark.0);
         self.keyspace(keyspace).raise_mark(mark)
     }
 
     /// The size of `keyspace` and what was evicted from it; all zero if it is unknown. O(1).
-    #[doc(hidden)]
     pub fn cache_usage(&self, keyspace: KeyspaceId) -> CacheUsage {
         self.keyspaces.get(&keyspace).map_or_else(CacheUsage::default, |it| CacheUsage {
             bytes: it.counts.totals.bytes - it.counts.expiries.passed().bytes,
@@ -58,13 +56,11 @@ impl Store {
     }
 
     /// Up to `records_max` visible records. They are taken in the order of their hashes, which does not depend on their age.
-    #[doc(hidden)]
     pub fn sample(&self, keyspace: KeyspaceId, records_max: usize) -> Vec<SampledRecord> {
         self.first_visible(keyspace, records_max).map(sampled).collect()
     }
 
     /// As [`Store::sample`], without the values that have expired.
-    #[doc(hidden)]
     pub fn sample_unexpired(&self, keyspace: KeyspaceId, records_max: usize) -> Vec<SampledRecord> {
         let visible = self.first_visible(keyspace, records_max * VISITS_MAX);
         let unexpired =

@@ -131,7 +131,6 @@ pub(crate) struct FetchedValues {
 
 impl Fetch {
     /// About the memory that its result takes.
-    #[doc(hidden)]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -333,7 +332,6 @@ impl Store {
 
     /// [`Store::get_page`] of the keys that begin with a prefix. The values of other keys are not read. If thousands of them
     /// come first, the page has only a tombstone with the next of these keys, after which the scan continues.
-    #[doc(hidden)]
     pub fn get_page_of_scan(
         &mut self,
         BucketId { keyspace, partition }: BucketId,

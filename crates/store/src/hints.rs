@@ -96,7 +96,6 @@ impl HintLogs {
     }
 
     /// Changes [`HintOptions::bytes_per_target_max`]. Hints beyond a lower limit are kept.
-    #[doc(hidden)]
     pub fn set_bytes_per_target_max(&mut self, bytes: u64) {
         self.options.bytes_per_target_max = bytes;
         self.logs.values_mut().for_each(|log| log.set_bytes_max(bytes));
@@ -183,7 +182,6 @@ impl HintLogs {
 
     /// Removes the bytes of delivered and discarded hints, except from logs with pending ones and those that `erased` names. Adds
     /// to `erased`, and also deletes the logs that were set aside.
-    #[doc(hidden)]
     pub fn erase(&mut self, erased: &mut BTreeSet<NodeId>) -> Result<(), DiskError> {
         for (target, log) in &mut self.logs {
             if !erased.contains(target) && log.erase()? {

@@ -63,7 +63,6 @@ impl<'a> History<'a> {
 
     /// The same from the slice of the token `from` on, until `records_max` were examined. Also returns the token at which the rest of the
     /// bucket begins, if any is left.
-    #[doc(hidden)]
     pub fn changes_from(
         self,
         from: Token,

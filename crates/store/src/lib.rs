@@ -67,12 +67,11 @@
 //! - Corrupt, foreign, missing and outdated files are reported with location and remedy; nothing is overwritten.
 //!
 //! # Not guaranteed
-//! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - Durability of what the caller applied before its log record was durable.
 //! - A second copy of a value: a [`LostValue`] must come from another replica. A run that is missing or cut short stops the start.
 //! - Eviction of keys, tombstones, votes, and values of up to 16 bytes.
 //! - Exactly-once delivery of hints: after a crash some are delivered again.
-//! - Order by key: a [`Page`] is ordered by token, then key. The index of ordered keyspaces is among the hidden items.
+//! - Order by key: a [`Page`] is ordered by token, then key. Only ordered keyspaces have an index by key.
 //!
 //! Memory for records of 16 + 100 bytes (`examples/memory.rs`): 39 bytes over key and value if the value is cached; 62 bytes, key
 //! included, if it is on disk, and some 13 MB for the process, its buffers and the directories of the runs.
@@ -125,39 +124,32 @@ mod unpublished;
 mod usage;
 
 pub use cache::{MemoryLimits, MemoryUse};
-pub use changes::Changes;
+pub use changes::{Changes, PendingChanges};
 pub use counts::Totals;
 pub use damage::LostValue;
 pub use digest::{BucketDigest, record_digest};
+pub use disk::erasure::{ErasureStep, RunErasure};
 pub use disk::legacy::walk::Walk;
+pub use disk::log_ends::LogEnds;
+pub use disk::protocols::{KnownPeer, publish_protocols, read_protocols};
+pub use disk::small_files::SmallFile;
+pub use disk::snapshot::refill::{Refill, replaced_dirs};
 pub use error::{Damage, DiskError};
+pub use eviction::{CacheUsage, SampledRecord};
 pub use fetch::{Fetch, Fetched, Unreadable};
-pub use held::Held;
+pub use held::{Held, ValueNeeded};
 pub use hint::{Hint, HintNumber};
 pub use history::History;
 pub use journal::Journal;
+pub use keys::ListedValues;
+pub use maintenance::{
+    Appended, AppendedRecords, CheckpointStep, Checkpointer, Compactor, CompactorEvent, DiskContext,
+    DiskSettings, Eraser, Erasures, HintBacklog, HintCommand, HintDeletion, HintEvent, HintKeeper,
+    HintOperation, HintRefusal, HintResult, LogMarks,
+};
 pub use memory::{Access, Page, Store, StoreConfig, Ticket};
+pub use order::Bounds;
 pub use outline::{Listing, key_digest};
+pub use range_page::{RangeBounds, RangeRecords};
 pub use scan::ScanBudget;
-
-/// What only other crates of Quorate need. It may change with any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::changes::PendingChanges;
-    pub use crate::disk::erasure::{ErasureStep, RunErasure};
-    pub use crate::disk::log_ends::LogEnds;
-    pub use crate::disk::protocols::{KnownPeer, publish_protocols, read_protocols};
-    pub use crate::disk::small_files::SmallFile;
-    pub use crate::disk::snapshot::refill::{Refill, replaced_dirs};
-    pub use crate::eviction::{CacheUsage, SampledRecord};
-    pub use crate::held::ValueNeeded;
-    pub use crate::keys::ListedValues;
-    pub use crate::maintenance::{
-        Appended, AppendedRecords, CheckpointStep, Checkpointer, Compactor, CompactorEvent, DiskContext,
-        DiskSettings, Eraser, Erasures, HintBacklog, HintCommand, HintDeletion, HintEvent, HintKeeper,
-        HintOperation, HintRefusal, HintResult, LogMarks,
-    };
-    pub use crate::order::Bounds;
-    pub use crate::range_page::{RangeBounds, RangeRecords};
-    pub use crate::siblings::RewriteStep;
-}
+pub use siblings::RewriteStep;

@@ -27,7 +27,6 @@ pub const KIND_VOTE: u8 = 6;
 /// Kind of a record that holds the truncation of a keyspace.
 pub const KIND_TRUNCATION: u8 = 7;
 /// Kind of a record that holds an accepted record with its vote embedded.
-#[doc(hidden)]
 pub const KIND_EMBEDDED_VOTE: u8 = 8;
 /// Kind of a record of a hint log that holds a hint.
 pub const KIND_HINT: u8 = 16;
@@ -170,7 +169,6 @@ pub fn encode_vote(
 }
 
 /// Appends the payload of an accepted record, with the chain from [`Store::chain_to_embed`](crate::Store::chain_to_embed).
-#[doc(hidden)]
 pub fn encode_embedded_vote(
     out: &mut Vec<u8>,
     keyspace: KeyspaceId,

@@ -56,7 +56,6 @@ impl<T> Access<T> {
     }
 
     /// The same with `change` applied to the answer.
-    #[doc(hidden)]
     #[inline]
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Access<U> {
         match self {
@@ -170,7 +169,6 @@ impl Store {
     }
 
     /// [`Store::apply_view`] with an error if nothing was applied because the siblings of the key can't be read.
-    #[doc(hidden)]
     pub fn try_apply(
         &mut self,
         keyspace: KeyspaceId,
@@ -273,7 +271,6 @@ impl Store {
     }
 
     /// The same for about `records_max`. Also returns whether that was all; if not, repeat it before any write to the bucket.
-    #[doc(hidden)]
     pub fn drop_part(
         &mut self,
         BucketId { keyspace, partition }: BucketId,
@@ -298,7 +295,6 @@ impl Store {
     /// Frees what is left of a dropped keyspace, of its votes and of its copies for stand-ins, if all their buckets are dropped.
     ///
     /// Only a truncation stays: the runs may have records that it hides, and peers would send it again.
-    #[doc(hidden)]
     pub fn forget_keyspace(&mut self, keyspace: KeyspaceId) {
         let ids = [keyspace, keyspace.for_votes(), keyspace.for_stand_ins()];
         if self.is_loading() || !ids.iter().filter_map(|id| self.keyspaces.get(id)).all(Keyspace::is_unused) {
@@ -398,7 +394,6 @@ impl Store {
     }
 
     /// [`Store::read`] with an empty value in place of the real one, which may be on disk. Only siblings are read as usual.
-    #[doc(hidden)]
     pub fn read_without_value(
         &self,
         keyspace: KeyspaceId,
@@ -497,13 +492,11 @@ impl Store {
     }
 
     /// The number of values whose keys are reserved in a serial keyspace, by keyspace as in [`Store::stats`]. O(keyspaces).
-    #[doc(hidden)]
     pub fn reserved(&self) -> impl Iterator<Item = (KeyspaceId, u64)> {
         self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.reserved))
     }
 
     /// The records of a bucket with their keys, in no order; none while its partition is loaded.
-    #[doc(hidden)]
     pub fn records_of(
         &self,
         keyspace: KeyspaceId,

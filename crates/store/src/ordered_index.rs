@@ -234,11 +234,9 @@ impl Keyspace {
 
 impl Store {
     /// What a key takes in an ordered index, on average.
-    #[doc(hidden)]
     pub const ORDERED_KEY_BYTES: u64 = 21;
 
     /// Keeps an ordered index of these keyspaces from now on, and of no others. [`Store::continue_indexing`] builds and frees them.
-    #[doc(hidden)]
     pub fn set_ordered(&mut self, keyspaces: &[KeyspaceId]) {
         for &id in keyspaces {
             self.keyspace(id);
@@ -252,7 +250,6 @@ impl Store {
     }
 
     /// Builds or frees a part of one index, in under a millisecond. Returns whether more is left.
-    #[doc(hidden)]
     pub fn continue_indexing(&mut self) -> bool {
         if let Some(keyspace) = self.keyspaces.those_mut(|_, keyspace| keyspace.is_indexing()).next() {
             keyspace.continue_indexing();
@@ -261,7 +258,6 @@ impl Store {
     }
 
     /// Whether all partitions are loaded, and the ordered index of `keyspace` has all their keys.
-    #[doc(hidden)]
     pub fn is_all_indexed(&self, keyspace: KeyspaceId) -> bool {
         let index = self.keyspaces.get(&keyspace).and_then(Keyspace::index);
         !self.is_loading() && index.is_some_and(|(index, _)| index.phase == Phase::Complete)
@@ -272,7 +268,6 @@ impl Store {
     ///
     /// No key is skipped, not even a tombstone or one that a truncation hides. So the number of items bounds the work, and each key
     /// can be a cursor. It reads a leaf of some dozen keys at a time.
-    #[doc(hidden)]
     pub fn keys_in_order<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -293,13 +288,11 @@ impl Store {
     }
 
     /// The memory of all ordered indexes. It is a part of [`MemoryUse::index_bytes`](crate::MemoryUse::index_bytes).
-    #[doc(hidden)]
     pub fn ordered_index_bytes(&self) -> u64 {
         self.keyspaces.usage().ordered_index_bytes
     }
 
     /// Reads all keys of `keyspace`, and returns the invariant of its ordered index that does not hold, if any.
-    #[doc(hidden)]
     pub fn check_ordered_index(&self, keyspace: KeyspaceId) -> Result<(), &'static str> {
         let Some((index, tables)) = self.keyspaces.get(&keyspace).and_then(Keyspace::index) else {
             return Ok(());

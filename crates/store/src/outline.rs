@@ -116,7 +116,6 @@ impl Store {
     }
 
     /// The same outline, computed from all records.
-    #[doc(hidden)]
     pub fn recomputed_outline(&self, id: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<BucketDigest> {
         let mut digests = vec![BucketDigest::default(); cut.ranges()];
         self.add_digests(&mut digests, self.records_of(id.keyspace, id.partition), as_of, cut);
@@ -137,7 +136,6 @@ impl Store {
     }
 
     /// About how many records the outline of a whole bucket reads. It reads none itself.
-    #[doc(hidden)]
     pub fn outline_cost(&self, id: BucketId, as_of: AsOf) -> usize {
         let Some((keyspace, bucket)) = self.keyspace_and_bucket(id) else { return 0 };
         let cost = |slice| keyspace.digest_cost(bucket, slice, as_of) as usize;
@@ -148,7 +146,6 @@ impl Store {
     }
 
     /// The finest cut whose outline is cheap, here and on a replica with about as many records.
-    #[doc(hidden)]
     pub fn finest_cheap_cut(&self, id: BucketId) -> RangeCount {
         let (records, slice_records) = (self.records_in(id), self.keyspaces.slicing.records());
         if records <= 2 * slice_records {
@@ -198,7 +195,6 @@ impl Store {
     }
 
     /// Reads all records of a bucket, and returns the invariant of its slices that does not hold, if any. It does not check votes.
-    #[doc(hidden)]
     pub fn check_slices(&self, id: BucketId) -> Result<(), &'static str> {
         let found = self.keyspace_and_bucket(id).filter(|(keyspace, _)| keyspace.keeps_digests);
         found.map_or(Ok(()), |(keyspace, bucket)| {

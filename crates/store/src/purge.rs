@@ -25,7 +25,6 @@ impl Store {
     }
 
     /// The same, but it ends when it has read about `records_max`. Also returns whether that was all; if not, repeat it.
-    #[doc(hidden)]
     pub fn purge_part(&mut self, mark: PartitionMark, records_max: usize) -> (usize, bool) {
         let PartitionMark { keyspace, partition, through } = mark;
         let (bucket, is_repeated) =
@@ -47,7 +46,6 @@ impl Store {
     }
 
     /// Makes the outlines of a bucket as of its seal cheap: from now on they read few records that are older.
-    #[doc(hidden)]
     pub fn prepare_proof(&mut self, keyspace: KeyspaceId, partition: PartitionId) {
         let slot = self.slot(partition);
         let (bucket, mut shared) = self.keyspace(keyspace).split(slot);

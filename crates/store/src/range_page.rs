@@ -6,8 +6,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use quorate_types::internal::{Direction, KeyRange};
-use quorate_types::{KeyspaceId, PartitionId, Record, Token};
+use quorate_types::{Direction, KeyRange, KeyspaceId, PartitionId, Record, Token};
 
 use crate::bucket::HashedKey;
 use crate::damage::LostValue;
@@ -52,7 +51,6 @@ pub struct RangeRecords {
 impl Store {
     /// The first records of `parts`, which follow each other, in the partitions for which `is_held` is true. Values on disk are
     /// fetched as by [`Store::get_page`]. The keyspace must be indexed.
-    #[doc(hidden)]
     pub fn get_page_of_range(
         &mut self,
         keyspace: KeyspaceId,
@@ -87,7 +85,6 @@ impl Store {
     }
 
     /// [`Store::keys_in_order`] within `range`, and in its direction.
-    #[doc(hidden)]
     pub fn keys_of_range<'a>(
         &'a self,
         keyspace: KeyspaceId,

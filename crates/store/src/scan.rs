@@ -61,7 +61,6 @@ impl Store {
     }
 
     /// The same with only some of the values.
-    #[doc(hidden)]
     pub fn scan_bucket_with(
         &self,
         id: BucketId,

@@ -37,7 +37,6 @@ impl Keyspace {
 
 impl Store {
     /// The [`value_hash`] of `value`. It takes constant time for a large value that this store has just returned for `key`.
-    #[doc(hidden)]
     #[inline]
     pub fn hash_of(&self, keyspace: KeyspaceId, token: Token, key: &[u8], value: &[u8]) -> u64 {
         if value.len() > SMALL_BYTES_MAX
@@ -49,13 +48,11 @@ impl Store {
     }
 
     /// The [`record_digest`](crate::record_digest) of `record`, at the cost of [`Store::hash_of`].
-    #[doc(hidden)]
     pub fn digest_of(&self, keyspace: KeyspaceId, token: Token, key: &[u8], record: RecordRef<'_>) -> u128 {
         KeyDigest::of(key).with(record, record.value.map(|value| self.hash_of(keyspace, token, key, value)))
     }
 
     /// The [`Held::digest`] of `key`'s record, at the same cost.
-    #[doc(hidden)]
     #[inline]
     pub fn held_digest(&self, keyspace: KeyspaceId, token: Token, key: &[u8], held: Held<'_>) -> u128 {
         held.resident()

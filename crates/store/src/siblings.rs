@@ -53,14 +53,12 @@ fn listed_sibling(bytes: &[u8]) -> Held<'_> {
 
 impl<'a> Held<'a> {
     /// Whether its value is encoded [`Siblings`], in memory or on disk.
-    #[doc(hidden)]
     #[inline]
     pub fn has_siblings(self) -> bool {
         self.expiry().marks_siblings(self.version()) && (self.is_cold() || self.record.has_siblings())
     }
 
     /// Its siblings, if they are in memory. A value from before its keyspace had siblings is one, which is empty if it is on disk.
-    #[doc(hidden)]
     pub fn siblings(self) -> Result<Siblings, ValueNeeded> {
         match self.resident() {
             Some(record) => Ok(Siblings::of(record)),
@@ -69,7 +67,6 @@ impl<'a> Held<'a> {
     }
 
     /// The version of the record, and those of its older siblings. This replica has merged each of these writes.
-    #[doc(hidden)]
     pub fn merged_versions(self) -> impl Iterator<Item = Version> {
         self.older_siblings().map(Held::version).chain([self.version()])
     }
@@ -126,19 +123,16 @@ impl<'a> Held<'a> {
 
 impl Store {
     /// Whether the directory has the format in which siblings are evicted.
-    #[doc(hidden)]
     pub fn evicts_siblings(&self) -> bool {
         self.changes.evicts_siblings
     }
 
     /// Has the next checkpoint raise the directory to that format, which releases up to 0.7.0 refuse.
-    #[doc(hidden)]
     pub fn raise_format_for_siblings(&mut self) {
         self.raise_format_to(Format::ColdSiblings);
     }
 
     /// The siblings of a key, which are fetched as by [`Store::get`] if they are on disk.
-    #[doc(hidden)]
     pub fn get_siblings(
         &mut self,
         keyspace: KeyspaceId,
@@ -153,7 +147,6 @@ impl Store {
     }
 
     /// The siblings of a key, unless they are on disk. An absent key has none.
-    #[doc(hidden)]
     pub fn siblings_in_memory(
         &self,
         keyspace: KeyspaceId,
@@ -167,7 +160,6 @@ impl Store {
     ///
     /// This replica had every sibling from before its last purge that is not deleted. Any other one comes from an old disk, or
     /// from a write that [`Store::note_unmerged`] has skipped. It is left out, and repair brings it back in the second case.
-    #[doc(hidden)]
     pub fn replace_lost_siblings(&mut self, lost: &LostValue, others: RecordRef<'_>) -> bool {
         let is_lost = |held: &Held<'_>| held.is_cold() && self.lost_values().contains_key(lost);
         let Some(held) = self.unchecked(lost.keyspace, lost.hashed()).filter(is_lost) else { return false };

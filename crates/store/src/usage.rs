@@ -161,25 +161,21 @@ impl Store {
     }
 
     /// The number of its keys and tombstones.
-    #[doc(hidden)]
     pub fn records(&self) -> u64 {
         self.keyspaces.usage().records
     }
 
     /// The total size of its values above 1 MiB.
-    #[doc(hidden)]
     pub fn large_value_bytes(&self) -> u64 {
         self.keyspaces.usage().large_bytes
     }
 
     /// Whether it has a value above 1 MiB in `keyspace`.
-    #[doc(hidden)]
     pub fn has_large_values(&self, keyspace: KeyspaceId) -> bool {
         self.keyspaces.get(&keyspace).is_some_and(|it| it.counts.large_bytes > 0)
     }
 
     /// Whether none of its values exceeds [`SMALL_VALUE_BYTES_MAX`](quorate_types::limits::SMALL_VALUE_BYTES_MAX).
-    #[doc(hidden)]
     pub fn are_values_small(&self) -> bool {
         self.keyspaces.usage().above_small == 0
     }
@@ -204,7 +200,6 @@ impl Store {
     }
 
     /// The same for the deleted and expired keys, which wait for their purge.
-    #[doc(hidden)]
     pub fn dead_index_bytes(&self, wall_ms: u64) -> impl Iterator<Item = (KeyspaceId, u64)> {
         self.keyspaces.iter().map(move |(id, keyspace)| {
             (*id, keyspace.index_bytes_needed().saturating_sub(keyspace.live_index_bytes(wall_ms)))
@@ -212,13 +207,11 @@ impl Store {
     }
 
     /// About the memory that an ordered index of each keyspace takes, or would take.
-    #[doc(hidden)]
     pub fn ordered_index_bytes_needed(&self) -> impl Iterator<Item = (KeyspaceId, u64)> {
         self.stats().map(|(id, totals)| (id, ordered_index_bytes(totals)))
     }
 
     /// The number of tombstones and expired values of one keyspace.
-    #[doc(hidden)]
     pub fn dead_records(&self, keyspace: KeyspaceId, wall_ms: u64) -> u64 {
         let expired = self.keyspaces.get(&keyspace).map_or(0, |it| it.counts.expiries.expired(wall_ms));
         self.totals(keyspace).tombstones + expired
@@ -226,7 +219,6 @@ impl Store {
 
     /// The values of a keyspace that have not expired at `wall_ms`, how many of them have an expiry, and how many have reserved keys.
     /// If very many records are dead, the values that have just expired still count, as in [`Store::expired`].
-    #[doc(hidden)]
     pub fn live_keys(&self, keyspace: KeyspaceId, wall_ms: u64) -> [u64; 3] {
         let Some(keyspace) = self.keyspaces.get(&keyspace) else { return [0; 3] };
         let counts = &keyspace.counts;
@@ -238,7 +230,6 @@ impl Store {
     }
 
     /// The bytes and the number of the values of a keyspace that have not expired, and how many of them have reserved keys.
-    #[doc(hidden)]
     pub fn live_counts(&self, keyspace: KeyspaceId) -> [u64; 3] {
         self.keyspaces.get(&keyspace).map_or([0; 3], |Keyspace { counts, .. }| {
             let (all, expired) = (counts.totals, counts.expiries.passed());
@@ -247,7 +238,6 @@ impl Store {
     }
 
     /// The bytes and the number of those among them that have an expiry.
-    #[doc(hidden)]
     pub fn expiring_counts(&self, keyspace: KeyspaceId) -> [u64; 2] {
         let pending =
             self.keyspaces.get(&keyspace).map(|it| it.counts.expiries.pending()).unwrap_or_default();
@@ -255,7 +245,6 @@ impl Store {
     }
 
     /// The entry of one keyspace in [`Store::stats`]; all zero if it is unknown.
-    #[doc(hidden)]
     pub fn totals(&self, keyspace: KeyspaceId) -> Totals {
         let counted = || Some(self.keyspaces.get(&keyspace)?.counts.totals);
         self.loading.estimate(keyspace).or_else(counted).unwrap_or_default()

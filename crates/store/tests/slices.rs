@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_store::internal::Bounds;
 use quorate_store::log::PartitionMark;
-use quorate_store::{BucketDigest, Store, StoreConfig, record_digest};
+use quorate_store::{Bounds, BucketDigest, Store, StoreConfig, record_digest};
 use quorate_types::{
     Actor, AsOf, BucketId, Dot, DotRange, Expiry, KeyspaceId, NodeId, PageStart, PartitionId, RangeCount,
     Record, Sibling, Siblings, Timestamp, Token, TruncationMark, Version,

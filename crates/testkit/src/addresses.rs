@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-use quorate_transport::internal::ReservedPorts;
+use quorate_transport::ReservedPorts;
 
 /// For peers, Redis clients, HTTP clients and Sentinel clients.
 const PORTS: [u16; 4] = [7381, 7379, 7380, 26379];

@@ -53,7 +53,7 @@ pub struct Connection {
 #[async_trait]
 pub trait FrameSource: Send {
     /// Appends all complete frames that one read gave to `out`, at least one; each is a whole frame for
-    /// [`quorate_wire::internal::decode`]. The handshake frame comes alone, without its magic.
+    /// [`quorate_wire::decode`]. The handshake frame comes alone, without its magic.
     ///
     /// Cancel-safe: nothing that was read is lost. After an error there are no more frames.
     async fn recv(&mut self, out: &mut Vec<Bytes>) -> Result<(), TransportError>;

@@ -148,7 +148,6 @@ impl TransportError {
     }
 
     /// Whether a lookup has failed without the answer that the name does not exist.
-    #[doc(hidden)]
     pub fn is_name_server_failure(&self) -> bool {
         matches!(self, TransportError::Address { source, .. } if source.kind() == io::ErrorKind::TimedOut)
     }

@@ -3,17 +3,16 @@
 //! The dialler calls [`initiate`]. The listener calls [`receive_hello`], checks it with [`Host`](quorate_wire::Host), and
 //! replies with [`welcome`] or [`refuse`].
 //!
-//! The hello names the cluster, the node that was meant, and a range of protocol versions. A dialler that offers versions 1 to 5
-//! to a node that knows 1 to 6 is welcomed with 5, which lets releases serve together. One that has reached another cluster
+//! The hello names the cluster, the node that was meant, and a range of protocol versions. A dialler that offers versions up to 11
+//! to a node that knows 11 and 12 is welcomed with 11, which lets releases serve together. One that has reached another cluster
 //! through an outdated address is refused with that reason, before it can send a write.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_wire::internal::{Message, Messages, decode};
 use quorate_wire::{
-    HandshakeRefusal, Hello, HelloReply, Lineage, Login, Welcome, WireError, handshake_frame,
-    handshake_frame_with_lineage, hello_frame,
+    HandshakeRefusal, Hello, HelloReply, Lineage, Login, Message, Messages, Welcome, WireError, decode,
+    handshake_frame,
 };
 
 use crate::{Connection, TransportError};
@@ -27,20 +26,11 @@ pub async fn initiate(
     hello: &Hello,
     within: Duration,
 ) -> Result<Welcome, TransportError> {
-    initiate_as(connection, hello, None, within).await
+    Ok(initiate_as_client(connection, hello, None, within).await?.0)
 }
 
-/// The same for a client that may log in. The secret of a user is sent only with TLS or to loopback.
-pub async fn initiate_as(
-    connection: &mut Connection,
-    hello: &Hello,
-    login: Option<&Login>,
-    within: Duration,
-) -> Result<Welcome, TransportError> {
-    Ok(initiate_as_client(connection, hello, login, within).await?.0)
-}
-
-/// As [`initiate_as`], and returns the lineage of the node too, unless it runs a release that names none.
+/// As [`initiate`] for a client that may log in, and returns the lineage of the node too. The secret of a user is sent only with TLS
+/// or to loopback.
 pub async fn initiate_as_client(
     connection: &mut Connection,
     hello: &Hello,
@@ -48,7 +38,7 @@ pub async fn initiate_as_client(
     within: Duration,
 ) -> Result<(Welcome, Option<Lineage>), TransportError> {
     let login = login.filter(|login| login.is_password() || connection.sink.0.is_confidential());
-    send(connection, hello_frame(hello, login)?)?;
+    send(connection, handshake_frame(hello, login.cloned().map(Message::Login))?)?;
     receive_welcome(connection, hello, within).await
 }
 
@@ -59,7 +49,7 @@ pub async fn initiate_as_peer(
     lineage: &Lineage,
     within: Duration,
 ) -> Result<(Welcome, Option<Lineage>), TransportError> {
-    send(connection, handshake_frame_with_lineage(hello, lineage)?)?;
+    send(connection, handshake_frame(hello, Some(Message::Lineage(lineage.clone())))?)?;
     receive_welcome(connection, hello, within).await
 }
 
@@ -68,7 +58,7 @@ async fn receive_welcome(
     hello: &Hello,
     within: Duration,
 ) -> Result<(Welcome, Option<Lineage>), TransportError> {
-    let (first, rest) = first_frame(connection, within).await?;
+    let (first, mut rest) = first_frame(connection, within).await?;
     let reply = match first {
         Message::HelloReply(reply) => reply,
         other => return Err(unexpected(&other, "a handshake reply")),
@@ -77,7 +67,8 @@ async fn receive_welcome(
         HelloReply::Welcome(welcome) => hello.accept(welcome),
         HelloReply::Refused(refusal) => Err(refusal),
     };
-    Ok((checked.map_err(|refusal| refused(connection, refusal))?, rest.lineage()))
+    let lineage = if let Some(Ok(Message::Lineage(lineage))) = rest.next() { Some(lineage) } else { None };
+    Ok((checked.map_err(|refusal| refused(connection, refusal))?, lineage))
 }
 
 /// The error of a dialler whose handshake on `connection` was refused, by the listener or by itself.
@@ -90,26 +81,17 @@ pub fn refused(connection: &Connection, refusal: HandshakeRefusal) -> TransportE
 /// # Errors
 /// Invalid data, another message, or a timeout. Drop the connection without a reply.
 pub async fn receive_hello(connection: &mut Connection, within: Duration) -> Result<Hello, TransportError> {
-    Ok(receive_hello_and_login(connection, within).await?.0)
-}
-
-/// The same with the dialler's login, if it has one.
-pub async fn receive_hello_and_login(
-    connection: &mut Connection,
-    within: Duration,
-) -> Result<(Hello, Option<Login>), TransportError> {
-    receive_introduction(connection, within).await.map(|Introduction { hello, login, .. }| (hello, login))
+    Ok(receive_introduction(connection, within).await?.hello)
 }
 
 /// Everything in the handshake of a dialler.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Introduction {
     /// Who it is, and whom it has dialled.
     pub hello: Hello,
     /// The user and secret of a client that logs in.
     pub login: Option<Login>,
-    /// The lineage of a peer, unless it runs a release that names none.
+    /// The lineage of a peer.
     pub lineage: Option<Lineage>,
 }
 
@@ -120,15 +102,18 @@ pub async fn receive_introduction(
 ) -> Result<Introduction, TransportError> {
     let (first, mut rest) = first_frame(connection, within).await?;
     let Message::Hello(hello) = first else { return Err(unexpected(&first, "a hello")) };
-    let lineage = rest.lineage();
-    // Later releases may add messages.
-    let login = if let Some(Ok(Message::Login(login))) = rest.next() { Some(login) } else { None };
+    let (login, lineage) = match rest.next() {
+        Some(Ok(Message::Login(login))) => (Some(login), None),
+        Some(Ok(Message::Lineage(lineage))) => (None, Some(lineage)),
+        // Later releases may add messages.
+        _ => (None, None),
+    };
     Ok(Introduction { hello, login, lineage })
 }
 
 /// Accepts the handshake.
 pub fn welcome(connection: &Connection, welcome: Welcome) -> Result<(), TransportError> {
-    send(connection, handshake_frame(&HelloReply::Welcome(welcome))?)
+    send(connection, handshake_frame(&HelloReply::Welcome(welcome), None)?)
 }
 
 /// Accepts the handshake and names this node's `lineage`.
@@ -137,12 +122,12 @@ pub fn welcome_with_lineage(
     welcome: Welcome,
     lineage: &Lineage,
 ) -> Result<(), TransportError> {
-    send(connection, handshake_frame_with_lineage(&HelloReply::Welcome(welcome), lineage)?)
+    send(connection, handshake_frame(&HelloReply::Welcome(welcome), Some(Message::Lineage(lineage.clone())))?)
 }
 
 /// Refuses the handshake (best effort) and closes the connection.
 pub fn refuse(connection: &Connection, refusal: HandshakeRefusal) -> Result<(), TransportError> {
-    let sent = send(connection, handshake_frame(&HelloReply::Refused(refusal))?);
+    let sent = send(connection, handshake_frame(&HelloReply::Refused(refusal), None)?);
     connection.sink.close();
     sent
 }

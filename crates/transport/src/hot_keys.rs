@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use quorate_types::{ClusterId, NodeId};
-use quorate_wire::internal::decode;
 use quorate_wire::{
     Hello, Login, PROTOCOL_HOT_KEYS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_QUOTAS, Role, StorageFailure,
-    StorageReply, StorageRequest, frame_of,
+    StorageReply, StorageRequest, decode, frame_of,
 };
 
 use crate::{Transport, TransportError, handshake};
@@ -49,7 +48,9 @@ pub async fn request_report(
     };
     let exchange = async {
         let mut connection = transport.dial(addr).await?;
-        if handshake::initiate_as(&mut connection, &hello, login, within).await?.protocol < protocol_min {
+        if handshake::initiate_as_client(&mut connection, &hello, login, within).await?.0.protocol
+            < protocol_min
+        {
             return Err(ReportError::TooOld);
         }
         let (request, mut frames) = (frame_of(&request).map_err(TransportError::from)?, Vec::new());

@@ -64,7 +64,6 @@
 //! functions are. A cancelled dial or TLS handshake closes its socket.
 //!
 //! # Not guaranteed
-//! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - Delivery of an accepted frame: only a reply proves it.
 //! - Order, exactly once, or arrival over [`memory`]: that is what it is for. The protocols above must not assume them.
 //!
@@ -88,13 +87,8 @@ pub mod tls;
 pub use connection::{Connection, Detached, FrameSink, FrameSource, Listener, Transport};
 pub use dialer::{Dialer, RedialHandle};
 pub use error::{SendError, TransportError};
+pub use hot_keys::{ReportError, request_report};
+pub use ports::ReservedPorts;
 pub use redial::{Redial, RedialOptions};
 pub use socket::{DetachedSocket, Socket};
 pub use tcp::{Tcp, TcpOptions};
-
-/// What only other crates of Quorate need. It may change with any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::hot_keys::{ReportError, request_report};
-    pub use crate::ports::ReservedPorts;
-}

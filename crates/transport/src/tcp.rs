@@ -95,7 +95,6 @@ impl Tcp {
     }
 
     /// Dials `addr` for any protocol. If `tls` is optional and its handshake fails, it dials again without TLS.
-    #[doc(hidden)]
     pub async fn dial_stream(&self, addr: &str, tls: Option<&ClientTls>) -> Result<Stream, TransportError> {
         match self.dial_once(addr, tls).await {
             Err(TransportError::Tls { .. }) if tls.is_some_and(|tls| tls.is_optional) => {

@@ -154,7 +154,6 @@ impl FutureStamps {
     /// As [`FutureStamps::issue`], but `wall_ms` chooses among 16,384 timestamps in the four milliseconds after a new `above`.
     ///
     /// The generation alone is not enough: two starts from copies of one disk get the same one if the clock is behind.
-    #[doc(hidden)]
     pub fn issue_at(&mut self, above: Timestamp, wall_ms: u64) -> Option<Timestamp> {
         if self.last > above.0 {
             return self.issue(above);

@@ -16,7 +16,6 @@ mod builder;
 pub(crate) mod head;
 mod score;
 
-#[doc(hidden)]
 pub use builder::header_bytes;
 pub use builder::{Builder, encode};
 pub use score::{parse_score, score_text};
@@ -158,7 +157,6 @@ impl<'a> Element<'a> {
     }
 
     /// Whether `member` is its member.
-    #[doc(hidden)]
     #[inline]
     pub fn has_member(&self, member: &[u8]) -> bool {
         // Members often have one length and one prefix. Comparing their ends first spares a search most calls of `memcmp`.
@@ -192,13 +190,11 @@ impl<'a> Collection<'a> {
     }
 
     /// The `len` elements whose [`encoded`](Collection::encoded) form is `bytes`.
-    #[doc(hidden)]
     pub fn from_encoded(kind: Kind, len: usize, bytes: &'a [u8]) -> Collection<'a> {
         Collection { kind, len, bytes }
     }
 
     /// Its elements without a header.
-    #[doc(hidden)]
     pub fn encoded(&self) -> &'a [u8] {
         self.bytes
     }

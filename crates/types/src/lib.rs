@@ -21,7 +21,6 @@
 //! - [`Hlc`] never issues a timestamp twice, never runs backwards, never beyond its durable ceiling.
 //!
 //! # Not guaranteed
-//! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - That a larger version was written later in real time: wall clocks order only as well as they agree.
 //!
 //! Sources: Kulkarni et al., Logical Physical Clocks (2014); Dynamo (SOSP 2007) §4.
@@ -68,18 +67,24 @@ mod version;
 mod vote;
 
 pub use causal::{Actor, CausalContext, ContextInvalid, Dot, DotRange};
-pub use cause::texts::DISK_SPACE;
+pub use cause::texts::{DISK_SPACE, NOT_ONE_VALUE};
+pub use cause::{Cause, Scope};
 pub use clock::{ClockSkew, FutureStamps, Hlc, HlcExhausted};
+pub use collection::head::Head;
 pub use compression::Compression;
 pub use consistency::Consistency;
+pub use controls::{escape_controls, is_unicode_control};
+pub use duration::{DURATION_SYNTAX, duration_from_text, duration_to_text};
 pub use ident::{
     ClusterId, DEFAULT_DATACENTER, DatacenterId, DiskId, Generation, KeyspaceId, NAME_BYTES_MAX, NodeId,
     NumberInvalid, SessionId, is_name,
 };
 pub use key::{Key, KeyInvalid};
+pub use key_range::{Direction, KeyRange};
 pub use key_text::{key_from_text, key_to_text};
 pub use keyspace_policy::{ConflictPolicy, KeyspacePolicy, KeyspaceSettings};
 pub use level::{Level, LevelInvalid, LevelUnmeetable};
+pub use limit::{CountedBy, Hits, Limit};
 pub use outcome::{NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
 pub use page_start::PageStart;
 pub use prefetch::{prefetch, prefetch_after};
@@ -87,6 +92,7 @@ pub use read_repair::ReadRepairPolicy;
 pub use record::{Expiry, KeyedRecord, Merge, Record, RecordRef, value_hash};
 pub use record_kind::RecordKind;
 pub use siblings::{Sibling, Siblings};
+pub use suspicion::Suspicion;
 pub use text::{NotText, bare_value, decode_text, line_and_column, lookalike};
 pub use time::{Mono, Now};
 pub use token::{PARTITIONS, PartitionId, Token};
@@ -94,19 +100,6 @@ pub use token_range::{AsOf, BucketId, ListedKey, RangeCount};
 pub use toml_errors::{TomlFault, toml_faults, toml_text};
 pub use trace::{HexId, SpanId, Trace, TraceId};
 pub use truncation::TruncationMark;
-pub use units::number_with_unit;
+pub use units::{SIZE_EXPECTED, number_with_unit, size_from_text, size_to_text};
 pub use version::{Timestamp, Version, VersionInvalid};
 pub use vote::{EncodedChain, KeyVote};
-
-/// What only other crates of Quorate need. It may change with any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::cause::{Cause, Scope, texts::NOT_ONE_VALUE};
-    pub use crate::collection::head::Head;
-    pub use crate::controls::{escape_controls, is_unicode_control};
-    pub use crate::duration::{DURATION_SYNTAX, duration_from_text, duration_to_text};
-    pub use crate::key_range::{Direction, KeyRange};
-    pub use crate::limit::{CountedBy, Hits, Limit};
-    pub use crate::suspicion::Suspicion;
-    pub use crate::units::{SIZE_EXPECTED, size_from_text, size_to_text};
-}

@@ -3,7 +3,6 @@
 /// Longest key, bytes.
 pub const KEY_BYTES_MAX: usize = 32_768;
 /// In a serial keyspace, keys that begin with these bytes hold the journal and the parts of large collections.
-#[doc(hidden)]
 pub const RESERVED_KEY_PREFIX: [u8; 8] = crate::collection::MARK;
 /// Largest value that any configuration may allow, bytes.
 pub const VALUE_BYTES_MAX: usize = 8 << 20;

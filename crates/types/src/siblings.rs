@@ -67,7 +67,6 @@ impl TruncationMark {
 
 impl<'a> RecordRef<'a> {
     /// Each of its siblings as a record under last write wins, without a copy. A record of another kind has none.
-    #[doc(hidden)]
     pub fn each_sibling(self) -> impl Iterator<Item = RecordRef<'a>> {
         let encoded = self.value.filter(|_| self.has_siblings());
         let list = encoded.and_then(|bytes| postcard::take_from_bytes(&bytes[HEADER.len()..]).ok());
@@ -150,7 +149,6 @@ impl Siblings {
     }
 
     /// Removes the values with these versions and their dots, as if they had never arrived; whether there were any.
-    #[doc(hidden)]
     pub fn forget(&mut self, is_forgotten: impl Fn(Version) -> bool) -> bool {
         let before = self.values.len();
         for hidden in self.values.extract_if(.., |sibling| is_forgotten(sibling.version)) {

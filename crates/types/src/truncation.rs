@@ -43,7 +43,6 @@ impl TruncationMark {
 
 impl Version {
     /// Whether it is the version of a [`TruncationMark`], and so not that of a client's write.
-    #[doc(hidden)]
     pub fn is_of_mark(self) -> bool {
         self == TruncationMark(self.timestamp).version()
     }

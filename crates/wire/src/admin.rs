@@ -111,7 +111,7 @@ impl Admin {
                 ..
             } => edit.options_protocol().unwrap_or(PROTOCOL_DATACENTERS),
             Admin::Extended { change: ClusterChange::User(_), .. } => crate::handshake::PROTOCOL_SETTINGS,
-            Admin::Extended { change: ClusterChange::FinishUpgrade, .. } => crate::internal::PROTOCOL_ENTRIES,
+            Admin::Extended { change: ClusterChange::FinishUpgrade, .. } => crate::PROTOCOL_ENTRIES,
             Admin::Extended { change: ClusterChange::AcceptLoss, .. } => PROTOCOL_LOSSES,
             Admin::Extended { .. } => PROTOCOL_DATACENTERS,
             Admin::DryRun(change) | Admin::Apply { change, .. } => {

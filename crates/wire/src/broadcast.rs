@@ -18,14 +18,14 @@ pub enum Broadcast {
     LoadScript(Bytes),
     /// Empties the cache of scripts.
     FlushScripts,
-    /// Lists the Redis clients, each as a line of `CLIENT LIST`. Needs [`PROTOCOL_CLIENT_LISTS`](crate::internal::PROTOCOL_CLIENT_LISTS).
+    /// Lists the Redis clients, each as a line of `CLIENT LIST`. Needs [`PROTOCOL_CLIENT_LISTS`](crate::PROTOCOL_CLIENT_LISTS).
     ListClients {
         /// If given: only those that have subscriptions, or only those that have none.
         subscribers: Option<bool>,
         /// If given: only those with these ids.
         ids: Option<Vec<u64>>,
     },
-    /// Counts the copies that a node has. The reply has the [`KeyCounts`](crate::internal::KeyCounts) of each keyspace. Needs protocol 12.
+    /// Counts the copies that a node has. The reply has the [`KeyCounts`](crate::KeyCounts) of each keyspace. Needs protocol 12.
     CountKeys {
         /// The keyspaces.
         keyspaces: Vec<KeyspaceId>,

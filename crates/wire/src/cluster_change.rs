@@ -50,7 +50,7 @@ pub enum ClusterChange {
     FinishUpgrade,
     /// Changes a user, on nodes that have `auth.shared`.
     #[doc(hidden)]
-    User(Box<crate::internal::UserChange>),
+    User(Box<crate::UserChange>),
     /// Accepts that the last copies of some keys are lost, so that the status stops reporting it.
     AcceptLoss,
 }

@@ -16,9 +16,7 @@ use bytes::Bytes;
 
 use self::body::Body;
 use crate::frame::{FRAME_HEADER_BYTES, FRAME_VERSION, MESSAGE_HEADER_BYTES, PREFIX_BYTES};
-use crate::internal::{Kind, Message};
-use crate::lineage::LINEAGE_HEADER;
-use crate::{Lineage, WireError};
+use crate::{Kind, Message, WireError};
 
 /// The messages of `frame`, which is a whole frame with its header.
 ///
@@ -50,13 +48,6 @@ impl Iterator for Messages {
 }
 
 impl Messages {
-    /// The lineage that follows the message just read from a handshake frame, if there is a valid one.
-    pub fn lineage(&self) -> Option<Lineage> {
-        let rest = self.frame.get(self.at..).filter(|_| self.at > 0)?;
-        let (length, rest) = rest.strip_prefix(&LINEAGE_HEADER)?.split_first_chunk()?;
-        postcard::from_bytes(rest.get(..u32::from_le_bytes(*length) as usize)?).ok()
-    }
-
     fn next_message(&mut self) -> Result<Option<Message>, WireError> {
         if self.at == 0 {
             check_header(&self.frame)?;

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::NodeId;
-use quorate_types::internal::Suspicion;
+use quorate_types::{NodeId, Suspicion};
 use serde::{Deserialize, Serialize};
 
 /// What one node has measured in the last second.

@@ -4,8 +4,7 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, Receipt, Record, Version};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::internal::ResponseBody;
-use crate::{Command, Executed, Program};
+use crate::{Command, Executed, Program, ResponseBody};
 
 /// A change or a program of a client of the sender.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,8 +15,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, PARTITIONS, WriteOutcome};
 
-use crate::internal::{ALL_PARTITIONS, RequestBody, ResponseBody, ScanOrder, ScanPosition};
-use crate::{PageOutcome, ScanContent, ScanQuery, ScanTicket, Scanner};
+use crate::{
+    ALL_PARTITIONS, PageOutcome, RequestBody, ResponseBody, ScanContent, ScanOrder, ScanPosition, ScanQuery,
+    ScanTicket, Scanner,
+};
 
 /// The records of one page.
 const PAGE_LIMIT: u32 = 1_000;

@@ -5,9 +5,11 @@ use postcard::ser_flavors::Flavor;
 use quorate_types::{KeyspaceId, Trace};
 use serde::Serialize;
 
-use crate::internal::{Kind, Message, Request, RequestBody, Response, ResponseBody};
 use crate::request::settle;
-use crate::{Hello, HelloReply, Instruction, Login, PeerMessage, StorageReply, StorageRequest, Traced};
+use crate::{
+    Hello, HelloReply, Instruction, Kind, Lineage, Login, Message, PeerMessage, Request, RequestBody,
+    Response, ResponseBody, StorageReply, StorageRequest, Traced,
+};
 
 /// A message that can be pushed into a frame.
 pub trait Encode: sealed::Body {}
@@ -74,7 +76,7 @@ macro_rules! whole {
     )*};
 }
 
-whole!(Hello, HelloReply, Login, StorageRequest, StorageReply);
+whole!(Hello, HelloReply, Login, Lineage, StorageRequest, StorageReply);
 
 impl sealed::Body for Request {
     fn body_kind(&self) -> Kind {
@@ -227,6 +229,7 @@ impl sealed::Body for Message {
             Message::Hello(message) => message.body_kind(),
             Message::HelloReply(message) => message.body_kind(),
             Message::Login(message) => message.body_kind(),
+            Message::Lineage(message) => message.body_kind(),
             Message::Peer(message) => message.body_kind(),
             Message::Request(message) => message.body_kind(),
             Message::Response(message) => message.body_kind(),
@@ -240,6 +243,7 @@ impl sealed::Body for Message {
             Message::Hello(message) => message.body(out),
             Message::HelloReply(message) => message.body(out),
             Message::Login(message) => message.body(out),
+            Message::Lineage(message) => message.body(out),
             Message::Peer(message) => message.body(out),
             Message::Request(message) => message.body(out),
             Message::Response(message) => message.body(out),

@@ -29,9 +29,8 @@ macro_rules! figures {
         /// A number that a node reports at most once. Of the counters that become metrics, only those are here that other code reads.
         ///
         /// It is exhaustive, so that `report/figures.rs` of the server does not compile without the value of a new figure.
-        #[doc(hidden)]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Figure { $($(#[$doc])* $Figure),* }
+        pub enum Figure { $(#[doc = concat!("`", $name, "`.")] $(#[$doc])* $Figure),* }
 
         impl Figure {
             /// All figures, in the order of their rows.

@@ -15,8 +15,7 @@ use quorate_types::limits::FRAME_BYTES_MAX;
 
 use crate::encode::BoundedBuffer;
 use crate::handshake::{HANDSHAKE_BYTES_MAX, MAGIC};
-use crate::lineage::LINEAGE_HEADER;
-use crate::{Encode, FirstBytes, Hello, Lineage, Login, WireError};
+use crate::{Encode, FirstBytes, Message, WireError};
 
 /// The frame layout that this build writes and reads.
 pub const FRAME_VERSION: u8 = 1;
@@ -107,34 +106,11 @@ pub fn frame_of(message: &impl Encode) -> Result<Bytes, WireError> {
     Ok(writer.finish())
 }
 
-/// The first bytes of a connection: the magic and the frame of a handshake message.
-pub fn handshake_frame(message: &impl Encode) -> Result<Bytes, WireError> {
-    first_frame(message, None)
-}
-
-/// The same for a caller that may log in.
-pub fn hello_frame(hello: &Hello, login: Option<&Login>) -> Result<Bytes, WireError> {
-    first_frame(hello, login)
-}
-
-/// The same as [`handshake_frame`] for a node that names its lineage.
-pub fn handshake_frame_with_lineage(message: &impl Encode, lineage: &Lineage) -> Result<Bytes, WireError> {
+/// The first bytes of a connection: the magic, and the frame of a handshake message and of a login or a lineage that follows it.
+pub fn handshake_frame(message: &impl Encode, next: Option<Message>) -> Result<Bytes, WireError> {
     let mut writer = FrameWriter::new(HANDSHAKE_BYTES_MAX);
     writer.push(message)?;
-    let mut room = vec![0; HANDSHAKE_BYTES_MAX.saturating_sub(writer.bytes_len() + MESSAGE_HEADER_BYTES)];
-    let too_large =
-        WireError::MessageTooLarge { kind: message.body_kind(), bytes_max: HANDSHAKE_BYTES_MAX as u64 };
-    let body = postcard::to_slice(lineage, &mut room).map_err(|_| too_large)?;
-    writer
-        .buffer
-        .extend_from_slice(&[&LINEAGE_HEADER[..], &(body.len() as u32).to_le_bytes(), body].concat());
-    Ok([&MAGIC[..], &writer.finish()].concat().into())
-}
-
-fn first_frame(message: &impl Encode, login: Option<&Login>) -> Result<Bytes, WireError> {
-    let mut writer = FrameWriter::new(HANDSHAKE_BYTES_MAX);
-    writer.push(message)?;
-    login.map_or(Ok(()), |login| writer.push(login))?;
+    next.map_or(Ok(()), |next| writer.push(&next))?;
     Ok([&MAGIC[..], &writer.finish()].concat().into())
 }
 

@@ -9,8 +9,7 @@ mod forgetting;
 mod notifications;
 mod options;
 
-use quorate_types::internal::Limit;
-use quorate_types::{Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy, Refusal, Timestamp};
+use quorate_types::{Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy, Limit, Refusal, Timestamp};
 
 pub use self::aside::{Aside, OUTDATED_READ_MARK};
 pub use self::conversion::{Conversion, ConversionReport};
@@ -79,7 +78,6 @@ impl KeyspaceSpec {
     }
 
     /// Its quotas of bytes and of keys; 0 is none.
-    #[doc(hidden)]
     pub fn quotas(&self) -> [(Limit, u64); 2] {
         [(Limit::QuotaBytes, self.options.bytes_max), (Limit::QuotaKeys, self.options.keys_max)]
     }
@@ -90,21 +88,18 @@ impl KeyspaceSpec {
     }
 
     /// If it was ordinary and has become serial: a timestamp that none of its records had exceeded until then.
-    #[doc(hidden)]
     #[inline]
     pub fn converted_at(&self) -> Option<Timestamp> {
         if let Some(Conversion::Done { top }) = self.options.conversion { Some(top) } else { None }
     }
 
     /// The refusal of `what`, which only a serial keyspace offers.
-    #[doc(hidden)]
     pub fn refusal_unless_serial(&self, what: &str) -> Refusal {
         let what = format!("{what} needs a serial keyspace (`kvctl keyspace alter {} --serial`)", self.name);
         Refusal::Unsupported { what }
     }
 
     /// Whether a member may be set aside in it. A serial keyspace acknowledges nothing without a majority, and a cache may lose keys.
-    #[doc(hidden)]
     pub fn purges_by_majority(&self) -> bool {
         self.options.purge_by_majority || self.is_serial() || self.is_cache()
     }

@@ -112,7 +112,7 @@ pub use admin::{Admin, Change, NodeSettings};
 pub use admin_reply::{
     AdminReply, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, GossipRow, MemberMoves, Moves,
 };
-pub use broadcast::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest};
+pub use broadcast::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest, KeyCounts};
 pub use cache_figures::CacheFigures;
 pub use change::{
     BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow, SENT_ONCE,
@@ -120,44 +120,52 @@ pub use change::{
 pub use changed_keys::{
     ChangedKey, ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, Coverage, NextPage, Position, Since,
 };
+pub use clients::{ClientCounters, ClientKey, ClientsReport, Traffic};
 pub use cluster_change::ClusterChange;
 pub use confirm::{ConfirmReads, UnconfirmedRead};
 pub use datacenter_view::{DatacenterView, Datacenters};
+pub use decode::{Messages, decode};
+pub use delays::{Delays, SlowCause, SlowNode, SyncTime};
 pub use delegation::{Decision, Delegation};
 pub use deletion::{DeletionCounts, DeletionQuery, DeletionTicket, PrefixDeletion};
 pub use dots::{DotRequest, IssuedDot};
 pub use encode::Encode;
+pub use entries::{Decree, SeedReport, TopologyEntries};
 pub use error::{FirstBytes, WireError};
 pub use explain::{CopyView, Explanation, ReplicaView};
-pub use figure::{Figure, LabelledFigure};
+pub use figure::{Figure, LabelledFigure, ShownIn};
 pub use frame::{
     FRAME_HEADER_BYTES, FRAME_VERSION, FrameReader, FrameWriter, MESSAGE_HEADER_BYTES, frame_of,
-    handshake_frame, handshake_frame_with_lineage, hello_frame,
+    handshake_frame,
 };
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, LOCAL_READ_MARK, MAGIC,
-    PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM,
-    PROTOCOL_DATACENTERS, PROTOCOL_DELEGATE, PROTOCOL_EXACT_SCANS, PROTOCOL_FEWER_SYNCS, PROTOCOL_HOT_KEYS,
-    PROTOCOL_KEY_SCANS, PROTOCOL_LARGE_BATCHES, PROTOCOL_LOCAL_READS, PROTOCOL_MAX, PROTOCOL_MIN,
-    PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_QUOTAS, PROTOCOL_RANGES, PROTOCOL_REPAIR,
-    PROTOCOL_RUNNER_PAUSES, PROTOCOL_SET_ASIDE, PROTOCOL_START_REPORTS, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY,
-    PROTOCOL_TRACED, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
+    PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_CLIENT_LISTS, PROTOCOL_COMBINED,
+    PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS, PROTOCOL_DELAYS, PROTOCOL_DELEGATE, PROTOCOL_ENTRIES,
+    PROTOCOL_EXACT_SCANS, PROTOCOL_FEWER_SYNCS, PROTOCOL_FORGETTING, PROTOCOL_HOT_KEYS, PROTOCOL_KEY_SCANS,
+    PROTOCOL_KNOWN_SIZES, PROTOCOL_LARGE_BATCHES, PROTOCOL_LOCAL_READS, PROTOCOL_MAX, PROTOCOL_MIN,
+    PROTOCOL_ORDER, PROTOCOL_OVERLOAD, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_QUOTAS, PROTOCOL_RANGES,
+    PROTOCOL_REPAIR, PROTOCOL_RUNNER_PAUSES, PROTOCOL_SET_ASIDE, PROTOCOL_SIBLINGS_ON_DISK,
+    PROTOCOL_START_REPORTS, PROTOCOL_STARTS, PROTOCOL_STORED, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED,
+    PROTOCOL_UNDELETE, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, PROTOCOL_WITHOUT_VALUES, Role, Welcome,
+    release_of,
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
-pub use internal::{Kind, Message, Request, RequestBody, Response, ResponseBody, decode};
 pub use keyspace::{
-    Aside, Copies, DefaultTtl, Evict, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME, Notifications,
-    OUTDATED_READ_MARK,
+    Aside, Conversion, ConversionReport, Copies, DefaultTtl, Evict, KeyEvent, KeyEvents, KeyspaceEdit,
+    KeyspaceOptions, KeyspaceSpec, NO_HOME, Notifications, OUTDATED_READ_MARK,
 };
 pub use lineage::Lineage;
 pub use login::Login;
+pub use message::{Kind, Message};
 pub use peer::{MarkArrival, PeerMessage};
 pub use program::{Executed, Instruction, Output, Program, Publication, Script, Watch, Writes};
 pub use proposal::{
     Base, Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, CombinedProposal, MadeChange, Promise, Proposal,
 };
 pub use quorate_types::KeyspaceSettings;
+pub use range::{Completeness, RangeAsk, RangePage, RangeRequest, RangeValues};
 pub use readiness::Readiness;
 pub use reading::{Entries, FullIf, PageResult, ReadDigest, ReadResult};
 pub use repair::{
@@ -167,59 +175,35 @@ pub use repair::{
 pub use repair_view::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView};
 pub use replication::{Acks, BatchRange, LinkEpoch, PartialBatch, Purpose, ReplicaWrite, WriteBatch};
 pub use reply::Reply;
-pub use request::ExpiryRequest;
 pub use request::description::{Target, Verb};
-pub use response::PageOutcome;
+pub use request::settle::settle_bytes;
+pub use request::{ExpiryRequest, Request, RequestBody};
+pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
-pub use room::{Health, Room};
+pub use room::{Health, QuotaPart, Room};
+pub use scanner::order::{
+    ALL_PARTITIONS, ForeignCursor, ScanOrder, ScanPosition, SwappedBounds, keys_between,
+};
 pub use scanner::{ScanQuery, ScanTicket, ScannedPage, Scanner};
 pub use scope::{FURTHER_PARTITIONS_MAX, ScanContent, ScanScope};
 pub use serial::{Batch, BatchId, BatchReply, Blocked, Piece, SerialMessage, Work, WorkResult};
+pub use settings::{SettingValue, Settings};
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use storage::{
     LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,
     StorageRequest,
 };
 pub use topology::{
-    Ballot, DiskMark, DiskReport, GoalChange, Phase, StartReport, Step, TopologyMessage, Vote,
+    Ballot, DerivedFloor, DiskMark, DiskReport, GoalChange, Phase, StartReport, Step, TopologyMessage, Vote,
 };
 pub use topology_view::{
     Exchange, Goal, KeyspaceEntry, Layout, MemberState, PastChange, Place, PlaceId, Tags, TopologyMember,
     TopologyView,
 };
 pub use traced::Traced;
+pub use undelete::{Deletion, JournalState, KeptSnapshot, KeyCount, UndeleteMessage, UnkeptDeletion};
+pub use users::{HashBytes, PermissionEdit, UserChange, UserEdit, UserRecord, UserRecords};
 pub use watch::{
     CURSOR_BYTES_MAX, ResetReason, WatchEvent, WatchFilter, WatchQuery, WatchRequest, WatchStart, Watched,
 };
 pub use watcher::Watcher;
-
-/// The requests, responses and messages that nodes use. Unlike the released types of the same names, they may change with any release.
-pub mod internal {
-    pub use crate::broadcast::KeyCounts;
-    pub use crate::clients::{ClientCounters, ClientKey, ClientsReport, Traffic};
-    pub use crate::decode::{Messages, decode};
-    pub use crate::delays::{Delays, SlowCause, SlowNode, SyncTime};
-    pub use crate::entries::{Decree, SeedReport, TopologyEntries};
-    pub use crate::figure::ShownIn;
-    pub use crate::handshake::PROTOCOL_UNDELETE;
-    pub use crate::handshake::{
-        PROTOCOL_CLIENT_LISTS, PROTOCOL_DELAYS, PROTOCOL_ENTRIES, PROTOCOL_FORGETTING, PROTOCOL_KNOWN_SIZES,
-        PROTOCOL_OVERLOAD, PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED, PROTOCOL_WITHOUT_VALUES, release_of,
-    };
-    pub use crate::keyspace::{Conversion, ConversionReport, KeyEvent, KeyEvents};
-    pub use crate::message::{Kind, Message};
-    pub use crate::range::{Completeness, RangeAsk, RangePage, RangeRequest, RangeValues};
-    pub use crate::request::settle::settle_bytes;
-    pub use crate::request::{Request, RequestBody};
-    pub use crate::response::{Response, ResponseBody};
-    pub use crate::room::QuotaPart;
-    pub use crate::scanner::order::{
-        ALL_PARTITIONS, ForeignCursor, ScanOrder, ScanPosition, SwappedBounds, keys_between,
-    };
-    pub use crate::settings::{SettingValue, Settings};
-    pub use crate::topology::DerivedFloor;
-    pub use crate::undelete::{
-        Deletion, JournalState, KeptSnapshot, KeyCount, UndeleteMessage, UnkeptDeletion,
-    };
-    pub use crate::users::{HashBytes, PermissionEdit, UserChange, UserEdit, UserRecord, UserRecords};
-}

@@ -6,10 +6,7 @@
 use quorate_types::DiskId;
 use serde::{Deserialize, Serialize};
 
-/// The type and version bytes of a [`Lineage`]. It is valid only in a handshake frame, so it is no [`Kind`](crate::Kind).
-pub(crate) const LINEAGE_HEADER: [u8; 2] = [43, 1];
-
-/// The lineage of a node. It follows the `Hello` of a peer, or a `Welcome`, in the same frame; older releases ignore it.
+/// The lineage of a node. It follows the `Hello` of a peer, or a `Welcome`, in the same frame.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Lineage {

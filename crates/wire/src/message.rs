@@ -8,8 +8,10 @@
 use std::fmt;
 
 use crate::encode::sealed::Body;
-use crate::internal::{Request, RequestBody, Response, ResponseBody};
-use crate::{Hello, HelloReply, Login, PeerMessage, StorageReply, StorageRequest, WireError, handshake};
+use crate::{
+    Hello, HelloReply, Lineage, Login, PeerMessage, Request, RequestBody, Response, ResponseBody,
+    StorageReply, StorageRequest, WireError, handshake,
+};
 
 /// Defines [`Kind`] from one table: the messages of handshakes and clients, then the variants of [`PeerMessage`].
 macro_rules! kinds {
@@ -49,6 +51,7 @@ kinds! {
     Hello = 1, HelloReply = 2,
     Request = 32, Response = 33,
     Login = 42,
+    Lineage = 43,
     StorageRequest = 44, StorageReply = 45,
     Commands = 96, Replies = 97;
 
@@ -186,6 +189,8 @@ pub enum Message {
     HelloReply(HelloReply),
     /// From a client, after its `Hello`.
     Login(Login),
+    /// From a node, after its `Hello` or its `Welcome`.
+    Lineage(Lineage),
     /// Between nodes.
     Peer(PeerMessage),
     /// From a client.

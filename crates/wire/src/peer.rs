@@ -191,25 +191,21 @@ pub enum PeerMessage {
     /// What the sender's node holds of each keyspace with a quota. Sent to the dialler after changes, and each second. Needs protocol 9.
     Quotas(Vec<crate::room::QuotaPart>),
     /// The part of that which has an expiry, for each keyspace that evicts only such keys. Sent with `Quotas`. Needs protocol 12.
-    #[doc(hidden)]
     Expiring(Vec<crate::room::QuotaPart>),
     /// For each serial keyspace that evicts, how many keys it may have before they fill the sender's memory. Sent with `Quotas`.
     /// Needs protocol 11.
-    #[doc(hidden)]
     KeysThatFit(Vec<(KeyspaceId, u64)>),
     /// Sent by the dialler's shard 0 to that of the peer each second, while any node has a delay to report. Needs protocol 10.
-    #[doc(hidden)]
-    Delays(Box<crate::internal::Delays>),
+    Delays(Box<crate::Delays>),
     /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
     /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
     Reasons(Vec<String>),
     /// Sent by the dialler's shard 0 twice a second and after each change, if it has `sentinel_addr` or `resp.cluster`. Needs protocol 8.
     Readiness(Box<crate::Readiness>),
     /// A step of the snapshots before a truncation or a drop.
-    Undelete(Box<crate::internal::UndeleteMessage>),
+    Undelete(Box<crate::UndeleteMessage>),
     /// Sent by the dialler's shard 0 on a new link, after each change, and each second. Needs protocol 9.
-    #[doc(hidden)]
-    Settings(Box<crate::internal::Settings>),
+    Settings(Box<crate::Settings>),
     /// Sent to the dialler first on each link, and by the dialler each second while it holds large values. Needs protocol 7.
     ValueSizes {
         /// The largest value that the sender's own settings and memory allow.
@@ -325,5 +321,5 @@ pub enum PeerMessage {
     /// Heartbeats and addresses.
     Gossip(Box<Gossip>),
     /// Repeated to the first member while the sender is ready for the next step by which a keyspace becomes serial. Needs protocol 8.
-    Conversion(Box<crate::internal::ConversionReport>),
+    Conversion(Box<crate::ConversionReport>),
 }

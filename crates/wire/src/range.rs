@@ -2,8 +2,7 @@
 //! send each other for it. All of them need [`PROTOCOL_RANGES`](crate::PROTOCOL_RANGES).
 
 use bytes::Bytes;
-use quorate_types::internal::KeyRange;
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, TruncationMark};
+use quorate_types::{Consistency, KeyRange, KeyspaceId, PARTITIONS, PartitionId, TruncationMark};
 use serde::{Deserialize, Serialize};
 
 use crate::{Entries, ScanContent};

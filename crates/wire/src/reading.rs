@@ -56,7 +56,6 @@ impl ReadDigest {
     }
 
     /// Its record, with an empty value unless it is a tombstone.
-    #[doc(hidden)]
     pub fn without_value(&self) -> Record {
         Record { version: self.version, value: (!self.tombstone).then(Bytes::new), expiry: self.expiry }
     }

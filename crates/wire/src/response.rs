@@ -66,7 +66,7 @@ pub enum ResponseBody {
     /// The next events of a watch.
     Watched(Box<Watched>),
     /// The users in force, with zeros in place of their hashes. `None` if the node does not have `auth.shared`.
-    Users(Option<crate::internal::UserRecords>),
+    Users(Option<crate::UserRecords>),
     /// The topology with its entries, which only a node gets.
     Seed(Box<crate::entries::SeedReport>),
     /// The result of a program. It has a message type of its own, and must stay the last variant so that it takes no number.

@@ -29,13 +29,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_types::internal::{Cause, KeyRange};
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, PartitionId};
+use quorate_types::{Cause, Consistency, KeyRange, KeyspaceId, PARTITIONS, PageStart, PartitionId};
 
 use self::order::{ALL_PARTITIONS, ScanOrder, ScanPosition};
-use crate::internal::{RangeRequest, RequestBody, ResponseBody};
-use crate::{Entries, FURTHER_PARTITIONS_MAX, PageOutcome, ScanContent, ScanScope};
+use crate::{
+    Entries, FURTHER_PARTITIONS_MAX, PageOutcome, RangeRequest, RequestBody, ResponseBody, ScanContent,
+    ScanScope,
+};
 
 /// The most requests of one scan in flight, apart from that for its next page.
 const REQUESTS_MAX: usize = 16;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::internal::HashBytes;
+use crate::HashBytes;
 
 /// The settings of a node that all nodes should have alike. A name that either side lacks is not compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -109,9 +109,9 @@ pub enum StorageReply {
     /// To `Clients`.
     Clients(crate::clients::ClientsReport),
     /// To `Deletions`.
-    Deletions(Vec<crate::internal::KeptSnapshot>),
+    Deletions(Vec<crate::KeptSnapshot>),
     /// To `AllDeletions`.
-    AllDeletions(Vec<crate::internal::KeptSnapshot>, Vec<crate::internal::UnkeptDeletion>),
+    AllDeletions(Vec<crate::KeptSnapshot>, Vec<crate::UnkeptDeletion>),
 }
 
 /// A key whose value a node can't read from its disk. Pages are in the order of these fields.

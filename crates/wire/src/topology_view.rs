@@ -42,7 +42,6 @@ pub struct TopologyView {
 
 impl TopologyView {
     /// The oldest protocol in which a peer can decode it.
-    #[doc(hidden)]
     pub fn protocol_min(&self) -> u16 {
         let needs = self.specs().map(|spec| spec.options.protocol_min());
         if self.is_extended() { needs.fold(PROTOCOL_DATACENTERS, u16::max) } else { crate::PROTOCOL_MIN }
@@ -62,7 +61,6 @@ impl TopologyView {
 
     /// Removes what a client of this `protocol` can't decode. From protocol 7 on the rest stays valid, so that the client still finds
     /// the replicas of each partition.
-    #[doc(hidden)]
     pub fn restrict_to(&mut self, protocol: u16) {
         for newer in (PROTOCOL_CACHES..=PROTOCOL_MAX).rev().take_while(|newer| *newer > protocol) {
             self.remove_options_of(newer);
@@ -95,7 +93,6 @@ impl TopologyView {
     }
 
     /// Keeps an older node that joins from saving this in place of the agreed topology. It refuses a list of this length.
-    #[doc(hidden)]
     pub fn invalidate(&mut self) {
         self.undo = None;
         self.layouts.iter_mut().for_each(|layout| layout.changed = vec![0]);

@@ -19,8 +19,9 @@
 use quorate_types::Refusal;
 use quorate_types::limits::KEY_BYTES_MAX;
 
-use crate::internal::RequestBody;
-use crate::{CURSOR_BYTES_MAX, WatchEvent, WatchFilter, WatchQuery, WatchRequest, WatchStart, Watched};
+use crate::{
+    CURSOR_BYTES_MAX, RequestBody, WatchEvent, WatchFilter, WatchQuery, WatchRequest, WatchStart, Watched,
+};
 
 /// A watch in progress.
 #[derive(Clone, Debug)]

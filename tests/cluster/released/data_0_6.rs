@@ -8,7 +8,7 @@ use quorate_store::disk::snapshot;
 use quorate_test_support::cluster::{Cluster, Launch};
 use quorate_test_support::connection::Connection;
 use quorate_wal::StdIo;
-use quorate_wire::internal::{KeptSnapshot, UnkeptDeletion};
+use quorate_wire::{KeptSnapshot, UnkeptDeletion};
 
 use super::data_0_2::restore;
 use super::replies::{assert_same_lines, replies};

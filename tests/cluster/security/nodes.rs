@@ -3,8 +3,7 @@
 use quorate_test_support::cluster::node_id;
 use quorate_test_support::connection::Connection;
 use quorate_types::Generation;
-use quorate_wire::internal::{Message, Request, RequestBody, ResponseBody};
-use quorate_wire::{Admin, Change, NodeSettings, Role};
+use quorate_wire::{Admin, Change, Message, NodeSettings, Request, RequestBody, ResponseBody, Role};
 use rcgen::ExtendedKeyUsagePurpose::ClientAuth;
 
 use super::other_tool::Draft;

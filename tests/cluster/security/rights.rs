@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use quorate_test_support::cluster::Cluster;
 use quorate_test_support::connection::{Connection, basic};
 use quorate_types::{AsOf, BucketId, KeyspaceId, PageStart, PartitionId, RangeCount, Refusal};
-use quorate_wire::internal::{Message, Request, RequestBody, ResponseBody};
 use quorate_wire::{
-    Admin, Change, Command, ExpiryRequest, Login, Outline, Role, StorageFailureKind, StorageReply,
-    StorageRequest, WatchFilter, WatchQuery, WatchStart, Watcher,
+    Admin, Change, Command, ExpiryRequest, Login, Message, Outline, Request, RequestBody, ResponseBody, Role,
+    StorageFailureKind, StorageReply, StorageRequest, WatchFilter, WatchQuery, WatchStart, Watcher,
 };
 use serde_json::Value;
 

@@ -7,8 +7,7 @@ use quorate_auth::{SecretHash, Users};
 use quorate_test_support::binary;
 use quorate_test_support::cluster::{Cluster, Ran};
 use quorate_test_support::connection::{Connection, Tls, basic};
-use quorate_wire::internal::{Request, RequestBody};
-use quorate_wire::{Admin, Login, Role, frame_of};
+use quorate_wire::{Admin, Login, Request, RequestBody, Role, frame_of};
 
 use super::{ADMIN, AS_ADMIN, HTTP, NATIVE, REDIS, TLS, USERS, secured};
 

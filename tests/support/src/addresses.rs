@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use quorate_transport::internal::ReservedPorts;
+use quorate_transport::ReservedPorts;
 
 /// The number of different ports that one cluster can name.
 const PORTS_MAX: usize = 63;

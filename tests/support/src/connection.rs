@@ -8,9 +8,9 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_transport::tls::read_certificates;
 use quorate_types::NodeId;
-use quorate_wire::internal::{Message, decode};
 use quorate_wire::{
-    Encode, FrameReader, Hello, HelloReply, Login, PROTOCOL_MAX, Role, frame_of, hello_frame,
+    Encode, FrameReader, Hello, HelloReply, Login, Message, PROTOCOL_MAX, Role, decode, frame_of,
+    handshake_frame,
 };
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
@@ -143,7 +143,7 @@ impl Connection {
 
     /// The same with any `hello`.
     pub fn send_hello(&mut self, hello: &Hello, login: Option<&Login>) -> io::Result<String> {
-        self.send(&hello_frame(hello, login).expect("it fits"))?;
+        self.send(&handshake_frame(hello, login.cloned().map(Message::Login)).expect("it fits"))?;
         Ok(match self.message()? {
             Message::HelloReply(HelloReply::Welcome(_)) => "welcome".to_owned(),
             Message::HelloReply(HelloReply::Refused(why)) => why.to_string(),

@@ -6,10 +6,8 @@ use std::time::Duration;
 use quorate_client::{Client, ClientError, DataState, Options};
 use quorate_http::{BoxFuture, ClusterHotKeys, Feed, Frontend, Names, Node, ServerInfo};
 use quorate_status::{ClusterStatus, NodeHealth};
-use quorate_types::internal::Scope;
-use quorate_types::{NodeId, ReadOutcome, Refusal, Trace, WriteOutcome};
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{CopyView, Explanation, Figure};
+use quorate_types::{NodeId, ReadOutcome, Refusal, Scope, Trace, WriteOutcome};
+use quorate_wire::{CopyView, Explanation, Figure, Request, RequestBody, Response, ResponseBody};
 use tokio::sync::{oneshot, watch};
 
 use crate::cluster::cluster_status::{NODE_TIMEOUT, refresh};

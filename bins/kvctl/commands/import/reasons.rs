@@ -1,6 +1,6 @@
 //! Counts records by the reason for which they were rejected, or have a caveat.
 
-use quorate_types::internal::is_unicode_control;
+use quorate_types::is_unicode_control;
 use serde_json::{Value, json};
 
 use crate::cli::key::quoted_key;

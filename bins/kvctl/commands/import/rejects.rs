@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_types::internal::escape_controls;
+use quorate_types::escape_controls;
 use serde::Serialize;
 
 use super::reasons::{Reasons, harmless};

@@ -14,7 +14,7 @@ use std::process::Command;
 
 use nix::unistd::{User, geteuid};
 use quorate_server::config::{Config, NodeConfig, Overlay};
-use quorate_server::internal::{has_keys, needs_restart};
+use quorate_server::{has_keys, needs_restart};
 use quorate_store::disk::Identity;
 use quorate_transport::tls::read_certificates;
 use quorate_wal::StdIo;

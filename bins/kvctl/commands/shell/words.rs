@@ -3,7 +3,7 @@
 //! A backslash takes away the meaning of a blank or quote after it, in double quotes of a quote or backslash. Elsewhere it
 //! stays, unlike in other shells, so that keys can be typed as they are shown: `get \xac\xed`.
 
-use quorate_resp::internal::{is_command, split_line};
+use quorate_resp::{is_command, split_line};
 
 /// The first word of `line`, without quotes.
 pub fn first(line: &str) -> &str {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate_backup::{Contents, Deleted, Existing};
 use quorate_client::Options;
-use quorate_wire::internal::{Deletion, JournalState};
+use quorate_wire::{Deletion, JournalState};
 use serde_json::json;
 
 use super::load::Restoration;

@@ -4,8 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Options, RangeOptions};
 use quorate_status::{admin_json, moves};
-use quorate_types::NodeId;
-use quorate_types::internal::Cause;
+use quorate_types::{Cause, NodeId};
 use quorate_wire::ClusterReport;
 use serde_json::json;
 

@@ -2,8 +2,7 @@
 
 use quorate_status::admin_json;
 use quorate_status::moves::{self, MemberReport};
-use quorate_types::DEFAULT_DATACENTER;
-use quorate_types::internal::size_to_text;
+use quorate_types::{DEFAULT_DATACENTER, size_to_text};
 use quorate_wire::{ClusterReport, KeyspaceOptions, KeyspaceSettings, TopologyView};
 use serde_json::{Value, json};
 

@@ -1,8 +1,10 @@
 //! `upgrade`: the release of each member, and the finish.
 
 use quorate_status::ClusterStatus;
-use quorate_wire::internal::{PROTOCOL_ENTRIES, PROTOCOL_SIBLINGS_ON_DISK, PROTOCOL_STORED, release_of};
-use quorate_wire::{ClusterChange, Figure, LabelledFigure, PROTOCOL_SET_ASIDE};
+use quorate_wire::{
+    ClusterChange, Figure, LabelledFigure, PROTOCOL_ENTRIES, PROTOCOL_SET_ASIDE, PROTOCOL_SIBLINGS_ON_DISK,
+    PROTOCOL_STORED, release_of,
+};
 use serde_json::json;
 
 use super::report::AdminSession;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_auth::{SecretHash, Users};
 use quorate_server::config::InputLimit;
 use quorate_types::toml_text;
-use quorate_wire::internal::{UserChange, UserEdit, UserRecord};
+use quorate_wire::{UserChange, UserEdit, UserRecord};
 use serde_json::json;
 use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table, Value};
 

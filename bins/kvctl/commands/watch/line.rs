@@ -3,7 +3,7 @@
 use std::io;
 
 use quorate_client::{ClientError, WatchEvent};
-use quorate_types::internal::escape_controls;
+use quorate_types::escape_controls;
 use serde_json::{Value, json};
 
 use crate::cli::{Format, Watch, key};

@@ -6,9 +6,8 @@ use quorate_interchange::Value;
 use quorate_status::text::{bytes, count, counted};
 use quorate_status::{ClusterStatus, Quota};
 use quorate_store::Store;
-use quorate_types::KeyspaceId;
-use quorate_types::internal::Limit;
 use quorate_types::limits::{RESERVED_KEY_PREFIX, SIBLINGS_MAX, VALUE_BYTES_MAX};
+use quorate_types::{KeyspaceId, Limit};
 use quorate_wire::{Figure, KeyspaceSpec, KeyspaceStatus, LabelledFigure, NodeStatus, RingKeyspace};
 
 use super::Room;

@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 
 use quorate_client::ScanOptions;
 use quorate_status::text::{bytes, counted};
-use quorate_types::Token;
-use quorate_types::internal::Head;
+use quorate_types::{Head, Token};
 use quorate_wire::{Evict, KeyspaceSpec};
 
 use super::Destination;

@@ -3,10 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_client::{Client, ClientError, Options};
-use quorate_types::internal::{Cause, Scope};
-use quorate_types::{KeyspaceId, Version};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{CopyView, Instruction, Output, Program, ReplicaView, Reply};
+use quorate_types::{Cause, KeyspaceId, Scope, Version};
+use quorate_wire::{CopyView, Instruction, Output, Program, ReplicaView, Reply, RequestBody, ResponseBody};
 
 use super::local_keyspace::LocalKeyspace;
 use super::writes::Patience;

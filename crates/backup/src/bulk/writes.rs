@@ -10,10 +10,8 @@ use quorate_client::{
     CausalContext, ChangeRefusedKind, Client, ClientError, Conditional, Options, Read, Record,
 };
 use quorate_interchange::{Entry, Value};
-use quorate_types::internal::Scope;
-use quorate_types::{KeyspaceId, Refusal, Token};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::RequestBody;
+use quorate_types::{KeyspaceId, Refusal, Scope, Token};
+use quorate_wire::{ExpiryRequest, RequestBody};
 use tokio::task::JoinSet;
 
 use crate::clock::wall_ms;

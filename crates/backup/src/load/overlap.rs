@@ -7,8 +7,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use bytes::Bytes;
 use quorate_interchange::{Value, stream};
 use quorate_types::collection::Kind;
-use quorate_types::internal::Head;
-use quorate_types::{KeyspaceId, Record, Token};
+use quorate_types::{Head, KeyspaceId, Record, Token};
 
 use super::{Loader, options};
 use crate::bulk::{Failure, Stopped, Transactions};

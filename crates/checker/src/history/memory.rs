@@ -395,7 +395,6 @@ impl History {
     }
 
     /// Without this, stand-ins and members that are set aside excuse their whole keyspace at all times, and no lost disk catches up.
-    #[doc(hidden)]
     pub fn set_insight(&mut self, insight: Insight) {
         self.insight = insight;
     }

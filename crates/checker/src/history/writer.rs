@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use quorate_types::internal::escape_controls;
+use quorate_types::escape_controls;
 
 use super::reader::FirstLine;
 use super::{Event, Header};

@@ -5,8 +5,7 @@
 use std::time::Duration;
 
 use quorate_transport::TransportError;
-use quorate_types::internal::Scope;
-use quorate_types::{NodeId, Refusal};
+use quorate_types::{NodeId, Refusal, Scope};
 use quorate_wire::{HandshakeRefusal, WatchEvent};
 use tokio::time::Instant;
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::Refusal;
-use quorate_wire::internal::{Request, ResponseBody};
-use quorate_wire::{WatchQuery, Watcher};
+use quorate_wire::{Request, ResponseBody, WatchQuery, Watcher};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 

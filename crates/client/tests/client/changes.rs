@@ -5,8 +5,7 @@ use std::time::Duration;
 use quorate_client::{
     Change, ChangeRefusedKind, ChangeReport, ClientError, ClusterId, DataState, Options, Refusal,
 };
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{AdminReply, Moves, PROTOCOL_TOPOLOGY};
+use quorate_wire::{AdminReply, Moves, PROTOCOL_TOPOLOGY, RequestBody, ResponseBody};
 use tokio::time::sleep;
 
 use crate::fake::{Act, Fake, Fakes, view_of};

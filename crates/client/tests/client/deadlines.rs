@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::{ClientError, Options};
-use quorate_wire::internal::RequestBody;
+use quorate_wire::RequestBody;
 
 use crate::fake::{Act, Fakes};
 

@@ -12,8 +12,10 @@ use quorate_transport::{Connection, Listener, Transport, handshake};
 use quorate_types::{
     Generation, KeyspaceId, Level, NodeId, ReadOutcome, Record, SessionId, Timestamp, Version, WriteOutcome,
 };
-use quorate_wire::internal::{Message, Request, RequestBody, Response, ResponseBody, decode};
-use quorate_wire::{DatacenterView, Datacenters, FrameWriter, RingKeyspace, RingNode, RingView, Welcome};
+use quorate_wire::{
+    DatacenterView, Datacenters, FrameWriter, Message, Request, RequestBody, Response, ResponseBody,
+    RingKeyspace, RingNode, RingView, Welcome, decode,
+};
 use tokio::task::JoinSet;
 
 /// A node's reaction to a request.

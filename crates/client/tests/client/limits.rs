@@ -6,8 +6,7 @@ use quorate_client::{
 };
 use quorate_testkit::Cluster;
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Instruction, PROTOCOL_MAX, Program};
+use quorate_wire::{Instruction, PROTOCOL_MAX, Program, RequestBody};
 
 use crate::fake::Fakes;
 use crate::options::patient;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_client::{Client, ClientError, DataState, Options};
 use quorate_types::Refusal;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 

@@ -2,8 +2,7 @@
 
 use quorate_client::{ClientError, DataState, Options};
 use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use crate::fake::{Act, Fakes, stamp};
 

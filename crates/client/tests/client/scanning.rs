@@ -7,8 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_client::{Client, Cursor, Options, ScanOptions};
 use quorate_types::{PARTITIONS, PageStart, PartitionId, Record, Token};
-use quorate_wire::PageOutcome;
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
+use quorate_wire::{PageOutcome, Request, RequestBody, ResponseBody};
 
 use crate::fake::{Act, Fakes, stamp};
 

@@ -9,8 +9,7 @@ use quorate_client::{
 };
 use quorate_types::{Record, Refusal};
 use quorate_wire::WatchEvent::{Reset, Stalled, Synced};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{PROTOCOL_WATCH, WatchEvent as NodeEvent, WatchStart, Watched};
+use quorate_wire::{PROTOCOL_WATCH, RequestBody, ResponseBody, WatchEvent as NodeEvent, WatchStart, Watched};
 use tokio::time::{sleep, timeout};
 
 use crate::fake::{Act, Fakes, found, stamp};

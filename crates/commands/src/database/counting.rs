@@ -1,7 +1,7 @@
 //! Counts the keys and the results of a program while it runs, so that it stops as soon as it exceeds a limit.
 
 use bytes::Bytes;
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use quorate_wire::{ExpiryRequest, Reply};
 
 use super::Database;

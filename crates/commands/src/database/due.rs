@@ -10,10 +10,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_types::collection::{Element, Kind};
-use quorate_types::internal::Head;
-use quorate_types::mutant;
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::KeyEvent;
+use quorate_types::{Head, mutant};
+use quorate_wire::{ExpiryRequest, KeyEvent};
 
 use super::Database;
 use crate::chunks::Chunks;

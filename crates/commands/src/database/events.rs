@@ -5,8 +5,7 @@
 
 use bytes::Bytes;
 use quorate_types::Timestamp;
-use quorate_wire::internal::KeyEvent;
-use quorate_wire::{Command, Notifications};
+use quorate_wire::{Command, KeyEvent, Notifications};
 
 use super::Database;
 use crate::spec::{Called, Event};

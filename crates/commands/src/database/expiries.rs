@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use quorate_types::Timestamp;
-use quorate_wire::internal::KeyEvent;
+use quorate_wire::KeyEvent;
 
 use super::due::FREED_PAGES_MAX;
 use super::{Database, Stored};

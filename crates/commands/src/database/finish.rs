@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate_types::collection::Collection;
-use quorate_types::internal::Head;
-use quorate_types::mutant;
+use quorate_types::{Head, mutant};
 use smallvec::SmallVec;
 
 use super::{Database, Finished, Stored};

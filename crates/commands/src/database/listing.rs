@@ -7,10 +7,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_types::Token;
 use quorate_types::collection::type_name;
-use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
+use quorate_types::{Limit, Token};
 use quorate_wire::{ExpiryRequest, Instruction, Program, Reply};
 
 use super::Database;

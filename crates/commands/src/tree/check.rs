@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_types::Head;
 use quorate_types::collection::{Collection, Element, Kind};
-use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 
 use super::due::{Due, is_due_key};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use quorate_types::Head;
 use quorate_types::collection::{Builder, Collection, Element, Kind, has_mark};
-use quorate_types::internal::Head;
 
 use super::inner::separator;
 use super::{PageId, Purpose, SortedMap, Subtree, Tree};

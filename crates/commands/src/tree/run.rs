@@ -6,8 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use quorate_types::collection::Collection;
-use quorate_types::internal::Limit;
-use quorate_types::{Timestamp, mutant};
+use quorate_types::{Limit, Timestamp, mutant};
 
 use super::{Cursors, PageId};
 use crate::allowance::Allowance;

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use quorate_commands::Environment;
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant, prefetch};
-use quorate_wire::internal::ResponseBody;
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, Executed, ExpiryRequest, KeyName, LargeKey, Output, Writes,
+    Changed, Command, CommandResult, Condition, Executed, ExpiryRequest, KeyName, LargeKey, Output,
+    ResponseBody, Writes,
 };
 
 use crate::answer::{NotServed, ReadEnd};

@@ -124,7 +124,6 @@ impl Coordinator {
     }
 
     /// Sets how further rounds encode their chains. All members must be able to decode them.
-    #[doc(hidden)]
     pub fn set_chain_encoding(&mut self, encode: crate::context::EncodeChain) {
         self.shared.encode_chain = encode;
     }

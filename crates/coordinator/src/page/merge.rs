@@ -9,9 +9,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_ring::Ring;
-use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{Record, RecordKind, Token, TruncationMark};
+use quorate_types::{Head, Record, RecordKind, Token, TruncationMark};
 use quorate_wire::ScanContent;
 
 /// The page of one replica.

@@ -6,10 +6,8 @@
 //! - a value is returned only if some shard has sent it with the winning version.
 
 use bytes::Bytes;
-use quorate_types::internal::Direction;
-use quorate_types::{Record, mutant};
-use quorate_wire::ScanContent;
-use quorate_wire::internal::RangePage;
+use quorate_types::{Direction, Record, mutant};
+use quorate_wire::{RangePage, ScanContent};
 
 use crate::page::merge::{Bounds, Merged, cut};
 
@@ -82,9 +80,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
-    use quorate_types::internal::KeyRange;
-    use quorate_types::{NodeId, Timestamp, Version};
-    use quorate_wire::internal::Completeness;
+    use quorate_types::{KeyRange, NodeId, Timestamp, Version};
+    use quorate_wire::Completeness;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_types::{Mono, NodeId, NodeTiming, ReadRepair, Receipt, Refusal, mutant};
-use quorate_wire::internal::{Completeness, RangePage};
+use quorate_wire::{Completeness, RangePage};
 
 use super::cover::Cover;
 use crate::context::Context;

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use quorate_membership::ReplicaSets;
 use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, ReadRepairPolicy, Record, mutant};
-use quorate_wire::internal::{Response, ResponseBody};
-use quorate_wire::{FullIf, ReadResult};
+use quorate_wire::{FullIf, ReadResult, Response, ResponseBody};
 
 use super::Reads;
 use super::progress::distance;

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_types::internal::Limit;
-use quorate_types::{Mono, mutant, rarely};
+use quorate_types::{Limit, Mono, mutant, rarely};
 
 use super::progress::Reason;
 use super::task::{Phase, ReadTask};

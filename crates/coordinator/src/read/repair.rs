@@ -33,8 +33,7 @@
 //!
 //! Tests: `tests/coordinator/repair.rs` of this crate. Sources: Dynamo (SOSP 2007) §5; CASSANDRA-10726 and -14740.
 
-use quorate_types::internal::Limit;
-use quorate_types::{NodeId, ReadRepairPolicy, Record, Refusal, Timestamp, crash_point, mutant};
+use quorate_types::{Limit, NodeId, ReadRepairPolicy, Record, Refusal, Timestamp, crash_point, mutant};
 use quorate_wire::{FullIf, Purpose};
 
 use super::progress::Repairs;

@@ -6,8 +6,7 @@ use quorate_types::{
     Consistency, KeyedRecord, KeyspacePolicy, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version,
     WriteOutcome, mutant,
 };
-use quorate_wire::Purpose;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Purpose, ResponseBody};
 
 use super::conflict::{Attempted, Conflict, Next, Stamp, reported};
 use crate::client_change::{ClientChange, SentPut};

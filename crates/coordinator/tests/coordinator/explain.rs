@@ -2,8 +2,7 @@
 
 use quorate_coordinator::KeyspacePolicy;
 use quorate_types::{Expiry, Record, Refusal};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{CopyView, Explanation};
+use quorate_wire::{CopyView, Explanation, ResponseBody};
 
 use crate::harness::{Harness, at, put};
 

@@ -20,8 +20,9 @@ use quorate_types::{
     Consistency, Expiry, KeyspaceId, Mono, NodeId, Now, PageStart, ReadOutcome, Receipt, Record, Refusal,
     SessionId, Timestamp, Token, Version, WriteOutcome,
 };
-use quorate_wire::internal::{Response, ResponseBody};
-use quorate_wire::{FullIf, PageOutcome, PageResult, Promise, Purpose, ReadDigest, ReadResult};
+use quorate_wire::{
+    FullIf, PageOutcome, PageResult, Promise, Purpose, ReadDigest, ReadResult, Response, ResponseBody,
+};
 
 pub const KEYSPACE: KeyspaceId = KeyspaceId(7);
 pub const KEY: &[u8] = b"key";

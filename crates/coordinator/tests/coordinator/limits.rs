@@ -1,8 +1,7 @@
 //! Limits: which requests are refused at once, and which older work ends early.
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
-use quorate_types::Level;
-use quorate_types::internal::Limit;
+use quorate_types::{Level, Limit};
 
 use crate::harness::{Harness, Seat, put};
 

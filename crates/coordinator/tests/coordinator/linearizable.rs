@@ -2,7 +2,7 @@
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::{Expiry, KeyspaceId, Level, ReadRepair, Record, Refusal, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 
 use crate::harness::{Harness, KEYSPACE, Seat, at, put};
 

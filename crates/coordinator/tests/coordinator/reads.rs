@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_coordinator::{HedgePolicy, KeyspacePolicy, ReadRepairPolicy};
-use quorate_types::internal::Limit;
-use quorate_types::{Expiry, Level, Record, Refusal};
+use quorate_types::{Expiry, Level, Limit, Record, Refusal};
 use quorate_wire::ReadResult;
 
 use crate::harness::{Harness, Seat, at, put};

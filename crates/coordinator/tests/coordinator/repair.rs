@@ -1,8 +1,7 @@
 //! Read repair, in each of its strategies.
 
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, ReadRepairPolicy};
-use quorate_types::internal::Limit;
-use quorate_types::{Level, ReadRepair, Record, Refusal};
+use quorate_types::{Level, Limit, ReadRepair, Record, Refusal};
 
 use crate::harness::{Harness, Seat, at, put};
 

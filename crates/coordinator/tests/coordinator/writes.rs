@@ -3,7 +3,7 @@
 use quorate_coordinator::machine::ClientWrite;
 use quorate_coordinator::{KeyspacePolicy, RecordPart, WriteReply, WriteResult, WriteVersion};
 use quorate_types::{Expiry, Level, NodeId, Record, Refusal, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 
 use crate::harness::{Harness, Seat, at};
 

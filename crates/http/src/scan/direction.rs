@@ -3,7 +3,7 @@
 //! That release takes everything after the third byte for the key. So the cursor has a key that lies just beyond the real one in
 //! the direction of the range, and whose ending names that direction.
 
-use quorate_types::internal::Direction;
+use quorate_types::Direction;
 use quorate_types::limits::KEY_BYTES_MAX;
 
 /// Follows the key.

@@ -1,9 +1,8 @@
 //! The parameters `match` and `type` of a scan, which mean what they do in `SCAN`.
 
 use quorate_commands::{PATTERN_TOO_SLOW, glob};
-use quorate_types::Record;
 use quorate_types::collection::{Kind, type_name};
-use quorate_types::internal::Limit;
+use quorate_types::{Limit, Record};
 
 use crate::frontend::Frontend;
 use crate::node::Counter;

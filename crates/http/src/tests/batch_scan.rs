@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{NodeId, PARTITIONS, PageStart, Record, Timestamp, Version};
-use quorate_wire::PageOutcome;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
 use super::TestServer;
@@ -98,7 +97,7 @@ async fn a_scan_returns_a_cursor_and_continues_from_it() {
     let expected = [json!({"key":"ac","value":"v","version":"5.1@00000009"}), json!({"next":null})];
     assert_eq!(lines(rest.text()), expected);
     let asked = server.node.asked.lock().unwrap();
-    let begins = |request: &quorate_wire::internal::Request| match &request.body {
+    let begins = |request: &quorate_wire::Request| match &request.body {
         RequestBody::Scan { partition, start, .. } => (partition.0, start.clone()),
         other => panic!("a page, not {other:?}"),
     };

@@ -1,8 +1,7 @@
 //! Increments and changes of expiry whose outcome is unknown, and mistakes in their requests.
 
 use quorate_types::{Timestamp, Version, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Changed, CommandResult};
+use quorate_wire::{Changed, CommandResult, ResponseBody};
 use serde_json::Value;
 
 use super::TestServer;

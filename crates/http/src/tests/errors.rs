@@ -1,7 +1,7 @@
 //! Errors and refusals.
 
 use quorate_types::{NodeId, ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{Reply, TestServer};

@@ -1,7 +1,6 @@
 //! JSON as programs write it.
 
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{ExpiryRequest, RequestBody};
 use serde_json::Value;
 
 use super::{Reply, TestServer};

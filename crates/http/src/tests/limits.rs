@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_types::internal::Limit;
-use quorate_types::{NodeId, Timestamp, Version, WriteOutcome};
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_types::{Limit, NodeId, Timestamp, Version, WriteOutcome};
+use quorate_wire::{Response, ResponseBody};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Reply, TestServer};

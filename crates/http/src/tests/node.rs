@@ -10,8 +10,7 @@ use quorate_types::{
     KeyspaceId, NodeId, NodeTiming, ReadOutcome, ReadRepair, Receipt, Record, SpanId, Timestamp, Trace,
     Version, WriteOutcome,
 };
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{ExpiryRequest, PageOutcome};
+use quorate_wire::{ExpiryRequest, PageOutcome, Request, RequestBody, Response, ResponseBody};
 use tokio::sync::oneshot;
 
 use crate::feed::Feed;

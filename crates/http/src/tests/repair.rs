@@ -1,8 +1,9 @@
 //! `/api/v1/repair`.
 
 use quorate_types::{KeyspaceId, PartitionId};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView};
+use quorate_wire::{
+    DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView, RequestBody, ResponseBody,
+};
 use serde_json::json;
 
 use super::TestServer;

@@ -1,8 +1,7 @@
 //! Repeated writes.
 
 use quorate_types::{NodeId, Timestamp, Version, WriteOutcome};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::{Reply, TestServer};
 

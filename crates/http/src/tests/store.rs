@@ -1,12 +1,10 @@
 //! Get, put and delete: bodies, statuses and headers.
 
 use bytes::Bytes;
-use quorate_types::internal::Limit;
 use quorate_types::{
-    Consistency, KeyspaceId, NodeId, Refusal, SpanId, Timestamp, Trace, TraceId, Version, WriteOutcome,
+    Consistency, KeyspaceId, Limit, NodeId, Refusal, SpanId, Timestamp, Trace, TraceId, Version, WriteOutcome,
 };
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::node::WALL_MS;
 use super::{Reply, TestServer};

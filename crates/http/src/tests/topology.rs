@@ -2,10 +2,9 @@
 
 use axum::http::HeaderMap;
 use quorate_types::{Level, NodeId, NodeTiming};
-use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeRefusedKind, ChangeReport, ClusterChange, Copies, KeyspaceEdit,
-    KeyspaceSettings, Moves, NodeSettings,
+    KeyspaceSettings, Moves, NodeSettings, RequestBody, ResponseBody,
 };
 
 use super::{Reply, TestServer, admin, node};

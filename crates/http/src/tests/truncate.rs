@@ -1,7 +1,7 @@
 //! `/api/v1/truncate`.
 
 use quorate_types::{KeyspaceId, NodeId, Refusal, Timestamp, Version, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use super::TestServer;
 

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::internal::Limit;
-use quorate_types::{Consistency, ReadOutcome, Record, Refusal, Siblings, Timestamp, Version};
+use quorate_types::{Consistency, Limit, ReadOutcome, Record, Refusal, Siblings, Timestamp, Version};
 use quorate_wire::WatchEvent::{self, Delete, Put, Reset, Stalled, Synced};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{ResetReason, WatchStart, Watched};
+use quorate_wire::{RequestBody, ResetReason, ResponseBody, WatchStart, Watched};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, Version};
-use quorate_wire::WatchEvent;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{RequestBody, WatchEvent};
 
 use super::OpenWatch;
 use crate::outcome::{self, Read};

@@ -12,8 +12,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use quorate_types::{ReadOutcome, Sibling};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{WatchFilter, WatchQuery, WatchStart};
+use quorate_wire::{ResponseBody, WatchFilter, WatchQuery, WatchStart};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 

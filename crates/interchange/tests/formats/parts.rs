@@ -3,8 +3,8 @@
 use quorate_interchange::Collections::InParts;
 use quorate_interchange::json::{JsonCollection, parse_collection};
 use quorate_interchange::{Entry, Part, TextOptions, Value, csv, json, rdb, redis, stream};
+use quorate_types::Head;
 use quorate_types::collection::{Element, Kind, encode};
-use quorate_types::internal::Head;
 
 use crate::snapshots::{REDIS_7, REDIS_8};
 use crate::{Found, Reader, read};

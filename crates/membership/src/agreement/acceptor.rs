@@ -1,7 +1,6 @@
 //! The acceptor of Paxos: what was promised and accepted for the next epoch.
 
-use quorate_wire::internal::Decree;
-use quorate_wire::{Ballot, Phase};
+use quorate_wire::{Ballot, Decree, Phase};
 
 /// A node's vote on the next step, and the largest ballot that it used or promised.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

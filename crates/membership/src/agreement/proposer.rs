@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_types::{DiskId, NodeId};
-use quorate_wire::Ballot;
-use quorate_wire::internal::Decree;
+use quorate_wire::{Ballot, Decree};
 
 use crate::Topology;
 use crate::mutants::mutant;

@@ -2,8 +2,7 @@
 
 use quorate_types::{Consistency, KeyspaceId};
 use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound, Unavailable};
-use quorate_wire::internal::Conversion;
-use quorate_wire::{ChangeRefused, Copies, KeyspaceEdit, KeyspaceSpec};
+use quorate_wire::{ChangeRefused, Conversion, Copies, KeyspaceEdit, KeyspaceSpec};
 
 use super::{Planner, check_name, listed};
 

@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 
 use quorate_types::KeyspaceId;
 use quorate_wire::ChangeRefusedKind::Conflict;
-use quorate_wire::internal::TopologyEntries;
-use quorate_wire::{ChangeRefused, KeyspaceSpec};
+use quorate_wire::{ChangeRefused, KeyspaceSpec, TopologyEntries};
 
 use super::{Planner, listed};
 

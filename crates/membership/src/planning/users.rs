@@ -1,8 +1,7 @@
 //! Changes the users that the cluster keeps, in an entry of the topology.
 
-use quorate_wire::ChangeRefused;
 use quorate_wire::ChangeRefusedKind::Conflict;
-use quorate_wire::internal::{UserChange, UserRecords};
+use quorate_wire::{ChangeRefused, UserChange, UserRecords};
 
 use super::Planner;
 use crate::Topology;
@@ -13,13 +12,11 @@ const SHARED_USERS_BYTES_MAX: usize = 256 << 10;
 
 impl Topology {
     /// The users that the cluster keeps, with the names of removed ones. There are none before the first change.
-    #[doc(hidden)]
     pub fn users(&self) -> UserRecords {
         self.entries().get(ENTRY).unwrap_or_default()
     }
 
     /// The same with other `users`. This is for a restore, which must give all nodes the same ones.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_users(self, users: &UserRecords) -> Topology {
         let mut entries = self.entries().clone();
@@ -57,7 +54,7 @@ fn changed(users: UserRecords, change: &UserChange) -> Result<UserRecords, Chang
 
 #[cfg(test)]
 mod tests {
-    use quorate_wire::internal::{HashBytes, UserEdit, UserRecord};
+    use quorate_wire::{HashBytes, UserEdit, UserRecord};
 
     use super::*;
 

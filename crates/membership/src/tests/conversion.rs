@@ -1,8 +1,7 @@
 //! The steps by which a keyspace becomes serial.
 
 use quorate_types::{PartitionId, Timestamp};
-use quorate_wire::ChangeRefusedKind;
-use quorate_wire::internal::Conversion;
+use quorate_wire::{ChangeRefusedKind, Conversion};
 
 use super::{bucket, change, cluster, node};
 use crate::Topology;

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use quorate_types::{DiskId, Timestamp};
-use quorate_wire::internal::PROTOCOL_STORED;
-use quorate_wire::{ClusterChange, PROTOCOL_MAX};
+use quorate_wire::{ClusterChange, PROTOCOL_MAX, PROTOCOL_STORED};
 
 use super::{change, cluster, node};
 use crate::{Saved, Step, Topology, TopologyInvalid};

@@ -21,13 +21,11 @@ use crate::{Placement, ReplicaSets};
 
 impl Topology {
     /// The member that is set aside in some keyspaces. O(keyspaces).
-    #[doc(hidden)]
     pub fn aside(&self) -> Option<Aside> {
         states(&self.view).next()
     }
 
     /// Whether the other replicas of `bucket` may purge it without `node` now.
-    #[doc(hidden)]
     pub fn may_purge_without(&self, bucket: BucketId, node: NodeId) -> bool {
         self.keyspace(bucket.keyspace).is_some_and(|keyspace| {
             keyspace.spec().options.aside == Some(Aside::Away(node))
@@ -37,13 +35,11 @@ impl Topology {
     }
 
     /// Whether `keyspace` would be purged without `node` if that were set aside.
-    #[doc(hidden)]
     pub fn may_set_aside(&self, keyspace: Placement<'_>, node: NodeId) -> bool {
         keyspace.spec().purges_by_majority() && self.could_set_aside(keyspace, node)
     }
 
     /// The same if the operator allowed it. One partition that does not move stands for all.
-    #[doc(hidden)]
     pub fn could_set_aside(&self, keyspace: Placement<'_>, node: NodeId) -> bool {
         let is_held = |partition: &PartitionId| matches!(keyspace.replica_sets(*partition), ReplicaSets::Settled(replicas) if replicas.contains(&node));
         PartitionId::all()
@@ -80,7 +76,6 @@ impl Topology {
     ///
     /// A returning member learns only of the purges that its sources have logged. After a later purge, it could keep a deletion
     /// that the others will never accept. The same holds if a source is lost after it has passed its mark on.
-    #[doc(hidden)]
     pub fn voids_proofs_of(&self, older: &Topology) -> bool {
         let last_disk_change =
             |topology: &Topology| topology.members().iter().map(|member| member.since).max();
@@ -89,7 +84,6 @@ impl Topology {
     }
 
     /// Whether the same member is set aside in the same keyspaces, and has the same state.
-    #[doc(hidden)]
     pub fn has_same_aside_as(&self, other: &Topology) -> bool {
         let state = |keyspace: Placement<'_>| Some((keyspace.id(), keyspace.spec().options.aside?));
         self.keyspaces().filter_map(state).eq(other.keyspaces().filter_map(state))
@@ -99,7 +93,6 @@ impl Topology {
     ///
     /// # Panics
     /// Another member is set aside.
-    #[doc(hidden)]
     pub fn step_setting_aside(&self, node: NodeId, keyspaces: &[KeyspaceId]) -> Step {
         assert!(
             self.aside().is_none_or(|aside| aside.node() == node),
@@ -113,7 +106,6 @@ impl Topology {
     }
 
     /// The step by which the member that is set aside leaves the state `aside`: it returns, or it has caught up.
-    #[doc(hidden)]
     pub fn step_after(&self, aside: Aside) -> Step {
         let (name, next) =
             (self.name_of(aside.node()), aside.is_away().then_some(Aside::Returning(aside.node())));
@@ -122,7 +114,6 @@ impl Topology {
     }
 
     /// The step after which the purges of `keyspaces`, which were sloppy, don't wait for stand-ins.
-    #[doc(hidden)]
     pub fn step_ending_stand_ins(&self, keyspaces: &[KeyspaceId]) -> Step {
         self.step_editing(
             "end stand-ins",

@@ -14,22 +14,19 @@
 
 use quorate_types::KeyspaceId;
 use quorate_wire::ChangeRefusedKind::Conflict;
-use quorate_wire::internal::Conversion;
-use quorate_wire::{ChangeRefused, KeyspaceSpec, Step, Tags, TopologyView};
+use quorate_wire::{ChangeRefused, Conversion, KeyspaceSpec, Step, Tags, TopologyView};
 
 use super::Topology;
 use crate::Placement;
 
 impl Topology {
     /// The keyspace that is becoming serial, with its state. O(keyspaces).
-    #[doc(hidden)]
     pub fn conversion(&self) -> Option<(Placement<'_>, Conversion)> {
         let mut ordinary = self.keyspaces().filter(|keyspace| !keyspace.spec().is_serial());
         ordinary.find_map(|keyspace| Some((keyspace, keyspace.spec().options.conversion?)))
     }
 
     /// Refuses to make `keyspace` serial if its settings forbid that, or if comparing its replicas would not cover all its records.
-    #[doc(hidden)]
     pub fn check_convertible(&self, keyspace: Placement<'_>) -> Result<(), ChangeRefused> {
         let mut spec = keyspace.spec().clone();
         spec.options.serial = true;
@@ -62,7 +59,6 @@ impl Topology {
     }
 
     /// The step that gives the keyspace of [`Topology::conversion`] its `next` state.
-    #[doc(hidden)]
     pub fn step_converting(&self, keyspace: &KeyspaceSpec, next: Conversion) -> Step {
         let is_done = matches!(next, Conversion::Done { .. });
         let what = if is_done { "finish making" } else { "compare the replicas to make" };
@@ -72,7 +68,6 @@ impl Topology {
 
     /// The step after which that keyspace is ordinary again. Its id is the complement of the id of the operator's `request`, so
     /// that any member finds the reason in the history.
-    #[doc(hidden)]
     pub fn step_cancelling(&self, keyspace: &KeyspaceSpec, request: u64, why: &str) -> Step {
         let description = format!("keyspace {} has not become serial, because {why}", keyspace.name);
         self.step_setting(keyspace.id, None, !request, description)

@@ -5,9 +5,7 @@
 //! The hash of a topology leaves its entries out, because clients see that hash and could test guessed secrets against it. They
 //! change only with the founding, with a change whose id the hash covers, or with the step that gives up a last copy.
 
-use quorate_wire::TopologyView;
-use quorate_wire::internal::PROTOCOL_STORED;
-use quorate_wire::internal::{Decree, PROTOCOL_ENTRIES, TopologyEntries};
+use quorate_wire::{Decree, PROTOCOL_ENTRIES, PROTOCOL_STORED, TopologyEntries, TopologyView};
 
 use super::Topology;
 use crate::TopologyInvalid;

@@ -6,8 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{NodeId, PartitionId};
-use quorate_wire::Step;
-use quorate_wire::internal::{Decree, TopologyEntries};
+use quorate_wire::{Decree, Step, TopologyEntries};
 
 use super::Topology;
 

@@ -16,7 +16,6 @@ use crate::Placement;
 impl Topology {
     /// A keyspace in which `nodes` and the lost members together are a majority of an old or a new replica set.
     /// O(layouts × partitions).
-    #[doc(hidden)]
     pub fn majority_lost_with(&self, nodes: &[NodeId]) -> Option<Placement<'_>> {
         let is_gone = |node: &NodeId| nodes.contains(node) || self.is_lost(*node);
         self.keyspaces_by_layout().into_iter().map(|keyspaces| keyspaces[0]).find(|keyspace| {
@@ -42,7 +41,6 @@ impl Topology {
 
     /// Whether a replica that has lost data must wait for `node`, although that counts as lost. A write may have been only on
     /// these two, and no operator has accepted its loss.
-    #[doc(hidden)]
     pub fn is_still_awaited(&self, node: NodeId) -> bool {
         // A member that a restore has left out can't return with its data.
         let precedes_restore = |absent: &TopologyMember| {

@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_membership::Placement;
-use quorate_store::Store;
-use quorate_store::internal::{CacheUsage, SampledRecord};
+use quorate_store::{CacheUsage, SampledRecord, Store};
 use quorate_types::{KeyspaceId, Mono, PARTITIONS, Timestamp, TruncationMark, mutant};
 
 use super::Job;

@@ -15,8 +15,7 @@ mod handoff;
 use quorate_coordinator::WriteResult;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Hint, HintNumber};
-use quorate_types::internal::Limit;
-use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, crash_point, rarely};
+use quorate_types::{KeyedRecord, Limit, Mono, NodeId, Refusal, crash_point, rarely};
 use quorate_wire::Purpose;
 
 use self::handoff::Handoff;

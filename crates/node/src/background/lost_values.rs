@@ -18,8 +18,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use quorate_store::{Held, LostValue};
-use quorate_types::internal::Cause;
-use quorate_types::{Mono, NodeId, Record, Version};
+use quorate_types::{Cause, Mono, NodeId, Record, Version};
 use quorate_wire::{ChainedRecord, FullIf, PeerMessage, ReadResult};
 
 use super::Job;

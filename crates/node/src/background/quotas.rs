@@ -16,10 +16,8 @@ use std::time::Duration;
 use quorate_membership::{Placement, Topology};
 use quorate_serial::{Fullness, journal_key};
 use quorate_store::{Held, Store};
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, Mono, NodeId, PARTITIONS, Refusal};
-use quorate_wire::internal::QuotaPart;
-use quorate_wire::{Evict, KeyspaceSpec, LabelledFigure, PeerMessage};
+use quorate_types::{KeyspaceId, Limit, Mono, NodeId, PARTITIONS, Refusal};
+use quorate_wire::{Evict, KeyspaceSpec, LabelledFigure, PeerMessage, QuotaPart};
 
 use self::sizes::CopySize;
 use super::Job;

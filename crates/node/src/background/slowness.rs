@@ -20,10 +20,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_types::internal::Suspicion;
-use quorate_types::{Mono, NodeId, PartitionId, mutant};
-use quorate_wire::PeerMessage;
-use quorate_wire::internal::{Delays, SlowCause, SlowNode, SyncTime};
+use quorate_types::{Mono, NodeId, PartitionId, Suspicion, mutant};
+use quorate_wire::{Delays, PeerMessage, SlowCause, SlowNode, SyncTime};
 
 use super::Job;
 use crate::config::ShardConfig;

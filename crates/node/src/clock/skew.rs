@@ -14,8 +14,7 @@
 //! - timestamps follow the fastest clock within `clock_skew_max`, so that a write is newer than an earlier one
 //!   through another node. That only saves second phases: the order of writes does not depend on it (`replica/order.rs`).
 
-use quorate_types::internal::Limit;
-use quorate_types::{ClockSkew, NodeId, Now, Refusal, Timestamp, Version, crash_point};
+use quorate_types::{ClockSkew, Limit, NodeId, Now, Refusal, Timestamp, Version, crash_point};
 
 use super::{Ahead, Clock};
 use crate::counters::NodeCounters;

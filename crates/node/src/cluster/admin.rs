@@ -9,13 +9,11 @@ use std::sync::Arc;
 
 use quorate_coordinator::Origin;
 use quorate_membership::Topology;
-use quorate_types::internal::Limit;
-use quorate_types::{ConflictPolicy, KeyspaceId, Mono, NodeId, Refusal, Timestamp};
+use quorate_types::{ConflictPolicy, KeyspaceId, Limit, Mono, NodeId, Refusal, Timestamp};
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
-use quorate_wire::internal::{Decree, Response, ResponseBody, TopologyEntries};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterChange, ClusterReport, GoalChange, Moves,
-    Room, Step,
+    Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterChange, ClusterReport, Decree, GoalChange,
+    Moves, Response, ResponseBody, Room, Step, TopologyEntries,
 };
 
 use self::capacity::Resource;

@@ -14,8 +14,9 @@ use std::time::Duration;
 use quorate_membership::{Placement, Topology};
 use quorate_types::{Mono, NodeId, Timestamp, mutant};
 use quorate_wire::ChangeRefusedKind::Conflict;
-use quorate_wire::internal::{Conversion, ConversionReport};
-use quorate_wire::{ChangeRefused, ClusterChange, PeerMessage, Step, TopologyMember};
+use quorate_wire::{
+    ChangeRefused, ClusterChange, Conversion, ConversionReport, PeerMessage, Step, TopologyMember,
+};
 
 use super::AgreementDriver;
 use crate::context::Context;

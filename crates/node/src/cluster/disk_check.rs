@@ -30,10 +30,9 @@
 use std::time::Duration;
 
 use quorate_membership::{Agreement, Effect, Topology};
-use quorate_store::internal::LogEnds;
+use quorate_store::LogEnds;
 use quorate_types::{DiskId, Generation, Mono, NodeId, mutant};
-use quorate_wire::internal::DerivedFloor;
-use quorate_wire::{DiskMark, DiskReport, StartReport};
+use quorate_wire::{DerivedFloor, DiskMark, DiskReport, StartReport};
 
 use super::start::AgreementStart;
 use crate::context::Context;

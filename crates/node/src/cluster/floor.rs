@@ -5,8 +5,7 @@
 
 use quorate_membership::Topology;
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
-use quorate_wire::internal::DerivedFloor;
-use quorate_wire::{ChangeRefused, MemberState};
+use quorate_wire::{ChangeRefused, DerivedFloor, MemberState};
 
 use super::AgreementDriver;
 use crate::context::Context;

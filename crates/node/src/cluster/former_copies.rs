@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use quorate_membership::{PartitionSet, Placement, Saved, Topology};
 use quorate_types::{BucketId, KeyspaceId, NodeId, mutant};
-use quorate_wire::internal::Conversion;
+use quorate_wire::Conversion;
 
 use crate::background::surplus_buckets::is_in_use;
 use crate::context::Context;

@@ -4,8 +4,7 @@
 
 use quorate_membership::Heartbeats;
 use quorate_types::{Generation, Mono, NodeId, Timestamp};
-use quorate_wire::internal::SeedReport;
-use quorate_wire::{Contact, Endpoints, Gossip, GossipRow, PeerMessage, TopologyMember};
+use quorate_wire::{Contact, Endpoints, Gossip, GossipRow, PeerMessage, SeedReport, TopologyMember};
 
 use super::{AgreementDriver, Cluster};
 use crate::config::ShardConfig;

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use quorate_membership::Topology;
 use quorate_types::{Mono, NodeId, Timestamp, crash_point};
-use quorate_wire::internal::ConversionReport;
-use quorate_wire::{Place, PlaceId, Step};
+use quorate_wire::{ConversionReport, Place, PlaceId, Step};
 
 use super::{AgreementDriver, Cluster};
 use crate::context::Context;

@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_types::internal::Suspicion;
-use quorate_types::{Mono, mutant};
+use quorate_types::{Mono, Suspicion, mutant};
 
 use crate::delays::SYNC_TIME_MAX;
 

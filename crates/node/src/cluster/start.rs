@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_membership::{LineageGuard, Saved, Topology, TopologyInvalid};
+use quorate_store::LogEnds;
 use quorate_store::disk::FirstTopology;
-use quorate_store::internal::LogEnds;
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, mutant};
-use quorate_wire::internal::{DerivedFloor, SeedReport};
-use quorate_wire::{DiskMark, KeyspaceOptions, KeyspaceSpec};
+use quorate_wire::{DerivedFloor, DiskMark, KeyspaceOptions, KeyspaceSpec, SeedReport};
 
 use crate::peers::protocol::Protocol;
 
@@ -26,7 +25,6 @@ pub struct AgreementStart {
     /// What the driver has derived from the data directory.
     pub floor: DerivedFloor,
     /// The newest protocol that the driver offers to other founders.
-    #[doc(hidden)]
     pub protocol_max: u16,
 }
 
@@ -117,7 +115,6 @@ impl AgreementStart {
     }
 
     /// With the answer of another node, which the only voter of a topology compares with its own before it serves.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_seed(self, seed: Option<Box<SeedReport>>) -> AgreementStart {
         AgreementStart { seed, ..self }

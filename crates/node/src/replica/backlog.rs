@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_coordinator::WriteResult;
 use quorate_store::Hint;
-use quorate_types::internal::Limit;
-use quorate_types::{NodeId, Refusal, crash_point, mutant, rarely};
+use quorate_types::{Limit, NodeId, Refusal, crash_point, mutant, rarely};
 
 use crate::HintCommand;
 use crate::config::ShardConfig;

@@ -4,8 +4,7 @@
 //! The scan later asks for that one as a first partition, which may wait for the disk, be cut into pages, or be refused.
 
 use quorate_coordinator::{IfBehind, PageAsk};
-use quorate_store::internal::{Bounds, ListedValues};
-use quorate_store::{Access, LostValue, Page, ScanBudget, Store};
+use quorate_store::{Access, Bounds, ListedValues, LostValue, Page, ScanBudget, Store};
 use quorate_types::{BucketId, KeyspaceId, PartitionId, mutant};
 use quorate_wire::{PageResult, ScanContent};
 

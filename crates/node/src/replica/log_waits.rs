@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_types::Mono;
-use quorate_wire::internal::SyncTime;
+use quorate_wire::SyncTime;
 
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 const SLOW_COMMITS: u32 = 3;

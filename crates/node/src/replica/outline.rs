@@ -2,8 +2,7 @@
 
 use quorate_store::Store;
 use quorate_types::{AsOf, BucketId, Refusal};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Outline, Outlined};
+use quorate_wire::{Outline, Outlined, ResponseBody};
 
 use crate::checks::wrong_shard;
 use crate::context::Context;

@@ -7,16 +7,14 @@
 //! - work for other coordinators has its own limits, so that neither side starves the other.
 
 use quorate_coordinator::{IfBehind, PageAsk};
-use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
-    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, Timestamp, Token,
-    TruncationMark, Version, crash_point, mutant,
+    BucketId, KeyedRecord, KeyspaceId, Limit, Mono, NodeId, PartitionId, RecordKind, Refusal, Timestamp,
+    Token, TruncationMark, Version, crash_point, mutant,
 };
-use quorate_wire::internal::RangeAsk;
 use quorate_wire::{
-    CombinedProposal, ConfirmReads, FullIf, MarkArrival, PageResult, PeerMessage, Purpose, ReadResult,
-    WriteBatch,
+    CombinedProposal, ConfirmReads, FullIf, MarkArrival, PageResult, PeerMessage, Purpose, RangeAsk,
+    ReadResult, WriteBatch,
 };
 
 use super::log_queue::value_bytes;

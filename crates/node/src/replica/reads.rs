@@ -10,10 +10,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
 use quorate_store::{Access, Store, Ticket};
-use quorate_types::internal::Limit;
-use quorate_types::{BucketId, KeyVote, KeyspaceId, Record, Refusal, Token, crash_point, mutant};
-use quorate_wire::internal::RangeAsk;
-use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, ReadDigest, ReadResult};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, Limit, Record, Refusal, Token, crash_point, mutant};
+use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, RangeAsk, ReadDigest, ReadResult};
 
 use self::range::RangeAsker;
 use super::READ_AHEAD;

@@ -24,10 +24,9 @@
 //! Truncations, drops of buckets and clock ceilings never are: they are few and small, and they are the way out.
 
 use quorate_store::{Held, Store};
-use quorate_types::internal::Limit;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
-    EncodedChain, KeyedRecord, KeyspaceId, Record, RecordKind, Refusal, Siblings, Timestamp, Token,
+    EncodedChain, KeyedRecord, KeyspaceId, Limit, Record, RecordKind, Refusal, Siblings, Timestamp, Token,
 };
 use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, Proposal};
 

@@ -10,9 +10,8 @@
 
 use std::time::Duration;
 
-use quorate_store::Store;
-use quorate_store::internal::ValueNeeded;
 use quorate_store::log::PartitionMark;
+use quorate_store::{Store, ValueNeeded};
 use quorate_types::limits::REPLICAS_MAX;
 use quorate_types::{KeyedRecord, Now, RecordKind, Refusal, Sibling, Siblings, Timestamp, mutant};
 use quorate_wire::{PeerMessage, Purpose};

@@ -1,7 +1,6 @@
 //! Lets the store evict values with siblings once the upgrade is finished, also those that it has pinned until then.
 
-use quorate_store::internal::RewriteStep;
-use quorate_store::{Store, Ticket};
+use quorate_store::{RewriteStep, Store, Ticket};
 use quorate_types::KeyspaceId;
 
 use crate::context::Context;

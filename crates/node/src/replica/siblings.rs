@@ -5,12 +5,10 @@
 //! context longer, and the limits go unchecked.
 
 use bytes::Bytes;
-use quorate_store::internal::ValueNeeded;
-use quorate_store::{Access, Store};
-use quorate_types::internal::Limit;
+use quorate_store::{Access, Store, ValueNeeded};
 use quorate_types::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
 use quorate_types::{
-    BucketId, CausalContext, KeyedRecord, Mono, Refusal, Siblings, Token, TruncationMark, mutant,
+    BucketId, CausalContext, KeyedRecord, Limit, Mono, Refusal, Siblings, Token, TruncationMark, mutant,
 };
 use quorate_wire::{DotRequest, IssuedDot, PeerMessage};
 

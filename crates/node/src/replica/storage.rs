@@ -2,10 +2,11 @@
 
 use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
 use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};
-use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
-use quorate_types::{BucketId, KeyspaceId, Mono, PageStart, PartitionId, Refusal, crash_point, mutant};
-use quorate_wire::internal::SyncTime;
+use quorate_types::{
+    BucketId, KeyspaceId, Limit, Mono, PageStart, PartitionId, Refusal, crash_point, mutant,
+};
+use quorate_wire::SyncTime;
 
 use super::deferred_sync::DeferredSync;
 use super::log_queue::LogQueue;

@@ -19,9 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_store::Store;
-use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{BucketId, KeyspaceId, Mono, Refusal, Timestamp, mutant};
+use quorate_types::{BucketId, KeyspaceId, Limit, Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{
     ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PeerMessage, Position, Since,
     WatchFilter,

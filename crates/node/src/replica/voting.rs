@@ -32,10 +32,9 @@ use quorate_coordinator::{ReadHandle, WriteResult};
 use quorate_membership::Placement;
 use quorate_serial::is_journal_key;
 use quorate_store::{Access, Held, Store};
-use quorate_types::internal::Limit;
 use quorate_types::{
-    BucketId, KeyVote, KeyedRecord, KeyspaceId, Merge, Mono, NodeId, Now, Record, Refusal, Timestamp, Token,
-    Version, crash_point, mutant,
+    BucketId, KeyVote, KeyedRecord, KeyspaceId, Limit, Merge, Mono, NodeId, Now, Record, Refusal, Timestamp,
+    Token, Version, crash_point, mutant,
 };
 use quorate_wire::{ChainedRecord, PeerMessage, Promise, Proposal, Purpose};
 

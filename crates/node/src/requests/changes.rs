@@ -4,8 +4,7 @@ use quorate_coordinator::{
     BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeyId, KeylessProgram, LargeWrite, OnlyCopy, Owner,
 };
 use quorate_store::disk::SpaceLevel;
-use quorate_types::internal::Limit;
-use quorate_types::{Refusal, Version};
+use quorate_types::{Limit, Refusal, Version};
 use quorate_wire::{Chain, Command, Program, SENT_ONCE, Writes};
 
 use super::writes::{check_new_value, write_level};

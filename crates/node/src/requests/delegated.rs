@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use quorate_coordinator::{ClientChange, Delegator, Owner, ReadHandle};
 use quorate_types::Refusal;
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Decision, Delegation, PeerMessage};
+use quorate_wire::{Decision, Delegation, PeerMessage, ResponseBody};
 
 use super::changes::check_program;
 use super::{Arrival, Requests};

@@ -13,9 +13,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
-use quorate_types::internal::Limit;
-use quorate_types::{Mono, Refusal};
-use quorate_wire::internal::{Request, RequestBody};
+use quorate_types::{Limit, Mono, Refusal};
+use quorate_wire::{Request, RequestBody};
 
 use super::sessions::Sessions;
 use super::{Requests, ordered_in};

@@ -17,12 +17,10 @@
 use std::collections::BTreeMap;
 
 use quorate_coordinator::{Head, Origin, Owner, ReadEnd, ReadReply, RecordPart, SlowRequest};
-use quorate_types::internal::Limit;
 use quorate_types::{
-    Consistency, KeyspaceId, ReadOutcome, Receipt, Record, Refusal, Trace, WriteOutcome, mutant,
+    Consistency, KeyspaceId, Limit, ReadOutcome, Receipt, Record, Refusal, Trace, WriteOutcome, mutant,
 };
-use quorate_wire::internal::{Response, ResponseBody};
-use quorate_wire::{ExpiryRequest, ReadResult};
+use quorate_wire::{ExpiryRequest, ReadResult, Response, ResponseBody};
 
 use super::causal::deleted_by;
 use super::{PendingWrite, Requests};

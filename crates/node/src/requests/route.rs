@@ -5,10 +5,10 @@ use quorate_coordinator::{
     IfBehind, Origin, Owner, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteHandle,
     WriteReply, WriteResult,
 };
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, NodeId, Now, ReadOutcome, Refusal, Token, mutant};
-use quorate_wire::internal::{Response, ResponseBody};
-use quorate_wire::{PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult};
+use quorate_types::{KeyspaceId, Limit, NodeId, Now, ReadOutcome, Refusal, Token, mutant};
+use quorate_wire::{
+    PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response, ResponseBody,
+};
 
 use super::Requests;
 use super::delegated::send_decision;

@@ -13,8 +13,7 @@ use quorate_serial::{Access, journal_key};
 use quorate_types::{
     BucketId, Consistency, KeyspaceId, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant,
 };
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Command, Condition, ExpiryRequest, SENT_ONCE};
+use quorate_wire::{Command, Condition, ExpiryRequest, RequestBody, SENT_ONCE};
 
 use self::with_room::PeersWithRoom;
 use super::Requests;

@@ -15,10 +15,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
-use quorate_types::internal::Limit;
-use quorate_types::{Mono, Receipt, Refusal, SessionId, Version, WriteOutcome, mutant};
-use quorate_wire::internal::{Response, ResponseBody};
-use quorate_wire::{Changed, CommandResult};
+use quorate_types::{Limit, Mono, Receipt, Refusal, SessionId, Version, WriteOutcome, mutant};
+use quorate_wire::{Changed, CommandResult, Response, ResponseBody};
 
 use crate::context::Context;
 

@@ -10,8 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_types::internal::Limit;
-use quorate_types::{BucketId, Mono, NodeId, Refusal};
+use quorate_types::{BucketId, Limit, Mono, NodeId, Refusal};
 use quorate_wire::{DotRequest, IssuedDot, PeerMessage};
 
 use super::{PendingWrite, Requests};

@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 
 use quorate_coordinator::{Head, RequestTarget, StampHandle, WriteVersion};
 use quorate_store::Held;
-use quorate_types::internal::Limit;
-use quorate_types::{Mono, Now, Refusal, Timestamp, Version};
+use quorate_types::{Limit, Mono, Now, Refusal, Timestamp, Version};
 
 use super::truncation_tasks::{Task, Unstamped};
 use super::{PendingWrite, Requests};

@@ -22,8 +22,7 @@ use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
     Consistency, KeyspaceId, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
 };
-use quorate_wire::internal::{Response, ResponseBody};
-use quorate_wire::{MarkArrival, PeerMessage};
+use quorate_wire::{MarkArrival, PeerMessage, Response, ResponseBody};
 
 use super::sessions::Sessions;
 use super::stamping::{ParkedWrite, Stamps};

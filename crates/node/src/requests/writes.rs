@@ -2,10 +2,8 @@
 
 use quorate_coordinator::machine::ClientWrite;
 use quorate_coordinator::{Head, RecordPart, WriteVersion};
-use quorate_types::internal::Limit;
-use quorate_types::{Consistency, KeyspaceId, Refusal, collection, crash_point, mutant, rarely};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{Request, RequestBody};
+use quorate_types::{Consistency, KeyspaceId, Limit, Refusal, collection, crash_point, mutant, rarely};
+use quorate_wire::{ExpiryRequest, Request, RequestBody};
 
 use super::causal::check_context;
 use super::stamping::{ParkedWrite, check_retry, stored_future_version};

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_types::Mono;
-use quorate_types::internal::Limit;
+use quorate_types::{Limit, Mono};
 use quorate_wire::{Batch, Work};
 
 /// A runner has a share of the node's memory for caches for this long after a request.

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use quorate_coordinator::Origin;
 use quorate_serial::{Route, is_journal_key, may_block, transaction_start};
-use quorate_types::internal::{CountedBy, Limit};
-use quorate_types::{KeyspaceId, ReadOutcome, Refusal, Token, TruncationMark, WriteOutcome};
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
+use quorate_types::{
+    CountedBy, KeyspaceId, Limit, ReadOutcome, Refusal, Token, TruncationMark, WriteOutcome,
+};
 use quorate_wire::{
     Changed, Command, CommandResult, Condition, Executed, Instruction, Output, PageOutcome, Program, Reply,
-    SENT_ONCE, Work, WorkResult,
+    Request, RequestBody, ResponseBody, SENT_ONCE, Work, WorkResult,
 };
 
 use crate::checks::check_key;

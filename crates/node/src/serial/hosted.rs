@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use quorate_coordinator::{Liveness as _, RunnerTicket};
 use quorate_serial::{Access, Caller, OwnStore, Runner, RunnerCounters, RunnerEffect, Sender, SenderEffect};
-use quorate_types::internal::Limit;
-use quorate_types::{BucketId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark, mutant};
-use quorate_wire::internal::KeyEvents;
-use quorate_wire::{Batch, BatchReply, Notifications, SerialMessage, Work, WorkResult};
+use quorate_types::{BucketId, Limit, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark, mutant};
+use quorate_wire::{Batch, BatchReply, KeyEvents, Notifications, SerialMessage, Work, WorkResult};
 
 use super::SerialReport;
 use super::activity::Activity;

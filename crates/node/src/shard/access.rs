@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use quorate_store::disk::DiskRoom;
 use quorate_store::{Changes, LostValue, MemoryLimits, Store};
-use quorate_types::internal::Hits;
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp};
+use quorate_types::{Hits, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp};
 use quorate_wire::CacheFigures;
 use quorate_wire::{GossipRow, PeerMessage, RepairView};
 

@@ -1,8 +1,7 @@
 use bytes::Bytes;
 use quorate_coordinator::Tag;
 use quorate_types::{Consistency, KeyspaceId, SessionId};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{ExpiryRequest, RequestBody};
 
 use super::*;
 

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use quorate_coordinator::{Demand, Origin, Watch};
-use quorate_types::internal::Limit;
-use quorate_types::{Mono, Refusal, SessionId};
-use quorate_wire::internal::{Response, ResponseBody};
-use quorate_wire::{WatchEvent, WatchRequest};
+use quorate_types::{Limit, Mono, Refusal, SessionId};
+use quorate_wire::{Response, ResponseBody, WatchEvent, WatchRequest};
 
 use crate::context::Context;
 

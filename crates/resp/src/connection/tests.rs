@@ -16,7 +16,7 @@ mod sessions;
 mod statistics;
 
 use bytes::Bytes;
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 use self::node::TestClient;
 
@@ -288,8 +288,8 @@ fn a_random_key_is_any_key_of_the_whole_ring() {
 
 #[test]
 fn a_scan_asks_for_values_only_if_it_filters_by_type() {
+    use quorate_wire::RequestBody;
     use quorate_wire::ScanContent::{Keys, Records};
-    use quorate_wire::internal::RequestBody;
     for (line, content) in [("SCAN 0", Keys), ("KEYS *", Keys), ("SCAN 0 TYPE list", Records)] {
         let mut client = TestClient::new();
         client.sends(format!("{line}\r\n").into());
@@ -300,8 +300,7 @@ fn a_scan_asks_for_values_only_if_it_filters_by_type() {
 
 #[test]
 fn a_scan_that_has_nearly_enough_keys_asks_for_few_more_and_reads_nothing_ahead() {
-    use quorate_wire::PageOutcome;
-    use quorate_wire::internal::{RequestBody, ResponseBody};
+    use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
     let mut client = TestClient::new();
     client.sends("SCAN 0 COUNT 100\r\n".into());
     let record = quorate_types::Record::put("1.0@00000001".parse().unwrap(), "", None);
@@ -461,8 +460,7 @@ fn invalid_input_is_a_protocol_error() {
 
 #[test]
 fn keys_sees_earlier_writes_of_its_pipeline_and_refuses_a_large_store() {
-    use quorate_wire::PageOutcome;
-    use quorate_wire::internal::ResponseBody;
+    use quorate_wire::{PageOutcome, ResponseBody};
     let mut client = TestClient::new();
     client.sends("MSET a 1 b 2\r\nKEYS a*\r\n".into());
     assert_eq!(client.waiting.len(), 2, "only the writes");

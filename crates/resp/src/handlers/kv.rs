@@ -6,8 +6,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use quorate_commands::{Access, Args, Error, SYNTAX_ERROR, err, expiry_option, string_argument};
 use quorate_types::{CausalContext, Consistency, Version};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{ExpiryRequest, RequestBody};
 
 use super::selected;
 use crate::call::{Call, Handled};

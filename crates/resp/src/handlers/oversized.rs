@@ -2,7 +2,7 @@
 //! libraries hide the error and would go on reading the old value.
 
 use quorate_commands::{Args, Flag, Statement};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 use super::selected;
 use crate::call::{Call, Command, Handled, Value, Verb};

@@ -14,8 +14,7 @@ use quorate_commands::{
 };
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{Consistency, Token};
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{ExpiryRequest, Instruction, Program, Writes};
+use quorate_wire::{ExpiryRequest, Instruction, Program, RequestBody, Writes};
 
 use super::{follow_up, program};
 use crate::call::{Call, Command, Handled};

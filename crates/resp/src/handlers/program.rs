@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{Code, Error, Script};
-use quorate_types::internal::Limit;
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Program, Writes};
+use quorate_types::Limit;
+use quorate_wire::{Program, RequestBody, Writes};
 
 use crate::call::{Call, Handled};
 use crate::program::Step;

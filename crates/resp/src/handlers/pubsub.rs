@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{Args, Error, Flag, commands, err, unsupported};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use quorate_wire::ChannelKind::{self, Pattern, Plain, Sharded};
 use quorate_wire::{Broadcast, ChannelRequest};
 

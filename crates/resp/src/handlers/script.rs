@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_commands::{
     Access, Args, Code, Error, Reply, SCRIPT_BYTES_MAX, Script, commands, err, script_keys, unsupported,
 };
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use quorate_wire::{Broadcast, Writes};
 
 use super::help::help;

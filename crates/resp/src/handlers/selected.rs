@@ -4,8 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_commands::{Args, Script, Statement};
-use quorate_wire::Program;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{Program, RequestBody};
 
 use super::{per_key, serial};
 use crate::call::{Call, Command, Handled};

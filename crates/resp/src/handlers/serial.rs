@@ -10,10 +10,8 @@ use quorate_auth::Rights;
 use quorate_commands::{
     Access, Args, Error, Reply, Script, Statement, is_absent_token, transaction_start, used_keys,
 };
-use quorate_types::Token;
-use quorate_types::internal::Limit;
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Program, Writes};
+use quorate_types::{Limit, Token};
+use quorate_wire::{Program, RequestBody, Writes};
 
 use super::{follow_up, program};
 use crate::call::{Call, Command, Handled};

@@ -3,8 +3,7 @@
 use quorate_commands::{KeyState, Reply, WRONG_TYPE};
 use quorate_types::collection::has_mark;
 use quorate_types::{ReadOutcome, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{CommandResult, Output};
+use quorate_wire::{CommandResult, Output, ResponseBody};
 
 use super::KeyRequest;
 use crate::change::{Change, undecided};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_commands::{Args, Code};
-use quorate_wire::internal::Traffic;
+use quorate_wire::Traffic;
 
 use crate::command_stats::CommandStats;
 use crate::context::Context;

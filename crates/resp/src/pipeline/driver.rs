@@ -5,9 +5,8 @@
 
 use bytes::BytesMut;
 use quorate_commands::unsupported;
-use quorate_types::internal::Limit;
-use quorate_wire::internal::{KeyCounts, RequestBody};
-use quorate_wire::{Broadcast, BroadcastReply};
+use quorate_types::Limit;
+use quorate_wire::{Broadcast, BroadcastReply, KeyCounts, RequestBody};
 
 use crate::context::Context;
 use crate::effects::{Counts, DriverReply, DriverRequest, Effects};

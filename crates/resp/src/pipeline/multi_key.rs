@@ -1,6 +1,6 @@
 //! Commands of several requests, which are started as flow control allows.
 
-use quorate_wire::internal::{Request, ResponseBody};
+use quorate_wire::{Request, ResponseBody};
 
 use crate::context::Context;
 use crate::effects::Effects;

@@ -3,9 +3,8 @@
 use bytes::BytesMut;
 use quorate_auth::{Principal, Rights};
 use quorate_commands::{Error, Reply, channel_of};
-use quorate_types::internal::Limit;
-use quorate_wire::internal::{KeyCounts, ResponseBody, Traffic};
-use quorate_wire::{BroadcastReply, Instruction, NodeStatus};
+use quorate_types::Limit;
+use quorate_wire::{BroadcastReply, Instruction, KeyCounts, NodeStatus, ResponseBody, Traffic};
 
 use crate::census::{ring_of, totals};
 use crate::context::Context;

@@ -1,8 +1,7 @@
 //! Runs the commands that concern all keys: `SCAN`, `KEYS`, `DBSIZE`, `INFO` and `FLUSHDB`.
 
 use quorate_types::PARTITIONS;
-use quorate_wire::Broadcast;
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
+use quorate_wire::{Broadcast, Request, RequestBody, ResponseBody};
 
 use super::request_pages;
 use crate::census::{Census, PAGE_TIME_MS, ring_of, totals};

@@ -1,8 +1,7 @@
 //! Runs a script again until it has [found its key](crate::key_search).
 
 use quorate_types::Token;
-use quorate_wire::Output;
-use quorate_wire::internal::{Request, ResponseBody};
+use quorate_wire::{Output, Request, ResponseBody};
 
 use crate::context::Context;
 use crate::effects::Effects;

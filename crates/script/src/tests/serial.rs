@@ -5,8 +5,8 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use quorate_commands::{Allowance, Finished};
+use quorate_types::Limit;
 use quorate_types::collection::{Element, Kind, encode};
-use quorate_types::internal::Limit;
 
 use super::*;
 

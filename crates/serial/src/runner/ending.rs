@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{Now, Refusal, Version, mutant};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{BatchReply, CommandResult, Work, WorkResult};
+use quorate_wire::{BatchReply, CommandResult, ResponseBody, Work, WorkResult};
 
 use super::inbox::Arrived;
 use super::parts::PartChange;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use quorate_types::{Mono, mutant};
-use quorate_wire::internal::JournalState;
+use quorate_wire::JournalState;
 
 use super::inbox::ADVANCING;
 use super::run::Run;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_commands::Environment;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp, Version};
-use quorate_wire::internal::{JournalState, KeyEvent};
-use quorate_wire::{BatchId, BatchReply, Notifications, WorkResult};
+use quorate_wire::{BatchId, BatchReply, JournalState, KeyEvent, Notifications, WorkResult};
 
 use super::own_store::OwnStore;
 use super::step::Execution;
@@ -33,7 +32,7 @@ pub enum RunnerEffect {
     Unrecorded(BatchId, Vec<WorkResult>),
     /// Tell the sender on this link, or the local one, that these keys were written.
     Filled(Option<u64>, Vec<Bytes>),
-    /// Publish these events of a commit, with their [place](quorate_wire::internal::KeyEvents::first_write) among its answers.
+    /// Publish these events of a commit, with their [place](quorate_wire::KeyEvents::first_write) among its answers.
     Notify(Vec<KeyEvent>, Option<Version>),
     /// Truncate the keyspace up to this timestamp, unless that was done before.
     Truncate(Timestamp),

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use quorate_commands::{Need, Stored, Summary};
-use quorate_types::internal::Head;
-use quorate_types::mutant;
+use quorate_types::{Head, mutant};
 
 use crate::journal::write_bytes;
 

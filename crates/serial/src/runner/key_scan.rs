@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_types::{Consistency, KeyspaceId, Mono, PARTITIONS, PageStart};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner, WorkResult};
+use quorate_wire::{ResponseBody, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner, WorkResult};
 
 use super::host::Tickets;
 use super::{Context, RunnerEffect};

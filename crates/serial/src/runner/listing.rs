@@ -10,8 +10,7 @@ use quorate_commands::{
     listed_keys_max,
 };
 use quorate_types::{KeyspaceId, PageStart, Refusal, Timestamp, Token};
-use quorate_wire::internal::ScanOrder;
-use quorate_wire::{Output, Scanner, Work, WorkResult};
+use quorate_wire::{Output, ScanOrder, Scanner, Work, WorkResult};
 
 use super::RunnerEffect;
 use super::host::Tickets;

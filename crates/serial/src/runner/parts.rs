@@ -18,8 +18,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_commands::Stored;
 use quorate_types::{Timestamp, Version, mutant};
-use quorate_wire::WorkResult;
-use quorate_wire::internal::KeyEvent;
+use quorate_wire::{KeyEvent, WorkResult};
 
 use super::inbox::Arrived;
 use super::view::View;

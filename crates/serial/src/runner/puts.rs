@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Mono, Timestamp, Version, WriteOutcome, mutant, rarely};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{BatchReply, WorkResult};
+use quorate_wire::{BatchReply, ResponseBody, WorkResult};
 
 use super::RunnerEffect;
 use super::host::Tickets;

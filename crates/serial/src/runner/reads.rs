@@ -12,8 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{Allowance, Guess, Need, Stored, listed_pattern};
 use quorate_types::{KeyspaceId, Mono, Now, Refusal, Timestamp, mutant};
-use quorate_wire::WorkResult;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::{ResponseBody, WorkResult};
 
 use super::host::Tickets;
 use super::kept::cached_bytes;

@@ -11,10 +11,8 @@ use quorate_commands::{
     Announcing, Code, Conditions, Cursors, Database, Environment, Error, Finished, Guess, Plain, Records,
     Stored, run_plain,
 };
-use quorate_types::internal::Limit;
-use quorate_types::{NodeId, Timestamp, Version};
-use quorate_wire::internal::KeyEvent;
-use quorate_wire::{Executed, Output, Program, Work, WorkResult};
+use quorate_types::{Limit, NodeId, Timestamp, Version};
+use quorate_wire::{Executed, KeyEvent, Output, Program, Work, WorkResult};
 
 use super::view::View;
 use super::{Context, RunnerEffect};

@@ -8,8 +8,9 @@ use quorate_commands::{Environment, Reply, Stored, instruction};
 use quorate_types::{
     Generation, KeyspaceId, NodeId, PartitionId, ReadOutcome, Record, Version, WriteOutcome,
 };
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{BatchId, BatchReply, Changed, CommandResult, Output, Program, Work};
+use quorate_wire::{
+    BatchId, BatchReply, Changed, CommandResult, Output, Program, RequestBody, ResponseBody, Work,
+};
 
 use super::*;
 use crate::journal::{Journal, is_part_key, write_bytes};

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, Mono, NodeId, Refusal};
+use quorate_types::{KeyspaceId, Limit, Mono, NodeId, Refusal};
 use quorate_wire::{Batch, BatchId, BatchReply, WorkResult};
 
 use super::SenderEffect;

@@ -15,8 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::internal::Cause;
-use quorate_types::{Mono, mutant};
+use quorate_types::{Cause, Mono, mutant};
 use quorate_wire::{Blocked, Reply, Work, WorkResult};
 
 use super::SenderEffect;

@@ -8,8 +8,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use quorate_status::text::{duration_from_text, duration_to_text};
-use quorate_types::internal::{SIZE_EXPECTED, size_from_text, size_to_text};
-use quorate_types::{Compression, ConflictPolicy, Consistency, Level, ReadRepairPolicy};
+use quorate_types::{
+    Compression, ConflictPolicy, Consistency, Level, ReadRepairPolicy, SIZE_EXPECTED, size_from_text,
+    size_to_text,
+};
 
 /// Which TOML types a setting may be written as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,10 +6,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_http::{Checkpointed, NodeEvent};
-use quorate_node::internal::Event;
-use quorate_store::DiskError;
+use quorate_node::Event;
 use quorate_store::disk::{Checkpoints, lock_checkpoints};
-use quorate_store::internal::{CheckpointStep, Checkpointer, Eraser};
+use quorate_store::{CheckpointStep, Checkpointer, DiskError, Eraser};
 use quorate_types::Mono;
 use thiserror::Error;
 use tokio::sync::oneshot;

@@ -13,13 +13,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_http::NodeEvent;
-use quorate_store::DiskError;
 use quorate_store::hints::{DamagedHints, HintLogs, HintOptions};
-use quorate_store::internal::{
-    HintBacklog, HintCommand, HintDeletion, HintEvent, HintKeeper, HintOperation, HintRefusal,
+use quorate_store::{
+    DiskError, HintBacklog, HintCommand, HintDeletion, HintEvent, HintKeeper, HintOperation, HintRefusal,
 };
-use quorate_types::NodeId;
-use quorate_types::internal::Limit;
+use quorate_types::{Limit, NodeId};
 use quorate_wal::Io;
 use tracing::{error, warn};
 

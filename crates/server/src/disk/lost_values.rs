@@ -7,7 +7,7 @@ use std::ops::Bound;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use quorate_node::internal::Shard;
+use quorate_node::Shard;
 use quorate_store::LostValue;
 use quorate_wire::StorageFailureKind::Unavailable;
 use quorate_wire::{LostKey, StorageFailure};

@@ -6,9 +6,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_store::DiskError;
 use quorate_store::disk::{Checkpoints, Merger, RunDamage, lock_checkpoints};
-use quorate_store::internal::{Compactor, CompactorEvent, Eraser, SmallFile};
+use quorate_store::{Compactor, CompactorEvent, DiskError, Eraser, SmallFile};
 use quorate_types::Mono;
 use tracing::{error, info, warn};
 

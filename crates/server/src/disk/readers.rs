@@ -9,7 +9,7 @@ use std::sync::{Arc, Condvar, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use quorate_node::internal::Event;
+use quorate_node::Event;
 use quorate_store::Fetch;
 use tracing::{error, warn};
 

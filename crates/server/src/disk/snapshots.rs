@@ -22,8 +22,10 @@ use quorate_types::{NodeId, is_name};
 use quorate_wal::Io;
 use quorate_wal::io::OpenMode;
 use quorate_wire::StorageFailureKind::{Damaged, Exists, Invalid, NotFound, TopologyChanging, Unavailable};
-use quorate_wire::internal::{KeptSnapshot, ShownIn, UnkeptDeletion};
-use quorate_wire::{Figure, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageReply, StorageRequest};
+use quorate_wire::{
+    Figure, KeptSnapshot, READ_BYTES_MAX, ShownIn, SnapshotSummary, StorageFailure, StorageReply,
+    StorageRequest, UnkeptDeletion,
+};
 use tracing::{error, info, warn};
 
 use self::undelete::Kept;

@@ -6,8 +6,7 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use quorate_node::TopologyState;
-use quorate_node::internal::Event;
+use quorate_node::{Event, TopologyState};
 use tracing::error;
 
 use crate::inbox::message::ShardMessage;

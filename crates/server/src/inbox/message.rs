@@ -4,13 +4,11 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use quorate_coordinator::Origin;
-use quorate_node::internal::Event;
-use quorate_node::{DialFailure, Drain, LinkLoss};
+use quorate_node::{DialFailure, Drain, Event, LinkLoss};
 use quorate_store::Changes;
 use quorate_types::{NodeId, Timestamp, Trace};
 use quorate_wal::Lsn;
-use quorate_wire::internal::{Request, Response};
-use quorate_wire::{HotKeys, LostKey, Readiness};
+use quorate_wire::{HotKeys, LostKey, Readiness, Request, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 

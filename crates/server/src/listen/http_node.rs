@@ -7,9 +7,8 @@ use quorate_http::{
     TopologyStatus,
 };
 use quorate_status::ClusterStatus;
-use quorate_types::internal::Limit;
-use quorate_types::{SpanId, Trace};
-use quorate_wire::internal::{Request, RequestBody, Response};
+use quorate_types::{Limit, SpanId, Trace};
+use quorate_wire::{Request, RequestBody, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 

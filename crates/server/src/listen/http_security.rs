@@ -7,8 +7,7 @@ use quorate_auth::{Action, Principal, Rights};
 use quorate_http::{BoxFuture, LoginRefused};
 use quorate_transport::tls::Stream;
 use quorate_types::Refusal;
-use quorate_wire::Login;
-use quorate_wire::internal::ClientCounters;
+use quorate_wire::{ClientCounters, Login};
 use tokio::net::TcpStream;
 
 use crate::inbox::caller::{Caller, Counted};

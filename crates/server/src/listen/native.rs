@@ -17,8 +17,7 @@ use quorate_http::LoginRefused;
 use quorate_http::{Permit, Quota};
 use quorate_node::{Direction, LinkPeer};
 use quorate_transport::{Connection, TransportError, handshake};
-use quorate_types::internal::Limit;
-use quorate_types::{NodeId, SessionId};
+use quorate_types::{Limit, NodeId, SessionId};
 use quorate_wire::{
     HandshakeRefusal, Hello, Host, Lineage, Login, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role,
     Welcome,
@@ -175,7 +174,7 @@ impl NativeListener {
         caller: Caller,
     ) -> Result<Accepted, HandshakeError> {
         use HandshakeError::{Failed, Refused};
-        let handshake::Introduction { hello, login, lineage, .. } =
+        let handshake::Introduction { hello, login, lineage } =
             handshake::receive_introduction(connection, HANDSHAKE_TIMEOUT).await.map_err(Failed)?;
         if matches!(hello.role, Role::Peer { node, .. } if self.state.is_blocked(node)) {
             return Err(Failed(TransportError::ClosedHere));
@@ -201,7 +200,7 @@ impl NativeListener {
             }
             Role::Peer { node, generation, from_shard, shards, .. } => {
                 let peer = LinkPeer { node, generation, shard: from_shard, shards };
-                let direction = Direction::InboundSpeaking { protocol: welcome.protocol };
+                let direction = Direction::Inbound { protocol: welcome.protocol };
                 Accepted::Shard(ForShard {
                     id,
                     shard,

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use quorate_http::Quota;
 use quorate_resp::{Peer, Settings};
 use quorate_transport::{DetachedSocket, Socket, Tcp};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tracing::{debug, info, warn};

@@ -9,8 +9,7 @@
 use std::sync::Arc;
 
 use quorate_node::ActiveTopology;
-use quorate_resp::ClusterEndpoint;
-use quorate_resp::internal::{Observation, OtherSentinel, Ranking, SentinelView};
+use quorate_resp::{ClusterEndpoint, Observation, OtherSentinel, Ranking, SentinelView};
 use quorate_types::NodeId;
 use tracing::{info, warn};
 

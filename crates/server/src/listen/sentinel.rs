@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use quorate_http::Quota;
-use quorate_resp::internal::{SentinelAccess, SentinelConnection, SentinelStep, SentinelView};
+use quorate_resp::{SentinelAccess, SentinelConnection, SentinelStep, SentinelView};
 use quorate_transport::tls::Stream;
 use quorate_transport::{Socket, Tcp};
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tracing::warn;

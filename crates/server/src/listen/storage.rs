@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use quorate_auth::Action;
 use quorate_transport::{Connection, Detached};
-use quorate_wire::internal::{decode, release_of};
-use quorate_wire::{StorageFailureKind, StorageReply, StorageRequest, frame_of};
+use quorate_wire::{StorageFailureKind, StorageReply, StorageRequest, decode, frame_of, release_of};
 use tracing::{debug, error, warn};
 
 use crate::disk::snapshots::Snapshots;

@@ -12,8 +12,7 @@ use std::time::Duration;
 use quorate_commands::{Access, used_keys};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{KeyspaceId, Mono};
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{BusyKey, HotKeys, KeyName, Writes};
+use quorate_wire::{BusyKey, HotKeys, KeyName, RequestBody, Writes};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A key with 1 % of the requests then has 20 samples in the window.

@@ -5,8 +5,10 @@
 
 use quorate_node::Labels;
 use quorate_types::{Consistency, KeyspaceId, ReadOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Command, CommandResult, Entries, Instruction, KeyspaceEntry, PageOutcome, Reply, Verb};
+use quorate_wire::{
+    Command, CommandResult, Entries, Instruction, KeyspaceEntry, PageOutcome, Reply, RequestBody,
+    ResponseBody, Verb,
+};
 
 /// The counts of one keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -120,7 +122,7 @@ pub(super) fn request_bytes(body: &RequestBody) -> usize {
     };
     match body {
         RequestBody::Program { program, .. } => program.instructions.iter().map(of_instruction).sum(),
-        RequestBody::Settle { pause_ms, .. } => quorate_wire::internal::settle_bytes(*pause_ms),
+        RequestBody::Settle { pause_ms, .. } => quorate_wire::settle_bytes(*pause_ms),
         RequestBody::Change { key, commands, .. } => {
             key.len() + commands.iter().map(Command::bytes).sum::<usize>() - size_of_val(&commands[..])
         }

@@ -12,8 +12,7 @@ use quorate_coordinator::{Origin, Tag};
 use quorate_node::{LEVELS, Labels};
 use quorate_status::Requests;
 use quorate_types::{Consistency, KeyspaceId, Mono};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{KeyspaceEntry, Verb};
+use quorate_wire::{KeyspaceEntry, RequestBody, ResponseBody, Verb};
 
 use super::keyspace_traffic::{Slots, Traffic, request_bytes, response_bytes};
 use super::latency::LatencyHistogram;

@@ -1,9 +1,7 @@
 //! The labels of requests in metrics and log lines.
 
-use quorate_types::internal::Cause;
-use quorate_types::{ReadOutcome, Refusal, WriteOutcome, labels};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{PageOutcome, Verb};
+use quorate_types::{Cause, ReadOutcome, Refusal, WriteOutcome, labels};
+use quorate_wire::{PageOutcome, ResponseBody, Verb};
 
 use crate::connection_id::ConnectionId;
 

@@ -5,8 +5,7 @@
 use std::collections::BTreeSet;
 
 use quorate_types::KeyspaceId;
-use quorate_wire::LabelledFigure;
-use quorate_wire::internal::SlowCause;
+use quorate_wire::{LabelledFigure, SlowCause};
 
 use crate::state::NodeState;
 use crate::state::heartbeats::UNREADY_AFTER;

@@ -6,8 +6,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_node::{Fullness, LogWait, ShardStatus, Shortage, Topology};
-use quorate_wire::internal::{ShownIn, Traffic};
-use quorate_wire::{ChannelKind, Figure};
+use quorate_wire::{ChannelKind, Figure, ShownIn, Traffic};
 
 use crate::state::storage::DiskStorage;
 use crate::state::topology_log::partitions_to_move;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_auth::{Action, Principal, Rights, Subject};
 use quorate_http::ClusterHotKeys;
-use quorate_transport::internal::request_report;
+use quorate_transport::request_report;
 use quorate_wire::{HotKeys, StorageReply, StorageRequest};
 use tokio::task::JoinSet;
 

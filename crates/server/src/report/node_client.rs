@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use quorate_transport::{Connection, Transport, TransportError, handshake};
 use quorate_types::Refusal;
-use quorate_wire::internal::{
-    Request, RequestBody, Response, ResponseBody, SeedReport, TopologyEntries, decode,
-};
 use quorate_wire::{
     Admin, AdminReply, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_TOPOLOGY,
-    RepairView, Role, WireError,
+    RepairView, Request, RequestBody, Response, ResponseBody, Role, SeedReport, TopologyEntries, WireError,
+    decode,
 };
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use prometheus_client::registry::Unit;
 use quorate_node::LEVELS;
 use quorate_status::Reason;
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use quorate_wire::Verb;
 use serde_json::{Value, json};
 

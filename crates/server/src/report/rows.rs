@@ -4,9 +4,10 @@ use std::borrow::Cow;
 
 use quorate_node::ShardStatus;
 use quorate_status::Reason;
-use quorate_types::internal::Limit;
-use quorate_wire::internal::Traffic as OfClient;
-use quorate_wire::{CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, LabelledFigure, MemberState};
+use quorate_types::Limit;
+use quorate_wire::{
+    CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, LabelledFigure, MemberState, Traffic as OfClient,
+};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
 use super::table::Source::{Counter, Found, Of};

@@ -8,8 +8,7 @@ use quorate_node::{ShardStatus, Topology};
 use quorate_status::Finding;
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal::{Marks, Stats};
-use quorate_wire::internal::ShownIn;
-use quorate_wire::{Figure, GossipRow, NodeStatus, RepairView};
+use quorate_wire::{Figure, GossipRow, NodeStatus, RepairView, ShownIn};
 
 use crate::inbox::scatter_gather::ShardMetrics;
 use crate::metrics::keyspace_traffic::Traffic;

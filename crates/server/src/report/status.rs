@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use quorate_node::{PeerView, ShardStatus};
 use quorate_status::Requests;
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, Mono};
-use quorate_wire::internal::ShownIn;
+use quorate_types::{KeyspaceId, Limit, Mono};
 use quorate_wire::{
-    CacheFigures, HintStatus, KeyspaceStatus, LabelledFigure, NodeStatus, PeerStatus, SnapshotSummary,
+    CacheFigures, HintStatus, KeyspaceStatus, LabelledFigure, NodeStatus, PeerStatus, ShownIn,
+    SnapshotSummary,
 };
 
 use crate::report::conditions;

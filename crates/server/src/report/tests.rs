@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_coordinator::Counters as CoordinatorCounters;
 use quorate_node::NodeCounters;
-use quorate_types::internal::Limit;
-use quorate_wire::Figure;
-use quorate_wire::internal::ShownIn;
+use quorate_types::Limit;
+use quorate_wire::{Figure, ShownIn};
 
 use super::alerts::alerts;
 use super::pages::{self, sample_name};

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use quorate_auth::{Action, Subject};
 use quorate_coordinator::LargeWrite;
-use quorate_types::internal::Limit;
-use quorate_types::{Mono, Refusal};
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
-use quorate_wire::{Change, ClusterChange, Command, CommandError, CommandResult, NodeSettings};
+use quorate_types::{Limit, Mono, Refusal};
+use quorate_wire::{
+    Change, ClusterChange, Command, CommandError, CommandResult, NodeSettings, Request, RequestBody,
+    ResponseBody,
+};
 use tracing::warn;
 
 use crate::config::Config;

@@ -27,13 +27,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_membership::Topology;
-use quorate_node::internal::KnownDelays;
-use quorate_node::{Direction, LinkId, LinkPeer};
+use quorate_node::{Direction, KnownDelays, LinkId, LinkPeer};
 use quorate_resp::{DriverReply, HeldMessages};
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, Mono, NodeId};
-use quorate_wire::internal::KeyCounts;
-use quorate_wire::{Broadcast, BroadcastReply, PROTOCOL_PROGRAMS, PeerMessage};
+use quorate_types::{KeyspaceId, Limit, Mono, NodeId};
+use quorate_wire::{Broadcast, BroadcastReply, KeyCounts, PROTOCOL_PROGRAMS, PeerMessage};
 
 use self::deliveries::{ChannelHash, Deliveries};
 use crate::connection_id::ConnectionId;
@@ -140,10 +137,7 @@ impl Broadcasts {
         direction: Direction,
         connections: &ConnectionTable,
     ) {
-        let (Direction::Outbound { protocol, .. } | Direction::InboundSpeaking { protocol }) = direction
-        else {
-            return;
-        };
+        let (Direction::Outbound { protocol, .. } | Direction::Inbound { protocol }) = direction;
         if peer.shard == 0 && protocol >= PROTOCOL_PROGRAMS {
             self.forget_closed_links(connections);
             let link =

@@ -14,13 +14,11 @@ use bytes::Bytes;
 use quorate_auth::{Principal, Rights};
 use quorate_node::{LinkId, NumberHasher};
 use quorate_transport::{FrameSink, SendError};
-use quorate_types::internal::Limit;
 use quorate_types::limits::{FRAME_BYTES_MAX, VALUE_BYTES_DEFAULT};
-use quorate_types::{NodeId, ReadOutcome, Record, Refusal};
-use quorate_wire::internal::{Response, ResponseBody, Traffic};
+use quorate_types::{Limit, NodeId, ReadOutcome, Record, Refusal};
 use quorate_wire::{
     AdminReply, CommandError, CommandResult, Encode, Executed, FrameWriter, LabelledFigure, NodeStatus,
-    Output, PROTOCOL_PROGRAMS, PageOutcome, PeerMessage, Reply, WireError,
+    Output, PROTOCOL_PROGRAMS, PageOutcome, PeerMessage, Reply, Response, ResponseBody, Traffic, WireError,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;

@@ -14,8 +14,7 @@ use std::sync::Arc;
 
 use quorate_coordinator::Origin;
 use quorate_node::Labels;
-use quorate_wire::Verb;
-use quorate_wire::internal::{Request, Response};
+use quorate_wire::{Request, Response, Verb};
 
 use crate::inbox::Inbox;
 use crate::inbox::message::{CrossShardResponses, ShardMessage};
@@ -126,7 +125,7 @@ fn take_batch<T>(batch: &mut Vec<T>) -> Vec<T> {
 mod tests {
     use quorate_coordinator::Tag;
     use quorate_types::SessionId;
-    use quorate_wire::internal::RequestBody;
+    use quorate_wire::RequestBody;
 
     use super::*;
     use crate::inbox::InboxLimits;

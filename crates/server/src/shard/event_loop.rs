@@ -18,10 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
-use quorate_node::internal::{Effects, Event, Shard};
-use quorate_node::{Drain, StartQueue};
-use quorate_types::internal::{CountedBy, Hits, Limit};
-use quorate_types::{Mono, Now};
+use quorate_node::{Drain, Effects, Event, Shard, StartQueue};
+use quorate_types::{CountedBy, Hits, Limit, Mono, Now};
 use tokio::time::Sleep;
 use tracing::error;
 

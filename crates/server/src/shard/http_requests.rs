@@ -8,7 +8,7 @@ use std::hash::BuildHasherDefault;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::NumberHasher;
 use quorate_types::SessionId;
-use quorate_wire::internal::Response;
+use quorate_wire::Response;
 use tracing::Span;
 
 use crate::connection_id::ConnectionId;

@@ -11,9 +11,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use quorate_store::{Held, Store};
-use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{BucketId, KeyspaceId, Mono, Now, PARTITIONS, PartitionId, Token};
+use quorate_types::{BucketId, Head, KeyspaceId, Mono, Now, PARTITIONS, PartitionId, Token};
 use quorate_wire::{HotKeys, KeyName, LargeKey};
 
 const RECORDS_MAX: u32 = 1 << 20;

@@ -6,7 +6,7 @@
 //!   records, while no message waits and recent syncs took less than `inline_sync_below`. On a fast disk, passing a sync to
 //!   another thread costs more than the sync. If that commit hangs, the standby thread continues the shard;
 //! - the flusher thread commits everything else, and the shard goes on meanwhile;
-//! - while the shard [defers its sync](quorate_node::internal::Shard::is_sync_deferred), it starts no commit;
+//! - while the shard [defers its sync](quorate_node::Shard::is_sync_deferred), it starts no commit;
 //! - a commit contains the records of all shards. The others are woken when it is durable;
 //! - a full buffer blocks the shard for [`BUFFER_WAIT_MAX`] at most. The records then wait here, and new writes are refused.
 
@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_node::{LogBuffer, LogRecord};
-use quorate_store::internal::{Appended, AppendedRecords, LogMarks};
+use quorate_store::{Appended, AppendedRecords, LogMarks};
 use quorate_wal::{Durability, Error, Lsn, Stager, Wal};
 
 use crate::config::{SyncPolicy, WalConfig};

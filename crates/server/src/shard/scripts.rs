@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use quorate_commands::{Interpreter, Receivers, channel_of};
-use quorate_resp::internal::is_notification;
+use quorate_resp::is_notification;
 use quorate_script::{Limits, Luau};
 use quorate_wire::{ChannelRequest, Publication};
 

@@ -11,8 +11,7 @@ use std::time::Duration;
 use quorate_coordinator::{Replies, RequestTarget};
 use quorate_node::{LEVELS, Labels, SlowAnswer, Wait, WaitedFor};
 use quorate_types::{Mono, NodeId, NodeTiming, PageStart, ReadRepair};
-use quorate_wire::Verb;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::{ResponseBody, Verb};
 use tracing::warn;
 
 use crate::connection_id::ConnectionId;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_node::internal::{Effects, Shard};
-use quorate_store::internal::PendingChanges;
+use quorate_node::{Effects, Shard};
+use quorate_store::PendingChanges;
 use quorate_types::Mono;
 use tracing::error;
 

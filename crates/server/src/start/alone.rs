@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_node::Topology;
 use quorate_transport::Transport;
 use quorate_types::NodeId;
-use quorate_wire::internal::SeedReport;
+use quorate_wire::SeedReport;
 use tokio::task::JoinSet;
 use tracing::warn;
 

@@ -19,8 +19,9 @@ use quorate_store::disk::{self, Identity};
 use quorate_transport::{Transport, handshake};
 use quorate_wal::Io;
 use quorate_wire::ChangeRefusedKind::{Exists, Invalid, Unavailable};
-use quorate_wire::internal::SeedReport;
-use quorate_wire::{Admin, AdminReply, ClusterChange, ClusterReport, MemberState, NodeSettings, Role};
+use quorate_wire::{
+    Admin, AdminReply, ClusterChange, ClusterReport, MemberState, NodeSettings, Role, SeedReport,
+};
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 

@@ -10,14 +10,12 @@ use std::time::{Duration, Instant};
 
 use quorate_membership::{CopyState, RefillObstacle, RefillSource, Saved, decide_refill};
 use quorate_node::{AgreementStart, Topology};
-use quorate_store::DiskError;
 use quorate_store::disk::{self, Catalog, Identity, Manifest};
-use quorate_store::internal::{Refill, replaced_dirs};
+use quorate_store::{DiskError, Refill, replaced_dirs};
 use quorate_transport::Transport;
 use quorate_types::NodeId;
 use quorate_wal::Io;
-use quorate_wire::Figure;
-use quorate_wire::internal::SeedReport;
+use quorate_wire::{Figure, SeedReport};
 use tracing::{debug, error, warn};
 
 use crate::config::Config;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::internal::Event;
+use quorate_node::Event;
 use quorate_transport::Transport;
-use quorate_wire::internal::SeedReport;
+use quorate_wire::SeedReport;
 use tracing::debug;
 
 use crate::inbox::message::ShardMessage;

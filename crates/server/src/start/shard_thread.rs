@@ -3,11 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate_node::internal::{Effects, Shard};
-use quorate_node::{Budget, StartQueue};
+use quorate_node::{Budget, Effects, Shard, StartQueue};
 use quorate_transport::Transport;
-use quorate_types::Now;
-use quorate_types::internal::Hits;
+use quorate_types::{Hits, Now};
 
 use crate::disk::hints::HintQueue;
 use crate::disk::topology::TopologyQueue;

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::Topology;
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
-use quorate_wire::{Admin, AdminReply, Change, ClusterChange, MemberState, NodeSettings};
+use quorate_wire::{
+    Admin, AdminReply, Change, ClusterChange, MemberState, NodeSettings, Request, RequestBody, ResponseBody,
+};
 use tokio::sync::oneshot;
 use tracing::{Span, info, warn};
 

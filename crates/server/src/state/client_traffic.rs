@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_types::Mono;
-use quorate_types::internal::Limit;
-use quorate_wire::internal::{ClientCounters, ClientKey, ClientsReport, Traffic};
+use quorate_types::{Limit, Mono};
+use quorate_wire::{ClientCounters, ClientKey, ClientsReport, Traffic};
 
 use crate::inbox::caller::Caller;
 use crate::mutex::Mutex;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_types::internal::{CountedBy, Limit};
+use quorate_types::{CountedBy, Limit};
 
 quorate_types::counters! {
     /// Counts since the start.

@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_store::DiskError;
 use quorate_store::disk::{Identity, publish_topology, snapshot};
-use quorate_store::internal::{SmallFile, replaced_dirs};
+use quorate_store::{DiskError, SmallFile, replaced_dirs};
 use quorate_wal::Io;
 use quorate_wire::LabelledFigure;
 use tracing::{error, warn};

@@ -4,9 +4,9 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak, mpsc};
 
-use quorate_node::internal::SnapshotOrder;
+use quorate_node::SnapshotOrder;
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::UnkeptDeletion;
+use quorate_wire::UnkeptDeletion;
 
 use crate::mutex::Mutex;
 

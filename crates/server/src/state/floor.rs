@@ -7,8 +7,7 @@ use std::sync::Arc;
 use quorate_node::Topology;
 use quorate_store::Store;
 use quorate_wal::Io;
-use quorate_wire::PROTOCOL_SET_ASIDE;
-use quorate_wire::internal::{DerivedFloor, PROTOCOL_ENTRIES, PROTOCOL_STORED};
+use quorate_wire::{DerivedFloor, PROTOCOL_ENTRIES, PROTOCOL_SET_ASIDE, PROTOCOL_STORED};
 use tracing::warn;
 
 use super::clock::wall_ms;

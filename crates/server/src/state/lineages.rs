@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_membership::{LineageGuard, Topology, TopologyInvalid};
 use quorate_types::{NodeId, is_name};
-use quorate_wire::internal::release_of;
-use quorate_wire::{HandshakeRefusal, LabelledFigure, Lineage, PROTOCOL_MAX, PROTOCOL_MIN};
+use quorate_wire::{HandshakeRefusal, LabelledFigure, Lineage, PROTOCOL_MAX, PROTOCOL_MIN, release_of};
 use tracing::error;
 
 use super::floor::Floor;

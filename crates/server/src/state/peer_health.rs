@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_node::internal::KnownDelays;
-use quorate_node::{ActiveTopology, DownReason, PeerChange};
+use quorate_node::{ActiveTopology, DownReason, KnownDelays, PeerChange};
 use quorate_status::Reason;
 use quorate_types::{Mono, NodeId};
 use tracing::{info, warn};

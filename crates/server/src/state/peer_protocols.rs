@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use quorate_store::internal::{KnownPeer, publish_protocols, read_protocols};
+use quorate_store::{KnownPeer, publish_protocols, read_protocols};
 use quorate_types::NodeId;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wal::Io;

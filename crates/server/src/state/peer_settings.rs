@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_types::{Mono, NodeId};
-use quorate_wire::LabelledFigure;
-use quorate_wire::internal::{SettingValue, Settings};
+use quorate_wire::{LabelledFigure, SettingValue, Settings};
 
 use crate::mutex::Mutex;
 use crate::state::NodeState;

@@ -7,14 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_resp::internal::client_line;
 use quorate_resp::{
     ClientFilter, ClientInfo, ClientType, CommandTotals, PurgeHorizon, ScriptCache, SlowCommands,
-    Subscriptions,
+    Subscriptions, client_line,
 };
 use quorate_types::Mono;
-use quorate_wire::internal::ClientCounters;
-use quorate_wire::{Broadcast, BroadcastReply};
+use quorate_wire::{Broadcast, BroadcastReply, ClientCounters};
 
 use crate::connection_id::ConnectionId;
 use crate::mutex::Mutex;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use quorate_resp::internal::{Ranking, SentinelView};
+use quorate_resp::{Ranking, SentinelView};
 use quorate_types::{Mono, NodeId};
 use quorate_wire::Readiness;
 use tokio::sync::{Notify, watch};

@@ -22,8 +22,7 @@ use quorate_auth::{
 use quorate_http::LoginRefused;
 use quorate_transport::tls::{ClientCertificate, Stream, TlsPeer, TlsTransport, begins_with_tls, explain};
 use quorate_transport::{Tcp, TcpOptions, Transport};
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, Refusal};
+use quorate_types::{KeyspaceId, Limit, Refusal};
 use quorate_wire::{HandshakeRefusal, Login};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use quorate_auth::{Principal, Rights, User};
 use quorate_node::Topology;
-use quorate_wire::ChangeRefused;
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
-use quorate_wire::internal::{HashBytes, UserChange, UserEdit, UserRecords};
+use quorate_wire::{ChangeRefused, HashBytes, UserChange, UserEdit, UserRecords};
 
 use crate::inbox::message::ShardMessage;
 use crate::state::NodeState;

@@ -4,9 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_node::{Fullness, LogWait};
-use quorate_store::MemoryUse;
 use quorate_store::disk::Checkpoints;
-use quorate_store::internal::{Erasures, PendingChanges};
+use quorate_store::{Erasures, MemoryUse, PendingChanges};
 use quorate_types::Mono;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wire::SnapshotSummary;

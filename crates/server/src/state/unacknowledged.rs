@@ -4,7 +4,7 @@ use quorate_types::{Mono, NodeId};
 
 use crate::mutex::Mutex;
 
-/// For each shard, the last result of [`Shard::unacknowledged`](quorate_node::internal::Shard::unacknowledged).
+/// For each shard, the last result of [`Shard::unacknowledged`](quorate_node::Shard::unacknowledged).
 #[derive(Debug)]
 pub(crate) struct Unacknowledged(Vec<Mutex<Vec<(NodeId, Mono)>>>);
 

@@ -9,9 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use quorate_types::internal::Limit;
 use quorate_types::limits::{VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
-use quorate_types::{Mono, NodeId};
+use quorate_types::{Limit, Mono, NodeId};
 use quorate_wire::{LabelledFigure, PROTOCOL_VALUE_SIZES};
 use tracing::info;
 

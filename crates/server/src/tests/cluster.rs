@@ -8,12 +8,11 @@ use std::time::{Duration, Instant};
 use crate::config::Config;
 use crate::{Replica, ShutDown, StartOptions};
 use bytes::Bytes;
-use quorate_transport::internal::ReservedPorts;
-use quorate_transport::{Connection, Tcp, Transport, TransportError, handshake};
+use quorate_transport::{Connection, ReservedPorts, Tcp, Transport, TransportError, handshake};
 use quorate_types::{ClusterId, Consistency, KeyspaceId};
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody, decode};
 use quorate_wire::{
-    ExpiryRequest, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_MIN, Role,
+    ExpiryRequest, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_MIN, Request,
+    RequestBody, Response, ResponseBody, Role, decode,
 };
 use tokio::runtime::Runtime;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_store::disk::RESERVE_BYTES;
 use quorate_types::{Consistency, NodeId, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wal::Io;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 
 use super::cluster::{Cluster, Raw, get, poll, put, put_at};
 use super::disk_fault::Faulty;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
 use quorate_wal::Io;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 
 use super::cluster::{Cluster, get, poll, put};
 use super::disk_fault::Faulty;

@@ -8,7 +8,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use quorate_types::{Consistency, PageStart, PartitionId};
-use quorate_wire::internal::RequestBody;
+use quorate_wire::RequestBody;
 
 use super::cluster::{Cluster, get, keyspace, poll, put, put_at};
 use crate::report::tests::openmetrics::{Samples, labels, parse};

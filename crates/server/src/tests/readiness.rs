@@ -6,8 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use quorate_types::{Consistency, NodeId, Refusal, Timestamp, Version, WriteOutcome};
 use quorate_wal::Io;
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::cluster::{Cluster, keyspace, poll, put};
 use super::disk_fault::Faulty;

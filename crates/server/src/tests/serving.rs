@@ -3,8 +3,7 @@
 use super::cluster::{Cluster, Raw, get, keyspace, poll, put, put_at};
 use crate::{DiskError, Replica, ShutDown, StartError, StartOptions};
 use quorate_types::{ClusterId, Consistency, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{CopyView, HandshakeRefusal};
+use quorate_wire::{CopyView, HandshakeRefusal, RequestBody, ResponseBody};
 
 fn found(body: &ResponseBody) -> Option<&[u8]> {
     match body {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_node::internal::Event;
+use quorate_node::Event;
 use quorate_wire::PeerMessage;
 use serde::{Deserialize, Serialize};
 

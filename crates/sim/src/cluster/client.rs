@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, Version, WriteOutcome};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{ExpiryRequest, RequestBody};
 
 pub use super::responses::ClientResponse;
 

@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::TracedRequest;
-use quorate_node::internal::Event;
+use quorate_node::{Event, TracedRequest};
 use quorate_store::{DiskError, LostValue};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::failpoints::{Kind, Point};
 use quorate_types::{Consistency, ReadOutcome, SessionId, Trace};
 use quorate_wal::testkit::SplitMix;
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{Admin, AdminReply, Explanation, Target};
+use quorate_wire::{Admin, AdminReply, Explanation, Request, RequestBody, Response, ResponseBody, Target};
 
 use super::client::put_body;
 use super::disks::{DiskImage, SECTOR_BYTES, files, flip_bit, hint_segments, is_run, sector_of};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_store::disk::DiskSpace;
-use quorate_store::internal::{DiskContext, DiskSettings, Erasures};
+use quorate_store::{DiskContext, DiskSettings, Erasures};
 use quorate_types::Mono;
 use quorate_wal::Wal;
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_node::internal::Shard;
+use quorate_node::Shard;
 use quorate_store::Held;
 use quorate_types::{PartitionId, Record, value_hash};
 

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_commands::Environment;
-use quorate_node::LargeRun;
-use quorate_node::internal::Event;
+use quorate_node::{Event, LargeRun};
 use quorate_types::Mono;
 
 use super::machine::Host;

@@ -6,10 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_node::internal::Event;
+use quorate_node::Event;
 use quorate_store::hints::HintLogs;
-use quorate_store::internal::{HintCommand, HintEvent, HintKeeper, HintOperation, HintRefusal};
-use quorate_store::{DiskError, Hint};
+use quorate_store::{DiskError, Hint, HintCommand, HintEvent, HintKeeper, HintOperation, HintRefusal};
 use quorate_types::NodeId;
 
 use super::disk_threads::{SharedDisk, Wakeup};

@@ -13,10 +13,9 @@ use quorate_store::disk::RecoveryReport;
 use quorate_store::{Held, LostValue};
 use quorate_transport::memory::NetworkStatistics;
 use quorate_types::failpoints::Point;
-use quorate_types::internal::Hits;
 use quorate_types::{
-    BucketId, KeyVote, KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId, Record, RecordRef, Timestamp,
-    Version,
+    BucketId, Hits, KeyVote, KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId, Record, RecordRef,
+    Timestamp, Version,
 };
 use quorate_wal::testkit::Fired;
 use quorate_wire::MemberState;

@@ -35,14 +35,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_node::internal::Effects;
-use quorate_node::{ActiveTopology, CrossShardMessage, LinkId, Topology, TopologyInvalid};
+use quorate_node::{ActiveTopology, CrossShardMessage, Effects, LinkId, Topology, TopologyInvalid};
 use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::log::{self, LogEntry};
 use quorate_types::{BucketId, KeyVote, KeyspaceId, Mono, NodeId, PartitionId, Version};
-use quorate_wire::PeerMessage;
-use quorate_wire::internal::Request;
+use quorate_wire::{PeerMessage, Request};
 
 use super::links::{Links, Route};
 use super::members::Topologies;

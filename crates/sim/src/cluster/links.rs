@@ -7,12 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::internal::{Effects, Event};
-use quorate_node::{DialFailure, Direction, LinkId, LinkLoss, LinkPeer};
+use quorate_node::{DialFailure, Direction, Effects, Event, LinkId, LinkLoss, LinkPeer};
 use quorate_transport::memory::{Endpoint, Network};
 use quorate_types::{Mono, NodeId};
-use quorate_wire::internal::{Message, decode};
-use quorate_wire::{LinkEpoch, PeerMessage};
+use quorate_wire::{LinkEpoch, Message, PeerMessage, decode};
 
 use super::bandwidth::{Frame, SendQueues};
 use super::capacity::{Capacity, transfer_time};
@@ -152,7 +150,7 @@ impl Links {
         let epoch = LinkEpoch { generation: dialler.generation, connection: link.0 };
         let protocol =
             [from.0, to.0].iter().filter_map(|k| self.protocols.get(k)).fold(self.protocol, |a, b| a.min(*b));
-        let direction = Direction::InboundSpeaking { protocol };
+        let direction = Direction::Inbound { protocol };
         let inbound = Event::LinkUp { link, peer: dialler, direction };
         replicas[to.0].machine.feed(kernel, to.1, inbound);
         let outbound =

@@ -11,8 +11,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_node::internal::{Effects, Event};
-use quorate_store::internal::{Appended, AppendedRecords, LogMarks};
+use quorate_node::{Effects, Event};
+use quorate_store::{Appended, AppendedRecords, LogMarks};
 use quorate_types::Mono;
 use quorate_wal::{Lsn, Underway, Wal};
 

@@ -8,8 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_node::CrossShardMessage;
-use quorate_node::internal::{Event, Shard};
+use quorate_node::{CrossShardMessage, Event, Shard};
 use quorate_store::DiskError;
 use quorate_types::failpoints::{self, Crash, Failpoints, Point, Seeds};
 use quorate_types::{Mono, NodeId, Now};

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
-use quorate_node::internal::{Effects, Event, Shard};
-use quorate_node::{FinishedSpan, ShardConfig, SlowAnswer, Topology};
+use quorate_node::{Effects, Event, FinishedSpan, Shard, ShardConfig, SlowAnswer, Topology};
 use quorate_ring::{Member, Ring};
 use quorate_store::Hint;
 use quorate_transport::memory::LinkFaults;

@@ -5,22 +5,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::internal::{Effects, Event, Shard};
-use quorate_node::{AgreementStart, LineageGuard, Queue, ShardConfig, Topology, TopologyState};
+use quorate_node::{
+    AgreementStart, Effects, Event, LineageGuard, Queue, Shard, ShardConfig, Topology, TopologyState,
+};
 use quorate_store::disk::{
     self, DiskSpace, Identity, Merger, OpenOptions, RecoveryReport, SpaceLimits, publish_topology,
 };
 use quorate_store::hints::HintLogs;
-use quorate_store::internal::{Compactor, Eraser, Erasures};
-use quorate_store::{DiskError, LostValue, MemoryLimits, Store, record_digest};
+use quorate_store::{Compactor, DiskError, Eraser, Erasures, LostValue, MemoryLimits, Store, record_digest};
 use quorate_types::{
     AsOf, BucketId, CausalContext, ClusterId, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId,
     RangeCount, Siblings, Timestamp,
 };
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options, SyncPolicy};
-use quorate_wire::internal::{DerivedFloor, PROTOCOL_ENTRIES, SeedReport};
-use quorate_wire::{KeyspaceSpec, PROTOCOL_SET_ASIDE};
+use quorate_wire::{DerivedFloor, KeyspaceSpec, PROTOCOL_ENTRIES, PROTOCOL_SET_ASIDE, SeedReport};
 
 use super::disk_threads::SharedDisk;
 use super::executions::Executions;

@@ -3,8 +3,7 @@
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
-use quorate_node::Topology;
-use quorate_node::internal::Shard;
+use quorate_node::{Shard, Topology};
 use quorate_store::disk::RecoveryReport;
 use quorate_store::{DiskError, LostValue, MemoryLimits};
 use quorate_types::{NodeId, PartitionId};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_coordinator::Origin;
-use quorate_wire::internal::{Request, RequestBody, Response};
+use quorate_wire::{Request, RequestBody, Response};
 
 use super::tasks::Task;
 use crate::kernel::Kernel;

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorate_node::internal::{Event, Shard, SnapshotOrder};
-use quorate_store::Fetch;
+use quorate_node::{Event, Shard, SnapshotOrder};
 use quorate_store::disk::{Checkpoints, Scrub, lock_checkpoints};
-use quorate_store::internal::{CheckpointStep, Checkpointer, Compactor, CompactorEvent, PendingChanges};
+use quorate_store::{CheckpointStep, Checkpointer, Compactor, CompactorEvent, Fetch, PendingChanges};
 use quorate_types::Mono;
 
 use super::disk_threads::{SharedDisk, Wakeup};

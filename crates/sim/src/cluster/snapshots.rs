@@ -6,12 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_node::Topology;
-use quorate_node::internal::{Event, Shard, SnapshotOrder};
+use quorate_node::{Event, Shard, SnapshotOrder, Topology};
 use quorate_store::disk::Checkpoints;
 use quorate_store::disk::snapshot::{Stored, for_each_selected};
 use quorate_types::{BucketId, KeyspaceId, Mono, NodeId, Record};
-use quorate_wire::internal::Deletion;
+use quorate_wire::Deletion;
 
 use super::Cluster;
 use super::machine::{DIR, Host};

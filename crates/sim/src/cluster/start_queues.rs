@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_coordinator::{CoordinatorConfig, Origin, Tag};
-use quorate_node::internal::{Effects, Event};
-use quorate_node::{Budget, Labels, Refused, StartQueue, TracedRequest, ValueRoom, Waiting};
+use quorate_node::{Budget, Effects, Event, Labels, Refused, StartQueue, TracedRequest, ValueRoom, Waiting};
 use quorate_types::{Mono, NodeId};
-use quorate_wire::Verb;
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::{Response, ResponseBody, Verb};
 
 use super::machine::TICK_EVENTS_MAX;
 

@@ -21,8 +21,9 @@ use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_line
 use quorate_types::{
     Consistency, Mono, ReadOutcome, ReadRepairPolicy, Receipt, TruncationMark, Version, WriteOutcome,
 };
-use quorate_wire::internal::{RequestBody, Response, ResponseBody};
-use quorate_wire::{Changed, Command, CommandResult, Condition, ExpiryRequest, SENT_ONCE};
+use quorate_wire::{
+    Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody, SENT_ONCE,
+};
 
 use super::context::{Context, Sender};
 use super::losses::Losses;

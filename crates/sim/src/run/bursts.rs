@@ -19,8 +19,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_types::{Mono, ReadOutcome, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{CommandResult, Output};
+use quorate_wire::{CommandResult, Output, ResponseBody};
 
 use self::clients::Clients;
 use super::context::Context;

@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use quorate_types::{BucketId, Consistency, Mono, NodeId, Record, Timestamp};
-use quorate_wire::internal::{Request, RequestBody};
+use quorate_wire::{Request, RequestBody};
 
 use super::Tally;
 use super::bursts::Bursts;

@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_wire::Admin;
-use quorate_wire::internal::RequestBody;
+use quorate_wire::{Admin, RequestBody};
 
 use super::context::Context;
 use super::retry::is_applied;

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_node::internal::Shard;
+use quorate_node::Shard;
 use quorate_store::{DiskError, LostValue};
 use quorate_types::{BucketId, NodeId};
 use quorate_wal::TailState;

@@ -8,8 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, ReadOutcome};
 use quorate_wal::testkit::SplitMix;
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Admin, Change, KeyspaceSettings};
+use quorate_wire::{Admin, Change, KeyspaceSettings, RequestBody, ResponseBody};
 
 use super::retry::{self, is_applied, is_written};
 use crate::cluster::{Cluster, RESERVE_BYTES, Remedy, files, node_id, put_body};

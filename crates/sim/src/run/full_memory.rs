@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, ReadOutcome, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use super::full_disks::{Client, FILLER};
 use crate::cluster::{Cluster, Remedy, put_body};

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Consistency, PageStart, ReadOutcome, Version, WriteOutcome};
-use quorate_wire::PageOutcome;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 
 use super::Run;
 use super::context::Context;

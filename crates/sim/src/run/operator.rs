@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use quorate_node::{ReplicaSets, Topology};
 use quorate_types::{Mono, PartitionId};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Admin, AdminReply, ChangeRefusedKind, PROTOCOL_MAX};
+use quorate_wire::{Admin, AdminReply, ChangeRefusedKind, PROTOCOL_MAX, RequestBody, ResponseBody};
 
 use super::context::{Context, Sender};
 use super::datacenters::{check_absences, record_layout};

@@ -14,8 +14,9 @@ use bytes::Bytes;
 use quorate_commands::OwnedArgs;
 use quorate_types::collection::Collection;
 use quorate_types::{Consistency, Mono, ReadOutcome, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Executed, Instruction, Output, Program, Reply, Script, Watch, Writes};
+use quorate_wire::{
+    Executed, Instruction, Output, Program, Reply, RequestBody, ResponseBody, Script, Watch, Writes,
+};
 
 use super::atomic::truncations_of;
 use super::context::{Context, Sender};

@@ -13,11 +13,9 @@ pub(super) mod end;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use quorate_types::internal::{Direction, KeyRange};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{Consistency, KeyspaceId, Mono, Now, Record};
-use quorate_wire::internal::{RangeRequest, RequestBody, ResponseBody};
-use quorate_wire::{Entries, PageOutcome, ScanContent};
+use quorate_types::{Consistency, Direction, KeyRange, KeyspaceId, Mono, Now, Record};
+use quorate_wire::{Entries, PageOutcome, RangeRequest, RequestBody, ResponseBody, ScanContent};
 
 use super::context::{Context, Sender};
 use super::recorder::Key;

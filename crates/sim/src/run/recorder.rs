@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use quorate_types::{Consistency, Mono, Record, Version, WriteOutcome};
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::{Response, ResponseBody};
 
 use super::requests::{Intent, Op};
 use super::{Tally, absences};

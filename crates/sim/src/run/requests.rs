@@ -7,8 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_node::Topology;
 use quorate_types::{Consistency, PageStart, PartitionId, ReadOutcome, Version};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, ScanScope};
+use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, RequestBody, ResponseBody, ScanScope};
 
 use super::atomic::AtomicKeys;
 use super::context::{Context, Sender, Sent};

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{ReadOutcome, WriteOutcome};
-use quorate_wire::AdminReply;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{AdminReply, RequestBody, ResponseBody};
 
 use crate::cluster::Cluster;
 

@@ -18,8 +18,7 @@ use std::time::Duration;
 
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Mono, ReadOutcome, Record, WriteOutcome};
-use quorate_wire::internal::{RequestBody, Response, ResponseBody};
-use quorate_wire::{CommandResult, Output, PageOutcome, Reply};
+use quorate_wire::{CommandResult, Output, PageOutcome, Reply, RequestBody, Response, ResponseBody};
 
 use self::backups::Backup;
 use self::history::{Moment, NEVER, Operation, Outcome};

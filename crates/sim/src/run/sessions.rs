@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_types::{CausalContext, Consistency, ReadOutcome, Version, WriteOutcome};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::context::{Context, Sender};
 use super::pairs::OF_PLAIN_KEYS;

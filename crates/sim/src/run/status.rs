@@ -15,9 +15,9 @@ use std::time::Duration;
 use quorate_node::PeerView;
 use quorate_status::{ClusterHealth, ClusterStatus, NodeHealth};
 use quorate_types::{ClusterId, Generation, KeyspaceId, Mono};
-use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
-    Figure, LabelledFigure, NodeStatus, Output, PeerStatus, RingKeyspace, RingNode, RingView, WalStatus,
+    Figure, LabelledFigure, NodeStatus, Output, PeerStatus, RequestBody, ResponseBody, RingKeyspace,
+    RingNode, RingView, WalStatus,
 };
 
 use super::context::{Context, Sender};

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_checker::history::Outcome;
 use quorate_serial::is_journal_key;
 use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, PartitionId, Record, Timestamp};
-use quorate_wire::internal::{JournalState, PROTOCOL_UNDELETE};
+use quorate_wire::{JournalState, PROTOCOL_UNDELETE};
 
 use super::context::Context;
 use super::losses::Losses;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use quorate_node::WatchLoad;
 use quorate_types::{Consistency, Mono, ReadOutcome, Sibling, Siblings};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use super::context::Context;
 use super::datacenters::{local_time_max, may_queue};

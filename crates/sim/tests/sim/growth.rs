@@ -10,8 +10,10 @@ use quorate_serial::journal_key;
 use quorate_sim::cluster::{Cluster, ClusterSpec, DiskImage, KeyspaceSpec, Membership, node_id};
 use quorate_transport::memory::LinkFaults;
 use quorate_types::{KeyspaceId, Level, Mono, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Admin, AdminReply, Change, ClusterChange, KeyspaceEdit, NodeSettings, Program, Reply};
+use quorate_wire::{
+    Admin, AdminReply, Change, ClusterChange, KeyspaceEdit, NodeSettings, Program, Reply, RequestBody,
+    ResponseBody,
+};
 
 /// The members in each stage. Each has all keys.
 const STAGES: [&[usize]; 6] = [&[1], &[1, 2], &[1, 2, 3], &[2, 3], &[3], &[3, 1]];

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy, Storage, WriteResult};
 use quorate_types::{KeyspaceId, Level, Refusal};
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Admin, AdminReply, Change, ClusterChange, ExpiryRequest, KeyspaceEdit};
+use quorate_wire::{Admin, AdminReply, Change, ClusterChange, ExpiryRequest, KeyspaceEdit, RequestBody};
 
 use crate::keyspaces::apply;
 

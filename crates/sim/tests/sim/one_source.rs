@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_node::internal::Event;
-use quorate_node::{Direction, LinkId, LinkPeer};
+use quorate_node::{Direction, Event, LinkId, LinkPeer};
 use quorate_sim::cluster::{Cluster, node_id};
 use quorate_sim::scenarios::Scenario;
 use quorate_types::Consistency::{All, Quorum};
 use quorate_types::{Generation, ReadOutcome, Record, Timestamp};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{LinkEpoch, PeerMessage, ReplicaWrite, WriteBatch};
+use quorate_wire::{LinkEpoch, PeerMessage, ReplicaWrite, RequestBody, ResponseBody, WriteBatch};
 
 const LONG: Duration = Duration::from_mins(1);
 
@@ -84,7 +82,11 @@ fn plant(cluster: &mut Cluster, key: &str, record: Record) {
         ring_hash: cluster.topology().tag(),
         writes: vec![write],
     };
-    cluster.feed(3, || Event::LinkUp { link, peer, direction: Direction::Inbound });
+    cluster.feed(3, || Event::LinkUp {
+        link,
+        peer,
+        direction: Direction::Inbound { protocol: quorate_wire::PROTOCOL_MIN },
+    });
     cluster.feed(3, || Event::Peer { link, message: PeerMessage::Writes(batch.clone()) });
     cluster
         .run_until("n3 has the record", LONG, |cluster| cluster.copy(3, key.as_bytes()).is_some())

@@ -82,10 +82,7 @@ fn a_step_that_examines_more_records_than_its_bound_is_a_violation_and_takes_the
     let (keyspace, partition, begun) = (cluster.keyspace(), cluster.partition_of(b"k"), cluster.now().mono);
     for _ in 0..10 {
         let (start, level) = (quorate_types::PageStart::First, Some(All));
-        cluster.call(
-            1,
-            quorate_wire::internal::RequestBody::Page { keyspace, partition, start, limit: 1, level },
-        );
+        cluster.call(1, quorate_wire::RequestBody::Page { keyspace, partition, start, limit: 1, level });
     }
     assert!(cluster.now().mono.since(begun) >= Duration::from_millis(9));
     assert!(cluster.violations()[0].ends_with("which is more than 0 (X1)"), "{:?}", cluster.violations());

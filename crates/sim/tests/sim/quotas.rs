@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy, Storage};
-use quorate_types::internal::Cause;
-use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Admin, AdminReply, Change, ClusterChange, ExpiryRequest, KeyspaceEdit};
+use quorate_types::{Cause, KeyspaceId, Level, ReadOutcome, WriteOutcome};
+use quorate_wire::{
+    Admin, AdminReply, Change, ClusterChange, ExpiryRequest, KeyspaceEdit, RequestBody, ResponseBody,
+};
 
 use crate::keyspaces::apply;
 

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Capacity, Cluster, ClusterSpec};
 use quorate_types::Consistency::{All, Quorum};
-use quorate_types::internal::{Direction, KeyRange};
-use quorate_types::{PARTITIONS, WriteOutcome};
-use quorate_wire::internal::{RangeRequest, RequestBody, ResponseBody};
-use quorate_wire::{Admin, AdminReply, ClusterChange, ExpiryRequest, KeyspaceEdit, PageOutcome, ScanContent};
+use quorate_types::{Direction, KeyRange, PARTITIONS, WriteOutcome};
+use quorate_wire::{
+    Admin, AdminReply, ClusterChange, ExpiryRequest, KeyspaceEdit, PageOutcome, RangeRequest, RequestBody,
+    ResponseBody, ScanContent,
+};
 
 use crate::keyspaces::{KEYS, put_all};
 

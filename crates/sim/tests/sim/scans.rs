@@ -7,10 +7,9 @@ use std::time::Duration;
 use quorate_sim::cluster::{Cluster, ClusterSpec, Datacenters, Membership, Storage};
 use quorate_transport::memory::LinkFaults;
 use quorate_types::{Consistency, PARTITIONS, PageStart, PartitionId};
-use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
-    Change, NodeSettings, PROTOCOL_CACHES, PROTOCOL_CHANGES, PageOutcome, ScanContent, ScanQuery, ScanScope,
-    Scanner,
+    Change, NodeSettings, PROTOCOL_CACHES, PROTOCOL_CHANGES, PageOutcome, RequestBody, ResponseBody,
+    ScanContent, ScanQuery, ScanScope, Scanner,
 };
 
 use crate::keyspaces::{KEYS, apply, put_all};

@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use quorate_commands::instruction;
-use quorate_resp::internal::{Observation, Ranking};
+use quorate_resp::{Observation, Ranking};
 use quorate_serial::journal_key;
 use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceSpec, node_id};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::{Level, Mono, NodeId, ReadOutcome};
-use quorate_wire::internal::PROTOCOL_DELAYS;
 use quorate_wire::{
-    Admin, AdminReply, ClusterChange, KeyspaceEdit, Program, Reply, RequestBody, ResponseBody,
+    Admin, AdminReply, ClusterChange, KeyspaceEdit, PROTOCOL_DELAYS, Program, Reply, RequestBody,
+    ResponseBody,
 };
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_wire::internal::release_of;
-use quorate_wire::{Figure, LabelledFigure, PROTOCOL_SET_ASIDE};
+use quorate_wire::{Figure, LabelledFigure, PROTOCOL_SET_ASIDE, release_of};
 
 use super::{Alert, Check, Reason, Severity};
 use crate::cluster::{ClusterStatus, NodeSummary};

@@ -41,19 +41,16 @@ impl Slicing {
 
 impl Store {
     /// How many records have been read by outlines, listings, pages, scans, watches, purges, sweeps, drops and resizes of tables.
-    #[doc(hidden)]
     pub fn records_examined(&self) -> u64 {
         self.keyspaces.slicing.examined()
     }
 
     /// How many records one step of a purge or a drop should read.
-    #[doc(hidden)]
     pub fn step_records(&self) -> usize {
         STEP_SLICES * self.keyspaces.slicing.records()
     }
 
     /// Sets the size of slices, so that a test gets many of them from few keys. Each bucket adapts as it gets new keys.
-    #[doc(hidden)]
     pub fn set_slice_records(&self, records: usize) {
         assert!(records > 0, "a slice must have room for a record");
         self.keyspaces.slicing.records.store(records, Relaxed);

@@ -58,7 +58,6 @@ impl ExpiredSearch {
 
 impl Store {
     /// Sets the time by which values count as expired for evictions. No record depends on it. O(keyspaces).
-    #[doc(hidden)]
     pub fn set_time(&mut self, wall_ms: u64) {
         // What had expired before the start does not count.
         let is_first = std::mem::replace(&mut self.cache.wall_ms, wall_ms) == 0;
@@ -72,7 +71,6 @@ impl Store {
     }
 
     /// How many values have expired since the start, by the times of [`Store::set_time`].
-    #[doc(hidden)]
     pub fn values_expired(&self) -> u64 {
         self.cache.values_expired
     }

@@ -134,13 +134,11 @@ impl Checkpoints {
     }
 
     /// The damage that the start has passed over, because it needed none of those bytes.
-    #[doc(hidden)]
     pub fn skipped_damage(&self) -> &[DiskError] {
         &self.skipped_damage
     }
 
     /// Where the log has ended at this start and at earlier ones.
-    #[doc(hidden)]
     pub fn log_ends(&self) -> &LogEnds {
         &self.log_ends
     }

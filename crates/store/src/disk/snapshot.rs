@@ -142,7 +142,6 @@ pub fn sweep(io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
 }
 
 /// The same, but keeps those that have the description of a deletion, and returns these descriptions.
-#[doc(hidden)]
 pub fn sweep_undescribed<T>(
     io: &dyn Io,
     dir: &Path,
@@ -160,19 +159,16 @@ pub fn sweep_undescribed<T>(
 }
 
 /// Adds the description of a deletion to the temporary snapshot `name`, durably.
-#[doc(hidden)]
 pub fn describe(io: &dyn Io, dir: &Path, name: &str, description: &[u8]) -> Result<(), DiskError> {
     envelope::publish(io, &snapshots_dir(dir).join(name).join("deletion"), DELETION, description)
 }
 
 /// Replaces the list of the deletions without a snapshot in the data directory `dir`, durably.
-#[doc(hidden)]
 pub fn publish_unkept(io: &dyn Io, dir: &Path, list: &[u8]) -> Result<(), DiskError> {
     envelope::publish(io, &dir.join("deletions"), UNKEPT, list)
 }
 
 /// That list, if there is one.
-#[doc(hidden)]
 pub fn read_unkept<T>(
     io: &dyn Io,
     dir: &Path,

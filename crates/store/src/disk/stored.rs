@@ -66,7 +66,6 @@ pub fn for_each_stored(
 ///
 /// # Errors
 /// The manifest or a run can't be opened; nothing was visited.
-#[doc(hidden)]
 pub fn for_each_selected(
     io: &dyn Io,
     dir: &Path,

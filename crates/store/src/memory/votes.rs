@@ -66,7 +66,6 @@ impl Store {
     }
 
     /// Prefetches what [`Store::vote`] reads besides the records of the keys at `places`.
-    #[doc(hidden)]
     pub fn prefetch_votes(&self, places: impl Iterator<Item = (KeyspaceId, Token)>) {
         let lookups = places.filter_map(|(keyspace, token)| {
             let votes = self.keyspaces.get(&keyspace.for_votes())?;
@@ -84,7 +83,6 @@ impl Store {
     }
 
     /// Whether a key of `bucket` has a vote. O(1).
-    #[doc(hidden)]
     pub fn has_votes(&self, BucketId { keyspace, partition }: BucketId) -> bool {
         let (votes, slot) = (self.keyspaces.get(&keyspace.for_votes()), self.slot(partition));
         votes.is_some_and(|votes| votes.buckets[slot].len() > 0 || votes.buckets.embedded(slot).is_some())
@@ -108,7 +106,6 @@ impl Store {
     }
 
     /// [`Store::apply_view`] of an accepted record and [`Store::apply_vote`] of its vote. If it is pending, neither is applied.
-    #[doc(hidden)]
     pub fn apply_accepted(
         &mut self,
         keyspace: KeyspaceId,
@@ -133,7 +130,6 @@ impl Store {
     }
 
     /// The chain of `vote`, if `record` with that chain may stand for both.
-    #[doc(hidden)]
     #[inline]
     pub fn chain_to_embed<'a>(&self, vote: RecordRef<'a>, record: RecordRef<'_>) -> Option<&'a [u8]> {
         let chain = vote.value.filter(|chain| (1..=EMBEDDED_BYTES_MAX).contains(&chain.len()))?;
@@ -271,7 +267,6 @@ impl Store {
     }
 
     /// Whether the directory has the format with embedded votes.
-    #[doc(hidden)]
     #[inline]
     pub fn embeds_votes(&self) -> bool {
         self.runs.embeds_votes()
@@ -279,7 +274,6 @@ impl Store {
 
     /// Has the next checkpoint raise the format of the directory, which releases up to 0.4.0 refuse from then on. Votes are embedded
     /// once [`Store::set_runs`] has brought that checkpoint.
-    #[doc(hidden)]
     pub fn raise_format(&mut self) {
         self.raise_format_to(Format::EmbeddedVotes);
     }

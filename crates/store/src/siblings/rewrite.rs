@@ -48,7 +48,6 @@ pub enum RewriteStep {
 
 impl Store {
     /// Takes the next step of the pass over a keyspace with siblings.
-    #[doc(hidden)]
     pub fn rewrite_siblings(&mut self, id: KeyspaceId) -> RewriteStep {
         // Writes of clients would wait if the changes reached their limit.
         let has_room =

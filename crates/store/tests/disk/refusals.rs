@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use quorate_store::disk::{self, Identity, Manifest};
-use quorate_store::internal::Refill;
-use quorate_store::{Damage, DiskError};
+use quorate_store::{Damage, DiskError, Refill};
 use quorate_types::{ClusterId, NodeId, Timestamp};
 use quorate_wal::Lsn;
 

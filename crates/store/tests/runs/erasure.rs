@@ -1,7 +1,7 @@
 //! An erasure rewrites the runs that have a dead record, and no others.
 
 use quorate_store::disk::{Merger, lock_checkpoints};
-use quorate_store::internal::{ErasureStep, RunErasure};
+use quorate_store::{ErasureStep, RunErasure};
 use quorate_types::{Expiry, Record, TruncationMark};
 
 use crate::node::*;

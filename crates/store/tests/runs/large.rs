@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_store::MemoryLimits;
 use quorate_store::disk::{MergeStep, Merger, Scrub};
-use quorate_store::internal::{Bounds, ListedValues};
 use quorate_store::log::PartitionMark;
+use quorate_store::{Bounds, ListedValues, MemoryLimits};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{PageStart, PartitionId, Record, TruncationMark};
 

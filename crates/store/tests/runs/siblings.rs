@@ -1,8 +1,7 @@
 //! Records with siblings on disk, compared with those of a store in memory.
 
 use quorate_store::disk::Manifest;
-use quorate_store::internal::RewriteStep;
-use quorate_store::{Access, Unreadable};
+use quorate_store::{Access, RewriteStep, Unreadable};
 use quorate_types::{
     Actor, AsOf, CausalContext, Dot, NodeId, RangeCount, Record, Sibling, Siblings, Timestamp, TruncationMark,
 };

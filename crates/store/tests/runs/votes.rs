@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use quorate_store::disk::{self, DiskRoom, Manifest, SpaceLevel, lock_checkpoints};
-use quorate_store::internal::{ErasureStep, RunErasure};
 use quorate_store::log::PartitionMark;
+use quorate_store::{ErasureStep, RunErasure};
 use quorate_types::{EncodedChain, KeyVote, Record, TruncationMark};
 
 use crate::node::*;

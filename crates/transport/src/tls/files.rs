@@ -50,7 +50,6 @@ impl Authority {
     }
 
     /// Their certificates in DER, in an order that does not depend on that of the file.
-    #[doc(hidden)]
     pub fn sorted_bytes(&self) -> Vec<u8> {
         let sorted: std::collections::BTreeSet<&[u8]> = self.certificates.iter().map(AsRef::as_ref).collect();
         Vec::from_iter(sorted).concat()

@@ -162,7 +162,7 @@ async fn a_first_frame_that_is_no_hello_is_refused(transport: &dyn Transport, ad
     let listener = transport.listen(addr).await.unwrap();
     let near = transport.dial(&listener.local_addr()).await.unwrap();
     let ping = PeerMessage::Ping { number: 1, wall_ms: 2 };
-    near.sink.try_send(handshake_frame(&ping).unwrap()).unwrap();
+    near.sink.try_send(handshake_frame(&ping, None).unwrap()).unwrap();
     let mut far = listener.accept().await.unwrap();
     let refused = soon(handshake::receive_hello(&mut far, Duration::from_secs(5))).await.unwrap_err();
     let TransportError::Wire { source } = refused else { panic!("{refused:?}") };

@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_transport::{Connection, Listener, Transport, TransportError, handshake};
 use quorate_types::{ClusterId, Generation, NodeId, SessionId};
-use quorate_wire::internal::{Message, decode};
-use quorate_wire::{Hello, PROTOCOL_MAX, PROTOCOL_MIN, PeerMessage, Role, Welcome, frame_of};
+use quorate_wire::{
+    Hello, Message, PROTOCOL_MAX, PROTOCOL_MIN, PeerMessage, Role, Welcome, decode, frame_of,
+};
 
 pub const SOON: Duration = Duration::from_secs(20);
 

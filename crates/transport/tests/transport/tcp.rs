@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorate_transport::{SendError, Tcp, TcpOptions, Transport, TransportError};
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::{Request, RequestBody};
-use quorate_wire::{ExpiryRequest, WireError, frame_of};
+use quorate_wire::{ExpiryRequest, Request, RequestBody, WireError, frame_of};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -24,7 +24,6 @@ pub fn encode<'a>(kind: Kind, elements: impl IntoIterator<Item = Element<'a>>) -
 }
 
 /// The bytes before the elements in a collection of `len` elements. An empty collection has no bytes at all.
-#[doc(hidden)]
 pub fn header_bytes(len: usize) -> usize {
     len.checked_ilog2().map_or(0, |bits| MARK.len() + 2 + bits as usize / 7 + 1)
 }
@@ -45,7 +44,6 @@ impl Builder {
     }
 
     /// An empty collection with capacity for `element_bytes` of encoded elements.
-    #[doc(hidden)]
     pub fn with_capacity(kind: Kind, element_bytes: usize) -> Builder {
         let mut bytes = Vec::with_capacity(HEADER_BYTES_MAX + element_bytes);
         bytes.resize(HEADER_BYTES_MAX, 0);
@@ -53,7 +51,6 @@ impl Builder {
     }
 
     /// The number of elements so far.
-    #[doc(hidden)]
     pub fn count(&self) -> usize {
         self.len
     }

@@ -4,8 +4,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
-use quorate_wire::internal::decode;
-use quorate_wire::frame_of;
+use quorate_wire::{decode, frame_of};
 
 fn framed(messages: &[u8]) -> Bytes {
     let covered = [&[1], messages].concat();

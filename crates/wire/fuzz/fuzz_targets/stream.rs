@@ -3,8 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use quorate_wire::internal::decode;
-use quorate_wire::FrameReader;
+use quorate_wire::{decode, FrameReader};
 
 fuzz_target!(|stream: &[u8]| {
     let mut reader = FrameReader::from_handshake(1 << 16);

@@ -9,11 +9,11 @@ use quorate_types::{Expiry, KeyspaceId, PageStart, PartitionId, ReadOutcome, Rec
 use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
-use crate::internal::{Kind, Message, RangeAsk, Request, RequestBody, Response, ResponseBody};
 use crate::{
     Acks, BatchRange, ChangesAsk, ChangesReply, CombinedProposal, Compare, CompareSum, ConfirmReads, FullIf,
-    Inventory, LinkEpoch, OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite,
-    ScanScope, UnconfirmedRead, WireError, WriteBatch,
+    Inventory, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult, PeerMessage, RangeAsk,
+    ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, ScanScope, UnconfirmedRead,
+    WireError, WriteBatch,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.
@@ -43,6 +43,7 @@ impl<'a> Body<'a> {
             Kind::Hello => Message::Hello(self.take()?),
             Kind::HelloReply => Message::HelloReply(self.take()?),
             Kind::Login => Message::Login(self.take()?),
+            Kind::Lineage => Message::Lineage(self.take()?),
             Kind::Commands => Message::Request(self.commands()?),
             Kind::Replies => Message::Response(self.replies()?),
             Kind::Request => Message::Request(self.request()?),
@@ -134,6 +135,7 @@ impl<'a> Body<'a> {
             | Kind::Commands
             | Kind::Replies
             | Kind::Login
+            | Kind::Lineage
             | Kind::StorageRequest
             | Kind::StorageReply => {
                 Err(WireError::Unexpected { kind: self.kind, expected: "a message between nodes" })

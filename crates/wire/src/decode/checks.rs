@@ -1,9 +1,8 @@
 //! Validation of decoded fields.
 
 use bytes::Bytes;
-use quorate_types::internal::KeyRange;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_types::{PARTITIONS, PageStart, PartitionId, Record};
+use quorate_types::{KeyRange, PARTITIONS, PageStart, PartitionId, Record};
 use serde_bytes::Bytes as Slice;
 
 use super::body::Body;

@@ -3,8 +3,7 @@
 use serde_bytes::Bytes as Slice;
 
 use super::body::Body;
-use crate::internal::{Request, RequestBody, Response, ResponseBody};
-use crate::{Instruction, Program, WireError};
+use crate::{Instruction, Program, Request, RequestBody, Response, ResponseBody, WireError};
 
 /// The most commands in one request.
 const COMMANDS_MAX: usize = 4_096;

@@ -3,8 +3,7 @@
 use quorate_types::{SpanId, Trace, TraceId};
 
 use super::body::Body;
-use crate::internal::Kind;
-use crate::{PeerMessage, Traced, WireError};
+use crate::{Kind, PeerMessage, Traced, WireError};
 
 /// Index, trace, span, flags.
 const TRACE_BYTES_MIN: usize = 26;

@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use quorate_types::internal::{SIZE_EXPECTED, size_from_text};
-use quorate_types::{Consistency, KeyspacePolicy, KeyspaceSettings};
+use quorate_types::{Consistency, KeyspacePolicy, KeyspaceSettings, SIZE_EXPECTED, size_from_text};
 
 use super::options::parse;
 use super::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use quorate_types::internal::{DURATION_SYNTAX, duration_from_text, duration_to_text};
+use quorate_types::{DURATION_SYNTAX, duration_from_text, duration_to_text};
 
 /// The longest default time to live: a hundred years.
 const TTL_MAX: Duration = Duration::from_hours(24 * 36_500);

@@ -10,8 +10,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use quorate_types::internal::size_to_text;
-use quorate_types::{Compression, Consistency, KeyspaceSettings};
+use quorate_types::{Compression, Consistency, KeyspaceSettings, size_to_text};
 use serde::{Deserialize, Serialize};
 
 use super::{Aside, Conversion, Copies, DefaultTtl, Evict, Notifications};
@@ -42,14 +41,11 @@ macro_rules! options {
             pub write_level: Option<Consistency>,
             $($(#[$doc])+ #[doc = concat!("Needs protocol ", $protocol, ".")] pub $key: options!(@stored $Value $(, $Stored)?),)+
             /// The member that is set aside. It is no setting: the members change it themselves. Needs protocol 8.
-            #[doc(hidden)]
             pub aside: Option<Aside>,
             /// Set only in a proposed goal: no stand-in holds a copy any more, so [`was_sloppy`](crate::KeyspaceEntry::was_sloppy) ends.
             /// Needs protocol 8.
-            #[doc(hidden)]
             pub is_handed_over: bool,
             /// Set if it was created as an ordinary keyspace, and is or is becoming serial. It is no setting. Needs protocol 8.
-            #[doc(hidden)]
             pub conversion: Option<Conversion>,
         }
 
@@ -75,24 +71,20 @@ macro_rules! options {
 
         impl KeyspaceOptions {
             /// The configuration keys of the rows.
-            #[doc(hidden)]
             pub const KEYS: &[&str] = &[$(stringify!($key)),+];
 
             /// The key and the value of each row. A size is in bytes, and a number that is not set is 0.
-            #[doc(hidden)]
             pub fn values(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
                 [$((stringify!($key), Option::<$Value>::from(self.$key).unwrap_or_default().to_string())),+].into_iter()
             }
 
             /// The key and the protocol of each row that is not at its default.
-            #[doc(hidden)]
             pub fn rows_in_use(&self) -> impl Iterator<Item = Row> + use<> {
                 let off = KeyspaceOptions::default();
                 [$((self.$key != off.$key).then_some((stringify!($key), $protocol))),+].into_iter().flatten()
             }
 
             /// Removes the options and states that came with `protocol`.
-            #[doc(hidden)]
             pub fn remove_all_of(&mut self, protocol: u16) {
                 $(if protocol == $protocol { self.$key = Default::default(); })+
                 if protocol == PROTOCOL_SET_ASIDE {
@@ -172,14 +164,12 @@ options! {
 
 impl KeyspaceOptions {
     /// Whether it has any option or state that came with `protocol`.
-    #[doc(hidden)]
     pub fn has_any_of(&self, protocol: u16) -> bool {
         let has_state = self.aside.is_some() || self.conversion.is_some();
         (protocol == PROTOCOL_SET_ASIDE && has_state) || self.rows_in_use().any(|row| row.1 == protocol)
     }
 
     /// The oldest protocol in which a peer can decode them.
-    #[doc(hidden)]
     pub fn protocol_min(&self) -> u16 {
         let mut protocols = PROTOCOL_DATACENTERS..=PROTOCOL_MAX;
         protocols.rfind(|protocol| self.has_any_of(*protocol)).unwrap_or(PROTOCOL_DATACENTERS)

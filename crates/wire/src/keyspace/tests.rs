@@ -5,8 +5,7 @@ use serde::Serialize;
 
 use super::options::ROWS;
 use super::*;
-use crate::internal::PROTOCOL_STORED;
-use crate::{Admin, ClusterChange};
+use crate::{Admin, ClusterChange, PROTOCOL_STORED};
 
 const ALL: &str = "memory_compression=lz4 cache_bytes_max=5B serial=true purge_by_majority=true notify_keyspace_events=g \
                    ordered=true bytes_max=6B keys_max=300";

@@ -1,8 +1,7 @@
 //! The order in which a scan returns its keys, and the positions at which it can continue.
 
 use bytes::Bytes;
-use quorate_types::PartitionId;
-use quorate_types::internal::{Direction, KeyRange};
+use quorate_types::{Direction, KeyRange, PartitionId};
 
 /// A scan in the order of keys reads all partitions as one, which has this number in its pages and positions. Released cursors
 /// consist of a partition and a key, and older releases refuse this one.

@@ -1,7 +1,6 @@
 //! The order that a scan chooses, and keeps.
 
-use quorate_types::internal::{Direction, Limit};
-use quorate_types::{NodeId, Record, Refusal, Timestamp, Version};
+use quorate_types::{Direction, Limit, NodeId, Record, Refusal, Timestamp, Version};
 
 use super::order::{SwappedBounds, keys_between};
 use super::*;

@@ -6,8 +6,10 @@ use std::cell::Cell;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::{Request, RequestBody, decode};
-use quorate_wire::{Admin, ChainedRecord, Change, Command, Kind, PeerMessage, Proposal, WireError, frame_of};
+use quorate_wire::{
+    Admin, ChainedRecord, Change, Command, Kind, PeerMessage, Proposal, Request, RequestBody, WireError,
+    decode, frame_of,
+};
 
 use crate::frames::{framed, message};
 use crate::samples;

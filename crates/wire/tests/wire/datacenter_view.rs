@@ -1,8 +1,10 @@
 //! The bytes of the request for the data centres, and of its answer.
 
 use quorate_types::{ClusterId, KeyspaceId, NodeId};
-use quorate_wire::internal::{Message, Request, RequestBody, Response, ResponseBody, decode};
-use quorate_wire::{DatacenterView, Datacenters, RingView, frame_of};
+use quorate_wire::{
+    DatacenterView, Datacenters, Message, Request, RequestBody, Response, ResponseBody, RingView, decode,
+    frame_of,
+};
 
 #[test]
 fn the_request_for_the_data_centres_and_its_answer_end_with_these_bytes() {

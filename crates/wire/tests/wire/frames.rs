@@ -3,10 +3,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_types::limits::{FRAME_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Record, Refusal};
-use quorate_wire::internal::{Message, Request, RequestBody, Response, ResponseBody, decode};
 use quorate_wire::{
     FrameReader, FrameWriter, HANDSHAKE_BYTES_MAX, HandshakeRefusal, HelloReply, Kind, LinkEpoch, MAGIC,
-    PeerMessage, ReplicaWrite, WireError, WriteBatch, frame_of, handshake_frame,
+    Message, PeerMessage, ReplicaWrite, Request, RequestBody, Response, ResponseBody, WireError, WriteBatch,
+    decode, frame_of, handshake_frame,
 };
 
 use crate::samples;
@@ -95,7 +95,7 @@ fn a_handshake_frame_is_small_and_the_next_ones_need_not_be() {
     let reply = HelloReply::Refused(HandshakeRefusal::ShuttingDown);
     let large = frame_of(&get(vec![b'k'; 5000])).unwrap();
     let mut reader = FrameReader::from_handshake(FRAME_BYTES_MAX);
-    reader.buffer().extend_from_slice(&handshake_frame(&reply).unwrap());
+    reader.buffer().extend_from_slice(&handshake_frame(&reply, None).unwrap());
     reader.buffer().extend_from_slice(&large);
     assert_eq!(reader.next_frame(), Ok(Some(frame_of(&reply).unwrap())));
     assert_eq!(reader.next_frame(), Ok(Some(large.clone())));
@@ -239,8 +239,7 @@ fn a_message_at_the_wrong_place_is_named() {
 
 #[test]
 fn a_client_can_send_neither_permissions_nor_words_that_are_out_of_place() {
-    use quorate_wire::internal::{Message, Request, RequestBody};
-    use quorate_wire::{Instruction, Program};
+    use quorate_wire::{Instruction, Message, Program, Request, RequestBody};
     let request = |spans: &[(u32, u32)], may_write| {
         let instructions = vec![Instruction::Command("DELk".into(), spans.into())];
         let program = Box::new(Program { instructions, may_write, ..Program::default() });

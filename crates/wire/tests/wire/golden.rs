@@ -4,10 +4,9 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use quorate_types::{Consistency, DiskId, Level};
-use quorate_wire::internal::{Kind, Message, decode};
 use quorate_wire::{
-    FrameWriter, HandshakeRefusal, Hello, HelloReply, Lineage, PeerMessage, Purpose, ReadResult, Role,
-    WireError, frame_of, handshake_frame, handshake_frame_with_lineage,
+    FrameWriter, HandshakeRefusal, Hello, HelloReply, Kind, Lineage, Message, PeerMessage, Purpose,
+    ReadResult, Role, WireError, decode, frame_of, handshake_frame,
 };
 
 use crate::samples;
@@ -109,7 +108,7 @@ fn a_connection_begins_with_the_magic_and_a_small_frame() {
         dialled: None,
         role: Role::Client {},
     };
-    let bytes = handshake_frame(&hello).unwrap();
+    let bytes = handshake_frame(&hello, None).unwrap();
     assert_eq!(&bytes[..8], b"QUORATE\n");
     assert_eq!(bytes.slice(8..), frame_of(&hello).unwrap());
 }
@@ -120,14 +119,14 @@ fn a_lineage_follows_the_handshake_message_as_these_bytes() {
     let mut lineage = Lineage::default();
     (lineage.node_name, lineage.id, lineage.restored_from) = ("n1".to_owned(), Some(5), Some(4));
     lineage.receiver_disk = Some(DiskId(7));
-    let frame = handshake_frame_with_lineage(&reply, &lineage).unwrap().slice(8..);
+    let frame = handshake_frame(&reply, Some(Message::Lineage(lineage.clone()))).unwrap().slice(8..);
     assert_eq!(
         hex(&frame[9..]),
         concat!("020105000000", "010d026e32", "2b010a000000", "026e3101050104000107")
     );
     let mut messages = decode(frame);
     assert_eq!(messages.next(), Some(Ok(Message::HelloReply(reply))));
-    assert_eq!(messages.lineage(), Some(lineage));
+    assert_eq!(messages.next(), Some(Ok(Message::Lineage(lineage))));
 }
 
 #[test]

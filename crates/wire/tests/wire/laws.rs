@@ -5,10 +5,9 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use quorate_types::{Expiry, Generation, KeyspaceId, NodeId, Record, Timestamp, Version};
-use quorate_wire::internal::{Message, Request, decode};
 use quorate_wire::{
-    FrameReader, FrameWriter, LinkEpoch, PeerMessage, Purpose, ReadResult, ReplicaWrite, Verb, WireError,
-    WriteBatch, frame_of,
+    FrameReader, FrameWriter, LinkEpoch, Message, PeerMessage, Purpose, ReadResult, ReplicaWrite, Request,
+    Verb, WireError, WriteBatch, decode, frame_of,
 };
 
 use crate::frames::{framed, message};

@@ -6,11 +6,11 @@ use quorate_types::{
     ReadOutcome, ReadRepair, Receipt, Record, Refusal, SessionId, SpanId, Timestamp, Token, Trace, TraceId,
     TruncationMark, Version, WriteOutcome,
 };
-use quorate_wire::internal::{Message, Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{
     Acks, BatchRange, CopyView, ExpiryRequest, Explanation, FullIf, HandshakeRefusal, Hello, HelloReply,
-    LinkEpoch, MarkArrival, PageOutcome, PageResult, PartialBatch, PeerMessage, Purpose, ReadDigest,
-    ReadResult, ReplicaView, ReplicaWrite, Role, Traced, Welcome, WriteBatch,
+    LinkEpoch, MarkArrival, Message, PageOutcome, PageResult, PartialBatch, PeerMessage, Purpose, ReadDigest,
+    ReadResult, ReplicaView, ReplicaWrite, Request, RequestBody, Response, ResponseBody, Role, Traced,
+    Welcome, WriteBatch,
 };
 
 mod admin;

@@ -1,8 +1,7 @@
 //! Traces: nothing on the wire where there are none, and refused where they make no sense.
 
 use bytes::Bytes;
-use quorate_wire::internal::{Message, decode};
-use quorate_wire::{Kind, PeerMessage, Traced, WireError, frame_of};
+use quorate_wire::{Kind, Message, PeerMessage, Traced, WireError, decode, frame_of};
 
 use crate::frames::{error_of, framed, message};
 use crate::samples;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 
 use super::*;
 use crate::Allowance;

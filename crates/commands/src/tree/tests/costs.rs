@@ -1,7 +1,6 @@
 //! What requests on large collections read and write.
 
-use quorate_types::Refusal;
-use quorate_types::internal::{Cause, Limit};
+use quorate_types::{Cause, Limit, Refusal};
 
 use super::*;
 

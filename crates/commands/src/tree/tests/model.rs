@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_types::Refusal;
 use quorate_types::collection::Kind;
-use quorate_types::internal::{Cause, Head};
+use quorate_types::{Cause, Head, Refusal};
 
 use super::*;
 use crate::KeyState;

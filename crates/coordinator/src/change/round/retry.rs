@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::internal::Scope;
-use quorate_types::{Mono, Refusal, Version};
+use quorate_types::{Mono, Refusal, Scope, Version};
 
 use super::{Phase, Rounds, Step};
 use crate::answer::NotServed;

@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_coordinator::Liveness as _;
-use quorate_types::internal::Limit;
-use quorate_types::{BucketId, Mono, NodeId, mutant};
+use quorate_types::{BucketId, Limit, Mono, NodeId, mutant};
 
 use super::CHECK_EVERY;
 use crate::context::Context;

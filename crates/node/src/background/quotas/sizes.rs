@@ -3,7 +3,7 @@
 //! A node that was away has missed writes and deletions, and does not know it until repair has found them. So no single report decides.
 
 use quorate_types::{PARTITIONS, mutant};
-use quorate_wire::internal::QuotaPart;
+use quorate_wire::QuotaPart;
 
 const ONE_COPY: u128 = PARTITIONS as u128;
 

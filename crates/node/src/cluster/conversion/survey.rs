@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use quorate_membership::Placement;
 use quorate_types::{AsOf, BucketId, Mono, PartitionId, RangeCount, Timestamp, mutant};
-use quorate_wire::internal::{Conversion, ConversionReport};
+use quorate_wire::{Conversion, ConversionReport};
 
 use crate::context::Context;
 use crate::replica::LocalReplica;

@@ -5,13 +5,10 @@
 
 use quorate_coordinator::{IfBehind, PageHandle, PageReply};
 use quorate_membership::Placement;
-use quorate_store::Access;
-use quorate_store::internal::{ListedValues, RangeBounds};
-use quorate_types::internal::Limit;
+use quorate_store::{Access, ListedValues, RangeBounds};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{BucketId, PARTITIONS, Refusal, rarely};
-use quorate_wire::internal::{Completeness, RangeAsk, RangePage, RangeValues};
-use quorate_wire::{PageResult, PeerMessage};
+use quorate_types::{BucketId, Limit, PARTITIONS, Refusal, rarely};
+use quorate_wire::{Completeness, PageResult, PeerMessage, RangeAsk, RangePage, RangeValues};
 
 use super::{DelayedRead, Reader, Waiting, unreadable};
 use crate::context::Context;

@@ -8,10 +8,9 @@ use quorate_membership::Topology;
 use quorate_ring::{Member, Ring};
 use quorate_store::disk::{DiskRoom, SpaceLevel};
 use quorate_store::{MemoryLimits, Store, StoreConfig};
-use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{
-    Generation, KeyedRecord, KeyspaceId, Mono, NodeId, Now, Record, Refusal, Timestamp, Token, Version,
+    Generation, KeyedRecord, KeyspaceId, Limit, Mono, NodeId, Now, Record, Refusal, Timestamp, Token, Version,
 };
 use quorate_wire::{
     ChainedRecord, KeyspaceSpec, LinkEpoch, PeerMessage, Proposal, Purpose, ReplicaWrite, WriteBatch,
@@ -184,7 +183,15 @@ fn answer(active: &ActiveTopology, [keyspace, shortages, record]: [&str; 3], sou
     let topology = ShardTopology::new(&config, active.clone());
     let mut peers = Peers::new(&config, topology.current());
     let far_end = |node| LinkPeer { node, generation: Generation(1), shard: 0, shards: 1 };
-    peers.add_link(NOW, &topology, LINK, far_end(NODES[1]), Direction::Inbound).unwrap();
+    peers
+        .add_link(
+            NOW,
+            &topology,
+            LINK,
+            far_end(NODES[1]),
+            Direction::Inbound { protocol: quorate_wire::PROTOCOL_MIN },
+        )
+        .unwrap();
     if keyspace != "needed" {
         peers.detector_mut().on_outbound_up(NOW.mono, LinkId(1), far_end(NODES[1]));
         peers.detector_mut().on_outbound_up(NOW.mono, LinkId(2), far_end(NODES[2]));

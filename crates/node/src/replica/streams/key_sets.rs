@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_store::Journal;
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, mutant};
+use quorate_types::{KeyspaceId, Limit, mutant};
 use quorate_wire::{ChangedKey, NextPage, WatchFilter};
 
 use super::filter_index::FilterIndex;

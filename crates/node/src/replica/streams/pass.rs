@@ -12,8 +12,7 @@
 
 use bytes::Bytes;
 use quorate_store::{Held, History, Store};
-use quorate_types::internal::KeyRange;
-use quorate_types::{BucketId, PartitionId, Token, mutant};
+use quorate_types::{BucketId, KeyRange, PartitionId, Token, mutant};
 use quorate_wire::{
     ChangedKey, ChangedKeys, ChangesRequest, Coverage, NextPage, Position, Since, WatchFilter,
 };

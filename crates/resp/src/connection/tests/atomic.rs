@@ -1,8 +1,7 @@
 //! Transactions, and changes with an unknown outcome. tests/clients compares the replies of all commands with Redis.
 
-use quorate_types::internal::Limit;
-use quorate_types::{Consistency, Refusal};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_types::{Consistency, Limit, Refusal};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use super::node::{Failure, TestClient};
 use crate::{Limits, Split};
@@ -66,7 +65,7 @@ fn a_transaction_that_only_reads_is_split_by_default() {
     client.call("MULTI\r\nGET a\r\nGET b");
     client.sends("EXEC\r\n".into());
     let unavailable = quorate_types::WriteOutcome::Unavailable { required: 2, alive: 1 };
-    client.answer_with(quorate_wire::internal::ResponseBody::Write(unavailable));
+    client.answer_with(quorate_wire::ResponseBody::Write(unavailable));
     client.answer_all();
     assert!(client.output().starts_with("-NOREPLICAS "), "no key was written, so the error is not PARTIAL");
 }

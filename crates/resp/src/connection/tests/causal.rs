@@ -1,8 +1,7 @@
 //! The contexts that the requests of a session carry.
 
-use quorate_types::internal::Limit;
-use quorate_types::{NodeId, ReadOutcome, Timestamp, Version, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_types::{Limit, NodeId, ReadOutcome, Timestamp, Version, WriteOutcome};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use super::node::TestClient;
 use crate::seen::SESSION_KEYS_MAX;

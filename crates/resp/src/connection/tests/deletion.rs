@@ -3,8 +3,7 @@
 use quorate_types::{
     ConflictPolicy, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Record, Refusal, Version, WriteOutcome,
 };
-use quorate_wire::Changed;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Changed, RequestBody, ResponseBody};
 
 use super::node::TestClient;
 

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::internal::Limit;
-use quorate_types::{Mono, Now};
+use quorate_types::{Limit, Mono, Now};
 
 use super::node::{TestClient, now};
-use crate::Limits;
-use crate::internal::Effects;
+use crate::{Effects, Limits};
 
 fn limits() -> Limits {
     Limits { reads_max: 32, output_pause_bytes: 32 << 10, output_bytes_max: 100_000, ..Limits::default() }

@@ -6,21 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{KeyState, run_program};
-use quorate_types::internal::{Direction, Limit};
 use quorate_types::{
-    ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId, ReadOutcome,
-    Receipt, Record, Refusal, Timestamp, Token, Version, WriteOutcome,
+    ClusterId, Consistency, Direction, Expiry, Generation, KeyspaceId, Limit, NodeId, Now, PageStart,
+    PartitionId, ReadOutcome, Receipt, Record, Refusal, Timestamp, Token, Version, WriteOutcome,
 };
-use quorate_wire::internal::{RangeRequest, Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{
     Changed, CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome,
-    Program, ReplicaView, WalStatus,
+    Program, RangeRequest, ReplicaView, Request, RequestBody, Response, ResponseBody, WalStatus,
 };
 
-use crate::internal::{Connection, Effects};
 use crate::{
-    ClusterEndpoint, ClusterMap, CommandTotals, Counts, DriverReply, DriverRequest, Limits, Peer, ServerInfo,
-    Settings,
+    ClusterEndpoint, ClusterMap, CommandTotals, Connection, Counts, DriverReply, DriverRequest, Effects,
+    Limits, Peer, ServerInfo, Settings,
 };
 
 pub const SEED: u64 = 7;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_types::{KeyspacePolicy, Level, ReadOutcome};
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 
 use super::node::{Failure, TestClient};
 use crate::Limits;

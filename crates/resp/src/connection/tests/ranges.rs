@@ -1,7 +1,6 @@
 //! `KV.SCAN`, and `SCAN` and `KEYS` in an ordered keyspace.
 
-use quorate_types::internal::Limit;
-use quorate_types::{NodeId, Refusal};
+use quorate_types::{Limit, NodeId, Refusal};
 
 use super::node::TestClient;
 

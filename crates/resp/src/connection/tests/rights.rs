@@ -5,8 +5,8 @@ use std::sync::Arc;
 use quorate_auth::{SecretHash, Users};
 
 use super::node::TestClient;
+use crate::Effects;
 use crate::handlers::table::COMMANDS;
-use crate::internal::Effects;
 
 const READ: &str = "bitcount bitfield_ro bitpos dbsize dump eval eval_ro evalsha evalsha_ro exists expiretime get getbit \
     getrange hexists hget hgetall hkeys hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get kv.range kv.scan lcs \

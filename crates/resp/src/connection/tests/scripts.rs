@@ -1,7 +1,7 @@
 //! The order of a script whose key is not known beforehand. `tests/cluster/redis/script_keys.rs` runs real scripts.
 
 use quorate_commands::{Environment, Error, Host, Interpreter, OwnedArgs, Reply, Script};
-use quorate_wire::internal::RequestBody;
+use quorate_wire::RequestBody;
 
 use super::node::TestClient;
 

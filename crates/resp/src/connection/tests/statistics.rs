@@ -9,8 +9,7 @@ use quorate_auth::{SecretHash, Users};
 use quorate_types::KeyspaceId;
 
 use super::node::TestClient;
-use crate::Limits;
-use crate::internal::Effects;
+use crate::{Effects, Limits};
 
 fn array(words: &[&str]) -> String {
     words.iter().fold(format!("*{}\r\n", words.len()), |mut text, word| {

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use quorate_commands::{Conditions, Database, Guess, Records};
-use quorate_types::internal::Limit;
-use quorate_types::mutant;
+use quorate_types::{Limit, mutant};
 use quorate_wire::{Work, WorkResult};
 
 use super::{Purpose, Run};

@@ -6,15 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_membership::Saved;
-use quorate_node::internal::Event;
+use quorate_node::Event;
 use quorate_store::disk::snapshot::{self, Snapshot};
 use quorate_store::disk::{KeyspaceSummary, SpaceLevel};
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, Timestamp};
+use quorate_types::{KeyspaceId, Limit, Timestamp};
 use quorate_wal::Io;
-use quorate_wire::StorageFailure;
 use quorate_wire::StorageFailureKind::Unavailable;
-use quorate_wire::internal::{Deletion, JournalState, KeptSnapshot, UnkeptDeletion};
+use quorate_wire::{Deletion, JournalState, KeptSnapshot, StorageFailure, UnkeptDeletion};
 use tracing::{info, warn};
 
 use super::{ATTEMPTS, Snapshots, of_disk};

@@ -5,8 +5,7 @@
 
 use quorate_store::disk::snapshot;
 use quorate_types::Timestamp;
-use quorate_wire::StorageFailure;
-use quorate_wire::internal::{Deletion, KeptSnapshot, UnkeptDeletion};
+use quorate_wire::{Deletion, KeptSnapshot, StorageFailure, UnkeptDeletion};
 use tracing::warn;
 
 use super::undelete::Kept;

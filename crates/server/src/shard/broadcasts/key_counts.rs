@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use quorate_membership::Placement;
-use quorate_node::internal::Shard;
+use quorate_node::Shard;
 use quorate_types::{BucketId, KeyspaceId, NodeId, Now, PARTITIONS, PartitionId};
-use quorate_wire::BroadcastReply;
-use quorate_wire::internal::KeyCounts;
+use quorate_wire::{BroadcastReply, KeyCounts};
 
 use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;

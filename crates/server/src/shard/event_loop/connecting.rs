@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_node::internal::Event;
-use quorate_node::{Direction, LinkId, LinkLoss};
+use quorate_node::{Direction, Event, LinkId, LinkLoss};
 use quorate_types::{NodeId, Now, SessionId};
 use tracing::debug;
 
@@ -59,7 +58,7 @@ impl ShardLoop {
                 } else {
                     self.state.first_inbound_links.on_link(peer, self.index);
                 }
-                if let Direction::InboundSpeaking { protocol } = direction {
+                if let Direction::Inbound { protocol } = direction {
                     self.send_value_sizes(id, protocol);
                 }
                 self.broadcasts.on_link(id, peer, direction, &self.connections);

@@ -5,11 +5,12 @@ use std::sync::{Arc, Weak};
 
 use quorate_commands::Args;
 use quorate_coordinator::Origin;
-use quorate_node::internal::SnapshotOrder;
-use quorate_types::internal::Limit;
-use quorate_types::{KeyspaceId, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody, UnkeptDeletion};
-use quorate_wire::{AdminReply, Change, ClusterChange, Instruction, Program, Writes};
+use quorate_node::SnapshotOrder;
+use quorate_types::{KeyspaceId, Limit, WriteOutcome};
+use quorate_wire::{
+    AdminReply, Change, ClusterChange, Instruction, Program, RequestBody, ResponseBody, UnkeptDeletion,
+    Writes,
+};
 use tracing::info;
 
 use crate::connection_id::ConnectionId;

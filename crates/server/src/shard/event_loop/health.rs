@@ -2,8 +2,7 @@
 
 use quorate_status::Reason;
 use quorate_types::Now;
-use quorate_wire::internal::{Settings, SlowCause};
-use quorate_wire::{LostKey, PeerMessage, Readiness};
+use quorate_wire::{LostKey, PeerMessage, Readiness, Settings, SlowCause};
 use tracing::{info, warn};
 
 use crate::connection_id::ConnectionId;

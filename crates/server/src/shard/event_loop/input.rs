@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::internal::Event;
-use quorate_node::{CrossShardMessage, Drain, LinkId, LinkLoss, TracedRequest, Waiting};
+use quorate_node::{CrossShardMessage, Drain, Event, LinkId, LinkLoss, TracedRequest, Waiting};
 use quorate_resp::DriverReply;
-use quorate_types::internal::Limit;
-use quorate_types::{Now, Refusal, SessionId, Token, Trace};
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody, Traffic, decode};
-use quorate_wire::{Admin, AdminReply, ClusterChange, PeerMessage, Target, WireError};
+use quorate_types::{Limit, Now, Refusal, SessionId, Token, Trace};
+use quorate_wire::{
+    Admin, AdminReply, ClusterChange, PeerMessage, Request, RequestBody, Response, ResponseBody, Target,
+    Traffic, WireError, decode,
+};
 use tracing::info;
 
 use crate::connection_id::ConnectionId;

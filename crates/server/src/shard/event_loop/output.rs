@@ -3,11 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use quorate_coordinator::Origin;
-use quorate_node::internal::Event;
-use quorate_node::{ActiveTopology, CrossShardMessage, Recipient, Refused, SlowAnswer};
-use quorate_types::internal::Limit;
-use quorate_types::{Refusal, WriteOutcome};
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_node::{ActiveTopology, CrossShardMessage, Event, Recipient, Refused, SlowAnswer};
+use quorate_types::{Limit, Refusal, WriteOutcome};
+use quorate_wire::{Response, ResponseBody};
 use tracing::{Span, error, info, warn};
 
 use crate::connection_id::ConnectionId;

@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_node::LinkLoss;
-use quorate_node::internal::Event;
+use quorate_node::{Event, LinkLoss};
 use quorate_resp::ClientFilter;
 use tracing::warn;
 

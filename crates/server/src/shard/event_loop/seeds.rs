@@ -1,8 +1,7 @@
 //! Answers a node that asks for the topology as a client. It may save the answer, so it gets the entries too, or nothing.
 
 use quorate_types::Refusal;
-use quorate_wire::internal::{ResponseBody, SeedReport, release_of};
-use quorate_wire::{AdminReply, PROTOCOL_SET_ASIDE};
+use quorate_wire::{AdminReply, PROTOCOL_SET_ASIDE, ResponseBody, SeedReport, release_of};
 
 use crate::inbox::new_connection::NativeClient;
 use crate::state::NodeState;

@@ -5,12 +5,10 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use quorate_http::Permit;
-use quorate_resp::Settings;
-use quorate_resp::internal::Connection;
+use quorate_resp::{Connection, Settings};
 use quorate_transport::Socket;
-use quorate_types::Mono;
-use quorate_types::internal::Limit;
-use quorate_wire::internal::Traffic;
+use quorate_types::{Limit, Mono};
+use quorate_wire::Traffic;
 use tokio::task::AbortHandle;
 
 use super::pipelines::Pipeline;

@@ -16,13 +16,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::{ActiveTopology, NumberHasher, SERIAL_SHARE};
-use quorate_resp::internal::{Connection, Effects};
-use quorate_resp::{DriverReply, DriverRequest, SubscriptionChange};
+use quorate_resp::{Connection, DriverReply, DriverRequest, Effects, SubscriptionChange};
 use quorate_transport::Socket;
-use quorate_types::internal::Limit;
-use quorate_types::{Mono, Now, SessionId};
-use quorate_wire::Broadcast;
-use quorate_wire::internal::{Request, Response, Traffic};
+use quorate_types::{Limit, Mono, Now, SessionId};
+use quorate_wire::{Broadcast, Request, Response, Traffic};
 use tracing::{debug, info, warn};
 
 use super::client::{Blocked, Closing, RedisClient};

@@ -14,8 +14,7 @@ use std::sync::{Arc, PoisonError, RwLock, mpsc};
 use std::time::Duration;
 
 use quorate_auth::{Action, Subject};
-use quorate_types::internal::escape_controls;
-use quorate_types::key_to_text;
+use quorate_types::{escape_controls, key_to_text};
 use serde::Serialize;
 use tracing::{error, info};
 use tracing_subscriber::fmt::format::Writer;

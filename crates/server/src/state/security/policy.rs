@@ -11,8 +11,7 @@ use nix::unistd::{Uid, User};
 use quorate_auth::{SecretHash, Users};
 use quorate_transport::tls::{Authority, ClientTls, TlsFileError, TlsPeer};
 use quorate_types::{decode_text, toml_text};
-use quorate_wire::HandshakeRefusal;
-use quorate_wire::internal::{SettingValue, UserRecords};
+use quorate_wire::{HandshakeRefusal, SettingValue, UserRecords};
 
 use super::tls::{Tls, Trust};
 use super::user_sources::UserSources;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate_auth::{SecretHash, Users};
-use quorate_wire::internal::{UserRecord, UserRecords};
+use quorate_wire::{UserRecord, UserRecords};
 
 use crate::config::Config;
 

@@ -3,7 +3,7 @@
 use std::net::{Shutdown, TcpStream};
 
 use quorate_node::Drain;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use super::{Client, ONE};
 use crate::tests::cluster::{Cluster, poll};

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use quorate_types::WriteOutcome;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 
 use super::{Client, ONE};
 use crate::tests::cluster::{Cluster, poll, put};

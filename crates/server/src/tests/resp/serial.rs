@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_commands::instruction;
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Output, Program, Reply};
+use quorate_wire::{Output, Program, Reply, RequestBody, ResponseBody};
 
 use super::{Client, Cluster, Shutdown, poll};
 use crate::tests::cluster::keyspace;

@@ -8,7 +8,7 @@ use quorate_node::Topology;
 use quorate_serial::is_journal_key;
 use quorate_store::log::LogEntry;
 use quorate_types::{BucketId, KeyVote, KeyspaceId, RecordRef, Timestamp, TruncationMark, Version};
-use quorate_wire::internal::Conversion;
+use quorate_wire::Conversion;
 
 use super::Context;
 use super::journals::Journals;

@@ -18,8 +18,7 @@ use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{
     BucketId, Consistency, KeyspaceId, Mono, NodeId, RecordRef, Timestamp, Version, value_hash,
 };
-use quorate_wire::internal::{KeyEvent, KeyEvents};
-use quorate_wire::{Aside, PeerMessage, WorkResult};
+use quorate_wire::{Aside, KeyEvent, KeyEvents, PeerMessage, WorkResult};
 
 use self::prepared::PreparedBallots;
 use super::{Context, counted_groups};

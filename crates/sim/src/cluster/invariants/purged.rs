@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, KeyspaceId, ReadOutcome, RecordRef, Timestamp, Version};
-use quorate_wire::internal::{Request, RequestBody, ResponseBody};
+use quorate_wire::{Request, RequestBody, ResponseBody};
 
 use super::Context;
 use crate::cluster::members::absent_replica;

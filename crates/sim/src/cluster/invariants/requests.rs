@@ -7,14 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::may_block;
 use quorate_coordinator::Origin;
-use quorate_node::internal::Effects;
-use quorate_node::{LinkId, Topology};
+use quorate_node::{Effects, LinkId, Topology};
 use quorate_types::{
     BucketId, Consistency, DatacenterId, DiskId, FutureStamps, KeyspaceId, Mono, NodeId, PartitionId,
     ReadOutcome, Version, WriteOutcome,
 };
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{LOCAL_READ_MARK, PageResult, PeerMessage, Purpose, ReadResult};
+use quorate_wire::{
+    LOCAL_READ_MARK, PageResult, PeerMessage, Purpose, ReadResult, Request, RequestBody, Response,
+    ResponseBody,
+};
 
 use super::logged::Logged;
 use super::{Context, ReadId, counted_groups};

@@ -12,8 +12,7 @@ use bytes::Bytes;
 use quorate_node::Topology;
 use quorate_store::log::LogEntry;
 use quorate_types::{KeyVote, KeyspaceId, Version};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Base, PeerMessage};
+use quorate_wire::{Base, PeerMessage, ResponseBody};
 
 use super::Context;
 use crate::cluster::node_id;

@@ -9,8 +9,7 @@ use bytes::Bytes;
 use quorate_node::StartQueue;
 use quorate_serial::journal_key;
 use quorate_types::Mono;
-use quorate_wire::internal::{Request, RequestBody};
-use quorate_wire::{Command, SENT_ONCE};
+use quorate_wire::{Command, Request, RequestBody, SENT_ONCE};
 
 use super::BURST_KEYS;
 use crate::cluster::responses::ClientResponse;

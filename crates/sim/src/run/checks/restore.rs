@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::Consistency;
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Admin, Capacity, ClusterChange, NodeSettings};
+use quorate_wire::{Admin, Capacity, ClusterChange, NodeSettings, RequestBody};
 
 use crate::cluster::{Cluster, node_id, put_body};
 use crate::pairs::Feature;

@@ -12,8 +12,7 @@ use std::time::Duration;
 use quorate_node::{Placement, Topology};
 use quorate_types::Consistency::{self, All, Quorum};
 use quorate_types::{BucketId, KeyspaceId, PartitionId};
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Admin, Change, ClusterChange, KeyspaceEdit};
+use quorate_wire::{Admin, Change, ClusterChange, KeyspaceEdit, RequestBody};
 
 use self::client::{PAUSE, Written};
 use crate::clocks::ClockError;

@@ -4,10 +4,8 @@
 
 use std::time::Duration;
 
-use quorate_types::internal::Direction;
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Entries, PageOutcome, ScanContent, ScanQuery, Scanner};
+use quorate_types::{Consistency, Direction, KeyspaceId, PARTITIONS, PageStart};
+use quorate_wire::{Entries, PageOutcome, RequestBody, ResponseBody, ScanContent, ScanQuery, Scanner};
 
 use super::Query;
 use crate::cluster::Cluster;

@@ -5,11 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_node::Placement;
-use quorate_resp::internal::{Connection, Effects};
-use quorate_resp::{DriverReply, DriverRequest, Limits, Peer, ServerInfo, Settings};
+use quorate_resp::{Connection, DriverReply, DriverRequest, Effects, Limits, Peer, ServerInfo, Settings};
 use quorate_types::{Consistency, KeyspaceId, Mono};
-use quorate_wire::internal::Response;
-use quorate_wire::{Broadcast, BroadcastReply, Reply};
+use quorate_wire::{Broadcast, BroadcastReply, Reply, Response};
 
 use crate::cluster::ClientKind;
 use crate::cluster::responses::ClientResponse;

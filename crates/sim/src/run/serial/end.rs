@@ -10,10 +10,8 @@
 use std::time::Duration;
 
 use quorate_serial::{Journal, journal_key};
-use quorate_types::internal::Limit;
-use quorate_types::{Mono, Refusal};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Output, PROTOCOL_BACKLOGS, PageOutcome};
+use quorate_types::{Limit, Mono, Refusal};
+use quorate_wire::{Output, PROTOCOL_BACKLOGS, PageOutcome, ResponseBody};
 
 use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
 use super::records::Records;

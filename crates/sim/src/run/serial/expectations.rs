@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_serial::journal_key;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 
 use super::history::{Operation, Outcome};
 use crate::plan::SerialExpect;

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_wire::Reply;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Reply, ResponseBody};
 
 use super::workload::{Form, Program, draw_program};
 use crate::cluster::{Cluster, node_id};

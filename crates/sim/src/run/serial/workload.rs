@@ -4,10 +4,8 @@ use bytes::{Bytes, BytesMut};
 use quorate_commands::OwnedArgs;
 use quorate_resp::{Proto, Writer};
 use quorate_serial::journal_key;
-use quorate_types::PageStart;
-use quorate_types::internal::Limit;
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Command, ExpiryRequest, Writes};
+use quorate_types::{Limit, PageStart};
+use quorate_wire::{Command, ExpiryRequest, RequestBody, Writes};
 
 use crate::cluster::Cluster;
 use crate::interpreter::{

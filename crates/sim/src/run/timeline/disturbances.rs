@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_node::internal::Shard;
-use quorate_types::Mono;
+use quorate_node::Shard;
 use quorate_types::failpoints::Point;
-use quorate_types::internal::Limit;
+use quorate_types::{Limit, Mono};
 
 use super::{NEVER, Span};
 use crate::cluster::{Cluster, Tuning, node_id};

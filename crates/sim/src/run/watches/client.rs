@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_types::{Mono, Refusal};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{ResetReason, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher};
+use quorate_wire::{
+    RequestBody, ResetReason, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
+};
 
 use super::view::View;
 use crate::cluster::node_id;

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use quorate_checker::atomic::{Action, Answer, Operation, is_linearizable};
 use quorate_types::{Level, ReadOutcome, Version, WriteOutcome};
-use quorate_wire::internal::{RequestBody, Response, ResponseBody};
-use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest};
+use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody};
 
 use super::world::{Faults, KEYSPACE, NODES, World};
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use quorate_checker::atomic::Action;
-use quorate_node::internal::Event;
+use quorate_node::Event;
 use quorate_types::Level;
 use quorate_types::mutants::order::Mutant;
 use quorate_wire::PeerMessage;
@@ -222,7 +222,7 @@ fn a_put_is_sent_again_after_a_round_built_on_it() -> Clients {
     clients.increment_with_c();
     for replica in [A, B] {
         let mut batch = clients.world.take_held(LOW, replica).remove(0);
-        if let quorate_node::internal::Event::Peer { message: PeerMessage::Writes(batch), .. } = &mut batch {
+        if let quorate_node::Event::Peer { message: PeerMessage::Writes(batch), .. } = &mut batch {
             batch.ring_hash = 1;
         }
         clients.world.handle(replica, batch);

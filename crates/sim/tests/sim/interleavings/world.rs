@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{KeyspacePolicy, Origin, Tag};
-use quorate_node::internal::Event;
-use quorate_node::{ActiveTopology, CrossShardMessage, DialFailure, HintCommand, LinkId, Topology};
+use quorate_node::{ActiveTopology, CrossShardMessage, DialFailure, Event, HintCommand, LinkId, Topology};
 use quorate_ring::{Member, Ring};
 use quorate_sim::manual::{self, Driver};
 use quorate_sim::random::Stream;
 use quorate_types::{DiskId, KeyVote, KeyspaceId, Mono, NodeId, Record, SessionId};
-use quorate_wire::internal::{Request, RequestBody, Response};
-use quorate_wire::{PROTOCOL_MAX, PeerMessage, Purpose, ReplicaWrite, Step, WriteBatch};
+use quorate_wire::{
+    PROTOCOL_MAX, PeerMessage, Purpose, ReplicaWrite, Request, RequestBody, Response, Step, WriteBatch,
+};
 
 pub const KEYSPACE: KeyspaceId = KeyspaceId(7);
 /// The first nodes are the replicas. The others only coordinate.

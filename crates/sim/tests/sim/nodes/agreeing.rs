@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
-use quorate_node::internal::{Event, Shard};
-use quorate_node::{ActiveTopology, AgreementStart, LinkId, ShardConfig, Topology, TopologyState};
+use quorate_node::{
+    ActiveTopology, AgreementStart, Event, LinkId, Shard, ShardConfig, Topology, TopologyState,
+};
 use quorate_ring::{Member, Ring};
 use quorate_sim::manual::{Driver, Node, empty_store, link, other_end};
-use quorate_store::internal::LogEnds;
+use quorate_store::LogEnds;
 use quorate_types::{DiskId, Generation, KeyspaceId, NodeId, Refusal, Timestamp};
 use quorate_wire::{FullIf, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, PeerMessage, ReadResult};
 

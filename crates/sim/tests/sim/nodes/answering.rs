@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_node::internal::Event;
-use quorate_node::{Direction, LinkId, LinkPeer, ShardConfig};
+use quorate_node::{Direction, Event, LinkId, LinkPeer, ShardConfig};
 use quorate_ring::{Member, Ring};
 use quorate_sim::manual::{Driver, EPOCH_MS, Node};
 use quorate_types::{
@@ -52,7 +51,11 @@ impl Bench {
     fn dialled(&mut self, link: LinkId) {
         self.link = link;
         let peer = LinkPeer { node: id(1), generation: Generation(4), shard: 0, shards: 2 };
-        self.event(Event::LinkUp { link, peer, direction: Direction::Inbound });
+        self.event(Event::LinkUp {
+            link,
+            peer,
+            direction: Direction::Inbound { protocol: quorate_wire::PROTOCOL_MIN },
+        });
     }
 
     fn event(&mut self, event: Event) {
@@ -199,7 +202,11 @@ fn a_peer_that_we_have_no_link_to_is_dialled_when_it_dials_us_and_when_it_says_a
         bench.event(event);
         std::mem::take(&mut bench.node().effects.redial)
     };
-    let up = Event::LinkUp { link: LinkId(20), peer, direction: Direction::Inbound };
+    let up = Event::LinkUp {
+        link: LinkId(20),
+        peer,
+        direction: Direction::Inbound { protocol: quorate_wire::PROTOCOL_MIN },
+    };
     assert_eq!(urged(0, up), [n3]);
     assert_eq!(urged(100, ping()), [], "it was urged just now");
     assert_eq!(urged(260, ping()), [n3]);
@@ -345,7 +352,7 @@ fn after_the_log_failed_writes_are_refused_those_that_waited_are_not_answered_an
 fn no_counter_of_the_node_hides_one_of_the_coordinator() {
     let all = quorate_node::NodeCounters::default().entries().count()
         + quorate_coordinator::Counters::default().entries().count()
-        + quorate_types::internal::Hits::default().entries().count();
+        + quorate_types::Hits::default().entries().count();
     assert_eq!(Bench::new(|_| ()).node().shard.status(Now { mono: Mono(0), wall_ms: 0 }).counters.len(), all);
 }
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::{ExpiryRequest, ResponseBody};
 
 use super::harness::{
     Cluster, Plan, WALL_START_MS, expire_body, is_written, keep_body, put_body, version_of,

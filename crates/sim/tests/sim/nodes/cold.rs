@@ -6,8 +6,7 @@ use quorate_sim::cluster::Storage;
 use quorate_types::{
     CausalContext, ConflictPolicy, KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Refusal,
 };
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Command, Condition, ExpiryRequest, PROTOCOL_MAX};
+use quorate_wire::{Command, Condition, ExpiryRequest, PROTOCOL_MAX, RequestBody, ResponseBody};
 
 use super::harness::{Cluster, Plan, SECOND, expiring_put_body, is_written, keyspace, version_of};
 use super::siblings::{causal_put_body, get, put, values};

@@ -1,8 +1,7 @@
 //! Changes of the expiry: they read first, keep the value with its version, and lose nothing to a concurrent write.
 
 use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::{ExpiryRequest, ResponseBody};
 
 use super::harness::{
     Cluster, MS, Plan, WALL_START_MS, expire_body, is_written, keep_body, text, version_of,

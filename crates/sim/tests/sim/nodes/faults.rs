@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use quorate_transport::memory::{LinkFaults, Probability};
 use quorate_types::{Level, ReadOutcome, Version, WriteOutcome};
-use quorate_wire::Purpose;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Purpose, ResponseBody};
 
 use super::harness::{Asked, Cluster, Plan, faults, get_body, is_written};
 

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::{Level, ReadOutcome};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{CopyView, Purpose};
+use quorate_wire::{CopyView, Purpose, ResponseBody};
 
 use super::harness::{Cluster, MS, Plan, WALL_START_MS, explain_body, faults, is_written, keyspace};
 

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::{KeyspacePolicy, RequestTarget};
-use quorate_node::internal::{Event, Shard};
-use quorate_node::{FinishedSpan, ShardConfig, SlowAnswer};
+use quorate_node::{Event, FinishedSpan, Shard, ShardConfig, SlowAnswer};
 use quorate_ring::Ring;
 use quorate_sim::clocks::ClockError;
 use quorate_sim::cluster::probe::Setup;
@@ -18,8 +17,9 @@ use quorate_transport::memory::{Delay, LinkFaults, Probability};
 use quorate_types::{
     KeyspaceId, Level, NodeId, Now, PageStart, PartitionId, ReadOutcome, Record, Trace, Version, WriteOutcome,
 };
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{ExpiryRequest, PROTOCOL_MAX, PageOutcome, Purpose};
+use quorate_wire::{
+    ExpiryRequest, PROTOCOL_MAX, PageOutcome, Purpose, Request, RequestBody, Response, ResponseBody,
+};
 
 pub const MS: Duration = Duration::from_millis(1);
 pub const SECOND: Duration = Duration::from_secs(1);

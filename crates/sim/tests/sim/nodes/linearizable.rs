@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{Level, Refusal, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::ResponseBody;
 
 use super::harness::{Cluster, MS, Plan, is_written, page_body, put_body, version_of};
 
@@ -82,7 +82,7 @@ fn a_write_that_waits_for_its_ceiling_when_the_log_fails_is_rejected_and_written
     cluster.stall_log(behind);
     let asked = cluster.start_put(behind, "k", "behind", Level::Linearizable);
     cluster.run(20 * MS);
-    cluster.feed(behind, || quorate_node::internal::Event::LogFailed);
+    cluster.feed(behind, || quorate_node::Event::LogFailed);
     assert_eq!(cluster.write_answer(asked), WriteOutcome::Rejected { reason: Refusal::LogFailed });
     cluster.run(Duration::from_secs(3));
     assert_eq!(cluster.copies("k"), vec![Some("ahead".to_owned()); 3]);
@@ -146,11 +146,11 @@ fn a_draining_node_is_not_quiescent_between_the_phases() {
     let asked = cluster.start_put(outsider, "k", "v", Level::Linearizable);
     cluster.run(Duration::from_micros(1));
     assert_eq!(cluster.counter(outsider, "queries"), 1);
-    cluster.feed(outsider, || quorate_node::internal::Event::Drain(quorate_node::Drain::All));
-    assert!(!cluster.shards(outsider).all(quorate_node::internal::Shard::quiescent));
+    cluster.feed(outsider, || quorate_node::Event::Drain(quorate_node::Drain::All));
+    assert!(!cluster.shards(outsider).all(quorate_node::Shard::quiescent));
     assert!(is_written(&cluster.write_answer(asked)));
     cluster.run(50 * MS);
-    assert!(cluster.shards(outsider).all(quorate_node::internal::Shard::quiescent));
+    assert!(cluster.shards(outsider).all(quorate_node::Shard::quiescent));
 }
 
 #[test]

@@ -5,8 +5,10 @@ use std::time::Duration;
 use quorate_commands::OwnedArgs;
 use quorate_store::disk::{DiskRoom, SpaceLevel};
 use quorate_types::{Level, Refusal, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{ExpiryRequest, Output, PROTOCOL_BACKLOGS, PROTOCOL_CHANGES, Program, Watch, Writes};
+use quorate_wire::{
+    ExpiryRequest, Output, PROTOCOL_BACKLOGS, PROTOCOL_CHANGES, Program, RequestBody, ResponseBody, Watch,
+    Writes,
+};
 
 use super::harness::{Cluster, Plan, expire_body, keyspace};
 

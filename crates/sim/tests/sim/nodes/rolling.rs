@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use quorate_coordinator::KeyspacePolicy;
 use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
-use quorate_wire::KeyspaceSpec;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{KeyspaceSpec, RequestBody, ResponseBody};
 
 use super::harness::{Cluster, Plan, get_body, is_written, put_body};
 

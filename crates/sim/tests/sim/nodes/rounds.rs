@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use quorate_types::{Level, Version};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Changed, Command, CommandResult, Condition, ExpiryRequest, SENT_ONCE};
+use quorate_wire::{
+    Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, ResponseBody, SENT_ONCE,
+};
 
 use super::harness::{Asked, Cluster, MS, Plan, SECOND, get_body, keyspace};
 use super::programs::program;

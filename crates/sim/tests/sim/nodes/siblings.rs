@@ -7,8 +7,7 @@ use quorate_types::{
     CausalContext, ConflictPolicy, KeyspacePolicy, Level, NodeId, ReadOutcome, Refusal, Siblings, Timestamp,
     Version, WriteOutcome,
 };
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Command, ExpiryRequest};
+use quorate_wire::{Command, ExpiryRequest, RequestBody, ResponseBody};
 
 use super::harness::{
     Cluster, Plan, WALL_START_MS, expire_body, id, is_written, keep_body, keyspace, put_body, version_of,

@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
-use quorate_node::internal::Event;
-use quorate_node::{SlowAnswer, WaitedFor};
+use quorate_node::{Event, SlowAnswer, WaitedFor};
 use quorate_types::{Level, PageStart, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::harness::{
     Asked, Cluster, MS, Plan, expire_body, explain_body, get_body, is_written, keyspace, page_body, put_body,

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
-use quorate_node::internal::Event;
-use quorate_node::{FinishedSpan, SpanKind, SpanOutcome};
+use quorate_node::{Event, FinishedSpan, SpanKind, SpanOutcome};
 use quorate_types::{Level, PageStart, Refusal, SpanId, Trace, TraceId};
-use quorate_wire::ExpiryRequest;
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::harness::{
     Asked, Cluster, MS, Plan, explain_body, get_body, id, is_written, keyspace, page_body, put_body,

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{PROTOCOL_REPAIR, PROTOCOL_TRACED};
+use quorate_wire::{PROTOCOL_REPAIR, PROTOCOL_TRACED, RequestBody, ResponseBody};
 
 use super::harness::{Cluster, MS, Plan, id, is_written, keyspace, truncate_body, version_of};
 

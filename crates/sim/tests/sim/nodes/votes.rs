@@ -2,8 +2,7 @@
 
 use quorate_store::Store;
 use quorate_types::{KeyVote, Level};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Command, CommandResult, PROTOCOL_MAX, SENT_ONCE};
+use quorate_wire::{Command, CommandResult, PROTOCOL_MAX, RequestBody, ResponseBody, SENT_ONCE};
 
 use super::harness::{Cluster, Plan, SECOND, keyspace};
 

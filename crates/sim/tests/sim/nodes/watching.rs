@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_node::internal::{Event, Shard};
-use quorate_node::{Drain, ShardConfig};
+use quorate_node::{Drain, Event, Shard, ShardConfig};
 use quorate_types::{ConflictPolicy, KeyspaceId, KeyspacePolicy, Level, Refusal, SessionId};
-use quorate_wire::internal::ResponseBody;
-use quorate_wire::{ExpiryRequest, PROTOCOL_WATCH, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher};
+use quorate_wire::{
+    ExpiryRequest, PROTOCOL_WATCH, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
+};
 
 use super::harness::{Asked, Cluster, Plan, SECOND, WALL_START_MS, expire_body, is_written, keyspace, text};
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{Level, Refusal, WriteOutcome};
-use quorate_wire::Purpose;
-use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Purpose, ResponseBody};
 
 use super::harness::{Cluster, MS, Plan, WALL_START_MS, faults, is_written, put_body, version_of};
 
@@ -194,7 +193,7 @@ fn a_node_whose_log_failed_takes_no_writes_and_goes_on_answering_reads() {
     cluster.stall_log(replicas[0]);
     let waiting = cluster.start_put(replicas[0], "k", "w", Level::All);
     cluster.run(10 * MS);
-    cluster.feed(replicas[0], || quorate_node::internal::Event::LogFailed);
+    cluster.feed(replicas[0], || quorate_node::Event::LogFailed);
     let lost = cluster.write_answer(waiting);
     assert!(matches!(lost, WriteOutcome::Indeterminate { acked: 2, required: 3, .. }), "{lost:?}");
     let asked = cluster.start_put(replicas[0], "k", "x", Level::One);
@@ -212,7 +211,7 @@ fn a_replica_whose_disk_is_full_refuses_writes_by_name_and_gets_them_as_hints_wh
     let mut cluster = Cluster::new(Plan::new(1));
     let replicas = cluster.replicas("k");
     assert!(is_written(&cluster.put(replicas[0], "k", "v", Level::All)));
-    cluster.feed(replicas[0], || quorate_node::internal::Event::DiskFull(true));
+    cluster.feed(replicas[0], || quorate_node::Event::DiskFull(true));
     let asked = cluster.start_put(replicas[0], "k", "w", Level::One);
     assert_eq!(cluster.answer(asked).body, ResponseBody::Refused(Refusal::disk_full()));
     assert!(is_written(&cluster.put(replicas[1], "k", "x", Level::Quorum)));
@@ -220,7 +219,7 @@ fn a_replica_whose_disk_is_full_refuses_writes_by_name_and_gets_them_as_hints_wh
     assert_eq!(cluster.copies("k"), ["v", "x", "x"].map(|v| Some(v.to_owned())));
     assert_eq!(cluster.value(replicas[0], "k", Level::Quorum), "x", "reads are answered");
     assert_eq!(cluster.hints_for(replicas[1], replicas[0]), 1);
-    cluster.feed(replicas[0], || quorate_node::internal::Event::DiskFull(false));
+    cluster.feed(replicas[0], || quorate_node::Event::DiskFull(false));
     cluster.run(Duration::from_secs(3));
     assert_eq!(cluster.copies("k"), vec![Some("x".to_owned()); 3]);
     assert!(is_written(&cluster.put(replicas[0], "k", "y", Level::All)));
@@ -307,14 +306,14 @@ fn a_link_with_too_much_outstanding_counts_its_peer_as_overloaded_and_the_write_
 fn a_node_that_drains_its_clients_goes_on_as_a_replica() {
     let mut cluster = Cluster::new(Plan::new(2));
     let replicas = cluster.replicas("k");
-    cluster.feed(replicas[0], || quorate_node::internal::Event::Drain(quorate_node::Drain::Clients));
+    cluster.feed(replicas[0], || quorate_node::Event::Drain(quorate_node::Drain::Clients));
     let refused = cluster.start_put(replicas[0], "k", "v", Level::One);
     assert_eq!(cluster.answer(refused).body, ResponseBody::Refused(Refusal::ShuttingDown));
     assert!(is_written(&cluster.put(replicas[1], "k", "w", Level::All)));
     cluster.run(10 * MS);
     assert_eq!(cluster.copies("k"), vec![Some("w".to_owned()); 3]);
     assert_eq!(cluster.hints_for(replicas[1], replicas[0]), 0);
-    assert!(cluster.shards(replicas[0]).all(quorate_node::internal::Shard::quiescent));
+    assert!(cluster.shards(replicas[0]).all(quorate_node::Shard::quiescent));
 }
 
 #[test]
@@ -324,14 +323,14 @@ fn a_draining_node_refuses_new_requests_finishes_what_is_in_flight_and_is_quiesc
     cluster.stall_log(replicas[0]);
     let asked = cluster.start_put(replicas[0], "k", "v", Level::All);
     cluster.run(5 * MS);
-    cluster.feed(replicas[0], || quorate_node::internal::Event::Drain(quorate_node::Drain::All));
+    cluster.feed(replicas[0], || quorate_node::Event::Drain(quorate_node::Drain::All));
     let late = cluster.start_put(replicas[0], "k", "w", Level::One);
     assert_eq!(cluster.answer(late).body, ResponseBody::Refused(Refusal::ShuttingDown));
-    assert!(!cluster.shards(replicas[0]).all(quorate_node::internal::Shard::quiescent));
+    assert!(!cluster.shards(replicas[0]).all(quorate_node::Shard::quiescent));
     cluster.unstall_log(replicas[0]);
     assert!(is_written(&cluster.write_answer(asked)));
     cluster.run(10 * MS);
-    assert!(cluster.shards(replicas[0]).all(quorate_node::internal::Shard::quiescent));
+    assert!(cluster.shards(replicas[0]).all(quorate_node::Shard::quiescent));
     // Others see it refuse, and keep hints for it.
     assert!(is_written(&cluster.put(replicas[1], "k", "x", Level::Quorum)));
     cluster.run(10 * MS);

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Storage};
-use quorate_types::internal::{Cause, Direction, KeyRange};
-use quorate_types::{Consistency, KeyspaceId};
-use quorate_wire::internal::{RangeRequest, RequestBody, ResponseBody};
+use quorate_types::{Cause, Consistency, Direction, KeyRange, KeyspaceId};
 use quorate_wire::{
-    Admin, AdminReply, Change, ClusterChange, Entries, KeyspaceEdit, NodeSettings, PageOutcome, ScanContent,
+    Admin, AdminReply, Change, ClusterChange, Entries, KeyspaceEdit, NodeSettings, PageOutcome, RangeRequest,
+    RequestBody, ResponseBody, ScanContent,
 };
 
 use super::{LEVEL, live_keys, peer_reads, start_with_stale_n3, with_stale_n3, written};

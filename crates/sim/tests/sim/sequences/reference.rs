@@ -8,8 +8,7 @@ use quorate_checker::atomic::{Action, Answer, Operation, is_linearizable};
 use quorate_types::{
     CausalContext, ConflictPolicy, KeyspaceId, Mono, Now, ReadOutcome, Record, Siblings, WriteOutcome,
 };
-use quorate_wire::internal::RequestBody;
-use quorate_wire::{Command, CommandResult, ExpiryRequest, ResponseBody};
+use quorate_wire::{Command, CommandResult, ExpiryRequest, RequestBody, ResponseBody};
 
 use super::world::Kind;
 

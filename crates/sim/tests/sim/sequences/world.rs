@@ -5,13 +5,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_node::ShardConfig;
-use quorate_node::internal::Event;
+use quorate_node::{Event, ShardConfig};
 use quorate_sim::cluster::probe::Setup;
 use quorate_sim::cluster::{Cluster, ClusterSpec, DiskImage, Storage};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::{ConflictPolicy, KeyspacePolicy, Level};
-use quorate_wire::internal::Request;
+use quorate_wire::Request;
 
 use super::Sequence;
 use super::reference::History;

@@ -54,7 +54,6 @@ impl Restore {
     }
 
     /// As [`Restore::prepare`], for runs on another file system.
-    #[doc(hidden)]
     pub fn prepare_from(&mut self, snapshot: &Snapshot, from: (&dyn Io, &Path)) -> Result<(), DiskError> {
         let (io, dir, staged) = (&*self.io, &self.dir, self.dir.join(RESTORING));
         ensure_dir(io, &staged)?;

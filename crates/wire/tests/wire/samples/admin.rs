@@ -2,10 +2,9 @@
 
 use quorate_types::DiskId;
 use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound, Unavailable};
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeReport, ClusterReport, GossipRow, KeyspaceSettings, MemberMoves, Moves,
-    NodeSettings, TopologyView,
+    NodeSettings, Request, RequestBody, Response, ResponseBody, TopologyView,
 };
 
 use super::N1;

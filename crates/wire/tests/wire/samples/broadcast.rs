@@ -1,7 +1,6 @@
 //! Requests to all nodes, and a reply.
 
-use quorate_wire::internal::Message;
-use quorate_wire::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest, PeerMessage};
+use quorate_wire::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest, Message, PeerMessage};
 
 pub fn all() -> Vec<Message> {
     let channels = |request| Broadcast::Channels(super::KS, request);

@@ -1,10 +1,9 @@
 //! The streams of changed keys between nodes.
 
 use quorate_types::{PartitionId, Timestamp, Token, TruncationMark};
-use quorate_wire::internal::Message;
 use quorate_wire::{
-    ChangedKey, ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, Coverage, NextPage, PeerMessage,
-    Position, Since, WatchFilter,
+    ChangedKey, ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, Coverage, Message, NextPage,
+    PeerMessage, Position, Since, WatchFilter,
 };
 
 pub fn all() -> Vec<Message> {

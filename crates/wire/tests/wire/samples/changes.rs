@@ -1,11 +1,10 @@
 //! Compare-and-set: the commands of clients, and the messages of a round.
 
 use quorate_types::{Refusal, Timestamp};
-use quorate_wire::internal::{Message, RequestBody, ResponseBody};
 use quorate_wire::{
     Base, Bases, BitField, Chain, ChainedRecord, Changed, CombinedProposal, Command, CommandError,
-    CommandResult, Condition, ExpiryCondition, ExpiryRequest, MadeChange, Outlined, Overflow, PageResult,
-    PeerMessage, Promise, Proposal, ReadResult,
+    CommandResult, Condition, ExpiryCondition, ExpiryRequest, MadeChange, Message, Outlined, Overflow,
+    PageResult, PeerMessage, Promise, Proposal, ReadResult, RequestBody, ResponseBody,
 };
 
 use super::{KS, record, request, response, version};

@@ -1,7 +1,6 @@
 //! The confirmation of direct reads.
 
-use quorate_wire::internal::Message;
-use quorate_wire::{ConfirmReads, PeerMessage, ReadResult};
+use quorate_wire::{ConfirmReads, Message, PeerMessage, ReadResult};
 
 pub fn all() -> Vec<Message> {
     let mut entries = Vec::new();

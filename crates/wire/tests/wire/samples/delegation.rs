@@ -1,10 +1,9 @@
 //! Delegated changes and programs, and their outcomes.
 
 use quorate_types::Refusal;
-use quorate_wire::internal::{Message, ResponseBody};
 use quorate_wire::{
-    Command, Decision, Delegation, Executed, Instruction, Output, PeerMessage, Program, Publication, Reply,
-    SENT_ONCE, Script, Watch, Writes,
+    Command, Decision, Delegation, Executed, Instruction, Message, Output, PeerMessage, Program, Publication,
+    Reply, ResponseBody, SENT_ONCE, Script, Watch, Writes,
 };
 
 use super::{KS, record, version};

@@ -1,10 +1,10 @@
 //! Lost values, backups, and what nodes report to each other about themselves.
 
 use quorate_types::{NodeId, Timestamp, Token};
-use quorate_wire::internal::{
-    ClientKey, ClientsReport, ConversionReport, Delays, Message, QuotaPart, SlowCause, SlowNode, SyncTime,
+use quorate_wire::{
+    ClientKey, ClientsReport, ConversionReport, Delays, Health, LostKey, Message, PeerMessage, QuotaPart,
+    Readiness, SlowCause, SlowNode, StorageReply, StorageRequest, SyncTime,
 };
-use quorate_wire::{Health, LostKey, PeerMessage, Readiness, StorageReply, StorageRequest};
 
 pub fn all() -> Vec<Message> {
     let lost = LostKey { keyspace: super::KS, token: Token(7), key: "k".into(), is_only_copy: true };

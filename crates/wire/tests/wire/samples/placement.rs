@@ -1,8 +1,9 @@
 //! A topology with data centres, and the changes that need protocol 6.
 
 use quorate_types::DatacenterId;
-use quorate_wire::internal::{Message, RequestBody};
-use quorate_wire::{Admin, ClusterChange, KeyspaceEdit, NodeSettings, PeerMessage, TopologyMessage};
+use quorate_wire::{
+    Admin, ClusterChange, KeyspaceEdit, Message, NodeSettings, PeerMessage, RequestBody, TopologyMessage,
+};
 
 use super::request;
 

@@ -1,11 +1,10 @@
 //! The messages of a range.
 
-use quorate_types::internal::{Direction, KeyRange};
-use quorate_types::{Consistency, Timestamp, TruncationMark};
-use quorate_wire::internal::{
-    Completeness, Message, RangeAsk, RangePage, RangeRequest, RangeValues, Request, RequestBody,
+use quorate_types::{Consistency, Direction, KeyRange, Timestamp, TruncationMark};
+use quorate_wire::{
+    Completeness, Message, PageResult, PeerMessage, RangeAsk, RangePage, RangeRequest, RangeValues, Request,
+    RequestBody, ScanContent,
 };
-use quorate_wire::{PageResult, PeerMessage, ScanContent};
 
 use super::{KS, record};
 

@@ -1,10 +1,10 @@
 //! What is said of copies that may differ, between replicas and to clients.
 
 use quorate_types::{AsOf, BucketId, ListedKey, PartitionId, RangeCount, Refusal, Timestamp};
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{
     BucketSummary, Compare, CompareSum, Difference, DifferenceKind, DifferingPartition, DifferingReplica,
-    KeyspaceRepair, Outline, OutlineRequest, Outlined, PeerMessage, RepairView, Stage,
+    KeyspaceRepair, Outline, OutlineRequest, Outlined, PeerMessage, RepairView, Request, RequestBody,
+    Response, ResponseBody, Stage,
 };
 
 use super::{KS, N2};

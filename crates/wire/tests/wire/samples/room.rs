@@ -1,8 +1,7 @@
 //! Inventories, reports of free room, and forced changes.
 
 use quorate_types::{PartitionId, Timestamp, TruncationMark};
-use quorate_wire::internal::{Message, RequestBody};
-use quorate_wire::{Admin, Change, Inventory, PeerMessage, Room};
+use quorate_wire::{Admin, Change, Inventory, Message, PeerMessage, RequestBody, Room};
 
 use super::{KS, request};
 

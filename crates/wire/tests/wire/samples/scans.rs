@@ -1,8 +1,10 @@
 //! The messages of a scan of many partitions.
 
 use quorate_types::{PageStart, PartitionId};
-use quorate_wire::internal::{Message, Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{PageOutcome, PageResult, PeerMessage, ScanContent, ScanScope};
+use quorate_wire::{
+    Message, PageOutcome, PageResult, PeerMessage, Request, RequestBody, Response, ResponseBody, ScanContent,
+    ScanScope,
+};
 
 use super::{KS, read_page, record};
 

@@ -2,8 +2,7 @@
 
 use quorate_types::Refusal;
 use quorate_wire::HandshakeRefusal::{Certificate, LoginFailed, LoginRequired, TlsRequired};
-use quorate_wire::internal::{Message, Response, ResponseBody};
-use quorate_wire::{HelloReply, Login, StorageFailureKind, StorageReply};
+use quorate_wire::{HelloReply, Login, Message, Response, ResponseBody, StorageFailureKind, StorageReply};
 
 pub fn all() -> Vec<Message> {
     let refusals =

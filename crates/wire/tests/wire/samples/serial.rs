@@ -1,10 +1,9 @@
 //! The batches of serial keyspaces, and their results.
 
 use quorate_types::{Generation, NodeId, ReadOutcome, Refusal, Timestamp, Version};
-use quorate_wire::internal::Message;
 use quorate_wire::{
-    Batch, BatchId, BatchReply, Blocked, Command, Executed, Instruction, Output, PeerMessage, Piece, Program,
-    Reply, SerialMessage, Work, WorkResult,
+    Batch, BatchId, BatchReply, Blocked, Command, Executed, Instruction, Message, Output, PeerMessage, Piece,
+    Program, Reply, SerialMessage, Work, WorkResult,
 };
 
 use super::KS;

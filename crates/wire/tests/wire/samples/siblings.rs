@@ -4,10 +4,10 @@ use quorate_types::{
     Actor, CausalContext, ConflictPolicy, Consistency, DotRange, KeyspacePolicy, Sibling, Siblings,
     Timestamp, WriteOutcome,
 };
-use quorate_wire::internal::{Message, RequestBody, ResponseBody};
 use quorate_wire::{
     Admin, ChainedRecord, Change, CopyView, DotRequest, ExpiryRequest, FullIf, Goal, IssuedDot,
-    KeyspaceSettings, KeyspaceSpec, PeerMessage, ReadResult, Step, TopologyMessage,
+    KeyspaceSettings, KeyspaceSpec, Message, PeerMessage, ReadResult, RequestBody, ResponseBody, Step,
+    TopologyMessage,
 };
 
 use super::{KS, N2, explanation, record, request, response, version};

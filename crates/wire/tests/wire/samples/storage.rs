@@ -1,9 +1,8 @@
 //! The messages of storage connections.
 
 use quorate_wire::StorageFailureKind::{Damaged, Exists, Invalid, NotFound, TopologyChanging, Unavailable};
-use quorate_wire::internal::Message;
 use quorate_wire::{
-    BusyKey, Hello, HotKeys, KeyName, LargeKey, Role, SnapshotSummary, StorageReply, StorageRequest,
+    BusyKey, Hello, HotKeys, KeyName, LargeKey, Message, Role, SnapshotSummary, StorageReply, StorageRequest,
 };
 
 pub fn all() -> Vec<Message> {

@@ -4,11 +4,10 @@ use quorate_types::{
     DiskId, Generation, KeyspaceId, KeyspacePolicy, Level, PartitionId, ReadRepairPolicy, Timestamp,
     TruncationMark,
 };
-use quorate_wire::internal::{Decree, TopologyEntries};
 use quorate_wire::{
-    Ballot, Capacity, Contact, DiskMark, DiskReport, Endpoints, Exchange, Goal, GoalChange, Gossip,
+    Ballot, Capacity, Contact, Decree, DiskMark, DiskReport, Endpoints, Exchange, Goal, GoalChange, Gossip,
     Heartbeat, KeyspaceEntry, KeyspaceSpec, Layout, MemberState, PastChange, Phase, Place, PlaceId,
-    StartReport, Step, Tags, TopologyMember, TopologyMessage, TopologyView, Vote,
+    StartReport, Step, Tags, TopologyEntries, TopologyMember, TopologyMessage, TopologyView, Vote,
 };
 
 use super::{KS, N1, N2};

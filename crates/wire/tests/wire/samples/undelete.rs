@@ -1,10 +1,10 @@
 //! The snapshots before a truncation or a drop.
 
 use quorate_types::{NodeId, Timestamp};
-use quorate_wire::internal::{
-    Deletion, JournalState, KeptSnapshot, KeyCount, Message, UndeleteMessage, UnkeptDeletion,
+use quorate_wire::{
+    Deletion, JournalState, KeptSnapshot, KeyCount, Message, PeerMessage, StorageReply, StorageRequest,
+    UndeleteMessage, UnkeptDeletion,
 };
-use quorate_wire::{PeerMessage, StorageReply, StorageRequest};
 
 pub fn all() -> Vec<Message> {
     let ([mark, newest, at], id, journal) = ([1, 2, 3].map(Timestamp), (NodeId(4), 5), JournalState::Stored);

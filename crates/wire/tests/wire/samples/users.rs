@@ -1,10 +1,9 @@
 //! The settings that nodes compare, and the users that a cluster keeps.
 
-use quorate_wire::internal::{
-    HashBytes, Message, PermissionEdit, Request, RequestBody, Response, ResponseBody, SettingValue, Settings,
-    UserChange, UserEdit, UserRecord,
+use quorate_wire::{
+    Admin, ClusterChange, HashBytes, Message, PeerMessage, PermissionEdit, Request, RequestBody, Response,
+    ResponseBody, SettingValue, Settings, UserChange, UserEdit, UserRecord,
 };
-use quorate_wire::{Admin, ClusterChange, PeerMessage};
 
 pub fn all() -> Vec<Message> {
     let (hash, read, audit) = (HashBytes([7; 32]), vec!["*".to_owned()], "none".to_owned());

@@ -2,8 +2,10 @@
 
 use quorate_types::Refusal;
 use quorate_wire::ResetReason::{ClusterChanged, CursorTooOld, Interrupted, Truncated};
-use quorate_wire::internal::{Message, Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{WatchEvent, WatchFilter, WatchQuery, WatchRequest, WatchStart, Watched};
+use quorate_wire::{
+    Message, Request, RequestBody, Response, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchRequest,
+    WatchStart, Watched,
+};
 
 use super::{KS, record, version};
 

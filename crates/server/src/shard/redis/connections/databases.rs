@@ -5,8 +5,10 @@ use std::hash::{BuildHasher, RandomState};
 use quorate_auth::{Action, Principal};
 use quorate_resp::DriverReply;
 use quorate_types::KeyspaceId;
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{Admin, AdminReply, ClusterChange, KeyspaceEdit, Notifications};
+use quorate_wire::{
+    Admin, AdminReply, ClusterChange, KeyspaceEdit, Notifications, Request, RequestBody, Response,
+    ResponseBody,
+};
 
 use super::{RedisConnections, Requester};
 use crate::connection_id::ConnectionId;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_auth::{Action, Principal, Rights, Subject};
 use quorate_commands::{Access, used_keys};
 use quorate_types::{KeyspaceId, Mono, WriteOutcome};
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::{Response, ResponseBody};
 
 use crate::connection_id::ConnectionId;
 use crate::inbox::caller::Caller;

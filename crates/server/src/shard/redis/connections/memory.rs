@@ -1,6 +1,6 @@
 //! Reports the memory that Redis clients hold, and closes those that the node has chosen because all hold too much.
 
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use tracing::warn;
 
 use super::RedisConnections;

@@ -1,12 +1,9 @@
 //! Takes messages from their publishers, and moves them from the node's queues to the connections of their subscribers, as fast
 //! as these read them.
 
-use quorate_resp::internal::is_notification;
-use quorate_resp::{DriverReply, SubscriptionChange, broadcast_of, publications_of};
-use quorate_types::KeyspaceId;
-use quorate_types::internal::Limit;
-use quorate_wire::Broadcast;
-use quorate_wire::internal::{KeyEvents, Response, ResponseBody};
+use quorate_resp::{DriverReply, SubscriptionChange, broadcast_of, is_notification, publications_of};
+use quorate_types::{KeyspaceId, Limit};
+use quorate_wire::{Broadcast, KeyEvents, Response, ResponseBody};
 use tracing::warn;
 
 use super::{NewBroadcast, RedisConnections, Requester};

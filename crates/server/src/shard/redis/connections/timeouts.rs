@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_resp::Limits;
-use quorate_types::internal::Limit;
+use quorate_types::Limit;
 use tokio::task::AbortHandle;
 use tracing::warn;
 

@@ -6,10 +6,13 @@ use bytes::Bytes;
 use quorate_commands::instruction;
 use quorate_serial::journal_key;
 use quorate_types::Consistency::{self, All, One, Quorum};
-use quorate_types::internal::{Direction, KeyRange};
-use quorate_types::{BucketId, KeyspaceId, PageStart, ReadOutcome, Version, WriteOutcome};
-use quorate_wire::internal::{RangeRequest, RequestBody, ResponseBody};
-use quorate_wire::{ExpiryRequest, KeyspaceSpec, PageOutcome, Program, Reply, ScanContent, ScanScope};
+use quorate_types::{
+    BucketId, Direction, KeyRange, KeyspaceId, PageStart, ReadOutcome, Version, WriteOutcome,
+};
+use quorate_wire::{
+    ExpiryRequest, KeyspaceSpec, PageOutcome, Program, RangeRequest, Reply, RequestBody, ResponseBody,
+    ScanContent, ScanScope,
+};
 
 use crate::cluster::{Cluster, put_body};
 use crate::run::retry::{is_read, is_written, repeat};
