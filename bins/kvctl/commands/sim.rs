@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_sim::plan::{FIRST_CURRENT_SEED, Forced, Plan, PlanInvalid, RUN_MS_MAX, Shape};
+use quorate_sim::plan::{Forced, Plan, PlanInvalid, RUN_MS_MAX, Shape};
 use quorate_sim::run::{Report, run as run_plan, run_observed, silence_panics};
 use quorate_sim::scenarios::{Scenario, all};
 use quorate_sim::shrink::shrink;
@@ -104,9 +104,7 @@ impl Job {
         };
         results.took = begun.elapsed();
         results.is_random = self.plans.is_empty();
-        results.has_floors = results.is_random
-            && self.seeds.start >= FIRST_CURRENT_SEED
-            && (self.shape, self.forced) == (Shape::default(), None);
+        results.has_floors = results.is_random && (self.shape, self.forced) == (Shape::default(), None);
         let name = self.name.as_deref();
         let again = self.again(results.reports.first().map(|report| report.seed));
         let is_printed = self.plans.first().is_some_and(|(_, plan)| plan.is_scenario()) && self.runs() == 1;
@@ -250,7 +248,7 @@ fn collect_reports(
 const RUN_TIME_DEFAULT: Duration = Duration::from_secs(20);
 
 fn draw(seed: u64, shape: Shape, forced: Option<Forced>) -> Plan {
-    forced.map_or_else(|| Plan::draw(seed, shape), |forced| Plan::draw_with(seed, shape, forced))
+    Plan::draw_with(seed, shape, forced.unwrap_or_default())
 }
 
 fn shape_of(shape: SimShape) -> Result<Shape, Refusal> {

@@ -13,7 +13,7 @@ use quorate_types::mutants::{
 };
 use quorate_wal::mutants as log;
 
-use crate::plan::{FIRST_CURRENT_SEED, Forced, Plan, Shape};
+use crate::plan::{Forced, Plan, Shape};
 use crate::run::{Report, run};
 
 /// Every mutant must be found within this many seeds.
@@ -182,7 +182,7 @@ pub enum Search {
 
 /// Searches for `mutant` in the seeds of a range, in plans with [its features](Mutant::features).
 pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
-    for (i, seed) in (0..seeds_max).zip(FIRST_CURRENT_SEED + (range + 1) * RANGE..) {
+    for (i, seed) in (0..seeds_max).zip((range + 1) * RANGE..) {
         let plan = Plan::draw_with(seed, Shape::default(), mutant.features());
         let report = mutant.run(&plan);
         let Some(first) = report.violations.first() else { continue };

@@ -21,10 +21,10 @@ mod expect;
 mod fault;
 mod features;
 mod inspections;
-mod kinds;
 mod lasting;
 mod limits;
 mod load;
+mod older_files;
 mod ordered;
 mod ordinary;
 mod programs;
@@ -32,8 +32,6 @@ mod random_faults;
 mod redis;
 mod references;
 mod relays;
-mod released;
-mod restores;
 mod returns;
 mod reuse;
 mod serial;
@@ -59,7 +57,7 @@ pub use bursts::{Burst, BurstKind};
 pub use cache::CacheClients;
 pub use changes::Change;
 pub use conversions::ConversionClients;
-pub use draw::{FIRST_CURRENT_SEED, Shape};
+pub use draw::Shape;
 pub use expect::{Condition, Expect};
 pub use fault::{Fault, LinkConditions, Restart};
 pub use features::Forced;
@@ -415,6 +413,7 @@ impl Plan {
         let mut plan: Plan =
             toml::from_str(text).map_err(|error| PlanInvalid::Syntax(syntax_error(text, &error)))?;
         plan.infer_kinds();
+        plan.infer_restore();
         plan.check_limits()?;
         plan.check()?;
         plan.check_programs()?;
@@ -535,7 +534,7 @@ mod tests {
     #[all_tests::only("long")]
     #[test]
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
-        for seed in (0..15).chain((100..200).step_by(5)).chain((FIRST_CURRENT_SEED..).take(60)) {
+        for seed in 0..60 {
             let plan = Plan::draw(seed, Shape::default());
             assert_eq!(Plan::parse(&plan.to_toml()).unwrap(), plan, "seed {seed}");
         }

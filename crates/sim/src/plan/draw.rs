@@ -14,16 +14,13 @@ use super::features::{Feature, Features, Forced};
 use super::{
     Action, Change, Fault, LinkConditions, Plan, SerialClients, SerialKind, Step, absences, atomic, backlogs,
     bursts, cache, changes, combinations, conversions, crash_points, datacenters, disks, inspections,
-    lasting, ordered, ordinary, programs, random_faults, redis, relays, released, returns, reuse, serial,
-    sessions, splits, storage, upgrades, watches,
+    lasting, ordered, ordinary, programs, random_faults, redis, relays, returns, reuse, serial, sessions,
+    splits, storage, upgrades, watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, ReadRepairPolicy, Tuning};
 use crate::kernel::Order;
 use crate::random::{Stream, Streams, pick};
-
-/// Seeds below this one keep the plans that earlier releases gave them. The plans of the others may change with any commit.
-pub const FIRST_CURRENT_SEED: u64 = 11_000_000_000;
 
 /// The fixed parameters of a random plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,13 +158,10 @@ stages! {
 impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64, shape: Shape) -> Plan {
-        if seed < FIRST_CURRENT_SEED {
-            return released::draw(seed, shape);
-        }
         Plan::draw_with(seed, shape, Forced::default())
     }
 
-    /// A plan with some `forced` features. Any seed will do.
+    /// A plan with some `forced` features.
     pub fn draw_with(seed: u64, shape: Shape, forced: Forced) -> Plan {
         let (streams, mut plan) = (Streams::new(seed), Plan::without_steps(seed, shape));
         let features = Features::draw(&mut streams.stream("features", &[]), shape, forced);
@@ -184,7 +178,7 @@ impl Plan {
     }
 
     /// Draws the cluster of a seed.
-    pub(super) fn without_steps(seed: u64, shape: Shape) -> Plan {
+    fn without_steps(seed: u64, shape: Shape) -> Plan {
         let cluster = cluster(&mut Streams::new(seed).stream("plan: cluster", &[]), shape);
         Plan { seed, run_ms: shape.run_ms, cluster, ..Plan::default() }
     }

@@ -102,7 +102,7 @@ impl Run<'_> {
     fn check_recovery(&mut self) {
         // These checks need the replica that `check_overwrites` has left down.
         let storage = self.cx.plan.storage;
-        let has_more = self.cx.plan.ends_with_restore()
+        let has_more = self.cx.plan.restore
             || self.cx.plan.returns.is_some()
             || storage.full_disks.or(storage.full_memory).is_some();
         for k in self.cx.nodes() {
@@ -112,7 +112,7 @@ impl Run<'_> {
         }
         if self.cx.plan.serial_space().is_some() {
             self.check_serial_restore();
-        } else if self.cx.plan.ends_with_restore() && self.cx.has_passed() {
+        } else if self.cx.plan.restore && self.cx.has_passed() {
             restore::check(&mut self.cx, &mut self.watchers);
         }
         if let Some(how) = self.cx.plan.returns.filter(|_| self.cx.has_passed()) {

@@ -15,7 +15,7 @@ use super::given_up::{may_be_answered_by_absent, without_promise};
 use super::recorder::{Key, Recorder, retry_version};
 use crate::cluster::responses::ClientResponse;
 use crate::history::{self, Outcome, Value};
-use crate::plan::{ClientRequest, Expect, FIRST_CURRENT_SEED, RequestKind};
+use crate::plan::{ClientRequest, Expect, RequestKind};
 use crate::rules::Rule;
 
 /// Clients other than those of the plan.
@@ -305,8 +305,7 @@ impl Requests {
 
 /// Whether a get is sent without asking for its value. Where values are evicted, those of random plans through every other node are.
 fn omits_value(cx: &Context<'_>, op: &Op) -> bool {
-    let is_drawn = !cx.plan.is_scenario() && cx.plan.seed >= FIRST_CURRENT_SEED;
-    is_drawn
+    !cx.plan.is_scenario()
         && matches!(op.intent, Intent::Get)
         && op.by.is_multiple_of(2)
         && cx.plan.storage.memory_bytes_max.is_some()

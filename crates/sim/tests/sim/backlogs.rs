@@ -1,6 +1,6 @@
 //! The rules for backlogs report what they are meant to.
 
-use quorate_sim::plan::{Plan, Shape};
+use quorate_sim::plan::Plan;
 use quorate_sim::run::run;
 use quorate_wire::PROTOCOL_BACKLOGS;
 
@@ -37,7 +37,7 @@ fn a_push_that_succeeds_is_a_violation_if_its_client_expects_a_refusal() {
 #[all_tests::only("long")]
 #[test]
 fn a_commit_that_is_refused_without_a_rival_fails_no_request() {
-    let report = run(&Plan::draw(3_000_000_562, Shape { run_ms: 9_000, ..Shape::default() }));
+    let report = run(&Plan::parse(include_str!("plans/commit-refused-without-a-rival.toml")).unwrap());
     assert!(report.passed(), "{}", report.text);
 }
 

@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use quorate_sim::plan::{FIRST_CURRENT_SEED, Fault, Forced, Plan, Shape};
+use quorate_sim::plan::{Fault, Forced, Plan, Shape};
 use quorate_sim::run::{Report, run};
 use quorate_sim::sweep::Sweep;
 
@@ -48,7 +48,7 @@ const SEEDS_FOR_A_RULE: u64 = 30;
 /// Runs a random plan, and prints how to repeat it if it fails.
 fn run_seed(seed: u64, forced: Option<Forced>) -> Report {
     let shape = Shape { run_ms: number("CHAOS_MS").unwrap_or(9_000), ..Shape::default() };
-    let report = run(&forced.map_or_else(|| Plan::draw(seed, shape), |it| Plan::draw_with(seed, shape, it)));
+    let report = run(&Plan::draw_with(seed, shape, forced.unwrap_or_default()));
     if !report.passed() {
         let with = forced.map_or(String::new(), |forced| format!(" CHAOS_WITH={forced}"));
         let again = format!("CHAOS_SEED={seed} CHAOS_MS={}{with}", shape.run_ms);
@@ -76,7 +76,7 @@ fn sweep_from(next: &AtomicU64, end: u64) -> Sweep {
 #[test]
 fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_holds() {
     let one = number("CHAOS_SEED");
-    let from = one.or(number("CHAOS_FROM")).unwrap_or(FIRST_CURRENT_SEED);
+    let from = one.or(number("CHAOS_FROM")).unwrap_or(1);
     let count = if one.is_some() { 1 } else { number("CHAOS_SEEDS").unwrap_or(SEEDS) };
     let (next, mut sweep) = (AtomicU64::new(from), Sweep::default());
     thread::scope(|scope| {
@@ -92,9 +92,7 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     assert!(sweep.bad.is_empty(), "{} of {count} seeds: {:?}", sweep.bad.len(), sweep.bad);
     assert!(sweep.undecided.is_empty(), "undecided: {:?}", sweep.undecided);
     // The floors were recorded for plans of the usual length without forced features.
-    if from >= FIRST_CURRENT_SEED
-        && ["CHAOS_MS", "CHAOS_WITH"].iter().all(|name| std::env::var(name).is_err())
-    {
+    if ["CHAOS_MS", "CHAOS_WITH"].iter().all(|name| std::env::var(name).is_err()) {
         assert_eq!(sweep.missed_floors(), [] as [String; 0]);
         if count >= SEEDS_FOR_ALL_EVENTS {
             assert_everything_happens(&sweep);

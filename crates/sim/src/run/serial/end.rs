@@ -98,7 +98,7 @@ impl Run<'_> {
 
     /// Restores a backup of all members, if the plan says so and nothing has failed yet.
     pub(in crate::run) fn check_serial_restore(&mut self) {
-        if !self.cx.plan.ends_with_restore() || !self.cx.has_passed() {
+        if !self.cx.plan.restore || !self.cx.has_passed() {
             return;
         }
         if let Err(what) = restore::back_up_and_restore(&mut self.cx) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_commands::instruction;
 use quorate_serial::journal_key;
 use quorate_sim::cluster::Cluster;
-use quorate_sim::plan::{Plan, Shape};
+use quorate_sim::plan::Plan;
 use quorate_sim::run::run;
 use quorate_sim::scenarios::Scenario;
 use quorate_wire::{PROTOCOL_CACHES, PROTOCOL_MAX, Program, Reply, RequestBody, ResponseBody};
@@ -133,7 +133,7 @@ fn no_commit_is_prepared_while_a_replica_of_an_older_release_runs() {
 #[all_tests::only("long")]
 #[test]
 fn an_accept_and_its_promise_count_as_one_request_of_a_peer() {
-    let report = run(&Plan::draw(3_000_000_003, Shape { run_ms: 9_000, ..Shape::default() }));
+    let report = run(&Plan::parse(include_str!("../plans/three-requests-of-peers.toml")).unwrap());
     assert!(report.passed() && report.tally["change_rounds_prepared"] > 0, "{}", report.text);
 }
 

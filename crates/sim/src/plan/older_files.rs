@@ -1,9 +1,16 @@
-//! The kinds of keyspaces in plans of release 0.4.0, which took them from the beginning of a name.
+//! Reads older plan files, which took the kinds of keyspaces from their names and asked for a restore by a text.
 
 use super::{Action, Plan};
 use crate::cluster::KeyspaceKind;
 
 impl Plan {
+    /// Sets [`Plan::restore`] if a step says so, as those of the random plans of release 0.5.0 do.
+    pub(super) fn infer_restore(&mut self) {
+        const RESTORE: &str = "at the end, all nodes are backed up and restored";
+        self.restore |=
+            self.steps.iter().any(|step| matches!(&step.act, Action::Say(text) if text == RESTORE));
+    }
+
     /// Lets a name that begins with `cache` or `serial` decide the kind, if the plan has such clients and sets no kinds. Release
     /// 0.3.0 had no such clients, so the keyspaces of its plans stay ordinary.
     pub(super) fn infer_kinds(&mut self) {
