@@ -79,10 +79,8 @@ impl Failure {
             return Failure::start(error);
         };
         // The host may be that of `listen_host`.
-        let same_port = config
-            .addresses_of(node)
-            .into_iter()
-            .filter(|(_, own)| own.rsplit(':').next() == addr.rsplit(':').next());
+        let same_port =
+            node.addresses().into_iter().filter(|(_, own)| own.rsplit(':').next() == addr.rsplit(':').next());
         let (key, own) = same_port.max_by_key(|(_, own)| own == addr).unwrap_or(("addr", addr));
         let is_of_host = matches!(error, StartError::Listen { .. }) && own != addr;
         let path =

@@ -59,7 +59,7 @@ pub use section::{KeyInfo, Section};
 pub use security::path_for_node;
 pub use setting::{ByteSize, Setting, Written, duration_from_text, duration_to_text};
 pub use table::{
-    AdminConfig, AuditConfig, AuthConfig, CheckpointConfig, ClockConfig, ClusterConfig, ConflictRule,
+    AdminConfig, AuditConfig, AuthConfig, CheckpointConfig, ClockConfig, ClusterConfig, Compression,
     HintsConfig, HttpConfig, KeyspaceConfig, LimitsConfig, LivenessConfig, LogConfig, LogFormat, NodeConfig,
     ReadsConfig, RepairConfig, RespConfig, SecurityConfig, ServerConfig, SplitPolicy, SyncPolicy, TlsConfig,
     TlsMode, WalConfig,
@@ -113,7 +113,6 @@ pub struct Config {
     pub repair: RepairConfig,
     /// Which log lines are written, and in which format.
     pub log: LogConfig,
-    pub(crate) private: PrivateKeys,
     /// Whether flags describe a node that is not in the file.
     has_unlisted_node: bool,
     pub(crate) may_bootstrap: bool,
@@ -175,7 +174,7 @@ impl Config {
             problems.extend(overlay.apply(&mut config));
         }
         config.resolve_paths(base_dir, overlay);
-        config.derive_keyspace_fields();
+        config.derive_copies();
         // Values with errors would be reported twice.
         if problems.is_empty() {
             problems = check::problems(&config);
@@ -214,38 +213,12 @@ impl Config {
         }
     }
 
-    /// `admin.faults`: whether operators may inject faults at `admin_addr`.
-    pub fn allows_faults(&self) -> bool {
-        self.private.admin.faults
-    }
-
-    /// `server.stop_delay`: how long a node still serves after a shutdown was requested.
-    pub fn stop_delay(&self) -> Duration {
-        self.private.server.stop_delay
-    }
-
-    /// `limits.memory_bytes_max`; 0: by the machine.
-    pub fn memory_bytes_max(&self) -> u64 {
-        self.private.limits.memory_bytes_max.0
-    }
-
-    /// `checkpoint.scrub_interval`: within which every run is read again.
-    pub fn scrub_interval(&self) -> Duration {
-        self.private.checkpoint.scrub_interval
-    }
-
     /// The time between two checkpoints under a light load, if they may be deferred.
     pub(crate) fn light_checkpoint_interval(&self) -> Option<Duration> {
         // If the log is never synced, a later checkpoint would let a power loss take more writes.
         let may_defer = !self.is_set("checkpoint.checkpoint_interval") && self.wal.sync != SyncPolicy::Os;
         // The first cursor of a watch is as old as the last checkpoint, and becomes invalid with the purge of a later deletion.
         may_defer.then(|| LIGHT_CHECKPOINT_INTERVAL.min(self.purge_delay() / 4))
-    }
-
-    /// Whether the values of a keyspace are compressed on disk.
-    pub fn is_compressed(&self, keyspace: &str) -> bool {
-        let mut all = self.keyspaces.iter().zip(&self.private.keyspaces);
-        !all.any(|(one, private)| one.name == keyspace && private.compression == table::Compression::None)
     }
 
     /// Where a listener binds that others reach at `addr`.
@@ -287,13 +260,13 @@ impl Config {
                 node.data_dir = base_dir.join(&node.data_dir).components().collect();
             }
         }
-        let Config { resp, tls, auth, audit, private, .. } = self;
+        let Config { resp, tls, auth, audit, .. } = self;
         let files = [
             &mut resp.password_file,
             &mut tls.ca,
             &mut tls.cert,
             &mut tls.key,
-            &mut private.tls.client_ca,
+            &mut tls.client_ca,
             &mut auth.users_file,
             &mut audit.file,
         ];
@@ -305,8 +278,9 @@ impl Config {
     /// Every table with its path (`limits`, `node.n1`), in the order of the sample file.
     fn tables(&self) -> Vec<(String, &dyn AnySection)> {
         let mut tables: Vec<_> = self.singles().map(|table| (table.name().to_owned(), table)).collect();
-        let nodes = list_tables(&self.nodes, &self.private.nodes, |node| &node.id);
-        let keyspaces = list_tables(&self.keyspaces, &self.private.keyspaces, |keyspace| &keyspace.name);
+        let nodes = self.nodes.iter().map(|node| (format!("node.{}", node.id), node as _));
+        let keyspaces =
+            self.keyspaces.iter().map(|keyspace| (format!("keyspace.{}", keyspace.name), keyspace as _));
         let at = tables.iter().take_while(|(name, _)| name == ClusterConfig::NAME).count();
         tables.splice(at..at, nodes.chain(keyspaces));
         tables
@@ -316,30 +290,19 @@ impl Config {
     fn push(&mut self, name: &str) -> usize {
         if name == NodeConfig::NAME {
             self.nodes.push(NodeConfig::default());
-            self.private.nodes.push(table::node::Private::default());
             self.nodes.len() - 1
         } else {
             self.keyspaces.push(KeyspaceConfig::default());
-            self.private.keyspaces.push(table::keyspace::Private::default());
             self.keyspaces.len() - 1
         }
     }
 
-    fn listed(&mut self, name: &str, index: usize, key: &str) -> Option<&mut dyn AnySection> {
-        if name == NodeConfig::NAME {
-            part_with(
-                key,
-                [self.nodes.get_mut(index)? as &mut dyn AnySection, self.private.nodes.get_mut(index)?],
-            )
+    fn listed(&mut self, name: &str, index: usize) -> Option<&mut dyn AnySection> {
+        Some(if name == NodeConfig::NAME {
+            self.nodes.get_mut(index)?
         } else {
-            part_with(
-                key,
-                [
-                    self.keyspaces.get_mut(index)? as &mut dyn AnySection,
-                    self.private.keyspaces.get_mut(index)?,
-                ],
-            )
-        }
+            self.keyspaces.get_mut(index)?
+        })
     }
 
     fn problem_at(&self, path: &str, wrong: ProblemKind) -> Problem {
@@ -351,68 +314,37 @@ impl Config {
 
 /// Lists the sections that a file has once, in the order in which they are shown.
 macro_rules! singles {
-    ($($section:ident),*) => {
-        /// The keys that `table.rs` marks as private, by section.
-        #[derive(Clone, Debug, Default, PartialEq)]
-        pub(crate) struct PrivateKeys {
-            $(pub(crate) $section: table::$section::Private,)*
-            /// One for each of [`Config::nodes`].
-            nodes: Vec<table::node::Private>,
-            /// One for each of [`Config::keyspaces`].
-            keyspaces: Vec<table::keyspace::Private>,
-        }
-
+    ($($section:ident: $Section:ty),*) => {
         /// The settings that follow a reload.
         fn reloadable() -> impl Iterator<Item = &'static section::Reloadable> {
-            [$(table::$section::RELOADABLE),*].into_iter().flatten().flatten()
+            [$(<$Section>::RELOADABLE),*].into_iter().flatten().flatten()
         }
 
         impl Config {
             fn empty(file: Option<&Path>) -> Config {
                 let (file, origins) = (file.map(Path::to_owned), BTreeMap::new());
-                let (nodes, keyspaces, private, has_unlisted_node, may_bootstrap, kept_zone) = Default::default();
+                let (nodes, keyspaces, has_unlisted_node, may_bootstrap, kept_zone) = Default::default();
                 Config {
                     $($section: Default::default(),)*
-                    nodes, keyspaces, private, has_unlisted_node, may_bootstrap, kept_zone, file, origins,
+                    nodes, keyspaces, has_unlisted_node, may_bootstrap, kept_zone, file, origins,
                 }
             }
 
             fn singles(&self) -> impl Iterator<Item = &dyn AnySection> {
-                [$(&self.$section as &dyn AnySection, &self.private.$section),*].into_iter()
+                [$(&self.$section as &dyn AnySection),*].into_iter()
             }
 
-            fn single(&mut self, name: &str, key: &str) -> Option<&mut dyn AnySection> {
-                let all = [$(&mut self.$section as &mut dyn AnySection, &mut self.private.$section),*].into_iter();
-                part_with(key, all.filter(|part| part.name() == name))
+            fn single(&mut self, name: &str) -> Option<&mut dyn AnySection> {
+                [$(&mut self.$section as &mut dyn AnySection),*].into_iter().find(|section| section.name() == name)
             }
         }
     };
 }
 singles!(
-    cluster, server, limits, resp, http, admin, tls, auth, audit, security, reads, liveness, clock, wal,
-    checkpoint, hints, repair, log
+    cluster: ClusterConfig, server: ServerConfig, limits: LimitsConfig, resp: RespConfig, http: HttpConfig, admin: AdminConfig,
+    tls: TlsConfig, auth: AuthConfig, audit: AuditConfig, security: SecurityConfig, reads: ReadsConfig, liveness: LivenessConfig,
+    clock: ClockConfig, wal: WalConfig, checkpoint: CheckpointConfig, hints: HintsConfig, repair: RepairConfig, log: LogConfig
 );
-
-/// Both structs of each entry of a list, with its path.
-fn list_tables<'a, S: Section>(
-    entries: &'a [S],
-    private: &'a [impl Section],
-    name_of: fn(&S) -> &String,
-) -> impl Iterator<Item = (String, &'a dyn AnySection)> {
-    entries.iter().enumerate().flat_map(move |(index, entry)| {
-        let parts = [Some(entry as &dyn AnySection), private.get(index).map(|private| private as _)];
-        parts.into_iter().flatten().map(move |part| (format!("{}.{}", S::NAME, name_of(entry)), part))
-    })
-}
-
-/// The struct of a section that has `key`, or else the most similar key.
-fn part_with<'a>(
-    key: &str,
-    parts: impl IntoIterator<Item = &'a mut dyn AnySection>,
-) -> Option<&'a mut dyn AnySection> {
-    let distance = |info: &KeyInfo| strsim::damerau_levenshtein(info.name, key);
-    parts.into_iter().min_by_key(|part| part.keys().iter().map(distance).min().unwrap_or(usize::MAX))
-}
 
 fn shards_on(cores: usize) -> usize {
     cores.div_ceil(2).min(SHARDS_MAX)

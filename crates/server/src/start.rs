@@ -182,7 +182,7 @@ impl Replica {
         io: &Arc<dyn Io>,
     ) -> Result<Replica, StartError> {
         let failure = match Replica::start_once(config, node, options, io, None) {
-            Err(failure) if config.private.repair.refill => failure,
+            Err(failure) if config.repair.refill => failure,
             result => return result,
         };
         let setup = NodeSetup::new(config, node, options)?;
@@ -277,7 +277,7 @@ impl Replica {
         if let Some(bound) = admin {
             let (info, limits) =
                 (settings::http_info(config, &state.identity, &bound), settings::admin_limits(config));
-            let faults = config.allows_faults().then(|| Arc::new(NodeFaults::new(Arc::clone(state))) as _);
+            let faults = config.admin.faults.then(|| Arc::new(NodeFaults::new(Arc::clone(state))) as _);
             let frontend = Frontend::for_admin(node(faults.is_none()), Arc::new(commands), info, limits)
                 .with_faults(faults)
                 .with_security(security);
@@ -402,7 +402,7 @@ impl Starter<'_> {
         let owner = settings::identity(config, setup.node, &setup.name);
         let saved = opened.topology.clone().expect("the options have a default");
         let dir = DataDir::new(Arc::clone(self.io), &setup.data_dir, owner, saved);
-        agreement.protocol_max = config.private.cluster.protocol_max;
+        agreement.protocol_max = config.cluster.protocol_max;
         agreement.floor =
             dir.floor.derive(agreement.topology(), &opened.stores, &dir.protocols, agreement.protocol_max);
         dir.floor.note_upgrade(agreement.topology());

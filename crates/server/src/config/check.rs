@@ -78,7 +78,7 @@ fn addresses(config: &Config, found: &mut Vec<Located>) {
             let wrong = ProblemKind::Missing { section, key: "addr", example };
             found.push((path("").trim_end_matches('.').to_owned(), wrong));
         }
-        for (key, addr) in config.addresses_of(node) {
+        for (key, addr) in node.addresses() {
             match Address::of(addr).map(|addr| addr.host) {
                 None if key == "addr" => {
                     found.push((path(key), ProblemKind::NotAnAddress { found: addr.into() }));
@@ -153,8 +153,7 @@ fn listener<'a>(
 fn listeners(config: &Config, found: &mut Vec<Located>) {
     let mut by_port: BTreeMap<u16, Vec<Listener<'_>>> = BTreeMap::new();
     for node in &config.nodes {
-        for later in
-            config.addresses_of(node).into_iter().filter_map(|(key, addr)| listener(config, node, key, addr))
+        for later in node.addresses().into_iter().filter_map(|(key, addr)| listener(config, node, key, addr))
         {
             let before = by_port.entry(later.advertised.port).or_default();
             if let Some(first) = before.iter().find(|first| first.clashes(&later)) {
@@ -257,16 +256,14 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, 
         found.push((path(key), ProblemKind::ConflictingSetting { key, why }));
     }
     // Options up to protocol 8 don't wait for the finish of an upgrade.
-    if spec.options.protocol_min() > config.private.cluster.protocol_max.max(PROTOCOL_SET_ASIDE) {
+    if spec.options.protocol_min() > config.cluster.protocol_max.max(PROTOCOL_SET_ASIDE) {
         let (key, why) = ("protocol_max", "a keyspace has a quota, which older releases can't read");
         found.push((format!("cluster.{key}"), ProblemKind::ConflictingSetting { key, why }));
     }
     // A keyspace without copies in its home is reported above.
     let n = spec.counted_copies().max(1);
-    for (key, level) in [("read", keyspace.read), ("write", keyspace.write)] {
-        if let (Level::Linearizable, conflict @ ConflictPolicy::Siblings) =
-            (level, config.conflict(&keyspace.name))
-        {
+    for (key, level) in [("read", keyspace.read.level()), ("write", keyspace.write.level())] {
+        if let (Level::Linearizable, conflict @ ConflictPolicy::Siblings) = (level, keyspace.conflict) {
             let (other_value, rule) = (conflict.to_toml(), "concurrent values have no order");
             found.push((
                 path(key),
@@ -324,7 +321,7 @@ fn contradictions(config: &Config, found: &mut Vec<Located>) {
     rule!(fits, resp.output_bytes_max, "value_bytes_max" => value_bytes_max.to_toml(), "the largest value must fit a reply");
     let fits = http.body_bytes_max <= http.bodies_bytes_max;
     rule!(fits, http.bodies_bytes_max, http.body_bytes_max, "the largest body must fit");
-    let auth = &config.private.auth;
+    let auth = &config.auth;
     rule!(!auth.shared || config.has_users(), auth.shared, "users_file" => config.auth.users_file.to_toml(), "the first users come from that file");
     let is_first = clock.clock_skew_warn <= clock.clock_skew_max;
     rule!(is_first, clock.clock_skew_warn, clock.clock_skew_max, "the warning must come first");

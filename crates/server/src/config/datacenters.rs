@@ -31,8 +31,7 @@ impl Setting for Copies {
 impl Config {
     /// `datacenter` of the node with this id.
     pub fn datacenter(&self, node: &str) -> &str {
-        let mut all = self.nodes.iter().zip(&self.private.nodes);
-        all.find(|(known, _)| known.id == node).map_or(DEFAULT_DATACENTER, |(_, private)| &private.datacenter)
+        self.node(node).map_or(DEFAULT_DATACENTER, |node| &node.datacenter)
     }
 
     /// The same, if the file, a variable or a flag sets it.

@@ -116,9 +116,9 @@ fn find<'a>(config: &'a mut Config, path: &str) -> Option<(String, &'a mut dyn A
     if let Some(label) = LISTS.iter().find_map(|list| table.strip_prefix(list)?.strip_prefix('.')) {
         let list = &table[..table.len() - label.len() - 1];
         let (index, name) = labelled(config, list, label)?;
-        return Some((format!("{list}.{name}.{key}"), config.listed(list, index, key)?, key.to_owned()));
+        return Some((format!("{list}.{name}.{key}"), config.listed(list, index)?, key.to_owned()));
     }
-    Some((path.to_owned(), config.single(table, key)?, key.to_owned()))
+    Some((path.to_owned(), config.single(table)?, key.to_owned()))
 }
 
 /// The index and name of the node or keyspace of `label`, which may be in any letter case, with `_` for other signs.

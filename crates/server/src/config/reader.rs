@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
             let expected = format!("as a section, [{section}]");
             return self.problem(&at, ProblemKind::NotASection { name: section.to_owned(), expected });
         };
-        self.read_table(table, section, &mut |config, key| config.single(section, key), config);
+        self.read_table(table, section, &mut |config| config.single(section), config);
     }
 
     fn read_list(&mut self, name: &Spanned<DeString<'_>>, value: &DeValue<'_>, config: &mut Config) {
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
             let index = config.push(section);
             let path = format!("{section}.{label}");
             config.origins.insert(path.clone(), self.origin(&span));
-            self.read_table(table, &path, &mut |config, key| config.listed(section, index, key), config);
+            self.read_table(table, &path, &mut |config| config.listed(section, index), config);
         }
     }
 
@@ -92,7 +92,7 @@ impl<'a> Reader<'a> {
         &mut self,
         table: &DeTable<'_>,
         path: &str,
-        target: &mut impl for<'c> FnMut(&'c mut Config, &str) -> Option<&'c mut dyn AnySection>,
+        target: &mut impl FnMut(&mut Config) -> Option<&mut dyn AnySection>,
         config: &mut Config,
     ) {
         for (key, value) in table {
@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
                 .or_else(|| pairs(value.get_ref()).filter(|_| name == "copies"))
                 .unwrap_or_else(|| scalar(value.get_ref()));
             let found = Found::File(kind, &text);
-            let Some(section) = target(config, name) else { return };
+            let Some(section) = target(config) else { return };
             match set(section, name, &found) {
                 Ok(()) => {
                     config.origins.insert(format!("{path}.{name}"), self.origin(&value.span()));

@@ -37,11 +37,7 @@ pub fn reference() -> Vec<(&'static str, &'static [&'static str], Vec<KeyInfo>)>
     for list in LISTS {
         config.push(list);
     }
-    let tables: Vec<_> = config.tables().into_iter().map(|(_, table)| table).collect();
-    let sections = tables.chunk_by(|a, b| a.name() == b.name());
-    sections
-        .map(|parts| (parts[0].name(), parts[0].doc(), parts.iter().flat_map(|part| part.keys()).collect()))
-        .collect()
+    config.tables().into_iter().map(|(_, table)| (table.name(), table.doc(), table.keys())).collect()
 }
 
 /// The sample `cluster.toml`: four nodes, n = 3, and every key with its documentation.

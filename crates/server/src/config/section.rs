@@ -118,69 +118,38 @@ pub(super) fn within<T: Setting + PartialOrd>(value: T, min: &T, max: &T) -> Res
 pub(super) type Reloadable = (&'static str, fn(&mut Config, &Config));
 
 /// Declares a section; `table.rs` explains the rows.
-///
-/// The named struct gets the released keys. A module with the name of the section gets the struct `Private` with the other
-/// keys, and the list `RELOADABLE`.
 macro_rules! section {
-    (
-        $(#[doc = $head:literal])*
-        pub struct $Name:ident = $section:ident {
-            $($(#[doc = $doc:literal])+ $key:ident: $ty:ty = $default:expr $(, $min:expr => $max:expr)?; $([$($mark:ident),+])?)*
-        }
-        $(without_key $fields:tt)?
-    ) => {
-        section! {
-            @sort ($section [$($head)*] $Name $($fields)?) [] [] [$(section!(@copy $section.$key $($($mark)+)?)),*]
-            $([$($($mark)+)?] { $(#[doc = $doc])+ $key: $ty = $default $(, $min => $max)?; })*
-        }
-    };
-
     // The entry of a row in `RELOADABLE`.
-    (@copy $section:ident.$key:ident $(private)?) => { None };
-    (@copy $section:ident.$key:ident reloadable) => { section!(@copy $section.$key in $section) };
-    (@copy $section:ident.$key:ident private reloadable) => { section!(@copy $section.$key in private.$section) };
-    (@copy $section:ident.$key:ident in $($field:ident).+) => {
+    (@copy $section:ident.$key:ident) => { None };
+    (@copy $section:ident.$key:ident reloadable) => {
         Some((
             concat!(stringify!($section), ".", stringify!($key)),
-            |to, from| to.$($field).+.$key.clone_from(&from.$($field).+.$key),
+            |to, from| to.$section.$key.clone_from(&from.$section.$key),
         ))
     };
 
-    // Moves one row after the other to the released or the private ones.
-    (@sort $head:tt [$($released:tt)*] $private:tt $copies:tt [$(reloadable)?] { $($row:tt)* } $($rest:tt)*) => {
-        section! { @sort $head [$($released)* $($row)*] $private $copies $($rest)* }
-    };
-    (@sort $head:tt $released:tt [$($private:tt)*] $copies:tt [private $(reloadable)?] { $($row:tt)* } $($rest:tt)*) => {
-        section! { @sort $head $released [$($private)* $($row)*] $copies $($rest)* }
-    };
-    (@sort ($section:ident $head:tt $Name:ident $($fields:tt)?) $released:tt $private:tt $copies:tt) => {
-        section! { @struct $section $head $Name $released $($fields)? }
-
-        #[allow(unused, reason = "not every section has private or reloadable keys")]
-        pub(crate) mod $section {
-            use super::*;
-
-            section! { @struct $section [] Private $private }
-
-            pub(crate) const RELOADABLE: &[Option<$crate::config::section::Reloadable>] = &$copies;
-        }
-    };
-
     (
-        @struct $section:ident [$($head:literal)*] $Name:ident
-        [$($(#[doc = $doc:literal])+ $key:ident: $ty:ty = $default:expr $(, $min:expr => $max:expr)?;)*]
-        $({ $($(#[doc = $old_doc:literal])* $old:ident: $Old:ty = $fixed:expr;)* })?
+        $(#[doc = $head:literal])*
+        pub struct $Name:ident = $section:ident {
+            $($(#[doc = $doc:literal])+ $key:ident: $ty:ty = $default:expr $(, $min:expr => $max:expr)?; $([$mark:ident])?)*
+        }
     ) => {
         $(#[doc = $head])*
         #[derive(Clone, Debug, PartialEq)]
+        #[non_exhaustive]
         pub struct $Name {
             $($(#[doc = $doc])* pub $key: $ty,)*
-            $($($(#[doc = $old_doc])* pub $old: $Old,)*)?
+        }
+
+        impl $Name {
+            #[allow(dead_code, reason = "the entries of a list follow no reload")]
+            pub(super) const RELOADABLE: &[Option<$crate::config::section::Reloadable>] =
+                &[$(section!(@copy $section.$key $($mark)?)),*];
         }
 
         impl Default for $Name {
             fn default() -> Self {
-                Self { $($key: $default,)* $($($old: $fixed,)*)? }
+                Self { $($key: $default,)* }
             }
         }
 

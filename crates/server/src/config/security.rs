@@ -29,12 +29,12 @@ impl Config {
     /// Whether the cluster keeps the users (`auth.shared`).
     #[doc(hidden)]
     pub fn shares_users(&self) -> bool {
-        self.private.auth.shared
+        self.auth.shared
     }
 
     /// The file with the CAs that sign for clients, if they have their own.
     pub fn client_ca(&self) -> Option<&Path> {
-        Some(self.private.tls.client_ca.as_path()).filter(|file| !file.as_os_str().is_empty())
+        Some(self.tls.client_ca.as_path()).filter(|file| !file.as_os_str().is_empty())
     }
 
     /// The name of the cluster. `None`: the configuration leaves it open, and a node learns it when it joins.
@@ -45,7 +45,7 @@ impl Config {
     /// The hosts by which others reach node `id`: those of its addresses, and `http.hosts`. None if there is no such node.
     pub fn hosts_of(&self, id: &str) -> Vec<String> {
         let Some(node) = self.node(id) else { return Vec::new() };
-        let hosts = self.addresses_of(node).into_iter().filter_map(|(_, addr)| Some(Address::of(addr)?.host));
+        let hosts = node.addresses().into_iter().filter_map(|(_, addr)| Some(Address::of(addr)?.host));
         let hosts = hosts.filter(|host| !host.is_unspecified()).map(|host| host.to_string());
         // A node that listens on all addresses has at least this one.
         hosts.chain(self.http.hosts.0.iter().cloned()).chain(["localhost".to_owned()]).collect()
@@ -60,7 +60,7 @@ impl Config {
                 let addr = if key == "admin_addr" { addr.to_owned() } else { self.listen_addr(addr) };
                 (!is_loopback(&addr)).then(|| Exposed { node: node.id.clone(), key, addr })
             };
-            self.addresses_of(node).into_iter().find_map(exposed)
+            node.addresses().into_iter().find_map(exposed)
         };
         if self.exposure_problem("addr").is_none() {
             return Ok(());

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use quorate_types::is_name;
 
+use super::Config;
 use super::check::Located;
 use super::error::ProblemKind;
 use super::setting::{Setting, Written};
-use super::{Config, NodeConfig};
 
 /// The names by which Sentinel clients ask for the primary, written with commas between them or as an array. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,21 +36,13 @@ impl Setting for SentinelNames {
 impl Config {
     /// `sentinel_addr` of the node with this id, if it has one.
     pub fn sentinel_addr(&self, node: &str) -> Option<&str> {
-        let (_, private) = self.nodes.iter().zip(&self.private.nodes).find(|(known, _)| known.id == node)?;
-        Some(&*private.sentinel_addr).filter(|addr| !addr.is_empty())
+        Some(&*self.node(node)?.sentinel_addr).filter(|addr| !addr.is_empty())
     }
 
     /// The shortest pause of a node after which its peers may name another. They count its silence from the last answer to their
     /// pings, which may have come before the pause began.
     pub(crate) fn noticed_pause(&self) -> Duration {
         self.liveness.silent_after.saturating_sub(self.liveness.ping_every)
-    }
-
-    /// The addresses at which `node` listens, each with its key.
-    #[doc(hidden)]
-    pub fn addresses_of<'a>(&'a self, node: &'a NodeConfig) -> Vec<(&'static str, &'a str)> {
-        let sentinel = self.sentinel_addr(&node.id).map(|addr| ("sentinel_addr", addr));
-        node.addresses().into_iter().chain(sentinel).collect()
     }
 }
 
@@ -88,7 +80,7 @@ mod tests {
         let node = "addr = \"h:1\"\nresp_addr = \"h:2\"\nsentinel_addr = \"h:3\"";
         let config = parsed(node, "sentinel_names = [\"a\", \"b\"]").unwrap();
         assert_eq!(config.sentinel_addr("n1"), Some("h:3"));
-        assert_eq!(config.private.resp.sentinel_names.0, ["a", "b"]);
+        assert_eq!(config.resp.sentinel_names.0, ["a", "b"]);
         for (node, resp, error) in [
             (node, "cluster = true", "`sentinel_addr` = \"h:3\" conflicts with `cluster` = true"),
             (&node.replace("h:2", ""), "", "conflicts with `resp_addr`"),

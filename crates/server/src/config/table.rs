@@ -2,18 +2,14 @@
 //!
 //! `docs/configs/all-settings.toml` and `kvctl config show` are rendered from this table.
 //!
-//! A row is `key: type = default, least => greatest; [marks]`. The range and the marks are optional.
-//! - `private`: the key is a field of `Config::private`, and is shown after the released ones. Every new key needs this mark,
-//!   because a new field in a released struct would break the programs that construct it.
-//! - `reloadable`: the key follows a reload. It must be read from `settings.current()`, or be passed on by `start/reload.rs`.
+//! A row is `key: type = default, least => greatest; [reloadable]`. The range and the mark are optional. A key with that mark
+//! follows a reload. It must be read from `settings.current()`, or be passed on by `start/reload.rs`.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_MAX};
-use quorate_types::{
-    ConflictPolicy, Consistency, DEFAULT_DATACENTER, KeyspaceId, Level, NodeId, ReadRepairPolicy,
-};
+use quorate_types::{ConflictPolicy, Consistency, DEFAULT_DATACENTER, KeyspaceId, NodeId, ReadRepairPolicy};
 use quorate_wire::{Copies, NO_HOME, PROTOCOL_MAX, PROTOCOL_TRACED};
 
 use super::databases::Databases;
@@ -66,15 +62,6 @@ word_setting! {
         Os = "os",
     }
     "\"always\", \"interval\" or \"os\""
-}
-
-word_setting! {
-    /// The conflict resolution of release 0.1.0.
-    pub enum ConflictRule {
-        /// The last writer wins, by version.
-        Lww = "lww",
-    }
-    "\"lww\""
 }
 
 word_setting! {
@@ -134,13 +121,13 @@ section! {
         /// Addresses of some members, in place of a list of all nodes. A node without data joins through the first one that
         /// answers; the first node of a new cluster needs `replica --bootstrap`. A node with data asks them only while it can't
         /// reach a majority.
-        seeds: Seeds = Seeds::default(); [private]
+        seeds: Seeds = Seeds::default();
         /// How long a node tries to join before it exits.
-        join_timeout: Duration = secs(60), millis(0) => secs(86_400); [private]
+        join_timeout: Duration = secs(60), millis(0) => secs(86_400);
         /// Newest protocol version that this node offers its peers until the cluster is founded. Set it to 2, the version of
         /// release 0.1.0, to postpone the founding of an upgraded cluster. Its members can't change until then. With 8, a new
         /// cluster admits nodes of 0.5.0, and with 10 those of 0.6.0 and 0.7.0, until `kvctl upgrade finish`.
-        protocol_max: u16 = PROTOCOL_MAX, PROTOCOL_TRACED => PROTOCOL_MAX; [private]
+        protocol_max: u16 = PROTOCOL_MAX, PROTOCOL_TRACED => PROTOCOL_MAX;
     }
 }
 
@@ -166,10 +153,10 @@ section! {
         /// $STATE_DIRECTORY/ID under systemd, /var/lib/quorate/ID if this file is in /etc/quorate, and otherwise data/ID.
         data_dir: PathBuf = PathBuf::new();
         /// Its data centre. Each data centre has its own ring and its own zones. A member can't move to another one.
-        datacenter: String = DEFAULT_DATACENTER.to_owned(); [private]
+        datacenter: String = DEFAULT_DATACENTER.to_owned();
         /// Address for clients that are set up for Redis Sentinel, host:port, usually with port 26379; empty: none. They are sent
         /// to the first `resp_addr` of a ready node.
-        sentinel_addr: String = String::new(); [private]
+        sentinel_addr: String = String::new();
     }
 }
 
@@ -188,55 +175,47 @@ section! {
         /// Whether truncating it (FLUSHALL, FLUSHDB, kvctl truncate, HTTP) needs force.
         protect: bool = false;
         /// Default consistency level of reads. Scans at LINEARIZABLE are read at QUORUM.
-        read: Consistency = Consistency::Quorum; [private]
+        read: Consistency = Consistency::Quorum;
         /// Default consistency level of writes.
-        write: Consistency = Consistency::Quorum; [private]
+        write: Consistency = Consistency::Quorum;
         /// Number of copies in each data centre, in place of `n`; at most 15 together. Only `kvctl` removes all copies from a
         /// data centre.
-        copies: Copies = Copies::default(); [private]
+        copies: Copies = Copies::default();
         /// The data centre whose copies count for compare-and-set and for levels such as QUORUM. With "none", all copies count.
-        home: String = NO_HOME.to_owned(); [private]
+        home: String = NO_HOME.to_owned();
         /// Whether other nodes stand in for replicas that are down (sloppy quorum). More writes succeed, but a read may miss an
         /// acknowledged write until it is handed over. ALL and LINEARIZABLE never use stand-ins.
-        sloppy: bool = false; [private]
+        sloppy: bool = false;
         /// What becomes of concurrent writes of a key: the newest wins, or all are kept until a client resolves them. Fixed when
         /// the keyspace is created. Siblings exclude LINEARIZABLE, conditional writes and increments.
-        conflict: ConflictPolicy = ConflictPolicy::Lww; [private]
+        conflict: ConflictPolicy = ConflictPolicy::Lww;
         /// How this node compresses its values on disk, from its next start on. Blocks that would not shrink stay as they are.
-        compression: Compression = Compression::Lz4; [private]
+        compression: Compression = Compression::Lz4;
         /// How all nodes compress its values in memory. More values fit, and reading them takes more processor time.
-        memory_compression: quorate_types::Compression = quorate_types::Compression::None; [private]
+        memory_compression: quorate_types::Compression = quorate_types::Compression::None;
         /// Makes the keyspace a cache, which evicts the keys that were written longest ago when one copy of its keys and values
         /// is larger than this. With "0B" it keeps every key. Only a new keyspace can become a cache, and it stays one.
-        cache_bytes_max: ByteSize = ByteSize(0); [private]
+        cache_bytes_max: ByteSize = ByteSize(0);
         /// Its quota: writes that add data are refused once one copy of its keys and values has this size. "0B" is no quota.
-        bytes_max: ByteSize = ByteSize(0); [private]
+        bytes_max: ByteSize = ByteSize(0);
         /// The same for the number of its keys.
-        keys_max: u64 = 0; [private]
+        keys_max: u64 = 0;
         /// The keys that a serial keyspace evicts from 90 % of a quota on, in place of refusing writes. Those that were written longest
         /// ago go first. With "expiring", a key without an expiry is never evicted.
-        evict: quorate_wire::Evict = quorate_wire::Evict::None; [private]
+        evict: quorate_wire::Evict = quorate_wire::Evict::None;
         /// The time to live of the keys that are written without one. With "0s" they never expire. A serial keyspace can't have it.
-        default_ttl: Duration = Duration::ZERO, Duration::ZERO => secs(36_500 * 86_400); [private]
+        default_ttl: Duration = Duration::ZERO, Duration::ZERO => secs(36_500 * 86_400);
         /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
         /// keys, and blocking commands, streams and large collections work. For an existing keyspace, run `kvctl keyspace alter`.
-        serial: bool = false; [private]
+        serial: bool = false;
         /// Keeps the keys in order, so that they can be listed by range, and a scan by prefix reads no others. This takes about 21 bytes
         /// of memory for each key. It can be turned on and off while the keyspace has data.
-        ordered: bool = false; [private]
+        ordered: bool = false;
         /// Lets a majority purge deleted and expired keys while one replica is down for long. Writes that only this replica has,
         /// such as those at ONE, may then be lost. Serial keyspaces and caches always do this.
-        purge_by_majority: bool = false; [private]
+        purge_by_majority: bool = false;
         /// The events that a serial keyspace announces to Redis subscribers. `CONFIG SET` changes it too.
-        notify_keyspace_events: quorate_wire::Notifications = quorate_wire::Notifications::default(); [private]
-    }
-    without_key {
-        /// Default level of reads. A level that refers to data centres appears here as ONE or QUORUM.
-        read: Level = Level::Quorum;
-        /// The same for writes.
-        write: Level = Level::Quorum;
-        /// Unused; for programs written against release 0.1.0. See [`Config::conflict`](super::Config::conflict).
-        conflict: ConflictRule = ConflictRule::Lww;
+        notify_keyspace_events: quorate_wire::Notifications = quorate_wire::Notifications::default();
     }
 }
 
@@ -253,7 +232,7 @@ section! {
         /// checkpoint, for up to half of this time.
         drain_timeout: Duration = secs(10), millis(0) => secs(600); [reloadable]
         /// How long a node still serves after SIGTERM while `/health/ready` fails, so that load balancers stop using it first.
-        stop_delay: Duration = secs(0), millis(0) => secs(600); [private, reloadable]
+        stop_delay: Duration = secs(0), millis(0) => secs(600); [reloadable]
     }
 }
 
@@ -284,32 +263,32 @@ section! {
         /// Memory budget of the process, at least 32 MiB. 0 means three quarters of the machine's memory or of the container's
         /// limit. Values that don't fit are read from disk. If the keys alone fill it, new keys are refused. Redis clients
         /// may hold a quarter of it, and the limits on the bytes of all commands, bodies and watches are at most an eighth.
-        memory_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(1 << 50); [private, reloadable]
+        memory_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(1 << 50); [reloadable]
         /// Processor time after which a script is stopped. All commands of a transaction share it. Their shard waits meanwhile.
-        script_time_max: Duration = millis(100), millis(20) => secs(5); [private, reloadable]
+        script_time_max: Duration = millis(100), millis(20) => secs(5); [reloadable]
         /// Maximum memory of the scripts of one shard, and maximum size of a script's reply.
-        script_memory_max: ByteSize = mib(32), mib(4) => mib(256); [private, reloadable]
+        script_memory_max: ByteSize = mib(32), mib(4) => mib(256); [reloadable]
         /// Whether `..`, `table.concat` and `%s` in scripts write all digits of a number, instead of 14 as in Redis.
-        script_all_digits: bool = false; [private, reloadable]
+        script_all_digits: bool = false; [reloadable]
         /// Size of the pages in which a serial keyspace keeps a large collection or a stream.
-        serial_page_bytes: ByteSize = kib(1), ByteSize(64) => kib(64); [private]
+        serial_page_bytes: ByteSize = kib(1), ByteSize(64) => kib(64);
         /// Memory of the one request of a serial keyspace that may exceed the usual limits at a time. It is taken from the cache of
         /// values meanwhile. 0 means a quarter of `memory_bytes_max` if keys and clients leave that, and at least 32 MiB.
-        serial_work_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(64 << 30); [private, reloadable]
+        serial_work_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(64 << 30); [reloadable]
         /// Processor time after which such a request is stopped. Only its own keyspace waits meanwhile.
-        serial_time_max: Duration = secs(10), millis(20) => secs(600); [private, reloadable]
+        serial_time_max: Duration = secs(10), millis(20) => secs(600); [reloadable]
         /// Maximum number of watches of a prefix that each shard serves.
-        watch_prefixes_max: usize = watches().watch_prefixes_max, 1 => 65_536; [private, reloadable]
+        watch_prefixes_max: usize = watches().watch_prefixes_max, 1 => 65_536; [reloadable]
         /// Maximum number of watches of one key that each shard serves.
-        watch_keys_max: usize = watches().watch_keys_max, 1 => 1_048_576; [private, reloadable]
+        watch_keys_max: usize = watches().watch_keys_max, 1 => 1_048_576; [reloadable]
         /// Maximum memory for the keys and events of one watch. At the limit, the watch pauses until its client has read them.
-        watch_bytes_max: ByteSize = ByteSize(watches().watch_bytes_max as u64), kib(64) => mib(4); [private, reloadable]
+        watch_bytes_max: ByteSize = ByteSize(watches().watch_bytes_max as u64), kib(64) => mib(4); [reloadable]
         /// The same limit for all watches that this node serves.
-        watches_bytes_max: ByteSize = ByteSize(watches().watches_bytes_max as u64), mib(8) => ByteSize(64 << 30); [private, reloadable]
+        watches_bytes_max: ByteSize = ByteSize(watches().watches_bytes_max as u64), mib(8) => ByteSize(64 << 30); [reloadable]
         /// Maximum memory in which a shard collects changed keys for one watch. Beyond it, the shard has to search its keys.
-        watch_set_bytes_max: ByteSize = ByteSize(watches().watch_set_bytes_max as u64), kib(1) => mib(64); [private, reloadable]
+        watch_set_bytes_max: ByteSize = ByteSize(watches().watch_set_bytes_max as u64), kib(1) => mib(64); [reloadable]
         /// A watch whose client has not asked for this long is forgotten. The client then resumes from its cursor.
-        watch_idle: Duration = watches().watch_idle, secs(1) => secs(3600); [private, reloadable]
+        watch_idle: Duration = watches().watch_idle, secs(1) => secs(3600); [reloadable]
     }
 }
 
@@ -354,15 +333,15 @@ section! {
         commands_bytes_max: ByteSize = ByteSize(redis().commands_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
         /// Whether FLUSHALL and CONFIG SET notify-keyspace-events cover all databases, as in Redis. Otherwise FLUSHALL is
         /// refused while another database has keys, and CONFIG SET covers the selected one and logs which it has left out.
-        all_databases: bool = false; [private, reloadable]
+        all_databases: bool = false; [reloadable]
         /// Whether CLIENT LIST covers all nodes, so that BullMQ finds its workers behind a load balancer.
-        all_clients: bool = false; [private, reloadable]
+        all_clients: bool = false; [reloadable]
         /// Names by which clients ask for the primary at `sentinel_addr`. All lead to the same node.
-        sentinel_names: SentinelNames = SentinelNames::default(); [private]
+        sentinel_names: SentinelNames = SentinelNames::default();
         /// Whether `sentinel_addr` also answers without TLS and without a login. It reveals only the addresses of the nodes.
-        sentinel_open: bool = false; [private, reloadable]
+        sentinel_open: bool = false; [reloadable]
         /// Maximum number of connections to `sentinel_addr`.
-        sentinel_connections_max: usize = 10_000, 1 => 1_000_000; [private, reloadable]
+        sentinel_connections_max: usize = 10_000, 1 => 1_000_000; [reloadable]
     }
 }
 
@@ -387,7 +366,7 @@ section! {
         /// How long a client may take to send the request line and headers of its first request.
         head_timeout: Duration = http().head_timeout, millis(10) => secs(3600); [reloadable]
         /// How long a connection may wait for the headers of a further request. If only `head_timeout` is set, that applies instead.
-        idle_timeout: Duration = http().idle_timeout, millis(10) => secs(3600); [private, reloadable]
+        idle_timeout: Duration = http().idle_timeout, millis(10) => secs(3600); [reloadable]
         /// How long a client may take to send a request body.
         body_timeout: Duration = http().body_timeout, millis(10) => secs(3600); [reloadable]
         /// A client that reads nothing of its response for this long is disconnected.
@@ -409,7 +388,7 @@ section! {
         /// Whether other machines may reach `admin_addr`. Without users or a password, everyone who reaches it can drain the node.
         allow_remote: bool = false;
         /// Whether operators may fail, pause or isolate this node at its `admin_addr`, for at most 10 minutes.
-        faults: bool = false; [private]
+        faults: bool = false;
     }
 }
 
@@ -428,10 +407,10 @@ section! {
         client_certs: bool = false; [reloadable]
         /// Certificates of the CAs that sign client certificates, in PEM format. They are never trusted for nodes. If this is
         /// empty, clients are verified with `ca`.
-        client_ca: PathBuf = PathBuf::new(); [private, reloadable]
+        client_ca: PathBuf = PathBuf::new(); [reloadable]
         /// Whether a peer's certificate may lack the URI urn:quorate:node:ID although that of this node has it. Every server
         /// certificate of the CA can then join the cluster, so set it only until all nodes have the URI.
-        allow_unnamed_peers: bool = false; [private, reloadable]
+        allow_unnamed_peers: bool = false; [reloadable]
     }
 }
 
@@ -445,7 +424,7 @@ section! {
         required: bool = true; [reloadable]
         /// Whether the cluster keeps the users, so that `kvctl user` changes them on all nodes at once. Its first change copies
         /// the users file. From then on, the file only adds users whose names the cluster has never had.
-        shared: bool = false; [private, reloadable]
+        shared: bool = false; [reloadable]
     }
 }
 
@@ -489,13 +468,13 @@ section! {
         /// A long link gets four round trips more.
         silent_after: Duration = secs(2), millis(50) => secs(600); [reloadable]
         /// Time between two heartbeats of this node.
-        gossip_every: Duration = millis(500), millis(10) => secs(60); [private]
+        gossip_every: Duration = millis(500), millis(10) => secs(60);
         /// When a majority has not heard from a member for this long, its copies are rebuilt on other nodes. "0s" means never.
         /// It takes effect only if a majority of the members set it, and also needs a majority of that member's data centre.
-        replace_after: Duration = secs(0), secs(0) => secs(30 * 86_400); [private, reloadable]
+        replace_after: Duration = secs(0), secs(0) => secs(30 * 86_400); [reloadable]
         /// Whether replace_after also gives up members that together are a majority of some replicas. Acknowledged writes can
         /// then be lost. If those members are only cut off, both sides answer at QUORUM, and a lock can have two holders.
-        replace_from_minority: bool = false; [private, reloadable]
+        replace_from_minority: bool = false; [reloadable]
     }
 }
 
@@ -522,7 +501,7 @@ section! {
         sync_interval: Duration = millis(10), millis(1) => secs(60);
         /// Whether atomic commands and serial keyspaces sync each write under every policy. With false, they follow `sync` while
         /// the cluster has one member, as with Redis' `appendfsync`. A power loss then takes back whole transactions.
-        sync_atomic: bool = true; [private]
+        sync_atomic: bool = true;
         /// Size of a log file. A record can take at most half of it. A node reads two such files when it starts.
         segment_bytes: ByteSize = mib(20), mib(1) => ByteSize(1 << 30);
         /// Size of the log that triggers a checkpoint.
@@ -542,10 +521,10 @@ section! {
         /// Bytes of data files that a merge or the scrub reads in one step.
         checkpoint_slice_bytes: ByteSize = kib(256), kib(4) => mib(64); [reloadable]
         /// Time within which every data file is read and checked again, and deleted values are erased from the disk.
-        scrub_interval: Duration = secs(7 * 86_400), secs(1) => secs(3_650 * 86_400); [private, reloadable]
+        scrub_interval: Duration = secs(7 * 86_400), secs(1) => secs(3_650 * 86_400); [reloadable]
         /// How long `kvctl undelete` can bring back a keyspace that was truncated or dropped. A value above a quarter of
         /// scrub_interval is lowered to that. "0s" keeps nothing.
-        undelete_window: Duration = secs(86_400), secs(0) => secs(365 * 86_400); [private, reloadable]
+        undelete_window: Duration = secs(86_400), secs(0) => secs(365 * 86_400); [reloadable]
     }
 }
 
@@ -578,10 +557,10 @@ section! {
         purge_delay: Duration = secs(30), secs(1) => secs(86_400);
         /// When a member is silent for this long, and deleted keys take a quarter of the memory that other keys leave, the others
         /// purge without it in keyspaces that allow that. At a third, purge_delay is enough. "0s" on all nodes forbids it.
-        set_aside_after: Duration = secs(600), secs(0) => secs(30 * 86_400); [private, reloadable]
+        set_aside_after: Duration = secs(600), secs(0) => secs(30 * 86_400); [reloadable]
         /// Whether a node that can't start because of damaged files moves them to replaced-TIME in its data directory, and copies
         /// its data from the other replicas. It does so only if it finds all of them complete within join_timeout.
-        refill: bool = false; [private]
+        refill: bool = false;
     }
 }
 
@@ -604,10 +583,14 @@ impl NodeConfig {
         NodeId::of_name(&self.id)
     }
 
-    /// The addresses among its public fields, each with its key. `Config::addresses_of` has all.
-    pub(crate) fn addresses(&self) -> Vec<(&'static str, &str)> {
+    /// The addresses at which it listens, each with its key.
+    pub fn addresses(&self) -> Vec<(&'static str, &str)> {
         let resp = self.resp_addr.0.iter().map(|listener| ("resp_addr", listener.addr.as_str()));
-        let others = [("http_addr", self.http_addr.as_str()), ("admin_addr", self.admin_addr.as_str())];
+        let others = [
+            ("http_addr", self.http_addr.as_str()),
+            ("admin_addr", self.admin_addr.as_str()),
+            ("sentinel_addr", self.sentinel_addr.as_str()),
+        ];
         let all = std::iter::once(("addr", self.addr.as_str())).chain(resp).chain(others);
         all.filter(|(_, addr)| !addr.is_empty()).collect()
     }

@@ -5,22 +5,16 @@ use std::time::Duration;
 
 use quorate_membership::{Founder, Topology, TopologyInvalid};
 use quorate_ring::{Member, Ring};
-use quorate_types::{ConflictPolicy, Consistency, KeyspacePolicy, Level};
+use quorate_types::KeyspacePolicy;
 use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceEdit, KeyspaceSpec, NO_HOME, PROTOCOL_MAX};
 
 use super::section::Section;
-use super::{Config, KeyspaceConfig, NodeConfig, Origin, table};
+use super::{Config, KeyspaceConfig, NodeConfig, Origin};
 
 impl Config {
     /// `cluster.seeds`: addresses of nodes that know the members.
     pub fn seeds(&self) -> &[String] {
-        &self.private.cluster.seeds.0
-    }
-
-    /// `conflict` of the keyspace with this name.
-    pub fn conflict(&self, keyspace: &str) -> ConflictPolicy {
-        let mut all = self.keyspaces.iter().zip(&self.private.keyspaces);
-        all.find(|(known, _)| known.name == keyspace).map(|(_, private)| private.conflict).unwrap_or_default()
+        &self.cluster.seeds.0
     }
 
     /// Whether `nodes` are the first members of the cluster. If not, they are only settings of nodes that join it.
@@ -69,7 +63,7 @@ impl Config {
             ),
             name: node.id.clone(),
             addr: node.addr.clone(),
-            datacenter: self.datacenter(&node.id).to_owned(),
+            datacenter: node.datacenter.clone(),
         };
         let founders: Vec<Founder> = nodes.iter().map(founder).collect();
         Topology::founding_of(self.cluster_id().0, &founders, self.first_keyspaces(nodes)).map(Arc::new)
@@ -82,14 +76,13 @@ impl Config {
         self.keyspace_specs().into_iter().map(|spec| spec.located_in(only)).collect()
     }
 
-    /// Sets the public fields of the keyspaces that follow from other keys.
-    pub(super) fn derive_keyspace_fields(&mut self) {
-        for (keyspace, private) in self.keyspaces.iter_mut().zip(&self.private.keyspaces) {
-            (keyspace.read, keyspace.write) = (private.read.level(), private.write.level());
-            if !private.copies.0.is_empty()
+    /// Sets `n` of the keyspaces that only have `copies`.
+    pub(super) fn derive_copies(&mut self) {
+        for keyspace in &mut self.keyspaces {
+            if !keyspace.copies.0.is_empty()
                 && !self.origins.contains_key(&format!("keyspace.{}.n", keyspace.name))
             {
-                keyspace.n = private.copies.total();
+                keyspace.n = keyspace.copies.total();
             }
         }
     }
@@ -120,7 +113,7 @@ impl Config {
 
     /// The newest protocol for links to peers, as a hello has it.
     pub(crate) fn peer_protocol(&self, topology: &Topology) -> u16 {
-        if topology.is_founded() { PROTOCOL_MAX | IS_FOUNDED } else { self.private.cluster.protocol_max }
+        if topology.is_founded() { PROTOCOL_MAX | IS_FOUNDED } else { self.cluster.protocol_max }
     }
 
     /// Whether the file, a variable or a flag sets `path`.
@@ -129,42 +122,37 @@ impl Config {
     }
 
     fn keyspace_specs(&self) -> Vec<KeyspaceSpec> {
-        let spec = |(index, keyspace): (usize, &KeyspaceConfig)| {
-            keyspace.spec(self.private.keyspaces.get(index).cloned().unwrap_or_default())
-        };
-        self.keyspaces.iter().enumerate().map(spec).collect()
+        self.keyspaces.iter().map(KeyspaceConfig::spec).collect()
     }
 }
 
 impl KeyspaceConfig {
     /// The settings on which the cluster agrees.
-    fn spec(&self, private: table::keyspace::Private) -> KeyspaceSpec {
-        let KeyspaceConfig { n, read_repair, hinted_handoff, protect, .. } = *self;
+    fn spec(&self) -> KeyspaceSpec {
+        let KeyspaceConfig { n, read_repair, hinted_handoff, protect, sloppy, conflict, .. } = *self;
         let policy = KeyspacePolicy {
             n,
             read_repair,
             hinted_handoff,
             protect,
-            sloppy: private.sloppy,
-            conflict: private.conflict,
+            sloppy,
+            conflict,
             ..KeyspacePolicy::default()
         };
         // Each option comes from the key of the same name, so that a new one needs no line here.
         let mut edit = KeyspaceEdit::default();
         for key in quorate_wire::KeyspaceOptions::KEYS {
-            let value = private.shown(key).expect("each option of a keyspace has a row in config/table.rs");
+            let value = self.shown(key).expect("each option of a keyspace has a row in config/table.rs");
             edit.set(key, value.trim_matches('"')).expect("that row has the type of the option");
         }
         // In a configuration, the size 0 means that it is no cache.
         edit.cache_bytes_max.take_if(|bytes| *bytes == 0);
         let mut spec = KeyspaceSpec { policy, ..edit.new_keyspace(&self.name) };
-        // A program may have changed the public fields since the file was read.
-        let level = |key: Consistency, field: Level| if key.level() == field { key } else { field.into() };
-        spec.set_levels(level(private.read, self.read), level(private.write, self.write));
-        if !private.copies.0.is_empty() {
-            spec.set_copies(private.copies);
+        spec.set_levels(self.read, self.write);
+        if !self.copies.0.is_empty() {
+            spec.set_copies(self.copies.clone());
         }
-        spec.options.home = Some(private.home).filter(|home| !home.is_empty() && home != NO_HOME);
+        spec.options.home = Some(self.home.clone()).filter(|home| !home.is_empty() && home != NO_HOME);
         spec
     }
 }

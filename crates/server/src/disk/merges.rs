@@ -75,7 +75,7 @@ impl MergeThread {
     fn check_directory(&mut self) {
         let (state, now) = (&self.state, self.state.clock.mono());
         state.info.data_dir.update_replaced();
-        let every = SMALL_FILES_EVERY.min(state.settings.current().scrub_interval() / 2);
+        let every = SMALL_FILES_EVERY.min(state.settings.current().checkpoint.scrub_interval / 2);
         if now.since(self.small_files_checked) >= every {
             (self.small_files_checked, self.damaged_places) = (now, 0);
             state.repair_identity_and_topology();

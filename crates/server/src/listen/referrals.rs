@@ -76,7 +76,7 @@ fn view(state: &NodeState, ranking: &Ranking, local: &[NodeId]) -> Option<Sentin
     };
     Some(SentinelView {
         cluster: state.identity.cluster,
-        names: state.settings.current().private.resp.sentinel_names.0.clone(),
+        names: state.settings.current().resp.sentinel_names.0.clone(),
         primary: endpoint(state, &active, ranking.named()?, None)?,
         epoch: ranking.named_since_ms(),
         others: local.iter().filter_map(other).collect(),

@@ -145,7 +145,7 @@ fn view_or_refuse(state: &NodeState) -> Option<Arc<SentinelView>> {
 }
 
 fn is_open(policy: &Policy) -> bool {
-    policy.config.private.resp.sentinel_open
+    policy.config.resp.sentinel_open
 }
 
 fn access(policy: &Policy) -> SentinelAccess {

@@ -160,9 +160,7 @@ impl<'a> Readings<'a> {
             Figure::CertificateWarningAt => expiry?.warning_at(),
             Figure::CertificateWarningSecondsLeft => expiry?.own_warning()?,
             Figure::CaWarningSecondsLeft => expiry?.ca_warning()?,
-            Figure::AllowUnnamedPeers => {
-                (expiry.is_some() && policy.config.private.tls.allow_unnamed_peers).into()
-            }
+            Figure::AllowUnnamedPeers => (expiry.is_some() && policy.config.tls.allow_unnamed_peers).into(),
             Figure::ReloadFailing => security.is_reload_failing.load(Relaxed).into(),
 
             // Only for `INFO`

@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::state::NodeState;
 
 pub(crate) fn interpreter(config: &Config, state: &Arc<NodeState>) -> Box<dyn Interpreter> {
-    let (config, counters) = (&config.private.limits, Arc::clone(&state.counters));
+    let (config, counters) = (&config.limits, Arc::clone(&state.counters));
     let limits = Limits::new(config.script_time_max, config.script_memory_max.0 as usize);
     let luau = Luau::new(limits, move |limit| counters.hits.add(limit));
     let luau = luau.with_receivers(Arc::new(OwnSubscribers(Arc::downgrade(state))));

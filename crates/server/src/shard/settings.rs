@@ -19,7 +19,7 @@ pub(crate) fn shard_config(
     shard: usize,
     shards: usize,
 ) -> ShardConfig {
-    let Config { limits, reads, liveness, clock, hints, repair, log, private, .. } = all;
+    let Config { limits, reads, liveness, clock, hints, repair, log, .. } = all;
     let mut coordinator = CoordinatorConfig::new(identity.node);
     coordinator.digest_above_bytes = reads.digest_above.0 as u32;
     coordinator.value_bytes_warn = limits.value_bytes_warn.0 as usize;
@@ -40,8 +40,8 @@ pub(crate) fn shard_config(
     }
     config.limits.value_bytes_max = own_value_limit(all).bytes;
     config.limits.record_bytes_max = all.record_bytes_max();
-    config.limits.serial_page_bytes = private.limits.serial_page_bytes.0 as usize;
-    config.limits.serial_time_max = private.limits.serial_time_max;
+    config.limits.serial_page_bytes = limits.serial_page_bytes.0 as usize;
+    config.limits.serial_time_max = limits.serial_time_max;
     config.limits.announces_deletions = true;
     config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
     // A replica that falls behind keeps these writes in memory, as this node does. Further ones wait on disk, as hints.
@@ -59,19 +59,19 @@ pub(crate) fn shard_config(
     config.membership.endpoints = all.node(&identity.name).map(NodeConfig::endpoints).unwrap_or_default();
     // The log grows by whole segments.
     config.membership.disk_margin_bytes = 2 * all.wal.segment_bytes.0;
-    config.membership.gossip_every = private.liveness.gossip_every;
-    config.membership.set_aside.after = Some(private.repair.set_aside_after).filter(|after| !after.is_zero());
-    config.membership.replace_from_minority = private.liveness.replace_from_minority;
-    config.membership.replace_after = Some(private.liveness.replace_after).filter(|after| !after.is_zero());
-    config.watches.watch_prefixes_max = private.limits.watch_prefixes_max;
-    config.watches.watch_keys_max = private.limits.watch_keys_max;
-    config.watches.watch_bytes_max = private.limits.watch_bytes_max.0 as usize;
-    config.watches.watches_bytes_max = within_memory(all, private.limits.watches_bytes_max) / shards;
-    config.watches.watch_set_bytes_max = private.limits.watch_set_bytes_max.0 as usize;
+    config.membership.gossip_every = liveness.gossip_every;
+    config.membership.set_aside.after = Some(repair.set_aside_after).filter(|after| !after.is_zero());
+    config.membership.replace_from_minority = liveness.replace_from_minority;
+    config.membership.replace_after = Some(liveness.replace_after).filter(|after| !after.is_zero());
+    config.watches.watch_prefixes_max = limits.watch_prefixes_max;
+    config.watches.watch_keys_max = limits.watch_keys_max;
+    config.watches.watch_bytes_max = limits.watch_bytes_max.0 as usize;
+    config.watches.watches_bytes_max = within_memory(all, limits.watches_bytes_max) / shards;
+    config.watches.watch_set_bytes_max = limits.watch_set_bytes_max.0 as usize;
     config.watches.watch_sets_bytes_max /= shards;
     config.watches.watch_streams_bytes_max /= shards;
-    config.watches.watch_idle = private.limits.watch_idle;
-    config.syncs_atomic = private.wal.sync_atomic;
+    config.watches.watch_idle = limits.watch_idle;
+    config.syncs_atomic = all.wal.sync_atomic;
     config.syncs_every_write = all.wal.sync == SyncPolicy::Always;
     config
 }
@@ -93,13 +93,13 @@ pub(crate) fn value_room(config: &Config, shards: usize) -> ValueRoom {
 
 /// The largest value that this node allows.
 pub(crate) fn own_value_limit(config: &Config) -> OwnValueLimit {
-    config.own_value_limit(MemoryBudget::of_this_machine(config.memory_bytes_max(), 1).bytes())
+    config.own_value_limit(MemoryBudget::of_this_machine(config.limits.memory_bytes_max.0, 1).bytes())
 }
 
 /// A configured limit on one kind of buffer, lowered to half of `clients_bytes_max`. The defaults suit a large machine, and
 /// each alone would exceed the memory of a small one.
 pub(crate) fn within_memory(config: &Config, limit: ByteSize) -> usize {
-    let budget = MemoryBudget::of_this_machine(config.memory_bytes_max(), 1);
+    let budget = MemoryBudget::of_this_machine(config.limits.memory_bytes_max.0, 1);
     (limit.0 as usize).min(budget.clients_bytes_max(config.least_value_bytes_max()) / 2)
 }
 
@@ -116,8 +116,8 @@ pub(crate) fn resp_limits(config: &Config) -> quorate_resp::Limits {
             SplitPolicy::Writes => quorate_resp::Split::Writes,
             SplitPolicy::All => quorate_resp::Split::All,
         },
-        all_databases: config.private.resp.all_databases,
-        all_clients: config.private.resp.all_clients,
+        all_databases: config.resp.all_databases,
+        all_clients: config.resp.all_clients,
         connections_max: resp.connections_max,
         reads_max: resp.reads_max,
         output_pause_bytes: resp.output_pause_bytes.0 as usize,

@@ -148,7 +148,7 @@ impl Joiner<'_> {
             if self.config.may_bootstrap && !has_answer {
                 return self.bootstrap(listen_addr).await;
             }
-            let (why, join_timeout) = (reasons.join("; "), self.config.private.cluster.join_timeout);
+            let (why, join_timeout) = (reasons.join("; "), self.config.cluster.join_timeout);
             if self.began.elapsed() >= join_timeout {
                 return Err(JoinError::TimedOut { after: join_timeout, why });
             }

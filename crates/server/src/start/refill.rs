@@ -87,7 +87,7 @@ pub(super) fn empty_directory(
     let saved =
         disk::read_topology(io, dir).ok().flatten().and_then(|payload| Saved::decode(&payload, None).ok());
     let mut survey = Survey::new(config, owner, saved.as_ref(), security.transport());
-    let topology = match runtime()?.block_on(survey.run(config.private.cluster.join_timeout, &described)) {
+    let topology = match runtime()?.block_on(survey.run(config.cluster.join_timeout, &described)) {
         Ok(topology) => topology,
         Err(obstacle) => return refuse(obstacle),
     };

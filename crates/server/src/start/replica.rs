@@ -234,7 +234,7 @@ impl Replica {
         self.state.referrals.changed.notify_one();
         self.resume();
         let config = &self.state.settings.current();
-        let stop_delay = config.stop_delay();
+        let stop_delay = config.server.stop_delay;
         // A node that has failed would only refuse writes for longer.
         if !stop_delay.is_zero() && self.failed().borrow().is_none() {
             info!(node = self.name(), ?stop_delay, "not ready any more; serving until stop_delay is over");

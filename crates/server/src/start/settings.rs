@@ -9,7 +9,7 @@ use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal as wal;
 
 use crate::config::value_limit::RECORD_SLACK_BYTES;
-use crate::config::{Config, NodeConfig, RespListener, SyncPolicy};
+use crate::config::{Compression, Config, NodeConfig, RespListener, SyncPolicy};
 use crate::listen::bound::Bound;
 use crate::shard::settings::{resp_limits, within_memory};
 use crate::state::{NodeIdentity, NodeState};
@@ -41,7 +41,7 @@ pub(crate) fn wal(config: &Config, dir: PathBuf) -> wal::Options {
 }
 
 pub(crate) fn runs(config: &Config) -> RunOptions {
-    let uncompressed = config.keyspaces.iter().filter(|keyspace| !config.is_compressed(&keyspace.name));
+    let uncompressed = config.keyspaces.iter().filter(|keyspace| keyspace.compression == Compression::None);
     RunOptions {
         uncompressed: uncompressed.map(|keyspace| KeyspaceId::of_name(&keyspace.name)).collect(),
         free_bytes_min: 2 * config.wal.segment_bytes.0,
@@ -129,7 +129,7 @@ pub(crate) fn http_limits(config: &Config) -> quorate_http::Limits {
         bodies_bytes_max: within_memory(config, http.bodies_bytes_max)
             .max(http.body_bytes_max.min(http.bodies_bytes_max).0 as usize),
         head_timeout: http.head_timeout,
-        idle_timeout: if has_one_timeout { http.head_timeout } else { config.private.http.idle_timeout },
+        idle_timeout: if has_one_timeout { http.head_timeout } else { config.http.idle_timeout },
         body_timeout: http.body_timeout,
         write_timeout: http.write_timeout,
         subscribers_max: http.subscribers_max,

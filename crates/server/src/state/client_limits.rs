@@ -22,7 +22,7 @@ impl ClientLimits {
     pub(crate) fn set(&self, config: &Config) {
         self.native.set_max(config.limits.connections_max);
         self.redis.set_max(config.resp.connections_max);
-        self.sentinel.set_max(config.private.resp.sentinel_connections_max);
+        self.sentinel.set_max(config.resp.sentinel_connections_max);
         self.subscriber_bytes_max.store(config.resp.subscriber_bytes_max.0 as usize, Ordering::Relaxed);
     }
 

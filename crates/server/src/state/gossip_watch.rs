@@ -63,7 +63,7 @@ impl NodeState {
         // A node that hears too few voters can decide nothing, and is probably the one that is cut off.
         if missing.len() + absent.len() == 0
             || voters_heard(topology.voters(), own, rows) < topology.votes_required()
-            || self.settings.current().private.liveness.replace_from_minority
+            || self.settings.current().liveness.replace_from_minority
         {
             return BTreeSet::new();
         }

@@ -76,8 +76,8 @@ pub(crate) struct DiskStorage {
 
 impl Storage {
     pub(crate) fn new(config: &Config, shards: usize) -> Storage {
-        let budget = MemoryBudget::of_this_machine(config.memory_bytes_max(), shards);
-        budget.set_serial_work_bytes(config.private.limits.serial_work_bytes_max.0);
+        let budget = MemoryBudget::of_this_machine(config.limits.memory_bytes_max.0, shards);
+        budget.set_serial_work_bytes(config.limits.serial_work_bytes_max.0);
         Storage {
             budget,
             lent_bytes: AtomicU64::new(0),
@@ -92,8 +92,8 @@ impl Storage {
     }
 
     pub(crate) fn set_limits(&self, config: &Config) {
-        self.budget.set_configured(config.memory_bytes_max());
-        self.budget.set_serial_work_bytes(config.private.limits.serial_work_bytes_max.0);
+        self.budget.set_configured(config.limits.memory_bytes_max.0);
+        self.budget.set_serial_work_bytes(config.limits.serial_work_bytes_max.0);
     }
 
     pub(crate) fn set_shard(&self, index: usize, storage: ShardStorage) {
@@ -217,7 +217,7 @@ impl Storage {
             run_bytes: catalog.bytes(),
             live_bytes: catalog.keyspaces.iter().map(|keyspace| keyspace.totals.bytes).sum(),
             bytes_written: checkpoints.bytes_written(),
-            bytes_verified: checkpoints.bytes_verified(wall_ms(), config.scrub_interval()),
+            bytes_verified: checkpoints.bytes_verified(wall_ms(), config.checkpoint.scrub_interval),
             has_damage: checkpoints.runs().has_damage(),
             ..*disk
         };

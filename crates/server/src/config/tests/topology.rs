@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use quorate_types::Level;
 use quorate_wire::KeyspaceEdit;
 
 use crate::config::{Config, Overlay};
@@ -63,7 +62,7 @@ fn copies_and_levels_reach_the_topology_and_the_released_fields_get_their_neares
         settings(&config),
         "read = LOCAL_ONE, copies default=0,eu=1,us=1, home = eu, memory_compression = lz4"
     );
-    assert_eq!((config.keyspaces[0].n, config.keyspaces[0].read), (2, Level::One));
+    assert_eq!((config.keyspaces[0].n, config.keyspaces[0].read), (2, quorate_types::Consistency::One));
     assert_eq!(settings(&with_datacenters("eu", "n = 2").unwrap()), "copies default=0,eu=2");
 }
 

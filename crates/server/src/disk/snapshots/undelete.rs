@@ -132,7 +132,7 @@ impl Snapshots {
     /// A longer window would keep deleted values beyond the scheduled erasure.
     pub(super) fn window_ms(&self) -> u64 {
         let config = &self.state.settings.current();
-        config.private.checkpoint.undelete_window.min(config.scrub_interval() / 4).as_millis() as u64
+        config.checkpoint.undelete_window.min(config.checkpoint.scrub_interval / 4).as_millis() as u64
     }
 
     fn keep(

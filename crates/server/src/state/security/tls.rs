@@ -60,7 +60,7 @@ impl Tls {
             return Err(TlsFileError { path: path(&config.tls.cert), problem });
         }
         let mut names = RequiredNames::default();
-        names.is_node_required = own.node.is_some() && !config.private.tls.allow_unnamed_peers;
+        names.is_node_required = own.node.is_some() && !config.tls.allow_unnamed_peers;
         names.cluster = cluster.or(own.cluster.as_deref()).map(str::to_owned);
         Ok(Tls {
             client: ClientTls::new(&authority, Some(&identity)).requiring(names.clone()),
