@@ -212,6 +212,10 @@ fn join_remedy(error: &JoinError) -> (u8, &'static str, &'static str) {
         JoinError::OtherCluster { .. } => {
             (CONFIG, "check the seeds, and --cluster or [cluster] name in the configuration file")
         }
+        JoinError::OlderMember { .. } => (
+            CONFIG,
+            "upgrade all nodes to 0.8.0 first, one by one; or stop all nodes, install this release on each, and start them",
+        ),
         JoinError::ListMissing { .. } => {
             (CONFIG, "start it once with the [[node]] list that it had, without seeds")
         }

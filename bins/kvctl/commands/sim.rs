@@ -17,6 +17,7 @@ use quorate_sim::run::{Report, run as run_plan, run_observed, silence_panics};
 use quorate_sim::scenarios::{Scenario, all};
 use quorate_sim::shrink::shrink;
 use quorate_sim::sweep::Sweep;
+use quorate_wire::PROTOCOL_MIN;
 use serde_json::json;
 
 use crate::cli::{Format, SimReplay, SimRun, SimShape, SimShrink, SimVerb};
@@ -36,8 +37,8 @@ const REPORTS_PRINTED_MAX: usize = 3;
 pub fn run(verb: &SimVerb, screen: &mut Screen<'_>) -> Ended {
     silence_panics();
     match verb {
-        SimVerb::Run(args) if args.watch => Job::of(args)?.watch(args, screen),
-        SimVerb::Run(args) => Job::of(args)?.run(args, screen),
+        SimVerb::Run(args) if args.watch => Job::of(args, screen)?.watch(args, screen),
+        SimVerb::Run(args) => Job::of(args, screen)?.run(args, screen),
         SimVerb::Replay(args) => replay(args, screen),
         SimVerb::Shrink(args) => shrink_one(args, screen),
         SimVerb::List => Ok(screen.show(&list())?),
@@ -56,9 +57,9 @@ struct Job {
 }
 
 impl Job {
-    fn of(args: &SimRun) -> Result<Job, Refusal> {
+    fn of(args: &SimRun, screen: &mut Screen<'_>) -> Result<Job, Refusal> {
         let plans = match &args.scenario {
-            Some(name) => find_scenario(name, args.shape)?.variants(),
+            Some(name) => find_scenario(name, args.shape, screen)?.variants(),
             None => Vec::new(),
         };
         let shape = shape_of(args.shape)?;
@@ -266,7 +267,7 @@ fn shape_of(shape: SimShape) -> Result<Shape, Refusal> {
 }
 
 /// The plan of a scenario or file. `shape` only applies to random plans.
-fn find_scenario(name: &str, shape: SimShape) -> Result<Plan, Refusal> {
+fn find_scenario(name: &str, shape: SimShape, screen: &mut Screen<'_>) -> Result<Plan, Refusal> {
     let given = [
         ("--until", shape.until.is_some()),
         ("--nodes", shape.nodes.is_some()),
@@ -281,22 +282,31 @@ fn find_scenario(name: &str, shape: SimShape) -> Result<Plan, Refusal> {
         Refusal::new(format!("{name}: {error}"))
             .try_this("docs/internals/simulation.md says what a plan may hold")
     };
-    match Scenario::named(name) {
-        Some(scenario) => scenario.plan().map_err(wrong),
-        None => Plan::parse(&files::plan_text(name)?).map_err(wrong),
+    let plan = match Scenario::named(name) {
+        Some(scenario) => scenario.plan().map_err(wrong)?,
+        None => Plan::parse(&files::plan_text(name)?).map_err(wrong)?,
+    };
+    let protocol = plan.oldest_protocol();
+    if protocol < PROTOCOL_MIN {
+        // The run needs no standard error.
+        _ = writeln!(
+            screen.err,
+            "warning: {name}: protocol {protocol} counts as {PROTOCOL_MIN}, the oldest of this release"
+        );
     }
+    Ok(plan)
 }
 
 /// The plan of a seed, scenario or file.
-fn find_plan(what: &str, shape: SimShape) -> Result<Plan, Refusal> {
+fn find_plan(what: &str, shape: SimShape, screen: &mut Screen<'_>) -> Result<Plan, Refusal> {
     match what.parse() {
         Ok(seed) => Ok(draw(seed, shape_of(shape)?, shape.with)),
-        Err(_) => find_scenario(what, shape),
+        Err(_) => find_scenario(what, shape, screen),
     }
 }
 
 fn replay(args: &SimReplay, screen: &mut Screen<'_>) -> Ended {
-    let plan = find_plan(&args.what, args.shape)?;
+    let plan = find_plan(&args.what, args.shape, screen)?;
     let report = if args.trace {
         let mut trace = observers::TracePrinter { out: &mut *screen.out, printed: Ok(()) };
         let report = run_observed(&plan, &mut trace);
@@ -311,7 +321,7 @@ fn replay(args: &SimReplay, screen: &mut Screen<'_>) -> Ended {
 }
 
 fn shrink_one(args: &SimShrink, screen: &mut Screen<'_>) -> Ended {
-    let plan = find_plan(&args.what, args.shape)?.with_loads_drawn();
+    let plan = find_plan(&args.what, args.shape, screen)?.with_loads_drawn();
     let [mut into] = files::create([("--into", args.into.as_deref())])?;
     let first = run_plan(&plan);
     let Some(about) = first.violations.first().map(|violation| violation.about) else {

@@ -116,17 +116,13 @@ impl Deleted {
         if contents
             .sources
             .iter()
-            .any(|source| source.saved.topology.protocol_min() >= PROTOCOL_ALL_DELETIONS)
+            .any(|source| source.saved.topology.stored_floor() >= PROTOCOL_ALL_DELETIONS)
         {
             return None;
         }
         for link in links {
-            match link.report().map(|report| Figure::UnkeptDeletions.in_report(&report)) {
-                Ok(Some(_)) => {}
-                Ok(None) => return Some(format!("{} runs 0.6.0 or earlier", link.node)),
-                Err(_) => {
-                    return Some(format!("{} does not answer, and may run 0.6.0 or earlier", link.node));
-                }
+            if link.report().is_err() {
+                return Some(format!("{} does not answer, and may run 0.6.0 or earlier", link.node));
             }
         }
         let Deletion { at, is_drop, journal, .. } = self.deletion;

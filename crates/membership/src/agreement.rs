@@ -28,8 +28,8 @@ use std::sync::Arc;
 
 use quorate_types::{DiskId, NodeId, crash_point};
 use quorate_wire::{
-    Ballot, Decree, DiskMark, DiskReport, PeerMessage, Phase, Step, TopologyEntries, TopologyMessage,
-    TopologyView, Vote,
+    Ballot, Decree, DiskMark, DiskReport, PROTOCOL_MAX, PeerMessage, Phase, Step, TopologyEntries,
+    TopologyMessage, TopologyView, Vote,
 };
 
 pub(crate) use self::acceptor::Acceptor;
@@ -97,10 +97,8 @@ pub struct Agreement {
     missed: Option<Topology>,
     /// The marks of the disks that peers have announced in place of their registered ones.
     announced: BTreeMap<NodeId, DiskMark>,
-    /// Whether all voters run a release that can begin a new lineage, as far as is known.
-    may_begin_lineage: bool,
-    /// The founders that know entries and have no data of an older release, with their protocols.
-    empty_founders: BTreeMap<NodeId, u16>,
+    /// The newest protocol that all founders speak.
+    founders_protocol: u16,
     proposer: Option<Proposer>,
     wanted: Option<Decree>,
     /// The topology after the step that was last checked: usually that step is decided next.
@@ -126,8 +124,7 @@ impl Agreement {
             announced: BTreeMap::new(),
             state,
             is_disk_proven: false,
-            may_begin_lineage: true,
-            empty_founders: BTreeMap::new(),
+            founders_protocol: PROTOCOL_MAX,
             proposer: None,
             wanted: None,
             next: None,
@@ -174,14 +171,9 @@ impl Agreement {
         self.peers = peers.collect();
     }
 
-    /// `peer` runs a release that can't begin a new lineage. If it has a vote, new disks are registered one by one.
-    pub fn on_older_release(&mut self, peer: NodeId) {
-        self.may_begin_lineage &= !self.topology().voters().contains(&peer);
-    }
-
-    /// Sets the nodes that have no data of an older release, with their protocols. If all founders are among them, the cluster gets a floor.
-    pub fn set_empty_founders(&mut self, nodes: impl Iterator<Item = (NodeId, u16)>) {
-        self.empty_founders = nodes.collect();
+    /// Sets the newest protocol that this node and its peers speak. The floor of a founding admits it.
+    pub fn set_founders_protocol(&mut self, protocol: u16) {
+        self.founders_protocol = protocol;
     }
 
     /// Adopts and spreads a topology of [`Topology::forced`].
@@ -461,15 +453,14 @@ impl Agreement {
         let (node, disk) = (self.node, self.state.disk);
         // Without a registered disk, the promises suffice only if they are of all voters.
         let are_all_new = disks.iter().all(|(node, disk)| self.topology().disk_of(*node) != Some(*disk));
-        if !self.topology().is_founded() || (are_all_new && self.may_begin_lineage) {
+        if !self.topology().is_founded() || are_all_new {
             let mut goal = self.topology().goal();
             for member in &mut goal.members {
                 member.disk = disks.iter().find(|(node, _)| *node == member.node).map(|(_, disk)| *disk);
             }
-            // A founder that is not empty has no protocol here, and `None` is the minimum.
-            let oldest = disks.iter().map(|(node, _)| self.empty_founders.get(node)).min().flatten();
-            let oldest = oldest.filter(|_| !self.topology().is_founded());
-            let entries = oldest.map(|protocol| self.topology().entries_when_founded(*protocol));
+            let topology = self.topology();
+            let entries =
+                (!topology.is_founded()).then(|| topology.entries_when_founded(self.founders_protocol));
             return Some(Decree { step: Step::Found(Box::new(goal)), entries });
         }
         let is_unregistered = self.topology().member(node).is_some_and(|own| own.disk != Some(disk));

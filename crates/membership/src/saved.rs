@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId};
-use quorate_wire::{
-    Contact, DiskMark, KeyspaceOptions, PROTOCOL_MAX, PROTOCOL_QUOTAS, TopologyEntries, TopologyView,
-};
+use quorate_wire::{Contact, DiskMark, KeyspaceOptions, PROTOCOL_MAX, TopologyEntries, TopologyView};
 
 use crate::agreement::Acceptor;
 use crate::{PartitionSet, Topology, TopologyInvalid};
@@ -36,7 +34,8 @@ pub struct Saved {
     pub(crate) behind: Arc<PartitionSet>,
     /// Up to where the logs of the peers and of this node were durable when this was saved.
     pub(crate) marks: BTreeMap<NodeId, DiskMark>,
-    pub(crate) contacts: Arc<Contacts>,
+    /// The addresses that the members have reported.
+    pub contacts: Arc<Contacts>,
 }
 
 /// The addresses that the other members reported.
@@ -119,7 +118,7 @@ impl Saved {
         payload = postcard::to_extend(&rest, payload)?;
         let mut options: Vec<_> = self.configured.values().map(|(_, options)| options.clone()).collect();
         // Until the upgrade is finished, an older release must be able to read this.
-        let waiting = (PROTOCOL_QUOTAS..=PROTOCOL_MAX).filter(|protocol| *protocol > self.topology.floor());
+        let waiting = self.topology.protocol_min() + 1..=PROTOCOL_MAX;
         for options in &mut options {
             waiting.clone().for_each(|protocol| options.remove_all_of(protocol));
         }
@@ -186,6 +185,10 @@ impl Saved {
             }
             saved.topology = Arc::clone(listed);
         }
-        if saved.topology.floor() > PROTOCOL_MAX { Err(TopologyInvalid::LaterRelease) } else { Ok(saved) }
+        if saved.topology.stored_floor() > PROTOCOL_MAX {
+            Err(TopologyInvalid::LaterRelease)
+        } else {
+            Ok(saved)
+        }
     }
 }

@@ -14,9 +14,7 @@
 //! 5. Each node drops the copies of which it is no longer a replica (`background/surplus_buckets.rs`). A leaving member that has no
 //!    copies left proposes its own removal.
 //!
-//! Invariants:
-//! - the first message on each link between two shards 0 is a [`DiskReport`], by which both sides [check their disks](disk_check);
-//! - peers without [`Feature::Topology`] get no message; while one is a member, the cluster is not founded.
+//! Invariant: the first message on each link between two shards 0 is a [`DiskReport`], by which both sides [check their disks](disk_check).
 
 mod admin;
 mod aside;
@@ -40,7 +38,7 @@ use std::time::Duration;
 
 use quorate_membership::{Agreement, Due, Effect, PartitionSet, Topology, TopologyInvalid};
 use quorate_types::{Mono, NodeId, PartitionId, mutant};
-use quorate_wire::{Decree, DerivedFloor, DiskMark, DiskReport, PeerMessage, StartReport, TopologyMessage};
+use quorate_wire::{Decree, DiskMark, DiskReport, PeerMessage, StartReport, TopologyMessage};
 
 use self::admin::AdminRequests;
 use self::automatic::Automatic;
@@ -60,7 +58,7 @@ use crate::effects::Effects;
 use crate::event::{LinkId, LinkPeer};
 use crate::outcome::Outcome;
 use crate::peers::Peers;
-use crate::peers::protocol::{Feature, Protocol};
+use crate::peers::protocol::Protocol;
 use crate::replica::LocalReplica;
 use crate::timers::earliest;
 
@@ -87,7 +85,6 @@ struct LinkedPeer {
     links: Vec<LinkId>,
     /// That of its newest link.
     protocol: u16,
-    floor: DerivedFloor,
     /// What it has reported of its disk since the first of these links came up.
     disk: PeerDisk,
     /// How far this node's log has reached since the mark in the last report of the peer; `None` before its first report.
@@ -118,6 +115,8 @@ struct AgreementDriver {
     effects: Vec<Effect>,
     active: Arc<Topology>,
     linked: BTreeMap<NodeId, LinkedPeer>,
+    /// The newest protocol that this node offers to other founders.
+    protocol_max: u16,
     disk: DiskCheck,
     save: HeldSave,
     save_time: SaveTime,
@@ -177,6 +176,13 @@ impl AgreementDriver {
         Some(*peer)
     }
 
+    /// Tells the machine which nodes are linked, and what they all speak.
+    fn note_links(&mut self) {
+        self.machine.set_peers(self.linked.keys().copied());
+        let protocols = self.linked.values().map(|linked| linked.protocol);
+        self.machine.set_founders_protocol(protocols.fold(self.protocol_max, u16::min));
+    }
+
     fn link_to(&self, peer: NodeId) -> Option<LinkId> {
         self.linked.get(&peer)?.links.last().copied()
     }
@@ -191,23 +197,18 @@ impl AgreementDriver {
             recorded: self.machine.recorded(peer),
             asks: linked.disk != PeerDisk::Accepted,
         };
-        PeerMessage::Topology(Box::new(if Protocol(linked.protocol).has(Feature::StartReports) {
-            TopologyMessage::DisksAndStart(report, self.disk.start_report_for(&self.machine, linked.log_end))
-        } else {
-            TopologyMessage::Disks(report)
-        }))
+        let start = self.disk.start_report_for(&self.machine, linked.log_end);
+        PeerMessage::Topology(Box::new(TopologyMessage::DisksAndStart(report, start)))
     }
 
     fn on_topology_message(&mut self, peer: NodeId, message: &TopologyMessage, out: &mut Effects) {
         let Some(linked) = self.linked.get_mut(&peer) else { return };
         linked.sent.on_message(message);
-        let Some(disks @ (report, start)) = message.disks() else { return };
+        let Some(disks @ (report, _)) = message.disks() else { return };
         self.is_replaced |= report.recorded.is_some_and(|recorded| recorded != self.machine.disk());
         linked.disk = self.disk.on_report(&mut self.machine, peer, disks, &mut self.effects);
         linked.log_end = Some(self.disk.log_end_since(report.reported));
         (linked.epoch, linked.topology_hash) = (report.epoch, report.hash);
-        linked.floor = start.unwrap_or_default().floor;
-        self.note_empty_founders();
         let link = self.link_to(peer).filter(|_| report.asks && !self.is_leaving_lineage());
         out.sends.extend(link.map(|link| (link, self.report(peer))));
     }
@@ -413,6 +414,7 @@ impl Cluster {
             effects,
             disk,
             linked: BTreeMap::new(),
+            protocol_max: start.protocol_max,
             has_changed: true,
             refused: BTreeMap::new(),
             is_replaced: false,
@@ -428,7 +430,7 @@ impl Cluster {
             }
         }
         agreement.disk.begin(&mut agreement.machine);
-        agreement.note_empty_founders();
+        agreement.note_links();
         let active = agreement.update(&PartitionSet::EMPTY);
         let agreement = (config.shard == 0).then(|| Box::new(agreement));
         (Cluster { agreement, unconfirmed, ..Cluster::default() }, active)
@@ -449,12 +451,6 @@ impl Cluster {
     /// A link came up: if it connects two shards 0, sends a disk report first.
     pub(crate) fn send_disk_report(&mut self, cx: &mut Context, link: LinkId, peer: &LinkPeer) {
         let Some(agreement) = self.agreement.as_mut().filter(|_| peer.shard == 0) else { return };
-        if !cx.peers.links().has(link, Feature::Topology) {
-            return;
-        }
-        if !cx.peers.links().has(link, Feature::Order) {
-            agreement.machine.on_older_release(peer.node);
-        }
         if agreement.is_leaving_lineage() {
             return;
         }
@@ -462,7 +458,7 @@ impl Cluster {
         let linked = agreement.linked.entry(peer.node).or_default();
         linked.links.push(link);
         linked.protocol = cx.peers.links().protocol_of(link).unwrap_or(Protocol::OLDEST).0;
-        agreement.machine.set_peers(agreement.linked.keys().copied());
+        agreement.note_links();
         cx.out.sends.push((link, agreement.report(peer.node)));
         cx.out.sends.push((link, agreement.gossip_with_contacts()));
     }
@@ -477,7 +473,7 @@ impl Cluster {
         linked.links.retain(|other| *other != link);
         if linked.links.is_empty() {
             agreement.linked.retain(|_, linked| !linked.links.is_empty());
-            agreement.machine.set_peers(agreement.linked.keys().copied());
+            agreement.note_links();
             agreement.machine.save(&mut agreement.effects);
             agreement.has_changed = true;
         }
@@ -566,7 +562,6 @@ impl Cluster {
         agreement.save_marks_if_due(cx, replica);
         agreement.apply_effects(cx);
         agreement.gossip(cx);
-        agreement.derive_floor(cx);
         let step = agreement
             .requested_step(cx, replica)
             .or_else(|| agreement.automatic_step(cx, replica).map(Decree::from));

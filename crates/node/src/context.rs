@@ -17,7 +17,6 @@ use crate::effects::Effects;
 use crate::outcome::{JobResult, Outcome};
 use crate::peers::Peers;
 use crate::peers::outbound::write_bytes;
-use crate::peers::protocol::{Feature, Protocol};
 use crate::report::Report;
 use crate::slow::WaitedFor;
 use crate::topology::ShardTopology;
@@ -47,25 +46,12 @@ impl Context<'_> {
         self.emit(Outcome::Job(result));
     }
 
-    /// Whether every member that is not lost has been seen to have `feature`. One that is down may return with its old release.
-    pub(crate) fn all_members_have(&self, feature: Feature) -> bool {
-        let members = self.topology.current().members().iter();
-        members
-            .filter(|member| member.node != self.config.node && !member.state.is_lost())
-            .all(|member| self.peers.links().had(member.node, feature) == Some(true))
-    }
-
     /// Whether `replace_after` has given up another one of `replicas`, which may have the last copy of what this node has lost.
     pub(crate) fn awaits_one_of(&self, replicas: &[NodeId]) -> bool {
         !self.config.membership.replace_from_minority
             && replicas
                 .iter()
                 .any(|other| *other != self.config.node && self.topology.current().is_still_awaited(*other))
-    }
-
-    /// Whether this node may begin to store the format of `feature`, which ends the way back to the releases that lack it.
-    pub(crate) fn may_store(&self, feature: Feature) -> bool {
-        Protocol(self.topology.floor()).has(feature) && self.all_members_have(feature)
     }
 
     /// If the request of `origin` is slow, records what it has waited for `since` a time, or else since it arrived.

@@ -91,8 +91,6 @@ pub enum CrossShardMessage {
     Topology(ActiveTopology),
     /// From shard 0: no member holds an older write as a stand-in.
     HandedOver(Timestamp),
-    /// From shard 0: this node's floor has risen. The driver saves it.
-    Floor(quorate_wire::DerivedFloor),
     /// To shard 0: this partition was pulled from all its other replicas.
     Pulled(PartitionId),
     /// To shard 0: the state of the sender's copies.

@@ -69,8 +69,6 @@ pub(crate) enum Outcome {
     Progressed,
     /// No member holds an older write as a stand-in.
     HandedOver(Timestamp),
-    /// This node's floor has risen.
-    Floor(quorate_wire::DerivedFloor),
     /// Every background job gets this.
     Job(JobResult),
 }

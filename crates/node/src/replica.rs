@@ -60,7 +60,6 @@ use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::Drain;
 use crate::outcome::JobResult;
-use crate::peers::protocol::Feature;
 use crate::peers::rooms::NodeRoom;
 use crate::timers::earliest;
 use crate::waiter::Waiter;
@@ -399,7 +398,7 @@ impl LocalReplica {
     /// Does the work that is due about every half ping interval.
     pub(crate) fn run_periodic(&mut self, cx: &mut Context) {
         // The new format closes the way back to an older release, so only a node that gains from it gets it.
-        if self.votes.are_used() && !self.store().embeds_votes() && cx.may_store(Feature::CompactVotes) {
+        if self.votes.are_used() && !self.store().embeds_votes() {
             self.storage.store.raise_format();
         }
         self.memory.run_periodic(cx, &mut self.storage.store);

@@ -117,7 +117,6 @@ impl Shard {
     ) -> Shard {
         let (cluster, active) = Cluster::new(&config, start);
         let mut shard = Shard { cluster, ..Shard::with_topology(config, active, store, clock_start) };
-        shard.shared.topology.raise_floor(start.floor.protocol());
         if clock_start > Timestamp(0) {
             shard.jobs.lag.on_restart();
         }
@@ -435,7 +434,7 @@ impl Shard {
         self.poll_jobs(now, Schedule::Periodic, out);
         let cx = &mut self.shared.context(now, out);
         self.replica.run_periodic(cx);
-        self.requests.choose_chain_encoding(cx, &self.replica);
+        self.requests.choose_chain_encoding(&self.replica);
         self.cluster.request_report();
     }
 
@@ -459,7 +458,6 @@ impl Shard {
         match message {
             CrossShardMessage::Topology(active) => self.apply_topology(now, &active, out),
             CrossShardMessage::HandedOver(through) => drop(self.shared.topology.set_handed_over(through)),
-            CrossShardMessage::Floor(floor) => self.shared.topology.raise_floor(floor.protocol()),
             CrossShardMessage::Pulled(partition) => self.cluster.on_pulled(partition),
             CrossShardMessage::Progress(progress) => self.cluster.on_progress(*progress),
             CrossShardMessage::AskWrites => {

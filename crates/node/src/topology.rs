@@ -45,7 +45,6 @@ pub(crate) struct ShardTopology {
     inventories: Inventories,
     /// No member holds an older write as a stand-in.
     handed_over: Timestamp,
-    floor: u16,
     /// The partitions that this shard has pulled since the node's return. A restart forgets them, and they are compared again.
     caught_up: PartitionSet,
     /// The outdated buckets that answer already.
@@ -68,7 +67,6 @@ impl ShardTopology {
             has_serial: false,
             conversion: None,
             handed_over: Timestamp(0),
-            floor: 0,
             caught_up: PartitionSet::EMPTY,
             equal_up_to_seal: BTreeSet::new(),
             closed: BTreeMap::new(),
@@ -97,19 +95,7 @@ impl ShardTopology {
         if active.topology != self.active.topology {
             self.inventories = Inventories::new(&active.topology);
         }
-        if active.topology.is_founded() {
-            self.raise_floor(active.topology.protocol_min());
-        }
         std::mem::replace(&mut self.active, active)
-    }
-
-    /// The oldest protocol to which a node may go back.
-    pub(crate) fn floor(&self) -> u16 {
-        self.floor
-    }
-
-    pub(crate) fn raise_floor(&mut self, protocol: u16) {
-        self.floor = self.floor.max(protocol);
     }
 
     /// Records that no member holds an older write as a stand-in. Returns whether that is news.

@@ -8,7 +8,7 @@ use quorate_node::TopologyInvalid;
 use quorate_store::DiskError;
 use quorate_transport::TransportError;
 use quorate_transport::tls::TlsFileError;
-use quorate_wire::ChangeRefused;
+use quorate_wire::{ChangeRefused, PROTOCOL_MIN, release_of};
 use thiserror::Error;
 
 use crate::config::ConfigError;
@@ -118,6 +118,16 @@ pub enum JoinError {
     NoSeeds {
         /// The data directory.
         dir: PathBuf,
+    },
+    /// Another node runs a release with which this one can't serve.
+    #[error("{member} at {addr} runs {release}, and this release serves only with {} or later", release_of(PROTOCOL_MIN.into()))]
+    OlderMember {
+        /// Its name, as far as that is known.
+        member: String,
+        /// Where it has answered.
+        addr: String,
+        /// Its release.
+        release: &'static str,
     },
     /// The data directory is of a release that saved no members.
     #[error("{} was written by an older release and has no members", dir.display())]

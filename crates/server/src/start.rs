@@ -20,6 +20,7 @@ mod differences;
 mod exposure;
 mod join;
 mod linking;
+mod older_members;
 pub(crate) mod process;
 mod refill;
 pub(crate) mod reload;
@@ -74,7 +75,6 @@ use crate::start::setup::NodeSetup;
 use crate::start::shard_thread::ShardThread;
 use crate::state::clock::wall_ms;
 use crate::state::data_dir::{DataDir, LOAD_FAILED};
-use crate::state::floor::has_no_keys;
 use crate::state::node_info::NodeInfo;
 use crate::state::security::Security;
 use crate::state::security::audit::Audit;
@@ -207,6 +207,13 @@ impl Replica {
         let mut attempts = StartRetry::new();
         let EarlyListeners { listeners, security, recovering } =
             EarlyListeners::open(config, &setup, &mut attempts)?;
+        if config.cluster.protocol_max < config.protocol_max() {
+            warn!(
+                "protocol_max counts as {}, the oldest protocol of this release; remove it",
+                config.protocol_max()
+            );
+        }
+        older_members::check(config, &setup, &**io, &security)?;
         // A start that can't listen must not fill a new directory: the next one may have another name or cluster.
         let is_new = || matches!(disk::Identity::read(&**io, &setup.data_dir), Ok(None));
         let (Membership { cluster_name, initial, report }, listeners) =
@@ -401,11 +408,8 @@ impl Starter<'_> {
         let (count, started_empty) = (opened.stores.len(), has_no_keys(&opened.stores));
         let owner = settings::identity(config, setup.node, &setup.name);
         let saved = opened.topology.clone().expect("the options have a default");
-        let dir = DataDir::new(Arc::clone(self.io), &setup.data_dir, owner, saved);
-        agreement.protocol_max = config.cluster.protocol_max;
-        agreement.floor =
-            dir.floor.derive(agreement.topology(), &opened.stores, &dir.protocols, agreement.protocol_max);
-        dir.floor.note_upgrade(agreement.topology());
+        let dir = DataDir::new(Arc::clone(self.io), &setup.data_dir, owner, saved, agreement.topology());
+        agreement.protocol_max = config.protocol_max();
         let shard = |(index, store)| {
             let config = shard_config(config, &identity, index, count);
             Shard::with_agreement(config, &agreement, store, opened.clock_start)
@@ -485,4 +489,9 @@ impl Starter<'_> {
         }
         Ok((AdminCommands { state: Arc::clone(state), checkpoints }, opening))
     }
+}
+
+/// Whether there is not one record: the data directory is new, emptied, or the wrong one.
+fn has_no_keys(stores: &[Store]) -> bool {
+    stores.iter().flat_map(Store::stats).all(|(_, totals)| totals.keys + totals.tombstones == 0)
 }

@@ -14,7 +14,6 @@ pub(crate) mod events;
 pub(crate) mod fault;
 pub(crate) mod first_dials;
 mod first_inbound_links;
-pub(crate) mod floor;
 mod gossip_watch;
 pub(crate) mod heartbeats;
 pub(crate) mod hot_keys;
@@ -43,6 +42,7 @@ pub(crate) mod storage_queue;
 pub(crate) mod thread;
 pub(crate) mod topology_log;
 mod unacknowledged;
+mod upgrade;
 mod value_limit;
 
 use std::sync::Arc;

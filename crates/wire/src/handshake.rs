@@ -17,8 +17,10 @@ pub use self::host::Host;
 pub const MAGIC: [u8; 8] = *b"QUORATE\n";
 /// The largest handshake frame, bytes, without the magic.
 pub const HANDSHAKE_BYTES_MAX: usize = 4096;
-/// The oldest protocol that this build speaks.
-pub const PROTOCOL_MIN: u16 = 1;
+/// The oldest protocol that this build speaks: that of the previous release.
+pub const PROTOCOL_MIN: u16 = 11;
+/// The [`Hello::protocol_min`] by which a client says that it is a node, which may join. Only such a client gets the entries of a topology.
+pub const PROTOCOL_OF_JOINS: u16 = 4;
 /// The newest protocol that this build speaks.
 pub const PROTOCOL_MAX: u16 = 12;
 /// The newest protocol whose nodes store something that older ones can't read. Finishing an upgrade raises the floor to it.

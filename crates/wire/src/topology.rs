@@ -157,27 +157,8 @@ pub struct StartReport {
     pub is_starting: bool,
     /// Whether its disk is an older copy, on which it has taken writes of a serial keyspace.
     pub has_diverged: bool,
-    /// How far it can go back while the topology has no floor.
-    pub floor: DerivedFloor,
-}
-
-/// What a node knows about the releases to which its cluster can go back, until the first upgrade is finished.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum DerivedFloor {
-    /// The cluster may come from a release before 0.5.0.
-    #[default]
-    None,
-    /// The same, but this node has begun without data. If all founders have, they have nothing to go back to.
-    Empty,
-    /// The cluster uses the formats of 0.5.0.
-    Protocol8,
-}
-
-impl DerivedFloor {
-    /// The oldest protocol that it admits, or 0.
-    pub fn protocol(self) -> u16 {
-        if self == DerivedFloor::Protocol8 { crate::PROTOCOL_SET_ASIDE } else { 0 }
-    }
+    /// Only protocol 11 reads it. With 1, a founder of that release sets the floor, as this one always does.
+    pub derived_floor: u8,
 }
 
 /// How far the log on one disk was known to be durable.

@@ -16,7 +16,7 @@ fn after(topology: &Topology, change: ClusterChange) -> Topology {
 fn the_floor_outlasts_every_step_and_the_finish_keeps_what_can_be_undone() {
     let before = cluster(4).then("remove n4; settle");
     let finished = after(&before, ClusterChange::FinishUpgrade);
-    assert_eq!((before.floor(), finished.floor()), (0, PROTOCOL_STORED));
+    assert_eq!((before.stored_floor(), finished.stored_floor()), (0, PROTOCOL_STORED));
     assert_eq!(finished.view().undo, before.view().undo);
     assert!(before.is_balanced() && after(&finished, ClusterChange::FinishUpgrade).view().undo.is_some());
     let mut restored = finished.goal();
@@ -28,7 +28,7 @@ fn the_floor_outlasts_every_step_and_the_finish_keeps_what_can_be_undone() {
         finished.after(&Step::Found(Box::new(restored))).unwrap(),
         finished.separated(1),
     ];
-    assert_eq!(later.map(|topology| topology.floor()), [PROTOCOL_STORED; 5]);
+    assert_eq!(later.map(|topology| topology.stored_floor()), [PROTOCOL_STORED; 5]);
 }
 
 #[test]

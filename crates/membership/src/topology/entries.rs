@@ -1,11 +1,12 @@
 //! The named entries of a topology, and the floor, which is one of them.
 //!
-//! The *floor* is the oldest protocol to which a node may go back. Only the founding and the operator set it.
+//! The *floor* is the oldest protocol to which a node may go back. Only the founding and the operator set it. A lower one than
+//! [`PROTOCOL_MIN`] counts as that.
 //!
 //! The hash of a topology leaves its entries out, because clients see that hash and could test guessed secrets against it. They
 //! change only with the founding, with a change whose id the hash covers, or with the step that gives up a last copy.
 
-use quorate_wire::{Decree, PROTOCOL_ENTRIES, PROTOCOL_STORED, TopologyEntries, TopologyView};
+use quorate_wire::{Decree, PROTOCOL_MIN, PROTOCOL_STORED, TopologyEntries, TopologyView};
 
 use super::Topology;
 use crate::TopologyInvalid;
@@ -25,15 +26,14 @@ impl Topology {
         Topology { entries, ..self }
     }
 
-    /// The protocol of the last finished upgrade, or of the founding. It is 0 in a cluster that an older release has founded.
-    pub fn floor(&self) -> u16 {
+    /// The protocol of the last finished upgrade, or of the founding. It is 0 if a release before 0.6.0 has founded the cluster.
+    pub fn stored_floor(&self) -> u16 {
         self.entries.get(FLOOR).unwrap_or(0)
     }
 
     /// The oldest protocol that a node with this topology may speak. O(keyspaces).
     pub fn protocol_min(&self) -> u16 {
-        let of_entries = if self.entries.is_empty() { 0 } else { PROTOCOL_ENTRIES };
-        self.view.protocol_min().max(of_entries).max(self.floor())
+        self.view.protocol_min().max(self.stored_floor()).max(PROTOCOL_MIN)
     }
 
     /// Its entries with the floor of this release.
@@ -41,13 +41,9 @@ impl Topology {
         self.entries_with_floor(PROTOCOL_STORED)
     }
 
-    /// Its entries with a floor that admits the oldest founder, which speaks `protocol` and knows entries.
+    /// Its entries with a floor that admits the oldest founder, which speaks `protocol`.
     pub(crate) fn entries_when_founded(&self, protocol: u16) -> TopologyEntries {
-        let mut entries = self.entries_with_floor(if protocol >= PROTOCOL_STORED {
-            PROTOCOL_STORED
-        } else {
-            PROTOCOL_ENTRIES
-        });
+        let mut entries = self.entries_with_floor(protocol.min(PROTOCOL_STORED));
         mark_copies_as_chosen(&mut entries);
         entries
     }

@@ -220,11 +220,7 @@ impl Slowness {
     fn judge(&self, cx: &Context, node: NodeId) -> Option<SlowNode> {
         let topology = cx.topology.current();
         let takes_part = |member: NodeId| {
-            let is_upgraded =
-                member == cx.config.node || cx.peers.links().had(member, Feature::Delays) == Some(true);
-            is_upgraded
-                && cx.peers.is_alive(member)
-                && topology.datacenter_of(member) == topology.datacenter_of(node)
+            cx.peers.is_alive(member) && topology.datacenter_of(member) == topology.datacenter_of(node)
         };
         let voters =
             topology.members().iter().filter(|member| member.node != node && takes_part(member.node));

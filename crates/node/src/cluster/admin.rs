@@ -18,7 +18,7 @@ use quorate_wire::{
 
 use self::capacity::Resource;
 use super::conversion::{check_not_cancelled, converts};
-use super::floor::{check_all_upgraded, check_formats};
+use super::floor::check_formats;
 use super::{AgreementDriver, BALLOT_SAVES, Backoff, Cluster};
 use crate::checks::wrong_shard;
 use crate::context::Context;
@@ -314,7 +314,6 @@ pub(super) fn plan(
     let (planned, next) = topology.plan(id, change, time)?;
     if converts(topology, change) {
         check_all_up(cx, topology, "a keyspace can't become serial", "start or remove that node")?;
-        check_all_upgraded(cx, topology, Feature::SetAside, "keyspaces that become serial")?;
     }
     check_formats(cx, topology, &next)?;
     Ok((planned, next))

@@ -9,7 +9,6 @@ use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::{Aside, Step};
 
 use super::AgreementDriver;
-use super::floor::may_change_purges;
 use super::moves::is_reachable;
 use crate::context::Context;
 use crate::replica::LocalReplica;
@@ -38,8 +37,7 @@ impl AgreementDriver {
             let is_new = |id: &KeyspaceId| {
                 topology.keyspace(*id).is_some_and(|it| it.spec().options.aside != Some(Aside::Away(node)))
             };
-            (keyspaces.iter().any(is_new) && may_change_purges(cx, topology))
-                .then(|| topology.step_setting_aside(node, &keyspaces))
+            keyspaces.iter().any(is_new).then(|| topology.step_setting_aside(node, &keyspaces))
         })
     }
 

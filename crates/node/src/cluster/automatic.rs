@@ -13,7 +13,6 @@ use super::admin::{check_ordered_index_fits, plan};
 use super::conversion::{Reports, converts};
 use super::stand_ins::LastStandIn;
 use crate::context::Context;
-use crate::peers::protocol::{Feature, Protocol};
 use crate::replica::LocalReplica;
 
 #[derive(Debug)]
@@ -136,10 +135,8 @@ impl AgreementDriver {
         if let Some(step) = self.conversion_step(cx) {
             return Some(step);
         }
-        let floor = self.active.floor();
-        // Options that are older than the entries of a topology don't wait for the finish of an upgrade.
-        let needs_finish = |protocol: u16| Protocol(protocol).has(Feature::Entries) && protocol > floor;
-        let must_wait = |spec: &KeyspaceSpec| needs_finish(spec.options.protocol_min());
+        let floor = self.active.protocol_min();
+        let must_wait = |spec: &KeyspaceSpec| spec.options.protocol_min() > floor;
         self.automatic.edits.extend(self.automatic.after_upgrade.extract_if(.., |spec| !must_wait(spec)));
         while let Some(spec) = self.automatic.edits.last().cloned() {
             match self.change_for(&spec) {

@@ -32,7 +32,7 @@ use std::time::Duration;
 use quorate_membership::{Agreement, Effect, Topology};
 use quorate_store::LogEnds;
 use quorate_types::{DiskId, Generation, Mono, NodeId, mutant};
-use quorate_wire::{DerivedFloor, DiskMark, DiskReport, StartReport};
+use quorate_wire::{DiskMark, DiskReport, StartReport};
 
 use super::start::AgreementStart;
 use crate::context::Context;
@@ -93,8 +93,6 @@ pub(super) struct DiskCheck {
     spare: Option<DiskId>,
     /// The earliest generation that a peer has named as the last one of this node.
     last_known: Option<Generation>,
-    pub(super) floor: DerivedFloor,
-    pub(super) protocol_max: u16,
 }
 
 impl DiskCheck {
@@ -106,8 +104,6 @@ impl DiskCheck {
             durable: start.log_ends.latest(),
             spare: start.spare,
             last_known: None,
-            floor: start.floor,
-            protocol_max: start.protocol_max,
         }
     }
 
@@ -149,7 +145,7 @@ impl DiskCheck {
     /// The part of the report that is the same for all peers.
     pub(super) fn start_report(&self, machine: &Agreement) -> StartReport {
         let mut report = StartReport::default();
-        report.floor = self.floor;
+        report.derived_floor = 1;
         report.is_starting = matches!(self.phase, Phase::Starting(_)) && machine.topology().is_founded();
         report.has_diverged = self.phase == Phase::Diverged;
         report

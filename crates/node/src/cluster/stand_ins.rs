@@ -8,7 +8,6 @@ use quorate_types::{KeyspaceId, Timestamp, mutant};
 use quorate_wire::Step;
 
 use super::AgreementDriver;
-use super::floor::may_change_purges;
 use crate::context::Context;
 
 /// A bound on the writes of stand-ins in the keyspaces that are not sloppy.
@@ -24,7 +23,7 @@ impl AgreementDriver {
         let (topology, table) = (&self.active, &self.gossip.table);
         let has_ended = |keyspace: &Placement<'_>| keyspace.entry.was_sloppy && !keyspace.policy().sloppy;
         let keyspaces: Vec<KeyspaceId> = topology.keyspaces().filter(has_ended).map(Placement::id).collect();
-        if keyspaces.is_empty() || !may_change_purges(cx, topology) {
+        if keyspaces.is_empty() {
             return None;
         }
         mutant!(aside::StandInsEndEarly => return Some(topology.step_ending_stand_ins(&keyspaces)));

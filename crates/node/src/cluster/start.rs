@@ -7,7 +7,7 @@ use quorate_membership::{LineageGuard, Saved, Topology, TopologyInvalid};
 use quorate_store::LogEnds;
 use quorate_store::disk::FirstTopology;
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, mutant};
-use quorate_wire::{DerivedFloor, DiskMark, KeyspaceOptions, KeyspaceSpec, SeedReport};
+use quorate_wire::{DiskMark, KeyspaceOptions, KeyspaceSpec, SeedReport};
 
 use crate::peers::protocol::Protocol;
 
@@ -22,8 +22,6 @@ pub struct AgreementStart {
     /// The `[[keyspace]]` entries that are new or edited since they were last applied.
     pub(super) edits: Vec<KeyspaceSpec>,
     pub(super) seed: Option<Box<SeedReport>>,
-    /// What the driver has derived from the data directory.
-    pub floor: DerivedFloor,
     /// The newest protocol that the driver offers to other founders.
     pub protocol_max: u16,
 }
@@ -89,7 +87,6 @@ impl AgreementStart {
             lost_records,
             spare,
             seed: None,
-            floor: DerivedFloor::None,
             protocol_max: Protocol::NEWEST.0,
         })
     }

@@ -108,9 +108,9 @@ impl Links {
         self.protocols.entry(peer).or_insert(protocol);
     }
 
-    /// Whether `peer` had `feature` on its last link. `None` if it has had no link.
-    pub(crate) fn had(&self, peer: NodeId, feature: Feature) -> Option<bool> {
-        self.protocols.get(&peer).map(|protocol| protocol.has(feature))
+    /// Whether `peer` has had a link, and had `feature` on the last one.
+    pub(crate) fn had(&self, peer: NodeId, feature: Feature) -> bool {
+        self.protocols.get(&peer).is_some_and(|protocol| protocol.has(feature))
     }
 
     /// A member that lacked `feature` on its last link.

@@ -26,8 +26,6 @@ pub(crate) enum Feature {
     /// They know data centres, and pass forwarded writes on.
     Datacenters,
     Watches,
-    /// They pause their promises for a truncation.
-    Pauses,
     Delegations,
     /// They understand the refusal of a watch's position that a restored disk does not know.
     Starts,
@@ -38,32 +36,22 @@ pub(crate) enum Feature {
     RunnerPauses,
     /// They rank runners, answer peeks, and commit large runs in parts.
     Backlogs,
-    /// They can set a member aside, and end the wait for stand-ins.
-    SetAside,
     /// They list keys without their values.
     KeyScans,
     /// Their programs can have the Redis commands whose rows name this protocol.
     Commands(u16),
     /// They promise the next ballot that an accept names.
     NextBallots,
-    /// They read embedded votes from their disks, and decode compact chains.
-    CompactVotes,
-    /// They report how they have started.
-    StartReports,
     /// Their scans of a serial keyspace take the time of its runner.
     ExactScans,
     /// Their runners take batches in pieces.
     LargeBatches,
-    /// Their topology has entries, and they store no new format before the upgrade is finished.
-    Entries,
     /// They read all that this release stores.
     LatestFormats,
     /// They take snapshots before a truncation or a drop.
     Undelete,
     /// They report slow disks and late peers, and rank runners by the verdict.
     Delays,
-    /// They read the stubs of siblings from their disks.
-    SiblingsOnDisk,
     /// They leave the value out of a promise if they are asked to.
     PromisesWithoutValues,
     /// They tell load from slowness.
@@ -98,7 +86,6 @@ impl Protocol {
             Feature::ConfirmedReads => wire::PROTOCOL_CONFIRM,
             Feature::Datacenters => wire::PROTOCOL_DATACENTERS,
             Feature::Watches => wire::PROTOCOL_WATCH,
-            Feature::Pauses => wire::PROTOCOL_PAUSE,
             Feature::Delegations => wire::PROTOCOL_DELEGATE,
             Feature::Starts => wire::PROTOCOL_STARTS,
             Feature::LocalReads => wire::PROTOCOL_LOCAL_READS,
@@ -106,16 +93,12 @@ impl Protocol {
             Feature::RunnerPauses => wire::PROTOCOL_RUNNER_PAUSES,
             Feature::Backlogs => wire::PROTOCOL_BACKLOGS,
             Feature::Commands(protocol) => protocol,
-            Feature::NextBallots | Feature::CompactVotes => wire::PROTOCOL_FEWER_SYNCS,
-            Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
-            Feature::StartReports => wire::PROTOCOL_START_REPORTS,
+            Feature::NextBallots => wire::PROTOCOL_FEWER_SYNCS,
             Feature::LargeBatches => wire::PROTOCOL_LARGE_BATCHES,
             Feature::ExactScans => wire::PROTOCOL_EXACT_SCANS,
-            Feature::Entries => wire::PROTOCOL_ENTRIES,
             Feature::LatestFormats => wire::PROTOCOL_STORED,
             Feature::Undelete => wire::PROTOCOL_UNDELETE,
             Feature::Delays => wire::PROTOCOL_DELAYS,
-            Feature::SiblingsOnDisk => wire::PROTOCOL_SIBLINGS_ON_DISK,
             Feature::PromisesWithoutValues => wire::PROTOCOL_WITHOUT_VALUES,
             Feature::Overload => wire::PROTOCOL_OVERLOAD,
             Feature::WaitsForRoom => wire::PROTOCOL_KNOWN_SIZES,

@@ -386,10 +386,7 @@ impl LocalReplica {
         keyspace: KeyspaceId,
     ) -> Timestamp {
         let ballot = self.votes.newest_ballot(&mut self.storage, cx.clock, keyspace);
-        // An older coordinator would never end the pause.
-        if cx.peers.links().had(truncation.0, Feature::Pauses) != Some(false) {
-            self.votes.pauses().begin(cx.now.mono, truncation, keyspace, ballot);
-        }
+        self.votes.pauses().begin(cx.now.mono, truncation, keyspace, ballot);
         newest_of(self.store(), cx.clock, keyspace).max(ballot)
     }
 

@@ -4,7 +4,6 @@ use quorate_store::{RewriteStep, Store, Ticket};
 use quorate_types::KeyspaceId;
 
 use crate::context::Context;
-use crate::peers::protocol::Feature;
 
 /// The passes of the store over the keyspaces with siblings.
 #[derive(Debug, Default)]
@@ -21,7 +20,7 @@ impl SiblingEviction {
         self.due.clear();
         self.due.extend(with_siblings.flat_map(|it| [it.id(), it.id().for_stand_ins()]));
         // The new format closes the way back to an older release, so only a node that gains from it gets it.
-        if !self.due.is_empty() && !store.evicts_siblings() && cx.may_store(Feature::SiblingsOnDisk) {
+        if !self.due.is_empty() && !store.evicts_siblings() {
             store.raise_format_for_siblings();
         }
     }

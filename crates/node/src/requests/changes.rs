@@ -16,8 +16,8 @@ use crate::replica::{LocalReplica, READ_AHEAD};
 
 impl Requests {
     /// Makes chains compact where that lets the store embed them, unless an older member could not decode them.
-    pub(crate) fn choose_chain_encoding(&mut self, cx: &Context, replica: &LocalReplica) {
-        let is_compact = replica.store().embeds_votes() && cx.all_members_have(Feature::CompactVotes);
+    pub(crate) fn choose_chain_encoding(&mut self, replica: &LocalReplica) {
+        let is_compact = replica.store().embeds_votes();
         self.coordinator.set_chain_encoding(if is_compact { Chain::encode_compact } else { Chain::encode });
     }
 

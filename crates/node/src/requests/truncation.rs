@@ -265,9 +265,6 @@ impl Truncator<'_> {
             }
             if let Some(from) = from {
                 self.truncations.on_held(from, epoch.unwrap_or(EPOCH_FIRST), keyspace, mark);
-                if cx.peers.links().had(from.node, Feature::Pauses) == Some(false) {
-                    self.truncations.assume_in_time(from);
-                }
             }
             return;
         };

@@ -283,11 +283,6 @@ impl Truncations {
         self.tasks.iter_mut().filter(|task| task.id == id).for_each(|task| task.on_resumed(peer, arrival));
     }
 
-    /// A shard of an older release can't tell whether a mark was in time.
-    pub(crate) fn assume_in_time(&mut self, peer: LinkPeer) {
-        self.tasks.iter_mut().for_each(|task| task.on_resumed(peer, MarkArrival::InTime));
-    }
-
     /// `node` refuses `mark`.
     pub(crate) fn on_refused(
         &mut self,

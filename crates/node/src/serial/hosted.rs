@@ -193,7 +193,7 @@ impl Hosted {
         let shortage =
             self.shortage.refusal(cx, replica, keyspace).or_else(|| self.quota_refusal(cx, replica));
         let is_first = runners.first() == Some(&cx.config.node);
-        let (are_all_upgraded, clock_skew_max_ms) = (cx.may_store(Feature::Backlogs), cx.clock.skew_max_ms());
+        let (are_all_upgraded, clock_skew_max_ms) = (true, cx.clock.skew_max_ms());
         let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
         let can_lend = LentStore::is_possible(cx, replica, keyspace);
         let busy_max = if can_lend { ALONE_CACHE_BYTES_MAX } else { usize::MAX };

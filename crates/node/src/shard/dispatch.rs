@@ -116,10 +116,6 @@ impl Shard {
                 self.cluster.drop_former_copies(&self.replica, copies);
             }
             Outcome::Progressed => self.cluster.request_report(),
-            Outcome::Floor(floor) => {
-                self.shared.topology.raise_floor(floor.protocol());
-                out.cross_shard.push((Recipient::Others, CrossShardMessage::Floor(floor)));
-            }
             Outcome::HandedOver(through) => {
                 if self.shared.topology.set_handed_over(through) {
                     out.cross_shard.push((Recipient::Others, CrossShardMessage::HandedOver(through)));

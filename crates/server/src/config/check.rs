@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_ring::MEMBERS_MAX;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use quorate_types::{ConflictPolicy, Level, is_name};
-use quorate_wire::{KeyspaceSpec, PROTOCOL_SET_ASIDE};
+use quorate_wire::KeyspaceSpec;
 
 use super::address::{Address, Host};
 use super::error::{Origin, Problem, ProblemKind};
@@ -254,11 +254,6 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, 
     );
     if let Some((key, why)) = spec.conflicting_setting() {
         found.push((path(key), ProblemKind::ConflictingSetting { key, why }));
-    }
-    // Options up to protocol 8 don't wait for the finish of an upgrade.
-    if spec.options.protocol_min() > config.cluster.protocol_max.max(PROTOCOL_SET_ASIDE) {
-        let (key, why) = ("protocol_max", "a keyspace has a quota, which older releases can't read");
-        found.push((format!("cluster.{key}"), ProblemKind::ConflictingSetting { key, why }));
     }
     // A keyspace without copies in its home is reported above.
     let n = spec.counted_copies().max(1);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_MAX};
 use quorate_types::{ConflictPolicy, Consistency, DEFAULT_DATACENTER, KeyspaceId, NodeId, ReadRepairPolicy};
-use quorate_wire::{Copies, NO_HOME, PROTOCOL_MAX, PROTOCOL_TRACED};
+use quorate_wire::{Copies, NO_HOME, PROTOCOL_MAX};
 
 use super::databases::Databases;
 use super::hosts::HostNames;
@@ -124,10 +124,9 @@ section! {
         seeds: Seeds = Seeds::default();
         /// How long a node tries to join before it exits.
         join_timeout: Duration = secs(60), millis(0) => secs(86_400);
-        /// Newest protocol version that this node offers its peers until the cluster is founded. Set it to 2, the version of
-        /// release 0.1.0, to postpone the founding of an upgraded cluster. Its members can't change until then. With 8, a new
-        /// cluster admits nodes of 0.5.0, and with 10 those of 0.6.0 and 0.7.0, until `kvctl upgrade finish`.
-        protocol_max: u16 = PROTOCOL_MAX, PROTOCOL_TRACED => PROTOCOL_MAX;
+        /// Newest protocol version that this node offers its peers until the cluster is founded. A version that this release does
+        /// not speak counts as its oldest.
+        protocol_max: u16 = PROTOCOL_MAX, 2 => PROTOCOL_MAX;
     }
 }
 

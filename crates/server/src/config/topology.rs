@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_membership::{Founder, Topology, TopologyInvalid};
 use quorate_ring::{Member, Ring};
 use quorate_types::KeyspacePolicy;
-use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceEdit, KeyspaceSpec, NO_HOME, PROTOCOL_MAX};
+use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceEdit, KeyspaceSpec, NO_HOME, PROTOCOL_MAX, PROTOCOL_MIN};
 
 use super::section::Section;
 use super::{Config, KeyspaceConfig, NodeConfig, Origin};
@@ -113,7 +113,12 @@ impl Config {
 
     /// The newest protocol for links to peers, as a hello has it.
     pub(crate) fn peer_protocol(&self, topology: &Topology) -> u16 {
-        if topology.is_founded() { PROTOCOL_MAX | IS_FOUNDED } else { self.cluster.protocol_max }
+        if topology.is_founded() { PROTOCOL_MAX | IS_FOUNDED } else { self.protocol_max() }
+    }
+
+    /// `cluster.protocol_max`, or the oldest protocol of this release if that is newer.
+    pub(crate) fn protocol_max(&self) -> u16 {
+        self.cluster.protocol_max.max(PROTOCOL_MIN)
     }
 
     /// Whether the file, a variable or a flag sets `path`.

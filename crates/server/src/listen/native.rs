@@ -18,10 +18,7 @@ use quorate_http::{Permit, Quota};
 use quorate_node::{Direction, LinkPeer};
 use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::{Limit, NodeId, SessionId};
-use quorate_wire::{
-    HandshakeRefusal, Hello, Host, Lineage, Login, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role,
-    Welcome,
-};
+use quorate_wire::{HandshakeRefusal, Hello, Host, Lineage, Login, PROTOCOL_OF_JOINS, Role, Welcome};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -138,6 +135,8 @@ impl NativeListener {
     async fn refuse(&self, connection: Connection, refusal: HandshakeRefusal) {
         let counters = &self.state.counters;
         match refusal {
+            // The caller learns from it how many shards this node has, or only that its release is recent enough.
+            HandshakeRefusal::NoSuchShard { .. } => return send_refusal(connection, refusal).await,
             HandshakeRefusal::TooManyConnections { .. } => counters.hits.add(Limit::Connections),
             _ => counters.handshakes_refused.increment(),
         }
@@ -179,12 +178,22 @@ impl NativeListener {
         if matches!(hello.role, Role::Peer { node, .. } if self.state.is_blocked(node)) {
             return Err(Failed(TransportError::ClosedHere));
         }
-        let user = self
-            .authenticate(&hello, login.as_ref(), &caller)
-            .map_err(|refused| not_admitted(&hello, refused))?;
+        let user = self.authenticate(&hello, login.as_ref(), &caller).map_err(HandshakeError::NotAdmitted)?;
         let shard = self.shard_for(&hello);
         let id = self.state.new_connection(shard);
-        let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
+        let checked = self.check(&hello, SessionId(id.0));
+        if let (Err(HandshakeRefusal::ProtocolMismatch { ours_min, theirs_max, .. }), Role::Peer { node, .. }) =
+            (&checked, &hello.role)
+            && theirs_max < ours_min
+        {
+            self.state.info.lineages.note_older(
+                &self.state.info.topology(),
+                *node,
+                lineage.as_ref(),
+                *theirs_max,
+            );
+        }
+        let welcome = checked.map_err(Refused)?;
         let own_lineage = self.check_lineage(&hello, lineage.as_ref(), welcome.protocol).map_err(Refused)?;
         let protocol = welcome.protocol;
         let is_node = is_node_client(&hello);
@@ -271,7 +280,7 @@ impl NativeListener {
         if let Role::Peer { .. } = hello.role {
             welcome.protocol = welcome.protocol.min(self.state.settings.current().peer_protocol(&topology));
         }
-        match self.other_process(hello).filter(|_| welcome.protocol >= PROTOCOL_TOPOLOGY) {
+        match self.other_process(hello) {
             Some(addr) => Err(HandshakeRefusal::NodeRunning { addr }),
             None => Ok(welcome),
         }
@@ -349,9 +358,9 @@ pub(crate) async fn secure(
     Some((security.tcp.connection(stream, addr.to_string()), caller))
 }
 
-/// In all releases, only the `NodeClient` of a node names this role and this oldest protocol.
+/// Only the `NodeClient` of a node names this role and this oldest protocol.
 fn is_node_client(hello: &Hello) -> bool {
-    matches!(hello.role, Role::Client {}) && hello.protocol_min == PROTOCOL_TOPOLOGY
+    matches!(hello.role, Role::Client {}) && hello.protocol_min == PROTOCOL_OF_JOINS
 }
 
 /// The error for a client of another protocol, by its `first` bytes.
@@ -365,20 +374,6 @@ fn wrong_port_reply(first: [u8; 4]) -> Option<&'static str> {
         ),
         _ => None,
     }
-}
-
-/// Callers of release 0.1.0 can't decode the refusal, and can't correct its cause without an upgrade.
-fn not_admitted(hello: &Hello, mut refused: LoginRefused) -> HandshakeError {
-    let Hello { protocol_min: theirs_min, protocol_max: theirs_max, .. } = *hello;
-    if theirs_max <= PROTOCOL_TRACED {
-        refused.why = HandshakeRefusal::ProtocolMismatch {
-            ours_min: PROTOCOL_MAX,
-            ours_max: PROTOCOL_MAX,
-            theirs_min,
-            theirs_max,
-        };
-    }
-    HandshakeError::NotAdmitted(refused)
 }
 
 async fn send_refusal(connection: Connection, refusal: HandshakeRefusal) {

@@ -62,8 +62,8 @@ impl<'a> Readings<'a> {
             Figure::SeparateCluster => is_separate(state, topology).into(),
             Figure::Unreached => state.unreached().is_some().into(),
             Figure::ClockAheadMs => health.clock_ahead_ms().unwrap_or_default(),
-            Figure::ProtocolFloor => state.info.data_dir.floor.protocol(topology).into(),
-            Figure::UpgradeUnfinishedSeconds => state.info.data_dir.floor.unfinished_seconds(topology)?,
+            Figure::ProtocolFloor => topology.protocol_min().into(),
+            Figure::UpgradeUnfinishedSeconds => state.info.data_dir.upgrade.unfinished_seconds(topology)?,
             Figure::CopiesComplete => state.has_complete_copies().into(),
 
             // Requests

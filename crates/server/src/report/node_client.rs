@@ -5,9 +5,9 @@ use std::time::Duration;
 use quorate_transport::{Connection, Transport, TransportError, handshake};
 use quorate_types::Refusal;
 use quorate_wire::{
-    Admin, AdminReply, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_TOPOLOGY,
-    RepairView, Request, RequestBody, Response, ResponseBody, Role, SeedReport, TopologyEntries, WireError,
-    decode,
+    Admin, AdminReply, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_MIN,
+    PROTOCOL_OF_JOINS, RepairView, Request, RequestBody, Response, ResponseBody, Role, SeedReport,
+    TopologyEntries, WireError, decode,
 };
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -26,8 +26,6 @@ pub(crate) enum CallError {
     Refused(Refusal),
     #[error("no answer in time")]
     TimedOut(#[from] Elapsed),
-    #[error("it runs an older release, which does not know this request; upgrade it")]
-    TooOld,
     #[error("unexpected response type")]
     Unexpected,
 }
@@ -57,7 +55,6 @@ impl CallError {
 /// A connection to a node of any cluster.
 pub(crate) struct NodeClient {
     connection: Connection,
-    protocol: u16,
     number: u64,
 }
 
@@ -65,7 +62,7 @@ impl NodeClient {
     pub(crate) async fn connect(transport: &dyn Transport, addr: &str) -> Result<NodeClient, CallError> {
         let mut connection = timeout(TIMEOUT, transport.dial(addr)).await??;
         let hello = Hello {
-            protocol_min: PROTOCOL_TOPOLOGY,
+            protocol_min: PROTOCOL_OF_JOINS,
             protocol_max: PROTOCOL_MAX,
             cluster: None,
             cluster_name: String::new(),
@@ -73,7 +70,10 @@ impl NodeClient {
             role: Role::Client {},
         };
         let welcome = handshake::initiate(&mut connection, &hello, TIMEOUT).await?;
-        Ok(NodeClient { connection, protocol: welcome.protocol, number: 0 })
+        // Its hello has offered older protocols too.
+        let hello = Hello { protocol_min: PROTOCOL_MIN, ..hello };
+        hello.accept(welcome).map_err(|refusal| handshake::refused(&connection, refusal))?;
+        Ok(NodeClient { connection, number: 0 })
     }
 
     pub(crate) async fn cluster_name(&mut self) -> Result<String, CallError> {
@@ -116,9 +116,6 @@ impl NodeClient {
     }
 
     async fn call(&mut self, body: RequestBody) -> Result<ResponseBody, CallError> {
-        if body.protocol_min() > self.protocol {
-            return Err(CallError::TooOld);
-        }
         self.number += 1;
         let (mut writer, mut frames) = (FrameWriter::default(), Vec::new());
         let time_left_ms = TIMEOUT.as_millis() as u32;

@@ -241,7 +241,7 @@ impl LocalShard {
         Ok(OpenLink { dialled: Dialled { id, addr, tls, policy }, closed })
     }
 
-    /// The peer checks this node's lineage, and this node the peer's, which may run a release that checks none.
+    /// The peer checks this node's lineage, and this node the peer's.
     async fn handshake(
         &self,
         connection: &mut Connection,
@@ -266,6 +266,11 @@ impl LocalShard {
             }
             Some(HandshakeRefusal::OtherLineage { .. }) => {
                 self.state.info.lineages.note_other(peer.node, &self.state.info.name_of(peer.node));
+            }
+            Some(HandshakeRefusal::ProtocolMismatch { ours_max, theirs_min, .. })
+                if ours_max < theirs_min =>
+            {
+                self.state.info.lineages.note_older(&self.state.info.topology(), peer.node, None, *ours_max);
             }
             Some(HandshakeRefusal::NodeRunning { addr }) => self.state.info.set_other_process(addr),
             _ => {}

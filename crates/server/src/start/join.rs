@@ -31,6 +31,7 @@ use crate::error::{JoinError, StartError};
 use crate::listen::bound::Bound;
 use crate::listen::native::secure;
 use crate::report::node_client::{CallError, NodeClient};
+use crate::start::older_members;
 use crate::start::setup::NodeSetup;
 use crate::state::data_dir::WENT_BACK;
 use crate::state::security::Security;
@@ -176,13 +177,20 @@ impl Joiner<'_> {
             let advice = "correct its datacenter, or give this node another name";
             return Err(Failure::Final(JoinError::Refused(Invalid.because(problem, advice))));
         }
+        let mut topology = topology_of(&report)?;
+        if older_members::admits_older(&topology) {
+            let row = |node| report.cluster.gossip.iter().find(|row| row.node == node);
+            let reported = |node| Some(row(node)?.contact.as_ref()?.endpoints.addr.clone());
+            let others = older_members::other_members(&topology, self.own.number(), reported);
+            older_members::ask_all(&self.transport, self.own.number(), others)
+                .await
+                .map_err(Failure::Final)?;
+        }
         if own.is_none_or(|own| own.state == MemberState::Lost) {
             self.add(&mut seed).await?;
             report = seed.report().await?;
+            topology = topology_of(&report)?;
         }
-        let topology = Topology::of_view(report.cluster.topology.clone(), None)
-            .map_err(|why| Failure::NotNow(why.to_string()))?
-            .with_entries(report.entries.clone());
         info!(seed = addr, cluster = theirs, epoch = topology.epoch(), "joined");
         Ok(Membership { cluster_name: theirs, initial: Some(Arc::new(topology)), report: Some(report) })
     }
@@ -267,6 +275,11 @@ impl Joiner<'_> {
             }
         }
     }
+}
+
+fn topology_of(report: &SeedReport) -> Result<Topology, Failure> {
+    let topology = Topology::of_view(report.cluster.topology.clone(), None);
+    Ok(topology.map_err(|why| Failure::NotNow(why.to_string()))?.with_entries(report.entries.clone()))
 }
 
 fn are_incompatible(ours: &Address, theirs: &Address) -> bool {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use quorate_node::Topology;
 use quorate_store::disk::{Identity, publish_topology, snapshot};
 use quorate_store::{DiskError, SmallFile, replaced_dirs};
 use quorate_wal::Io;
@@ -13,8 +14,8 @@ use tracing::{error, warn};
 use crate::error::JoinError;
 use crate::mutex::Mutex;
 use crate::state::NodeState;
-use crate::state::floor::Floor;
 use crate::state::peer_protocols::PeerProtocols;
+use crate::state::upgrade::UpgradeStart;
 
 /// An empty file that makes the next start load all partitions before it serves.
 pub(crate) const LOAD_FAILED: &str = "load-failed";
@@ -32,23 +33,29 @@ pub(crate) struct DataDir {
     replaced: Mutex<Vec<String>>,
     has_gone_back: AtomicBool,
     pub(crate) protocols: Arc<PeerProtocols>,
-    pub(crate) floor: Arc<Floor>,
+    pub(crate) upgrade: UpgradeStart,
 }
 
 impl DataDir {
-    pub(crate) fn new(io: Arc<dyn Io>, path: &Path, identity: Identity, topology: Vec<u8>) -> DataDir {
+    pub(crate) fn new(
+        io: Arc<dyn Io>,
+        path: &Path,
+        identity: Identity,
+        saved: Vec<u8>,
+        topology: &Topology,
+    ) -> DataDir {
         let replaced = Mutex::new(replaced_dirs(&*io, path).unwrap_or_default());
         let protocols = Arc::new(PeerProtocols::open(Arc::clone(&io), path));
-        let floor = Arc::new(Floor::open(Arc::clone(&io), path));
+        let upgrade = UpgradeStart::open(&*io, path, topology);
         DataDir {
             io,
             path: path.into(),
             identity,
-            topology: Mutex::new(topology),
+            topology: Mutex::new(saved),
             replaced,
             has_gone_back: AtomicBool::new(false),
             protocols,
-            floor,
+            upgrade,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The check of lineages and of the floor in handshakes, and the nodes that it has refused recently.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use quorate_membership::{LineageGuard, Topology, TopologyInvalid};
@@ -9,7 +9,6 @@ use quorate_types::{NodeId, is_name};
 use quorate_wire::{HandshakeRefusal, LabelledFigure, Lineage, PROTOCOL_MAX, PROTOCOL_MIN, release_of};
 use tracing::error;
 
-use super::floor::Floor;
 use crate::mutex::Mutex;
 
 /// How long a refused node is reported. While it runs, it dials or is dialled every second.
@@ -30,15 +29,14 @@ struct Refused {
 /// This node's lineage, and the running nodes that it refuses.
 pub(crate) struct Lineages {
     guard: Mutex<LineageGuard>,
-    floor: Arc<Floor>,
     others: Mutex<BTreeMap<NodeId, Refused>>,
     /// The last topology that was refused for a further voter, with the epoch that this node kept.
     unconfirmed: Mutex<Option<(u64, String)>>,
 }
 
 impl Lineages {
-    pub(crate) fn new(guard: LineageGuard, floor: Arc<Floor>) -> Lineages {
-        Lineages { guard: Mutex::new(guard), floor, others: Mutex::default(), unconfirmed: Mutex::default() }
+    pub(crate) fn new(guard: LineageGuard) -> Lineages {
+        Lineages { guard: Mutex::new(guard), others: Mutex::default(), unconfirmed: Mutex::default() }
     }
 
     pub(crate) fn guard(&self) -> MutexGuard<'_, LineageGuard> {
@@ -53,14 +51,9 @@ impl Lineages {
         theirs: Option<&Lineage>,
         protocol: u16,
     ) -> Result<(), HandshakeRefusal> {
-        let ours_min = self.floor.protocol(topology);
+        let ours_min = topology.protocol_min();
         if protocol < ours_min {
-            let name =
-                topology.member(peer).map(|member| &member.name).or(theirs.map(|theirs| &theirs.node_name));
-            if let Some(peer) = self.note(peer, name.map_or("", |name| name), Some(protocol)) {
-                let (release, needed) = (release_of(protocol.into()), release_of(ours_min.into()));
-                error!(peer, release, needed, "a node of an older release gets no link; upgrade it");
-            }
+            self.note_older(topology, peer, theirs, protocol);
             let (ours_max, theirs_min) = (PROTOCOL_MAX, PROTOCOL_MIN);
             return Err(HandshakeRefusal::ProtocolMismatch {
                 ours_min,
@@ -93,6 +86,22 @@ impl Lineages {
         let fork = others.get(&peer).and_then(|earlier| earlier.fork);
         let refused = Refused { name: name.clone(), at: Instant::now(), protocol, fork };
         (others.len() < REPORTED_MAX && others.insert(peer, refused).is_none()).then_some(name)
+    }
+
+    /// Records that the newest `protocol` of `peer` is below the floor.
+    pub(crate) fn note_older(
+        &self,
+        topology: &Topology,
+        peer: NodeId,
+        theirs: Option<&Lineage>,
+        protocol: u16,
+    ) {
+        let name =
+            topology.member(peer).map(|member| &member.name).or(theirs.map(|theirs| &theirs.node_name));
+        if let Some(peer) = self.note(peer, name.map_or("", |name| name), Some(protocol)) {
+            let (release, needed) = (release_of(protocol.into()), release_of(topology.protocol_min().into()));
+            error!(peer, release, needed, "a node of an older release gets no link; upgrade it");
+        }
     }
 
     /// Records that `peer`, which calls itself `name`, is of another lineage.

@@ -50,7 +50,7 @@ impl NodeInfo {
             active: watch::Sender::new(active),
             wal,
             disk_space,
-            lineages: Lineages::new(guard, Arc::clone(&data_dir.floor)),
+            lineages: Lineages::new(guard),
             data_dir,
             started_empty: false,
             checkpoint: AtomicU64::new(0),
@@ -101,7 +101,7 @@ impl NodeInfo {
 
     /// The oldest protocol that a node of this cluster may speak.
     pub(crate) fn floor(&self) -> u16 {
-        self.data_dir.floor.protocol(&self.topology())
+        self.topology().protocol_min()
     }
 
     /// The name of `node`, or its number if it is no member.

@@ -11,7 +11,7 @@ pub(super) fn log_changes(identity: &NodeIdentity, old: &ActiveTopology, new: &A
     for change in topology.view().history.iter().filter(|change| change.epoch > before.epoch()) {
         info!(epoch = change.epoch, change = change.description, "topology changed");
     }
-    if before.is_founded() && topology.floor() > before.floor() {
+    if before.is_founded() && topology.stored_floor() > before.stored_floor() {
         info!("the upgrade is finished: nodes of older releases are refused from now on");
     }
     if topology.is_balanced() && !before.is_balanced() {

@@ -79,7 +79,12 @@ impl Cluster {
 
     /// The newest protocol of node `k`.
     pub(crate) fn protocol(&self, k: usize) -> u16 {
-        self.links.protocols.get(&k).copied().unwrap_or(self.spec.tuning.protocol)
+        self.links
+            .protocols
+            .get(&k)
+            .copied()
+            .unwrap_or(self.spec.tuning.protocol)
+            .max(quorate_wire::PROTOCOL_MIN)
     }
 
     pub(crate) fn number_of(&self, node: NodeId) -> usize {

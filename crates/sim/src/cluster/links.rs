@@ -148,8 +148,11 @@ impl Links {
         self.up.insert(link, (from, to));
         let (dialler, answerer) = (link_peer(replicas, from), link_peer(replicas, to));
         let epoch = LinkEpoch { generation: dialler.generation, connection: link.0 };
-        let protocol =
-            [from.0, to.0].iter().filter_map(|k| self.protocols.get(k)).fold(self.protocol, |a, b| a.min(*b));
+        let protocol = [from.0, to.0]
+            .iter()
+            .filter_map(|k| self.protocols.get(k))
+            .fold(self.protocol, |a, b| a.min(*b))
+            .max(quorate_wire::PROTOCOL_MIN);
         let direction = Direction::Inbound { protocol };
         let inbound = Event::LinkUp { link, peer: dialler, direction };
         replicas[to.0].machine.feed(kernel, to.1, inbound);

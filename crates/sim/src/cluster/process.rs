@@ -19,7 +19,7 @@ use quorate_types::{
 };
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options, SyncPolicy};
-use quorate_wire::{DerivedFloor, KeyspaceSpec, PROTOCOL_ENTRIES, PROTOCOL_SET_ASIDE, SeedReport};
+use quorate_wire::{KeyspaceSpec, SeedReport};
 
 use super::disk_threads::SharedDisk;
 use super::executions::Executions;
@@ -104,17 +104,6 @@ impl Start<'_> {
             .maintenance(Maintenance::Inline)
     }
 
-    /// The simulator keeps neither the floor nor the protocols of peers over a restart, as if their files were lost.
-    fn floor(&self, store: &Store) -> DerivedFloor {
-        if store.embeds_votes() || self.spec.tuning.protocol == PROTOCOL_SET_ASIDE {
-            DerivedFloor::Protocol8
-        } else if self.protocol >= PROTOCOL_ENTRIES {
-            DerivedFloor::Empty
-        } else {
-            DerivedFloor::None
-        }
-    }
-
     fn shard_config(&self, node: NodeId, generation: Generation, shard: usize, shards: usize) -> ShardConfig {
         let &Start { spec, kinds, setup, membership, storage, .. } = self;
         let mut config = spec.shard_config(node, generation, shard, shards);
@@ -176,7 +165,6 @@ impl Process {
         let agreement = AgreementStart::new(&topology, ends.clone(), spare, Some(initial), entries);
         let mut agreement =
             agreement.expect("its checksum is right, so a node wrote it").with_seed(start.seed.clone());
-        agreement.floor = start.floor(&opened.stores[0]);
         agreement.protocol_max = start.protocol;
         let shard = |(shard, store)| {
             let config = start.shard_config(node, opened.generation, shard, shards);

@@ -129,7 +129,7 @@ pub struct Tuning {
     pub hint_page_bytes_max: u32,
     /// Larger values are first compared by hash.
     pub digest_above_bytes: u32,
-    /// The version of the protocol between nodes. Before 4, there is no agreement on the topology.
+    /// The version of the protocol between nodes. One that this release does not speak counts as its oldest.
     pub protocol: u16,
     /// `repair_interval`. By default it is longer than any run, to test hints and read repair alone. Random plans have
     /// a few seconds.

@@ -144,7 +144,7 @@ stages! {
     "absence" [Absence] absence,
     "splits" [Splits] call!(splits::cuts),
     "full memory" [FullMemory] call!(storage::full_memory),
-    "older nodes" [Older] upgrades::older_nodes,
+    "older nodes" [Older] call!(upgrades::older_nodes),
     "no changes" [Calm] |_, plan, _| plan.steps.retain(|step| !matches!(step.act, Action::Change { .. })),
     "restore" [Restore] |_, plan, _| plan.restore = true,
     "returns" [Returns] returns::one,

@@ -3,13 +3,11 @@
 //! Such a node runs today's code, but its links speak an older protocol. That shows whether nodes agree while only some use a feature.
 //! `tests/cluster/upgrade.rs` runs the old code itself.
 
-use quorate_wire::{PROTOCOL_CACHES, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER};
+use quorate_wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 use serde::{Deserialize, Serialize};
 
 use super::Plan;
-use super::features::Feature::{Cache, Datacenters, Reuse, Serial, Truncations, Watchers};
-use super::features::Features;
-use crate::random::{Stream, pick};
+use crate::random::Stream;
 
 /// The nodes that begin with an older protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,11 +28,8 @@ pub struct OlderNodes {
 
 impl OlderNodes {
     pub(super) fn check(&self, nodes: usize) -> Result<(), String> {
-        if !(PROTOCOL_MIN..=PROTOCOL_MAX).contains(&self.protocol) {
-            return Err(format!(
-                "older.protocol = {} is not within {PROTOCOL_MIN} to {PROTOCOL_MAX}",
-                self.protocol
-            ));
+        if !(1..=PROTOCOL_MAX).contains(&self.protocol) {
+            return Err(format!("older.protocol = {} is not within 1 to {PROTOCOL_MAX}", self.protocol));
         }
         let unknown = self.nodes.iter().find(|k| !(1..=nodes).contains(k));
         unknown.map_or(Ok(()), |k| Err(format!("older.nodes: there is no node {k}")))
@@ -42,26 +37,19 @@ impl OlderNodes {
 }
 
 impl Plan {
-    /// The oldest protocol of any node.
-    pub(crate) fn oldest_protocol(&self) -> u16 {
+    /// The oldest protocol that it names for any node. One below [`PROTOCOL_MIN`] counts as that.
+    pub fn oldest_protocol(&self) -> u16 {
         self.older.iter().map(|older| older.protocol).fold(self.cluster.tuning.protocol, u16::min)
     }
 }
 
-/// Some of the first members have a protocol that knows the plan's features. Those before 6 are left out: with them, a later write may lose.
-///
-/// docs/operations/upgrade.md: "Some features are refused until every member is upgraded, even a member that is down, and others are
-/// weaker meanwhile."
-pub(super) fn older_nodes(draw: &mut Stream, plan: &mut Plan, features: Features) {
-    // Protocol 6 lacks the first three, and promises less for the others.
-    let needs_7 = features.has_one_of(&[Serial, Cache, Reuse, Truncations, Watchers, Datacenters]);
-    let protocols: Vec<u16> =
-        (if needs_7 { PROTOCOL_CACHES } else { PROTOCOL_ORDER }..PROTOCOL_MAX).collect();
+/// Some of the first members have the protocol of the previous release.
+pub(super) fn older_nodes(draw: &mut Stream, plan: &mut Plan) {
     let founders = plan.cluster.nodes - plan.membership.spares;
     let first = 1 + draw.below(founders as u64) as usize;
     plan.older = Some(OlderNodes {
         nodes: (1..=founders).filter(|k| *k == first || draw.one_in(4)).collect(),
-        protocol: pick(draw, &protocols),
+        protocol: PROTOCOL_MIN,
         upgrade_from_ms: (!draw.one_in(3)).then(|| draw.below(plan.run_ms.div_ceil(2))),
         finish: !draw.one_in(4),
     });

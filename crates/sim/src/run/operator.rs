@@ -114,7 +114,7 @@ impl Operator {
             cx.timeline.keyspaces.on_topology(&new, decided);
             check_absences(cx, &old, &new);
             cx.add("copies moved", new.view().copies_moved.saturating_sub(old.view().copies_moved));
-            cx.add("upgrade finished", (old.is_founded() && new.floor() > old.floor()).into());
+            cx.add("upgrade finished", (old.is_founded() && new.stored_floor() > old.stored_floor()).into());
             cx.add("member set aside", (old.aside().is_none() && new.aside().is_some()).into());
             if let Some((keyspace, _)) = old.conversion().filter(|_| new.conversion().is_none()) {
                 let is_serial = new.keyspace(keyspace.id()).is_some_and(|it| it.spec().is_serial());

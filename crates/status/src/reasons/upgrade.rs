@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_wire::{Figure, LabelledFigure, PROTOCOL_SET_ASIDE, release_of};
+use quorate_wire::{Figure, LabelledFigure, release_of};
 
 use super::{Alert, Check, Reason, Severity};
 use crate::cluster::{ClusterStatus, NodeSummary};
@@ -16,7 +16,7 @@ pub(super) const REASONS: &[Reason] = &[
         severity: Severity::Degraded,
         fails_readiness: false,
         alert: Alert::critical("QuorateReleaseRefused", "1m"),
-        meaning: "A node gets no links, because its release can't read what the cluster stores.",
+        meaning: "A node gets no links, because its release is too old for the cluster.",
         action: "Install the release of the other nodes on it. `kvctl status` names it.",
         check: Check::Cluster(refused),
     },
@@ -32,7 +32,7 @@ pub(super) const REASONS: &[Reason] = &[
 ];
 
 impl ClusterStatus {
-    /// The oldest protocol to which a node may go back. `None` if only nodes of 0.5.0 or older have answered.
+    /// The oldest protocol to which a node may go back. `None` if no node has answered.
     pub fn floor(&self) -> Option<u64> {
         self.statuses.iter().flatten().filter_map(|node| Figure::ProtocolFloor.of(node)).max()
     }
@@ -44,8 +44,7 @@ impl ClusterStatus {
 
     /// A sentence about an unfinished upgrade.
     pub fn upgrade_note(&self) -> Option<String> {
-        let oldest = self.floor().filter(|floor| *floor >= PROTOCOL_SET_ASIDE.into());
-        let back = oldest.map_or("their previous release", release_of);
+        let back = self.floor().map_or("their previous release", release_of);
         self.upgrade_seconds().map(|_| format!("the upgrade is not finished, so nodes can go back to {back}"))
     }
 

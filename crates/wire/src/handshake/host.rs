@@ -2,9 +2,7 @@
 
 use quorate_types::{ClusterId, Generation, NodeId, SessionId};
 
-use super::{
-    HandshakeRefusal, Hello, IS_FOUNDED, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_TOPOLOGY, Role, Welcome,
-};
+use super::{HandshakeRefusal, Hello, IS_FOUNDED, PROTOCOL_MAX, PROTOCOL_MIN, Role, Welcome};
 
 /// The listening node's settings that a [`Hello`] is checked against.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,8 +42,7 @@ impl Host {
         }
         hello.check_dialled(self.node)?;
         if let Role::Peer { node, ring_hash, to_shard, .. } = hello.role {
-            let is_founded = hello.protocol_max & IS_FOUNDED != 0 && protocol >= PROTOCOL_TOPOLOGY;
-            if !is_founded || node == self.node {
+            if hello.protocol_max & IS_FOUNDED == 0 || node == self.node {
                 self.check_configured(node, ring_hash)?;
             }
             if to_shard >= self.shards {

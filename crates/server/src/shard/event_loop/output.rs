@@ -6,7 +6,7 @@ use quorate_coordinator::Origin;
 use quorate_node::{ActiveTopology, CrossShardMessage, Event, Recipient, Refused, SlowAnswer};
 use quorate_types::{Limit, Refusal, WriteOutcome};
 use quorate_wire::{Response, ResponseBody};
-use tracing::{Span, error, info, warn};
+use tracing::{Span, error, warn};
 
 use crate::connection_id::ConnectionId;
 use crate::disk::hints::Commands;
@@ -131,11 +131,6 @@ impl ShardLoop {
                 self.state.set_topology(active);
                 self.state.follow_value_limits(&self.protocols);
                 self.follow_topology(active);
-            }
-            &CrossShardMessage::Floor(derived) => {
-                info!("the cluster uses the formats of 0.5.0: nodes of older releases are refused");
-                let floor = self.state.info.data_dir.floor.clone();
-                tokio::task::spawn_blocking(move || floor.save(derived));
             }
             _ => {}
         }

@@ -1,7 +1,7 @@
 //! Answers a node that asks for the topology as a client. It may save the answer, so it gets the entries too, or nothing.
 
 use quorate_types::Refusal;
-use quorate_wire::{AdminReply, PROTOCOL_SET_ASIDE, ResponseBody, SeedReport, release_of};
+use quorate_wire::{AdminReply, ResponseBody, SeedReport, release_of};
 
 use crate::inbox::new_connection::NativeClient;
 use crate::state::NodeState;
@@ -12,7 +12,7 @@ pub(super) fn answer(state: &NodeState, client: &NativeClient, reply: &AdminRepl
     let (AdminReply::Cluster(report), true) = (reply, client.is_node) else { return None };
     let (topology, policy, floor) = (state.info.topology(), state.security.policy(), state.info.floor());
     let (ours, reported) = (topology.view(), &report.topology);
-    let what = if client.protocol < floor && floor >= PROTOCOL_SET_ASIDE {
+    let what = if client.protocol < floor {
         format!("a node of a release before {} in this cluster; upgrade it", release_of(floor.into()))
     } else if ours.lineage != reported.lineage || ours.history.last() != reported.history.last() {
         "a report while the topology changes; try again".to_owned()

@@ -54,14 +54,6 @@ impl RedisConnections {
     ) -> Option<DriverReply> {
         // The selected one comes last, because libraries don't try again once they find their flags there.
         let Some(name) = keyspaces.pop() else { return Some(DriverReply::Altered(Ok(()))) };
-        // Libraries send this by themselves, so it must not end the way back to an older release.
-        let is_held_back = self.state.info.topology().is_founded()
-            && self.state.info.floor() < quorate_wire::PROTOCOL_SET_ASIDE;
-        if is_held_back && !flags.is_empty() {
-            return Some(DriverReply::Altered(Err(
-                "notifications wait for `kvctl upgrade finish`".to_owned()
-            )));
-        }
         let mut edit = KeyspaceEdit::default();
         edit.notify_keyspace_events = Some(flags);
         let change = ClusterChange::AlterKeyspace { name, edit };
