@@ -19,8 +19,6 @@ const SPREAD_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Client {
     /// Members, keyspaces, moves and heartbeats as a node sees them: the one that `options` names, or any.
-    ///
-    /// Nodes of release 0.1.0 are not asked: [`Refusal::PeerTooOld`](quorate_types::Refusal::PeerTooOld) if there is no other.
     pub async fn topology(&self, options: &Options) -> Result<Reply<ClusterReport>, ClientError> {
         let value = |reply| if let AdminReply::Cluster(report) = reply { Some(*report) } else { None };
         self.admin(Admin::Show, options, value).await

@@ -14,7 +14,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Reply;
 use crate::connection::{CallError, Connection};
-use crate::downgrade::downgrade;
 use crate::error::{Attempt, ClientError, Failure, Trail};
 use crate::inner::Inner;
 use crate::node::Node;
@@ -133,13 +132,9 @@ impl<'a> Call<'a> {
             Ok(connection) => connection,
             Err(failure) => return self.failed_at(&node, RetryMode::OtherNode, failure),
         };
-        downgrade(&mut self.request.body, connection.protocol);
         if connection.protocol < self.request.body.protocol_min() {
             let failure = Failure::Refused(Refusal::PeerTooOld { node: node.addr().to_owned() });
-            let needs_one_new_node = matches!(
-                self.request.body,
-                RequestBody::Admin(_) | RequestBody::CausalGet { .. } | RequestBody::CausalWrite { .. }
-            );
+            let needs_one_new_node = matches!(self.request.body, RequestBody::Admin(_));
             if !needs_one_new_node
                 || self.options.coordinator.is_some()
                 || self.tried.len() + 1 >= routing.candidates(self.target).len()

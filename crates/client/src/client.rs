@@ -18,7 +18,6 @@ use tokio::task::AbortHandle;
 use crate::call::Call;
 use crate::credentials::Credentials;
 use crate::discovery::follow;
-use crate::downgrade::datacenters_of;
 use crate::error::ClientError;
 use crate::inner::Inner;
 use crate::options::Options;
@@ -288,7 +287,7 @@ impl Client {
     }
 
     /// The same without the values, so that the replicas need not read their disks. Each record has its version and its expiry. Its
-    /// value is empty, unless a node of release 0.4.0 or older answers.
+    /// value is empty.
     pub fn scan_keys(&self, prefix: impl Into<Bytes>, scan: ScanOptions, options: &Options) -> Scan {
         let prefix = prefix.into();
         self.scan_in(order_for(&prefix), prefix, ScanContent::Keys, scan, options)
@@ -319,7 +318,8 @@ impl Client {
 
     /// The members of all data centres as a node sees them: the one that `options` names, or any.
     pub async fn datacenters(&self, options: &Options) -> Result<Reply<Datacenters>, ClientError> {
-        let reply = self.call(RequestBody::Datacenters, options, datacenters_of).await?;
+        let value = |body| if let ResponseBody::Datacenters(view) = body { Some(*view) } else { None };
+        let reply = self.call(RequestBody::Datacenters, options, value).await?;
         self.inner.adopt(&reply.value, None);
         Ok(reply)
     }

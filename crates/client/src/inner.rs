@@ -6,14 +6,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_transport::Transport;
 use quorate_types::NodeId;
-use quorate_wire::{Datacenters, Login, Request, RequestBody, RingNode};
+use quorate_wire::{Datacenters, Login, Request, RequestBody, ResponseBody, RingNode};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::ClientConfig;
 use crate::connection::Connection;
 use crate::discovery::Discovery;
-use crate::downgrade::{datacenters_of, downgrade};
 use crate::error::Failure;
 use crate::lineage::KnownLineage;
 use crate::node::{Dialler, Node};
@@ -114,11 +113,11 @@ impl Inner {
         let timeout = self.config().connect_timeout;
         let mut request =
             Request { number: 0, time_left_ms: 0, want_receipt: false, body: RequestBody::Datacenters };
-        downgrade(&mut request.body, connection.protocol);
         let sent = Instant::now();
         let response = connection.call(&mut request, sent + timeout).await.ok()?;
         node.note_answer(sent);
-        self.adopt(&datacenters_of(response.body)?, Some(node));
+        let ResponseBody::Datacenters(view) = response.body else { return None };
+        self.adopt(&view, Some(node));
         Some(())
     }
 

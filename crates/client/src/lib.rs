@@ -107,7 +107,6 @@ mod config;
 mod connection;
 mod credentials;
 mod discovery;
-mod downgrade;
 mod error;
 mod inner;
 mod limits;

@@ -25,15 +25,13 @@ pub struct CopyOutline {
 
 impl Client {
     /// The comparison of a node's copies with those of the other replicas; of the node that `options` names, or any.
-    ///
-    /// A node of release 0.1.0 is not asked: [`Refusal::PeerTooOld`](quorate_types::Refusal::PeerTooOld).
     pub async fn repair(&self, round: Round, options: &Options) -> Result<Reply<RepairView>, ClientError> {
         let body = RequestBody::Repair { start: round == Round::Now };
         let value = |body| if let ResponseBody::Repair(view) = body { Some(*view) } else { None };
         self.call(body, options, value).await
     }
 
-    /// The content of a node's own copy of a bucket. `options` must name a replica of it, not one of release 0.1.0.
+    /// The content of a node's own copy of a bucket. `options` must name a replica of it.
     pub async fn outline(
         &self,
         bucket: BucketId,

@@ -87,8 +87,8 @@ impl Watch {
     /// The next event; `None` after an error and after [`Client::close`]. It is safe to cancel.
     ///
     /// # Errors
-    /// Only those that waiting does not cure, such as a missing permission, a failed login, an invalid cursor, a dropped
-    /// keyspace or a node of an older release. A new watch also fails if the nodes have reached their limit of watches.
+    /// Only those that waiting does not cure, such as a missing permission, a failed login, an invalid cursor or a dropped
+    /// keyspace. A new watch also fails if the nodes have reached their limit of watches.
     pub async fn next(&mut self) -> Option<Result<WatchEvent, ClientError>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }

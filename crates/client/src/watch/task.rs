@@ -113,7 +113,6 @@ impl Task {
         let (routing, body) = (self.client.inner.routing(), self.watcher.close_request());
         if let Some(connection) =
             self.options.coordinator.and_then(|node| routing.node(node)?.open_connection())
-            && connection.protocol >= body.protocol_min()
         {
             let mut request = Request { number: 0, time_left_ms: 0, want_receipt: false, body };
             drop(connection.submit(&mut request, Instant::now() + self.client.inner.config().deadline));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::{
     Change, ChangeRefusedKind, ChangeReport, ClientError, ClusterId, DataState, Options, Refusal,
 };
-use quorate_wire::{AdminReply, Moves, PROTOCOL_TOPOLOGY, RequestBody, ResponseBody};
+use quorate_wire::{AdminReply, ClusterChange, Moves, PROTOCOL_MIN, RequestBody, ResponseBody};
 use tokio::time::sleep;
 
 use crate::fake::{Act, Fake, Fakes, view_of};
@@ -60,7 +60,6 @@ async fn without_any_known_member_the_endpoints_are_tried_again_but_no_other_clu
 async fn changed(replies: Vec<AdminReply>) -> Result<u32, ClientError> {
     let fakes = Fakes::new(1).await;
     let (node, seen) = (&fakes.nodes[0], fakes.nodes[0].seen.clone());
-    node.protocol.set(PROTOCOL_TOPOLOGY).unwrap();
     node.says(move |_| {
         let attempt = seen.lock().unwrap().requests.len().min(replies.len());
         Act::Answer(ResponseBody::Admin(Box::new(replies[attempt - 1].clone())))
@@ -85,9 +84,19 @@ async fn an_undecided_change_is_repeated_with_its_id_and_a_later_refusal_does_no
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_of_an_older_release_get_no_admin_request() {
+async fn nodes_of_the_previous_release_get_no_change_that_they_do_not_know() {
     let fakes = Fakes::new(3).await;
-    let error = fakes.client().await.topology(&Options::default()).await.unwrap_err();
+    fakes.nodes.iter().for_each(|node| node.protocol.set(PROTOCOL_MIN).unwrap());
+    let client = fakes.client().await;
+    let error = client.change_cluster(ClusterChange::AcceptLoss, &Options::default()).await.unwrap_err();
     assert!(matches!(error, ClientError::Rejected { reason: Refusal::PeerTooOld { .. }, .. }), "{error}");
     assert_eq!(fakes.total_requests(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_before_the_previous_release_gets_no_connection() {
+    let fakes = Fakes::new(1).await;
+    fakes.nodes[0].protocol.set(PROTOCOL_MIN - 1).unwrap();
+    let Err(error) = fakes.connect(fakes.config()).await else { panic!("it has connected") };
+    assert!(error.to_string().contains("upgrade the older of the two"), "{error}");
 }

@@ -46,7 +46,7 @@ pub struct Fake {
     pub seen: Arc<Mutex<Seen>>,
     /// What it does instead of a handshake.
     pub unreachable: Arc<OnceLock<Act>>,
-    /// 1 by default.
+    /// The newest by default.
     pub protocol: Arc<OnceLock<u16>>,
     script: Arc<Mutex<Arc<Script>>>,
 }
@@ -172,8 +172,7 @@ impl Fakes {
 
     /// Puts each node into the data centre of that name. Call it before the first connection, and again to rename them.
     pub fn set_datacenters(&self, names: &[&str]) {
-        for ((node, shown), name) in self.nodes.iter().zip(&mut self.view.lock().unwrap().nodes).zip(names) {
-            node.protocol.get_or_init(|| quorate_wire::PROTOCOL_DATACENTERS);
+        for (shown, name) in self.view.lock().unwrap().nodes.iter_mut().zip(names) {
             shown.zone = Some((*name).to_owned());
         }
     }
@@ -262,7 +261,7 @@ async fn converse(fake: Fake, mut connection: Connection, shared: SharedView) {
         return;
     }
     let welcome = Welcome {
-        protocol: *fake.protocol.get_or_init(|| 1),
+        protocol: *fake.protocol.get_or_init(|| quorate_wire::PROTOCOL_MAX),
         node: fake.number(),
         generation: Generation(1),
         shards: 1,
@@ -289,9 +288,7 @@ fn answer_frame(fake: &Fake, connection: &Connection, view: &RingView, frame: By
     let mut count = 0;
     for message in decode(frame) {
         let Message::Request(request) = message.unwrap() else { panic!("a client sends requests") };
-        let act = if request.body == RequestBody::Ring {
-            Act::Answer(ResponseBody::Ring(Box::new(view.clone())))
-        } else if request.body == RequestBody::Datacenters {
+        let act = if request.body == RequestBody::Datacenters {
             Act::Answer(ResponseBody::Datacenters(Box::new(datacenters(fake, view))))
         } else {
             count += 1;

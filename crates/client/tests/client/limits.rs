@@ -6,7 +6,7 @@ use quorate_client::{
 };
 use quorate_testkit::Cluster;
 use quorate_types::KeyspaceId;
-use quorate_wire::{Instruction, PROTOCOL_MAX, Program, RequestBody};
+use quorate_wire::{Instruction, Program, RequestBody};
 
 use crate::fake::Fakes;
 use crate::options::patient;
@@ -43,7 +43,6 @@ fn program(commands: usize, words: usize, bytes: usize) -> RequestBody {
 #[tokio::test(start_paused = true)]
 async fn a_request_that_no_node_can_decode_is_not_sent() {
     let fakes = Fakes::new(1).await;
-    fakes.nodes[0].protocol.set(PROTOCOL_MAX).unwrap();
     let (client, options, seen) = (&fakes.client().await, &Options::default(), &CausalContext::default());
     let (over, frame) = (8 * MIB + 1, 16 * MIB);
     let append = Command::Append(zeros(MIB));

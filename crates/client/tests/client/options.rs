@@ -6,7 +6,6 @@ use quorate_client::{
     CausalContext, Client, Command, CommandError, CommandResult, Condition, Options, Read, WatchOptions,
 };
 use quorate_testkit::Cluster;
-use quorate_wire::PROTOCOL_WATCH;
 
 use crate::fake::{Act, Fakes};
 
@@ -80,7 +79,6 @@ async fn calls_can_share_options_with_an_expiry() {
 async fn a_watch_can_exclude_the_time_for_connecting_from_its_deadline() {
     let fakes = Fakes::new(1).await;
     let node = &fakes.nodes[0];
-    node.protocol.set(PROTOCOL_WATCH).unwrap();
     node.says(|_| Act::Silence);
     let client = fakes.client().await;
     client.close().await;

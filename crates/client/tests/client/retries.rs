@@ -140,7 +140,6 @@ async fn a_read_with_too_few_answers_says_that_nothing_has_changed() {
 #[tokio::test(start_paused = true)]
 async fn an_indeterminate_increment_goes_again_with_its_id_and_a_refusal_leaves_it_unknown() {
     let fakes = Fakes::new(3).await;
-    fakes.nodes.iter().for_each(|node| node.protocol.set(quorate_wire::PROTOCOL_CHANGES).unwrap());
     let (client, version) = (fakes.client().await, Some(stamp(70)));
     let unknown = WriteOutcome::Indeterminate { acked: 0, required: 2, version, expires_at_ms: None };
     fakes.primary("k").says(move |_| Act::Answer(ResponseBody::Write(unknown.clone())));

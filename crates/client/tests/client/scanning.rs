@@ -1,4 +1,4 @@
-//! Scans of all records, from nodes of an older release, which read one partition for each request.
+//! Scans of all records, from nodes that read only one partition for each request.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ fn keys() -> Keys {
 }
 
 fn page(keys: &Keys, request: &Request) -> Act {
-    let RequestBody::Page { partition, start, limit, .. } = &request.body else { panic!("{request:?}") };
+    let RequestBody::Scan { partition, start, limit, .. } = &request.body else { panic!("{request:?}") };
     let all = keys.get(partition).map_or(&[][..], Vec::as_slice);
     let from = match start {
         PageStart::After(after) => all.iter().position(|key| key == after).unwrap() + 1,
@@ -77,7 +77,7 @@ async fn after_an_error_the_same_page_is_asked_for_again() {
     let keys = keys();
     fakes.nodes[0].says(move |request| {
         let mut failures = failures.lock().unwrap();
-        if matches!(request.body, RequestBody::Page { partition: PartitionId(3), .. }) && *failures > 0 {
+        if matches!(request.body, RequestBody::Scan { partition: PartitionId(3), .. }) && *failures > 0 {
             *failures -= 1;
             return Act::Answer(ResponseBody::Page(PageOutcome::Unavailable { required: 2, alive: 1 }));
         }

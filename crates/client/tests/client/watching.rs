@@ -9,7 +9,7 @@ use quorate_client::{
 };
 use quorate_types::{Record, Refusal};
 use quorate_wire::WatchEvent::{Reset, Stalled, Synced};
-use quorate_wire::{PROTOCOL_WATCH, RequestBody, ResponseBody, WatchEvent as NodeEvent, WatchStart, Watched};
+use quorate_wire::{RequestBody, ResponseBody, WatchEvent as NodeEvent, WatchStart, Watched};
 use tokio::time::{sleep, timeout};
 
 use crate::fake::{Act, Fakes, found, stamp};
@@ -33,7 +33,6 @@ impl Script {
         let requests = Arc::new(Mutex::new(Vec::new()));
         for (index, node) in fakes.nodes.iter().enumerate() {
             let (acts, requests) = (acts.clone(), requests.clone());
-            node.protocol.set(PROTOCOL_WATCH).unwrap();
             node.says(move |request| {
                 let RequestBody::Watch(watch) = &request.body else { return Act::Answer(found("v")) };
                 requests.lock().unwrap().push((index, watch.sequence, watch.start.clone()));
@@ -159,15 +158,6 @@ async fn a_watch_is_unsupported_only_if_no_node_serves_it() {
     let error = last_error(script.watch()).await;
     assert!(matches!(error, ClientError::Rejected { reason: Refusal::Unsupported { .. }, .. }), "{error}");
     expect(&mut script.watch(), "@reset Synced @1").await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_of_an_older_release_is_named_and_gets_no_request() {
-    let fakes = Fakes::new(1).await;
-    let error = last_error(fakes.client().await.watch(WatchOptions::key("k"), &Options::default())).await;
-    assert!(error.to_string().starts_with("node n1:7381 runs an older release"), "{error}");
-    sleep(MOMENT).await;
-    assert_eq!(fakes.total_requests(), 0);
 }
 
 #[tokio::test(start_paused = true)]
