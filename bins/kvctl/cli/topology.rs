@@ -35,7 +35,7 @@ pub struct Upgrade {
 
 #[derive(Subcommand, Debug)]
 pub enum UpgradeVerb {
-    /// Lets the nodes store the new formats; no node can go back afterwards
+    /// Lets the nodes store the formats of 0.8.0; no node can go back to an earlier release afterwards
     Finish {
         /// Don't ask
         #[arg(long)]

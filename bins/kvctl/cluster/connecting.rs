@@ -136,6 +136,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_node_without_a_common_protocol_is_not_awaited_and_needs_another_kvctl() {
+        let refusal =
+            HandshakeRefusal::ProtocolMismatch { ours_min: 1, ours_max: 10, theirs_min: 11, theirs_max: 12 };
+        let fate = Failure::NotReached(Arc::new(TransportError::HandshakeRefused {
+            peer_addr: "h:1".into(),
+            refusal,
+        }));
+        let trail = Trail { attempts: vec![Attempt { addr: "h:1".into(), node: None, fate }], receipt: None };
+        let error = ClientError::NotConnected { trail: Box::new(trail) };
+        assert!(!may_be_starting(&error));
+        let request = RequestInfo { verb: "connect", key: None, level: None };
+        let note = failure::answer(request, &error, &Names::default(), &Vec::new()).note;
+        assert!(
+            note.contains("it speaks 1 to 10") && note.contains("the `kvctl` of the node's release"),
+            "{note}"
+        );
+    }
+
+    #[test]
     fn a_failing_name_server_is_awaited_and_named_but_an_unknown_name_is_not() {
         for (kind, is_failure) in [(ErrorKind::TimedOut, true), (ErrorKind::NotFound, false)] {
             let (addr, source) = ("db1:7381".to_owned(), std::io::Error::new(kind, "the cause"));

@@ -62,7 +62,7 @@ impl Connection {
 
     /// The text of `INFO`; `None` before a required login. It fails for a server outside the session's cluster.
     pub async fn info(&mut self, session: &Session) -> io::Result<Option<String>> {
-        let reply = self.call(&["INFO", "server", "kv"]).await?;
+        let reply = self.call(&["INFO", "server"]).await?;
         let text = String::from_utf8_lossy(&reply.raw()).into_owned();
         let cluster =
             session.view.as_ref().map(|view| format!("{:016x}", view.cluster.0)).unwrap_or_default();

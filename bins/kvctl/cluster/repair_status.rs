@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_client::{Client, ClientError, Round};
+use quorate_client::{Client, Round};
 use quorate_status::{ClusterStatus, NodeHealth, total_repair};
-use quorate_types::{NodeId, PARTITIONS, Refusal};
+use quorate_types::{NodeId, PARTITIONS};
 use quorate_wire::{KeyspaceRepair, RepairView, RingKeyspace};
 
 use crate::cluster::cluster_status::{ask_each, gather};
@@ -17,8 +17,6 @@ use crate::output::failure::RequestInfo;
 pub enum RepairReply {
     /// The repair status.
     View(RepairView),
-    /// It runs a release without repair.
-    TooOld,
     /// It did not answer in time.
     NoAnswer,
 }
@@ -37,13 +35,7 @@ impl RepairStatus {
     pub async fn gather(session: &Session, round: Round) -> Result<RepairStatus, Answer> {
         let cluster = gather(session, "repair").await?;
         let ask = |client: Client, _, options| async move {
-            match client.repair(round, &options).await {
-                Ok(reply) => Ok(RepairReply::View(reply.value)),
-                Err(ClientError::Rejected { reason: Refusal::PeerTooOld { .. }, .. }) => {
-                    Ok(RepairReply::TooOld)
-                }
-                Err(error) => Err(error),
-            }
+            client.repair(round, &options).await.map(|reply| RepairReply::View(reply.value))
         };
         let request = RequestInfo { verb: "repair", key: None, level: None };
         let replies = session.call(request, ask_each(session, &cluster.view, ask)).await?.into_iter();
@@ -54,7 +46,7 @@ impl RepairStatus {
     pub fn of(cluster: ClusterStatus, replies: Vec<RepairReply>) -> RepairStatus {
         let total = total_repair(replies.iter().filter_map(|reply| match reply {
             RepairReply::View(view) => Some(view),
-            _ => None,
+            RepairReply::NoAnswer => None,
         }));
         RepairStatus { cluster, replies, total }
     }
@@ -93,7 +85,7 @@ impl RepairStatus {
     fn views(&self) -> impl Iterator<Item = (NodeId, &RepairView)> {
         self.cluster.view.nodes.iter().zip(&self.replies).filter_map(|(node, reply)| match reply {
             RepairReply::View(view) => Some((node.node, view)),
-            _ => None,
+            RepairReply::NoAnswer => None,
         })
     }
 

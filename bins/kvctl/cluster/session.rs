@@ -83,7 +83,7 @@ impl Session {
         Ok(self.call(request, self.client.datacenters(&options)).await?.value)
     }
 
-    /// The agreed topology; `None` without an answer, or from nodes of release 0.1.0.
+    /// The agreed topology; `None` without an answer.
     pub async fn topology(&self, options: &Options) -> Option<Arc<Topology>> {
         Topology::of_view(self.client.topology(options).await.ok()?.value.topology, None).ok().map(Arc::new)
     }
@@ -103,7 +103,7 @@ impl Session {
                 specs.any(|spec| spec.name == name && spec.policy.has_siblings())
             }),
         };
-        // Release 0.1.0 has neither topology nor siblings, and a user who may not read can only add values.
+        // A user who may not read can only add values.
         if matches!(found, Err(ClientError::Rejected { .. })) { Ok(false) } else { found }
     }
 

@@ -64,7 +64,7 @@ fn progress(what: &str, elapsed: Duration, tally: &Tally) -> String {
 /// The report, or why nothing was measured, with a note about keys that could not be deleted.
 async fn measure(args: &Bench, global: &Global, here: &Path) -> Result<Answer, Answer> {
     let first = Session::open(global, here).await?;
-    // Nodes of release 0.1.0 don't send all settings of a keyspace; the configuration has the others.
+    // The header of a recording takes some settings from the configuration.
     let config = config_file(global, here).filter(|_| first.endpoints.cluster.is_some());
     let config = config.and_then(|file| Config::load(&file).ok());
     let (recorder, placements) = recorder(args, config.as_ref(), &first).await?.unzip();

@@ -142,7 +142,6 @@ fn without_status(copies: &RepairStatus) -> impl Iterator<Item = (&str, &'static
     let nodes = copies.cluster.view.nodes.iter().zip(&copies.replies);
     nodes.filter_map(|(node, replies)| match replies {
         RepairReply::View(_) => None,
-        RepairReply::TooOld => Some((&*node.name, "runs an older release: its copies are not compared")),
         RepairReply::NoAnswer => Some((&*node.name, "did not answer")),
     })
 }

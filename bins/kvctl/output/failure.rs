@@ -261,7 +261,7 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
         ClientError::Rejected { reason: Refusal::LevelUnmeetable { n, .. }, .. } => {
             format!("a level of at most {n} ({level_flag} quorum), or a keyspace with a larger n")
         }
-        ClientError::Rejected { reason, .. } => refusal_advice(request.verb, reason).to_owned(),
+        ClientError::Rejected { reason, .. } => refusal_advice(reason).to_owned(),
         ClientError::Key(_) | ClientError::Unencodable(_) => LIMITS_ADVICE.to_owned(),
         _ => "report this as a bug".to_owned(),
     }
@@ -272,6 +272,9 @@ fn connection_advice(attempt: &Attempt) -> Option<&'static str> {
     match &**error {
         TransportError::Tls { .. } => Some(
             "check --ca and --client-cert, and that the node has TLS on; `kvctl cert show` lists hosts and expiry dates of certificates",
+        ),
+        TransportError::HandshakeRefused { refusal: HandshakeRefusal::ProtocolMismatch { .. }, .. } => Some(
+            "the `kvctl` of the node's release; this one works only with nodes of its own release and the next older or newer one",
         ),
         TransportError::HandshakeRefused { refusal, .. } => credentials_advice(refusal),
         TransportError::Wire { source: WireError::NotQuorate { first } } => Some(match first.as_slice() {
@@ -327,7 +330,7 @@ pub const DENIED_ADVICE: &str = "another --user, or add the permission with `kvc
 const LIMITS_ADVICE: &str =
     "a request within the limits; `kvctl config show` prints those of the configuration";
 
-fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
+fn refusal_advice(reason: &Refusal) -> &'static str {
     match reason {
         Refusal::ValueTooLarge { .. } => {
             "a smaller value; `kvctl status` says whether the limit can be raised"
@@ -345,13 +348,7 @@ fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
         Refusal::Denied { .. } => DENIED_ADVICE,
         Refusal::ListingTooSlow => "a longer --prefix, --keys-only, or a larger purge_delay",
         Refusal::Protected => "--force to delete its keys anyway",
-        Refusal::PeerTooOld { .. } => match verb {
-            "diff" => "again when both nodes run this release; `kvctl explain KEY` compares one key",
-            "truncate" => {
-                "again when all nodes run this release; until then `kvctl scan --keys-only` and `kvctl del`"
-            }
-            _ => "again when all nodes run this release",
-        },
+        Refusal::PeerTooOld { .. } => "again when all nodes run this release",
         Refusal::UnknownKeyspace => "one of the keyspaces that `kvctl status` shows",
         Refusal::RingMismatch { .. } => "again; `kvctl gossip` shows the epoch of each node",
         Refusal::NotReplica => "again when the copies have moved: `kvctl topology wait`",

@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
 use crate::clock::wall_ms;
-use crate::error::{Error, Refused, Unavailable};
+use crate::error::{Error, Unavailable};
 use crate::parallel::each;
 
 /// The time for a reply, unless the link has a timeout.
@@ -70,20 +70,17 @@ impl Link {
         Figure::LostValues.in_report(&report).filter(|_| is_loaded)
     }
 
-    /// When the node has started, by the clock of this machine. Releases up to 0.6.0 don't tell.
+    /// When the node has started, by the clock of this machine.
     pub(crate) fn started_ms(&self) -> Option<u64> {
         let uptime_ms = Figure::UptimeMs.in_report(&self.report().ok()?)?;
         Some(wall_ms().saturating_sub(uptime_ms))
     }
 
-    /// Tells the node of a complete backup, unless its release keeps no record of them. It takes a new connection, because the node
-    /// may have closed this one while other nodes were copied.
+    /// Tells the node of a complete backup. It takes a new connection, because the node may have closed this one while other nodes
+    /// were copied.
     pub(crate) fn note_backup(&self, created_ms: u64) -> Result<(), Error> {
         let link = Link::new(&self.node, &self.addr, &self.credentials, self.timeout).within(self.lineage);
-        if Figure::LastBackupMs.in_report(&link.report()?).is_some() {
-            link.execute(&StorageRequest::BackedUp { created_ms })?;
-        }
-        Ok(())
+        link.execute(&StorageRequest::BackedUp { created_ms })
     }
 
     /// The statistics of the node's memory and disk, by name. `Figure::in_report` finds one.
@@ -124,7 +121,6 @@ impl Link {
             request,
             StorageRequest::Report
                 | StorageRequest::List
-                | StorageRequest::Deletions
                 | StorageRequest::AllDeletions
                 | StorageRequest::Read { .. }
         );
@@ -174,9 +170,6 @@ impl Link {
             runtime().map_err(|cause| Unavailable::Unreachable { node: node(), cause: Arc::new(cause) })?;
         match runtime.block_on(self.dial(Role::Storage {})) {
             Ok((connection, _)) => Ok((connection, runtime)),
-            Err(TransportError::Closed) if self.is_up() => {
-                Err(Refused::TooOldForSnapshots { node: node() }.into())
-            }
             Err(TransportError::HandshakeRefused { refusal, .. }) if wants_credentials(&refusal) => {
                 Err(Error::Credentials { node: node(), refusal })
             }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_wire::{Figure, LostKey, StorageReply, StorageRequest};
 
-use crate::error::{Error, Refused};
+use crate::error::Error;
 use crate::link::Link;
 use crate::parallel::all;
 
@@ -72,10 +72,7 @@ fn losses_of(link: &Arc<Link>) -> Result<Losses, Error> {
 
 fn is_searching(link: &Link) -> Result<bool, Error> {
     let report = link.report()?;
-    let Some(has_damage) = Figure::Damaged.in_report(&report) else {
-        return Err(Refused::TooOldForLostKeys { node: link.node.clone() }.into());
-    };
-    Ok(has_damage > 0 || Figure::PartitionsLoading.in_report(&report) > Some(0))
+    Ok([Figure::Damaged, Figure::PartitionsLoading].iter().any(|figure| figure.in_report(&report) > Some(0)))
 }
 
 fn request_keys(link: &Link, request: &StorageRequest) -> Result<Vec<LostKey>, Error> {

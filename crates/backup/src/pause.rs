@@ -84,7 +84,7 @@ impl Pause {
             self.snapshots_took.set(started.elapsed());
             (before, result)
         });
-        // All nodes are asked: one may have died, and in a cluster with a node of 0.4.0 each has a pause of its own.
+        // All nodes are asked, because one may have died.
         let after = self.settle(links, 0);
         let (before, result) = done?;
         let mut stood_still = Ok(());
@@ -105,15 +105,9 @@ impl Pause {
 
     /// Begins the pause. Each node must answer, because it does so only when it has logged the last flush.
     fn begin(&self, links: &[Arc<Link>], pause_ms: u32) -> Result<Vec<States>, Error> {
-        let settle_all = || {
-            let all = self.settle(links, pause_ms);
-            let problem = all.iter().flatten().find_map(|state| state.clone().err());
-            problem.map_or(Ok(all), Err)
-        };
-        let all = settle_all()?;
-        // If the nodes pause one by one, some still write after others have answered. By now all have paused.
-        let differ = all.iter().any(|states| states.iter().any(|state| !is_same(state, &states[0])));
-        if differ && pause_ms > 0 { settle_all() } else { Ok(all) }
+        let all = self.settle(links, pause_ms);
+        let problem = all.iter().flatten().find_map(|state| state.clone().err());
+        problem.map_or(Ok(all), Err)
     }
 
     /// The states of each keyspace.

@@ -64,14 +64,9 @@ impl Deleted {
 
     fn on_node(link: &Arc<Link>) -> Result<(NodeId, Vec<Deleted>), Error> {
         let (node, report) = (NodeId::of_name(&link.node), link.report()?);
-        let window_ms = Figure::UndeleteWindowMs.in_report(&report);
-        let Some(window_ms) = window_ms else { return Ok((node, Vec::new())) };
-        let lists_unkept = Figure::UnkeptDeletions.in_report(&report).is_some();
-        let request = if lists_unkept { StorageRequest::AllDeletions } else { StorageRequest::Deletions };
-        let (kept, unkept) = link.call(&request, |reply| match reply {
-            StorageReply::Deletions(kept) => Some((kept, Vec::new())),
-            StorageReply::AllDeletions(kept, unkept) => Some((kept, unkept)),
-            _ => None,
+        let window_ms = Figure::UndeleteWindowMs.in_report(&report).unwrap_or_default();
+        let (kept, unkept) = link.call(&StorageRequest::AllDeletions, |reply| {
+            if let StorageReply::AllDeletions(kept, unkept) = reply { Some((kept, unkept)) } else { None }
         })?;
         let kept = kept.into_iter().map(|KeptSnapshot { name, deletion, created_ms, client }| Deleted {
             deletion,

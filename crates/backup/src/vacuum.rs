@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_wire::{Figure, SnapshotSummary, StorageReply, StorageRequest};
 
-use crate::error::{Error, Refused};
+use crate::error::Error;
 use crate::link::Link;
 use crate::parallel::{each, partition};
 
@@ -17,7 +17,10 @@ const KEEP_ALIVE_EVERY: Duration = Duration::from_mins(1);
 /// How long to wait so that the latest deletions are erased too; `None` if no node tells. Until then, a node keeps the results of
 /// commands such as `GETDEL` for retries.
 pub fn delay_ms(links: &[Arc<Link>]) -> Option<u64> {
-    let longest_ms = each(links, |link| purge_delay_ms(link)).into_iter().flatten().max()?;
+    let longest_ms = each(links, |link| Figure::PurgeDelayMs.in_report(&link.report().ok()?))
+        .into_iter()
+        .flatten()
+        .max()?;
     Some(longest_ms.max(DELAY_MS_MIN))
 }
 
@@ -32,14 +35,9 @@ pub fn erase(links: &[Arc<Link>], delay: Duration) -> (Vec<Erased>, Option<Error
     }))
 }
 
-/// The node's `purge_delay`, which only releases that can erase report.
-fn purge_delay_ms(link: &Link) -> Result<u64, Error> {
-    let delay_ms = Figure::PurgeDelayMs.in_report(&link.report()?);
-    delay_ms.ok_or_else(|| Refused::TooOldForErasure { node: link.node.clone() }.into())
-}
-
 fn erase_after(link: &Link, mut delay: Duration) -> Result<(), Error> {
-    purge_delay_ms(link)?;
+    // A node that does not answer fails before the wait.
+    link.report()?;
     while !delay.is_zero() {
         std::thread::sleep(delay.min(KEEP_ALIVE_EVERY));
         delay = delay.saturating_sub(KEEP_ALIVE_EVERY);

@@ -17,13 +17,10 @@ const toneOf = (share) => (share >= BAD_SHARE ? "bad" : share >= WARN_SHARE ? "w
 /** @param {View} view @param {string} id */
 export const resourcesOf = (view, id) => view.details?.nodes.find((node) => node.id === id);
 
-/** A node of an older release leaves out the keys of cached values. @param {Resources} node */
-const keyBytes = (node) => node.keys_memory_bytes ?? node.index_bytes;
-
 /** The cache fills the budget by design, so only the keys decide the colour. @param {Resources} node */
 function memoryBar(node) {
   const { memory_bytes_max: budget, process_resident_bytes: used, keys_memory_percent } = node;
-  const keys = keyBytes(node);
+  const keys = node.keys_memory_bytes;
   if (!budget || keys === null) return null;
   const tone = toneOf((keys_memory_percent ?? 0) / 100);
   return bar(budget, [tone, keys], [`${tone} faint`, (used ?? keys) - keys]);
@@ -49,7 +46,7 @@ export function resourceCards(view, node, samples) {
   return [
     memory(resources),
     disk(resources, samples),
-    card("Version", resources.version ?? "0.2.0 or older", null, [
+    card("Version", resources.version ?? "unknown", null, [
       ["Address", node.addr],
       ["Running for", duration(node.uptime_ms)],
       ["Shards", count(resources.shards)],
@@ -71,7 +68,7 @@ function card(title, headline, picture, facts) {
 /** @param {Resources} node */
 function memory(node) {
   const { process_resident_bytes: used, memory_bytes_max: budget, index_bytes: index, cache_bytes: cache } = node;
-  const keys = keyBytes(node);
+  const keys = node.keys_memory_bytes;
   const values = keys === null || index === null || cache === null ? null : Math.max(0, index + cache - keys);
   return card("Memory", `${size(used)} of ${size(budget)}`, memoryBar(node), [
     ["Keys and versions", size(keys)],

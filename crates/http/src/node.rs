@@ -43,11 +43,6 @@ pub trait Node: Send + Sync + 'static {
     /// The current members and keyspaces. Called for every request.
     fn names(&self) -> Arc<Names>;
 
-    /// Whether a member runs a release whose cursors have no direction.
-    fn has_older_cursors(&self) -> bool {
-        false
-    }
-
     /// A span id that is unique among all nodes; `None`: requests are not traced.
     fn new_span(&self) -> Option<SpanId> {
         None

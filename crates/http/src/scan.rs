@@ -110,12 +110,7 @@ async fn records(frontend: &Frontend, request: Request) -> Result<(Vec<u8>, Opti
         let next = scan.page().await?;
         let enough = scan.left == 0 || scan.lines.len() >= ANSWER_BYTES_MAX || began.elapsed() >= TIME_MAX;
         if next.is_none() || enough {
-            // An older node would skip a key that lies between the real one and the marked one.
-            let next = if frontend.node.has_older_cursors() {
-                next
-            } else {
-                next.map(|it| it.marked(scan.direction))
-            };
+            let next = next.map(|it| it.marked(scan.direction));
             return Ok((scan.lines, next.as_ref().map(Cursor::to_text)));
         }
     }

@@ -101,8 +101,6 @@ pub(crate) async fn view(frontend: &Frontend, uri: &Uri, body: RequestBody) -> R
 async fn ring_of(frontend: &Frontend, uri: &Uri) -> Result<RingView, Problem> {
     match view(frontend, uri, RequestBody::Datacenters).await? {
         ResponseBody::Datacenters(view) => Ok(view.all),
-        // From a node of an earlier release, through `kvctl dashboard`.
-        ResponseBody::Ring(ring) => Ok(*ring),
         other => Err(outcome::failure(&other)),
     }
 }

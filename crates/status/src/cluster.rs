@@ -21,7 +21,7 @@ pub struct ClusterStatus {
     pub view: RingView,
     /// The placement; `None` if `view` is invalid. With several data centres it is that of one, and `topology` has all.
     pub ring: Option<Arc<Ring>>,
-    /// Where the copies are while they move; `None` if the node asked runs release 0.1.0.
+    /// Where the copies are while they move; `None` if it is not known.
     pub topology: Option<Arc<Topology>>,
     /// In the order of the ring's nodes; `None`: no answer. A node that is not a member puts its own status last.
     pub statuses: Vec<Option<NodeStatus>>,

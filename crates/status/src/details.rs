@@ -1,6 +1,6 @@
 //! What the dashboard shows in addition to the [`View`](crate::View): resources, keyspaces, moves and snapshots.
 //!
-//! The schema `ViewDetails` in crates/http/openapi.json describes the fields. Nodes of older releases lack most figures.
+//! The schema `ViewDetails` in crates/http/openapi.json describes the fields. A node of the previous release lacks the newer figures.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

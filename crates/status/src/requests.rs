@@ -35,7 +35,7 @@ impl Requests {
         buckets.chain([Figure::KeyRequestsFailed.entry(self.failed)])
     }
 
-    /// The counts in `status`; `None` for a node of release 0.1.0.
+    /// The counts in `status`; `None` if it has none.
     pub fn of(status: &NodeStatus) -> Option<Requests> {
         let mut requests = Requests { failed: Figure::KeyRequestsFailed.of(status)?, ..Requests::default() };
         for (at, count) in LabelledFigure::KeyRequestsLatencyBucket.all(status) {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_types::{ClusterId, NodeId};
 use quorate_wire::{
-    Hello, Login, PROTOCOL_HOT_KEYS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_QUOTAS, Role, StorageFailure,
-    StorageReply, StorageRequest, decode, frame_of,
+    Hello, Login, PROTOCOL_MAX, PROTOCOL_MIN, Role, StorageFailure, StorageReply, StorageRequest, decode,
+    frame_of,
 };
 
 use crate::{Transport, TransportError, handshake};
@@ -20,9 +20,6 @@ pub enum ReportError {
     /// It has refused the request.
     #[error(transparent)]
     Failed(#[from] StorageFailure),
-    /// It does not know the request.
-    #[error("it runs an older release, which does not collect these figures")]
-    TooOld,
     /// It is paused or overloaded.
     #[error("no answer within {0:?}")]
     TimedOut(Duration),
@@ -37,7 +34,6 @@ pub async fn request_report(
     request: StorageRequest,
     within: Duration,
 ) -> Result<StorageReply, ReportError> {
-    let protocol_min = if request == StorageRequest::HotKeys { PROTOCOL_HOT_KEYS } else { PROTOCOL_QUOTAS };
     let hello = Hello {
         protocol_min: PROTOCOL_MIN,
         protocol_max: PROTOCOL_MAX,
@@ -48,11 +44,7 @@ pub async fn request_report(
     };
     let exchange = async {
         let mut connection = transport.dial(addr).await?;
-        if handshake::initiate_as_client(&mut connection, &hello, login, within).await?.0.protocol
-            < protocol_min
-        {
-            return Err(ReportError::TooOld);
-        }
+        handshake::initiate_as_client(&mut connection, &hello, login, within).await?;
         let (request, mut frames) = (frame_of(&request).map_err(TransportError::from)?, Vec::new());
         connection.sink.try_send(request).map_err(|_| TransportError::Closed)?;
         connection.source.recv(&mut frames).await?;

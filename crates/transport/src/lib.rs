@@ -18,8 +18,8 @@
 //! let listener = n2.listen("n2:7381").await?;
 //!
 //! let hello = Hello {
-//!     protocol_min: 1,
-//!     protocol_max: 1,
+//!     protocol_min: quorate_wire::PROTOCOL_MIN,
+//!     protocol_max: quorate_wire::PROTOCOL_MAX,
 //!     cluster: Some(ClusterId(7)),
 //!     cluster_name: "demo".to_owned(),
 //!     dialled: Some(NodeId(2)),

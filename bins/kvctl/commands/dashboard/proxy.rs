@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_client::{Client, ClientError, DataState, Options};
 use quorate_http::{BoxFuture, ClusterHotKeys, Feed, Frontend, Names, Node, ServerInfo};
 use quorate_status::{ClusterStatus, NodeHealth};
-use quorate_types::{NodeId, ReadOutcome, Refusal, Scope, Trace, WriteOutcome};
-use quorate_wire::{CopyView, Explanation, Figure, Request, RequestBody, Response, ResponseBody};
+use quorate_types::{NodeId, ReadOutcome, Trace, WriteOutcome};
+use quorate_wire::{CopyView, Explanation, Request, RequestBody, Response, ResponseBody};
 use tokio::sync::{oneshot, watch};
 
 use crate::cluster::cluster_status::{NODE_TIMEOUT, refresh};
@@ -77,15 +77,6 @@ impl Node for Proxy {
             let mut response = forward(&client, &request.body, &options, coordinator).await?;
             if let ResponseBody::Explain(explanation) = &mut response.body {
                 add_isolated_copies(&client, &request.body, &cluster, explanation).await;
-            }
-            // Release 0.5.0 would advise a serial keyspace, which is not needed and can't be undone.
-            let is_old = |status| Figure::ProtocolFloor.of(status).is_none();
-            if let RequestBody::Program { .. } = request.body
-                && let ResponseBody::Refused(why) = &mut response.body
-                && why.cause().scope() == Scope::Request
-                && let Some(old) = cluster.lines().iter().find(|line| line.status.is_some_and(is_old))
-            {
-                *why = Refusal::not_upgraded("commands on elements", &old.node.name);
             }
             Some(response)
         };

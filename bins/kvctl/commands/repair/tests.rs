@@ -73,9 +73,9 @@ fn a_partition_that_differs_is_named_with_its_node_and_with_what_is_not_purged_y
 }
 
 #[test]
-fn a_node_that_is_down_is_named_with_what_it_holds_back_and_one_of_an_older_release_as_such() {
+fn a_node_that_is_down_is_named_with_what_it_holds_back_and_one_that_does_not_answer_as_such() {
     let mut replies =
-        vec![RepairReply::View(with_difference("n3", 1_000)), RepairReply::TooOld, RepairReply::NoAnswer];
+        vec![RepairReply::View(with_difference("n3", 1_000)), RepairReply::NoAnswer, RepairReply::NoAnswer];
     replies.push(RepairReply::View(quarter()));
     let answer = shown(&RepairStatus::of(cluster(4, &[3]), replies));
     let lines: Vec<&str> = answer.text.lines().collect();
@@ -86,7 +86,7 @@ fn a_node_that_is_down_is_named_with_what_it_holds_back_and_one_of_an_older_rele
     );
     assert_eq!(lines[2], "  partitions that differ: 1203, 1204, 1205, 1206, 1207, 1208, 1209, 1210, …");
     assert_eq!(lines[3], "  2,048 partitions not compared yet");
-    assert_eq!(lines[4], "n2 runs an older release: its copies are not compared");
+    assert_eq!(lines[4], "n2 did not answer");
     assert_eq!(lines[5], "n3 did not answer");
     assert_eq!((answer.exit, &answer.json["keyspaces"][0]["differing"][0]["down"]), (Exit::No, &json!(true)));
 }

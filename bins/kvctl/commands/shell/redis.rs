@@ -158,12 +158,8 @@ impl Redis {
 /// The selected keyspace; `None` before a required login.
 async fn keyspace_of(connection: &mut Connection, session: &Session) -> io::Result<Option<String>> {
     let Some(info) = connection.info(session).await? else { return Ok(None) };
-    let field = |name| info.lines().find_map(|line| line.strip_prefix(name));
-    // Release 0.5.0 has only the second field.
-    let keyspace = field("kv_selected:").or(field("kv_keyspace:"));
-    let too_old =
-        || io::Error::other("on a node of an older release, the shell needs the `observe` permission");
-    Ok(Some(keyspace.ok_or_else(too_old)?.to_owned()))
+    let keyspace = info.lines().find_map(|line| line.strip_prefix("kv_selected:"));
+    Ok(Some(keyspace.ok_or_else(|| io::Error::other("it does not name the selected keyspace"))?.to_owned()))
 }
 
 async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {

@@ -45,8 +45,8 @@ fn render(node: &str, numbers: &[(String, u64)]) -> Answer {
             format!("damage found {}, {} not repaired yet", counted(found, "time"), counted(lost, "value"))
         }
     };
-    // The key of a cached value is stored with it. A node of an older release does not report that part.
-    let key_bytes = number(Figure::KeysMemoryBytes).max(number(Figure::IndexBytes));
+    // The key of a cached value is stored with it.
+    let key_bytes = number(Figure::KeysMemoryBytes);
     let value_bytes = (number(Figure::IndexBytes) + number(Figure::CacheBytes)).saturating_sub(key_bytes);
     let mut lines = vec![
         format!(

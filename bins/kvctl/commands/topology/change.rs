@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_status::{admin_json, moves};
 use quorate_types::KeyspaceId;
-use quorate_wire::{Change, ChangeReport, ClusterChange, PROTOCOL_SET_ASIDE};
+use quorate_wire::{Change, ChangeReport, ClusterChange};
 use serde_json::json;
 
 use super::oversized;
@@ -99,19 +99,15 @@ impl AdminSession<'_> {
         let old = keyspaces.iter().map(|entry| &entry.spec).find(|spec| is_altered && spec.id == id);
         let converts = old.is_some_and(|old| !old.is_serial() && edit.serial == Some(true));
         let shrinks = old.is_some_and(|old| edit.applied_to(old).policy.n < old.policy.n);
-        let needs_protocol_8 = converts || edit.new_keyspace(name).options.has_any_of(PROTOCOL_SET_ASIDE);
-        if !shrinks && !needs_protocol_8 {
+        if !shrinks && !converts {
             return None;
         }
         let cluster = gather(self.session, self.request.verb).await.ok()?;
-        let raises_floor =
-            needs_protocol_8 && cluster.floor().is_some_and(|floor| floor < PROTOCOL_SET_ASIDE.into());
         // A node that does not answer may have keys.
         let has_keys = cluster.statuses.iter().any(|node| {
             node.as_ref().is_none_or(|node| node.keyspaces.iter().any(|it| it.id == id && it.keys > 0))
         });
         let warnings = [
-            (raises_floor, "After this change, no node can go back to a release before 0.5.0."),
             (converts && has_keys, "This keyspace has keys, and can't become an ordinary one again."),
             (shrinks && has_keys, "This change deletes copies of the keyspace's keys."),
         ];
@@ -158,7 +154,7 @@ fn loss(change: &ClusterChange) -> Option<(&'static str, String)> {
         return Some(("Writes that have reached no other data centre are given up.", name.clone()));
     }
     if *change == ClusterChange::FinishUpgrade {
-        return Some(("No node can go back to an older release afterwards.", "finish".to_owned()));
+        return Some(("No node can go back to a release before 0.8.0 afterwards.", "finish".to_owned()));
     }
     match &change.as_basic()? {
         Change::Remove { names, is_lost: true } => Some((lost, names.join(","))),

@@ -1,10 +1,7 @@
 //! `upgrade`: the release of each member, and the finish.
 
 use quorate_status::ClusterStatus;
-use quorate_wire::{
-    ClusterChange, Figure, LabelledFigure, PROTOCOL_ENTRIES, PROTOCOL_SET_ASIDE, PROTOCOL_SIBLINGS_ON_DISK,
-    PROTOCOL_STORED, release_of,
-};
+use quorate_wire::{ClusterChange, Figure, LabelledFigure, PROTOCOL_STORED, release_of};
 use serde_json::json;
 
 use super::report::AdminSession;
@@ -16,18 +13,9 @@ use crate::output::exit::Exit;
 use crate::output::problem::Problem;
 use crate::output::table::{Side, Table};
 
-/// What needs the floor of each protocol.
-const STORED: [(u16, &str); 3] = [
-    (
-        PROTOCOL_SET_ASIDE,
-        "smaller counters, large requests, purges without a member, notifications by CONFIG SET",
-    ),
-    (PROTOCOL_ENTRIES, "shared users, quotas"),
-    (
-        PROTOCOL_SIBLINGS_ON_DISK,
-        "eviction of values with siblings to disk, the options evict and default_ttl",
-    ),
-];
+/// What waits at a node whose floor is below [`PROTOCOL_STORED`].
+const STORED: &str = "eviction of values with siblings to disk, the options evict and default_ttl, and all else that a node of \
+                      0.8.0 still holds back";
 
 /// Shows or finishes the upgrade.
 pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>) -> Ended {
@@ -36,7 +24,7 @@ pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>)
     let (Some(UpgradeVerb::Finish { yes }), false) = (&args.verb, is_finished(&cluster)) else {
         return Ok(screen.show(&render(&cluster))?);
     };
-    // An older node could not say which members are missing, or would finish only the upgrade to its own release.
+    // A node of the previous release would finish only the upgrade to its own formats.
     let unfinished =
         cluster.statuses.iter().flatten().filter(|node| Figure::UpgradeUnfinishedSeconds.of(node).is_some());
     let best = unfinished.clone().max_by_key(|node| {
@@ -45,7 +33,7 @@ pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>)
     });
     admin.coordinator = admin.coordinator.or(best.map(|node| node.node));
     let has_effect = unfinished.clone().any(|node| Some(node.node) == admin.coordinator);
-    if !has_effect && cluster.floor() >= Some(PROTOCOL_ENTRIES.into()) {
+    if !has_effect {
         let problem = Problem::refused(
             "only a running node of this release can finish the upgrade",
             "start or upgrade all nodes",
@@ -68,11 +56,13 @@ fn render(cluster: &ClusterStatus) -> Answer {
         table.row([node, state, release.unwrap_or("unknown")].map(str::to_owned));
         rows.push(json!({ "node": node, "state": state, "release": release }));
     }
-    let waiting = STORED.iter().filter(|(protocol, _)| cluster.floor() < Some((*protocol).into()));
-    let waiting: Vec<_> = waiting.map(|(_, what)| *what).collect();
+    // The floor of the cluster is the highest that a node reports, so it would hide the nodes that hold something back.
+    let mut floors = cluster.statuses.iter().flatten().filter_map(|node| Figure::ProtocolFloor.of(node));
+    let is_held_back = floors.any(|floor| floor < PROTOCOL_STORED.into());
     let oldest = release_of(cluster.floor().unwrap_or_default());
     let state = match cluster.upgrade_note() {
-        Some(note) => format!("{note}\nthese wait for `kvctl upgrade finish`: {}", waiting.join(", ")),
+        Some(note) if is_held_back => format!("{note}\nthese wait for `kvctl upgrade finish`: {STORED}"),
+        Some(note) => note,
         None if is_finished(cluster) => {
             format!("the upgrade is finished, so nodes must run {oldest} or later")
         }

@@ -1,4 +1,4 @@
-//! Compares the keys of a backup or an import with the limits and the free room of a cluster. Nodes of releases up to 0.2.0 tell neither.
+//! Compares the keys of a backup or an import with the limits and the free room of a cluster.
 
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_client::{Client, ClientError, Options};
-use quorate_types::{Cause, KeyspaceId, Scope, Version};
+use quorate_types::{KeyspaceId, Scope, Version};
 use quorate_wire::{CopyView, Instruction, Output, Program, ReplicaView, Reply, RequestBody, ResponseBody};
 
 use super::local_keyspace::LocalKeyspace;
@@ -72,9 +72,10 @@ impl Transactions {
 
     /// Whether the keyspace is serial. Unlike reading the topology, this needs no permission.
     pub async fn is_serial(&self) -> Result<bool, ClientError> {
-        let is_not_offered = |cause: Cause| cause.scope() == Scope::Request || cause == Cause::PeerTooOld;
         match self.run(&[]).await {
-            Err(ClientError::Rejected { reason, .. }) if is_not_offered(reason.cause()) => Ok(false),
+            Err(ClientError::Rejected { reason, .. }) if reason.cause().scope() == Scope::Request => {
+                Ok(false)
+            }
             ran => ran.map(|_| true),
         }
     }

@@ -50,12 +50,6 @@ pub enum Refused {
     DifferentTopologies,
     #[error("can't pause {what}: {why}")]
     PauseDenied { what: String, why: String },
-    #[error("{node} runs a release without snapshots")]
-    TooOldForSnapshots { node: String },
-    #[error("{node} runs a release that can't list lost values")]
-    TooOldForLostKeys { node: String },
-    #[error("{node} runs a release that can't erase deleted values")]
-    TooOldForErasure { node: String },
 
     // A restore of data directories.
     #[error("the backup is of cluster {backup}, the configuration of cluster {configured}")]

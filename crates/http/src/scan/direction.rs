@@ -1,7 +1,7 @@
-//! Puts the direction of a range into its cursor, in a form that release 0.5.0 accepts.
+//! Puts the direction of a range into its cursor.
 //!
-//! That release takes everything after the third byte for the key. So the cursor has a key that lies just beyond the real one in
-//! the direction of the range, and whose ending names that direction.
+//! The cursor has a key that lies just beyond the real one in the direction of the range, and whose ending names that direction.
+//! A cursor without that ending is valid too, because earlier releases handed out such cursors.
 
 use quorate_types::Direction;
 use quorate_types::limits::KEY_BYTES_MAX;

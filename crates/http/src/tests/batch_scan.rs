@@ -138,7 +138,7 @@ async fn a_scan_whose_limit_ends_with_a_partition_continues_with_the_next() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scan_of_keys_asks_for_no_values_and_shows_none_that_an_older_node_has_sent() {
+async fn a_scan_of_keys_asks_for_no_values_and_shows_none() {
     let server = TestServer::new();
     says_page(&server, &["a"], None);
     let found = lines(server.send("GET /api/v1/scan?keys-only=true", "", "").await.text());

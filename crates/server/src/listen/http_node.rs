@@ -53,12 +53,6 @@ impl Node for HttpNode {
         Arc::clone(&self.state.names.borrow())
     }
 
-    fn has_older_cursors(&self) -> bool {
-        let (topology, peers) = (self.state.info.topology(), self.state.info.data_dir.protocols.all());
-        let mut known = topology.members().iter().filter_map(|member| peers.get(&member.node));
-        known.any(|peer| peer.protocol < quorate_wire::PROTOCOL_EXACT_SCANS)
-    }
-
     fn new_span(&self) -> Option<SpanId> {
         Some(self.state.span_ids.new_id())
     }

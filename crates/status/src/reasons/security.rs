@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use quorate_wire::{Figure, LabelledFigure, NodeStatus};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
+use crate::ClusterStatus;
 use crate::text::{age, count};
-use crate::{CERTIFICATE_WARNING, ClusterStatus};
 
 const RENEW: &str = "Run `kvctl cert renew`, and copy the file to the node. If it is the CA, change the CA as security.md describes.";
 
@@ -97,10 +97,6 @@ fn certificate_expires(node: &NodeStatus) -> Option<String> {
 /// The seconds that are left and the sentence for the most urgent certificate of which the node warns.
 fn expiry(node: &NodeStatus) -> Option<(u64, String)> {
     let name = &node.name;
-    // Nodes of release 0.2.0 report only the time that is left, and not of which certificate.
-    let unspecified = Figure::CertificateSecondsLeft.of(node).filter(|left| {
-        *left < CERTIFICATE_WARNING.as_secs() && Figure::CertificateWarningAt.of(node).is_none()
-    });
     let cases = [
         (
             Figure::CaWarningSecondsLeft.of(node),
@@ -112,7 +108,6 @@ fn expiry(node: &NodeStatus) -> Option<(u64, String)> {
             "certificate",
             &format!("run `kvctl cert renew {name}`"),
         ),
-        (unspecified, "certificate or CA", "see `kvctl cert show`"),
     ];
     let due = cases.into_iter().filter_map(|(left, what, advice)| Some((left?, what, advice)));
     let (left, what, advice) = due.min_by_key(|(left, ..)| *left)?;

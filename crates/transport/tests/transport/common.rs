@@ -25,7 +25,7 @@ pub fn hello() -> Hello {
 
 pub fn welcome() -> Welcome {
     Welcome {
-        protocol: 1,
+        protocol: PROTOCOL_MAX,
         node: NodeId(2),
         generation: Generation(1),
         shards: 1,
