@@ -102,19 +102,3 @@ fn an_import_into_a_serial_keyspace_ends_at_its_quota_and_rejects_no_record() {
     assert!(ran.code != 0 && ran.stdout.contains("the quota keys_max"), "{ran:?}");
     assert_eq!(ran.json()["records"]["rejected"], 0, "{ran:?}");
 }
-
-#[test]
-fn a_quota_in_the_configuration_begins_when_the_upgrade_is_finished() {
-    let mut cluster = Cluster::prepare(&Spec { nodes: 1, n: 1, keyspace: "keys_max = 0", ..Spec::default() });
-    cluster.edit_config(|text| text.replace("[cluster]", "[cluster]\nprotocol_max = 8"));
-    cluster.start_all();
-    cluster.await_members(&[1]);
-    cluster.terminate(1);
-    cluster.edit_config(|text| text.replace("keys_max = 0", "keys_max = 5"));
-    cluster.assert_refused(1, 2, "change `protocol_max`");
-    cluster.edit_config(|text| text.replace("protocol_max = 8", ""));
-    cluster.start_all();
-    cluster.await_log(1, "needs a finished upgrade");
-    cluster.run("upgrade finish --yes");
-    await_used(&cluster, "default", 0);
-}

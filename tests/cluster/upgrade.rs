@@ -1,19 +1,15 @@
 //! A cluster of the released program is upgraded node by node while clients write and read.
 
-mod finish;
+mod older;
+mod previous;
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_client::{Client, ClientConfig, ClientError, Options, Read, Written};
-use quorate_test_support::cluster::{Cluster, Launch, Spec, node_id};
+use quorate_test_support::cluster::{Cluster, Launch, node_id};
 use quorate_types::{Level, Record, Refusal};
-
-use crate::founding::status_field;
 
 const NODES: usize = 4;
 const CLIENTS: usize = 4;
@@ -22,12 +18,12 @@ const KEYS_EACH: usize = 50;
 /// Keys that were written at ALL before the upgrade, and not since.
 const KEYS_AT_ALL: usize = 50;
 /// The least number of acknowledged writes between two restarts.
-const WRITES_BETWEEN: usize = 400;
+const WRITES_BETWEEN: usize = 40;
 /// How far the clocks by which nodes judge an expiry may be from the test's.
 const CLOCK_ERROR_MS: u64 = 500;
 
 /// A program of a release, whose path is in this variable.
-pub fn released(variable: &str) -> Launch {
+fn released(variable: &str) -> Launch {
     let path = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set"));
     Launch { program: Some(path.into()), ..Launch::default() }
 }
@@ -81,10 +77,7 @@ struct Load {
     keys: Vec<Mutex<Option<Acked>>>,
     /// For each node how often a restart began or ended: odd while it is restarted.
     restarts: [AtomicUsize; NODES],
-    /// Whether what was started last is the release, which answers before it has reached its peers.
-    is_released: [AtomicBool; NODES],
     acknowledged: AtomicUsize,
-    writes_between: usize,
     is_over: AtomicBool,
     faults: Mutex<Vec<String>>,
 }
@@ -114,17 +107,23 @@ fn is_of_connection(error: &ClientError) -> bool {
 }
 
 impl Load {
+    /// Writes the keys that no client writes again.
     fn new(cluster: &Cluster) -> Load {
-        Load {
+        let load = Load {
             addrs: (1..=NODES).map(|k| cluster.addr(k)).collect(),
             keys: (0..CLIENTS * KEYS_EACH + KEYS_AT_ALL).map(|_| Mutex::new(None)).collect(),
             restarts: Default::default(),
-            is_released: Default::default(),
             acknowledged: AtomicUsize::new(0),
-            writes_between: WRITES_BETWEEN,
             is_over: AtomicBool::new(false),
             faults: Mutex::default(),
-        }
+        };
+        block_on(async {
+            let client = load.client().await;
+            for key in CLIENTS * KEYS_EACH..load.keys.len() {
+                load.write(&client, key, 1 + key % NODES, key, Level::All).await;
+            }
+        });
+        load
     }
 
     async fn client(&self) -> Client {
@@ -146,8 +145,7 @@ impl Load {
             Err(error) => error,
         };
         let was_restarted = before % 2 == 1 || restarts() != before;
-        let is_expected = is_of_connection(&error) || self.is_released[by - 1].load(Ordering::SeqCst);
-        if !(was_restarted && is_expected) {
+        if !(was_restarted && is_of_connection(&error)) {
             self.fault(format!("{what} through n{by}, restarted: {was_restarted}: {error:?}"));
         }
         None
@@ -221,7 +219,6 @@ impl Load {
         self.restarts[k - 1].fetch_add(1, Ordering::SeqCst);
         assert_eq!(cluster.terminate(k), Some(0));
         (1..=NODES).filter(|&other| other != k).for_each(|other| cluster.await_peers_up(other, NODES - 2));
-        self.is_released[k - 1].store(launch.program.is_some(), Ordering::SeqCst);
         *cluster.launch(k) = launch;
         cluster.spawn(k);
         cluster.await_whole();
@@ -239,7 +236,7 @@ impl Load {
 
     fn await_writes(&self, cluster: &Cluster) {
         let acknowledged = || self.acknowledged.load(Ordering::Relaxed);
-        let enough = acknowledged() + self.writes_between;
+        let enough = acknowledged() + WRITES_BETWEEN;
         cluster.await_that("clients write", || acknowledged() >= enough);
     }
 }
@@ -247,144 +244,6 @@ impl Load {
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(future)
-}
-
-/// A cluster of the release, and clients that have written some keys at ALL.
-fn start_released(spec: &Spec, old: &Launch) -> (Cluster, Load) {
-    let mut cluster = Cluster::prepare(spec);
-    (1..=NODES).for_each(|k| *cluster.launch(k) = old.clone());
-    cluster.start_all();
-    let load = Load::new(&cluster);
-    block_on(async {
-        let client = load.client().await;
-        for key in CLIENTS * KEYS_EACH..load.keys.len() {
-            load.write(&client, key, 1 + key % NODES, key, Level::All).await;
-        }
-    });
-    (cluster, load)
-}
-
-#[test]
-#[ignore = "REPLICA_0_1 must name the `replica` of release 0.1.0: .ci/nightly builds one"]
-fn a_released_cluster_is_upgraded_under_load_without_a_stale_read_and_founds_its_topology() {
-    upgrade_and_grow(&released("REPLICA_0_1"));
-}
-
-#[test]
-#[ignore = "REPLICA_0_2 must name the `replica` of release 0.2.0: .ci/nightly builds one"]
-fn data_centres_are_refused_until_all_members_are_upgraded() {
-    crate::transcript::replay("transcripts/placement_upgrade.md");
-}
-
-#[test]
-#[ignore = "REPLICA_0_2 must name the `replica` of release 0.2.0: .ci/nightly builds one"]
-fn a_cluster_of_protocol_5_is_upgraded_under_load_and_a_node_can_go_back() {
-    upgrade_and_go_back(&released("REPLICA_0_2"));
-}
-
-#[test]
-#[ignore = "REPLICA_0_3 must name the `replica` of release 0.3.0: .ci/nightly builds one"]
-fn a_cluster_of_protocol_6_is_upgraded_under_load_and_a_node_can_go_back() {
-    upgrade_and_go_back(&released("REPLICA_0_3"));
-}
-
-fn upgrade_and_go_back(old: &Launch) {
-    let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, old);
-    std::thread::scope(|scope| {
-        let _over = load.start(scope);
-        load.await_writes(&cluster);
-        (1..=2).for_each(|k| load.restart(&mut cluster, k, Launch::default()));
-        assert_eq!(cluster.kvctl(&["put", "counter", "10"]).code, 0);
-        assert_changes_work(&cluster);
-        load.restart(&mut cluster, 2, old.clone());
-        (2..=NODES).for_each(|k| load.restart(&mut cluster, k, Launch::default()));
-    });
-    assert_nothing_was_lost(&cluster, &load);
-}
-
-#[all_tests::only("long")]
-#[test]
-fn a_cluster_that_speaks_protocol_2_is_upgraded_under_load_and_grows() {
-    upgrade_and_grow(&Launch {
-        environment: vec![("KV__CLUSTER__PROTOCOL_MAX".into(), "2".into())],
-        ..Launch::default()
-    });
-}
-
-/// `OLDER_REPLICA` may name a build with protocol 4: `protocol_max` has no effect in a founded cluster.
-#[all_tests::only("long")]
-#[test]
-fn changes_are_refused_until_all_nodes_speak_protocol_5() {
-    let mut cluster = Cluster::prepare(&Spec::default());
-    let old = match std::env::var_os("OLDER_REPLICA") {
-        Some(path) => Launch { program: Some(path.into()), ..Launch::default() },
-        None => Launch {
-            environment: vec![("KV__CLUSTER__PROTOCOL_MAX".into(), "3".into())],
-            ..Launch::default()
-        },
-    };
-    (1..=NODES).for_each(|k| *cluster.launch(k) = old.clone());
-    cluster.start_all();
-    for k in 1..=NODES {
-        assert_only_changes_are_refused(&cluster);
-        assert_eq!(cluster.terminate(k), Some(0));
-        *cluster.launch(k) = Launch::default();
-        cluster.start_all();
-    }
-    assert_changes_work(&cluster);
-}
-
-/// Through n1, which is upgraded first, and through n4, which is last.
-fn assert_only_changes_are_refused(cluster: &Cluster) {
-    for node in ["n1", "n4"] {
-        let kvctl =
-            |line: &str| cluster.kvctl(&line.split(' ').chain(["--coordinator", node]).collect::<Vec<_>>());
-        assert_eq!(kvctl("put counter 10").code, 0);
-        for line in ["incr counter", "keyspace create carts --conflict siblings"] {
-            let refused = kvctl(line);
-            assert!(
-                [2, 4].contains(&refused.code) && refused.stderr.contains("release"),
-                "{line} at {node}: {refused:?}"
-            );
-        }
-        let read = kvctl("get counter -r all");
-        assert_eq!(read.stdout, "10\n", "{read:?}");
-    }
-}
-
-fn assert_changes_work(cluster: &Cluster) {
-    for k in 1..=NODES {
-        let counted = cluster.kvctl(&["incr", "counter", "--coordinator", &format!("n{k}")]);
-        assert_eq!(counted.stdout, format!("1{k}\n"), "{counted:?}");
-    }
-}
-
-fn upgrade_and_grow(old: &Launch) {
-    let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, old);
-    std::thread::scope(|scope| {
-        let over = load.start(scope);
-        load.await_writes(&cluster);
-        load.restart(&mut cluster, 1, Launch::default());
-        // The release refuses a directory that has runs, so only an older protocol can come back.
-        if old.program.is_none() {
-            load.restart(&mut cluster, 2, Launch::default());
-        }
-        load.restart(&mut cluster, 2, old.clone());
-        assert_eq!(status_field(&cluster, "topology_epoch")[0], 1, "two nodes know of no topology");
-        for k in 2..=NODES {
-            assert_only_changes_are_refused(&cluster);
-            load.restart(&mut cluster, k, Launch::default());
-        }
-        cluster
-            .await_that("the cluster is founded", || status_field(&cluster, "topology_epoch") == [2; NODES]);
-        load.await_writes(&cluster);
-        assert_changes_work(&cluster);
-        let new = cluster.add_node("--join @.1:7381");
-        cluster.spawn(new);
-        cluster.await_members(&[1, 2, 3, 4, 5]);
-        drop(over);
-    });
-    assert_nothing_was_lost(&cluster, &load);
 }
 
 fn assert_nothing_was_lost(cluster: &Cluster, load: &Load) {
@@ -402,43 +261,4 @@ fn assert_nothing_was_lost(cluster: &Cluster, load: &Load) {
         repair.stdout.contains("default: all 4,096 partitions identical on all 3 replicas"),
         "{repair:?}"
     );
-}
-
-/// All files below a folder, with their bytes.
-fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut files = BTreeMap::new();
-    for entry in std::fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            files.append(&mut self::files(&path));
-        } else {
-            let bytes = std::fs::read(&path).expect("a file");
-            files.insert(path, bytes);
-        }
-    }
-    files
-}
-
-/// The error with which the release refuses the directory of n1.
-fn refused_by_release(cluster: &mut Cluster) -> String {
-    cluster.launch(1).program = released("REPLICA_0_1").program;
-    let ended = cluster.command(1).stderr(Stdio::piped()).output().expect("it starts");
-    cluster.launch(1).program = None;
-    let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert!(!ended.status.success(), "{said}");
-    said
-}
-
-#[test]
-#[ignore = "REPLICA_0_1 must name the `replica` of release 0.1.0: .ci/nightly builds one"]
-fn the_release_refuses_a_directory_with_runs_by_name_and_nothing_is_lost() {
-    let mut cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
-    cluster.put(1, "k", "v", Level::One).expect("written");
-    assert_eq!(cluster.terminate(1), Some(0));
-    let before = files(&cluster.data_dir(1));
-    let said = refused_by_release(&mut cluster);
-    assert!(said.contains("has format version 2, this release reads 1"), "{said}");
-    assert!(files(&cluster.data_dir(1)) == before, "the release changed the directory");
-    cluster.start_all();
-    assert_eq!(cluster.get(1, "k", Level::One).expect("read").as_deref(), Some("v"));
 }

@@ -385,14 +385,10 @@ impl AntiEntropy {
     /// Sends the first comparisons of a round, as one checksum for each connection.
     fn compare_sums(&mut self, batches: Batches, replica: &dyn Replica, out: &mut Vec<Effect>) {
         for (to, buckets) in batches.into_connections() {
-            if replica.compares_sums(to, buckets[0].bucket.partition) {
-                let ids: Vec<BucketId> = buckets.iter().map(|summary| summary.bucket).collect();
-                let request = Request::CompareSum { sum: checksum(replica, &ids), buckets: ids };
-                self.ask(to, Source::Complete, Pending::Sum { to, buckets }, request, out);
-                self.rounds.on_sent(Stage::Now);
-            } else {
-                self.compare_with(to, Stage::Now, &buckets, out);
-            }
+            let ids: Vec<BucketId> = buckets.iter().map(|summary| summary.bucket).collect();
+            let request = Request::CompareSum { sum: checksum(replica, &ids), buckets: ids };
+            self.ask(to, Source::Complete, Pending::Sum { to, buckets }, request, out);
+            self.rounds.on_sent(Stage::Now);
         }
     }
 

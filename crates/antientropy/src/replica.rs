@@ -36,13 +36,8 @@ pub trait Replica {
     /// The replicas of a bucket, in the same order on all nodes; during a move, the old ones.
     fn replicas(&self, bucket: BucketId) -> &[NodeId];
 
-    /// The connection to `node` for `partition`; `None` if it is down, or too old to be asked.
+    /// The connection to `node` for `partition`; `None` if it is down.
     fn connection(&self, node: NodeId, partition: PartitionId) -> Option<u64>;
-
-    /// Whether `node` answers a [`Request::CompareSum`](crate::Request::CompareSum) for `partition`.
-    fn compares_sums(&self, _node: NodeId, _partition: PartitionId) -> bool {
-        false
-    }
 
     /// Whether `node` is in another data centre.
     fn is_remote(&self, _node: NodeId) -> bool {

@@ -39,10 +39,6 @@ impl Replica for Buckets {
         Some(1)
     }
 
-    fn compares_sums(&self, _: NodeId, _: PartitionId) -> bool {
-        true
-    }
-
     fn is_remote(&self, node: NodeId) -> bool {
         node == REMOTE
     }

@@ -18,13 +18,13 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "bitcount" -2 Read READ ONE Bitmap "2.6.0" |args, _| collections::read(args, count);
         "BITCOUNT key [start end [BYTE | BIT]]"
         "Counts the bits that are set.";
-    "bitfield" -2 Write READ_WRITE ONE Bitmap "3.2.0" fields; protocol 7, event Named('$', "setbit"), import EDITS;
+    "bitfield" -2 Write READ_WRITE ONE Bitmap "3.2.0" fields; event Named('$', "setbit"), import EDITS;
         "BITFIELD key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW WRAP|SAT|FAIL ...]"
         "Reads, writes and increments integers within a value.";
     "bitfield_ro" -2 Read READ ONE Bitmap "6.0.0" fields;
         "BITFIELD_RO key [GET type offset ...]"
         "Returns integers within a value, read from a majority.";
-    "bitop" -4 Write READ_WRITE ALL_BUT_FIRST Bitmap "2.6.0" combine; protocol 7, event Named('$', "set"), import REPLACES;
+    "bitop" -4 Write READ_WRITE ALL_BUT_FIRST Bitmap "2.6.0" combine; event Named('$', "set"), import REPLACES;
         "BITOP AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]"
         "Combines the bits of values, stores the result, and returns its length. Needs a serial keyspace.";
     "bitpos" -3 Read READ ONE Bitmap "2.8.7" |args, _| collections::read(args, position);
@@ -33,7 +33,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "getbit" 3 Read READ ONE Bitmap "2.2.0" bit;
         "GETBIT key offset"
         "Returns a bit of a value, read from a majority.";
-    "setbit" 4 Write READ_WRITE ONE Bitmap "2.2.0" bit; protocol 7, event Named('$', "setbit"), import EDITS;
+    "setbit" 4 Write READ_WRITE ONE Bitmap "2.2.0" bit; event Named('$', "setbit"), import EDITS;
         "SETBIT key offset 0|1"
         "Sets a bit of a value, and returns the old one.";
 };

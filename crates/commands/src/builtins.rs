@@ -46,7 +46,7 @@ pub struct Builtin {
 }
 
 macro_rules! builtins {
-    ($($name:literal $access:ident $needs:expr, $keys:ident $flags:expr, $action:ident, protocol $protocol:literal;)*) => {
+    ($($name:literal $access:ident $needs:expr, $keys:ident $flags:expr, $action:ident $(, protocol $protocol:literal)?;)*) => {
         &[$(Builtin {
             name: $name,
             needs: $needs,
@@ -54,39 +54,39 @@ macro_rules! builtins {
             keys: Keys::$keys,
             flags: &$flags,
             action: Action::$action,
-            protocol: $protocol,
+            protocol: [$($protocol,)? quorate_wire::PROTOCOL_MIN][0],
         }),*]
     };
 }
 
 pub(crate) const BUILTINS: &[Builtin] = builtins! {
-    "cluster" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "command" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "dbsize" Read Rights::READ, NONE [InScripts, SerialPrograms], CountKeys, protocol 8;
-    "flushall" Write Rights::WRITE, NONE [InScripts, SerialPrograms, FindsKeys], Flush, protocol 8;
-    "flushdb" Write Rights::WRITE, NONE [InScripts, SerialPrograms, FindsKeys], Flush, protocol 8;
-    "info" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "keys" Read Rights::READ, NONE [InScripts, SerialPrograms], ListKeys, protocol 7;
-    "kv.expect" Read Rights::READ, ONE [FromTools], Expect, protocol 9;
+    "cluster" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "command" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "dbsize" Read Rights::READ, NONE [InScripts, SerialPrograms], CountKeys;
+    "flushall" Write Rights::WRITE, NONE [InScripts, SerialPrograms, FindsKeys], Flush;
+    "flushdb" Write Rights::WRITE, NONE [InScripts, SerialPrograms, FindsKeys], Flush;
+    "info" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "keys" Read Rights::READ, NONE [InScripts, SerialPrograms], ListKeys;
+    "kv.expect" Read Rights::READ, ONE [FromTools], Expect;
     // It can write the pages of any collection.
-    "kv.load" Write Rights::WRITE.with(Rights::OPERATE), ONE [FromTools, SerialPrograms], LoadRecord, protocol 7;
-    "kv.slice" Read Rights::READ, ONE [FromTools, SerialPrograms], Slice, protocol 7;
-    "kv.used" None Rights::LOGIN, NONE [SerialPrograms], ReportUsedKeys, protocol 7;
-    "memory" Read Rights::READ, NONE [InScripts, SerialPrograms], MemoryUsage, protocol 7;
-    "multi" Read Rights::READ, PAIRS [FromTools, SerialPrograms], StartTransaction, protocol 7;
-    "publish" Write Rights::WRITE, NONE [InScripts], Publish, protocol 7;
-    "pubsub" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "randomkey" Read Rights::READ, NONE [InScripts, SerialPrograms], RandomKey, protocol 8;
-    "readonly" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "readwrite" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "scan" Read Rights::READ, NONE [InScripts, SerialPrograms], Scan, protocol 8;
-    "select" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "slowlog" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "spublish" Write Rights::WRITE, NONE [InScripts], PublishSharded, protocol 8;
-    "time" None Rights::LOGIN, NONE [InScripts], Time, protocol 7;
-    "wait" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "waitaof" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask, protocol 7;
-    "watch" Read Rights::READ, ALL [FromTools, SerialPrograms], Watch, protocol 7;
+    "kv.load" Write Rights::WRITE.with(Rights::OPERATE), ONE [FromTools, SerialPrograms], LoadRecord;
+    "kv.slice" Read Rights::READ, ONE [FromTools, SerialPrograms], Slice;
+    "kv.used" None Rights::LOGIN, NONE [SerialPrograms], ReportUsedKeys;
+    "memory" Read Rights::READ, NONE [InScripts, SerialPrograms], MemoryUsage;
+    "multi" Read Rights::READ, PAIRS [FromTools, SerialPrograms], StartTransaction;
+    "publish" Write Rights::WRITE, NONE [InScripts], Publish;
+    "pubsub" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "randomkey" Read Rights::READ, NONE [InScripts, SerialPrograms], RandomKey;
+    "readonly" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "readwrite" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "scan" Read Rights::READ, NONE [InScripts, SerialPrograms], Scan;
+    "select" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "slowlog" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "spublish" Write Rights::WRITE, NONE [InScripts], PublishSharded;
+    "time" None Rights::LOGIN, NONE [InScripts], Time;
+    "wait" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "waitaof" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "watch" Read Rights::READ, ALL [FromTools, SerialPrograms], Watch;
 };
 
 impl Builtin {

@@ -9,22 +9,22 @@ use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, count};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "expire" -3 Write WRITE ONE Generic "1.0.0" expire::<SECONDS, FROM_NOW>; protocol 7, event Expiry, import EDITS_WITH_TIME;
+    "expire" -3 Write WRITE ONE Generic "1.0.0" expire::<SECONDS, FROM_NOW>; event Expiry, import EDITS_WITH_TIME;
         "EXPIRE key seconds [NX | XX | GT | LT]"
         "Sets the time to live of a key in seconds.";
-    "expireat" -3 Write WRITE ONE Generic "1.2.0" expire::<SECONDS, FROM_1970>; protocol 7, event Expiry, import EDITS;
+    "expireat" -3 Write WRITE ONE Generic "1.2.0" expire::<SECONDS, FROM_1970>; event Expiry, import EDITS;
         "EXPIREAT key unix-time-seconds [NX | XX | GT | LT]"
         "Sets the time at which a key expires.";
     "expiretime" 2 Read READ ONE Generic "7.0.0" time::<SECONDS, FROM_1970>;
         "EXPIRETIME key"
         "Returns when a key expires, in seconds since 1970.";
-    "persist" 2 Write WRITE ONE Generic "2.2.0" |_, _| Ok(Statement::Persist); protocol 7, event Expiry, import EDITS;
+    "persist" 2 Write WRITE ONE Generic "2.2.0" |_, _| Ok(Statement::Persist); event Expiry, import EDITS;
         "PERSIST key"
         "Removes the expiry of a key.";
-    "pexpire" -3 Write WRITE ONE Generic "2.6.0" expire::<MILLISECONDS, FROM_NOW>; protocol 7, event Expiry, import EDITS_WITH_TIME;
+    "pexpire" -3 Write WRITE ONE Generic "2.6.0" expire::<MILLISECONDS, FROM_NOW>; event Expiry, import EDITS_WITH_TIME;
         "PEXPIRE key milliseconds [NX | XX | GT | LT]"
         "Sets the time to live of a key in milliseconds.";
-    "pexpireat" -3 Write WRITE ONE Generic "2.6.0" expire::<MILLISECONDS, FROM_1970>; protocol 7, event Expiry, import EDITS;
+    "pexpireat" -3 Write WRITE ONE Generic "2.6.0" expire::<MILLISECONDS, FROM_1970>; event Expiry, import EDITS;
         "PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]"
         "Sets the time at which a key expires.";
     "pexpiretime" 2 Read READ ONE Generic "7.0.0" time::<MILLISECONDS, FROM_1970>;

@@ -18,13 +18,13 @@ use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "pfadd" -2 Write READ_WRITE ONE HyperLogLog "2.8.9" |args, _| write(args, add); protocol 8, event Named('$', "pfadd"), import EDITS;
+    "pfadd" -2 Write READ_WRITE ONE HyperLogLog "2.8.9" |args, _| write(args, add); event Named('$', "pfadd"), import EDITS;
         "PFADD key [element ...]"
         "Adds elements to a HyperLogLog, and returns 1 if that has changed or created it.";
-    "pfcount" -2 Read READ ALL HyperLogLog "2.8.9" count; protocol 8;
+    "pfcount" -2 Read READ ALL HyperLogLog "2.8.9" count;
         "PFCOUNT key [key ...]"
         "Estimates the number of distinct elements in all HyperLogLogs together. Different keys need a serial keyspace.";
-    "pfmerge" -2 Write READ_WRITE ALL HyperLogLog "2.8.9" merge; protocol 8, event Named('$', "pfadd"), import EDITS;
+    "pfmerge" -2 Write READ_WRITE ALL HyperLogLog "2.8.9" merge; event Named('$', "pfadd"), import EDITS;
         "PFMERGE destination [source ...]"
         "Adds the elements of other HyperLogLogs to one. Different keys need a serial keyspace.";
 };

@@ -20,10 +20,10 @@ const NO_SUCH_KEY: &str = "no such key";
 const KEY_EXISTS: Error = Error::fixed(Code::BusyKey, "Target key name already exists.");
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "copy" -3 Write READ_WRITE TWO Generic "6.2.0" copy; protocol 7, event Named('g', "copy_to"), import WHOLE_KEYS;
+    "copy" -3 Write READ_WRITE TWO Generic "6.2.0" copy; event Named('g', "copy_to"), import WHOLE_KEYS;
         "COPY source destination [REPLACE]"
         "Copies a key with its expiry, and returns 1 if it did. The option DB is refused. Needs a serial keyspace.";
-    "del" -2 Write WRITE ALL Generic [Drains] "1.0.0" |_, _| Ok(Statement::Delete); protocol 7, event None, import WHOLE_KEYS;
+    "del" -2 Write WRITE ALL Generic [Drains] "1.0.0" |_, _| Ok(Statement::Delete); event None, import WHOLE_KEYS;
         "DEL key [key ...]"
         "Deletes keys, and returns how many of them existed. From QUORUM up, only one of several clients counts a key.";
     "dump" 2 Read READ ONE Generic "2.6.0" dump;
@@ -35,16 +35,16 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "object" -2 Read READ SECOND Generic "2.2.3" object;
         "OBJECT ENCODING key | REFCOUNT key | HELP"
         "ENCODING is raw for a string, and listpack for a collection that is one packed value. Large collections of a serial keyspace are hashtable, skiplist or quicklist. REFCOUNT is 1. FREQ and IDLETIME are refused.";
-    "rename" 3 Write READ_WRITE TWO Generic [Renames] "1.0.0" |args, _| serial(args, Writes::Usually, rename); protocol 7, event FromTo('g', "rename_from", "rename_to"), import WHOLE_KEYS;
+    "rename" 3 Write READ_WRITE TWO Generic [Renames] "1.0.0" |args, _| serial(args, Writes::Usually, rename); event FromTo('g', "rename_from", "rename_to"), import WHOLE_KEYS;
         "RENAME key newkey"
         "Renames a key. Outside a serial keyspace it is not atomic, and is refused unless resp.split is all.";
-    "renamenx" 3 Write READ_WRITE TWO Generic "1.0.0" |args, _| serial(args, Writes::Sometimes, rename_if_free); protocol 7, event FromTo('g', "rename_from", "rename_to"), import WHOLE_KEYS;
+    "renamenx" 3 Write READ_WRITE TWO Generic "1.0.0" |args, _| serial(args, Writes::Sometimes, rename_if_free); event FromTo('g', "rename_from", "rename_to"), import WHOLE_KEYS;
         "RENAMENX key newkey"
         "Renames a key unless the new one exists, and returns 1 if it did. Needs a serial keyspace.";
-    "restore" -4 Write READ_WRITE ONE Generic "2.6.0" restore; protocol 7, event Named('g', "restore"), import LIKE_RESTORE;
+    "restore" -4 Write READ_WRITE ONE Generic "2.6.0" restore; event Named('g', "restore"), import LIKE_RESTORE;
         "RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]"
         "Sets a key to the value that DUMP returned. IDLETIME and FREQ have no effect.";
-    "restore-asking" -4 Write READ_WRITE ONE Server "3.0.0" restore; protocol 7, event Named('g', "restore"), import LIKE_RESTORE;
+    "restore-asking" -4 Write READ_WRITE ONE Server "3.0.0" restore; event Named('g', "restore"), import LIKE_RESTORE;
         "RESTORE-ASKING key milliseconds payload [REPLACE] [ABSTTL]"
         "RESTORE, as the MIGRATE of a Redis Cluster sends it.";
     "touch" -2 Read READ ALL Generic "3.2.1" exists;
@@ -53,7 +53,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "type" 2 Read READ ONE Generic "1.0.0" type_of;
         "TYPE key"
         "Returns string, hash, set, zset or list, or none if the key does not exist.";
-    "unlink" -2 Write WRITE ALL Generic [Drains] "4.0.0" |_, _| Ok(Statement::Unlink); protocol 7, event None, import WHOLE_KEYS;
+    "unlink" -2 Write WRITE ALL Generic [Drains] "4.0.0" |_, _| Ok(Statement::Unlink); event None, import WHOLE_KEYS;
         "UNLINK key [key ...]"
         "Deletes keys, and returns how many of them existed. From QUORUM up, it is the same as DEL.";
 };

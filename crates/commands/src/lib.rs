@@ -101,7 +101,7 @@ pub use records::{Conditions, Guess, Need, Records, Stored, Summary};
 pub use replay::{Replay, is_log};
 pub use scan_arguments::{Cursor, SCAN_COUNT_MAX, ScanArguments};
 pub use slices::{Selection, Slice};
-pub use spec::{Access, BASE_PROTOCOL, Called, Event, Flag, Group, Import, Keys, Movable, Spec, script_keys};
+pub use spec::{Access, Called, Event, Flag, Group, Import, Keys, Movable, Spec, script_keys};
 pub use state::{KeyState, WRONG_TYPE};
 pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
 pub use streams::is_map_of_streams;

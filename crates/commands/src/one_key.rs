@@ -48,7 +48,6 @@ pub fn prepare_for_one_key(program: &mut Program) -> Result<Bytes, Error> {
         }
     }
     program.may_write = program.writes != Writes::Never;
-    program.needs_upgrade = true;
     key.filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len()))
         .ok_or_else(|| err!("the commands must name one key of 1 to {KEY_BYTES_MAX} bytes"))
 }

@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use quorate_types::{Mono, mutant};
-use quorate_wire::{CommandError, Instruction, Output, Program, Reply};
+use quorate_wire::{CommandError, Instruction, Output, PROTOCOL_MIN, Program, Reply};
 
 use crate::args::Args;
 use crate::builtins::Builtin;
 use crate::database::Database;
 use crate::error::{Code, Error};
 use crate::host::{Host, Interpreter};
-use crate::spec::{Access, BASE_PROTOCOL, Flag};
+use crate::spec::{Access, Flag};
 use crate::state::KeyState;
 use crate::statement::{Context, Statement};
 use crate::table::find;
@@ -101,7 +101,7 @@ pub fn may_block(program: &Program) -> bool {
     )
 }
 
-/// The protocol and the name of each command in `program` that is newer than the [`BASE_PROTOCOL`], the oldest protocol first.
+/// The protocol and the name of each command in `program` that the previous release lacks.
 /// A node that lacks one of them would still run the others.
 pub fn newer_commands(program: &Program) -> Vec<(u16, &'static str)> {
     let commands = program.instructions.iter().filter_map(|instruction| {
@@ -110,9 +110,7 @@ pub fn newer_commands(program: &Program) -> Vec<(u16, &'static str)> {
         let builtin = || Builtin::find(name).map(|builtin| (builtin.protocol, builtin.name));
         find(name).map(|command| (command.protocol, command.name)).or_else(builtin)
     });
-    let mut newer: Vec<_> = commands.filter(|(protocol, _)| *protocol > BASE_PROTOCOL).collect();
-    newer.sort_by_key(|(protocol, _)| *protocol);
-    newer
+    commands.filter(|(protocol, _)| *protocol > PROTOCOL_MIN).collect()
 }
 
 fn may_be_slow(program: &Program) -> bool {
@@ -277,11 +275,11 @@ mod tests {
     }
 
     #[test]
-    fn the_newer_commands_of_a_program_are_listed_by_their_protocols() {
+    fn no_command_of_the_previous_release_counts_as_newer() {
         let instructions =
             ["HSETEX", "SET", "DBSIZE", "NOPE", "PFADD"].map(|name| crate::instruction([name]));
         let program = Program { instructions: instructions.into_iter().collect(), ..Program::default() };
-        assert_eq!(newer_commands(&program), [(8, "dbsize"), (8, "pfadd"), (9, "hsetex")]);
+        assert_eq!(newer_commands(&program), []);
     }
 
     #[test]

@@ -8,9 +8,8 @@
 //! `place` is the first 28 bits of the token to continue at, `rest` the number of sections after that of the token
 //! that the node must still scan for a cluster client. Nodes keep no state between calls.
 //!
-//! Nodes of release 0.1.0 return long cursors, the first 63 bits of a token. During a rolling upgrade, a scan that one of them
-//! started continues with long cursors at any node. Long cursors below 2^53 are in the first of the 4,096 partitions; one in
-//! 65,536 of them is mistaken for a short one.
+//! Any other number below 2^63 is a long cursor: the first 63 bits of a token, from which the scan covers the whole ring.
+//! `RANDOMKEY` begins at one.
 
 use bytes::Bytes;
 use quorate_types::Token;

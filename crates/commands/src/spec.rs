@@ -10,9 +10,6 @@ use quorate_wire::Reply;
 
 use crate::args::Args;
 
-/// The [protocol](Spec::protocol) of all commands up to release 0.4.0. No member is checked for these.
-pub const BASE_PROTOCOL: u16 = 7;
-
 /// The group of a command in the docs and in `COMMAND DOCS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are those of Redis")]
@@ -386,11 +383,11 @@ impl<Verb> Spec<Verb> {
 /// Rows of: name, arity, access, rights, keys, group, flags if any, version of Redis, verb, subcommands if any; then syntax and
 /// summary.
 ///
-/// After its verb, a statement that writes has its protocol, its [`Event`] and a constant of [`Import`]. Any other statement has
-/// only its protocol, and may leave out the [`BASE_PROTOCOL`].
+/// After its verb, a statement that the previous release lacks has its protocol, as in `protocol 12;`. One that writes then has its
+/// [`Event`] and a constant of [`Import`].
 ///
 /// ```text
-/// "hsetex" -6 Write READ_WRITE ONE Hash "8.0.0" |args, _| set_with_options(args); protocol 9, event Named('h', "hset"), import EDITS;
+/// "hsetex" -6 Write READ_WRITE ONE Hash "8.0.0" |args, _| set_with_options(args); event Named('h', "hset"), import EDITS;
 ///     "HSETEX key [FNX | FXX] [KEEPTTL] FIELDS numfields field value [field value ...]"
 ///     "Sets fields of a hash.";
 /// ```
@@ -398,7 +395,7 @@ impl<Verb> Spec<Verb> {
 macro_rules! commands {
     ($($name:literal $arity:literal $access:ident $needs:ident $keys:ident $group:ident $([$($flag:ident $(($at:literal))?),*])?
         $since:literal $verb:expr $(, $subcommands:expr)?;
-        $(protocol $protocol:literal $(, event $event:ident $(($($detail:expr),*))?, import $import:ident)?;)?
+        $(protocol $protocol:literal;)? $(event $event:ident $(($($detail:expr),*))?, import $import:ident;)?
         $syntax:literal $summary:literal;)*) => {
         &[$($crate::Spec {
             name: $name,
@@ -414,9 +411,9 @@ macro_rules! commands {
             summary: $summary,
             verb: $verb,
             subcommands: [$($subcommands,)? &[]][0],
-            protocol: [$($protocol,)? $crate::BASE_PROTOCOL][0],
-            event: [$($(Some($crate::Event::$event $(($($detail),*))?),)?)? None][0],
-            import: [$($(Some($crate::Import::$import),)?)? None][0],
+            protocol: [$($protocol,)? quorate_wire::PROTOCOL_MIN][0],
+            event: [$(Some($crate::Event::$event $(($($detail),*))?),)? None][0],
+            import: [$(Some($crate::Import::$import),)? None][0],
         }),*]
     };
 }

@@ -38,28 +38,28 @@ const NAME_BYTES_MAX: usize = 1_024;
 const NO_SUCH_KEY: &str = "no such key";
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "xack" -4 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, pending::acknowledge); protocol 7, event None, import EDITS_WITH_TIME;
+    "xack" -4 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, pending::acknowledge); event None, import EDITS_WITH_TIME;
         "XACK key group id [id ...]"
         "Removes entries from the pending entries of a group, and returns how many were pending.";
-    "xackdel" -6 Write WRITE ONE Stream [Drains] "8.2.0" |args, _| serial(args, Writes::Sometimes, removal::acknowledge_and_delete); protocol 7, event Chosen('t', removal::event), import EDITS_WITH_TIME;
+    "xackdel" -6 Write WRITE ONE Stream [Drains] "8.2.0" |args, _| serial(args, Writes::Sometimes, removal::acknowledge_and_delete); event Chosen('t', removal::event), import EDITS_WITH_TIME;
         "XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"
         "Acknowledges pending entries and deletes them; with ACKED, only those that no other group needs.";
-    "xadd" -5 Write WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Usually, entries::add); protocol 7, event Named('t', "xadd"), import EDITS_WITH_TIME;
+    "xadd" -5 Write WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Usually, entries::add); event Named('t', "xadd"), import EDITS_WITH_TIME;
         "XADD key [NOMKSTREAM] [KEEPREF] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]"
         "Appends an entry to a stream, trims it as XTRIM does, and returns the id of the entry.";
-    "xautoclaim" -6 Write READ_WRITE ONE Stream [Drains] "6.2.0" |args, _| serial(args, Writes::Usually, claims::claim_idle); protocol 7, event None, import EDITS_WITH_TIME;
+    "xautoclaim" -6 Write READ_WRITE ONE Stream [Drains] "6.2.0" |args, _| serial(args, Writes::Usually, claims::claim_idle); event None, import EDITS_WITH_TIME;
         "XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]"
         "Gives a consumer the pending entries that have been idle for some time, and returns where to continue.";
-    "xclaim" -6 Write READ_WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Usually, claims::claim_named); protocol 7, event None, import EDITS_WITH_TIME;
+    "xclaim" -6 Write READ_WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Usually, claims::claim_named); event None, import EDITS_WITH_TIME;
         "XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]"
         "Gives a consumer these pending entries, if they have been idle for some time.";
-    "xdel" -3 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, removal::delete); protocol 7, event Named('t', "xdel"), import EDITS_WITH_TIME;
+    "xdel" -3 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, removal::delete); event Named('t', "xdel"), import EDITS_WITH_TIME;
         "XDEL key id [id ...]"
         "Deletes entries of a stream, and returns how many existed.";
-    "xdelex" -5 Write WRITE ONE Stream [Drains] "8.2.0" |args, _| serial(args, Writes::Sometimes, removal::delete_each); protocol 7, event Chosen('t', removal::event), import EDITS_WITH_TIME;
+    "xdelex" -5 Write WRITE ONE Stream [Drains] "8.2.0" |args, _| serial(args, Writes::Sometimes, removal::delete_each); event Chosen('t', removal::event), import EDITS_WITH_TIME;
         "XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"
         "Deletes entries of a stream; with DELREF also from the groups, and with ACKED only those that no group needs.";
-    "xgroup" -2 Write WRITE SECOND Stream "5.0.0" |args, _| subcommand(args, Writes::Usually, groups::SUBCOMMANDS); protocol 7, event Chosen('t', groups::event), import EDITS_WITH_TIME;
+    "xgroup" -2 Write WRITE SECOND Stream "5.0.0" |args, _| subcommand(args, Writes::Usually, groups::SUBCOMMANDS); event Chosen('t', groups::event), import EDITS_WITH_TIME;
         "XGROUP CREATE key group id [MKSTREAM] [ENTRIESREAD count] | SETID key group id [ENTRIESREAD count] | DESTROY key group | CREATECONSUMER key group consumer | DELCONSUMER key group consumer | HELP"
         "Creates, moves and deletes the consumer groups of a stream, and their consumers.";
     "xinfo" -2 Read READ SECOND Stream "5.0.0" |args, _| subcommand(args, Writes::Never, info::SUBCOMMANDS);
@@ -77,16 +77,16 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "xread" -4 Read READ STREAMS Stream [Blocks] "5.0.0" read::parse;
         "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"
         "Returns the entries after an id for each stream; with BLOCK, waits until there are some.";
-    "xreadgroup" -7 Write READ_WRITE STREAMS Stream [Blocks, Drains] "5.0.0" read::parse; protocol 7, event None, import EDITS_WITH_TIME;
+    "xreadgroup" -7 Write READ_WRITE STREAMS Stream [Blocks, Drains] "5.0.0" read::parse; event None, import EDITS_WITH_TIME;
         "XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]"
         "Delivers new entries to one consumer of a group, or its pending entries again; with BLOCK, waits for new ones.";
     "xrevrange" -4 Read READ ONE Stream "5.0.0" |args, _| serial(args, Writes::Never, entries::range);
         "XREVRANGE key end start [COUNT count]"
         "Returns the entries between two ids, newest first.";
-    "xsetid" -3 Write WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Usually, entries::set_id); protocol 7, event Named('t', "xsetid"), import EDITS_WITH_TIME;
+    "xsetid" -3 Write WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Usually, entries::set_id); event Named('t', "xsetid"), import EDITS_WITH_TIME;
         "XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]"
         "Sets the last id and the counters of a stream.";
-    "xtrim" -4 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, entries::trim); protocol 7, event Named('t', "xtrim"), import EDITS_WITH_TIME;
+    "xtrim" -4 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, entries::trim); event Named('t', "xtrim"), import EDITS_WITH_TIME;
         "XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF]"
         "Deletes the oldest entries of a stream, and returns how many. With ~, it deletes a multiple of 100, or all.";
 };

@@ -14,52 +14,52 @@ use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, count, first};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "append" 3 Write READ_WRITE ONE String "2.0.0" append; protocol 7, event Named('$', "append"), import EDITS;
+    "append" 3 Write READ_WRITE ONE String "2.0.0" append; event Named('$', "append"), import EDITS;
         "APPEND key value"
         "Appends to a value, and returns its new length.";
-    "delex" -2 Write READ_WRITE ONE String "8.4.0" del_ex; protocol 7, event None, import EDITS;
+    "delex" -2 Write READ_WRITE ONE String "8.4.0" del_ex; event None, import EDITS;
         "DELEX key [IFEQ value | IFNE value]"
         "Deletes a key if its value equals (IFEQ) or differs from (IFNE) the given one. Returns 1 if it did.";
     "get" 2 Read READ ONE String "1.0.0" |_, _| Ok(Statement::Get);
         "GET key"
         "Returns the value of a key.";
-    "getdel" 2 Write READ_WRITE ONE String [Drains] "6.2.0" get_del; protocol 7, event None, import REPLACES;
+    "getdel" 2 Write READ_WRITE ONE String [Drains] "6.2.0" get_del; event None, import REPLACES;
         "GETDEL key"
         "Deletes a key, and returns its value.";
-    "getex" -2 Write READ_WRITE ONE String "6.2.0" get_ex; protocol 7, event Expiry, import LIKE_GETEX;
+    "getex" -2 Write READ_WRITE ONE String "6.2.0" get_ex; event Expiry, import LIKE_GETEX;
         "GETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"
         "Returns the value of a key, and sets its expiry.";
     "getrange" 4 Read READ ONE String "2.4.0" get_range;
         "GETRANGE key start end"
         "Returns a part of the value of a key.";
-    "getset" 3 Write READ_WRITE ONE String "1.0.0" get_set; protocol 7, event Named('$', "set"), import REPLACES;
+    "getset" 3 Write READ_WRITE ONE String "1.0.0" get_set; event Named('$', "set"), import REPLACES;
         "GETSET key value"
         "Sets the value of a key, and returns the old one.";
     "mget" -2 Read READ ALL String "1.0.0" |args, _| Ok(Statement::GetEach(args.len() - 1));
         "MGET key [key ...]"
         "Returns the values of keys. Outside a serial keyspace, each is read on its own.";
-    "mset" -3 Write WRITE PAIRS String "1.0.1" mset; protocol 7, event Named('$', "set"), import WHOLE_KEYS;
+    "mset" -3 Write WRITE PAIRS String "1.0.1" mset; event Named('$', "set"), import WHOLE_KEYS;
         "MSET key value [key value ...]"
         "Sets several keys. Outside a serial keyspace, each is a separate write, and an error names the keys that were not written.";
-    "msetex" -4 Write READ_WRITE COUNTED_PAIRS String "8.4.0" mset_ex; protocol 7, event Named('$', "set"), import WHOLE_KEYS;
+    "msetex" -4 Write READ_WRITE COUNTED_PAIRS String "8.4.0" mset_ex; event Named('$', "set"), import WHOLE_KEYS;
         "MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
         "Sets keys and their expiry if the condition holds for all, and returns 1 if it did. Needs a serial keyspace.";
-    "msetnx" -3 Write READ_WRITE PAIRS String "1.0.1" mset_nx; protocol 7, event Named('$', "set"), import WHOLE_KEYS;
+    "msetnx" -3 Write READ_WRITE PAIRS String "1.0.1" mset_nx; event Named('$', "set"), import WHOLE_KEYS;
         "MSETNX key value [key value ...]"
         "Sets keys if none of them has a value, and returns 1 if it did. Needs a serial keyspace.";
-    "psetex" 4 Write WRITE ONE String [Sets(3)] "2.6.0" set_ex::<MILLISECONDS>; protocol 7, event Named('$', "set"), import REPLACES_WITH_TIME;
+    "psetex" 4 Write WRITE ONE String [Sets(3)] "2.6.0" set_ex::<MILLISECONDS>; event Named('$', "set"), import REPLACES_WITH_TIME;
         "PSETEX key milliseconds value"
         "Sets the value of a key and its expiry.";
-    "set" -3 Write WRITE ONE String [Sets(2)] "1.0.0" set; protocol 7, event Named('$', "set"), import LIKE_SET;
+    "set" -3 Write WRITE ONE String [Sets(2)] "1.0.0" set; event Named('$', "set"), import LIKE_SET;
         "SET key value [NX | XX | IFEQ value | IFNE value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
         "Sets the value of a key. Returns nil if the condition is false, or the old value with GET.";
-    "setex" 4 Write WRITE ONE String [Sets(3)] "2.0.0" set_ex::<SECONDS>; protocol 7, event Named('$', "set"), import REPLACES_WITH_TIME;
+    "setex" 4 Write WRITE ONE String [Sets(3)] "2.0.0" set_ex::<SECONDS>; event Named('$', "set"), import REPLACES_WITH_TIME;
         "SETEX key seconds value"
         "Sets the value of a key and its expiry.";
-    "setnx" 3 Write READ_WRITE ONE String "1.0.0" set_nx; protocol 7, event Named('$', "set"), import EDITS;
+    "setnx" 3 Write READ_WRITE ONE String "1.0.0" set_nx; event Named('$', "set"), import EDITS;
         "SETNX key value"
         "Sets a key that has no value, and returns 1 if it did.";
-    "setrange" 4 Write READ_WRITE ONE String "2.2.0" set_range; protocol 7, event Named('$', "setrange"), import EDITS;
+    "setrange" 4 Write READ_WRITE ONE String "2.2.0" set_range; event Named('$', "setrange"), import EDITS;
         "SETRANGE key offset value"
         "Overwrites a part of a value, and returns its new length.";
     "strlen" 2 Read READ ONE String "2.2.0" strlen;

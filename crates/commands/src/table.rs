@@ -155,59 +155,34 @@ pub(crate) fn run_statement(
 
 #[cfg(test)]
 mod tests {
-    use quorate_wire::{Notifications, PROTOCOL_MAX, release_of};
+    use quorate_wire::{Notifications, PROTOCOL_MAX, PROTOCOL_MIN};
 
     use super::*;
     use crate::builtins::BUILTINS;
-    use crate::{BASE_PROTOCOL, Event, OwnedArgs};
+    use crate::{Event, OwnedArgs};
 
-    /// The released commands by their protocol. The first row that has a name counts.
-    const RELEASED: [(u16, &str); 3] = [
-        (9, "hsetex"),
-        (
-            8,
-            "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch \
-             geosearchstore hgetdel kv.scan pfadd pfcount pfmerge randomkey role waitaof",
-        ),
-        (BASE_PROTOCOL, include_str!("../../../tests/released/0.8.0/redis-commands.txt")),
-    ];
+    const RELEASED: &str = include_str!("../../../tests/released/0.8.0/redis-commands.txt");
 
     #[test]
     fn a_released_command_keeps_its_protocol_and_a_new_one_claims_no_released_protocol() {
         for command in COMMANDS.iter() {
-            assert_protocol(command.name, command.protocol, &RELEASED);
+            assert_protocol(command.name, command.protocol, RELEASED);
         }
     }
 
     #[test]
     fn a_released_builtin_keeps_its_protocol_and_a_new_one_claims_no_released_protocol() {
-        let released = [
-            (
-                BASE_PROTOCOL,
-                "cluster command info keys kv.load kv.slice kv.used memory multi publish pubsub readonly readwrite select \
-                 slowlog time wait waitaof watch",
-            ),
-            (8, "dbsize flushall flushdb randomkey scan spublish"),
-            (9, "kv.expect"),
-        ];
+        let released = "cluster command dbsize flushall flushdb info keys kv.expect kv.load kv.slice kv.used memory multi publish \
+                        pubsub randomkey readonly readwrite scan select slowlog spublish time wait waitaof watch";
         for builtin in BUILTINS {
-            assert_protocol(builtin.name, builtin.protocol, &released);
+            assert_protocol(builtin.name, builtin.protocol, released);
         }
     }
 
-    /// Fails unless `protocol` is the one with which `name` was `released`, or else keeps it from the members of all releases.
-    fn assert_protocol(name: &str, protocol: u16, released: &[(u16, &str)]) {
-        if let Some((first, _)) =
-            released.iter().find(|(_, names)| names.split_whitespace().any(|it| it == name))
-        {
-            assert_eq!(protocol, *first, "{name} was released with another protocol");
-            return;
-        }
-        let release = release_of(protocol.into());
-        assert!(
-            release == release_of(u64::MAX),
-            "{name} is new, but release {release} speaks its protocol {protocol}: give its row a later one"
-        );
+    /// Fails unless `protocol` keeps `name` from the members of the previous release exactly if they lack it.
+    fn assert_protocol(name: &str, protocol: u16, released: &str) {
+        let is_new = !released.split_whitespace().any(|it| it == name);
+        assert_eq!(protocol > PROTOCOL_MIN, is_new, "only the row of a new command names a protocol: {name}");
         assert!(protocol <= PROTOCOL_MAX, "{name} needs protocol {protocol}: raise PROTOCOL_MAX");
     }
 

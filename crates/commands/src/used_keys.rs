@@ -1,8 +1,7 @@
 //! The keys that a program uses in a serial keyspace.
 //!
 //! Some keys are known only when it runs, which may be on another node. If the audit log needs them, the program ends with the
-//! command `KV.USED`, whose reply lists them. No client or script can call it. A runner of release 0.4.0 replies to it with an
-//! error, which changes nothing else.
+//! command `KV.USED`, whose reply lists them. No client or script can call it.
 
 use std::collections::BTreeMap;
 

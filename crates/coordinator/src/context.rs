@@ -53,11 +53,7 @@ pub(crate) struct Shared {
     pub(crate) programs: Environment,
     pub(crate) disk_takes: DiskTakes,
     pub(crate) large_writes: Vec<LargeWrite>,
-    pub(crate) encode_chain: EncodeChain,
 }
-
-/// One of the methods that encode a chain with its ballot.
-pub(crate) type EncodeChain = fn(&quorate_wire::Chain, quorate_types::Version) -> quorate_types::EncodedChain;
 
 impl Shared {
     /// Whether `node` is in another data centre.

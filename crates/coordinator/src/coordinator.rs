@@ -117,7 +117,6 @@ impl Coordinator {
             programs: Environment::default(),
             disk_takes: DiskTakes::AllValues,
             large_writes: Vec::new(),
-            encode_chain: quorate_wire::Chain::encode,
         };
         Coordinator {
             shared,

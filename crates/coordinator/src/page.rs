@@ -406,7 +406,7 @@ impl PageTask {
         mutant!(old_disks::OldValueScanned => confirmed = None);
         let pages = std::mem::take(&mut self.pages).into_iter().map(|(_, page)| page).collect();
         let (mut entries, next) = merge(context.shared.topology.ring(), pages, &bounds);
-        // Replicas of older releases ignore the prefix.
+        // A replica that has skipped many keys returns one without the prefix, to say how far it has come.
         let prefix = self.ask.scope.as_ref().map_or(&[][..], |scope| &scope.prefix);
         let keep_matching = |entries: &mut Entries| entries.retain(|(key, _)| key.starts_with(prefix));
         keep_matching(&mut entries);

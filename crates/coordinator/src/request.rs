@@ -81,16 +81,6 @@ pub trait Liveness {
         Duration::ZERO
     }
 
-    /// Whether all nodes understand [combined proposals](quorate_wire::CombinedProposal).
-    fn takes_combined_proposals(&self) -> bool {
-        false
-    }
-
-    /// Whether all nodes understand an accept that names the [next ballot](quorate_wire::Proposal::next).
-    fn takes_next_ballots(&self) -> bool {
-        false
-    }
-
     /// Whether `node` can be sent a [delegation](quorate_wire::Delegation) for `partition` now.
     fn takes_delegations(&self, _node: NodeId, _partition: PartitionId) -> bool {
         false

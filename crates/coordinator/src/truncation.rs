@@ -106,11 +106,6 @@ impl Truncation {
         self.acked.insert(node);
     }
 
-    /// Starts again with another mark: earlier answers don't count.
-    pub fn begin_again(&mut self) {
-        (self.acked, self.refused) = (BTreeSet::new(), BTreeSet::new());
-    }
-
     /// `node` refused it.
     pub fn on_refused(&mut self, node: NodeId) {
         self.refused.insert(node);

@@ -93,10 +93,9 @@ impl PendingRequest<'_> {
 
 impl Frontend {
     /// A front end for clients of `node`.
-    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
-    pub fn new(node: Arc<dyn Node>, info: ServerInfo, limits: Limits) -> Frontend {
+    pub fn new(node: Arc<dyn Node>, info: ServerInfo, limits: &Limits) -> Frontend {
         let current = CurrentLimits::default();
-        current.set(&limits);
+        current.set(limits);
         Frontend {
             node,
             role: Role::Clients,
@@ -122,14 +121,14 @@ impl Frontend {
         node: Arc<dyn Node>,
         admin: Arc<dyn Admin>,
         info: ServerInfo,
-        limits: Limits,
+        limits: &Limits,
     ) -> Frontend {
         Frontend { role: Role::Admin(admin), ..Frontend::new(node, info, limits) }
     }
 
     /// A front end with only the routes that the dashboard uses.
     pub fn for_dashboard(node: Arc<dyn Node>, info: ServerInfo) -> Frontend {
-        Frontend { role: Role::Dashboard, ..Frontend::new(node, info, Limits::default()) }
+        Frontend { role: Role::Dashboard, ..Frontend::new(node, info, &Limits::default()) }
     }
 
     /// Allows `faults`. A front end for clients has no route for them.

@@ -53,7 +53,7 @@ impl TestServer {
 
     pub(crate) fn with(limits: Limits) -> TestServer {
         let node = Arc::new(FakeNode::default());
-        let frontend = Arc::new(Frontend::new(Arc::clone(&node) as _, info(), limits));
+        let frontend = Arc::new(Frontend::new(Arc::clone(&node) as _, info(), &limits));
         TestServer { frontend, node, stop: watch::Sender::new(Stop::No) }
     }
 

@@ -12,7 +12,7 @@
 //! - a node that is not founded yet links to one lineage only, so that it passes nothing from one to another.
 
 use quorate_types::{DiskId, NodeId, mutant};
-use quorate_wire::{HandshakeRefusal, Lineage, PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN};
+use quorate_wire::{HandshakeRefusal, Lineage};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Topology;
@@ -121,7 +121,7 @@ impl LineageGuard {
         !self.awaits_registration(topology) || topology.voters().contains(&peer)
     }
 
-    /// Accepts a link with `peer`, which has announced `theirs`, or nothing if it runs an older release.
+    /// Accepts a link with `peer`, which has announced `theirs`.
     ///
     /// # Errors
     /// The refusal for the peer; it names this node.
@@ -132,23 +132,8 @@ impl LineageGuard {
         theirs: Option<&Lineage>,
     ) -> Result<(), HandshakeRefusal> {
         self.note_replaced_disk(topology);
-        let is_other = match theirs {
-            Some(theirs) => are_separate(&self.announce(topology, Some(peer)), theirs),
-            // The members that are not lost took part in the restore, or were added after it.
-            None => topology.restored_from().is_some() && topology.is_lost(peer),
-        };
-        if is_other {
+        if theirs.is_some_and(|theirs| are_separate(&self.announce(topology, Some(peer)), theirs)) {
             return Err(HandshakeRefusal::OtherLineage { node: self.name.clone() });
-        }
-        if theirs.is_none() && topology.view().is_extended() {
-            // An older release could not decode the topology.
-            let (ours_min, ours_max) = (PROTOCOL_DATACENTERS, PROTOCOL_MAX);
-            return Err(HandshakeRefusal::ProtocolMismatch {
-                ours_min,
-                ours_max,
-                theirs_min: PROTOCOL_MIN,
-                theirs_max: ours_min - 1,
-            });
         }
         if !self.may_learn_from(topology, peer) {
             return Err(HandshakeRefusal::DiskNotRegistered { node: self.name.clone() });

@@ -23,7 +23,6 @@ use quorate_wire::Purpose;
 use crate::background::hints::Hints;
 use crate::context::Context;
 use crate::peers::outbound::write_bytes;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::waiter::{Mutation, PeerWrite, Waiter};
 
@@ -100,7 +99,7 @@ impl Forwarder<'_> {
         if !cx.topology.is_remote(node) {
             return replicas().for_each(|to| self.send(cx, to, write.clone(), Purpose::Hint));
         }
-        let is_linked = |node| cx.peers.links().link_with(Feature::Datacenters, node, partition).is_some();
+        let is_linked = |node| cx.peers.links().link_to(node, partition).is_some();
         if let Some(to) = replicas().find(|node| cx.peers.is_alive(*node) && is_linked(*node)) {
             self.send(cx, to, write, Purpose::Forward);
         } else if let Some(first) = replicas().next() {

@@ -27,7 +27,7 @@ use self::inbound::Inbound;
 use self::links::Links;
 use self::liveness::FailureDetector;
 use self::outbound::{Outbound, Settled};
-use self::protocol::{Feature, Protocol};
+use self::protocol::Protocol;
 use self::rooms::{NodeRoom, PeerRooms, is_majority};
 use crate::config::ShardConfig;
 use crate::delays::KnownDelays;
@@ -77,7 +77,7 @@ type ByPeer<T> = Vec<(NodeId, T)>;
 
 impl Liveness for Peers {
     fn takes_rounds(&self, topology: &Topology) -> bool {
-        self.check_members_have(Feature::Changes, topology, "a change").is_ok()
+        self.check_founded(topology, "a change").is_ok()
     }
 
     fn distance_max(&self) -> Duration {
@@ -88,16 +88,8 @@ impl Liveness for Peers {
         self.sync_time_of(topology, bucket, |node| self.is_alive(node))
     }
 
-    fn takes_combined_proposals(&self) -> bool {
-        self.links.peers_without(Feature::CombinedProposals).all(|older| !self.is_alive(older))
-    }
-
-    fn takes_next_ballots(&self) -> bool {
-        self.links.peers_without(Feature::NextBallots).all(|older| !self.is_alive(older))
-    }
-
     fn takes_delegations(&self, node: NodeId, partition: PartitionId) -> bool {
-        self.links.link_with(Feature::Delegations, node, partition).is_some()
+        self.links.link_to(node, partition).is_some()
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
@@ -222,23 +214,12 @@ impl Peers {
         self.links.outbound(link)
     }
 
-    /// Refuses `what` a client asks for while a member may lack `feature`. If all run this release, that is only until the
-    /// founding, which is a matter of milliseconds.
-    pub(crate) fn check_members_have(
-        &self,
-        feature: Feature,
-        topology: &Topology,
-        what: &str,
-    ) -> Result<(), Refusal> {
-        let older = self.links.member_without(feature, topology).and_then(|node| topology.member(node));
+    /// Refuses `what` a client asks for while the cluster is not founded and a member is missing. With all members, the founding is a
+    /// matter of milliseconds.
+    pub(crate) fn check_founded(&self, topology: &Topology, what: &str) -> Result<(), Refusal> {
         let unseen = || topology.members().iter().find(|member| !self.detector.is_alive(member.node));
-        let Some(member) = older.or_else(|| (!topology.is_founded()).then(unseen)?) else { return Ok(()) };
+        let Some(member) = (!topology.is_founded()).then(unseen).flatten() else { return Ok(()) };
         Err(Refusal::not_upgraded(what, &member.name))
-    }
-
-    /// `refusal`, translated for peers that speak an older protocol.
-    pub(crate) fn refusal_for(&self, link: LinkId, refusal: Refusal) -> Refusal {
-        self.links.protocol_of(link).unwrap_or(Protocol::OLDEST).adapt_refusal(refusal)
     }
 
     /// When [`Peers::flush`] has something to send if nothing else happens.
@@ -301,8 +282,7 @@ impl Peers {
         let (Direction::Outbound { protocol, .. } | Direction::Inbound { protocol }) = direction;
         let protocol = Protocol(protocol);
         // A caller that is no member may bring a newer topology, or need ours.
-        let may_be_other =
-            !matches!(direction, Direction::Outbound { .. }) && protocol.has(Feature::Topology);
+        let may_be_other = matches!(direction, Direction::Inbound { .. });
         if !(self.detector.knows(peer.node) || may_be_other) || peer.shard >= peer.shards {
             return None;
         }
@@ -338,12 +318,6 @@ impl Peers {
 
     pub(crate) fn on_room(&mut self, link: LinkId, peer: NodeId, room: Room) {
         self.rooms.insert(link, peer, room);
-        // An older release reports only the space that is left for moves, which ends a little earlier.
-        match room.disk_bytes {
-            _ if self.links.has(link, Feature::Backlogs) => {}
-            Some(0) => self.rooms.on_disk_full(peer),
-            _ => self.rooms.forget_full_disk(peer),
-        }
     }
 
     pub(crate) fn on_health(&mut self, peer: NodeId, health: Health) {
@@ -399,16 +373,15 @@ impl Peers {
         let RemoteRead { to, partition, if_behind, sent, trace } = read;
         let Some((link, outbound)) = self.links.to(to, partition) else { return false };
         let protocol = outbound.protocol;
-        // The tag also says when an incomplete replica answers. Older peers are never incomplete, or refuse.
+        // The tag also says when an incomplete replica answers.
         let tag = match if_behind {
-            IfBehind::Answer if protocol.has(Feature::Repair) => !outbound.tag(),
-            IfBehind::AnswerLocally if protocol.has(Feature::LocalReads) => outbound.tag() ^ LOCAL_READ_MARK,
+            IfBehind::Answer => !outbound.tag(),
+            IfBehind::AnswerLocally => outbound.tag() ^ LOCAL_READ_MARK,
             IfBehind::AnswerOutdated => outbound.tag() ^ OUTDATED_READ_MARK,
-            _ => outbound.tag(),
+            IfBehind::Refuse => outbound.tag(),
         };
         let Some(request) = protocol.adapt(message(outbound.next_read_id(), tag)) else { return false };
         outbound.on_read_sent(self.detector.now(), sent);
-        let trace = trace.filter(|_| protocol.has(Feature::Traces));
         let traces = trace.map_or_else(Vec::new, |trace| vec![(0, trace)]);
         out.sends.push((link, Traced::message(traces, request)));
         true

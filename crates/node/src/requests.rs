@@ -41,7 +41,6 @@ use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
 use self::causal::check_context;
 pub(crate) use self::changes::check_newer_commands;
-use self::changes::check_program;
 use self::direct_reads::DirectReads;
 use self::held::HeldRequests;
 use self::read_first::ReadingFirst;
@@ -324,7 +323,7 @@ impl Requests {
             | RequestBody::Expire { .. } => self.begin_write(cx, replica, arrival, request)?,
             RequestBody::Program { keyspace, key: Some(key), program } => {
                 check_not_for_runner(cx, keyspace, &key)?;
-                check_program(cx, &program)?;
+                check_newer_commands(cx, &program)?;
                 let change =
                     self.admit_program(cx, replica, arrival.head(cx, keyspace, key, None)?, program)?;
                 self.queue_change(cx, replica, change);

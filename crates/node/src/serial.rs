@@ -53,7 +53,6 @@ use crate::cross_shard::{CrossShardMessage, Form, Recipient, RunnerId, SerialSte
 use crate::deletion::PlannedDeletion;
 use crate::event::{ExecutedRun, LinkId};
 use crate::outcome::Outcome;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::requests::Requests;
 use crate::slow::WaitedFor;
@@ -126,7 +125,7 @@ impl Serial {
         let ticket =
             Ticket { shard: cx.config.shard, keyspace, origin, form: Form::Drop(plan), target: None };
         // The pause should last until the members have agreed on the drop.
-        let pause = clients::pause(cx, wait_ms.saturating_mul(2));
+        let pause = clients::pause(wait_ms.saturating_mul(2));
         self.unanswered += 1;
         self.steps.push(host_of(cx, keyspace), SerialStep::Submit(Box::new(ticket), pause, route));
     }
@@ -234,10 +233,7 @@ impl Serial {
     fn submit(&mut self, cx: &Context, ticket: Box<Ticket>, work: Work, route: Route) {
         match self.touch(ticket.keyspace) {
             Some(hosted) => {
-                let older = cx.peers.links().member_without(Feature::LargeBatches, cx.topology.current());
-                hosted
-                    .sender
-                    .set_work_bytes_max(older.is_none().then_some(cx.config.limits.serial_work_bytes_max));
+                hosted.sender.set_work_bytes_max(cx.config.limits.serial_work_bytes_max);
                 hosted.sender.submit(cx.now.mono, ticket, work, route, &mut hosted.of_sender);
             }
             // The shards don't get a new topology at the same moment.

@@ -434,7 +434,6 @@ impl Shard {
         self.poll_jobs(now, Schedule::Periodic, out);
         let cx = &mut self.shared.context(now, out);
         self.replica.run_periodic(cx);
-        self.requests.choose_chain_encoding(&self.replica);
         self.cluster.request_report();
     }
 

@@ -24,7 +24,6 @@ use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::deletion::{Deleter, PlannedDeletion};
 use crate::event::{LinkId, SnapshotOrder};
 use crate::outcome::Outcome;
-use crate::peers::protocol::Feature;
 
 /// The deletions of this shard that wait for snapshots, by their numbers.
 #[derive(Default)]
@@ -190,7 +189,7 @@ fn ask_peers(cx: &mut Context, message: &UndeleteMessage, shards_max: u16) -> BT
     let (links, mut asked) = (cx.peers.links(), BTreeSet::new());
     for node in cx.topology.current().members().iter().map(|member| member.node) {
         for shard in 0..links.shards_of(node).min(shards_max) {
-            if let Some(link) = links.link_with(Feature::Undelete, node, PartitionId(shard)) {
+            if let Some(link) = links.link_to(node, PartitionId(shard)) {
                 cx.out.sends.push((link, PeerMessage::Undelete(Box::new(message.clone()))));
                 asked.extend(cx.peers.is_alive(node).then_some((node, shard)));
             }

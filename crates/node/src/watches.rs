@@ -24,7 +24,6 @@ use self::served::{Served, respond};
 use crate::checks::check_key;
 use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, ReadTicket, Recipient, WatchMessage};
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::streams::Requester;
 use crate::requests::Requests;
@@ -119,7 +118,7 @@ impl Shared {
     fn ask(&mut self, cx: &mut Context, to: NodeId, partition: PartitionId, stream: u64, ask: ChangesAsk) {
         if to == cx.config.node {
             self.send(partition.shard(cx.config.shards), WatchMessage::Changes(stream, ask));
-        } else if let Some(link) = cx.peers.links().link_with(Feature::Watches, to, partition) {
+        } else if let Some(link) = cx.peers.links().link_to(to, partition) {
             cx.out.sends.push((link, PeerMessage::Changes { stream, ask }));
         } else if let ChangesAsk::Next(request) = ask {
             let reply =
@@ -196,7 +195,7 @@ impl Watches {
         let may_be_outdated =
             !cx.topology.current().is_founded() && matches!(start, WatchStart::Cursor(_) | WatchStart::Reset);
         cx.peers
-            .check_members_have(Feature::Watches, cx.topology.current(), "watches")
+            .check_founded(cx.topology.current(), "watches")
             .map_err(|why| if may_be_outdated { Refusal::CatchingUp } else { why })?;
         // Until then this node may not know its cluster's lineage, and would take a valid cursor for that of another cluster.
         if !(cx.topology.active().is_disk_verified && cx.topology.active().is_disk_registered) {

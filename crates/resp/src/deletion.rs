@@ -12,7 +12,7 @@
 //!
 //! Invariants:
 //! - after a change, the count is that of the change: of several clients only one gets 1;
-//! - a change that the cluster can't make, because of older nodes or full memory, is replaced by a read and a delete;
+//! - a change that the cluster can't make, because it is not founded yet or its memory is full, is replaced by a read and a delete;
 //! - once the change may have written, every failure is an unknown outcome.
 
 use bytes::Bytes;

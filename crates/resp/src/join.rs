@@ -16,7 +16,7 @@ use quorate_types::collection::has_mark;
 use quorate_types::{Refusal, WriteOutcome};
 use quorate_wire::{
     Changed, Command, CommandError, CommandResult, Executed, ExpiryCondition, ExpiryRequest, Instruction,
-    Output, Program, Reply, RequestBody, ResponseBody, Writes,
+    Output, Reply, RequestBody, ResponseBody, Writes,
 };
 
 /// The most bytes of commands in a joined change or program.
@@ -60,7 +60,6 @@ fn added_bytes(part: &RequestBody) -> Option<usize> {
 
 /// Adds `part` to `joined` if they fit together, and returns whether they do.
 fn append(joined: &mut RequestBody, part: &RequestBody) -> bool {
-    let needs = |program: &Program| (program.may_write, program.needs_upgrade);
     match (&mut *joined, part) {
         (RequestBody::Put { level, .. }, RequestBody::Put { level: next, .. }) if level == next => {
             joined.clone_from(part);
@@ -71,7 +70,8 @@ fn append(joined: &mut RequestBody, part: &RequestBody) -> bool {
             commands.extend_from_slice(next);
         }
         (RequestBody::Program { program, .. }, RequestBody::Program { program: next, .. })
-            if needs(program) == needs(next) && program.instructions.len() < Command::PER_CHANGE_MAX =>
+            if program.may_write == next.may_write
+                && program.instructions.len() < Command::PER_CHANGE_MAX =>
         {
             program.instructions.extend_from_slice(&next.instructions);
             program.writes = program.writes.max(next.writes);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_commands::{Args, Group, Reply, Script, Statement, channel_of, find};
+use quorate_commands::{Args, Reply, Script, Statement, channel_of};
 use quorate_types::KeyspaceId;
 use quorate_wire::{Broadcast, ChannelRequest, Instruction, Program, Publication, Writes};
 
@@ -13,17 +13,16 @@ use crate::script_cache::Sha1;
 pub(crate) struct Step {
     instruction: Instruction,
     writes: Writes,
-    needs_upgrade: bool,
 }
 
 impl Step {
     pub(crate) fn reply(reply: Reply) -> Step {
-        Step { instruction: Instruction::Reply(reply), writes: Writes::Never, needs_upgrade: false }
+        Step { instruction: Instruction::Reply(reply), writes: Writes::Never }
     }
 
     /// A command that uses no key.
     pub(crate) fn without_key(args: &Args<'_>) -> Step {
-        Step { instruction: args.to_instruction(), writes: Writes::Never, needs_upgrade: false }
+        Step { instruction: args.to_instruction(), writes: Writes::Never }
     }
 
     /// `FLUSHDB` or `FLUSHALL`.
@@ -33,14 +32,11 @@ impl Step {
 
     /// The command `args`, which was parsed as `statement`.
     pub(crate) fn command(statement: &Statement, args: &Args<'_>) -> Step {
-        // Nodes of earlier releases would take a collection for a string.
-        let needs_upgrade = matches!(statement, Statement::Write(_))
-            && find(args.at(0)).is_some_and(|command| command.group != Group::String);
-        Step { writes: statement.writes(), needs_upgrade, ..Step::without_key(args) }
+        Step { writes: statement.writes(), ..Step::without_key(args) }
     }
 
     pub(crate) fn script(script: Script, writes: Writes) -> Step {
-        Step { instruction: Instruction::Script(script), writes, needs_upgrade: true }
+        Step { instruction: Instruction::Script(script), writes }
     }
 
     /// Its memory in a transaction that has the sources of the scripts `included`, to which it adds its own.
@@ -57,7 +53,6 @@ impl Step {
     pub(crate) fn append_to(self, program: &mut Program) {
         program.instructions.push(self.instruction);
         program.writes = program.writes.max(self.writes);
-        program.needs_upgrade |= self.needs_upgrade;
     }
 }
 

@@ -180,7 +180,6 @@ impl Scan {
             wanted.pattern.as_ref().map(|it| it.slice_ref(glob::literal_prefix(it))).unwrap_or_default();
         query.content = wanted.content();
         query.pages_ahead = (wanted.count / page_entries as usize).clamp(1, PAGES_AHEAD_MAX);
-        // Nodes that return long cursors cover the whole ring.
         let is_long = wanted.cursor.is_some_and(|cursor| cursor.is_long);
         Scan {
             range: wanted.range.take().map(|range| RangeScan::new(query.clone(), range)),

@@ -129,10 +129,6 @@ impl Header {
             .then_some((header, rest))
     }
 
-    pub(crate) fn is_format_2(&self) -> bool {
-        self.time_ms > 0
-    }
-
     pub(crate) fn has_parts(&self) -> bool {
         self.parts.count > 0
     }
@@ -175,7 +171,6 @@ pub(crate) fn encode<'a>(
     batches: &Batches<impl Serialize>,
     writes: impl Iterator<Item = (&'a Bytes, &'a Stored)>,
 ) -> Bytes {
-    assert!(header.is_format_2() || !header.has_parts(), "format 1 can't hold {:?}", header.parts);
     let mut bytes = batches.values().map(|batch| batch.results.len() * RESULT_BYTES).sum::<usize>() + 1024;
     let mut encoded: Vec<EncodedWrite<&Bytes>> = Vec::with_capacity(writes.size_hint().1.unwrap_or(0));
     for (key, state) in writes {
@@ -185,10 +180,8 @@ pub(crate) fn encode<'a>(
     let (value, writes) = (Vec::with_capacity(bytes), encoded);
     let value = if let Some(expiries) = header.expiries {
         postcard::to_extend(&(FORMATS[2], header, expiries, batches, writes), value)
-    } else if header.is_format_2() {
-        postcard::to_extend(&(FORMATS[1], header, batches, writes), value)
     } else {
-        postcard::to_extend(&(FORMATS[0], header.times, batches, writes), value)
+        postcard::to_extend(&(FORMATS[1], header, batches, writes), value)
     };
     value.expect("a vector takes any number of bytes").into()
 }
@@ -236,7 +229,8 @@ mod tests {
             let bytes = [header, &[1, 5, 3, 4, 9, 1, 7, 1, 1, b'k', 1, 1, b'v', 1, 7, 1, 8, 1]].concat();
             let header = Header { times, time_ms: journal.time_ms, parts: journal.parts, expiries };
             assert_eq!(Header::decode(&bytes).map(|(header, _)| header), Some(header));
-            assert_eq!(encode(header, &journal.batches, journal.writes.iter()), bytes);
+            // Format 1 is only read.
+            assert!(bytes[0] == 1 || encode(header, &journal.batches, journal.writes.iter()) == bytes);
             assert_eq!(Journal::decode(&bytes), Some(journal));
             assert!((0..bytes.len()).all(|end| Journal::decode(&bytes[..end]).is_none()));
         }

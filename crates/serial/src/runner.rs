@@ -399,7 +399,7 @@ impl Runner {
             mutant!(backlog::AllowanceLeaks if !self.journal.is_current || !self.journal.is_own => drop(out.pop()));
         }
         // Two runners would go on discarding each other's work, so the one that is not first gives way.
-        if self.upkeep.take_conflict() && !cx.is_first && self.journal.header.is_format_2() {
+        if self.upkeep.take_conflict() && !cx.is_first {
             self.inbox.hand_back(out);
         }
         let needs_upkeep = self.upkeep_at(cx.now).is_some_and(|at| at <= now);

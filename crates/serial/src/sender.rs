@@ -28,6 +28,7 @@ use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
 
 use self::flight::{Flight, Runners};
 use self::pauses::Pauses;
+use self::peeks::Peeks;
 use self::request::Request;
 pub(crate) use self::request::scripts_of_mut;
 pub use self::request::{Route, may_block};
@@ -100,23 +101,13 @@ impl<Ticket> Sender<Ticket> {
         }
     }
 
-    /// Lets blocked commands wait without commits. The runners must understand [`Work::Peek`].
-    pub fn allow_peeks(&mut self) {
-        self.waiters.peeks.are_allowed = true;
-    }
-
-    /// Keeps peeks out of further batches, as in a new sender.
-    pub fn forbid_peeks(&mut self) {
-        self.waiters.peeks.are_allowed = false;
-    }
-
     /// Sets the round trip of the long links that a commit needs. A runner gets time for several before another is asked too.
     pub fn set_distance(&mut self, distance: Duration) {
         self.runners.distance = distance;
     }
 
-    /// Admits requests up to `serial_work_bytes_max`. `None`: a runner may not know pieces, so each batch must fit into a frame.
-    pub fn set_work_bytes_max(&mut self, bytes_max: Option<usize>) {
+    /// Admits requests up to `serial_work_bytes_max`.
+    pub fn set_work_bytes_max(&mut self, bytes_max: usize) {
         self.runners.work_bytes_max = bytes_max;
     }
 
@@ -145,14 +136,13 @@ impl<Ticket> Sender<Ticket> {
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), Refusal> {
-        let (bytes_max, limit, remedy) = match self.runners.work_bytes_max {
-            Some(bytes_max) => (bytes_max, Limit::SerialWorkBytes, "raise that setting in [limits]"),
-            None => (Batch::FRAMED_REQUEST_BYTES_MAX, Limit::SerialRequestBytes, "upgrade all nodes"),
-        };
+        let (bytes_max, limit) = (self.runners.work_bytes_max, Limit::SerialWorkBytes);
         if bytes <= bytes_max.max(Batch::FRAMED_REQUEST_BYTES_MAX) {
             return Ok(());
         }
-        let what = format!("a request of more than {bytes_max} bytes ({limit}); split it, or {remedy}");
+        let what = format!(
+            "a request of more than {bytes_max} bytes ({limit}); split it, or raise that setting in [limits]"
+        );
         Err(Refusal::Unsupported { what })
     }
 
@@ -280,9 +270,6 @@ impl<Ticket> Sender<Ticket> {
         let mut woken = Vec::new();
         out.reserve(ended.len());
         for (request, result) in ended {
-            if let (Work::Settle(Some(pause_ms)), WorkResult::Settled { .. }) = (&request.work, &result) {
-                self.pauses.queue_held_until = now + Duration::from_millis((*pause_ms).into());
-            }
             self.waiters.on_result(now, request, result, &mut woken, out);
         }
         self.push_all(woken);
@@ -363,7 +350,7 @@ impl<Ticket> Sender<Ticket> {
 
     /// When [`Sender::poll`] is due if nothing else happens.
     pub fn next_timer(&self) -> Option<Mono> {
-        let held_until = self.pauses.queue_held_until.max(self.awaiting_room.next_attempt);
+        let held_until = self.awaiting_room.next_attempt;
         let paused = (self.flight.is_none() && !self.queue.is_empty()).then_some(held_until);
         let expiry = (!self.is_idle()).then_some(self.expire_at);
         let timers = [
@@ -388,7 +375,7 @@ impl<Ticket> Sender<Ticket> {
 
     fn next_batch(&mut self, now: Now) -> Option<Flight<Ticket>> {
         let admitted = self.awaiting_room.admit(now.mono, &mut self.queue);
-        let may_move = admitted > 0 && self.pauses.queue_held_until <= now.mono;
+        let may_move = admitted > 0;
         let is_turn_of_queue = may_move && self.has_settled;
         let settles = !self.settling.is_empty() && !is_turn_of_queue;
         let queue = if settles { &mut self.settling } else { Some(&mut self.queue).filter(|_| may_move)? };
@@ -413,7 +400,7 @@ impl<Ticket> Sender<Ticket> {
         if self.fence_until <= now.mono {
             self.waiters.peeks.replace_attempts(&mut requests);
         }
-        self.waiters.peeks.follow_attempts(now.mono, &mut requests);
+        Peeks::follow_attempts(now.mono, &mut requests);
         Some(Flight::new(now.mono, self.last_id, requests, self.fence_until))
     }
 
@@ -422,7 +409,7 @@ impl<Ticket> Sender<Ticket> {
         if self.flight.take_if(|flight| !flight.expire(now, out)).is_some_and(|flight| flight.may_write()) {
             self.fence_until = now + FENCE_FOR;
         }
-        let moving_from = self.last_progress.max(self.pauses.queue_held_until);
+        let moving_from = self.last_progress;
         self.end_queued(now, |request| request.has_waited_too_long(now, moving_from), out);
     }
 

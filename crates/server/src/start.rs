@@ -278,14 +278,14 @@ impl Replica {
         if let Some(bound) = http {
             let (info, limits) =
                 (settings::http_info(config, &state.identity, &bound), settings::http_limits(config));
-            let frontend = Frontend::new(node(true), info, limits).with_security(security.clone());
+            let frontend = Frontend::new(node(true), info, &limits).with_security(security.clone());
             threads.http = Some(HttpThread::start("http", state, bound, frontend)?);
         }
         if let Some(bound) = admin {
             let (info, limits) =
                 (settings::http_info(config, &state.identity, &bound), settings::admin_limits(config));
             let faults = config.admin.faults.then(|| Arc::new(NodeFaults::new(Arc::clone(state))) as _);
-            let frontend = Frontend::for_admin(node(faults.is_none()), Arc::new(commands), info, limits)
+            let frontend = Frontend::for_admin(node(faults.is_none()), Arc::new(commands), info, &limits)
                 .with_faults(faults)
                 .with_security(security);
             threads.admin = Some(HttpThread::start("admin", state, bound, frontend)?);

@@ -216,7 +216,7 @@ impl Refusal {
         NEEDED_REPLICA.iter().any(|(limit, _)| self.limit_name() == Some(limit))
     }
 
-    /// The equivalent refusal that older releases can decode.
+    /// The equivalent refusal that clients get in place of one which only concerns replicas.
     #[must_use]
     pub fn for_older(self) -> Refusal {
         match self {

@@ -3,9 +3,7 @@
 use quorate_types::KeyspaceSettings;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Capacity, ClusterChange, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY,
-};
+use crate::{Capacity, ClusterChange, PROTOCOL_MIN};
 
 /// The first protocol with [`ClusterChange::AcceptLoss`].
 const PROTOCOL_LOSSES: u16 = 12;
@@ -24,16 +22,16 @@ pub enum Admin {
         /// The change.
         change: Change,
     },
-    /// As `DryRun`, even if the copies would not fit on a member. Needs [`PROTOCOL_ORDER`].
+    /// As `DryRun`, even if the copies would not fit on a member.
     ForcedDryRun(Change),
-    /// As `Apply`, even if the copies would not fit on a member. Needs [`PROTOCOL_ORDER`].
+    /// As `Apply`, even if the copies would not fit on a member.
     ForcedApply {
         /// As in `Apply`.
         id: u64,
         /// The change.
         change: Change,
     },
-    /// Plans or makes a change that the variants above can't express. Needs [`PROTOCOL_DATACENTERS`].
+    /// Plans or makes a change that the variants above can't express.
     Extended {
         /// As in `Apply`; `None` for a dry run.
         id: Option<u64>,
@@ -104,21 +102,12 @@ impl Admin {
     /// The oldest protocol in which a node can decode it.
     pub(crate) fn protocol_min(&self) -> u16 {
         match self {
-            Admin::Show => PROTOCOL_TOPOLOGY,
-            Admin::ForcedDryRun(_) | Admin::ForcedApply { .. } => PROTOCOL_ORDER,
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..
-            } => edit.options_protocol().unwrap_or(PROTOCOL_DATACENTERS),
-            Admin::Extended { change: ClusterChange::User(_), .. } => crate::handshake::PROTOCOL_SETTINGS,
-            Admin::Extended { change: ClusterChange::FinishUpgrade, .. } => crate::PROTOCOL_ENTRIES,
+            } => edit.options_protocol().unwrap_or(0).max(PROTOCOL_MIN),
             Admin::Extended { change: ClusterChange::AcceptLoss, .. } => PROTOCOL_LOSSES,
-            Admin::Extended { .. } => PROTOCOL_DATACENTERS,
-            Admin::DryRun(change) | Admin::Apply { change, .. } => {
-                let sets_conflict = matches!(change,
-                    Change::CreateKeyspace { settings, .. } | Change::AlterKeyspace { settings, .. } if settings.conflict.is_some());
-                if sets_conflict { PROTOCOL_CHANGES } else { PROTOCOL_TOPOLOGY }
-            }
+            _ => PROTOCOL_MIN,
         }
     }
 

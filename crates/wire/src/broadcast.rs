@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, PARTITIONS};
 use serde::{Deserialize, Serialize};
 
-use crate::handshake::{PROTOCOL_CLIENT_LISTS, PROTOCOL_PROGRAMS};
+use crate::PROTOCOL_MIN;
 
 /// The first protocol in which a node counts the keys of its peers.
 const PROTOCOL_KEY_COUNTS: u16 = 12;
@@ -18,7 +18,7 @@ pub enum Broadcast {
     LoadScript(Bytes),
     /// Empties the cache of scripts.
     FlushScripts,
-    /// Lists the Redis clients, each as a line of `CLIENT LIST`. Needs [`PROTOCOL_CLIENT_LISTS`](crate::PROTOCOL_CLIENT_LISTS).
+    /// Lists the Redis clients, each as a line of `CLIENT LIST`.
     ListClients {
         /// If given: only those that have subscriptions, or only those that have none.
         subscribers: Option<bool>,
@@ -86,9 +86,8 @@ impl Broadcast {
     /// The oldest protocol that has it.
     pub fn protocol_min(&self) -> u16 {
         match self {
-            Broadcast::Channels(..) | Broadcast::LoadScript(_) | Broadcast::FlushScripts => PROTOCOL_PROGRAMS,
-            Broadcast::ListClients { .. } => PROTOCOL_CLIENT_LISTS,
             Broadcast::CountKeys { .. } => PROTOCOL_KEY_COUNTS,
+            _ => PROTOCOL_MIN,
         }
     }
 

@@ -116,19 +116,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// Calls [`ExpiryRequest::specify`] for the expiry of each of `commands`.
-    #[doc(hidden)]
-    #[inline]
-    pub fn specify_expiries(commands: &mut [Command]) {
-        for command in commands {
-            if let Command::Set { expiry, .. } | Command::Expire(expiry) | Command::ExpireIf(expiry, _) =
-                command
-            {
-                expiry.specify();
-            }
-        }
-    }
-
     /// The limit `change_commands_max`.
     pub const PER_CHANGE_MAX: usize = 1024;
 

@@ -85,7 +85,7 @@ pub struct ChangesReply {
     pub stream: u64,
     /// The sequence number of the request.
     pub sequence: u64,
-    /// The page. A refusal ends the stream. From [`PROTOCOL_STARTS`](crate::PROTOCOL_STARTS) on, `CursorForeign` says that the
+    /// The page. A refusal ends the stream. `CursorForeign` says that the
     /// replica's disk has gone back to a time before the request's position.
     pub result: Result<ChangedKeys, Refusal>,
 }

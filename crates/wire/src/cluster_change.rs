@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::keyspace::rows_from;
+use crate::keyspace::{PROTOCOL_QUOTAS, rows_from};
 use crate::{Change, KeyspaceEdit, NodeSettings};
 
 /// A [`Change`], or one of the changes that need protocol 6.
@@ -80,7 +80,7 @@ impl ClusterChange {
         }
         let text = format!("{self:?}").replace(", cache_bytes_max: None", "").replace(", serial: None", "");
         // The options of a protocol are left out if none of them is given.
-        rows_from(crate::PROTOCOL_QUOTAS).chunk_by(|(_, a), (_, b)| a == b).fold(text, |text, rows| {
+        rows_from(PROTOCOL_QUOTAS).chunk_by(|(_, a), (_, b)| a == b).fold(text, |text, rows| {
             let absent: String = rows.iter().flat_map(|(key, _)| [", ", key, ": None"]).collect();
             text.replace(&absent, "")
         })

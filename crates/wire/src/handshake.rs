@@ -25,86 +25,11 @@ pub const PROTOCOL_OF_JOINS: u16 = 4;
 pub const PROTOCOL_MAX: u16 = 12;
 /// The newest protocol whose nodes store something that older ones can't read. Finishing an upgrade raises the floor to it.
 pub const PROTOCOL_STORED: u16 = 11;
-/// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
-pub const PROTOCOL_TRACED: u16 = 2;
-/// The first protocol in which nodes truncate keyspaces and compare their copies.
-pub const PROTOCOL_REPAIR: u16 = 3;
-/// The first protocol in which nodes agree on a topology, gossip, move copies and stand in for each other.
-pub const PROTOCOL_TOPOLOGY: u16 = 4;
-/// The first version with changes, siblings and sessions.
-pub const PROTOCOL_CHANGES: u16 = 5;
-/// The first protocol in which replicas refuse a write that is older than their record, so that a later write wins.
-pub const PROTOCOL_ORDER: u16 = 6;
-/// The first protocol whose nodes know collections and scripts.
-pub const PROTOCOL_PROGRAMS: u16 = 6;
-/// The first protocol with [combined proposals](crate::CombinedProposal).
-pub const PROTOCOL_COMBINED: u16 = 6;
-/// The first protocol with [`ConfirmReads`](crate::ConfirmReads).
-pub const PROTOCOL_CONFIRM: u16 = 6;
-/// The first protocol with data centres, their consistency levels, and forwarded writes.
-pub const PROTOCOL_DATACENTERS: u16 = 6;
-/// The first protocol with watches.
-pub const PROTOCOL_WATCH: u16 = 6;
-/// The first protocol in which replicas pause their promises for a truncation.
-pub const PROTOCOL_PAUSE: u16 = 7;
-/// The first protocol in which changes are [delegated](crate::Delegation) to the home.
-pub const PROTOCOL_DELEGATE: u16 = 7;
-/// The first protocol in which a replica refuses the [position](crate::Position) of a start that its disk does not know.
-pub const PROTOCOL_STARTS: u16 = 7;
-/// The first protocol in which a read says that its level counts only the replica's data centre.
-pub const PROTOCOL_LOCAL_READS: u16 = 7;
-/// The first protocol with keyspaces that [evict](crate::KeyspaceOptions::cache_bytes_max), and with [serial](crate::KeyspaceOptions::serial) ones.
-pub const PROTOCOL_CACHES: u16 = 7;
-/// The first protocol whose nodes report their [`HotKeys`](crate::HotKeys).
-pub const PROTOCOL_HOT_KEYS: u16 = 7;
-/// The first protocol in which a native client can send Redis commands to a serial keyspace.
-pub(crate) const PROTOCOL_COMMANDS: u16 = 7;
-/// The first protocol in which nodes report their [limit on values](crate::PeerMessage::ValueSizes).
-pub const PROTOCOL_VALUE_SIZES: u16 = 7;
-/// The first protocol in which the runner of a serial keyspace [pauses](crate::Work::Pause) it for a backup.
-pub const PROTOCOL_RUNNER_PAUSES: u16 = 8;
-/// The first protocol with ranked runners, peeks, large runs and format 2 of the journal.
-pub const PROTOCOL_BACKLOGS: u16 = 8;
-/// The first protocol in which a member can be [set aside](crate::Aside).
-pub const PROTOCOL_SET_ASIDE: u16 = 8;
-/// The first protocol in which a scan can ask for [keys without their values](crate::ScanContent::Keys).
-pub const PROTOCOL_KEY_SCANS: u16 = 8;
-/// The first protocol with ordered keyspaces and their ranges.
-pub const PROTOCOL_RANGES: u16 = 8;
-/// The first protocol in which an accept can name the next ballot, and a vote can be embedded in its record.
-pub const PROTOCOL_FEWER_SYNCS: u16 = 8;
-/// The first protocol in which nodes take snapshots before a truncation or a drop.
-pub const PROTOCOL_UNDELETE: u16 = 9;
-/// The first protocol in which a node reports [how it has started](crate::StartReport).
-pub const PROTOCOL_START_REPORTS: u16 = 9;
-/// The first protocol in which a scan gets the time of a runner, and a cursor of HTTP has a direction.
-pub const PROTOCOL_EXACT_SCANS: u16 = 9;
-/// The first protocol in which a batch can travel [in pieces](crate::SerialMessage::BatchPiece), and a program can have `HSETEX`.
-pub const PROTOCOL_LARGE_BATCHES: u16 = 9;
-/// The first protocol in which nodes compare their settings, and the cluster can keep the users.
-pub(crate) const PROTOCOL_SETTINGS: u16 = 9;
-/// The first protocol in which a topology has named entries, and an operator finishes an upgrade.
-pub const PROTOCOL_ENTRIES: u16 = 9;
-/// The first protocol with quotas of keyspaces, and with reports of the traffic of clients.
-pub const PROTOCOL_QUOTAS: u16 = 9;
-/// The first protocol in which nodes report slow disks and late peers.
-pub const PROTOCOL_DELAYS: u16 = 10;
-/// The first version in which a node lists the Redis clients of its peers.
-pub const PROTOCOL_CLIENT_LISTS: u16 = 10;
-/// The first protocol in which a data file can hold a value with siblings.
-pub const PROTOCOL_SIBLINGS_ON_DISK: u16 = 11;
-/// The first protocol in which a read or a promise can leave the value out.
-pub const PROTOCOL_WITHOUT_VALUES: u16 = 11;
-/// The first protocol in which a node can be reported as slow from its load.
-pub const PROTOCOL_OVERLOAD: u16 = 11;
-/// The first protocol in which a serial keyspace can evict, and another one can have a default time to live.
-pub const PROTOCOL_FORGETTING: u16 = 11;
 /// The first protocol in which nodes report the size of the keys that expire, and their senders let writes wait for evictions.
 pub const PROTOCOL_KNOWN_SIZES: u16 = 12;
-/// The bit of its topology tag that a [local read](PROTOCOL_LOCAL_READS) inverts.
+/// The bit of its topology tag that a read inverts whose level counts only the replica's data centre.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
-/// Older nodes ignore it, since they take the smaller of the two protocol numbers.
 pub const IS_FOUNDED: u16 = 1 << 14;
 
 /// The first release that speaks `protocol`.

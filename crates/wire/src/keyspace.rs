@@ -15,7 +15,7 @@ pub use self::aside::{Aside, OUTDATED_READ_MARK};
 pub use self::conversion::{Conversion, ConversionReport};
 pub use self::copies::Copies;
 pub use self::edit::NO_HOME;
-pub(crate) use self::encoding::rows_from;
+pub(crate) use self::encoding::{PROTOCOL_QUOTAS, rows_from};
 pub use self::forgetting::{DefaultTtl, Evict};
 pub use self::notifications::{KeyEvent, KeyEvents, Notifications};
 pub use self::options::{KeyspaceEdit, KeyspaceOptions};
@@ -70,11 +70,6 @@ impl KeyspaceSpec {
     #[inline]
     pub fn is_ordered(&self) -> bool {
         self.options.ordered
-    }
-
-    /// Whether it has any setting that needs protocol 7.
-    pub fn needs_protocol_7(&self) -> bool {
-        self.options.has_any_of(crate::PROTOCOL_CACHES)
     }
 
     /// Its quotas of bytes and of keys; 0 is none.

@@ -115,50 +115,9 @@ impl PeerMessage {
     /// The first protocol in which a node can decode it.
     #[inline]
     pub fn protocol_min(&self) -> u16 {
-        #![expect(clippy::match_same_arms, reason = "a line for each group of messages")]
-        use PeerMessage as M;
         match self {
-            M::Ping { .. } | M::Pong { .. } | M::Writes(_) | M::Acks(_) => handshake::PROTOCOL_MIN,
-            M::Read { .. } | M::ReadReply { .. } | M::ReadPage { .. } | M::PageReply { .. } => {
-                handshake::PROTOCOL_MIN
-            }
-            M::Traced(_) => handshake::PROTOCOL_TRACED,
-            M::Compare(_) | M::Compared { .. } | M::Outline(_) | M::Outlined { .. } => {
-                handshake::PROTOCOL_REPAIR
-            }
-            M::Truncate { .. } | M::Truncated { .. } => handshake::PROTOCOL_REPAIR,
-            M::Topology(message) if matches!(**message, crate::TopologyMessage::DisksAndStart(..)) => {
-                handshake::PROTOCOL_START_REPORTS
-            }
-            M::Gossip(_) | M::Topology(_) | M::Vote(_) => handshake::PROTOCOL_TOPOLOGY,
-            M::Propose { proposal, .. } if proposal.omits_value => handshake::PROTOCOL_WITHOUT_VALUES,
-            M::Propose { proposal, .. } if proposal.next.is_some() => handshake::PROTOCOL_FEWER_SYNCS,
-            M::Propose { .. } | M::ProposeReply { .. } => handshake::PROTOCOL_CHANGES,
-            M::IssueDot { .. } | M::DotIssued { .. } => handshake::PROTOCOL_CHANGES,
-            M::AskNewest { .. } | M::Newest { .. } | M::LatestSeal { .. } => handshake::PROTOCOL_ORDER,
-            M::Inventory(_) | M::CompareSum(_) | M::Room(_) | M::Reasons(_) => handshake::PROTOCOL_ORDER,
-            M::Broadcast { .. } | M::BroadcastReply { .. } => handshake::PROTOCOL_PROGRAMS,
-            M::Identical { .. } => handshake::PROTOCOL_DATACENTERS,
-            M::ProposeCombined { .. } | M::Accepted(_) => handshake::PROTOCOL_COMBINED,
-            M::ConfirmReads(_) | M::ReadsConfirmed { .. } => handshake::PROTOCOL_CONFIRM,
-            M::Changes { .. } | M::Changed(_) => handshake::PROTOCOL_WATCH,
-            M::Resume { .. } | M::Resumed { .. } => handshake::PROTOCOL_PAUSE,
-            M::Delegate { .. } | M::Decided { .. } => handshake::PROTOCOL_DELEGATE,
-            M::Undelete(_) => handshake::PROTOCOL_UNDELETE,
-            M::ReadRange { .. } => handshake::PROTOCOL_RANGES,
-            M::Serial { message, .. } => message.protocol_min(),
-            M::Settings(_) => handshake::PROTOCOL_SETTINGS,
-            M::Quotas(_) => handshake::PROTOCOL_QUOTAS,
-            M::KeysThatFit(_) => handshake::PROTOCOL_FORGETTING,
-            M::Expiring(_) => handshake::PROTOCOL_KNOWN_SIZES,
-            M::Delays(report)
-                if report.suspects.iter().any(|it| it.cause == crate::delays::SlowCause::Load) =>
-            {
-                handshake::PROTOCOL_OVERLOAD
-            }
-            M::Delays(_) => handshake::PROTOCOL_DELAYS,
-            M::ValueSizes { .. } => handshake::PROTOCOL_VALUE_SIZES,
-            M::Health(_) | M::Conversion(_) | M::Readiness(_) => handshake::PROTOCOL_BACKLOGS,
+            PeerMessage::Expiring(_) => handshake::PROTOCOL_KNOWN_SIZES,
+            _ => handshake::PROTOCOL_MIN,
         }
     }
 }

@@ -3,9 +3,8 @@
 //! Invariants:
 //! - a link is directed: the node that dialled sends `Ping`, `Writes`, `Read`, `ReadPage`, the last three also as
 //!   `Traced`; the other one answers on the same connection;
-//! - `Compare`, `Outline` and `Truncate` are also sent by the dialler, `Truncated` both ways; none to peers
-//!   of a protocol before [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR);
-//! - `Topology`, `Vote` and `Gossip` go both ways between the shards 0, from [`PROTOCOL_TOPOLOGY`](crate::PROTOCOL_TOPOLOGY) on;
+//! - `Compare`, `Outline` and `Truncate` are also sent by the dialler, `Truncated` both ways;
+//! - `Topology`, `Vote` and `Gossip` go both ways between the shards 0;
 //! - `id` is chosen by the sender of a request, and is valid only on that link.
 
 use bytes::Bytes;
@@ -89,10 +88,10 @@ pub enum PeerMessage {
         bytes_max: u32,
         /// Time until the deadline, milliseconds.
         time_left_ms: u32,
-        /// What a scan adds. `None` takes no byte; a scope needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+        /// What a scan adds. `None` takes no byte.
         scope: Option<Box<ScanScope>>,
     },
-    /// Reads a shard's part of a page of a range. Needs [`PROTOCOL_RANGES`](crate::PROTOCOL_RANGES).
+    /// Reads a shard's part of a page of a range.
     ReadRange {
         /// The request's id.
         id: u64,
@@ -108,7 +107,7 @@ pub enum PeerMessage {
     },
     /// A `Writes`, `Read` or `ReadPage` with trace contexts.
     Traced(Box<Traced>),
-    /// Compares bucket digests. This and all later variants need [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR).
+    /// Compares bucket digests.
     Compare(Box<Compare>),
     /// The reply to a `Compare`.
     Compared {
@@ -146,7 +145,7 @@ pub enum PeerMessage {
         /// The epoch of the sender's topology. `None` up to the founding, which takes no byte: protocol 3 lacks the field.
         epoch: Option<u64>,
     },
-    /// Asks for the newest timestamp of a keyspace, before it is truncated. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    /// Asks for the newest timestamp of a keyspace, before it is truncated.
     AskNewest {
         /// The id of the request.
         id: u64,
@@ -160,8 +159,7 @@ pub enum PeerMessage {
         /// No record or ballot of the sender's shard in that keyspace is newer.
         newest: Timestamp,
     },
-    /// Ends the pause of promises that an `AskNewest` has begun. It follows the `Truncate` on its link, and needs
-    /// [`PROTOCOL_PAUSE`](crate::PROTOCOL_PAUSE).
+    /// Ends the pause of promises that an `AskNewest` has begun. It follows the `Truncate` on its link.
     Resume {
         /// The id of the `AskNewest`, if there was one.
         id: u64,
@@ -177,43 +175,42 @@ pub enum PeerMessage {
         /// When the mark reached the sender's shard.
         arrival: MarkArrival,
     },
-    /// The latest seal that the sender has heard of. It goes both ways, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
+    /// The latest seal that the sender has heard of. It goes both ways.
     LatestSeal {
         /// The sender knows of no partition that is sealed beyond this time.
         through: Timestamp,
     },
-    /// The reply to a `Compare` or `Outline` of inventory buckets. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    /// The reply to a `Compare` or `Outline` of inventory buckets.
     Inventory(Box<Inventory>),
-    /// Sent to the dialler with each `Pong`, and when memory becomes full. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    /// Sent to the dialler with each `Pong`, and when memory becomes full.
     Room(Room),
-    /// Sent to the dialler with each `Pong`, and when the disk becomes full, while a keyspace is serial. Needs protocol 8.
+    /// Sent to the dialler with each `Pong`, and when the disk becomes full, while a keyspace is serial.
     Health(crate::Health),
-    /// What the sender's node holds of each keyspace with a quota. Sent to the dialler after changes, and each second. Needs protocol 9.
+    /// What the sender's node holds of each keyspace with a quota. Sent to the dialler after changes, and each second.
     Quotas(Vec<crate::room::QuotaPart>),
     /// The part of that which has an expiry, for each keyspace that evicts only such keys. Sent with `Quotas`. Needs protocol 12.
     Expiring(Vec<crate::room::QuotaPart>),
     /// For each serial keyspace that evicts, how many keys it may have before they fill the sender's memory. Sent with `Quotas`.
-    /// Needs protocol 11.
     KeysThatFit(Vec<(KeyspaceId, u64)>),
-    /// Sent by the dialler's shard 0 to that of the peer each second, while any node has a delay to report. Needs protocol 10.
+    /// Sent by the dialler's shard 0 to that of the peer each second, while any node has a delay to report.
     Delays(Box<crate::Delays>),
     /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
-    /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
+    /// are any.
     Reasons(Vec<String>),
-    /// Sent by the dialler's shard 0 twice a second and after each change, if it has `sentinel_addr` or `resp.cluster`. Needs protocol 8.
+    /// Sent by the dialler's shard 0 twice a second and after each change, if it has `sentinel_addr` or `resp.cluster`.
     Readiness(Box<crate::Readiness>),
     /// A step of the snapshots before a truncation or a drop.
     Undelete(Box<crate::UndeleteMessage>),
-    /// Sent by the dialler's shard 0 on a new link, after each change, and each second. Needs protocol 9.
+    /// Sent by the dialler's shard 0 on a new link, after each change, and each second.
     Settings(Box<crate::Settings>),
-    /// Sent to the dialler first on each link, and by the dialler each second while it holds large values. Needs protocol 7.
+    /// Sent to the dialler first on each link, and by the dialler each second while it holds large values.
     ValueSizes {
         /// The largest value that the sender's own settings and memory allow.
         bytes_max: u32,
         /// The total size of the values above 1 MiB that it holds, and at least 1 MiB if it holds any above 256 KiB.
         large_bytes: u64,
     },
-    /// A request to the whole node, sent on one link in either direction. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    /// A request to the whole node, sent on one link in either direction.
     Broadcast {
         /// The id of the request.
         id: u64,
@@ -227,7 +224,7 @@ pub enum PeerMessage {
         /// The answer of the node.
         reply: Box<BroadcastReply>,
     },
-    /// Compares many buckets by one checksum. The reply is a `Compared`. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    /// Compares many buckets by one checksum. The reply is a `Compared`.
     CompareSum(Box<CompareSum>),
     /// The result of the sender's anti-entropy. It is sent by the dialler, and only if there are several data centres.
     Identical {
@@ -252,7 +249,7 @@ pub enum PeerMessage {
         /// What the replica holds, or why it refuses.
         result: Box<Result<Promise, Refusal>>,
     },
-    /// Asks a replica in the home to coordinate a change. Needs [`PROTOCOL_DELEGATE`](crate::PROTOCOL_DELEGATE).
+    /// Asks a replica in the home to coordinate a change.
     Delegate {
         /// The id of the request.
         id: u64,
@@ -266,7 +263,7 @@ pub enum PeerMessage {
         /// The outcome of the change.
         decision: Box<crate::Decision>,
     },
-    /// A message of a serial keyspace. Needs protocol 7.
+    /// A message of a serial keyspace.
     Serial {
         /// It rises on each link, so that no message is handled twice.
         number: u64,
@@ -305,7 +302,7 @@ pub enum PeerMessage {
         /// The reads that are not confirmed, in ascending order.
         except: Vec<crate::UnconfirmedRead>,
     },
-    /// Asks for the keys of a watch that have changed. Needs [`PROTOCOL_WATCH`](crate::PROTOCOL_WATCH).
+    /// Asks for the keys of a watch that have changed.
     Changes {
         /// The stream. The sender uses a new number after any failure.
         stream: u64,
@@ -320,6 +317,6 @@ pub enum PeerMessage {
     Vote(Box<Vote>),
     /// Heartbeats and addresses.
     Gossip(Box<Gossip>),
-    /// Repeated to the first member while the sender is ready for the next step by which a keyspace becomes serial. Needs protocol 8.
+    /// Repeated to the first member while the sender is ready for the next step by which a keyspace becomes serial.
     Conversion(Box<crate::ConversionReport>),
 }

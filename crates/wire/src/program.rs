@@ -23,7 +23,7 @@ pub struct Program {
     pub may_write: bool,
     /// Whether its user may publish messages.
     pub may_publish: bool,
-    /// Whether it is refused until all members speak [`PROTOCOL_PROGRAMS`](crate::PROTOCOL_PROGRAMS).
+    /// Unused. It keeps the place of a field that protocol 11 has.
     pub needs_upgrade: bool,
 }
 

@@ -23,10 +23,10 @@ pub struct Proposal {
     pub ballot: Version,
     /// What to accept; `None` asks for a promise.
     pub accept: Option<ChainedRecord>,
-    /// A later ballot that the replica promises once it has accepted. It needs protocol 8, and is encoded at the end of the message.
+    /// A later ballot that the replica promises once it has accepted. It is encoded at the end of the message.
     #[serde(skip)]
     pub next: Option<Version>,
-    /// Whether the promise may have an empty value in place of the real one. It needs protocol 11, and is encoded in the same place.
+    /// Whether the promise may have an empty value in place of the real one. It is encoded in the same place.
     #[serde(skip)]
     pub omits_value: bool,
 }

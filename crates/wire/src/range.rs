@@ -1,5 +1,5 @@
 //! Pages of a range of keys in an ordered keyspace: the request of a client, and what a coordinator and a shard of a replica
-//! send each other for it. All of them need [`PROTOCOL_RANGES`](crate::PROTOCOL_RANGES).
+//! send each other for it.
 
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyRange, KeyspaceId, PARTITIONS, PartitionId, TruncationMark};

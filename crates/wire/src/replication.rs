@@ -32,7 +32,7 @@ pub enum Purpose {
     /// A client's write for a node that is no replica, under [`KeyspaceId::for_stand_ins`].
     StandIn,
     /// A write from another data centre. The replica applies it as a hint, and passes it to the other replicas of its own data
-    /// centre. Needs [`PROTOCOL_DATACENTERS`](crate::PROTOCOL_DATACENTERS).
+    /// centre.
     Forward,
 }
 

@@ -35,19 +35,10 @@ pub enum ExpiryRequest {
 }
 
 impl ExpiryRequest {
-    /// The default time to live of the keyspace, or never if it has none. It needs protocol 11.
+    /// The default time to live of the keyspace, or never if it has none.
     ///
     /// The released variants can't grow, so this is a time that nobody asks for. A `match` must name it before `TtlMs`.
     pub const UNSPECIFIED: ExpiryRequest = ExpiryRequest::TtlMs(u64::MAX - 1);
-
-    /// Replaces [`ExpiryRequest::UNSPECIFIED`] for a receiver that may not know it, and so has no default.
-    #[doc(hidden)]
-    #[inline]
-    pub fn specify(&mut self) {
-        if *self == ExpiryRequest::UNSPECIFIED {
-            *self = ExpiryRequest::Never;
-        }
-    }
 }
 
 /// One request.
@@ -142,8 +133,7 @@ pub enum RequestBody<B = Bytes> {
         /// The version of the first attempt, if this is a retry.
         version: Option<Version>,
     },
-    /// Delete everything of a keyspace, by one mark; answered as a write. For nodes that speak
-    /// [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR); an older one closes the connection.
+    /// Delete everything of a keyspace, by one mark; answered as a write.
     Truncate {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -154,7 +144,7 @@ pub enum RequestBody<B = Bytes> {
         /// Whether a keyspace that is protected against it is truncated, too.
         force: bool,
     },
-    /// The node's anti-entropy status. This and `Outline` need [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR).
+    /// The node's anti-entropy status.
     Repair {
         /// Whether the node begins to compare its copies with other replicas now, instead of when the next round is due.
         start: bool,
@@ -168,9 +158,9 @@ pub enum RequestBody<B = Bytes> {
         /// The detail requested.
         outline: Outline,
     },
-    /// Shows or changes members and keyspaces. For shard 0; needs [`PROTOCOL_TOPOLOGY`](crate::PROTOCOL_TOPOLOGY).
+    /// Shows or changes members and keyspaces. For shard 0.
     Admin(Box<Admin>),
-    /// Runs commands on one key, atomically and linearizably. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
+    /// Runs commands on one key, atomically and linearizably.
     Change {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -181,7 +171,7 @@ pub enum RequestBody<B = Bytes> {
         /// The version in the indeterminate answer to an earlier attempt, if this is a retry.
         id: Option<Version>,
     },
-    /// A get that returns nothing older than `context`, and all siblings. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
+    /// A get that returns nothing older than `context`, and all siblings.
     CausalGet {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -192,7 +182,7 @@ pub enum RequestBody<B = Bytes> {
         /// What the client has seen of the key.
         context: Box<CausalContext>,
     },
-    /// A put or delete that replaces what `context` has seen. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
+    /// A put or delete that replaces what `context` has seen.
     CausalWrite {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -209,7 +199,7 @@ pub enum RequestBody<B = Bytes> {
         /// What the client has seen of the key.
         context: Box<CausalContext>,
     },
-    /// A `Page` with a prefix and further partitions. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    /// A `Page` with a prefix and further partitions.
     Scan {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -224,9 +214,9 @@ pub enum RequestBody<B = Bytes> {
         /// The prefix and the further partitions.
         scope: Box<ScanScope>,
     },
-    /// The members of all data centres. Needs [`PROTOCOL_DATACENTERS`](crate::PROTOCOL_DATACENTERS).
+    /// The members of all data centres.
     Datacenters,
-    /// The next events of a watch. This and `Unwatch` need [`PROTOCOL_WATCH`](crate::PROTOCOL_WATCH).
+    /// The next events of a watch.
     Watch(Box<WatchRequest>),
     /// Makes the node forget a watch. The answer is an empty [`Watched`](crate::Watched).
     Unwatch {
@@ -235,12 +225,12 @@ pub enum RequestBody<B = Bytes> {
         /// The id of the watch.
         id: u64,
     },
-    /// A page of a range of keys in an ordered keyspace. Needs [`PROTOCOL_RANGES`](crate::PROTOCOL_RANGES).
+    /// A page of a range of keys in an ordered keyspace.
     Range(Box<RangeRequest>),
-    /// The users of a node that has `auth.shared`. Needs protocol 9.
+    /// The users of a node that has `auth.shared`.
     Users,
     /// A `Get` for a client that asks only whether the key exists, and until when. The answer may have an empty value in place of the
-    /// real one, so that no replica need read its disk. Needs protocol 11.
+    /// real one, so that no replica need read its disk.
     Exists {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -277,14 +267,6 @@ pub enum RequestBody<B = Bytes> {
 const _: () = assert!(size_of::<Request>() <= 128);
 
 impl<B> RequestBody<B> {
-    /// Turns a scan into the request for its first page, which every release understands. Other requests stay as they are.
-    pub fn drop_scope(&mut self) {
-        if let RequestBody::Scan { keyspace, partition, ref mut start, limit, level, .. } = *self {
-            let start = std::mem::replace(start, PageStart::First);
-            *self = RequestBody::Page { keyspace, partition, start, limit, level };
-        }
-    }
-
     /// The value of a put, with or without a context.
     #[inline]
     pub fn value(&self) -> Option<&B> {

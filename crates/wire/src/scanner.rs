@@ -9,7 +9,7 @@
 //! 4. The response includes each further partition that enough replicas have returned (`coordinator/page/further.rs`). The scanner
 //!    offers the others again.
 //!
-//! So a scan needs to know nothing about shards or replicas, and a node of an older release simply reads no further partition.
+//! So a scan needs to know nothing about shards or replicas.
 //!
 //! In an ordered keyspace, a scan can instead read [`ALL_PARTITIONS`] as one, whose pages are those of a range. Callers name
 //! a [`ScanOrder`], and only the scanner turns it into requests.
@@ -205,7 +205,7 @@ impl<E> Scanner<E> {
             return false;
         };
         self.order == ScanOrder::KeysIfOrdered
-            && matches!(reason.cause(), Cause::NotOrdered | Cause::Indexing | Cause::PeerTooOld)
+            && matches!(reason.cause(), Cause::NotOrdered | Cause::Indexing)
     }
 
     fn may_read_ahead(&self) -> bool {
@@ -295,8 +295,6 @@ impl<E> Scanner<E> {
         let partition = self.position()?.0;
         let mut result = self.read.remove(&partition)?;
         if let Ok(page) = &mut result {
-            // Nodes of older releases ignore the prefix.
-            page.entries.retain(|(key, _)| key.starts_with(&self.query.prefix));
             self.read_weight -= page.weight;
             self.start = page.next.clone().into();
         }

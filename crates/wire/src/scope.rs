@@ -17,7 +17,7 @@ pub enum ScanContent {
     /// The whole record.
     #[default]
     Records,
-    /// The key with its versions and expiry. The value is empty, unless a node of an older release answers.
+    /// The key with its versions and expiry. The value is empty.
     Keys,
 }
 
@@ -30,7 +30,7 @@ pub struct ScanScope {
     pub prefix: Bytes,
     /// Partitions that may be returned whole if the page ends its own partition, in ascending order.
     pub further: Vec<PartitionId>,
-    /// What is returned of each record. Only `Records` may be sent before [`PROTOCOL_KEY_SCANS`](crate::PROTOCOL_KEY_SCANS).
+    /// What is returned of each record.
     pub content: ScanContent,
 }
 

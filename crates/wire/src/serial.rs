@@ -8,7 +8,6 @@ use quorate_types::{Generation, KeyspaceId, ReadOutcome, Refusal, Timestamp, Ver
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::decode::is_valid;
-use crate::handshake::{PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_LARGE_BATCHES, PROTOCOL_RUNNER_PAUSES};
 use crate::{Changed, Command, Executed, Instruction, Program, Reply};
 
 /// What one request does in a serial keyspace.
@@ -23,13 +22,12 @@ pub enum Work {
     Change(Bytes, Vec<Command>),
     /// Deletes all keys.
     Flush,
-    /// Waits until all earlier writes are in their records, and then holds the later requests of its node back for this many
-    /// milliseconds. `None` leaves a pause as it is.
+    /// Waits until all earlier writes are in their records. Its number is unused, and always `None`.
     Settle(Option<u32>),
     /// Waits like [`Work::Settle`], but the runner holds back the writes of all nodes, for this many milliseconds; 0 ends a pause.
-    /// It is alone in its batch, which is never recorded and has no place in the order of its node. Needs protocol 8.
+    /// It is alone in its batch, which is never recorded and has no place in the order of its node.
     Pause(u32),
-    /// Returns the versions of keys for which clients are blocked, and asks for an announcement when one is written. Needs protocol 8.
+    /// Returns the versions of keys for which clients are blocked, and asks for an announcement when one is written.
     Peek(Vec<Bytes>),
 }
 
@@ -101,7 +99,7 @@ pub enum WorkResult {
     Unknown,
     /// The result of a peek: for each key the version of its value, if it has one. The journal never records it.
     Peeked(Vec<Option<Version>>),
-    /// The result of waiting for earlier writes before a scan. The journal never records it. Needs protocol 9.
+    /// The result of waiting for earlier writes before a scan. The journal never records it.
     SettledAt {
         /// As in [`WorkResult::Settled`].
         written: Timestamp,
@@ -262,9 +260,9 @@ pub enum SerialMessage {
     Reply(KeyspaceId, BatchId, BatchReply),
     /// To a sender: keys were written for which its clients wait.
     Filled(KeyspaceId, Vec<Bytes>),
-    /// To a sender: a piece of a large reply. Needs protocol 8.
+    /// To a sender: a piece of a large reply.
     Piece(KeyspaceId, BatchId, Piece),
-    /// Pieces have arrived, so more may be sent. Needs protocol 8.
+    /// Pieces have arrived, so more may be sent.
     Received {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -273,7 +271,7 @@ pub enum SerialMessage {
         /// The bytes that have arrived.
         end: usize,
     },
-    /// To a runner: a piece of a large batch. Needs protocol 9.
+    /// To a runner: a piece of a large batch.
     BatchPiece(KeyspaceId, BatchId, Piece),
 }
 
@@ -299,35 +297,6 @@ impl Piece {
 }
 
 impl SerialMessage {
-    /// The first protocol in which a node can decode it.
-    pub(crate) fn protocol_min(&self) -> u16 {
-        match self {
-            SerialMessage::Batch(batch) => {
-                let needs = |work: &Work| match work {
-                    Work::Peek(_) => PROTOCOL_BACKLOGS,
-                    Work::Pause(_) => PROTOCOL_RUNNER_PAUSES,
-                    _ => PROTOCOL_CACHES,
-                };
-                batch.works.iter().map(needs).fold(PROTOCOL_CACHES, u16::max)
-            }
-            SerialMessage::Reply(_, _, BatchReply::Ran(results))
-                if results.iter().any(|result| matches!(result, WorkResult::SettledAt { .. })) =>
-            {
-                crate::PROTOCOL_EXACT_SCANS
-            }
-            SerialMessage::Reply(_, _, BatchReply::Ran(results))
-                if results.iter().any(|result| matches!(result, WorkResult::Peeked(_))) =>
-            {
-                PROTOCOL_BACKLOGS
-            }
-            SerialMessage::Reply(_, _, BatchReply::HandedBack)
-            | SerialMessage::Piece(..)
-            | SerialMessage::Received { .. } => PROTOCOL_BACKLOGS,
-            SerialMessage::BatchPiece(..) => PROTOCOL_LARGE_BATCHES,
-            SerialMessage::Reply(..) | SerialMessage::Filled(..) => PROTOCOL_CACHES,
-        }
-    }
-
     /// All instructions in it.
     pub(crate) fn instructions(&self) -> Vec<&Instruction> {
         match self {
@@ -354,7 +323,7 @@ pub enum BatchReply {
     Outdated(BatchId),
     /// This runner is busy with it or with a batch before it, and another answer will follow.
     Working,
-    /// This runner has not committed it, and leaves it to the first one, to which it has lost a commit. Needs protocol 8.
+    /// This runner has not committed it, and leaves it to the first one, to which it has lost a commit.
     HandedBack,
 }
 
@@ -392,30 +361,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_messages_of_release_0_4_are_for_protocol_7() {
-        let (keyspace, id) = (KeyspaceId(1), BatchId::new(Generation(1), 1));
-        let batch = |work| SerialMessage::Batch(Batch::new(keyspace, id, 1, vec![Work::Flush, work]));
-        let reply = |reply| SerialMessage::Reply(keyspace, id, reply);
-        let ran = |result| reply(BatchReply::Ran(vec![WorkResult::Unknown, result]));
-        let old = [batch(Work::Settle(None)), ran(WorkResult::Forgotten), reply(BatchReply::Working)];
-        assert_eq!(old.map(|message| message.protocol_min()), [7; 3]);
-        let new = [
-            batch(Work::Pause(1)),
-            batch(Work::Peek(Vec::new())),
-            ran(WorkResult::Peeked(Vec::new())),
-            reply(BatchReply::HandedBack),
-            SerialMessage::Piece(keyspace, id, Piece::of(1, &"ab".into(), 0..1)),
-            SerialMessage::Received { keyspace, transfer: 1, end: 1 },
-        ];
-        assert_eq!(new.map(|message| message.protocol_min()), [8; 6]);
-    }
-
-    #[test]
     fn a_piece_of_a_batch_has_frozen_bytes_and_the_whole_must_be_valid() {
         let (keyspace, id) = (KeyspaceId(1), BatchId::new(Generation(2), 3));
         let piece = SerialMessage::BatchPiece(keyspace, id, Piece::of(4, &"ab".into(), 1..2));
         assert_eq!(postcard::to_slice(&piece, &mut [0; 32]).unwrap(), [5, 1, 2, 3, 4, 2, 1, 1, b'b']);
-        assert_eq!(piece.protocol_min(), 9);
         let batch = |end| {
             let instructions = vec![Instruction::Command("PING".into(), [(0, end)].into())];
             Batch::new(

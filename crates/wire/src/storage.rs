@@ -55,7 +55,7 @@ pub enum StorageRequest {
     },
     /// Deletes those of the keys whose values are still lost and have no other replica.
     GiveUp(Vec<LostKey>),
-    /// The node's busiest and largest keys. Needs [`PROTOCOL_HOT_KEYS`](crate::PROTOCOL_HOT_KEYS).
+    /// The node's busiest and largest keys.
     HotKeys,
     /// Notes that a backup of the cluster is complete. Only for nodes whose report has `last_backup_ms`; others close the connection.
     BackedUp {
@@ -67,7 +67,7 @@ pub enum StorageRequest {
         /// The erasure to wait for, from [`StorageReply::Erasing`]. `None` asks for a new one.
         number: Option<u64>,
     },
-    /// The traffic of the node's clients. Needs [`PROTOCOL_QUOTAS`](crate::PROTOCOL_QUOTAS).
+    /// The traffic of the node's clients.
     Clients,
     /// The snapshots that were taken before truncations and drops. Only for nodes whose report has `undelete_window_ms`.
     Deletions,

@@ -128,9 +128,9 @@ pub enum TopologyMessage {
     },
     /// The whole topology, for a node that missed steps.
     Whole(Box<TopologyView>),
-    /// The state of both disks. The first message on each link between the shards 0 of two nodes, both ways.
+    /// Unused. It keeps the numbers of the variants after it.
     Disks(DiskReport),
-    /// Takes the place of `Disks` from protocol 9 on.
+    /// The state of both disks, and of the start. The first message on each link between the shards 0 of two nodes, both ways.
     DisksAndStart(DiskReport, StartReport),
     /// Takes the place of `Whole` if the topology has entries.
     WholeWithEntries(Box<TopologyView>, TopologyEntries),

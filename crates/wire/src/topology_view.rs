@@ -4,12 +4,10 @@ mod encoding;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{
-    DEFAULT_DATACENTER, DatacenterId, DiskId, KeyspaceId, NodeId, PartitionId, TruncationMark,
-};
+use quorate_types::{DatacenterId, DiskId, KeyspaceId, NodeId, PartitionId, TruncationMark};
 use serde::{Deserialize, Serialize};
 
-use crate::{Capacity, KeyspaceOptions, KeyspaceSpec, PROTOCOL_CACHES, PROTOCOL_DATACENTERS, PROTOCOL_MAX};
+use crate::{Capacity, KeyspaceSpec, PROTOCOL_MAX, PROTOCOL_MIN};
 
 /// The whole agreed topology.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -43,39 +41,16 @@ pub struct TopologyView {
 impl TopologyView {
     /// The oldest protocol in which a peer can decode it.
     pub fn protocol_min(&self) -> u16 {
-        let needs = self.specs().map(|spec| spec.options.protocol_min());
-        if self.is_extended() { needs.fold(PROTOCOL_DATACENTERS, u16::max) } else { crate::PROTOCOL_MIN }
+        self.specs().map(|spec| spec.options.protocol_min()).fold(PROTOCOL_MIN, u16::max)
     }
 
-    /// Whether it has data centres or options of keyspaces, which peers before protocol 6 can't decode.
-    pub fn is_extended(&self) -> bool {
-        let mut members = self.members.iter().chain(self.undo.iter().flat_map(|(_, goal)| &goal.members));
-        members.any(|member| member.datacenter != DEFAULT_DATACENTER)
-            || self.specs().any(KeyspaceSpec::has_options)
-    }
-
-    /// Whether it has caches or serial keyspaces, which peers before protocol 7 can't decode.
-    pub fn needs_protocol_7(&self) -> bool {
-        self.specs().any(KeyspaceSpec::needs_protocol_7)
-    }
-
-    /// Removes what a client of this `protocol` can't decode. From protocol 7 on the rest stays valid, so that the client still finds
-    /// the replicas of each partition.
+    /// Removes the options that a client of this `protocol` can't decode. The rest stays valid, so that the client still finds the
+    /// replicas of each partition.
     pub fn restrict_to(&mut self, protocol: u16) {
-        for newer in (PROTOCOL_CACHES..=PROTOCOL_MAX).rev().take_while(|newer| *newer > protocol) {
-            self.remove_options_of(newer);
-        }
-        if protocol < PROTOCOL_DATACENTERS {
-            self.remove_extensions();
-        }
-    }
-
-    fn remove_options_of(&mut self, protocol: u16) {
-        if self.specs().any(|spec| spec.options.has_any_of(protocol)) {
+        if self.protocol_min() > protocol {
             self.undo = None;
-            self.keyspaces.iter_mut().for_each(|entry| entry.spec.options.remove_all_of(protocol));
-            if protocol == PROTOCOL_CACHES {
-                self.invalidate();
+            for entry in &mut self.keyspaces {
+                (protocol + 1..=PROTOCOL_MAX).for_each(|newer| entry.spec.options.remove_all_of(newer));
             }
         }
     }
@@ -84,34 +59,6 @@ impl TopologyView {
     fn specs(&self) -> impl Iterator<Item = &KeyspaceSpec> {
         let undone = self.undo.iter().flat_map(|(_, goal)| &goal.keyspaces);
         self.keyspaces.iter().map(|entry| &entry.spec).chain(undone)
-    }
-
-    /// Removes what a client before protocol 7 can't decode. The rest can be shown, but is no valid topology.
-    pub fn remove_options_of_protocol_7(&mut self) {
-        self.remove_options_of(crate::PROTOCOL_SET_ASIDE);
-        self.remove_options_of(PROTOCOL_CACHES);
-    }
-
-    /// Keeps an older node that joins from saving this in place of the agreed topology. It refuses a list of this length.
-    pub fn invalidate(&mut self) {
-        self.undo = None;
-        self.layouts.iter_mut().for_each(|layout| layout.changed = vec![0]);
-    }
-
-    /// Removes what a client before protocol 6 can't decode. The rest can be shown, but is no valid topology.
-    pub fn remove_extensions(&mut self) {
-        if !self.is_extended() {
-            return;
-        }
-        self.invalidate();
-        self.members.iter_mut().for_each(|member| DEFAULT_DATACENTER.clone_into(&mut member.datacenter));
-        self.keyspaces.iter_mut().for_each(|entry| entry.spec.options = KeyspaceOptions::default());
-        for place in self.layouts.iter_mut().flat_map(|layout| layout.places.values_mut()) {
-            place.home = None;
-            if let Some(exchange) = &mut place.exchange {
-                exchange.home = None;
-            }
-        }
     }
 }
 

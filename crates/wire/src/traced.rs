@@ -1,7 +1,6 @@
 //! Trace contexts that a coordinator sends with a request to a replica.
 //!
-//! They wrap the request instead of being fields of it, so an untraced request has the same bytes in [older
-//! protocols](crate::PROTOCOL_TRACED).
+//! They wrap the request instead of being fields of it, so an untraced request has no bytes for them.
 //!
 //! Invariants:
 //! - the request is a `Writes`, a `Read` or a `ReadPage`;

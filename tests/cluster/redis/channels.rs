@@ -102,18 +102,6 @@ fn a_message_reaches_another_data_centre_after_its_write_and_the_publisher_waits
 }
 
 #[test]
-fn a_node_of_an_older_protocol_is_sent_no_broadcast() {
-    let mut cluster = prepare(2, PATIENT);
-    cluster.edit_config(|text| text.replace("[cluster]\n", "[cluster]\nprotocol_max = 3\n"));
-    cluster.start_all();
-    let mut subscribers = [1, 2].map(|k| Client::at(&cluster, k));
-    for subscriber in &mut subscribers {
-        subscriber.check("SUBSCRIBE news", "*[subscribe news :1]");
-    }
-    Client::at(&cluster, 1).check("PUBLISH news m", ":1");
-}
-
-#[test]
 fn a_slow_subscriber_is_closed_and_each_limit_is_counted() {
     let cluster = start(1, "[resp]\nsubscriber_bytes_max = \"8MiB\"\n");
     let [mut publisher, mut reading, mut stuck] = [1; 3].map(|k| Client::at(&cluster, k));

@@ -1,6 +1,6 @@
 //! Transactions through several nodes.
 
-use super::{Client, Cluster, prepare, start};
+use super::{Client, start};
 
 #[test]
 fn transactions_watch_one_key_or_are_split() {
@@ -43,33 +43,6 @@ fn transactions_watch_one_key_or_are_split() {
     client.send("MULTI; INCR n; PUBLISH news gone; EXEC");
     drop(client);
     other.expect("*[message news gone]");
-}
-
-#[test]
-fn new_commands_wait_until_all_members_are_upgraded() {
-    let mut cluster = prepare(2, "[limits]\nrequest_deadline = \"30s\"\n");
-    cluster.edit_config(|text| text.replace("[cluster]\n", "[cluster]\nprotocol_max = 5\n"));
-    cluster.spawn(2);
-    cluster.edit_config(|text| text.replace("protocol_max = 5\n", ""));
-    cluster.spawn(1);
-    let mut client = Client::at(&cluster, 1);
-    cluster.await_that("the nodes are linked", || client.0.redis("KV.PUT n 1 LEVEL ALL").unwrap() == "+OK");
-    client
-        .check("HSET k f v; EVAL return(7) 0; EXISTS k", "-TRYAGAIN…upgrade n2…; -TRYAGAIN…upgrade n2…; :0");
-    client.check("MULTI; INCR n; EXEC; GETDEL n", "+OK; +QUEUED; *[:2]; 2");
-
-    // n1 remembers the older member over a restart, and later that it was upgraded.
-    let restart_alone = |cluster: &mut Cluster| {
-        cluster.kill(2);
-        cluster.terminate(1);
-        cluster.spawn(1);
-        Client::at(cluster, 1)
-    };
-    client = restart_alone(&mut cluster);
-    client.check("HSET k f v; EVAL return(7) 0", "-TRYAGAIN…upgrade n2…; -TRYAGAIN…upgrade n2…");
-    cluster.spawn(2);
-    cluster.await_that("hashes work", || client.0.redis("HSET k f v").unwrap().starts_with(':'));
-    restart_alone(&mut cluster).check("EVAL return(7) 0", ":7");
 }
 
 #[all_tests::only("long")]

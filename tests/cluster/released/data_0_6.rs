@@ -61,13 +61,13 @@ fn what_release_0_6_0_stored_gives_the_same_replies_and_keeps_its_users_and_quot
     assert_eq!(redis.redis(&format!("AUTH admin {SECRET}")).unwrap(), "+OK");
     assert_eq!(redis.redis("SELECT 2").unwrap(), "+OK");
     cluster.await_that("db2 is at its quota", || redis.redis("SET k101 v").unwrap().starts_with("-OOM"));
-    assert_only_siblings_wait(&cluster, " --user admin --secret-file @admin.secret");
+    assert_upgrade_is_unfinished(&cluster, " --user admin --secret-file @admin.secret");
 }
 
-/// The floor is 9, and the upgrade has just begun, however old the data is. `login` has flags for `kvctl`.
-pub(super) fn assert_only_siblings_wait(cluster: &Cluster, login: &str) {
+/// The stored floor is 9, and the upgrade has just begun, however old the data is. `login` has flags for `kvctl`.
+pub(super) fn assert_upgrade_is_unfinished(cluster: &Cluster, login: &str) {
     let shown = cluster.run(&format!("upgrade{login}")).stdout;
-    let expected = "can go back to 0.6.0\nthese wait for `kvctl upgrade finish`: eviction of values with siblings to disk, the options evict and default_ttl\n";
+    let expected = "the upgrade is not finished, so nodes can go back to 0.8.0\n";
     assert!(shown.ends_with(expected), "{shown}");
     let status = cluster.attempt(&format!("status{login}")).stdout;
     assert!(

@@ -5,7 +5,7 @@ use quorate_test_support::cluster::Cluster;
 use serde_json::Value;
 
 use super::data_0_2::restore;
-use super::data_0_6::{assert_only_siblings_wait, assert_single_node_replies, renew_snapshots};
+use super::data_0_6::{assert_single_node_replies, assert_upgrade_is_unfinished, renew_snapshots};
 use super::replies::{assert_same_lines, replies};
 use super::unpack;
 
@@ -34,7 +34,7 @@ fn what_release_0_7_0_stored_gives_the_same_replies_and_lists_the_same_deletions
     assert_same_lines(&replies(&cluster, READS), &cluster.text("replies-of-data.txt"));
     let recorded = serde_json::from_str(&cluster.text("deletions.json")).unwrap();
     assert_eq!(without_expiries(cluster.run("undelete -o json").json()), without_expiries(recorded));
-    assert_only_siblings_wait(&cluster, "");
+    assert_upgrade_is_unfinished(&cluster, "");
 }
 
 #[all_tests::only("long")]

@@ -57,9 +57,54 @@ fn an_upgrade_that_release_0_8_0_has_not_finished_is_finished_by_this_one() {
         assert_eq!(replies(&cluster, "GET upgraded\nHGET profile:8 name"), "yes\nann\n");
     };
     assert_replies();
-    assert_eq!(cluster.run("upgrade -o json").json()["floor"], 9);
+    assert_eq!(cluster.run("upgrade -o json").json()["finished"], false);
+    // On this release, no feature waits for the finish.
+    cluster.run("keyspace create sessions --default-ttl 1h");
     cluster.await_that("the upgrade is finished", || cluster.attempt("upgrade finish --yes").code == 0);
+    cluster.await_that("all have heard it", || cluster.run("upgrade -o json").json()["finished"] == true);
     assert_replies();
+}
+
+#[test]
+fn an_unfinished_upgrade_warns_after_a_week_and_its_finish_needs_every_member_upgraded() {
+    let mut cluster = Cluster::prepare_shipped(include_str!("../../released/0.7.0/cluster.toml"), 3);
+    unpack(include_bytes!("../../released/0.7.0/data.tar.gz"), &cluster);
+    std::fs::write(cluster.data_dir(1).join("upgrade"), "11 1000\r\n").unwrap();
+    cluster.spawn_together(&[1, 2]);
+    let await_output = |line, text| {
+        cluster.await_that(text, || {
+            let ran = cluster.attempt(line);
+            (ran.stdout + &ran.stderr).contains(text)
+        });
+    };
+    await_output("status", "WARN  the upgrade began");
+    await_output("upgrade finish --yes", "start or upgrade n3");
+}
+
+#[all_tests::only("long")]
+#[test]
+fn undelete_needs_a_time_if_a_node_of_release_0_6_could_have_flushed_again() {
+    let mut cluster = Cluster::prepare_shipped(include_str!("../../released/0.7.0/cluster.toml"), 3);
+    unpack(include_bytes!("../../released/0.8.0/unfinished.tar.gz"), &cluster);
+    cluster.start_all();
+    cluster.run("keyspace create db9 --serial --wait");
+    let assert_needs_a_time = |cluster: &Cluster, why: &str| {
+        let refused = cluster.attempt("undelete db9");
+        assert!(
+            refused.code == 2 && refused.stderr.contains(why) && refused.stderr.contains("--at"),
+            "{refused:?}"
+        );
+    };
+    cluster.run("put k v --keyspace db9 --timeout 30s");
+    assert_eq!(replies(&cluster, "SELECT db9\nFLUSHDB"), "OK\nOK\n");
+    cluster.run("undelete db9 --dry-run");
+    cluster.kill(3);
+    assert_needs_a_time(&cluster, "n3 does not answer");
+    cluster.spawn(3);
+    cluster.await_members(&[1, 2, 3]);
+    // The flush of an empty keyspace leaves the same traces as one that was not announced.
+    assert_eq!(replies(&cluster, "SELECT db9\nFLUSHDB"), "OK\nOK\n");
+    assert_needs_a_time(&cluster, "emptied again");
 }
 
 #[test]

@@ -136,9 +136,9 @@ fn the_ca_of_clients_makes_no_node_and_that_of_nodes_no_client() {
 }
 
 #[test]
-#[ignore = "REPLICA_0_2 must name the `replica` of release 0.2.0: .ci/nightly builds one"]
+#[ignore = "REPLICA_0_8 must name the `replica` of release 0.8.0: .ci/nightly builds one"]
 fn a_secured_cluster_is_upgraded_and_renewed_node_by_node() {
-    let previous = std::env::var_os("REPLICA_0_2").expect("REPLICA_0_2 names a `replica`");
+    let previous = std::env::var_os("REPLICA_0_8").expect("REPLICA_0_8 names a `replica`");
     let mut cluster = secured(3, &format!("{TLS}client_certs = true\n{USERS}"));
     for k in 1..=3 {
         let id = format!("n{k}");

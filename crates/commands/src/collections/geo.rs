@@ -19,34 +19,34 @@ use crate::state::KeyState;
 use crate::statement::Parse;
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "geoadd" -5 Write READ_WRITE ONE Geo "3.2.0" |args, _| write(args, add); protocol 8, event Named('z', "zadd"), import EDITS;
+    "geoadd" -5 Write READ_WRITE ONE Geo "3.2.0" |args, _| write(args, add); event Named('z', "zadd"), import EDITS;
         "GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]"
         "Adds members with their positions to a sorted set or moves them, and returns how many are new.";
-    "geodist" -4 Read READ ONE Geo "3.2.0" |args, _| read(args, distance); protocol 8;
+    "geodist" -4 Read READ ONE Geo "3.2.0" |args, _| read(args, distance);
         "GEODIST key member member [M | KM | FT | MI]"
         "Returns the distance between two members.";
-    "geohash" -2 Read READ ONE Geo "3.2.0" |args, _| read(args, geohashes); protocol 8;
+    "geohash" -2 Read READ ONE Geo "3.2.0" |args, _| read(args, geohashes);
         "GEOHASH key [member ...]"
         "Returns the positions of members as standard geohashes.";
-    "geopos" -2 Read READ ONE Geo "3.2.0" |args, _| read(args, positions); protocol 8;
+    "geopos" -2 Read READ ONE Geo "3.2.0" |args, _| read(args, positions);
         "GEOPOS key [member ...]"
         "Returns the longitudes and latitudes of members.";
-    "georadius" -6 Write READ_WRITE ONE_AND_STORE_AFTER_POSITION Geo "3.2.0" |args, _| search::parse(args, search::RADIUS); protocol 8, event Named('z', "georadiusstore"), import REPLACES;
+    "georadius" -6 Write READ_WRITE ONE_AND_STORE_AFTER_POSITION Geo "3.2.0" |args, _| search::parse(args, search::RADIUS); event Named('z', "georadiusstore"), import REPLACES;
         "GEORADIUS key longitude latitude radius M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]"
         "GEOSEARCH or GEOSEARCHSTORE with FROMLONLAT and BYRADIUS.";
-    "georadius_ro" -6 Read READ ONE Geo "3.2.10" |args, _| search::parse(args, search::RADIUS.read_only()); protocol 8;
+    "georadius_ro" -6 Read READ ONE Geo "3.2.10" |args, _| search::parse(args, search::RADIUS.read_only());
         "GEORADIUS_RO key longitude latitude radius M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]"
         "GEOSEARCH with FROMLONLAT and BYRADIUS.";
-    "georadiusbymember" -5 Write READ_WRITE ONE_AND_STORE_AFTER_MEMBER Geo "3.2.0" |args, _| search::parse(args, search::BY_MEMBER); protocol 8, event Named('z', "georadiusstore"), import REPLACES;
+    "georadiusbymember" -5 Write READ_WRITE ONE_AND_STORE_AFTER_MEMBER Geo "3.2.0" |args, _| search::parse(args, search::BY_MEMBER); event Named('z', "georadiusstore"), import REPLACES;
         "GEORADIUSBYMEMBER key member radius M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]"
         "GEOSEARCH or GEOSEARCHSTORE with FROMMEMBER and BYRADIUS.";
-    "georadiusbymember_ro" -5 Read READ ONE Geo "3.2.10" |args, _| search::parse(args, search::BY_MEMBER.read_only()); protocol 8;
+    "georadiusbymember_ro" -5 Read READ ONE Geo "3.2.10" |args, _| search::parse(args, search::BY_MEMBER.read_only());
         "GEORADIUSBYMEMBER_RO key member radius M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]"
         "GEOSEARCH with FROMMEMBER and BYRADIUS.";
-    "geosearch" -7 Read READ ONE Geo "6.2.0" |args, _| search::parse(args, search::SEARCH.read_only()); protocol 8;
+    "geosearch" -7 Read READ ONE Geo "6.2.0" |args, _| search::parse(args, search::SEARCH.read_only());
         "GEOSEARCH key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius unit | BYBOX width height unit [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"
         "Returns the members within a circle or a box. With COUNT, these are the nearest, unless ANY or DESC is given.";
-    "geosearchstore" -8 Write READ_WRITE TWO Geo "6.2.0" |args, _| search::parse(args, search::SEARCH); protocol 8, event Named('z', "geosearchstore"), import REPLACES;
+    "geosearchstore" -8 Write READ_WRITE TWO Geo "6.2.0" |args, _| search::parse(args, search::SEARCH); event Named('z', "geosearchstore"), import REPLACES;
         "GEOSEARCHSTORE destination source FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius unit | BYBOX width height unit [ASC | DESC] [COUNT count [ANY]] [STOREDIST]"
         "Stores the result of GEOSEARCH, and returns its size. Different keys need a serial keyspace.";
 };

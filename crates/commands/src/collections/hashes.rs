@@ -21,7 +21,7 @@ use crate::state::KeyState;
 use crate::statement::{Parse, Parsed, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "hdel" -3 Write READ_WRITE ONE Hash [Counts, Drains] "2.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Hash)); protocol 7, event Named('h', "hdel"), import EDITS;
+    "hdel" -3 Write READ_WRITE ONE Hash [Counts, Drains] "2.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Hash)); event Named('h', "hdel"), import EDITS;
         "HDEL key field [field ...]"
         "Removes fields, and returns how many of them existed.";
     "hexists" 3 Read READ ONE Hash "2.0.0" |args, _| read(args, |args, key| field(args, key).map(presence));
@@ -33,13 +33,13 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "hgetall" 2 Read READ ONE Hash "2.0.0" |args, _| read(args, |_, key| all(key, with_value).map(Reply::Map));
         "HGETALL key"
         "Returns all fields with their values, in the order in which they were added. A large hash of a serial keyspace is ordered by field.";
-    "hgetdel" -5 Write READ_WRITE ONE Hash [Drains] "8.0.0" |args, _| removal(args, take_fields); protocol 8, event Named('h', "hdel"), import EDITS;
+    "hgetdel" -5 Write READ_WRITE ONE Hash [Drains] "8.0.0" |args, _| removal(args, take_fields); event Named('h', "hdel"), import EDITS;
         "HGETDEL key FIELDS numfields field [field ...]"
         "Removes fields, and returns their values.";
-    "hincrby" 4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, increment); protocol 7, event Named('h', "hincrby"), import EDITS;
+    "hincrby" 4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, increment); event Named('h', "hincrby"), import EDITS;
         "HINCRBY key field increment"
         "Adds to the integer in a field, and returns the sum.";
-    "hincrbyfloat" 4 Write READ_WRITE ONE Hash "2.6.0" |args, _| write(args, increment_float); protocol 7, event Named('h', "hincrbyfloat"), import EDITS;
+    "hincrbyfloat" 4 Write READ_WRITE ONE Hash "2.6.0" |args, _| write(args, increment_float); event Named('h', "hincrbyfloat"), import EDITS;
         "HINCRBYFLOAT key field increment"
         "Adds to the decimal fraction in a field, and returns the sum.";
     "hkeys" 2 Read READ ONE Hash "2.0.0" |args, _| read(args, |_, key| all(key, member).map(Reply::Array));
@@ -51,7 +51,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "hmget" -3 Read READ ONE Hash "2.0.0" |args, _| read(args, get_each);
         "HMGET key field [field ...]"
         "Returns the values of fields.";
-    "hmset" -4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, |args, key| set(args, key).and(Ok(Reply::OK))); protocol 7, event Named('h', "hset"), import EDITS;
+    "hmset" -4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, |args, key| set(args, key).and(Ok(Reply::OK))); event Named('h', "hset"), import EDITS;
         "HMSET key field value [field value ...]"
         "Sets fields, and returns OK.";
     "hrandfield" -2 Read READ ONE Hash "6.2.0" |args, _| read(args, |args, key| random::members(args, key, Hash));
@@ -60,13 +60,13 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "hscan" -3 Read READ ONE Hash "2.8.0" |args, _| read(args, |args, key| scan::matching(args, key, Hash));
         "HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]"
         "Returns all matching fields in one call, with their values unless NOVALUES is given.";
-    "hset" -4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, set); protocol 7, event Named('h', "hset"), import EDITS;
+    "hset" -4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, set); event Named('h', "hset"), import EDITS;
         "HSET key field value [field value ...]"
         "Sets fields, and returns how many of them are new.";
-    "hsetex" -6 Write READ_WRITE ONE Hash "8.0.0" |args, _| set_with_options(args); protocol 9, event Named('h', "hset"), import EDITS;
+    "hsetex" -6 Write READ_WRITE ONE Hash "8.0.0" |args, _| set_with_options(args); event Named('h', "hset"), import EDITS;
         "HSETEX key [FNX | FXX] [KEEPTTL] FIELDS numfields field value [field value ...]"
         "Sets fields, with FNX only if none exists and with FXX only if all do, and returns 1 if it did. An expiry is refused.";
-    "hsetnx" 4 Write READ_WRITE ONE Hash [Counts] "2.0.0" |args, _| removal(args, set_if_absent); protocol 7, event Named('h', "hset"), import EDITS;
+    "hsetnx" 4 Write READ_WRITE ONE Hash [Counts] "2.0.0" |args, _| removal(args, set_if_absent); event Named('h', "hset"), import EDITS;
         "HSETNX key field value"
         "Sets a field that does not exist, and returns 1 if it did.";
     "hstrlen" 3 Read READ ONE Hash "3.2.0" |args, _| read(args, value_length);

@@ -18,43 +18,43 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "lindex" 3 Read READ ONE List "1.0.0" |args, _| read(args, get);
         "LINDEX key index"
         "Returns the element at an index. Negative indexes count from the end.";
-    "linsert" 5 Write READ_WRITE ONE List "2.2.0" |args, _| write(args, insert); protocol 7, event Named('l', "linsert"), import EDITS;
+    "linsert" 5 Write READ_WRITE ONE List "2.2.0" |args, _| write(args, insert); event Named('l', "linsert"), import EDITS;
         "LINSERT key BEFORE|AFTER pivot element"
         "Inserts an element next to the first that equals the pivot, and returns the new length.";
     "llen" 2 Read READ ONE List "1.0.0" |_, _| length(List);
         "LLEN key"
         "Returns the number of elements.";
-    "lpop" -2 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Front)); protocol 7, event Named('l', "lpop"), import EDITS;
+    "lpop" -2 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Front)); event Named('l', "lpop"), import EDITS;
         "LPOP key [count]"
         "Removes the first elements, and returns them.";
     "lpos" -3 Read READ ONE List "6.0.6" |args, _| read(args, search);
         "LPOS key element [RANK rank] [COUNT count] [MAXLEN length]"
         "Returns the indexes at which an element occurs.";
-    "lpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Front)); protocol 7, event Named('l', "lpush"), import EDITS;
+    "lpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Front)); event Named('l', "lpush"), import EDITS;
         "LPUSH key element [element ...]"
         "Adds elements at the front, and returns the new length.";
-    "lpushx" -3 Write READ_WRITE ONE List [Counts] "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Front)); protocol 7, event Named('l', "lpush"), import EDITS;
+    "lpushx" -3 Write READ_WRITE ONE List [Counts] "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Front)); event Named('l', "lpush"), import EDITS;
         "LPUSHX key element [element ...]"
         "LPUSH, if the list exists.";
     "lrange" 4 Read READ ONE List "1.0.0" |args, _| read(args, range);
         "LRANGE key start stop"
         "Returns the elements between two indexes.";
-    "lrem" 4 Write READ_WRITE ONE List [Counts, Drains] "1.0.0" |args, _| removal(args, remove); protocol 7, event Named('l', "lrem"), import EDITS;
+    "lrem" 4 Write READ_WRITE ONE List [Counts, Drains] "1.0.0" |args, _| removal(args, remove); event Named('l', "lrem"), import EDITS;
         "LREM key count element"
         "Removes the first occurrences of an element, the last with a negative count, or all with 0. Returns how many.";
-    "lset" 4 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, set); protocol 7, event Named('l', "lset"), import EDITS;
+    "lset" 4 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, set); event Named('l', "lset"), import EDITS;
         "LSET key index element"
         "Replaces the element at an index.";
-    "ltrim" 4 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| write(args, trim); protocol 7, event Named('l', "ltrim"), import EDITS;
+    "ltrim" 4 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| write(args, trim); event Named('l', "ltrim"), import EDITS;
         "LTRIM key start stop"
         "Keeps only the elements between two indexes.";
-    "rpop" -2 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Back)); protocol 7, event Named('l', "rpop"), import EDITS;
+    "rpop" -2 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Back)); event Named('l', "rpop"), import EDITS;
         "RPOP key [count]"
         "Removes the last elements, and returns them.";
-    "rpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Back)); protocol 7, event Named('l', "rpush"), import EDITS;
+    "rpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Back)); event Named('l', "rpush"), import EDITS;
         "RPUSH key element [element ...]"
         "Adds elements at the end, and returns the new length.";
-    "rpushx" -3 Write READ_WRITE ONE List [Counts] "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Back)); protocol 7, event Named('l', "rpush"), import EDITS;
+    "rpushx" -3 Write READ_WRITE ONE List [Counts] "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Back)); event Named('l', "rpush"), import EDITS;
         "RPUSHX key element [element ...]"
         "RPUSH, if the list exists.";
 };

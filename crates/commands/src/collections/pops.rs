@@ -16,40 +16,40 @@ use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "blmove" 6 Write READ_WRITE TWO List [Blocks, Drains] "6.2.0" await_move; protocol 7, event ListMove, import MOVES;
+    "blmove" 6 Write READ_WRITE TWO List [Blocks, Drains] "6.2.0" await_move; event ListMove, import MOVES;
         "BLMOVE source destination LEFT|RIGHT LEFT|RIGHT timeout"
         "LMOVE that waits for an element. Needs a serial keyspace.";
-    "blmpop" -5 Write READ_WRITE COUNTED_BY_SECOND List [Blocks, Drains] "7.0.0" |args, context| await_many(args, context, List); protocol 7, event Chosen('l', event_of_end), import EDITS;
+    "blmpop" -5 Write READ_WRITE COUNTED_BY_SECOND List [Blocks, Drains] "7.0.0" |args, context| await_many(args, context, List); event Chosen('l', event_of_end), import EDITS;
         "BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]"
         "LMPOP that waits for an element. Needs a serial keyspace.";
-    "blpop" -3 Write READ_WRITE ALL_BUT_LAST List [Blocks, Drains] "2.0.0" |args, context| await_one(args, context, List, Front); protocol 7, event Named('l', "lpop"), import EDITS;
+    "blpop" -3 Write READ_WRITE ALL_BUT_LAST List [Blocks, Drains] "2.0.0" |args, context| await_one(args, context, List, Front); event Named('l', "lpop"), import EDITS;
         "BLPOP key [key ...] timeout"
         "Removes the first element of the first list that has one, or waits for one. Needs a serial keyspace.";
-    "brpop" -3 Write READ_WRITE ALL_BUT_LAST List [Blocks, Drains] "2.0.0" |args, context| await_one(args, context, List, Back); protocol 7, event Named('l', "rpop"), import EDITS;
+    "brpop" -3 Write READ_WRITE ALL_BUT_LAST List [Blocks, Drains] "2.0.0" |args, context| await_one(args, context, List, Back); event Named('l', "rpop"), import EDITS;
         "BRPOP key [key ...] timeout"
         "Removes the last element of the first list that has one, or waits for one. Needs a serial keyspace.";
-    "brpoplpush" 4 Write READ_WRITE TWO List [Blocks, Drains] "2.2.0" await_move; protocol 7, event ListMove, import MOVES;
+    "brpoplpush" 4 Write READ_WRITE TWO List [Blocks, Drains] "2.2.0" await_move; event ListMove, import MOVES;
         "BRPOPLPUSH source destination timeout"
         "RPOPLPUSH that waits for an element. Needs a serial keyspace.";
-    "bzmpop" -5 Write READ_WRITE COUNTED_BY_SECOND SortedSet [Blocks, Drains] "7.0.0" |args, context| await_many(args, context, SortedSet); protocol 7, event Chosen('z', event_of_end), import EDITS;
+    "bzmpop" -5 Write READ_WRITE COUNTED_BY_SECOND SortedSet [Blocks, Drains] "7.0.0" |args, context| await_many(args, context, SortedSet); event Chosen('z', event_of_end), import EDITS;
         "BZMPOP timeout numkeys key [key ...] MIN|MAX [COUNT count]"
         "ZMPOP that waits for a member. Needs a serial keyspace.";
-    "bzpopmax" -3 Write READ_WRITE ALL_BUT_LAST SortedSet [Blocks, Drains] "5.0.0" |args, context| await_one(args, context, SortedSet, Back); protocol 7, event Named('z', "zpopmax"), import EDITS;
+    "bzpopmax" -3 Write READ_WRITE ALL_BUT_LAST SortedSet [Blocks, Drains] "5.0.0" |args, context| await_one(args, context, SortedSet, Back); event Named('z', "zpopmax"), import EDITS;
         "BZPOPMAX key [key ...] timeout"
         "Removes the highest member of the first sorted set that has one, or waits for one. Needs a serial keyspace.";
-    "bzpopmin" -3 Write READ_WRITE ALL_BUT_LAST SortedSet [Blocks, Drains] "5.0.0" |args, context| await_one(args, context, SortedSet, Front); protocol 7, event Named('z', "zpopmin"), import EDITS;
+    "bzpopmin" -3 Write READ_WRITE ALL_BUT_LAST SortedSet [Blocks, Drains] "5.0.0" |args, context| await_one(args, context, SortedSet, Front); event Named('z', "zpopmin"), import EDITS;
         "BZPOPMIN key [key ...] timeout"
         "Removes the lowest member of the first sorted set that has one, or waits for one. Needs a serial keyspace.";
-    "lmove" 5 Write READ_WRITE TWO List [Drains] "6.2.0" |args, _| move_now(args, "LMOVE on several keys"); protocol 7, event ListMove, import MOVES;
+    "lmove" 5 Write READ_WRITE TWO List [Drains] "6.2.0" |args, _| move_now(args, "LMOVE on several keys"); event ListMove, import MOVES;
         "LMOVE source destination LEFT|RIGHT LEFT|RIGHT"
         "Moves an element from an end of a list to an end of a list, and returns it. Different keys need a serial keyspace.";
-    "lmpop" -4 Write READ_WRITE COUNTED List [Drains] "7.0.0" |args, _| pop_now(args, List, "LMPOP on several keys"); protocol 7, event Chosen('l', event_of_end), import EDITS;
+    "lmpop" -4 Write READ_WRITE COUNTED List [Drains] "7.0.0" |args, _| pop_now(args, List, "LMPOP on several keys"); event Chosen('l', event_of_end), import EDITS;
         "LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT count]"
         "Removes elements from the first list that has some, and returns them with its key. Different keys need a serial keyspace.";
-    "rpoplpush" 3 Write READ_WRITE TWO List [Drains] "1.2.0" |args, _| move_now(args, "RPOPLPUSH on several keys"); protocol 7, event ListMove, import MOVES;
+    "rpoplpush" 3 Write READ_WRITE TWO List [Drains] "1.2.0" |args, _| move_now(args, "RPOPLPUSH on several keys"); event ListMove, import MOVES;
         "RPOPLPUSH source destination"
         "LMOVE with RIGHT and LEFT.";
-    "zmpop" -4 Write READ_WRITE COUNTED SortedSet [Drains] "7.0.0" |args, _| pop_now(args, SortedSet, "ZMPOP on several keys"); protocol 7, event Chosen('z', event_of_end), import EDITS;
+    "zmpop" -4 Write READ_WRITE COUNTED SortedSet [Drains] "7.0.0" |args, _| pop_now(args, SortedSet, "ZMPOP on several keys"); event Chosen('z', event_of_end), import EDITS;
         "ZMPOP numkeys key [key ...] MIN|MAX [COUNT count]"
         "Removes members from the first sorted set that has some, and returns them with its key. Different keys need a serial keyspace.";
 };

@@ -16,7 +16,7 @@ use crate::state::KeyState;
 use crate::statement::{Parse, Parsed, Part, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "sadd" -3 Write READ_WRITE ONE Set "1.0.0" |args, _| write(args, add); protocol 7, event Named('s', "sadd"), import EDITS;
+    "sadd" -3 Write READ_WRITE ONE Set "1.0.0" |args, _| write(args, add); event Named('s', "sadd"), import EDITS;
         "SADD key member [member ...]"
         "Adds members, and returns how many of them are new.";
     "scard" 2 Read READ ONE Set "1.0.0" |_, _| length(Set);
@@ -31,16 +31,16 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "smismember" -3 Read READ ONE Set "6.2.0" |args, _| read(args, contains_each);
         "SMISMEMBER key member [member ...]"
         "Returns for each member whether the set has it.";
-    "smove" 4 Write READ_WRITE TWO Set [Drains] "1.0.0" |args, _| serial(args, Writes::Sometimes, move_member); protocol 7, event FromTo('s', "srem", "sadd"), import MOVES;
+    "smove" 4 Write READ_WRITE TWO Set [Drains] "1.0.0" |args, _| serial(args, Writes::Sometimes, move_member); event FromTo('s', "srem", "sadd"), import MOVES;
         "SMOVE source destination member"
         "Moves a member to another set, and returns 1 if it existed. Needs a serial keyspace.";
-    "spop" -2 Write READ_WRITE ONE Set [Drains] "1.0.0" |args, _| removal(args, pop); protocol 7, event Named('s', "spop"), import EDITS;
+    "spop" -2 Write READ_WRITE ONE Set [Drains] "1.0.0" |args, _| removal(args, pop); event Named('s', "spop"), import EDITS;
         "SPOP key [count]"
         "Removes random members, and returns them.";
     "srandmember" -2 Read READ ONE Set "1.0.0" |args, _| read(args, |args, key| random::members(args, key, Set));
         "SRANDMEMBER key [count]"
         "Returns random members. With a negative count they may repeat.";
-    "srem" -3 Write READ_WRITE ONE Set [Counts, Drains] "1.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Set)); protocol 7, event Named('s', "srem"), import EDITS;
+    "srem" -3 Write READ_WRITE ONE Set [Counts, Drains] "1.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Set)); event Named('s', "srem"), import EDITS;
         "SREM key member [member ...]"
         "Removes members, and returns how many of them existed.";
     "sscan" -3 Read READ ONE Set "2.8.0" |args, _| read(args, |args, key| scan::matching(args, key, Set));

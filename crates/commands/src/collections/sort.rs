@@ -17,7 +17,7 @@ use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "sort" -2 Write READ_WRITE ONE_AND_STORE Generic [FindsKeys] "1.0.0" parse; protocol 7, event Named('l', "sortstore"), import REPLACES;
+    "sort" -2 Write READ_WRITE ONE_AND_STORE Generic [FindsKeys] "1.0.0" parse; event Named('l', "sortstore"), import REPLACES;
         "SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE destination]"
         "Returns the elements of a list, set or sorted set, ordered as numbers or, with ALPHA, by their bytes. STORE, and patterns that name other keys, need a serial keyspace.";
     "sort_ro" -2 Read READ ONE Generic [FindsKeys] "7.0.0" parse;

@@ -17,7 +17,7 @@ use crate::state::KeyState;
 use crate::statement::Parse;
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "zadd" -4 Write READ_WRITE ONE SortedSet "1.2.0" |args, _| write(args, add); protocol 7, event Chosen('z', event_of_zadd), import EDITS;
+    "zadd" -4 Write READ_WRITE ONE SortedSet "1.2.0" |args, _| write(args, add); event Chosen('z', event_of_zadd), import EDITS;
         "ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]"
         "Adds members or changes their scores, and returns how many are new.";
     "zcard" 2 Read READ ONE SortedSet "1.2.0" |_, _| length(SortedSet);
@@ -26,7 +26,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "zcount" 4 Read READ ONE SortedSet "2.0.0" |args, _| read(args, |args, key| ranges::count(args, key, By::Score));
         "ZCOUNT key min max"
         "Counts the members between two scores.";
-    "zincrby" 4 Write READ_WRITE ONE SortedSet "1.2.0" |args, _| write(args, add); protocol 7, event Named('z', "zincr"), import EDITS;
+    "zincrby" 4 Write READ_WRITE ONE SortedSet "1.2.0" |args, _| write(args, add); event Named('z', "zincr"), import EDITS;
         "ZINCRBY key increment member"
         "Adds to the score of a member, and returns the sum.";
     "zlexcount" 4 Read READ ONE SortedSet "2.8.9" |args, _| read(args, |args, key| ranges::count(args, key, By::Member));
@@ -35,10 +35,10 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "zmscore" -3 Read READ ONE SortedSet "6.2.0" |args, _| read(args, score_of_each);
         "ZMSCORE key member [member ...]"
         "Returns the scores of members.";
-    "zpopmax" -2 Write READ_WRITE ONE SortedSet [Drains] "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Back)); protocol 7, event Named('z', "zpopmax"), import EDITS;
+    "zpopmax" -2 Write READ_WRITE ONE SortedSet [Drains] "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Back)); event Named('z', "zpopmax"), import EDITS;
         "ZPOPMAX key [count]"
         "Removes the highest members, and returns them with their scores.";
-    "zpopmin" -2 Write READ_WRITE ONE SortedSet [Drains] "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Front)); protocol 7, event Named('z', "zpopmin"), import EDITS;
+    "zpopmin" -2 Write READ_WRITE ONE SortedSet [Drains] "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Front)); event Named('z', "zpopmin"), import EDITS;
         "ZPOPMIN key [count]"
         "Removes the lowest members, and returns them with their scores.";
     "zrandmember" -2 Read READ ONE SortedSet "6.2.0" |args, _| read(args, |args, key| random::members(args, key, SortedSet));
@@ -55,25 +55,25 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         |args, _| read(args, |args, key| ranges::get(args, key, Some((By::Score, Front))));
         "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]"
         "ZRANGE with BYSCORE.";
-    "zrangestore" -5 Write READ_WRITE TWO SortedSet "6.2.0" |args, _| serial(args, Writes::Usually, ranges::copy); protocol 7, event Named('z', "zrangestore"), import REPLACES;
+    "zrangestore" -5 Write READ_WRITE TWO SortedSet "6.2.0" |args, _| serial(args, Writes::Usually, ranges::copy); event Named('z', "zrangestore"), import REPLACES;
         "ZRANGESTORE destination source start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count]"
         "Stores the result of ZRANGE, and returns its size. Needs a serial keyspace.";
     "zrank" -3 Read READ ONE SortedSet "2.0.0" |args, _| read(args, |args, key| rank(args, key, Front));
         "ZRANK key member [WITHSCORE]"
         "Returns the position of a member, counted from the lowest.";
-    "zrem" -3 Write READ_WRITE ONE SortedSet [Counts, Drains] "1.2.0" |args, _| removal(args, |args, key| remove_members(args, key, SortedSet)); protocol 7, event Named('z', "zrem"), import EDITS;
+    "zrem" -3 Write READ_WRITE ONE SortedSet [Counts, Drains] "1.2.0" |args, _| removal(args, |args, key| remove_members(args, key, SortedSet)); event Named('z', "zrem"), import EDITS;
         "ZREM key member [member ...]"
         "Removes members, and returns how many of them existed.";
     "zremrangebylex" 4 Write READ_WRITE ONE SortedSet [Counts, Drains] "2.8.9"
-        |args, _| removal(args, |args, key| ranges::remove(args, key, By::Member)); protocol 7, event Named('z', "zremrangebylex"), import EDITS;
+        |args, _| removal(args, |args, key| ranges::remove(args, key, By::Member)); event Named('z', "zremrangebylex"), import EDITS;
         "ZREMRANGEBYLEX key min max"
         "Removes the members between two strings, and returns how many. All scores must be equal.";
     "zremrangebyrank" 4 Write READ_WRITE ONE SortedSet [Counts, Drains] "2.0.0"
-        |args, _| removal(args, |args, key| ranges::remove(args, key, By::Rank)); protocol 7, event Named('z', "zremrangebyrank"), import EDITS;
+        |args, _| removal(args, |args, key| ranges::remove(args, key, By::Rank)); event Named('z', "zremrangebyrank"), import EDITS;
         "ZREMRANGEBYRANK key start stop"
         "Removes the members between two ranks, and returns how many.";
     "zremrangebyscore" 4 Write READ_WRITE ONE SortedSet [Counts, Drains] "1.2.0"
-        |args, _| removal(args, |args, key| ranges::remove(args, key, By::Score)); protocol 7, event Named('z', "zremrangebyscore"), import EDITS;
+        |args, _| removal(args, |args, key| ranges::remove(args, key, By::Score)); event Named('z', "zremrangebyscore"), import EDITS;
         "ZREMRANGEBYSCORE key min max"
         "Removes the members between two scores, and returns how many.";
     "zrevrange" -4 Read READ ONE SortedSet "1.2.0"

@@ -11,7 +11,7 @@ use quorate_wire::{
 
 use super::waiter::{Attempt, Run, Waiter};
 use crate::client_change::{ChangeKind, ClientChange, SentPut};
-use crate::context::{Context, EncodeChain};
+use crate::context::Context;
 use crate::limits::DiskTakes;
 
 /// The changes that a chain lists.
@@ -57,7 +57,6 @@ pub(super) struct Draft {
     /// What the first of them could get from `TIME`.
     first_us: u64,
     disk_takes: DiskTakes,
-    encode_chain: EncodeChain,
 }
 
 /// What a chain tells of a request.
@@ -103,7 +102,6 @@ impl Draft {
             writers: 0,
             requests: 0,
             disk_takes,
-            encode_chain: context.shared.encode_chain,
         };
         let environment = &mut context.shared.programs;
         // A request that was proposed can't skip a round, because the chain keeps only the last ballot of each node.
@@ -347,7 +345,7 @@ impl Draft {
         chain.rounds.retain(|round| round.node != ballot.node && round.timestamp > chain.purged);
         chain.rounds.push(ballot);
         let record = Record { version: ballot, value, expiry: Expiry { version: ballot, at_ms } };
-        ChainedRecord { record: Some(record), chain: Some((self.encode_chain)(chain, ballot)) }
+        ChainedRecord { record: Some(record), chain: Some(chain.encode_compact(ballot)) }
     }
 
     fn remember(&mut self, id: Version, version: Version, changed: &Changed) {

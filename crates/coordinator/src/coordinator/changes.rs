@@ -123,11 +123,6 @@ impl Coordinator {
         self.shared.disk_takes = values;
     }
 
-    /// Sets how further rounds encode their chains. All members must be able to decode them.
-    pub fn set_chain_encoding(&mut self, encode: crate::context::EncodeChain) {
-        self.shared.encode_chain = encode;
-    }
-
     /// Runs a program that has no key, and so needs no round.
     pub fn start_keyless(&mut self, now: Now, request: KeylessProgram, out: &mut Vec<Effect>) {
         self.keyless.start(&mut Context { now, shared: &mut self.shared, out }, request);

@@ -378,8 +378,6 @@ impl WriteTask {
             Refusal::BelowSeal { .. } => reason = Refusal::too_late(),
             // A hint would not help: it has something newer.
             Refusal::Superseded { .. } => {}
-            // The same from an older release, which has logged the write and may have applied its value or its expiry.
-            Refusal::ClockBehind { .. } => self.doubtful = true,
             // A full replica in another data centre gets a hint, as for a forwarded write, so that the lag shows what it lacks.
             _ if is_final(&reason)
                 && !(reason.is_memory_full() && context.shared.is_remote(self.tracker.owner(member))) => {}

@@ -59,7 +59,7 @@ pub(super) fn server(checkpoint: Result<Checkpointed, String>) -> (TestServer, A
     let mut server = TestServer::new();
     let info = server.frontend.info.clone();
     let frontend =
-        Frontend::for_admin(Arc::clone(&server.node) as _, Arc::clone(&admin) as _, info, Limits::default());
+        Frontend::for_admin(Arc::clone(&server.node) as _, Arc::clone(&admin) as _, info, &Limits::default());
     server.frontend = Arc::new(frontend);
     (server, admin)
 }

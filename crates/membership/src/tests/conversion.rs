@@ -28,7 +28,7 @@ fn only_the_last_step_makes_a_keyspace_serial_and_ends_the_requests_of_earlier_e
     );
     assert_eq!(sealed.admits(draining.tag(), bucket, node(1)), Ok(()));
     assert!(done.admits(sealed.tag(), bucket, node(1)).is_err());
-    assert!(done.conversion().is_none() && done.view().protocol_min() == 8);
+    assert!(done.conversion().is_none());
 }
 
 #[test]
@@ -46,6 +46,6 @@ fn one_keyspace_is_converted_at_a_time_and_a_cancelled_one_is_as_before() {
         (last.id, &*last.description),
         (!7, "keyspace default has not become serial, because n2 is down")
     );
-    assert!(!cancelled.view().is_extended());
+    assert!(cancelled.keyspaces().all(|it| !it.spec().has_options()));
     assert!(cancelled.plan(8, change("alter other serial=true"), Timestamp(0)).is_ok());
 }

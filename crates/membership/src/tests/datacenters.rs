@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use quorate_ring::Member;
 use quorate_types::{DatacenterId, NodeId, PartitionId, Timestamp};
-use quorate_wire::{HandshakeRefusal, KeyspaceEdit, KeyspaceOptions};
+use quorate_wire::{KeyspaceEdit, KeyspaceOptions};
 
 use super::{change, cluster, disk, founding, keyspace_edit, node};
-use crate::{Founder, LineageGuard, Placement, Saved, Step, Topology};
+use crate::{Founder, Placement, Saved, Step, Topology};
 
 const PARTITION: PartitionId = PartitionId(9);
 
@@ -113,46 +113,16 @@ fn a_rename_or_a_new_data_centre_changes_no_partition_and_a_witness_only_votes()
 }
 
 #[test]
-fn only_a_topology_that_uses_something_new_is_closed_to_older_releases() {
+fn options_at_their_defaults_leave_the_bytes_of_a_topology_unchanged() {
     let plain = founded(&[("default", 3)], "copies=default=3 home=none memory_compression=none");
     assert_eq!(plain.encoded(), cluster(3).encoded());
-    let admit = |topology: &Topology| {
-        LineageGuard::new(node(1), "n1", disk(node(1)), topology).admit(topology, node(2), None)
-    };
-    assert_eq!(admit(&plain.then("rename default eu; rename eu default")), Ok(()));
-    for command in
-        ["rename default eu", "join us n4", "alter default read=local_one", "create a memory_compression=lz4"]
-    {
-        let extended = plain.then(command);
-        assert!(
-            matches!(admit(&extended), Err(HandshakeRefusal::ProtocolMismatch { ours_min: 6, .. })),
-            "{command}"
-        );
-        let mut shown = extended.view().clone();
-        shown.remove_extensions();
-        assert!(!shown.is_extended() && Topology::of_view(shown, None).is_err(), "{command}");
-    }
 }
 
 #[test]
-fn an_older_client_can_show_a_topology_with_a_cache_or_a_serial_keyspace_but_not_use_it() {
-    for option in ["cache_bytes_max=1MiB", "serial=true"] {
-        let mut shown = cluster(3).then(&format!("create a {option} memory_compression=lz4")).view().clone();
-        assert!(shown.needs_protocol_7());
-        shown.remove_options_of_protocol_7();
-        assert!(!shown.needs_protocol_7() && shown.is_extended() && Topology::of_view(shown, None).is_err());
-    }
-}
-
-#[test]
-fn an_older_client_can_use_a_topology_with_an_ordered_keyspace() {
+fn a_keyspace_is_ordered_until_the_option_is_withdrawn() {
     let ordered = cluster(3).then("alter default ordered=true");
-    let mut shown = ordered.view().clone();
+    let shown = ordered.view();
     assert_eq!(KeyspaceEdit::creating(&shown.keyspaces[0].spec).ordered, Some(true), "a restore keeps it");
-    assert_eq!(shown.protocol_min(), 8);
-    shown.remove_options_of_protocol_7();
-    shown.remove_extensions();
-    assert!(shown.protocol_min() < 8 && Topology::of_view(shown, None).is_ok());
     assert!(!ordered.then("alter default ordered=false").keyspaces().any(|it| it.spec().is_ordered()));
 }
 

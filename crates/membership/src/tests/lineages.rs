@@ -61,8 +61,6 @@ fn a_node_that_joined_after_the_backup_is_refused_before_and_after_the_new_linea
     );
     assert_eq!(handshake((1, NEW, &new), late), Err(other_lineage()));
     assert_eq!(handshake((1, NEW, &backup), (2, disk(node(2)), &later)), Ok(()), "n1 was restored alone");
-    let of_older_release = |peer| guard((1, NEW, &new)).admit(&new, node(peer), None);
-    assert_eq!([2, 4].map(of_older_release), [Ok(()), Err(other_lineage())]);
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! The named entries of a topology, and the floor, which is one of them.
 //!
 //! The *floor* is the oldest protocol to which a node may go back. Only the founding and the operator set it. A lower one than
-//! [`PROTOCOL_MIN`] counts as that.
+//! [`PROTOCOL_MIN`](quorate_wire::PROTOCOL_MIN) counts as that.
 //!
 //! The hash of a topology leaves its entries out, because clients see that hash and could test guessed secrets against it. They
 //! change only with the founding, with a change whose id the hash covers, or with the step that gives up a last copy.
 
-use quorate_wire::{Decree, PROTOCOL_MIN, PROTOCOL_STORED, TopologyEntries, TopologyView};
+use quorate_wire::{Decree, PROTOCOL_STORED, TopologyEntries, TopologyView};
 
 use super::Topology;
 use crate::TopologyInvalid;
@@ -33,7 +33,7 @@ impl Topology {
 
     /// The oldest protocol that a node with this topology may speak. O(keyspaces).
     pub fn protocol_min(&self) -> u16 {
-        self.view.protocol_min().max(self.stored_floor()).max(PROTOCOL_MIN)
+        self.view.protocol_min().max(self.stored_floor())
     }
 
     /// Its entries with the floor of this release.

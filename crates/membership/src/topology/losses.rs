@@ -36,9 +36,7 @@ impl Topology {
                 losses.entry(self.name_of(member).to_owned()).or_default().extend(names.clone());
             }
         }
-        // The first entry would end the way back to releases that can't read any, which only the operator may do.
-        let entries = self.entries_with_losses(&losses).filter(|_| !self.entries().is_empty());
-        Decree { entries: decree.entries.or(entries), ..decree }
+        Decree { entries: decree.entries.or_else(|| self.entries_with_losses(&losses)), ..decree }
     }
 
     /// By layout, the members with whose disks `step` gives up all copies of a partition.

@@ -34,7 +34,6 @@ use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::event::LinkId;
 use crate::outcome::JobResult;
-use crate::peers::protocol::Feature;
 use crate::peers::{Peers, RemoteRead};
 use crate::replica::LocalReplica;
 use crate::replica::outline::outlined;
@@ -346,10 +345,7 @@ impl Repair {
             send_mark(cx, replica.store(), link, bucket.keyspace);
         }
         let result = match result {
-            Outlined::Ranges { digests, sealed }
-                if replica.votes.has_votes(replica.store(), bucket)
-                    && cx.peers.links().has(link, Feature::Changes) =>
-            {
+            Outlined::Ranges { digests, sealed } if replica.votes.has_votes(replica.store(), bucket) => {
                 Outlined::RangesWithVotes { digests, sealed }
             }
             other => other,
@@ -395,7 +391,7 @@ impl Repair {
                 };
                 let partition = request.bucket().partition;
                 if matches!(request, Request::Compare { stage: Stage::Written(_), .. })
-                    && let Some(link) = cx.peers.links().link_with(Feature::Repair, to, partition)
+                    && let Some(link) = cx.peers.links().link_to(to, partition)
                 {
                     send_held_marks(cx, replica.store(), link);
                 }

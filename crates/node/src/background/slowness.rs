@@ -12,8 +12,7 @@
 //!
 //! Invariants:
 //! - the verdict changes only preferences and waits, so a wrong one costs speed and nothing else;
-//! - it names at most one node of a data centre, so some node is always preferred;
-//! - a node of an older release neither votes nor is named.
+//! - it names at most one node of a data centre, so some node is always preferred.
 //!
 //! Source: docs/internals/adr/0046-one-verdict-on-slowness.md.
 
@@ -30,7 +29,6 @@ use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::delays::KnownDelays;
 use crate::outcome::JobResult;
 use crate::peers::Peers;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::topology::ShardTopology;
 
@@ -129,9 +127,7 @@ impl Slowness {
         if cx.peers.delays().are_exchanged {
             let (links, members) = (cx.peers.links(), cx.topology.current().members());
             // The first partition belongs to shard 0.
-            for link in
-                members.iter().filter_map(|it| links.link_with(Feature::Delays, it.node, PartitionId(0)))
-            {
+            for link in members.iter().filter_map(|it| links.link_to(it.node, PartitionId(0))) {
                 links.send(link, PeerMessage::Delays(Box::new(report.clone())), cx.out);
             }
         }
@@ -147,14 +143,11 @@ impl Slowness {
         if delays.overloaded.iter().filter(is_local).any(|it| it.is_current) {
             self.tried_until = now + TRIED_FOR;
         }
-        // A node of an older release would go on avoiding an overloaded one, and so choose another runner.
-        let is_shared = cx.peers.links().peers_without(Feature::Overload).all(|it| !cx.peers.is_alive(it));
-        if now >= self.tried_until || !is_shared {
+        if now >= self.tried_until {
             self.suspicions.retain(|node, _| !self.tried.contains(node));
             self.tried.clear();
         }
         if let Some(node) = released
-            && is_shared
             && (avoided.is_some() || !self.tried.is_empty())
             && !self.suspicions.get(&node).is_some_and(|it| it.is_ongoing())
         {

@@ -19,7 +19,6 @@ use quorate_types::{ClockSkew, Limit, NodeId, Now, Refusal, Timestamp, Version, 
 use super::{Ahead, Clock};
 use crate::counters::NodeCounters;
 use crate::peers::Peers;
-use crate::peers::clocks::MESSAGE_MS;
 
 impl Clock {
     /// Refuses a new write, and counts it, while this node's clock is too far ahead.
@@ -38,12 +37,6 @@ impl Clock {
 
     pub(crate) fn fastest_ms(&self, now: Now, peers: &Peers) -> u64 {
         peers.detector().clocks().fastest_us(now, self.skew_max_ms()) / 1_000
-    }
-
-    /// Whether no clock can have issued `stamp` yet. Clocks are known up to the latency of a message.
-    pub(crate) fn is_future(&self, now: Now, peers: &Peers, stamp: Timestamp) -> bool {
-        let ahead_ms = stamp.wall_ms().saturating_sub(self.fastest_ms(now, peers).saturating_add(MESSAGE_MS));
-        ahead_ms > 0 && u128::from(ahead_ms) > peers.detector().distance_max().as_millis() / 2
     }
 
     pub(crate) fn refusal_as_behind(&self, now: Now, newest: Timestamp) -> Refusal {

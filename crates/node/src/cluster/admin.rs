@@ -24,7 +24,6 @@ use crate::checks::wrong_shard;
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::peers::Peers;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 
 /// Most requests that wait for their answer.
@@ -294,7 +293,7 @@ pub(super) fn plan(
     if matches!(change, ClusterChange::CreateKeyspace { edit, .. } if edit.settings.conflict == Some(ConflictPolicy::Siblings))
     {
         cx.peers
-            .check_members_have(Feature::Changes, cx.topology.current(), "siblings")
+            .check_founded(cx.topology.current(), "siblings")
             .map_err(|why| Unavailable.because(why.to_string(), "then try again"))?;
     }
     if let ClusterChange::Basic(Change::DropKeyspace { name, .. }) = change

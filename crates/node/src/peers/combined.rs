@@ -4,7 +4,6 @@ use quorate_types::{NodeId, PartitionId};
 use quorate_wire::{CombinedProposal, PeerMessage};
 
 use super::Peers;
-use super::protocol::Feature;
 use crate::effects::Effects;
 use crate::event::LinkId;
 use crate::waiter::PendingRead;
@@ -27,11 +26,7 @@ impl Peers {
         proposal: CombinedProposal,
         out: &mut Effects,
     ) -> bool {
-        let Some((link, outbound)) = self
-            .links
-            .to(to, partition)
-            .filter(|(_, outbound)| outbound.protocol.has(Feature::CombinedProposals))
-        else {
+        let Some((link, outbound)) = self.links.to(to, partition) else {
             return false;
         };
         let (id, tag) = (outbound.on_read_sent(self.detector.now(), sent), outbound.tag());

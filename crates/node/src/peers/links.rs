@@ -141,14 +141,9 @@ impl Links {
         self.inbound.get(&link).map(|inbound| inbound.protocol).or_else(outbound)
     }
 
-    /// Whether `link` is up, and its peer has `feature`.
-    pub(crate) fn has(&self, link: LinkId, feature: Feature) -> bool {
-        self.protocol_of(link).is_some_and(|protocol| protocol.has(feature))
-    }
-
-    /// Whether the peer of any link has `feature`.
-    pub(crate) fn any_has(&self, feature: Feature) -> bool {
-        self.outbound_protocols().chain(self.inbound_protocols()).any(|(_, protocol)| protocol.has(feature))
+    /// Whether any link is up.
+    pub(crate) fn is_any_up(&self) -> bool {
+        !(self.slots.is_empty() && self.inbound.is_empty())
     }
 
     /// Sends `message` on `link`, if that is up and its peer can decode it.
@@ -192,10 +187,9 @@ impl Links {
         self.outbound[entry.slot].as_ref()
     }
 
-    /// The same, if the peer has `feature`.
-    pub(crate) fn link_with(&self, feature: Feature, peer: NodeId, partition: PartitionId) -> Option<LinkId> {
-        let (link, outbound) = self.find(peer, partition)?;
-        outbound.protocol.has(feature).then_some(*link)
+    /// Only the id of that link.
+    pub(crate) fn link_to(&self, peer: NodeId, partition: PartitionId) -> Option<LinkId> {
+        Some(self.find(peer, partition)?.0)
     }
 
     /// The number of shards that `peer` had on its last link, or 1 if it has had none.

@@ -18,7 +18,7 @@ use quorate_wire::{
 
 use super::inbound;
 use super::progress::Progress;
-use super::protocol::{Feature, Protocol};
+use super::protocol::Protocol;
 use crate::config::ShardLimits;
 use crate::event::{LinkId, LinkPeer};
 use crate::waiter::{PendingRead, ReadKind};
@@ -143,7 +143,7 @@ impl<W: Copy> Outbound<W> {
         }
         self.open_bytes += bytes;
         self.open_wait_ms = self.open_wait_ms.max(write.time_left_ms);
-        if let Some(trace) = trace.filter(|_| self.protocol.has(Feature::Traces)) {
+        if let Some(trace) = trace {
             self.open_traces.push((self.open.writes.len() as u32, *trace));
         }
         if self.open.writes.is_empty() {

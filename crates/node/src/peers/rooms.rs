@@ -94,7 +94,7 @@ impl PeerRooms {
         self.by_link.get(&link).is_some_and(|(_, room)| room.is_memory_full)
     }
 
-    /// The report of any shard of `peer`. There is none if it is down or runs an older release.
+    /// The report of any shard of `peer`. There is none if it is down.
     pub(crate) fn of(&self, peer: NodeId) -> Option<Room> {
         self.by_link.values().find(|(node, _)| *node == peer).map(|(_, room)| *room)
     }

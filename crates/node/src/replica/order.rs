@@ -19,15 +19,6 @@ use quorate_wire::Purpose;
 
 use crate::context::Context;
 
-/// The release of a write's coordinator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sender {
-    Current,
-    /// Without [`Feature::Order`](crate::peers::protocol::Feature::Order): it leaves the order to the clocks, unless a version is
-    /// from the future.
-    Older,
-}
-
 /// What a replica has above a write.
 #[derive(Clone, Copy, Debug)]
 struct Newer {
@@ -44,7 +35,6 @@ pub(super) fn check_order(
     store: &Store,
     write: &KeyedRecord,
     purpose: Purpose,
-    sender: Sender,
     admitted: Result<bool, Refusal>,
 ) -> Result<bool, Refusal> {
     // The newest stamp of the keyspace is in the CPU cache, and that of the bucket usually is not.
@@ -64,10 +54,6 @@ pub(super) fn check_order(
         Err(Refusal::BelowSeal { sealed_ms }) => {
             mutant!(order::WitnessIgnoresPurge => return Err(Refusal::Superseded { version }));
             Err(Refusal::BelowSeal { sealed_ms: sealed_ms.max(version.timestamp.wall_ms()) })
-        }
-        Ok(_) if sender == Sender::Older => {
-            let is_future = cx.clock.is_future(cx.now, cx.peers, version.timestamp);
-            if is_future { Err(cx.clock.refusal_as_behind(cx.now, version.timestamp)) } else { admitted }
         }
         Ok(_) => {
             mutant!(order::NoReport => return admitted);

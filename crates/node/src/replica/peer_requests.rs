@@ -18,10 +18,10 @@ use quorate_wire::{
 };
 
 use super::log_queue::value_bytes;
-use super::order::{Sender, check_order};
+use super::order::check_order;
 use super::reads::range::RangeAsker;
 use super::reads::{LocalPage, LocalRead};
-use super::truncation::{check_mark, newest_of};
+use super::truncation::newest_of;
 use super::voting::pauses::TruncationId;
 use super::voting::reply_vote;
 use super::{LocalReplica, READ_AHEAD, room};
@@ -33,7 +33,6 @@ use crate::outcome::Outcome;
 use crate::peers::Peers;
 use crate::peers::inbound::Arrival;
 use crate::peers::outbound::write_bytes;
-use crate::peers::protocol::Feature;
 use crate::report::traces::SpanKey;
 use crate::span::SpanKind;
 use crate::topology::ShardTopology;
@@ -46,7 +45,6 @@ const DIFFERING_BYTES_MAX: u32 = 4 << 10;
 #[derive(Clone, Copy)]
 struct BatchSource {
     peer: NodeId,
-    sender: Sender,
     tag: u64,
 }
 
@@ -110,8 +108,7 @@ impl LocalReplica {
         let WriteBatch { epoch, batch, ring_hash, writes } = batch;
         let Some(inbound) = cx.peers.inbound(link) else { return false };
         let peer = inbound.peer;
-        let sender = if inbound.protocol.has(Feature::Order) { Sender::Current } else { Sender::Older };
-        let source = BatchSource { peer, sender, tag: ring_hash };
+        let source = BatchSource { peer, tag: ring_hash };
         let arrival = inbound.on_batch(epoch, batch, writes.len());
         if arrival != Arrival::Execute {
             cx.counters.peer_batches_duplicate += u64::from(arrival == Arrival::Duplicate);
@@ -153,7 +150,6 @@ impl LocalReplica {
                 Err(why) => {
                     cx.counters.peer_writes_refused += 1;
                     cx.report.refuse_span(span, &why);
-                    let why = cx.peers.refusal_for(link, why);
                     if let Some(inbound) = cx.peers.inbound(link) {
                         mutant!(RefusedIsAcked => { inbound.on_applied(epoch, batch); continue });
                         inbound.on_refused(epoch, batch, index, why);
@@ -184,7 +180,7 @@ impl LocalReplica {
     fn check_write(
         &mut self,
         cx: &mut Context,
-        BatchSource { peer, sender, tag }: BatchSource,
+        BatchSource { peer, tag }: BatchSource,
         mutation: &Mutation,
         time_left_ms: u32,
     ) -> Result<bool, Refusal> {
@@ -205,7 +201,7 @@ impl LocalReplica {
         }
         let promised = self.check_promise(cx, write, *purpose);
         let admitted = promised.and_then(|()| self.should_log(cx, write, *purpose));
-        check_order(cx, self.store(), write, *purpose, sender, admitted)
+        check_order(cx, self.store(), write, *purpose, admitted)
     }
 
     /// Refuses a request that this shard may not answer, or not in time.
@@ -370,10 +366,7 @@ impl LocalReplica {
         } else {
             cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, Version::new(mark.0, peer))
         };
-        let has_asked = cx.peers.links().has(link, Feature::Order);
-        let checked = checked
-            .and_then(|()| cx.topology.check_not_sealed(keyspace))
-            .and_then(|()| if has_asked { Ok(()) } else { check_mark(cx, self.store(), keyspace, mark) });
+        let checked = checked.and_then(|()| cx.topology.check_not_sealed(keyspace));
         let reply = self.marks.accept(cx, &mut self.storage, keyspace, mark, checked);
         cx.out.sends.extend(reply.map(|reply| (link, reply)));
     }

@@ -24,7 +24,6 @@ use super::truncation::{Marks, send_mark};
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::outcome::Outcome;
-use crate::peers::protocol::Feature;
 use crate::report::traces::SpanKey;
 use crate::topology::ShardTopology;
 use crate::waiter::ReplyTo;
@@ -313,11 +312,8 @@ impl Reader<'_> {
             ReplyTo::Link(link, id) => {
                 send_mark(cx, self.store, link, read.ask.keyspace);
                 let result = match result {
-                    PageResult::Refused(why) => PageResult::Refused(cx.peers.refusal_for(link, why)),
-                    page if cx.peers.links().has(link, Feature::Changes) => {
-                        self.with_changes(cx.topology, read.ask.keyspace, page)
-                    }
-                    page => page,
+                    refused @ PageResult::Refused(_) => refused,
+                    page => self.with_changes(cx.topology, read.ask.keyspace, page),
                 };
                 cx.out.sends.push((link, PeerMessage::PageReply { id, result }));
             }
@@ -426,13 +422,6 @@ fn reply_read(cx: &mut Context, read: &LocalRead, result: ReadResult) -> Option<
     match read.reply {
         ReplyTo::Link(link, id) => {
             crash_point!("peer.read");
-            let result = match result {
-                ReadResult::Refused(why) => ReadResult::Refused(cx.peers.refusal_for(link, why)),
-                ReadResult::Chained(held) if !cx.peers.links().has(link, Feature::Changes) => {
-                    ReadResult::Record(held.record)
-                }
-                answered => answered,
-            };
             cx.out.sends.push((link, PeerMessage::ReadReply { id, result }));
             None
         }
@@ -443,5 +432,5 @@ fn reply_read(cx: &mut Context, read: &LocalRead, result: ReadResult) -> Option<
 /// Whether reads must wait until this node's disk is verified.
 #[inline]
 pub(crate) fn must_hold_reads(cx: &Context) -> bool {
-    !cx.topology.active().is_disk_verified && cx.peers.links().any_has(Feature::Topology)
+    !cx.topology.active().is_disk_verified && cx.peers.links().is_any_up()
 }

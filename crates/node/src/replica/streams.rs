@@ -33,7 +33,6 @@ use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::LinkId;
 use crate::outcome::Outcome;
-use crate::peers::protocol::Feature;
 
 /// A stream without a request is forgotten after this time, and no request waits longer.
 const IDLE_MAX: Duration = Duration::from_secs(10);
@@ -53,15 +52,6 @@ pub(crate) enum Requester {
     Link(LinkId),
     /// One of this node.
     Shard(usize),
-}
-
-impl Requester {
-    fn has(self, cx: &Context, feature: Feature) -> bool {
-        match self {
-            Requester::Link(link) => cx.peers.links().has(link, feature),
-            Requester::Shard(_) => true,
-        }
-    }
 }
 
 type StreamId = (Requester, u64);
@@ -323,7 +313,7 @@ impl Streams {
         let is_own = is_own(store, position, request.since);
         let pass = Pass { store, holdings, request, position, horizon: self.horizon, is_own };
         // A disk that goes back alone gets a new id. So the others have gone back too, and none of them may vouch instead.
-        if pass.has_gone_back() && id.0.has(cx, Feature::Starts) {
+        if pass.has_gone_back() {
             return Err(Refusal::CursorForeign);
         }
         stream.may_use_set &=

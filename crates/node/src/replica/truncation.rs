@@ -257,18 +257,3 @@ pub(crate) fn send_mark(cx: &mut Context, store: &Store, link: LinkId, keyspace:
         cx.peers.links().send(link, confirmation(cx.topology, keyspace, mark), cx.out);
     }
 }
-
-/// Refuses the mark of an older release if this shard holds a newer version from the future.
-pub(super) fn check_mark(
-    cx: &Context,
-    store: &Store,
-    keyspace: KeyspaceId,
-    mark: TruncationMark,
-) -> Result<(), Refusal> {
-    let newest = store.newest_of(keyspace);
-    let is_held = store.truncation(keyspace) >= Some(mark);
-    if !is_held && newest > mark.0 && cx.clock.is_future(cx.now, cx.peers, newest) {
-        return Err(cx.clock.refusal_as_behind(cx.now, newest));
-    }
-    Ok(())
-}

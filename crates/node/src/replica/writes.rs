@@ -10,7 +10,7 @@ use quorate_types::{
 use quorate_wire::Purpose;
 
 use super::log_queue::VoteWaiter;
-use super::order::{Sender, check_order};
+use super::order::check_order;
 use super::reads::unreadable;
 use super::siblings::{check_mergeable, fetch_for_merge};
 use super::voting::votes_purged;
@@ -33,7 +33,7 @@ impl LocalReplica {
         let has_room = room::check_disk(cx, &self.storage, write);
         let admitted = has_room.and(promised).and_then(|()| self.should_log(cx, write, *purpose));
         // This also sees the refusals, so that one for a promise or a seal reports the version that a new attempt must exceed.
-        let should_log = check_order(cx, self.store(), write, *purpose, Sender::Current, admitted);
+        let should_log = check_order(cx, self.store(), write, *purpose, admitted);
         match should_log {
             Ok(true) => {
                 self.append_write(cx, mutation);

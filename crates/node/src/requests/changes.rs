@@ -5,7 +5,7 @@ use quorate_coordinator::{
 };
 use quorate_store::disk::SpaceLevel;
 use quorate_types::{Limit, Refusal, Version};
-use quorate_wire::{Chain, Command, Program, SENT_ONCE, Writes};
+use quorate_wire::{Command, Program, SENT_ONCE, Writes};
 
 use super::writes::{check_new_value, write_level};
 use super::{Arrival, PendingWrite, Requests};
@@ -15,12 +15,6 @@ use crate::replica::log_queue::value_bytes;
 use crate::replica::{LocalReplica, READ_AHEAD};
 
 impl Requests {
-    /// Makes chains compact where that lets the store embed them, unless an older member could not decode them.
-    pub(crate) fn choose_chain_encoding(&mut self, replica: &LocalReplica) {
-        let is_compact = replica.store().embeds_votes();
-        self.coordinator.set_chain_encoding(if is_compact { Chain::encode_compact } else { Chain::encode });
-    }
-
     pub(crate) fn take_large_writes(&mut self) -> Vec<LargeWrite> {
         self.coordinator.take_large_writes()
     }
@@ -33,7 +27,7 @@ impl Requests {
         cx: &mut Context,
         replica: &LocalReplica,
         head: Head,
-        mut commands: Vec<Command>,
+        commands: Vec<Command>,
         id: Option<Version>,
     ) -> Result<Option<ClientChange>, Refusal> {
         if commands.len() > Command::PER_CHANGE_MAX {
@@ -46,17 +40,13 @@ impl Requests {
                 check_new_value(cx, head.keyspace, value)?;
             }
         }
-        // It may be delegated to a member of an older release.
-        if cx.topology.current().has_datacenters() && cx.topology.default_ttl(head.keyspace).ms().is_none() {
-            Command::specify_expiries(&mut commands);
-        }
         let retry = id.filter(|id| *id != SENT_ONCE);
         if let Owner::Client(origin) = head.owner
             && !self.sessions.deduplicate(cx, origin, retry)
         {
             return Ok(None);
         }
-        cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "compare-and-set")?;
+        cx.peers.check_founded(cx.topology.current(), "compare-and-set")?;
         if commands.iter().any(writes_value) {
             replica.storage.check_disk(cx.counters, || true)?;
             if commands
@@ -88,7 +78,7 @@ impl Requests {
         arrival: Arrival,
         program: Box<Program>,
     ) -> Result<(), Refusal> {
-        check_program(cx, &program)?;
+        check_newer_commands(cx, &program)?;
         let seed = cx.now.mono.0 ^ cx.counters.requests.rotate_left(32);
         let request = KeylessProgram { owner: arrival.owner, program, seed, deadline: arrival.deadline };
         self.coordinator.start_keyless(cx.now, request, &mut self.effects);
@@ -103,7 +93,7 @@ impl Requests {
         head: Head,
         mut program: Box<Program>,
     ) -> Result<ClientChange, Refusal> {
-        cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "compare-and-set")?;
+        cx.peers.check_founded(cx.topology.current(), "collections, scripts and atomic commands")?;
         let room = replica.store().disk_room();
         let is_disk_full = room.level >= SpaceLevel::Full;
         self.coordinator.set_disk_takes(match room.level {
@@ -239,18 +229,6 @@ fn is_outside_home(cx: &Context, head: &Head) -> bool {
         && homes().is_some_and(|homes| homes != [topology.datacenter_of(cx.config.node); 2])
 }
 
-/// Refuses a program that a member of an older release could not take part in.
-pub(super) fn check_program(cx: &Context, program: &Program) -> Result<(), Refusal> {
-    if program.needs_upgrade {
-        cx.peers.check_members_have(
-            Feature::Programs,
-            cx.topology.current(),
-            "collections, scripts and WATCH",
-        )?;
-    }
-    check_newer_commands(cx, program)
-}
-
 /// Refuses a program with a command that an older member lacks, because it may be delegated or sent to that member.
 pub(crate) fn check_newer_commands(cx: &Context, program: &Program) -> Result<(), Refusal> {
     let topology = cx.topology.current();
@@ -259,7 +237,10 @@ pub(crate) fn check_newer_commands(cx: &Context, program: &Program) -> Result<()
         return Ok(());
     }
     for (protocol, name) in quorate_serial::newer_commands(program) {
-        cx.peers.check_members_have(Feature::Commands(protocol), topology, &name.to_uppercase())?;
+        let older = cx.peers.links().member_without(Feature::Commands(protocol), topology);
+        if let Some(member) = older.and_then(|node| topology.member(node)) {
+            return Err(Refusal::not_upgraded(&name.to_uppercase(), &member.name));
+        }
     }
     Ok(())
 }

@@ -18,7 +18,6 @@ use super::Requests;
 use crate::context::Context;
 use crate::event::LinkId;
 use crate::peers::RemoteRead;
-use crate::peers::protocol::Feature;
 use crate::replica::{LocalReplica, READ_AHEAD};
 use crate::waiter::{PendingRead, ReadKind};
 
@@ -130,8 +129,7 @@ impl Requests {
             }
             for read in queued.by_ref().take(READ_AHEAD) {
                 let (keyspace, token) = (read.keyspace, read.token);
-                let link_to =
-                    |peer| cx.peers.links().link_with(Feature::ConfirmedReads, peer, token.partition());
+                let link_to = |peer| cx.peers.links().link_to(peer, token.partition());
                 if let Some(route) = coordinator.route(&read)
                     && let Some(record) = reader.read_cached(cx, keyspace, token, &read.key)
                     && record.as_ref().is_none_or(|record| record.kind() == RecordKind::Plain)

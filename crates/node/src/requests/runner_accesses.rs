@@ -18,7 +18,6 @@ use quorate_wire::{Command, Condition, ExpiryRequest, RequestBody, SENT_ONCE};
 use self::with_room::PeersWithRoom;
 use super::Requests;
 use crate::context::Context;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 
 /// How long an access may take, besides its round trips and slow syncs.
@@ -61,7 +60,7 @@ impl Requests {
             }
             Access::Scan(_) => unreachable!("it has no key"),
             Access::Commit { value, replaces, flushed, prepares_next } => {
-                cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "serial keyspaces")?;
+                cx.peers.check_founded(cx.topology.current(), "serial keyspaces")?;
                 let mut condition = replaces.map_or(Condition::Absent, Condition::Version);
                 mutant!(serial::CommitUnconditional => condition = Condition::Always);
                 let commands = vec![Command::Set { value, expiry: ExpiryRequest::Never, condition }];

@@ -16,7 +16,6 @@ use quorate_wire::{DotRequest, IssuedDot, PeerMessage};
 use super::{PendingWrite, Requests};
 use crate::context::Context;
 use crate::peers::RemoteRead;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::dots::{DOT_WAIT, PendingDot};
 use crate::slow::WaitedFor;
@@ -69,7 +68,7 @@ impl Requests {
         replica: &mut LocalReplica,
         pending: PendingWrite,
     ) -> Result<(), Refusal> {
-        cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "siblings")?;
+        cx.peers.check_founded(cx.topology.current(), "siblings")?;
         replica.storage.check_disk(cx.counters, || pending.write.value.is_some())?;
         if pending.version.is_some_and(|version| version.node == NodeId(0)) {
             return Err(Refusal::Unsupported {
@@ -164,7 +163,7 @@ fn dot_request(PendingWrite { write, version, causal, .. }: &PendingWrite) -> Do
 fn remote_issuer(cx: &Context, bucket: BucketId) -> Option<NodeId> {
     let replicas =
         Some(cx.topology.current().replicas(bucket)).filter(|all| !all.contains(&cx.config.node))?;
-    let is_linked = |node| cx.peers.links().link_with(Feature::Changes, node, bucket.partition).is_some();
+    let is_linked = |node| cx.peers.links().link_to(node, bucket.partition).is_some();
     let topology = cx.topology.current();
     let local = topology
         .datacenter_of(cx.config.node)

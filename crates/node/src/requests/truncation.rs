@@ -12,9 +12,7 @@
 //! Invariants:
 //! - a node whose mark rises sends it on all links before any other response, and sends all its marks first on each
 //!   new link: so a mark spreads to every reachable node even if its coordinator fails;
-//! - the larger mark always wins: repeated or late marks change nothing;
-//! - older releases don't ask first. Between them and this one, a replica that holds a version from the future refuses
-//!   a mark below it, and the coordinator retries with a larger timestamp.
+//! - the larger mark always wins: repeated or late marks change nothing.
 
 use quorate_coordinator::machine::Coordinator;
 use quorate_coordinator::{Origin, Replies, RequestTarget, Truncation};
@@ -34,7 +32,6 @@ use crate::context::Context;
 use crate::deletion::{Deleter, PlannedDeletion};
 use crate::event::{LinkId, LinkPeer};
 use crate::outcome::Outcome;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::truncation::{Missed, send_held_marks};
 use crate::slow::WaitedFor;
@@ -105,12 +102,11 @@ impl Truncator<'_> {
         let unstamped = Unstamped { id, origin, keyspace, deadline, replicas };
         if let Some(version) = version {
             check_truncation_retry(cx, replica, keyspace, version).map_err(refused)?;
-            self.truncations.begin(Task::new(cx.now.mono, unstamped, version).keeping_its_stamp());
+            self.truncations.begin(Task::new(cx.now.mono, unstamped, version));
             return Ok(());
         }
         cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters).map_err(refused)?;
-        let older = cx.peers.links().peers_without(Feature::Order).collect();
-        self.truncations.queries.add(cx.now.mono, unstamped, older);
+        self.truncations.queries.add(cx.now.mono, unstamped);
         if cx.config.limits.announces_deletions {
             let plan = PlannedDeletion::new(cx.now, keyspace, Deleter::Truncation(id), deadline);
             cx.emit(Outcome::WillDelete(Box::new(plan)));
@@ -269,14 +265,6 @@ impl Truncator<'_> {
             return;
         };
         let Some(from) = from else { return };
-        if let Refusal::ClockBehind { newest_ms, .. } = why
-            && self.truncations.may_restamp(keyspace, mark)
-        {
-            let above = Version::new(Timestamp::from_parts(newest_ms, u16::MAX), NodeId(u32::MAX));
-            if let Ok(Some(stamp)) = self.stamps.issue(cx, Some(above)) {
-                return self.truncations.restamp(keyspace, mark, stamp);
-            }
-        }
         self.truncations.on_refused(from.node, keyspace, mark, &why);
     }
 
@@ -335,9 +323,6 @@ fn plan_truncation(cx: &Context, request: &TruncateRequest) -> Result<Truncation
     let keyspace = cx.topology.current().keyspace(request.keyspace).ok_or(Refusal::UnknownKeyspace)?;
     if keyspace.policy().protect && !request.is_forced {
         return Err(Refusal::Protected);
-    }
-    if let Some(node) = cx.peers.links().member_without(Feature::Repair, cx.topology.current()) {
-        return Err(Refusal::PeerTooOld { node: node.to_string() });
     }
     let level = request.level.unwrap_or(keyspace.spec().write_level());
     Truncation::new(cx.topology.current(), keyspace, level, cx.config.node)

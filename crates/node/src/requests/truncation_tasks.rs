@@ -23,8 +23,6 @@ use crate::event::LinkPeer;
 
 /// Truncations that one shard coordinates at a time; beyond it: `Overloaded`.
 pub(crate) const TRUNCATIONS_MAX: usize = 64;
-/// How often a truncation gets a larger timestamp because a replica of an older release holds a version from the future.
-const RESTAMPS_MAX: u8 = 3;
 
 /// A truncation that this shard coordinates.
 #[derive(Debug)]
@@ -42,8 +40,7 @@ pub(crate) struct Task {
     epoch: u64,
     nodes: BTreeMap<NodeId, Answers>,
     refusals: Vec<(NodeId, Refusal)>,
-    restamps_left: u8,
-    /// Whether it was sent with this timestamp.
+    /// Whether it was sent in this epoch.
     is_sent: bool,
 }
 
@@ -97,15 +94,8 @@ impl Task {
             epoch: 0,
             nodes: BTreeMap::new(),
             refusals: Vec::new(),
-            restamps_left: RESTAMPS_MAX,
             is_sent: false,
         }
-    }
-
-    /// Marks a retry, which keeps its timestamp: the first attempt may have been applied, and a larger timestamp
-    /// would delete newer writes.
-    pub(crate) fn keeping_its_stamp(self) -> Task {
-        Task { restamps_left: 0, ..self }
     }
 
     fn mark(&self) -> TruncationMark {
@@ -166,15 +156,6 @@ impl Task {
         self.refusals.push((node, why));
         self.replicas.on_refused(node);
         self.first_replicas.on_refused(node);
-    }
-
-    /// Starts again with a timestamp above the newest version of a replica.
-    fn restamp(&mut self, stamp: Version) {
-        self.restamps_left -= 1;
-        self.nodes.clear();
-        self.replicas.begin_again();
-        self.first_replicas.begin_again();
-        (self.stamp, self.is_sent) = (stamp, false);
     }
 
     /// The outcome, once it is decided or the deadline has passed. Never `Rejected`: some node may have applied it.
@@ -293,17 +274,6 @@ impl Truncations {
     ) {
         for task in self.under(keyspace, mark) {
             task.on_refused(node, why.clone());
-        }
-    }
-
-    /// Whether a truncation with this mark may get a larger one.
-    pub(crate) fn may_restamp(&mut self, keyspace: KeyspaceId, mark: TruncationMark) -> bool {
-        self.under(keyspace, mark).any(|task| task.restamps_left > 0)
-    }
-
-    pub(crate) fn restamp(&mut self, keyspace: KeyspaceId, mark: TruncationMark, stamp: Version) {
-        for task in self.under(keyspace, mark).filter(|task| task.restamps_left > 0) {
-            task.restamp(stamp);
         }
     }
 

@@ -10,7 +10,6 @@ use super::stamping::{ParkedWrite, check_retry, stored_future_version};
 use super::{Arrival, Causal, PendingWrite, Requests};
 use crate::checks::check_value;
 use crate::context::Context;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::room::check_has_value;
 
@@ -144,7 +143,7 @@ impl Requests {
     #[cold]
     fn needs_full_replica(&mut self, cx: &Context, replica: &LocalReplica, write: &ClientWrite) -> bool {
         self.coordinator.depends_on(cx.now, cx.peers, write, |node| {
-            let link = cx.peers.links().link_with(Feature::Order, node, write.head.token.partition());
+            let link = cx.peers.links().link_to(node, write.head.token.partition());
             if node == cx.config.node {
                 replica.memory.headroom().is_memory_full()
             } else {
@@ -172,5 +171,5 @@ pub(crate) fn check_new_value(cx: &Context, keyspace: KeyspaceId, value: &[u8]) 
     if cx.topology.has_siblings(keyspace) {
         return Err(Refusal::Unsupported { what: "collections in a keyspace with siblings".to_owned() });
     }
-    cx.peers.check_members_have(Feature::Programs, cx.topology.current(), "collections")
+    Ok(())
 }

@@ -14,7 +14,6 @@ use quorate_wire::{
 use crate::checks::check_key;
 use crate::context::Context;
 use crate::cross_shard::{Form, Ticket};
-use crate::peers::protocol::Feature;
 use crate::requests::{check_new_value, check_newer_commands, target_of};
 
 /// The longest pause that a backup may ask for.
@@ -24,7 +23,7 @@ const PAUSE_MS_MAX: u32 = 5_000;
 pub(super) fn work_of(
     cx: &Context,
     origin: Origin,
-    mut request: Request,
+    request: Request,
 ) -> Result<(Box<Ticket>, Work, Route), Refusal> {
     let keyspace = request.body.keyspace().ok_or(Refusal::UnknownKeyspace)?;
     if request.body.first_attempt().is_some_and(|(version, _)| version != SENT_ONCE) {
@@ -33,8 +32,6 @@ pub(super) fn work_of(
         return Err(Refusal::Unsupported { what: what.to_owned() });
     }
     request.body.key().map_or(Ok(()), |key| check_key(key.len()))?;
-    // The runner may be of an older release.
-    request.body.specify_expiries();
     let shared_key = request.body.key().filter(|_| origin.connection & Origin::SHARED != 0);
     let connection = shared_key.map_or(origin.connection, |key| Token::of(key, 0).0 | Origin::SHARED);
     let route = Route { connection, time_left_ms: request.time_left_ms };
@@ -61,7 +58,7 @@ pub(super) fn work_of(
             adapt_to_any_keys(key, &mut program)?;
             (Form::Change, Work::Program(program.into()))
         }
-        RequestBody::Settle { pause_ms, .. } => (Form::Change, pause(cx, pause_ms)),
+        RequestBody::Settle { pause_ms, .. } => (Form::Change, pause(pause_ms)),
         RequestBody::Truncate { force, .. } => {
             let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
             if is_protected && !force {
@@ -117,12 +114,9 @@ fn check_commands(cx: &Context, keyspace: KeyspaceId, work: &Work) -> Result<(),
     })
 }
 
-/// An older runner does not pause, and an older sender can't settle while a runner holds its batch. So the senders pause as long
-/// as such a node is up. One that is down must not count, because nodes that have restarted since don't know its release.
-pub(super) fn pause(cx: &Context, pause_ms: u32) -> Work {
-    let pause_ms = pause_ms.min(PAUSE_MS_MAX);
-    let has_older = cx.peers.links().peers_without(Feature::RunnerPauses).any(|peer| cx.peers.is_alive(peer));
-    if has_older { Work::Settle(Some(pause_ms)) } else { Work::Pause(pause_ms) }
+/// The request for a pause at the runner.
+pub(super) fn pause(pause_ms: u32) -> Work {
+    Work::Pause(pause_ms.min(PAUSE_MS_MAX))
 }
 
 /// The answer to a request of this `form`. `majority` is the number of replicas that have a committed write.

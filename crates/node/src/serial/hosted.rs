@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_coordinator::{Liveness as _, RunnerTicket};
 use quorate_serial::{Access, Caller, OwnStore, Runner, RunnerCounters, RunnerEffect, Sender, SenderEffect};
 use quorate_types::{BucketId, Limit, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark, mutant};
-use quorate_wire::{Batch, BatchReply, KeyEvents, Notifications, SerialMessage, Work, WorkResult};
+use quorate_wire::{Batch, BatchReply, KeyEvents, Notifications, SerialMessage, WorkResult};
 
 use super::SerialReport;
 use super::activity::Activity;
@@ -24,7 +24,6 @@ use crate::deletion::{Deleter, PlannedDeletion};
 use crate::effects::LargeRun;
 use crate::event::LinkId;
 use crate::outcome::Outcome;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::requests::Requests;
 
@@ -116,12 +115,6 @@ impl Hosted {
         steps: &mut Steps,
     ) {
         let runners = self.runners(cx, replica);
-        // A peer that is down must not count, because it would forbid peeks for as long as it stays down.
-        if cx.peers.links().peers_without(Feature::Backlogs).any(|peer| cx.peers.is_alive(peer)) {
-            self.sender.forbid_peeks();
-        } else {
-            self.sender.allow_peeks();
-        }
         self.sender.set_distance(self.distance_of_commits(cx, &runners) + self.sync_time(cx, replica));
         // Results reach the sender before it sends, and its batch reaches the runner before that runs.
         self.carry_out_for_runner(cx, replica, steps);
@@ -193,7 +186,7 @@ impl Hosted {
         let shortage =
             self.shortage.refusal(cx, replica, keyspace).or_else(|| self.quota_refusal(cx, replica));
         let is_first = runners.first() == Some(&cx.config.node);
-        let (are_all_upgraded, clock_skew_max_ms) = (true, cx.clock.skew_max_ms());
+        let clock_skew_max_ms = cx.clock.skew_max_ms();
         let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
         let can_lend = LentStore::is_possible(cx, replica, keyspace);
         let busy_max = if can_lend { ALONE_CACHE_BYTES_MAX } else { usize::MAX };
@@ -215,7 +208,6 @@ impl Hosted {
                 wants_snapshots: limits.announces_deletions,
                 has_large_values,
                 hash_seed,
-                are_all_upgraded,
                 is_protected,
                 clock_skew_max_ms,
                 keyspace,
@@ -296,7 +288,7 @@ impl Hosted {
                     self.on_batch(cx, replica, Caller { node, link: None }, batch);
                 }
                 SenderEffect::Send(node, batch) => {
-                    if let Some(link) = cx.peers.links().link_with(feature_of(&batch), node, self.partition) {
+                    if let Some(link) = cx.peers.links().link_to(node, self.partition) {
                         steps.send_batch(cx, link, batch);
                     } else {
                         let reply = BatchReply::NotRun(WorkResult::Refused(Refusal::Unreachable));
@@ -382,16 +374,6 @@ impl Hosted {
         if flushed > Timestamp(0) {
             replica.marks.announce(cx, &mut replica.storage, self.id.keyspace, TruncationMark(flushed));
         }
-    }
-}
-
-/// What a runner must know to decode `batch`.
-fn feature_of(batch: &Batch) -> Feature {
-    match &batch.works[..] {
-        _ if batch.needs_pieces() => Feature::LargeBatches,
-        [Work::Pause(_)] => Feature::RunnerPauses,
-        works if works.iter().any(|work| matches!(work, Work::Peek(_))) => Feature::Backlogs,
-        _ => Feature::Caches,
     }
 }
 

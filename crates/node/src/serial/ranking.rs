@@ -16,7 +16,6 @@ use quorate_membership::Topology;
 use quorate_types::{BucketId, Mono, NodeId, mutant};
 
 use crate::context::Context;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 
 const REVIEW_EVERY: Duration = Duration::from_millis(100);
@@ -61,8 +60,6 @@ impl Candidate {
 pub(super) struct Ranking {
     candidates: BTreeMap<NodeId, Candidate>,
     review_at: Mono,
-    /// Whether all live peers rank too. One of an older release keeps to the order of the topology.
-    is_shared: bool,
     first: Option<NodeId>,
 }
 
@@ -75,9 +72,7 @@ impl Ranking {
         let topology = cx.topology.current();
         let mut runners = topology.replicas(bucket).to_vec();
         runners.retain(|node| cx.peers.is_alive(*node) && !topology.is_lost(*node));
-        if self.is_shared {
-            self.sort(&mut runners, |node| copies_beside(topology, bucket, node));
-        }
+        self.sort(&mut runners, |node| copies_beside(topology, bucket, node));
         self.first = runners.first().copied();
         runners
     }
@@ -100,10 +95,6 @@ impl Ranking {
     fn review(&mut self, cx: &Context, replica: &LocalReplica, bucket: BucketId) {
         let (topology, peers) = (cx.topology.current(), &*cx.peers);
         self.review_at = cx.now.mono + REVIEW_EVERY;
-        self.is_shared = peers.links().peers_without(Feature::Backlogs).all(|older| !peers.is_alive(older));
-        let mut is_verdict_shared =
-            peers.links().peers_without(Feature::Delays).all(|older| !peers.is_alive(older));
-        mutant!(slow::SlowRunnerStays => is_verdict_shared = false);
         let members: Vec<NodeId> = topology.members().iter().map(|member| member.node).collect();
         let reaches = |from, to| {
             if from == cx.config.node { Some(peers.is_alive(to)) } else { peers.reaches(from, to) }
@@ -112,7 +103,8 @@ impl Ranking {
         self.candidates.retain(|node, _| replicas.contains(node));
         for &node in replicas {
             let is_full = replica.room_of(cx, node, bucket.partition).is_full();
-            let is_slow = is_verdict_shared && peers.delays().is_slow(node);
+            let mut is_slow = peers.delays().is_slow(node);
+            mutant!(slow::SlowRunnerStays => is_slow = false);
             let defects = Defects { is_full, cut_links: cut_links(node, &members, reaches), is_slow };
             self.candidates.entry(node).or_default().observe(cx.now.mono, defects);
         }

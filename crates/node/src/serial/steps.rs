@@ -9,7 +9,6 @@ use super::transfers::{Channel, Transfers, needs_pieces};
 use crate::context::Context;
 use crate::cross_shard::{RunnerId, SerialStep};
 use crate::event::LinkId;
-use crate::peers::protocol::Feature;
 
 /// The shard that lends the node's allowance.
 pub(super) const LENDER_SHARD: usize = 0;
@@ -58,19 +57,10 @@ impl Steps {
         }
     }
 
-    /// Sends the reply to the batch `id`, in pieces if it is large and the peer knows them.
-    pub(super) fn reply(&mut self, cx: &mut Context, channel: Channel, id: BatchId, mut reply: BatchReply) {
+    /// Sends the reply to the batch `id`, in pieces if it is large.
+    pub(super) fn reply(&mut self, cx: &mut Context, channel: Channel, id: BatchId, reply: BatchReply) {
         let (link, keyspace) = channel;
-        if let BatchReply::Ran(results) = &mut reply
-            && !cx.peers.links().has(link, Feature::ExactScans)
-        {
-            for result in results {
-                result.take_time();
-            }
-        }
-        if needs_pieces(&reply, cx.config.limits.serial_piece_bytes)
-            && cx.peers.links().has(link, Feature::Backlogs)
-        {
+        if needs_pieces(&reply, cx.config.limits.serial_piece_bytes) {
             self.transfers.start(cx.now.mono, channel, id, &reply);
         } else {
             self.send(cx, link, SerialMessage::Reply(keyspace, id, reply));

@@ -278,7 +278,6 @@ pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watch
     {
         return call.reply(|w| w.reply(&Reply::NullArray));
     }
-    program.needs_upgrade |= program.watch.is_some();
     if block.needs_receivers {
         let one_key = Some((key, block.declarations));
         let run = Run { form: Form::Transaction, program, needs_receivers: true, one_key };

@@ -256,8 +256,6 @@ impl Runner {
             for (at, work) in batch.works.iter().enumerate() {
                 match *work {
                     Work::Pause(ms) => self.inbox.pause(now.mono, Duration::from_millis(ms.into())),
-                    // The senders hold back the requests.
-                    Work::Settle(Some(ms)) => self.upkeep.pause(now.mono + Duration::from_millis(ms.into())),
                     Work::Settle(None)
                         if let Some(&WorkResult::Settled { written, flushed }) = results.get(at) =>
                     {

@@ -82,8 +82,6 @@ pub struct Context<'a> {
     pub has_large_values: bool,
     /// Whether this node is the first in the ranking of the runners.
     pub is_first: bool,
-    /// Whether each member is known to read format 2 of the journal.
-    pub are_all_upgraded: bool,
     /// The events that the keyspace announces.
     pub notifications: Notifications,
     /// Why requests that need more room are refused.

@@ -68,8 +68,6 @@ pub(super) struct Run {
     first_us: u64,
     /// What seeds the random numbers of a run that has no timestamp.
     seed: Timestamp,
-    /// Whether all members read format 2 of the journal.
-    is_upgraded: bool,
     announcing: Announcing,
     /// The committed states up to a timestamp, which get a new version because replicas refuse the old one.
     rewritten: Option<(Timestamp, Vec<(Bytes, Stored)>)>,
@@ -98,11 +96,6 @@ impl Run {
         // A key that has expired for one runner must not return with the slower clock of the next. The bound keeps one clock
         // that is far ahead from stopping the time for long.
         let wall_ms = before.time_ms.clamp(cx.now.wall_ms, cx.now.wall_ms + 2 * cx.clock_skew_max_ms);
-        // A member that joins is unknown for a moment, which must not end a large run that has begun.
-        let is_upgraded = cx.are_all_upgraded
-            || before.is_format_2()
-            || matches!(purpose, Purpose::Parts(_))
-            || cx.notifications.is_on();
         // Parts may have writes that were made without listing their expiries, so the list begins only after them.
         let begins = stamp.filter(|_| !matches!(purpose, Purpose::Parts(_)));
         let listed_since =
@@ -115,7 +108,6 @@ impl Run {
             wall_ms,
             first_us: time::first_us_after(before.times.top, cx.environment.wall_us(wall_ms)),
             seed: Timestamp(cx.now.mono.0),
-            is_upgraded,
             announcing: Announcing { flags: cx.notifications, listed_since },
             rewritten: None,
             steps: Vec::new(),
@@ -445,7 +437,7 @@ impl Run {
     /// Whether a result rests on an expiry that the next runner might not see, unless this run commits its time.
     pub(super) fn needs_its_time(&self, view: &View) -> bool {
         mutant!(backlog::ExpiryNotCommitted => return false);
-        self.is_upgraded && !self.batches.is_empty() && self.expired_ms(view) > self.before.time_ms
+        !self.batches.is_empty() && self.expired_ms(view) > self.before.time_ms
     }
 
     /// That of the journal after its commit.
@@ -466,7 +458,7 @@ impl Run {
                 written: if has_written { stamp } else { times.written },
                 flushed: if is_flush { times.top } else { times.flushed },
             },
-            time_ms: if self.is_upgraded { self.wall_ms.max(1) } else { 0 },
+            time_ms: self.wall_ms.max(1),
             parts: self.part_change().map_or(parts, |change| change.after(parts)),
             expiries: self.expiries(),
         }

@@ -95,7 +95,6 @@ struct Host {
     node: NodeId,
     now: Now,
     is_first: bool,
-    are_all_upgraded: bool,
     effects: VecDeque<RunnerEffect>,
     replies: Vec<BatchReply>,
     batches: u64,
@@ -116,7 +115,6 @@ impl Host {
             node: NodeId(node),
             now,
             is_first: true,
-            are_all_upgraded: true,
             effects,
             replies,
             batches: 0,
@@ -161,7 +159,6 @@ impl Host {
             cache_bytes_max: 1 << 20,
             has_large_values: false,
             is_first: self.is_first,
-            are_all_upgraded: self.are_all_upgraded,
             notifications: self.notifications,
             shortage: None,
             fullness: self.fullness,
@@ -311,22 +308,6 @@ fn a_lost_part_is_skipped_and_counted() {
     records.others.remove(&crate::journal::part_key(3)).unwrap();
     assert_eq!(second.call(&mut records, &count_keys()), replied(Reply::Integer(28)));
     assert_eq!(second.runner.take_counters().parts_lost, 1);
-}
-
-#[test]
-fn format_1_and_its_limits_stay_until_all_members_are_upgraded_and_never_return() {
-    let (mut records, mut host) = (Records::default(), Host::new(1));
-    host.are_all_upgraded = false;
-    let Output::Aborted(error) = host.call(&mut records, &large_write()) else { panic!("it has run") };
-    assert!(error.contains("serial_write_bytes_max"), "{error}");
-    host.call(&mut records, "SET k 0");
-    assert_eq!(records.journal.value.as_ref().unwrap()[0], 1);
-    host.are_all_upgraded = true;
-    host.call(&mut records, "SET k 1");
-    // A node that has restarted does not know the release of a member that is down.
-    let mut restarted = Host { are_all_upgraded: false, ..Host::new(2) };
-    assert_eq!(restarted.call(&mut records, &large_write()), replied(Reply::OK));
-    assert_eq!(records.journal.value.as_ref().unwrap()[0], 2);
 }
 
 #[test]

@@ -26,8 +26,7 @@ pub(super) struct Upkeep {
     due_ms: Option<u64>,
     /// Whether its last run has freed pages without serving a request.
     has_only_freed: bool,
-    /// Nothing is freed or committed without a request before these times: that of a pause at the senders, and that after a failure.
-    paused_until: Mono,
+    /// Nothing is freed or committed without a request before this time, which follows a failure.
     retry_at: Mono,
     /// A commit was refused, so until then reads don't wait for one.
     refused_until: Mono,
@@ -119,10 +118,6 @@ impl Upkeep {
         now < self.refused_until
     }
 
-    pub(super) fn pause(&mut self, until: Mono) {
-        self.paused_until = until;
-    }
-
     /// Whether waiting requests go first. A step that frees can fill its run, and many keys may expire at once.
     pub(super) fn owes_requests_a_run(&self) -> bool {
         self.has_only_freed
@@ -136,6 +131,6 @@ impl Upkeep {
     pub(super) fn commit_at(&self, now: Now, needed_at: Option<Mono>) -> Option<Mono> {
         let wait = |due_ms: u64| Duration::from_millis(due_ms.saturating_sub(now.wall_ms)).min(CHECK_EVERY);
         let freeing_at = self.due_ms.map(|due_ms| now.mono + wait(due_ms));
-        Some(freeing_at.into_iter().chain(needed_at).min()?.max(self.paused_until).max(self.retry_at))
+        Some(freeing_at.into_iter().chain(needed_at).min()?.max(self.retry_at))
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct Runners {
     /// Unlike `latency`, it is known before the first batch.
     pub(super) distance: Duration,
     /// The largest request that they take, if they all take batches in pieces.
-    pub(super) work_bytes_max: Option<usize>,
+    pub(super) work_bytes_max: usize,
     /// The runner that answered last, and the scripts that it has got.
     scripts: (NodeId, BTreeSet<[u8; 20]>),
 }
@@ -48,7 +48,7 @@ impl Runners {
             preferred: None,
             latency: Duration::ZERO,
             distance: Duration::ZERO,
-            work_bytes_max: None,
+            work_bytes_max: 0,
             scripts: (own, BTreeSet::new()),
         }
     }

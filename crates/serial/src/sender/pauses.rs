@@ -16,13 +16,11 @@ const FLIGHTS_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct Pauses<Ticket> {
     flights: Vec<Flight<Ticket>>,
-    /// Until when the sender itself holds its queue back, because a member is too old for a pause at the runner.
-    pub(super) queue_held_until: Mono,
 }
 
 impl<Ticket> Pauses<Ticket> {
     pub(super) fn new() -> Pauses<Ticket> {
-        Pauses { flights: Vec::new(), queue_held_until: Mono(0) }
+        Pauses { flights: Vec::new() }
     }
 
     pub(super) fn submit(

@@ -25,7 +25,6 @@ type Ended<Ticket> = (Request<Ticket>, WorkResult);
 
 #[derive(Debug, Default)]
 pub(super) struct Peeks {
-    pub(super) are_allowed: bool,
     /// The keys on which a peek has found elements, until a pop finds none. A peek would only delay their pops.
     backlogs: BTreeSet<Bytes>,
     backlog_bytes: usize,
@@ -34,7 +33,7 @@ pub(super) struct Peeks {
 impl Peeks {
     /// Replaces the attempts among `requests`, unless their batch needs a commit anyway.
     pub(super) fn replace_attempts<Ticket>(&self, requests: &mut [Request<Ticket>]) {
-        if self.are_allowed && requests.iter().all(|it| !it.work.may_write() || self.expects_nothing(it)) {
+        if requests.iter().all(|it| !it.work.may_write() || self.expects_nothing(it)) {
             for request in requests.iter_mut().filter(|request| request.work.may_write()) {
                 let keys = request.awaited().expect("it is expected to find nothing").keys.clone();
                 request.replaced = Some(Box::new(std::mem::replace(&mut request.work, Work::Peek(keys))));
@@ -44,8 +43,8 @@ impl Peeks {
 
     /// Adds a peek behind each attempt of a waiting consumer, to learn the versions at which it finds nothing. An earlier peek
     /// would not do, because the attempt may write the time at which the consumer was seen.
-    pub(super) fn follow_attempts<Ticket>(&self, now: Mono, requests: &mut Vec<Request<Ticket>>) {
-        for at in (0..requests.len()).rev().filter(|_| self.are_allowed) {
+    pub(super) fn follow_attempts<Ticket>(now: Mono, requests: &mut Vec<Request<Ticket>>) {
+        for at in (0..requests.len()).rev() {
             let request = &requests[at];
             // A large request may leave no room in the frame.
             if let (Some(wait), None) = (&request.wait, &request.pop)

@@ -58,8 +58,7 @@ fn is_error(reply: &Reply, code: &str) -> bool {
 
 impl Node {
     fn new() -> Node {
-        let mut sender = Sender::new(KeyspaceId::of_name("jobs"), NodeId(9), Generation(1));
-        sender.allow_peeks();
+        let sender = Sender::new(KeyspaceId::of_name("jobs"), NodeId(9), Generation(1));
         let (out, answers, keys) = Default::default();
         let ranking = vec![A, B, C];
         Node { sender, now_ms: 0, ranking, out, answers, keys, steps: 0, batches: 0, commits: 0 }
@@ -211,23 +210,6 @@ fn idle_workers_cause_no_commit_and_share_their_peeks() {
             assert!(node.batches <= 15, "{workers} times {line}: {} batches", node.batches);
         }
     }
-}
-
-#[test]
-fn without_peeks_each_pop_is_committed() {
-    let mut node = Node::new();
-    node.sender.forbid_peeks();
-    assert_eq!((node.idle(3, "BRPOP jobs 0.3", 500), node.commits, node.batches), (3, 6, 6));
-}
-
-#[test]
-fn a_pop_that_has_joined_gets_an_attempt_when_peeks_are_forbidden() {
-    let mut node = Node::new();
-    node.call(1, "BRPOP jobs 0");
-    node.call(2, "BRPOP jobs 0.1");
-    node.sender.forbid_peeks();
-    node.run_for(100);
-    assert_eq!((node.replies(), node.commits), (vec![(2, Reply::NullArray)], 1));
 }
 
 #[test]

@@ -84,7 +84,7 @@ impl<Ticket> Waiters<Ticket> {
     /// Whether `request` is a pop that would find elements only if those who wait here find them first.
     pub(super) fn can_join(&self, request: &Request<Ticket>) -> bool {
         let has_line = |key: &Bytes| self.lines.get(key).is_some_and(|lines| lines.contains_key(&POPS));
-        self.peeks.are_allowed && request.pop.as_ref().is_some_and(|pop| pop.keys.iter().all(has_line))
+        request.pop.as_ref().is_some_and(|pop| pop.keys.iter().all(has_line))
     }
 
     /// Lets a pop wait without an attempt.

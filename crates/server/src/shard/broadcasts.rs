@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! - the messages of a connection, also those of its programs, are queued by that connection, in the order of its commands;
-//! - a broadcast is sent at most once to each node, and to none of an older release, which has no subscribers or scripts;
+//! - a broadcast is sent at most once to each node;
 //! - the broadcasts of a shard reach a node in order, because they use the same link until that is closed;
 //! - a node that misses a deadline is not waited for until it answers again, so a frozen node delays publishers only once;
 //! - a slow node gets all messages, but is waited for only if the last one of their channel has reached a subscriber there;
@@ -30,7 +30,7 @@ use quorate_membership::Topology;
 use quorate_node::{Direction, KnownDelays, LinkId, LinkPeer};
 use quorate_resp::{DriverReply, HeldMessages};
 use quorate_types::{KeyspaceId, Limit, Mono, NodeId};
-use quorate_wire::{Broadcast, BroadcastReply, KeyCounts, PROTOCOL_PROGRAMS, PeerMessage};
+use quorate_wire::{Broadcast, BroadcastReply, KeyCounts, PeerMessage};
 
 use self::deliveries::{ChannelHash, Deliveries};
 use crate::connection_id::ConnectionId;
@@ -138,7 +138,7 @@ impl Broadcasts {
         connections: &ConnectionTable,
     ) {
         let (Direction::Outbound { protocol, .. } | Direction::Inbound { protocol }) = direction;
-        if peer.shard == 0 && protocol >= PROTOCOL_PROGRAMS {
+        if peer.shard == 0 {
             self.forget_closed_links(connections);
             let link =
                 Link { id, protocol, is_late: false, is_slow: false, deliveries: Deliveries::default() };

@@ -17,8 +17,8 @@ use quorate_transport::{FrameSink, SendError};
 use quorate_types::limits::{FRAME_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use quorate_types::{Limit, NodeId, ReadOutcome, Record, Refusal};
 use quorate_wire::{
-    AdminReply, CommandError, CommandResult, Encode, Executed, FrameWriter, LabelledFigure, NodeStatus,
-    Output, PROTOCOL_PROGRAMS, PageOutcome, PeerMessage, Reply, Response, ResponseBody, Traffic, WireError,
+    AdminReply, Encode, Executed, FrameWriter, LabelledFigure, NodeStatus, Output, PageOutcome, PeerMessage,
+    Reply, Response, ResponseBody, Traffic, WireError,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
@@ -319,15 +319,6 @@ impl ConnectionTable {
         }
         open.count(Traffic::Requests, 1);
         open.count(Traffic::Errors, Outcome::of(&response.body).is_error().into());
-        if let (ResponseBody::Changed(changed), ConnectionKind::Client(_, client, _)) =
-            (&mut response.body, &open.kind)
-            && client.protocol < PROTOCOL_PROGRAMS
-            && let [CommandResult::Failed(CommandError::WrongType | CommandError::ReservedPrefix), ..] =
-                changed.results[..]
-        {
-            // An older client cannot decode these errors. This one also tells it that the value does not suit the command.
-            changed.results.fill(CommandResult::Failed(CommandError::NotAnInteger));
-        }
         if let (ResponseBody::Admin(reply), ConnectionKind::Client(_, client, _)) =
             (&mut response.body, &open.kind)
             && let AdminReply::Cluster(report) = &mut **reply

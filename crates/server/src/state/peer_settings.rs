@@ -9,7 +9,7 @@ use quorate_wire::{LabelledFigure, SettingValue, Settings};
 use crate::mutex::Mutex;
 use crate::state::NodeState;
 
-/// A peer that has not reported for this long is down, or runs an older release.
+/// A peer that has not reported for this long is down.
 const REPORT_VALID_FOR: Duration = Duration::from_secs(5);
 
 /// The last report of each peer, with the time of its arrival.

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - a `value_bytes_max` that is set applies as it is. Otherwise the limit is the least of what the members allow;
-//! - a member counts as 1 MiB until it has reported its limit, which an older release never does;
+//! - a member counts as 1 MiB until it has reported its limit;
 //! - the limit applies to new writes of clients only. Hints, repair and moves carry stored values of any size.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_types::limits::{VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use quorate_types::{Limit, Mono, NodeId};
-use quorate_wire::{LabelledFigure, PROTOCOL_VALUE_SIZES};
+use quorate_wire::LabelledFigure;
 use tracing::info;
 
 use super::NodeState;
@@ -117,8 +117,7 @@ impl NodeState {
         limit.large_bytes.lock().retain(|node, _| topology.member(*node).is_some());
         let others =
             topology.members().iter().filter(|it| it.node != self.identity.node && !it.state.is_lost());
-        let reports_sizes = |node| known.get(&node).is_some_and(|peer| peer.protocol >= PROTOCOL_VALUE_SIZES);
-        limit.has_silent_member.store(!others.clone().all(|it| reports_sizes(it.node)), Relaxed);
+        limit.has_silent_member.store(!others.clone().all(|it| known.contains_key(&it.node)), Relaxed);
         if self.settings.current().has_value_bytes_max() {
             return;
         }

@@ -8,8 +8,7 @@ use std::str::FromStr;
 use Feature::{
     Absence, Atomic, Backlog, Burst, Cache, Calm, Changes, Conversion, Corruption, Crashes, Datacenters,
     Erasure, Faults, FullDisks, FullMemory, Lasting, LazySync, Linearizable, LostDisks, Notifications, Older,
-    Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse, RollingRestart, Serial, Sessions, Splits,
-    Truncations,
+    Ordinary, Redis, Repair, Restore, Returns, Reuse, RollingRestart, Serial, Sessions, Splits, Truncations,
 };
 
 use super::Shape;
@@ -121,14 +120,7 @@ const WITH_REPAIR: &[Feature] = &[Absence, Conversion, Serial, Cache, Erasure, A
 const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
     (Calm, &[Faults, Lasting, RollingRestart, Absence], "nothing may fail"),
     (Calm, &[Changes, Conversion, Reuse], "the topology must stay the same"),
-    // docs/operations/upgrade.md: "Some features are refused until every member is upgraded, even a member that is down, and others
-    // are weaker meanwhile."
-    (
-        Older,
-        &[Absence, Backlog, Conversion, Notifications, Ordered, Feature::Eviction, Feature::DefaultTtl],
-        "it is refused until all nodes are upgraded",
-    ),
-    (Older, &[Lasting], "an older node may run a serial keyspace although it is full or cut off"),
+    (Older, &[Feature::Eviction], "a sender of the previous release does not wait for room"),
     // docs/configs/all-settings.toml: "With the last two, a power loss can lose acknowledged writes."
     (LazySync, &[Ordinary], "an ordinary keyspace survives a power cut only if every write is synced"),
     (Lasting, &[Faults, RollingRestart, Absence, Changes], "all other nodes must be healthy members"),

@@ -227,7 +227,7 @@ fn script(source: &'static str, argument: &str) -> Instruction {
 }
 
 pub(super) fn program(instructions: Vec<Instruction>, watch: Option<Watch>, writes: Writes) -> Program {
-    Program { instructions, watch, writes, may_write: true, may_publish: true, needs_upgrade: true }
+    Program { instructions, watch, writes, may_write: true, may_publish: true, ..Program::default() }
 }
 
 /// A script that pushes an element.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_checker::history::Outcome;
 use quorate_serial::is_journal_key;
 use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, PartitionId, Record, Timestamp};
-use quorate_wire::{JournalState, PROTOCOL_UNDELETE};
+use quorate_wire::JournalState;
 
 use super::context::Context;
 use super::losses::Losses;
@@ -42,14 +42,9 @@ impl Kept {
         let kept = deletions
             .into_iter()
             .find_map(|deletion| Kept::merge(meant().filter(|it| it.deletion == *deletion)));
-        let ([limits, faults], is_older) =
-            (cx.excuses_during(Cause::OF_PLAN, span), cx.plan.oldest_protocol() < PROTOCOL_UNDELETE);
+        let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, span);
         // docs/operations/backup.md: "If too many nodes were down or too slow, `undelete` needs `--partial`."
-        // docs/operations/upgrade.md: "the copies on nodes before 0.6.0"
-        let is_due = cx.must_judge(
-            Rule::Y4,
-            [limits, faults, (Excuse::Settings, is_older), (Excuse::Waiting, has_waited)],
-        );
+        let is_due = cx.must_judge(Rule::Y4, [limits, faults, (Excuse::Waiting, has_waited)]);
         // Y2 asks for the lost disks of each key.
         // docs/queues.md: "Losing the disks of a majority of a partition's replicas can lose jobs"
         let has_lost = rule == Rule::Y3 && Losses::of_cluster(cx).during(span);

@@ -2,7 +2,6 @@
 
 use quorate_sim::plan::Plan;
 use quorate_sim::run::run;
-use quorate_wire::PROTOCOL_BACKLOGS;
 
 /// The first violation of `rule` in a run of `plan`.
 fn violation(plan: &Plan, rule: &str) -> String {
@@ -17,13 +16,10 @@ fn plan(step: &str) -> Plan {
 
 #[all_tests::only("long")]
 #[test]
-fn a_backlog_of_due_jobs_drains_only_once_the_nodes_have_large_runs() {
-    let mut plan = plan("do.jobs = { count = 60, workers = 1, workers_after_ms = 400 }");
+fn a_backlog_of_due_jobs_drains() {
+    let plan = plan("do.jobs = { count = 60, workers = 1, workers_after_ms = 400 }");
     let report = run(&plan);
     assert!(report.passed() && report.tally["job delivered"] == 60, "{}", report.text);
-    plan.cluster.tuning.protocol = PROTOCOL_BACKLOGS - 1;
-    let what = violation(&plan, "(J7)");
-    assert!(what.contains("a client of n1 is at Promote, and 60 jobs have reached no worker"), "{what}");
 }
 
 #[test]
@@ -39,20 +35,4 @@ fn a_push_that_succeeds_is_a_violation_if_its_client_expects_a_refusal() {
 fn a_commit_that_is_refused_without_a_rival_fails_no_request() {
     let report = run(&Plan::parse(include_str!("plans/commit-refused-without-a-rival.toml")).unwrap());
     assert!(report.passed(), "{}", report.text);
-}
-
-#[all_tests::only("long")]
-#[test]
-fn after_an_upgrade_from_protocol_7_large_runs_begin_only_with_the_finish() {
-    let mut plan = plan(
-        "do.fault.kill = { node = 3, back = { after_ms = 100 } }\n[[step]]\nat_ms = 400\n\
-         do.jobs = { count = 60, workers = 1, workers_after_ms = 1500 }\n\
-         [older]\nnodes = [3]\nprotocol = 7\nupgrade_from_ms = 0\nfinish = true",
-    );
-    plan.run_ms = 2_500;
-    let report = run(&plan);
-    assert!(report.passed(), "{}", report.text);
-    assert_eq!((report.tally["upgrade finished"], report.tally["job delivered"]), (1, 60));
-    plan.older.as_mut().unwrap().finish = false;
-    assert!(violation(&plan, "(J7)").contains("60 jobs have reached no worker"));
 }

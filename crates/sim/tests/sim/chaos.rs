@@ -155,6 +155,7 @@ fn keys_work_again_once_the_operator_has_given_up_their_lost_values() {
 const RARE: &[&str] = &[
     "disk rotten under a running replica",
     "member declared lost",
+    "upgrade finished",
     "hints_dropped",
     "hints_expired",
     "limit_peer_bytes",

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Membership};
 use quorate_transport::memory::LinkFaults;
-use quorate_wire::{Change, NodeSettings, PROTOCOL_CHANGES, PROTOCOL_MAX};
+use quorate_wire::{Change, NodeSettings};
 
 use crate::keyspaces::{KEYS, apply, create, put_all};
 
 /// Three members, and n4 that is none yet.
-fn start(keyspaces: usize, protocol: u16) -> Cluster {
+fn start(keyspaces: usize) -> Cluster {
     let mut spec = ClusterSpec::default().without_handoff();
-    (spec.tuning.repair_interval_ms, spec.tuning.protocol) = (2_000, protocol);
+    spec.tuning.repair_interval_ms = 2_000;
     let membership = Membership { spares: 1, ..Membership::default() };
     let mut cluster = Cluster::start_with(1, spec, membership, LinkFaults::default());
     for number in 1..keyspaces {
@@ -40,7 +40,7 @@ fn assert_all_copies(cluster: &Cluster) {
 #[test]
 fn a_join_with_200_keyspaces_sends_less_than_twice_as_much_as_with_one() {
     let [one, many] = [1, 200].map(|keyspaces| {
-        let mut cluster = start(keyspaces, PROTOCOL_MAX);
+        let mut cluster = start(keyspaces);
         put_all(&mut cluster, "key");
         cluster.record_events();
         add_n4(&mut cluster);
@@ -53,22 +53,20 @@ fn a_join_with_200_keyspaces_sends_less_than_twice_as_much_as_with_one() {
 
 #[all_tests::only("long")]
 #[test]
-fn repair_moves_and_a_new_disk_find_all_keys_with_inventories_and_with_a_release_that_has_none() {
-    for protocol in [PROTOCOL_MAX, PROTOCOL_CHANGES].into_iter().take(crate::size(1, 2) as usize) {
-        let mut cluster = start(2, protocol);
-        // n3 then leads the comparison of buckets in which it has nothing.
-        cluster.kill(3);
-        put_all(&mut cluster, "key");
-        cluster.restart(3);
-        cluster.run_for(Duration::from_secs(8));
-        assert_all_copies(&cluster);
-        add_n4(&mut cluster);
-        assert_all_copies(&cluster);
-        cluster.kill(2);
-        cluster.wipe_disk(2);
-        cluster.restart(2);
-        cluster.run_for(Duration::from_secs(8));
-        assert_eq!(cluster.unbalanced(), None);
-        assert_all_copies(&cluster);
-    }
+fn repair_moves_and_a_new_disk_find_all_keys_with_inventories() {
+    let mut cluster = start(2);
+    // n3 then leads the comparison of buckets in which it has nothing.
+    cluster.kill(3);
+    put_all(&mut cluster, "key");
+    cluster.restart(3);
+    cluster.run_for(Duration::from_secs(8));
+    assert_all_copies(&cluster);
+    add_n4(&mut cluster);
+    assert_all_copies(&cluster);
+    cluster.kill(2);
+    cluster.wipe_disk(2);
+    cluster.restart(2);
+    cluster.run_for(Duration::from_secs(8));
+    assert_eq!(cluster.unbalanced(), None);
+    assert_all_copies(&cluster);
 }

@@ -6,14 +6,13 @@ use quorate_commands::instruction;
 use quorate_serial::journal_key;
 use quorate_sim::cluster::Cluster;
 use quorate_sim::scenarios::Scenario;
-use quorate_wire::{PROTOCOL_CACHES, PROTOCOL_MAX, Program, Reply, Request, RequestBody, ResponseBody};
+use quorate_wire::{Program, Reply, Request, RequestBody, ResponseBody};
 
 const MOMENT: Duration = Duration::from_millis(100);
 
 /// A cluster with one job in its queue, and its nodes. The first is the runner.
-fn start(protocol: u16) -> (Cluster, [usize; 3]) {
-    let mut spec = Scenario::named("serial-backups").unwrap().plan().unwrap().cluster;
-    spec.tuning.protocol = protocol;
+fn start() -> (Cluster, [usize; 3]) {
+    let spec = Scenario::named("serial-backups").unwrap().plan().unwrap().cluster;
     let mut cluster = Cluster::start(1, spec);
     cluster.run_for(Duration::from_secs(1));
     let nodes = cluster.replicas_of(&journal_key(cluster.keyspace())).try_into().unwrap();
@@ -63,7 +62,7 @@ fn assert_pushed(cluster: &mut Cluster, pushes: &[u64], within: Duration) {
 #[test]
 fn one_node_begins_and_ends_the_pause_of_all_and_each_settles_while_its_write_is_held() {
     for by in 1..=3 {
-        let (mut cluster, nodes) = start(PROTOCOL_MAX);
+        let (mut cluster, nodes) = start();
         let written = call(&mut cluster, by, "KV.SETTLE 5000");
         assert_eq!(call(&mut cluster, by, "LLEN jobs"), 1);
         let pushes = nodes.map(|k| send(&mut cluster, k, "RPUSH jobs b"));
@@ -77,7 +76,7 @@ fn one_node_begins_and_ends_the_pause_of_all_and_each_settles_while_its_write_is
 /// <https://github.com/arangodb/arangodb/pull/10021>
 #[test]
 fn the_pause_of_a_backup_that_has_died_ends_by_itself() {
-    let (mut cluster, nodes) = start(PROTOCOL_MAX);
+    let (mut cluster, nodes) = start();
     call(&mut cluster, 1, "KV.SETTLE 2000");
     let pushes = nodes.map(|k| send(&mut cluster, k, "RPUSH jobs b"));
     cluster.run_for(Duration::from_secs(2));
@@ -87,7 +86,7 @@ fn the_pause_of_a_backup_that_has_died_ends_by_itself() {
 #[test]
 fn a_pause_ends_with_a_runner_that_is_killed_or_frozen_and_the_backup_learns_of_the_writes() {
     for fault in [Cluster::kill, Cluster::pause] {
-        let (mut cluster, [runner, others @ ..]) = start(PROTOCOL_MAX);
+        let (mut cluster, [runner, others @ ..]) = start();
         let written = call(&mut cluster, others[0], "KV.SETTLE 5000");
         let pushes = others.map(|k| send(&mut cluster, k, "RPUSH jobs b"));
         cluster.run_for(MOMENT);
@@ -100,7 +99,7 @@ fn a_pause_ends_with_a_runner_that_is_killed_or_frozen_and_the_backup_learns_of_
 
 #[test]
 fn a_held_write_follows_the_end_of_its_pause_to_another_runner() {
-    let (mut cluster, [runner, by, _]) = start(PROTOCOL_MAX);
+    let (mut cluster, [runner, by, _]) = start();
     let written = call(&mut cluster, by, "KV.SETTLE 5000");
     let push = send(&mut cluster, by, "RPUSH jobs b");
     cluster.run_for(MOMENT);
@@ -108,15 +107,4 @@ fn a_held_write_follows_the_end_of_its_pause_to_another_runner() {
     let end = send(&mut cluster, by, "KV.SETTLE 0");
     assert_eq!(reply(&mut cluster, end, 4 * MOMENT), written);
     assert_pushed(&mut cluster, &[push], MOMENT);
-}
-
-#[test]
-fn with_older_peers_each_node_pauses_only_its_own_clients() {
-    let (mut cluster, _) = start(PROTOCOL_CACHES);
-    call(&mut cluster, 1, "KV.SETTLE 5000");
-    let held = send(&mut cluster, 1, "RPUSH jobs b");
-    cluster.run_for(Duration::from_secs(1));
-    assert_eq!(call(&mut cluster, 2, "RPUSH jobs c"), 2);
-    call(&mut cluster, 1, "KV.SETTLE 0");
-    assert_eq!(reply(&mut cluster, held, MOMENT), 3);
 }

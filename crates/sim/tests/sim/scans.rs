@@ -8,8 +8,7 @@ use quorate_sim::cluster::{Cluster, ClusterSpec, Datacenters, Membership, Storag
 use quorate_transport::memory::LinkFaults;
 use quorate_types::{Consistency, PARTITIONS, PageStart, PartitionId};
 use quorate_wire::{
-    Change, NodeSettings, PROTOCOL_CACHES, PROTOCOL_CHANGES, PageOutcome, RequestBody, ResponseBody,
-    ScanContent, ScanQuery, ScanScope, Scanner,
+    Change, NodeSettings, PageOutcome, RequestBody, ResponseBody, ScanContent, ScanQuery, ScanScope, Scanner,
 };
 
 use crate::keyspaces::{KEYS, apply, put_all};
@@ -97,14 +96,6 @@ fn a_scan_through_a_stale_node_with_other_shards_lists_the_live_keys_in_few_requ
     assert_eq!(keys, [written("new"), written("other")].concat());
     assert!(requests < 120, "{requests} requests");
     assert_eq!(scan(&mut cluster, 3, "o", 1).0, written("other"));
-}
-
-#[all_tests::only("long")]
-#[test]
-fn a_scan_applies_its_prefix_if_the_replicas_run_an_older_release() {
-    let mut spec = ClusterSpec::default().with_nodes(3);
-    spec.tuning.protocol = PROTOCOL_CHANGES;
-    assert_eq!(scan(&mut with_stale_n3(spec), 3, "o", 1_000).0, written("other"));
 }
 
 #[all_tests::only("long")]
@@ -248,19 +239,6 @@ fn a_scan_at_a_local_level_asks_no_node_of_another_data_centre() {
     let (keys, requests) = list(&mut cluster, 1, each);
     assert!(keys == written("k") && requests <= 24, "{requests} requests for {keys:?}");
     assert!(peer_reads(&cluster, 6..=10) > before);
-}
-
-#[all_tests::only("long")]
-#[test]
-fn a_scan_of_keys_works_if_many_replicas_run_an_older_release() {
-    for protocol in [PROTOCOL_CHANGES, PROTOCOL_CACHES] {
-        let mut spec = ClusterSpec::default().with_nodes(4);
-        spec.tuning.protocol = protocol;
-        let mut cluster = start_with_stale_n3(spec, 4, 1);
-        let mut query = keys_at(&cluster, Consistency::Quorum);
-        query.prefix = "o".into();
-        assert_eq!(list(&mut cluster, 3, query).0, written("other"));
-    }
 }
 
 #[test]

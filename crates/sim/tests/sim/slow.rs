@@ -11,8 +11,7 @@ use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceSpec, node_id};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::{Level, Mono, NodeId, ReadOutcome};
 use quorate_wire::{
-    Admin, AdminReply, ClusterChange, KeyspaceEdit, PROTOCOL_DELAYS, Program, Reply, RequestBody,
-    ResponseBody,
+    Admin, AdminReply, ClusterChange, KeyspaceEdit, Program, Reply, RequestBody, ResponseBody,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -384,22 +383,6 @@ fn no_read_of_a_new_value_waits_for_one_slow_disk() {
     for seed in seeds() {
         let longest = longest_read_of_new_value(seed);
         assert!(longest < FAST, "{longest:?} with seed {seed}");
-    }
-}
-
-#[all_tests::only("long")]
-#[test]
-fn a_node_of_an_older_release_is_not_named_and_keeps_all_nodes_to_one_order_of_runners() {
-    for (older, verdict) in [(0, None), (2, Some(0))] {
-        let mut queue = Queue::new(1, &[1]);
-        queue.cluster.set_protocol(queue.nodes[older], PROTOCOL_DELAYS - 1);
-        queue.cluster.kill(queue.nodes[older]);
-        queue.cluster.restart(queue.nodes[older]);
-        queue.cluster.run_for(SECOND);
-        queue.begin(Slow::Links, queue.nodes[0]);
-        queue.run(10);
-        assert_eq!(queue.verdict(&[1]), Vec::from_iter(verdict.map(|place| node_id(queue.nodes[place]))));
-        assert_eq!(queue.runners, [node_id(queue.nodes[0])]);
     }
 }
 

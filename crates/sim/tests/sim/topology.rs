@@ -5,7 +5,6 @@ use std::time::Duration;
 use quorate_sim::cluster::{Cluster, ClusterSpec};
 use quorate_transport::memory::{Delay, LinkFaults, Probability};
 use quorate_types::{Level, NodeId, ReadOutcome};
-use quorate_wire::PROTOCOL_REPAIR;
 
 const KEYS: usize = 60;
 
@@ -71,25 +70,6 @@ fn a_new_cluster_agrees_on_its_topology_and_nothing_is_behind() {
         assert_eq!(epochs(&cluster), [2; 4], "seed {seed}");
         assert!((1..=4).all(|k| cluster.active_topology(k).behind.is_empty()));
         assert_eq!(cluster.violations(), [""; 0]);
-    });
-}
-
-#[all_tests::only("long")]
-#[test]
-fn nodes_of_an_older_protocol_serve_without_agreeing_on_a_topology() {
-    each(|seed, mut spec| {
-        spec.tuning.protocol = PROTOCOL_REPAIR - 1;
-        let mut cluster = Cluster::start(seed, spec);
-        put_all(&mut cluster, 1);
-        cluster.kill(2);
-        cluster.wipe_disk(2);
-        cluster.restart(2);
-        cluster.run_for(Duration::from_secs(3));
-        assert_eq!(epochs(&cluster), [1; 4]);
-        assert!((1..=4).all(|k| cluster.active_topology(k).behind.is_empty()));
-        let is_answered =
-            |outcome| !matches!(outcome, ReadOutcome::Rejected { .. } | ReadOutcome::TimedOut { .. });
-        assert!(is_answered(cluster.get(2, "k1", Level::One)));
     });
 }
 

@@ -121,8 +121,8 @@ mod tests {
 
     fn hello(role: Role) -> Hello {
         Hello {
-            protocol_min: 1,
-            protocol_max: 2,
+            protocol_min: 11,
+            protocol_max: 12,
             cluster: Some(ClusterId(9)),
             cluster_name: "demo".to_owned(),
             dialled: Some(N2),
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn a_peer_of_the_same_cluster_and_ring_is_welcome_in_the_newest_common_protocol() {
         let welcome = Welcome {
-            protocol: 2,
+            protocol: 12,
             node: N2,
             generation: Generation(5),
             shards: 2,
@@ -154,25 +154,23 @@ mod tests {
 
     #[test]
     fn a_peer_of_the_protocol_before_is_welcome_in_its_own() {
-        let older = Hello { protocol_max: 1, ..peer(N1, 1, 77) };
-        assert_eq!(host().check_hello(&older, SessionId(3)).map(|welcome| welcome.protocol), Ok(1));
+        let older = Hello { protocol_max: 11, ..peer(N1, 1, 77) };
+        assert_eq!(host().check_hello(&older, SessionId(3)).map(|welcome| welcome.protocol), Ok(11));
     }
 
     #[test]
-    fn any_ring_and_any_node_are_welcome_if_one_side_is_founded_and_both_exchange_topologies() {
+    fn any_ring_and_any_node_are_welcome_if_one_side_is_founded() {
         let caller = |protocol_max| Hello { protocol_max, ..peer(NodeId(3), 1, 78) };
         let listed = |hello| host().check_hello(&hello, SessionId(3)).map(|welcome| welcome.protocol);
         let founded =
             |hello| host().check_hello_as_founded(&hello, SessionId(3)).map(|welcome| welcome.protocol);
-        assert_eq!([listed(caller(4 | IS_FOUNDED)), founded(caller(4))], [Ok(4), Ok(4)]);
-        for refused in [listed(caller(4)), founded(caller(2)), founded(caller(3 | 1 << 15))] {
-            assert_eq!(refused, Err(HandshakeRefusal::NodeUnknown { ours: N2, theirs: NodeId(3) }));
-        }
-        assert_eq!(founded(peer(N1, 1, 77)), Ok(2));
+        assert_eq!([listed(caller(11 | IS_FOUNDED)), founded(caller(11))], [Ok(11), Ok(11)]);
+        assert_eq!(listed(caller(11)), Err(HandshakeRefusal::NodeUnknown { ours: N2, theirs: NodeId(3) }));
+        assert_eq!(founded(peer(N1, 1, 77)), Ok(12));
         let no_shard = HandshakeRefusal::NoSuchShard { shard: 2, shards: 2 };
-        assert_eq!(founded(Hello { protocol_max: 4, ..peer(N1, 2, 78) }), Err(no_shard));
+        assert_eq!(founded(peer(N1, 2, 78)), Err(no_shard));
         let itself = HandshakeRefusal::NodeUnknown { ours: N2, theirs: N2 };
-        assert_eq!(founded(Hello { protocol_max: 4, ..peer(N2, 0, 77) }), Err(itself));
+        assert_eq!(founded(peer(N2, 0, 77)), Err(itself));
     }
 
     #[test]
@@ -185,7 +183,11 @@ mod tests {
     fn every_mismatch_is_refused_with_both_sides_values() {
         assert_eq!(
             refusal(&Hello { protocol_min: 13, protocol_max: 13, ..peer(N1, 0, 77) }),
-            "no common protocol: it speaks 1 to 12, the caller 13 to 13; upgrade the older of the two"
+            "no common protocol: it speaks 11 to 12, the caller 13 to 13; upgrade the older of the two"
+        );
+        assert_eq!(
+            refusal(&Hello { protocol_min: 1, protocol_max: 10, ..peer(N1, 0, 77) }),
+            "no common protocol: it speaks 11 to 12, the caller 1 to 10; upgrade the older of the two"
         );
         assert_eq!(
             refusal(&Hello {
@@ -228,7 +230,7 @@ mod tests {
         assert_eq!(hello.accept(welcome.clone()), Ok(welcome.clone()));
         let wrong = Welcome { node: NodeId(3), ..welcome.clone() };
         assert_eq!(hello.accept(wrong), Err(HandshakeRefusal::WrongNode { dialled: N2, answers: NodeId(3) }));
-        let newer = hello.accept(Welcome { protocol: 4, ..welcome }).unwrap_err();
-        assert!(matches!(newer, HandshakeRefusal::ProtocolMismatch { ours_min: 4, .. }));
+        let newer = hello.accept(Welcome { protocol: 13, ..welcome }).unwrap_err();
+        assert!(matches!(newer, HandshakeRefusal::ProtocolMismatch { ours_min: 13, .. }));
     }
 }

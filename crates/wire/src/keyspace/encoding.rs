@@ -32,6 +32,9 @@ enum Last {
     Named(Common, Option<Conversion>, Vec<(String, String)>),
 }
 
+/// The protocol of the last options that have a variant of [`Last`] of their own.
+pub(crate) const PROTOCOL_QUOTAS: u16 = 9;
+
 /// The first field of the variants from protocol 8 on. An edit has neither of the states.
 #[derive(Default, Serialize, Deserialize)]
 struct Common {
@@ -50,7 +53,7 @@ impl Last {
         let KeyspaceOptions { aside, is_handed_over, conversion, .. } = *options;
         let common =
             Common { memory_compression, cache_bytes_max, serial, purge_by_majority, aside, is_handed_over };
-        if edit.options_protocol() > Some(crate::PROTOCOL_QUOTAS) {
+        if edit.options_protocol() > Some(PROTOCOL_QUOTAS) {
             let named = ROWS.iter().filter_map(|(key, _)| Some(((*key).to_owned(), edit.option_text(key)?)));
             return Last::Named(common, conversion, named.collect());
         }

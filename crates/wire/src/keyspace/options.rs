@@ -14,7 +14,7 @@ use quorate_types::{Compression, Consistency, KeyspaceSettings, size_to_text};
 use serde::{Deserialize, Serialize};
 
 use super::{Aside, Conversion, Copies, DefaultTtl, Evict, Notifications};
-use crate::{PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_SET_ASIDE};
+use crate::PROTOCOL_MIN;
 
 /// The configuration key of an option, and the first protocol that has it.
 pub(crate) type Row = (&'static str, u16);
@@ -24,8 +24,7 @@ macro_rules! options {
     (@stored $Value:ty) => { $Value };
     (@stored $Value:ty, $Stored:ty) => { $Stored };
     ($($(#[$doc:meta])+ $key:ident: $Value:ty $(as $Stored:ty)?, text($parse:path, $show:path), protocol $protocol:literal;)+) => {
-        /// The settings of a keyspace that need protocol 6 or a later one. New ones belong here, because
-        /// [`KeyspacePolicy`](quorate_types::KeyspacePolicy) can't grow.
+        /// The settings of a keyspace beside its [policy](quorate_types::KeyspacePolicy), whose stored form can't grow.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
         #[serde(try_from = "super::encoding::EncodedOptions", into = "super::encoding::EncodedOptions")]
         #[non_exhaustive]
@@ -39,13 +38,12 @@ macro_rules! options {
             pub read_level: Option<Consistency>,
             /// The same for writes.
             pub write_level: Option<Consistency>,
-            $($(#[$doc])+ #[doc = concat!("Needs protocol ", $protocol, ".")] pub $key: options!(@stored $Value $(, $Stored)?),)+
-            /// The member that is set aside. It is no setting: the members change it themselves. Needs protocol 8.
+            $($(#[$doc])+ pub $key: options!(@stored $Value $(, $Stored)?),)+
+            /// The member that is set aside. It is no setting: the members change it themselves.
             pub aside: Option<Aside>,
             /// Set only in a proposed goal: no stand-in holds a copy any more, so [`was_sloppy`](crate::KeyspaceEntry::was_sloppy) ends.
-            /// Needs protocol 8.
             pub is_handed_over: bool,
-            /// Set if it was created as an ordinary keyspace, and is or is becoming serial. It is no setting. Needs protocol 8.
+            /// Set if it was created as an ordinary keyspace, and is or is becoming serial. It is no setting.
             pub conversion: Option<Conversion>,
         }
 
@@ -84,12 +82,9 @@ macro_rules! options {
                 [$((self.$key != off.$key).then_some((stringify!($key), $protocol))),+].into_iter().flatten()
             }
 
-            /// Removes the options and states that came with `protocol`.
+            /// Removes the options that came with `protocol`.
             pub fn remove_all_of(&mut self, protocol: u16) {
                 $(if protocol == $protocol { self.$key = Default::default(); })+
-                if protocol == PROTOCOL_SET_ASIDE {
-                    (self.aside, self.conversion) = (None, None);
-                }
             }
         }
 
@@ -163,16 +158,9 @@ options! {
 }
 
 impl KeyspaceOptions {
-    /// Whether it has any option or state that came with `protocol`.
-    pub fn has_any_of(&self, protocol: u16) -> bool {
-        let has_state = self.aside.is_some() || self.conversion.is_some();
-        (protocol == PROTOCOL_SET_ASIDE && has_state) || self.rows_in_use().any(|row| row.1 == protocol)
-    }
-
     /// The oldest protocol in which a peer can decode them.
     pub fn protocol_min(&self) -> u16 {
-        let mut protocols = PROTOCOL_DATACENTERS..=PROTOCOL_MAX;
-        protocols.rfind(|protocol| self.has_any_of(*protocol)).unwrap_or(PROTOCOL_DATACENTERS)
+        self.rows_in_use().map(|(_, protocol)| protocol).fold(PROTOCOL_MIN, u16::max)
     }
 }
 

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::options::ROWS;
 use super::*;
-use crate::{Admin, ClusterChange, PROTOCOL_STORED};
+use crate::{ClusterChange, PROTOCOL_STORED};
 
 const ALL: &str = "memory_compression=lz4 cache_bytes_max=5B serial=true purge_by_majority=true notify_keyspace_events=g \
                    ordered=true bytes_max=6B keys_max=300";
@@ -70,21 +70,20 @@ fn the_states_of_a_keyspace_keep_their_bytes_beside_any_options() {
 }
 
 #[test]
-fn an_edit_has_the_bytes_and_the_protocol_of_the_oldest_variant_that_holds_it() {
-    for (settings, protocol, end) in [
-        ("", 4, &[0][..]),
-        ("memory_compression=none", 6, &[1, 0]),
-        ("memory_compression=lz4", 6, &[1, 1]),
-        ("cache_bytes_max=5B", 7, &[1, 2, 0, 5]),
-        ("serial=false cache_bytes_max=5B", 7, &[1, 3, 0, 1, 5, 0]),
-        ("purge_by_majority=false", 8, &[1, 4, 0, 0, 0, 1, 0, 0, 0]),
-        ("notify_keyspace_events=none", 8, &[1, 5, 0, 0, 0, 0, 0, 0, 0]),
-        ("ordered=false", 8, &[1, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0]),
-        ("keys_max=0", 9, &[1, 8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0]),
-        (ALL, 9, &[1, 8, 1, 1, 1, 5, 1, 1, 1, 1, 0, 0, 1, 1, 0, 1, 1, 1, 6, 1, 172, 2]),
+fn an_edit_has_the_bytes_of_the_oldest_variant_that_holds_it() {
+    for (settings, end) in [
+        ("", &[0][..]),
+        ("memory_compression=none", &[1, 0]),
+        ("memory_compression=lz4", &[1, 1]),
+        ("cache_bytes_max=5B", &[1, 2, 0, 5]),
+        ("serial=false cache_bytes_max=5B", &[1, 3, 0, 1, 5, 0]),
+        ("purge_by_majority=false", &[1, 4, 0, 0, 0, 1, 0, 0, 0]),
+        ("notify_keyspace_events=none", &[1, 5, 0, 0, 0, 0, 0, 0, 0]),
+        ("ordered=false", &[1, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0]),
+        ("keys_max=0", &[1, 8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0]),
+        (ALL, &[1, 8, 1, 1, 1, 5, 1, 1, 1, 1, 0, 0, 1, 1, 0, 1, 1, 1, 6, 1, 172, 2]),
     ] {
         assert_bytes(&edit(settings), &[EDIT_START, end].concat());
-        assert_eq!(Admin::dry_run(alter(settings)).protocol_min(), protocol, "{settings}");
     }
 }
 
@@ -166,7 +165,10 @@ fn each_option_is_applied_found_as_a_difference_encoded_and_removed_with_its_pro
         assert_eq!(edit.clone().except(&edit), KeyspaceEdit::default());
         assert_bytes(&edit, &postcard::to_stdvec(&edit).unwrap());
         assert_bytes(&spec, &postcard::to_stdvec(&spec).unwrap());
-        assert_eq!((edit.options_protocol(), spec.options.protocol_min()), (Some(protocol), protocol));
+        assert_eq!(
+            (edit.options_protocol(), spec.options.protocol_min()),
+            (Some(protocol), protocol.max(crate::PROTOCOL_MIN))
+        );
         spec.options.remove_all_of(protocol);
         assert_eq!(spec, plain);
     }

@@ -12,7 +12,7 @@ use super::RequestBody::{
     self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Exists, Expire, Explain, Get, Outline,
     Page, Program, Put, Range, Repair, Ring, Scan, Settle, Status, Truncate, Unwatch, Users, Watch,
 };
-use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_REPAIR};
+use crate::PROTOCOL_MIN;
 
 quorate_types::labels! {
     /// The name of a request in metrics and logs.
@@ -114,29 +114,8 @@ impl<B> RequestBody<B> {
     /// The oldest protocol in which a node can decode it.
     pub fn protocol_min(&self) -> u16 {
         match self {
-            Scan { scope, .. } if scope.content == crate::ScanContent::Keys => crate::PROTOCOL_KEY_SCANS,
-            Range(_) => crate::PROTOCOL_RANGES,
-            Exists { .. } => crate::handshake::PROTOCOL_WITHOUT_VALUES,
-            _ if self.verb_and_level(|| None).1.is_some_and(Consistency::uses_datacenters) => {
-                PROTOCOL_DATACENTERS
-            }
-            Expire { read: Some(level), .. } if level.uses_datacenters() => PROTOCOL_DATACENTERS,
-            Get { .. }
-            | Page { .. }
-            | Explain { .. }
-            | Status
-            | Ring
-            | Put { .. }
-            | Delete { .. }
-            | Expire { .. } => PROTOCOL_MIN,
-            Truncate { .. } | Repair { .. } | Outline { .. } => PROTOCOL_REPAIR,
-            Change { .. } | CausalGet { .. } | CausalWrite { .. } => PROTOCOL_CHANGES,
-            Program { .. } | Settle { .. } => crate::handshake::PROTOCOL_COMMANDS,
-            Scan { .. } => crate::PROTOCOL_ORDER,
-            Datacenters => PROTOCOL_DATACENTERS,
-            Watch(_) | Unwatch { .. } => crate::PROTOCOL_WATCH,
-            Users => crate::handshake::PROTOCOL_SETTINGS,
             Admin(admin) => admin.protocol_min(),
+            _ => PROTOCOL_MIN,
         }
     }
 }
@@ -185,16 +164,6 @@ impl<B> RequestBody<B> {
     /// The field in which a write carries the version of its first attempt.
     pub fn version_mut(&mut self) -> Option<&mut Option<Version>> {
         Some(write_fields!(self)?.0)
-    }
-
-    /// Calls [`ExpiryRequest::specify`] for each of its expiries.
-    #[inline]
-    pub fn specify_expiries(&mut self) {
-        if let Change { commands, .. } = self {
-            crate::Command::specify_expiries(commands);
-        } else if let Some((_, Some(expiry))) = write_fields!(self) {
-            expiry.specify();
-        }
     }
 
     /// Turns a write into the retry of an attempt that got this version and expiry. Other requests stay as they are.

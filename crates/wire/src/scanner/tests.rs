@@ -36,8 +36,7 @@ fn prefix() -> KeyRange {
 
 #[test]
 fn a_scan_falls_back_to_the_ring_only_if_its_first_page_lacks_the_order() {
-    let too_old = Refusal::PeerTooOld { node: "n2".into() };
-    for reason in [Refusal::not_ordered("default"), Refusal::overloaded(Limit::Indexing), too_old] {
+    for reason in [Refusal::not_ordered("default"), Refusal::overloaded(Limit::Indexing)] {
         let mut scan = scanner(ScanOrder::KeysIfOrdered, None);
         assert_eq!(answer(&mut scan, ResponseBody::Refused(reason)), (Some(prefix()), false));
         assert_eq!(scan.position(), Some((PartitionId(0), None)));

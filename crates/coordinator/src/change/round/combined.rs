@@ -38,7 +38,6 @@ impl Rounds {
         let may_combine = !(self.is_contended || local.is_empty() || others.is_empty())
             && others.iter().all(|other| self.plan.quorum.is_met_by(local.or(ReplicaMask::one(other))))
             && self.batch.iter().all(Waiter::is_new)
-            && step.live.takes_combined_proposals()
             && !self.prepares_next(step);
         may_combine.then_some(local)
     }

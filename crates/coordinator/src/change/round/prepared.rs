@@ -58,10 +58,7 @@ impl Rounds {
         let mut is_wanted = self.batch[0].change.prepares_next;
         mutant!(changes::OrdinaryKeyPrepared => is_wanted = true);
         // An open promise would keep the next change of an only copy from being direct.
-        is_wanted
-            && self.is_single_change()
-            && !has_only_copy(step.context.shared, self.plan.bucket)
-            && step.live.takes_next_ballots()
+        is_wanted && self.is_single_change() && !has_only_copy(step.context.shared, self.plan.bucket)
     }
 
     /// Begins the round at its second phase, if its first one is done. Returns whether it has begun.

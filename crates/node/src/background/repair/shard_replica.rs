@@ -10,7 +10,6 @@ use quorate_types::{AsOf, BucketId, NodeId, PartitionId, RangeCount, Timestamp, 
 
 use super::transfers::Transfers;
 use crate::peers::Peers;
-use crate::peers::protocol::Feature;
 use crate::replica::incoming::Incoming;
 use crate::topology::ShardTopology;
 use crate::topology::inventories::{self, placed};
@@ -38,16 +37,10 @@ impl Replica for ShardReplica<'_> {
             return Vec::new();
         }
         let bucket = |keyspace| BucketId { keyspace, partition };
-        let mut buckets: Vec<BucketId> =
-            if self.peers.links().member_without(Feature::Order, topology).is_some() {
-                topology.keyspaces().map(|keyspace| bucket(keyspace.id())).collect()
-            } else {
-                let in_use = inventories::keyspaces_in_use(self.store, topology, partition);
-                let covered = in_use.into_iter().filter(|keyspace| inventories.of(*keyspace).is_some());
-                let roots =
-                    inventories.layouts(topology).map(|layout| inventories.root(layout.id(), partition));
-                covered.map(bucket).chain(roots).collect()
-            };
+        let in_use = inventories::keyspaces_in_use(self.store, topology, partition);
+        let covered = in_use.into_iter().filter(|keyspace| inventories.of(*keyspace).is_some());
+        let roots = inventories.layouts(topology).map(|layout| inventories.root(layout.id(), partition));
+        let mut buckets: Vec<BucketId> = covered.map(bucket).chain(roots).collect();
         buckets.retain(|bucket| {
             let replicas = self.replicas(*bucket);
             replicas.len() > 1 && replicas.contains(&self.node)
@@ -77,11 +70,7 @@ impl Replica for ShardReplica<'_> {
     }
 
     fn connection(&self, node: NodeId, partition: PartitionId) -> Option<u64> {
-        self.peers.links().link_with(Feature::Repair, node, partition).map(|link| link.0)
-    }
-
-    fn compares_sums(&self, node: NodeId, partition: PartitionId) -> bool {
-        self.peers.links().link_with(Feature::Order, node, partition).is_some()
+        self.peers.links().link_to(node, partition).map(|link| link.0)
     }
 
     fn is_remote(&self, node: NodeId) -> bool {

@@ -33,7 +33,6 @@ use quorate_wire::Aside;
 use super::one_source::OneSource;
 use crate::context::Context;
 use crate::outcome::Outcome;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::seals::NOBODY;
 use crate::topology::ShardTopology;
@@ -213,15 +212,8 @@ impl Transfers {
         }
         self.due = cx.now.mono + RETRY;
         let topology = cx.topology.current();
-        let older: Vec<NodeId> = cx.peers.links().peers_without(Feature::Order).collect();
-        let (mut pulled, mut unlisted) = (Vec::new(), Vec::new());
+        let mut pulled = Vec::new();
         for (&bucket, transfer) in &mut self.buckets {
-            // An older release has no inventories, so all keyspaces are pulled.
-            if older.iter().any(|node| transfer.sources.contains_key(node)) && is_inventory(topology, bucket)
-            {
-                unlisted.extend(topology.keyspaces().map(|one| BucketId { keyspace: one.id(), ..bucket }));
-                transfer.sources.clear();
-            }
             let is_move = || !topology.replicas(placed(topology, bucket)).contains(&cx.config.node);
             let headroom = replica.memory.headroom();
             let is_paused =
@@ -235,7 +227,6 @@ impl Transfers {
             }
             pulled.extend(transfer.sources.is_empty().then_some(bucket));
         }
-        self.add(cx, replica, machine, unlisted.into_iter());
         for bucket in pulled {
             self.advance(cx, replica, machine, bucket);
         }

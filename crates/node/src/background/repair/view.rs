@@ -10,7 +10,6 @@ use quorate_wire::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairV
 use super::Repair;
 use crate::config::ShardConfig;
 use crate::peers::Peers;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::topology::ShardTopology;
 use crate::topology::inventories::placed;
@@ -59,7 +58,7 @@ fn leads(config: &ShardConfig, topology: &ShardTopology, peers: &Peers, bucket: 
     let (node, links) = (config.node, peers.links());
     let (topology, partition) = (topology.current(), bucket.partition);
     let replicas = topology.replicas(placed(topology, bucket));
-    let is_up = |other: NodeId| other == node || links.link_with(Feature::Repair, other, partition).is_some();
+    let is_up = |other: NodeId| other == node || links.link_to(other, partition).is_some();
     replicas.iter().copied().find(|replica| is_up(*replica)) == Some(node)
 }
 

@@ -48,14 +48,6 @@ impl Liveness for PeersWithRoom<'_> {
         self.peers.sync_time_of(topology, bucket, |node| self.is_alive(node))
     }
 
-    fn takes_combined_proposals(&self) -> bool {
-        self.peers.takes_combined_proposals()
-    }
-
-    fn takes_next_ballots(&self) -> bool {
-        self.peers.takes_next_ballots()
-    }
-
     fn queued_until(&self, node: NodeId, partition: PartitionId, sent: Mono) -> Option<Mono> {
         self.peers.queued_until(node, partition, sent)
     }

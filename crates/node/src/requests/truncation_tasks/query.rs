@@ -21,7 +21,7 @@ pub(crate) struct Query {
     pub(crate) newest: Timestamp,
     /// The shards that have answered, by node and its number of shards.
     shards: BTreeMap<(NodeId, u16), BTreeSet<u16>>,
-    /// The nodes of which all shards have answered, or whose release can't.
+    /// The nodes of which all shards have answered.
     nodes: BTreeSet<NodeId>,
     /// Whether the shards were asked. Until then it waits for snapshots.
     is_asked: bool,
@@ -56,10 +56,9 @@ impl Queries {
         self.open.len()
     }
 
-    /// Adds a query, which does not wait for the nodes of `older` releases.
-    pub(crate) fn add(&mut self, now: Mono, unstamped: Unstamped, older: BTreeSet<NodeId>) {
-        let (newest, shards) = (Timestamp(0), BTreeMap::new());
-        self.open.push(Query { started: now, unstamped, newest, shards, nodes: older, is_asked: false });
+    pub(crate) fn add(&mut self, now: Mono, unstamped: Unstamped) {
+        let (newest, shards, nodes) = (Timestamp(0), BTreeMap::new(), BTreeSet::new());
+        self.open.push(Query { started: now, unstamped, newest, shards, nodes, is_asked: false });
     }
 
     /// Begins the query `id`, unless it has ended. Returns its keyspace and its request.

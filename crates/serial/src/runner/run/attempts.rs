@@ -7,7 +7,6 @@ use quorate_types::{Limit, mutant};
 use quorate_wire::{Work, WorkResult};
 
 use super::{Purpose, Run};
-use crate::access::error_of_blocked;
 use crate::journal::Times;
 use crate::runner::Context;
 use crate::runner::step::{ATTEMPTS_MAX, Attempt, aborted, executed, too_many_runs};
@@ -44,7 +43,7 @@ impl Run {
         if cx.fullness.is_some() {
             database.measure_growth();
         }
-        if self.may_become_large(work) {
+        if Run::may_become_large(work) {
             database.allow_large_run();
         }
         let result = match work {
@@ -65,19 +64,11 @@ impl Run {
                 Ok(WorkResult::Settled { written, flushed })
             }
         };
-        let mut attempt =
-            Attempt::new(database, result.unwrap_or_else(|error| aborted(work, error)), conditions.version);
-        // A sender of release 0.4.0 would let even a new pop wait for a key of another type.
-        if !self.is_upgraded
-            && let Some(error) = error_of_blocked(&attempt.result)
-        {
-            (attempt.result_bytes, attempt.result) = (error.bytes(), error);
-        }
-        attempt
+        Attempt::new(database, result.unwrap_or_else(|error| aborted(work, error)), conditions.version)
     }
 
-    fn may_become_large(&self, work: Option<&Work>) -> bool {
-        self.is_upgraded && matches!(work, Some(Work::Program(_)))
+    fn may_become_large(work: Option<&Work>) -> bool {
+        matches!(work, Some(Work::Program(_)))
     }
 
     /// Replaces an `attempt` by a failure if it has exceeded a limit, unless a large run can follow.
@@ -95,14 +86,14 @@ impl Run {
         if let Some(why) = failure {
             let lists_too_much =
                 matches!(why, WorkResult::Refused(why) if why.limit() == Some(Limit::SerialReadBytes));
-            if lists_too_much && is_small && self.may_become_large(work) {
+            if lists_too_much && is_small && Run::may_become_large(work) {
                 return Verdict::NeedsLargeRun;
             }
             *attempt = Attempt::failed(why.clone());
             return Verdict::Stands;
         }
         let is_last = is_small && self.attempts == (self.steps.len(), ATTEMPTS_MAX) && !guessed.is_empty();
-        if is_small && self.may_become_large(work) && (is_last || attempt.is_too_large(cx)) {
+        if is_small && Run::may_become_large(work) && (is_last || attempt.is_too_large(cx)) {
             // No key is evicted during a large run, so it waits for room before it begins.
             match self.result_of_growth.clone().filter(|_| work.is_some_and(Work::may_write)) {
                 Some(result) => *attempt = Attempt::failed(result),

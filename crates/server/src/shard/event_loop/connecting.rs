@@ -51,15 +51,13 @@ impl ShardLoop {
                 self.connections.add(id, connection.sink, kind, reader);
                 if let Direction::Outbound { protocol, .. } = direction {
                     self.remember_protocol(peer.node, protocol);
-                    let settings = self.settings_message();
-                    if self.index == 0 && protocol >= settings.protocol_min() {
+                    if self.index == 0 {
+                        let settings = self.settings_message();
                         self.connections.send(LinkId(id.0), &settings);
                     }
                 } else {
                     self.state.first_inbound_links.on_link(peer, self.index);
-                }
-                if let Direction::Inbound { protocol } = direction {
-                    self.send_value_sizes(id, protocol);
+                    self.send_value_sizes(id);
                 }
                 self.broadcasts.on_link(id, peer, direction, &self.connections);
                 self.event(now, Event::LinkUp { link: LinkId(id.0), peer, direction });

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use quorate_coordinator::Origin;
 use quorate_node::{ActiveTopology, CrossShardMessage, Event, Recipient, Refused, SlowAnswer};
-use quorate_types::{Limit, Refusal, WriteOutcome};
+use quorate_types::{Limit, Refusal};
 use quorate_wire::{Response, ResponseBody};
 use tracing::{Span, error, warn};
 
@@ -142,13 +142,7 @@ impl ShardLoop {
     }
 
     /// Sends a response to its connection, which may belong to another shard.
-    fn respond(&mut self, origin: Origin, mut response: Response) {
-        if let ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::PeerTooOld { node } }) =
-            &mut response.body
-            && let Ok(id) = node.parse()
-        {
-            *node = self.state.info.name_of(id);
-        }
+    fn respond(&mut self, origin: Origin, response: Response) {
         match ConnectionId(origin.connection).shard() {
             shard if shard == self.index => self.respond_here(origin, response),
             shard => self.cross_shard.respond(shard, origin, response),

@@ -30,11 +30,9 @@ impl ShardLoop {
     }
 
     /// A peer has dialled. It gets the limit before the first pong, so it knows that by the time it counts this node as up.
-    pub(super) fn send_value_sizes(&mut self, link: ConnectionId, protocol: u16) {
+    pub(super) fn send_value_sizes(&mut self, link: ConnectionId) {
         let message = self.value_sizes(self.state.storage.large_value_bytes());
-        if protocol >= message.protocol_min() {
-            self.connections.send(LinkId(link.0), &message);
-        }
+        self.connections.send(LinkId(link.0), &message);
     }
 
     /// Runs each second in shard 0. A full link drops messages, so the size is repeated for as long as there are large values.

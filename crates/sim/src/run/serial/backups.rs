@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use quorate_types::Mono;
-use quorate_wire::PROTOCOL_RUNNER_PAUSES;
 
 use super::Requests;
 use super::history::{Moment, NEVER, Operation, Outcome};
@@ -116,8 +115,6 @@ impl Backup {
     /// Whether J6 applies to a backup that ends now.
     ///
     /// docs/operations/backup.md: "It retries four times with up to 5 s"
-    /// docs/operations/upgrade.md: "Some features are refused until every member is upgraded, even a member that is down, and others
-    /// are weaker meanwhile."
     fn must_be_exact(&self, cx: &mut Context<'_>, requests: &Requests, paused_at: Mono) -> bool {
         let was_slow = |it: &Operation| {
             let ended = it.ended.0.min(paused_at);
@@ -127,12 +124,8 @@ impl Backup {
         };
         let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, Span::new(self.begun.0, cx.now()));
         let has_waited = requests.operations.iter().any(was_slow);
-        let is_older = cx.plan.oldest_protocol() < PROTOCOL_RUNNER_PAUSES;
         cx.now() < self.begun.0 + self.pause
-            && cx.must_judge(
-                Rule::J6,
-                [limits, faults, (Excuse::Settings, is_older), (Excuse::Waiting, has_waited)],
-            )
+            && cx.must_judge(Rule::J6, [limits, faults, (Excuse::Waiting, has_waited)])
     }
 
     /// `changed` is a first reply that differs from the last.

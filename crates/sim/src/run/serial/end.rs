@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_serial::{Journal, journal_key};
 use quorate_types::{Limit, Mono, Refusal};
-use quorate_wire::{Output, PROTOCOL_BACKLOGS, PageOutcome, ResponseBody};
+use quorate_wire::{Output, PageOutcome, ResponseBody};
 
 use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
 use super::records::Records;
@@ -79,9 +79,6 @@ impl Run<'_> {
 
     /// J9, while clients are blocked at node `by`: neither their retries nor a further client that times out is committed.
     fn check_idle_waiters(&mut self, by: usize) {
-        // docs/operations/upgrade.md: "Some features are refused until every member is upgraded, even a member that is down, and
-        // others are weaker meanwhile."
-        let is_older = self.cx.plan.oldest_protocol() < PROTOCOL_BACKLOGS;
         let begun = self.cx.now();
         // After a node has given up a batch, its next one is committed even if it only reads.
         self.run_for(Duration::from_millis(500));
@@ -91,7 +88,7 @@ impl Run<'_> {
         self.run_for(Duration::from_millis(1_500));
         let committed = batches(&self.cx) - before;
         let [limits, _] = self.cx.excuses_during(&[], Span::since(begun));
-        if self.cx.must_judge(Rule::J9, [limits, (Excuse::Settings, is_older)]) && committed > 0 {
+        if self.cx.must_judge(Rule::J9, [limits]) && committed > 0 {
             self.cx.fail(format!("{committed} batches are committed while all clients are blocked (J9)"));
         }
     }

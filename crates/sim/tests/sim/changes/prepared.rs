@@ -8,7 +8,7 @@ use quorate_sim::cluster::Cluster;
 use quorate_sim::plan::Plan;
 use quorate_sim::run::run;
 use quorate_sim::scenarios::Scenario;
-use quorate_wire::{PROTOCOL_CACHES, PROTOCOL_MAX, Program, Reply, RequestBody, ResponseBody};
+use quorate_wire::{Program, Reply, RequestBody, ResponseBody};
 
 const SYNC: Duration = Duration::from_millis(20);
 const SECOND: Duration = Duration::from_secs(1);
@@ -64,12 +64,6 @@ impl Queue {
         let running = self.nodes.iter().filter(|k| self.cluster.is_up(**k));
         running.map(|k| self.cluster.counters(*k).get(name).copied().unwrap_or(0)).sum()
     }
-
-    fn restart_with(&mut self, k: usize, protocol: u16) {
-        self.cluster.set_protocol(k, protocol);
-        self.cluster.restart(k);
-        self.cluster.run_for(2 * SECOND);
-    }
 }
 
 #[test]
@@ -110,25 +104,6 @@ fn the_replicas_close_the_promise_of_a_runner_that_has_died() {
     assert_eq!(queue.prepared_of_ten(), 8);
 }
 
-#[test]
-fn no_commit_is_prepared_while_a_replica_of_an_older_release_runs() {
-    let mut queue = Queue::new();
-    let older = queue.nodes[2];
-    queue.cluster.kill(older);
-    queue.restart_with(older, PROTOCOL_CACHES);
-    assert_eq!(queue.prepared_of_ten(), 0);
-    queue.cluster.kill(older);
-    queue.cluster.run_for(2 * SECOND);
-    assert_eq!(queue.prepared_of_ten(), 8);
-    // It returns while the commits go on.
-    queue.cluster.restart(older);
-    let prepared: Vec<_> = (0..5).map(|_| queue.prepared_of_ten()).collect();
-    assert_eq!(prepared[4], 0, "{prepared:?}");
-    queue.cluster.kill(older);
-    queue.restart_with(older, PROTOCOL_MAX);
-    assert_eq!(queue.prepared_of_ten(), 8);
-}
-
 /// The plan allows three requests of peers.
 #[all_tests::only("long")]
 #[test]
@@ -139,8 +114,8 @@ fn an_accept_and_its_promise_count_as_one_request_of_a_peer() {
 
 #[all_tests::only("long")]
 #[test]
-fn most_commits_are_prepared_among_parts_flushes_and_takeovers_unless_the_protocol_is_older() {
-    let mut plan = Scenario::named("serial-prepared").unwrap().plan().unwrap();
+fn most_commits_are_prepared_among_parts_flushes_and_takeovers() {
+    let plan = Scenario::named("serial-prepared").unwrap().plan().unwrap();
     let report = run(&plan);
     assert!(report.passed(), "{}", report.text);
     assert!(
@@ -151,8 +126,4 @@ fn most_commits_are_prepared_among_parts_flushes_and_takeovers_unless_the_protoc
     for case in ["of a part", "with delayed puts", "after a flush", "after a takeover"] {
         assert!(report.tally.contains_key(format!("prepared commit {case}").as_str()), "none {case}");
     }
-    plan.cluster.tuning.protocol = PROTOCOL_CACHES;
-    let report = run(&plan);
-    assert!(report.passed(), "{}", report.text);
-    assert_eq!(report.tally["change_rounds_prepared"], 0);
 }

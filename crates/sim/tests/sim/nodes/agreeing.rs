@@ -11,7 +11,7 @@ use quorate_ring::{Member, Ring};
 use quorate_sim::manual::{Driver, Node, empty_store, link, other_end};
 use quorate_store::LogEnds;
 use quorate_types::{DiskId, Generation, KeyspaceId, NodeId, Refusal, Timestamp};
-use quorate_wire::{FullIf, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, PeerMessage, ReadResult};
+use quorate_wire::{FullIf, PROTOCOL_MAX, PeerMessage, ReadResult};
 
 use super::harness::MS;
 
@@ -22,7 +22,6 @@ const KEY: &[u8] = b"k";
 struct World {
     ring: Arc<Ring>,
     driver: Driver,
-    protocol: u16,
     /// The id of the last empty disk of each node, and what its file `topology` holds.
     disks: BTreeMap<u32, (DiskId, Vec<u8>)>,
     /// Answers to the world's own reads, by their ids.
@@ -33,11 +32,15 @@ struct World {
 }
 
 impl World {
-    fn new(count: u32, protocol: u16) -> World {
+    fn stopped(count: u32) -> World {
         let members: Vec<Member> = (1..=count).map(|node| Member::new(NodeId(node), 1.0, None)).collect();
         let ring = Arc::new(Ring::build(7, &members, &[(KEYSPACE, 3.min(count as usize))]).unwrap());
         let (driver, disks, answers, waiting) = Default::default();
-        let mut world = World { ring, driver, protocol, disks, answers, is_silent: false, waiting };
+        World { ring, driver, disks, answers, is_silent: false, waiting }
+    }
+
+    fn new(count: u32) -> World {
+        let mut world = World::stopped(count);
         (1..=count).for_each(|node| world.start_empty(node));
         world.run();
         world
@@ -66,8 +69,8 @@ impl World {
         let peers = self.driver.running();
         self.driver.start(id, Shard::with_agreement(config, &start, store, Timestamp(0)));
         for peer in peers {
-            self.driver.connect(id, peer, self.protocol);
-            self.driver.connect(peer, id, self.protocol);
+            self.driver.connect(id, peer, PROTOCOL_MAX);
+            self.driver.connect(peer, id, PROTOCOL_MAX);
         }
     }
 
@@ -150,7 +153,7 @@ const NOTHING: Option<ReadResult> = Some(ReadResult::Record(None));
 #[test]
 fn members_that_are_all_linked_found_the_cluster_and_nothing_is_behind() {
     for count in [1, 2, 4] {
-        let world = World::new(count, PROTOCOL_MAX);
+        let world = World::new(count);
         assert_eq!(world.epochs(), vec![2; count as usize]);
         for node in 1..=count {
             let ActiveTopology { topology, behind, is_disk_verified, is_disk_registered, .. } =
@@ -162,25 +165,9 @@ fn members_that_are_all_linked_found_the_cluster_and_nothing_is_behind() {
 }
 
 #[test]
-fn nobody_speaks_of_topologies_to_older_peers_and_nothing_is_founded() {
-    let mut world = World::new(3, PROTOCOL_TOPOLOGY - 1);
-    assert_eq!(world.epochs(), [1; 3]);
-    let is_of_it = |message: &PeerMessage| {
-        matches!(message, PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_))
-    };
-    world.is_silent = true;
-    world.run();
-    assert!(!world.waiting.is_empty() && !world.waiting.iter().any(|(_, _, message)| is_of_it(message)));
-    let (node, hash) = (world.replica(), world.ring.hash());
-    assert_eq!(world.read(node, hash), NOTHING, "an empty directory counts as ever");
-}
-
-#[test]
 fn a_cluster_that_misses_a_member_is_not_founded_before_it_comes() {
-    let mut world = World::new(4, PROTOCOL_TOPOLOGY - 1);
-    world.protocol = PROTOCOL_MAX;
-    (1..=4).for_each(|node| world.stop(node));
-    (1..=3).for_each(|node| world.start(node, 0));
+    let mut world = World::stopped(4);
+    (1..=3).for_each(|node| world.start_empty(node));
     world.run();
     assert_eq!(world.epochs(), [1, 1, 1]);
     world.start_empty(4);
@@ -191,7 +178,7 @@ fn a_cluster_that_misses_a_member_is_not_founded_before_it_comes() {
 
 #[test]
 fn an_emptied_node_of_a_founded_cluster_is_admitted_and_refuses_reads_until_it_has_pulled() {
-    let mut world = World::new(4, PROTOCOL_MAX);
+    let mut world = World::new(4);
     let (node, old_tag) = (world.replica(), world.ring.hash());
     world.stop(node);
     world.start_empty(node);
@@ -215,7 +202,7 @@ fn an_emptied_node_of_a_founded_cluster_is_admitted_and_refuses_reads_until_it_h
 
 #[test]
 fn what_a_node_lacks_survives_its_restart() {
-    let mut world = World::new(4, PROTOCOL_MAX);
+    let mut world = World::new(4);
     world.stop(4);
     world.start_empty(4);
     world.run();
@@ -229,7 +216,7 @@ fn what_a_node_lacks_survives_its_restart() {
 
 #[test]
 fn an_older_copy_of_a_disk_is_found_by_its_log_and_admitted_as_another_disk() {
-    let mut world = World::new(4, PROTOCOL_MAX);
+    let mut world = World::new(4);
     world.node(2).shard.on_log_durable(900);
     world.run();
     world.stop(2);
@@ -249,7 +236,7 @@ fn an_older_copy_of_a_disk_is_found_by_its_log_and_admitted_as_another_disk() {
 
 #[test]
 fn what_peers_knew_of_a_disk_survives_their_own_restart() {
-    let mut world = World::new(3, PROTOCOL_MAX);
+    let mut world = World::new(3);
     world.node(2).shard.on_log_durable(900);
     world.run();
     world.stop(2);
@@ -266,7 +253,7 @@ fn what_peers_knew_of_a_disk_survives_their_own_restart() {
 
 #[test]
 fn a_start_answers_no_read_between_its_first_link_and_the_first_word_of_its_disk() {
-    let mut world = World::new(4, PROTOCOL_MAX);
+    let mut world = World::new(4);
     let node = world.replica();
     let tag = world.ring.hash();
     world.stop(node);

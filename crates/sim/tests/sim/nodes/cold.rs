@@ -6,7 +6,7 @@ use quorate_sim::cluster::Storage;
 use quorate_types::{
     CausalContext, ConflictPolicy, KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Refusal,
 };
-use quorate_wire::{Command, Condition, ExpiryRequest, PROTOCOL_MAX, RequestBody, ResponseBody};
+use quorate_wire::{Command, Condition, ExpiryRequest, RequestBody, ResponseBody};
 
 use super::harness::{Cluster, Plan, SECOND, expiring_put_body, is_written, keyspace, version_of};
 use super::siblings::{causal_put_body, get, put, values};
@@ -14,8 +14,8 @@ use super::siblings::{causal_put_body, get, put, values};
 const VALUE: &str = "a value that is long enough to be evicted";
 
 /// A cluster whose nodes keep no value in memory that they can evict.
-fn without_cache(policy: KeyspacePolicy, protocol: u16) -> Cluster {
-    let mut cluster = Cluster::new(Plan { policy, protocol, ..Plan::new(1) });
+fn without_cache(policy: KeyspacePolicy) -> Cluster {
+    let mut cluster = Cluster::new(Plan { policy, ..Plan::new(1) });
     let mut storage = Storage::default();
     storage.memory_bytes_max = Some(0);
     cluster.sim.set_storage(storage);
@@ -24,11 +24,8 @@ fn without_cache(policy: KeyspacePolicy, protocol: u16) -> Cluster {
     cluster
 }
 
-fn with_siblings(protocol: u16) -> Cluster {
-    without_cache(
-        KeyspacePolicy { conflict: ConflictPolicy::Siblings, ..KeyspacePolicy::default() },
-        protocol,
-    )
+fn with_siblings() -> Cluster {
+    without_cache(KeyspacePolicy { conflict: ConflictPolicy::Siblings, ..KeyspacePolicy::default() })
 }
 
 fn evict(cluster: &mut Cluster) {
@@ -71,8 +68,7 @@ fn no_node_reads_its_disk_to_tell_whether_a_key_exists_or_to_delete_it() {
     for (n, read_repair) in
         [(3, ReadRepairPolicy::Blocking), (3, ReadRepairPolicy::Background), (1, ReadRepairPolicy::Off)]
     {
-        let mut cluster =
-            without_cache(KeyspacePolicy { n, read_repair, ..KeyspacePolicy::default() }, PROTOCOL_MAX);
+        let mut cluster = without_cache(KeyspacePolicy { n, read_repair, ..KeyspacePolicy::default() });
         for node in [cluster.replicas("k")[0], cluster.outsider("k")] {
             let written =
                 cluster.write(node, expiring_put_body("k", VALUE, Level::All, ExpiryRequest::AtMs(1 << 50)));
@@ -89,8 +85,7 @@ fn no_node_reads_its_disk_to_tell_whether_a_key_exists_or_to_delete_it() {
 
 /// A cluster in which one replica, which is returned, has missed the value of `k` and gets no hint.
 fn with_a_stale_replica(expiry: ExpiryRequest) -> (Cluster, usize) {
-    let mut cluster =
-        without_cache(KeyspacePolicy { hinted_handoff: false, ..KeyspacePolicy::default() }, PROTOCOL_MAX);
+    let mut cluster = without_cache(KeyspacePolicy { hinted_handoff: false, ..KeyspacePolicy::default() });
     let replicas = cluster.replicas("k");
     cluster.kill(replicas[2]);
     cluster.run(SECOND);
@@ -119,7 +114,7 @@ fn a_round_that_deletes_nothing_proposes_the_record_with_its_value() {
 
 #[test]
 fn writes_merge_with_siblings_on_disk_and_their_dots_join_into_one_range() {
-    let mut cluster = with_siblings(PROTOCOL_MAX);
+    let mut cluster = with_siblings();
     for node in [cluster.replicas("k")[0], cluster.outsider("k")].repeat(2) {
         put(&mut cluster, node, VALUE, CausalContext::default());
         evict(&mut cluster);
@@ -133,7 +128,7 @@ fn writes_merge_with_siblings_on_disk_and_their_dots_join_into_one_range() {
 
 #[test]
 fn a_write_goes_on_while_the_disk_does_not_return_the_siblings_for_its_dot() {
-    let mut cluster = with_siblings(PROTOCOL_MAX);
+    let mut cluster = with_siblings();
     let node = cluster.replicas("k")[0];
     put(&mut cluster, node, VALUE, CausalContext::default());
     evict(&mut cluster);
@@ -150,7 +145,7 @@ fn damage(cluster: &mut Cluster, node: usize) {
 
 #[test]
 fn a_replica_with_damaged_siblings_acknowledges_no_write_and_gets_the_merge_of_the_others() {
-    let mut cluster = with_siblings(PROTOCOL_MAX);
+    let mut cluster = with_siblings();
     let (node, long) = (cluster.replicas("k")[0], VALUE.repeat(20));
     put(&mut cluster, node, &long, CausalContext::default());
     evict(&mut cluster);
@@ -164,7 +159,7 @@ fn a_replica_with_damaged_siblings_acknowledges_no_write_and_gets_the_merge_of_t
 
 #[test]
 fn siblings_that_no_replica_can_read_stay_lost_until_an_operator_gives_them_up() {
-    let mut cluster = with_siblings(PROTOCOL_MAX);
+    let mut cluster = with_siblings();
     let replicas = cluster.replicas("k");
     put(&mut cluster, 0, &VALUE.repeat(20), CausalContext::default());
     evict(&mut cluster);
@@ -182,28 +177,23 @@ fn siblings_that_no_replica_can_read_stay_lost_until_an_operator_gives_them_up()
 
 #[test]
 fn a_full_cluster_refuses_what_adds_to_the_siblings_in_memory_and_takes_what_resolves_them() {
-    for (protocol, takes_longer_values) in [(10, false), (PROTOCOL_MAX, true)] {
-        let mut cluster = with_siblings(protocol);
-        for _ in 0..2 {
-            put(&mut cluster, 0, VALUE, CausalContext::default());
-        }
-        (1..=4).for_each(|k| cluster.sim.set_index_bytes_max(k, Some(0)));
-        cluster.run(SECOND);
-        evict(&mut cluster);
-        assert_eq!(cold_copies(&cluster), if takes_longer_values { 3 } else { 0 });
-        let full = ResponseBody::Refused(Refusal::memory_full());
-        for node in [cluster.replicas("k")[0], cluster.outsider("k")] {
-            assert_eq!(
-                cluster.call(node, causal_put_body("third", CausalContext::default(), ExpiryRequest::Never)),
-                full
-            );
-        }
-        let seen = get(&mut cluster, 0).context;
-        let seen = put(&mut cluster, 0, "one", seen);
-        assert_eq!(values(&mut cluster, 0), ["one"]);
+    let mut cluster = with_siblings();
+    for _ in 0..2 {
+        put(&mut cluster, 0, VALUE, CausalContext::default());
+    }
+    (1..=4).for_each(|k| cluster.sim.set_index_bytes_max(k, Some(0)));
+    cluster.run(SECOND);
+    evict(&mut cluster);
+    assert_eq!(cold_copies(&cluster), 3);
+    let full = ResponseBody::Refused(Refusal::memory_full());
+    for node in [cluster.replicas("k")[0], cluster.outsider("k")] {
         assert_eq!(
-            cluster.call(0, causal_put_body(VALUE, seen, ExpiryRequest::Never)) != full,
-            takes_longer_values
+            cluster.call(node, causal_put_body("third", CausalContext::default(), ExpiryRequest::Never)),
+            full
         );
     }
+    let seen = get(&mut cluster, 0).context;
+    let seen = put(&mut cluster, 0, "one", seen);
+    assert_eq!(values(&mut cluster, 0), ["one"]);
+    assert_ne!(cluster.call(0, causal_put_body(VALUE, seen, ExpiryRequest::Never)), full);
 }

@@ -17,9 +17,7 @@ use quorate_transport::memory::{Delay, LinkFaults, Probability};
 use quorate_types::{
     KeyspaceId, Level, NodeId, Now, PageStart, PartitionId, ReadOutcome, Record, Trace, Version, WriteOutcome,
 };
-use quorate_wire::{
-    ExpiryRequest, PROTOCOL_MAX, PageOutcome, Purpose, Request, RequestBody, Response, ResponseBody,
-};
+use quorate_wire::{ExpiryRequest, PageOutcome, Purpose, Request, RequestBody, Response, ResponseBody};
 
 pub const MS: Duration = Duration::from_millis(1);
 pub const SECOND: Duration = Duration::from_secs(1);
@@ -41,8 +39,6 @@ pub struct Plan {
     pub shards: usize,
     pub policy: KeyspacePolicy,
     pub tune: fn(&mut ShardConfig),
-    /// The protocol of all nodes.
-    pub protocol: u16,
     /// When an answer is slow: about half of all writes take longer than this.
     pub slow_after: Duration,
     /// A record may take an eighth of this.
@@ -54,16 +50,7 @@ pub struct Plan {
 impl Plan {
     pub fn new(shards: usize) -> Plan {
         let (policy, slow_after) = (KeyspacePolicy::default(), Duration::from_micros(450));
-        Plan {
-            seed: 1,
-            shards,
-            policy,
-            tune: |_| (),
-            protocol: PROTOCOL_MAX,
-            slow_after,
-            segment_bytes: 1 << 20,
-            sync_time: None,
-        }
+        Plan { seed: 1, shards, policy, tune: |_| (), slow_after, segment_bytes: 1 << 20, sync_time: None }
     }
 }
 
@@ -88,11 +75,9 @@ pub struct Cluster {
 
 /// # Nodes, links and time
 impl Cluster {
-    pub fn new(
-        Plan { seed, shards, policy, tune, protocol, slow_after, segment_bytes, sync_time }: Plan,
-    ) -> Cluster {
+    pub fn new(Plan { seed, shards, policy, tune, slow_after, segment_bytes, sync_time }: Plan) -> Cluster {
         let mut spec = ClusterSpec::default().with_shards(shards);
-        (spec.tuning.protocol, spec.tuning.wal_segment_bytes) = (protocol, segment_bytes);
+        spec.tuning.wal_segment_bytes = segment_bytes;
         if let Some(us) = sync_time.map(|time| time.as_micros() as u64) {
             (spec.tuning.sync_us_least, spec.tuning.sync_us_most) = (us, us);
         }

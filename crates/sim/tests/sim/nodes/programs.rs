@@ -5,10 +5,7 @@ use std::time::Duration;
 use quorate_commands::OwnedArgs;
 use quorate_store::disk::{DiskRoom, SpaceLevel};
 use quorate_types::{Level, Refusal, WriteOutcome};
-use quorate_wire::{
-    ExpiryRequest, Output, PROTOCOL_BACKLOGS, PROTOCOL_CHANGES, Program, RequestBody, ResponseBody, Watch,
-    Writes,
-};
+use quorate_wire::{ExpiryRequest, Output, Program, RequestBody, ResponseBody, Watch, Writes};
 
 use super::harness::{Cluster, Plan, expire_body, keyspace};
 
@@ -30,31 +27,6 @@ fn run(cluster: &mut Cluster, program: Program) -> ResponseBody {
 
 fn rejected(reason: Refusal) -> ResponseBody {
     ResponseBody::Write(WriteOutcome::Rejected { reason })
-}
-
-#[test]
-fn beside_older_members_only_the_transactions_of_their_release_run() {
-    let mut cluster = Cluster::new(Plan { protocol: PROTOCOL_CHANGES, ..Plan::new(1) });
-    let refused = run(&mut cluster, Program { needs_upgrade: true, ..program("HSET k f v") });
-    assert!(
-        matches!(&refused, ResponseBody::Refused(Refusal::Unsupported { what }) if what.contains("upgrade"))
-    );
-    assert_eq!(cluster.copies("k"), [None, None, None]);
-    run(&mut cluster, program("INCR k"));
-    assert_eq!(cluster.value(0, "k", Level::Quorum), "1");
-}
-
-#[test]
-fn a_command_that_an_older_member_lacks_is_refused_with_its_whole_transaction() {
-    let mut cluster = Cluster::new(Plan { protocol: PROTOCOL_BACKLOGS - 1, ..Plan::new(1) });
-    let mut transaction = program("DEL k");
-    transaction.instructions.extend(program("pfadd k a").instructions);
-    run(&mut cluster, program("INCR k"));
-    let refused = run(&mut cluster, transaction);
-    assert!(
-        matches!(&refused, ResponseBody::Refused(Refusal::Unsupported { what }) if what.starts_with("PFADD "))
-    );
-    assert_eq!(cluster.value(0, "k", Level::Quorum), "1");
 }
 
 #[all_tests::only("long")]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_node::{Event, FinishedSpan, SpanKind, SpanOutcome};
 use quorate_types::{Level, PageStart, Refusal, SpanId, Trace, TraceId};
-use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, RequestBody};
 
 use super::harness::{
     Asked, Cluster, MS, Plan, explain_body, get_body, id, is_written, keyspace, page_body, put_body,
@@ -194,17 +194,4 @@ fn a_write_that_the_log_fails_under_is_told_as_unknown() {
     cluster.feed(replicas[1], || Event::LogFailed);
     let lost = vec![(replicas[1], SpanKind::Write, SpanOutcome::Lost)];
     assert_eq!(parts(&mut cluster, asked, trace(1)), lost);
-}
-
-#[test]
-fn a_peer_that_speaks_the_protocol_before_traces_is_asked_without_and_serves_all_the_same() {
-    let mut cluster = Cluster::new(Plan { protocol: 1, ..Plan::new(1) });
-    let replicas = cluster.replicas("k");
-    let put = put_body("k", "v", Level::All, None);
-    let asked = cluster.ask_traced(replicas[0], put, trace(1));
-    assert_eq!(parts(&mut cluster, asked, trace(1)), each(&replicas[..1], &[SpanKind::Write]));
-    let asked = cluster.ask_traced(cluster.outsider("k"), get_body("k", Level::All), trace(1));
-    let ResponseBody::Read(found) = cluster.answer(asked).body else { panic!() };
-    assert!(matches!(found, quorate_types::ReadOutcome::Found { .. }), "{found:?}");
-    assert_eq!(cluster.served, []);
 }

@@ -4,13 +4,9 @@ use std::time::Duration;
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{PROTOCOL_REPAIR, PROTOCOL_TRACED, RequestBody, ResponseBody};
+use quorate_wire::{RequestBody, ResponseBody};
 
-use super::harness::{Cluster, MS, Plan, id, is_written, keyspace, truncate_body, version_of};
-
-fn plan(shards: usize) -> Plan {
-    Plan { protocol: PROTOCOL_REPAIR, ..Plan::new(shards) }
-}
+use super::harness::{Cluster, MS, Plan, is_written, keyspace, truncate_body, version_of};
 
 fn keys() -> Vec<String> {
     (0..60).map(|i| format!("k{i}")).collect()
@@ -40,7 +36,7 @@ fn shown(cluster: &Cluster, node: usize) -> usize {
 #[test]
 fn a_truncated_keyspace_is_empty_on_every_node_and_takes_new_writes() {
     for shards in [1, 2] {
-        let mut cluster = filled(plan(shards));
+        let mut cluster = filled(Plan::new(shards));
         let outcome = cluster.truncate(2, Level::All);
         assert!(matches!(outcome, WriteOutcome::Written { acked: 3, required: 3, .. }), "{outcome:?}");
         for node in 0..4 {
@@ -69,7 +65,7 @@ fn a_truncated_keyspace_is_empty_on_every_node_and_takes_new_writes() {
 fn a_node_that_was_down_learns_it_before_it_is_read_and_hints_of_before_bring_nothing_back() {
     for shards in [1, 2] {
         let policy = KeyspacePolicy { read_repair: ReadRepairPolicy::Off, ..KeyspacePolicy::default() };
-        let mut cluster = filled(Plan { policy, ..plan(shards) });
+        let mut cluster = filled(Plan { policy, ..Plan::new(shards) });
         cluster.kill(1);
         cluster.run(10 * MS);
         for key in keys() {
@@ -94,7 +90,7 @@ fn a_node_that_was_down_learns_it_before_it_is_read_and_hints_of_before_bring_no
 #[all_tests::only("long")]
 #[test]
 fn while_a_replica_has_missed_it_neither_reads_nor_pages_at_quorum_show_what_that_one_holds() {
-    let mut cluster = filled(plan(1));
+    let mut cluster = filled(Plan::new(1));
     // It is unreachable: its missed writes stay missed.
     for peer in [0, 2, 3] {
         cluster.cut_both(peer, 1);
@@ -113,7 +109,7 @@ fn while_a_replica_has_missed_it_neither_reads_nor_pages_at_quorum_show_what_tha
 
 #[test]
 fn a_truncation_whose_coordinator_died_reaches_all_nodes_if_it_reached_one() {
-    let mut cluster = filled(plan(2));
+    let mut cluster = filled(Plan::new(2));
     for peer in [2, 3] {
         cluster.cut_both(0, peer);
     }
@@ -126,7 +122,7 @@ fn a_truncation_whose_coordinator_died_reaches_all_nodes_if_it_reached_one() {
 
 #[test]
 fn values_of_a_time_to_come_are_deleted_too_and_writes_after_it_are_read() {
-    let mut cluster = Cluster::new(plan(2));
+    let mut cluster = Cluster::new(Plan::new(2));
     (0..4).for_each(|node| cluster.set_clock(node, 3_600_000));
     cluster.run(Duration::from_secs(1));
     let other = cluster.outsider("ahead");
@@ -152,7 +148,7 @@ fn values_of_a_time_to_come_are_deleted_too_and_writes_after_it_are_read() {
 
 #[test]
 fn too_few_replicas_alive_is_unavailable_and_nothing_is_deleted() {
-    let mut cluster = filled(plan(1));
+    let mut cluster = filled(Plan::new(1));
     cluster.kill(1);
     cluster.kill(2);
     cluster.run(10 * MS);
@@ -190,7 +186,7 @@ fn a_put_whose_clock_was_slightly_ahead_is_deleted_by_a_later_truncation() {
 #[all_tests::only("long")]
 #[test]
 fn replicas_that_do_not_sync_make_it_indeterminate_and_its_version_tries_again() {
-    let mut cluster = filled(plan(1));
+    let mut cluster = filled(Plan::new(1));
     (1..4).for_each(|node| cluster.stall_log(node));
     let outcome = cluster.truncate(0, Level::Quorum);
     assert!(matches!(outcome, WriteOutcome::Indeterminate { acked: 0, required: 2, .. }), "{outcome:?}");
@@ -206,20 +202,11 @@ fn replicas_that_do_not_sync_make_it_indeterminate_and_its_version_tries_again()
 #[test]
 fn a_protected_keyspace_is_truncated_by_force_alone() {
     let policy = KeyspacePolicy { protect: true, ..KeyspacePolicy::default() };
-    let mut cluster = filled(Plan { policy, ..plan(2) });
+    let mut cluster = filled(Plan { policy, ..Plan::new(2) });
     let refused = WriteOutcome::Rejected { reason: Refusal::Protected };
     assert_eq!(cluster.truncate(0, Level::Quorum), refused);
     assert!(shown(&cluster, 0) > 0);
     let forced = RequestBody::Truncate { keyspace: keyspace(), level: None, version: None, force: true };
     assert!(matches!(cluster.call(0, forced), ResponseBody::Write(outcome) if is_written(&outcome)));
     assert_eq!(shown(&cluster, 0), 0);
-}
-
-#[test]
-fn a_member_of_an_older_release_is_named_and_nothing_is_deleted() {
-    let mut cluster = filled(Plan { protocol: PROTOCOL_TRACED, ..plan(1) });
-    let outcome = cluster.truncate(0, Level::One);
-    let older = (1..4).map(id).min().expect("three others");
-    assert_eq!(outcome, WriteOutcome::Rejected { reason: Refusal::PeerTooOld { node: older.to_string() } });
-    assert!(shown(&cluster, 0) > 0);
 }

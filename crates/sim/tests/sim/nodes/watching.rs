@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use quorate_node::{Drain, Event, Shard, ShardConfig};
 use quorate_types::{ConflictPolicy, KeyspaceId, KeyspacePolicy, Level, Refusal, SessionId};
-use quorate_wire::{
-    ExpiryRequest, PROTOCOL_WATCH, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
-};
+use quorate_wire::{ExpiryRequest, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher};
 
 use super::harness::{Asked, Cluster, Plan, SECOND, WALL_START_MS, expire_body, is_written, keyspace, text};
 
@@ -360,7 +358,4 @@ fn a_refusal_names_its_cause() {
             Err(Refusal::Overloaded { limit: limit.into() })
         );
     }
-    let older = &mut Cluster::new(Plan { protocol: PROTOCOL_WATCH - 1, ..Plan::new(1) });
-    let refusal = Client::of_prefix(1, WatchStart::Now).next(older).unwrap_err().to_string();
-    assert!(refusal.contains("watches until all nodes have run this release"), "{refusal}");
 }
