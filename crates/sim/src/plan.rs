@@ -492,12 +492,6 @@ impl Plan {
             && !self.faults().any(|(_, fault)| fault.may_lose_state() || expires_hints(fault))
     }
 
-    /// Whether all clock errors are so small that nodes accept each other's versions.
-    pub fn has_clocks_within_skew(&self) -> bool {
-        let most = self.cluster.tuning.clock_skew_max_ms * 2 / 5;
-        self.faults().all(|(_, fault)| fault.clock_error_ms(self.run_ms) <= most)
-    }
-
     /// Whether it is a written scenario. Then the run sends no other requests until the end.
     pub fn is_scenario(&self) -> bool {
         !self.about.is_empty()

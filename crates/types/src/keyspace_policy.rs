@@ -187,11 +187,6 @@ impl KeyspacePolicy {
         self.conflict == ConflictPolicy::Siblings
     }
 
-    /// The default level of pages: that of reads, but QUORUM where reads are LINEARIZABLE, which a page can't provide.
-    pub fn page_level(&self) -> Level {
-        if self.read_level == Level::Linearizable { Level::Quorum } else { self.read_level }
-    }
-
     /// Whether stand-ins count at `level`.
     pub fn is_sloppy_at(&self, level: Level) -> bool {
         self.sloppy && !matches!(level, Level::All | Level::Linearizable)

@@ -369,7 +369,5 @@ mod reads {
             ["rejected: not supported: a page at LINEARIZABLE; read it at QUORUM"]
         );
         assert!(harness.is_idle());
-        let policy = KeyspacePolicy { read_level: Level::Linearizable, ..KeyspacePolicy::default() };
-        assert_eq!(policy.page_level(), Level::Quorum);
     }
 }

@@ -253,16 +253,6 @@ async fn failure(failed: &mut watch::Receiver<Option<String>>) -> String {
     }
 }
 
-impl Replica {
-    /// [`Process::run`] for a node that runs already.
-    ///
-    /// # Errors
-    /// [`StartError::Thread`] if the process can't listen for signals; the node was killed.
-    pub fn run_until_signalled(self, ready: impl FnOnce(&Replica)) -> Result<Ended, StartError> {
-        Process::new()?.run(|| Ok(self), ready, None)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use nix::sys::signal::Signal;
