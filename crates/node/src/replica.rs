@@ -397,10 +397,6 @@ impl LocalReplica {
 
     /// Does the work that is due about every half ping interval.
     pub(crate) fn run_periodic(&mut self, cx: &mut Context) {
-        // The new format closes the way back to an older release, so only a node that gains from it gets it.
-        if self.votes.are_used() && !self.store().embeds_votes() {
-            self.storage.store.raise_format();
-        }
         self.memory.run_periodic(cx, &mut self.storage.store);
         self.marks.clear_recreated(cx, &mut self.storage);
     }

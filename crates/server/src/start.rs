@@ -328,7 +328,7 @@ impl Starter<'_> {
         if has_image {
             warn!(
                 node = setup.name,
-                "the data directory was converted to sorted data files (manifest version 2), which older releases refuse: the only way \
+                "the data directory was converted to sorted data files, which older releases refuse: the only way \
                  back is a copy from before this start"
             );
         }

@@ -98,7 +98,7 @@ impl Bucket {
             held::key_of(stored) == hashed.key
         };
         let Some(slot) = slice.table.find_mut(table_hash(hashed.token), is_key) else {
-            let new = Held { chain, ..changes.held(incoming.record, incoming) };
+            let new = Held { chain, ..Held::new(incoming.record, incoming.residency, incoming.checkpoint) };
             let slot = self.insert(hashed, new, shared);
             match shared.records.large(slot).filter(|_| shared.compressor.is_shared(new)) {
                 Some(large) => changes.share(shared.keyspace, hashed, &large.bytes),
@@ -116,7 +116,7 @@ impl Bucket {
             kept = displaced.on_replaced(hashed.key, held, merged);
             chain = &kept;
         }
-        let mut new = Held { chain, ..changes.held(merged, incoming) };
+        let mut new = Held { chain, ..Held::new(merged, incoming.residency, incoming.checkpoint) };
         if held.is_cold() && new.residency == Residency::Cached && held.checkpoint != new.checkpoint {
             changes.put_cold(*keyspace, hashed, new);
             stub = new.stub();

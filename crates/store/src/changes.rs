@@ -23,14 +23,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    BucketId, KeyspaceId, PartitionId, RecordRef, Timestamp, Token, TruncationMark, crash_point, mutant,
-    prefetch, prefetch_after,
+    BucketId, KeyspaceId, PartitionId, Timestamp, Token, TruncationMark, crash_point, mutant, prefetch,
+    prefetch_after,
 };
 
 use crate::bucket::HashedKey;
-use crate::disk::{Format, KeyspaceSummary};
+use crate::disk::KeyspaceSummary;
 use crate::entry::{self, Entry, Kind};
-use crate::held::{self, Held, Residency};
+use crate::held::{self, Held};
 use crate::memory::Store;
 use crate::unpublished::ColdEntries;
 
@@ -95,10 +95,6 @@ pub struct Changes {
     pub(crate) unloaded: Vec<PartitionId>,
     /// The keyspaces that had [hidden votes](Store::has_hidden_votes) then, each with [`Store::votes_separated_through`].
     pub(crate) hidden_votes: BTreeMap<KeyspaceId, Option<TruncationMark>>,
-    /// The format that the directory must have from their checkpoint on.
-    pub(crate) format: Format,
-    /// Whether the directory has the format for the stubs of siblings.
-    pub(crate) evicts_siblings: bool,
     /// Whether their checkpoint is needed even if no record changes.
     pub(crate) is_needed: bool,
     /// Whether a watch has been open at any time since the last checkpoint.
@@ -133,16 +129,6 @@ impl Changes {
     #[inline]
     pub(crate) fn is_recording(&self) -> bool {
         self.checkpoint > 0
-    }
-
-    /// `record` as it is stored after a change by `incoming`.
-    #[inline]
-    pub(crate) fn held<'a>(&self, record: RecordRef<'a>, incoming: Held<'_>) -> Held<'a> {
-        let mut held = Held::new(record, incoming.residency, incoming.checkpoint);
-        if record.expiry.marks_siblings(record.version) && !self.evicts_siblings && held.is_cached() {
-            held.residency = Residency::Pinned;
-        }
-        held
     }
 
     #[inline]
@@ -330,8 +316,6 @@ impl Store {
         let hidden_votes: BTreeMap<_, _> = hiding.map(|&id| (id, self.votes_separated_through(id))).collect();
         // Merges can drop the rest of these truncations only after a further checkpoint.
         spare.is_needed = !hidden_votes.is_empty();
-        spare.format = self.changes.format;
-        spare.evicts_siblings = self.changes.evicts_siblings;
         let mut changes = std::mem::replace(&mut self.changes, spare);
         let shared = changes.shared.newest.iter();
         changes
@@ -366,21 +350,8 @@ impl Store {
     /// Frees the buffer of changes if it is empty.
     pub fn trim(&mut self) {
         if self.changes.is_empty() {
-            let Changes { checkpoint, is_watched, format, evicts_siblings, .. } = self.changes;
-            self.changes = Changes { checkpoint, format, evicts_siblings, is_watched, ..Changes::default() };
+            let Changes { checkpoint, is_watched, .. } = self.changes;
+            self.changes = Changes { checkpoint, is_watched, ..Changes::default() };
         }
-    }
-
-    /// Has the next checkpoint raise the format of the directory. The store uses it once [`Store::set_runs`] has brought that checkpoint.
-    pub(crate) fn raise_format_to(&mut self, format: Format) {
-        if self.changes.is_recording() && format > self.runs.format().max(self.changes.format) {
-            (self.changes.format, self.changes.is_needed) = (format, true);
-        }
-    }
-
-    /// Whether a higher format waits for a checkpoint to begin.
-    #[inline]
-    pub fn awaits_format(&self) -> bool {
-        self.changes.is_needed && self.changes.format > self.runs.format()
     }
 }

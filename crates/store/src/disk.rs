@@ -16,8 +16,8 @@
 //! ```
 //!
 //! Invariants:
-//! - [`open_lazily`] returns after identity, manifest and log agree and a new generation is durable, or changes nothing
-//!   that was there;
+//! - [`open_lazily`] returns after identity, manifest and log agree and a manifest of the newest version, with a new generation,
+//!   is durable, or changes nothing that was there;
 //! - the number of shards may differ from start to start: records are placed by their keys;
 //! - a first start makes identity, log, manifest in this order, and a start that finds the first of them goes on; a
 //!   log with records, or a checkpoint, without a manifest is a loss, never a first start.
@@ -28,7 +28,7 @@ mod checkpoints;
 mod envelope;
 pub(crate) mod erasure;
 mod identity;
-pub(crate) mod legacy;
+mod legacy;
 pub(crate) mod log_ends;
 mod manifest;
 mod merge;
@@ -51,12 +51,7 @@ pub(crate) use bucket_reader::{BucketReader, Reading};
 pub use catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
 pub use checkpoints::Checkpoints;
 pub use identity::Identity;
-pub use legacy::image::CheckpointRun;
-pub use legacy::open;
-pub use legacy::part::{BLOCK_BYTES_MAX, PartDone, PartWriter, SLICE_BYTES_MAX};
-pub use legacy::preamble::Preamble;
-pub(crate) use manifest::Format;
-pub use manifest::{Manifest, PartSummary};
+pub use manifest::Manifest;
 pub use merge::{MergeStep, Merger, lock_checkpoints};
 pub use recovery::{OpenOptions, Opened, RecoveryReport, open_lazily, wal_dir};
 pub use reserve::{RESERVE_BYTES, Reserve};

@@ -21,7 +21,7 @@ use quorate_types::{BucketId, KeyspaceId, PageStart, PartitionId, Record, Record
 use crate::bucket::HashedKey;
 use crate::cache::Heat;
 use crate::damage::LostValue;
-use crate::disk::{Format, Runs, ValueReader};
+use crate::disk::{Runs, ValueReader};
 use crate::error::DiskError;
 use crate::held::{self, Held, Residency};
 use crate::loading::{Loaded, PartitionReader};
@@ -447,7 +447,6 @@ impl Store {
     pub fn set_runs(&mut self, runs: Runs) {
         self.unpublished.release(runs.checkpoint());
         self.damage.on_published(&runs);
-        self.changes.evicts_siblings = runs.format() >= Format::ColdSiblings;
         self.runs = runs;
         self.cache.wake();
     }

@@ -9,7 +9,7 @@
 //!
 //! Invariants:
 //! - `checkpoint` is that of the record's last change: the run that covers this number has the record, or will have it;
-//! - a *pinned* record is never cold: tombstones, small values and votes, and siblings until the directory has their format.
+//! - a *pinned* record is never cold: tombstones, small values and votes, and siblings until they are [rewritten](crate::siblings).
 
 use bytes::{BufMut, Bytes};
 use quorate_types::limits::VALUE_BYTES_MAX;

@@ -55,7 +55,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! [`Store::new`] and [`disk::open`] keep everything in memory. The bytes of every file are in `docs/internals/formats.md`.
+//! [`Store::new`] keeps everything in memory. The bytes of every file are in `docs/internals/formats.md`.
 //!
 //! # Guaranteed
 //! - Applying is commutative, associative, idempotent; a digest equals the one computed again from the records.
@@ -129,7 +129,6 @@ pub use counts::Totals;
 pub use damage::LostValue;
 pub use digest::{BucketDigest, record_digest};
 pub use disk::erasure::{ErasureStep, RunErasure};
-pub use disk::legacy::walk::Walk;
 pub use disk::log_ends::LogEnds;
 pub use disk::protocols::{KnownPeer, publish_protocols, read_protocols};
 pub use disk::small_files::SmallFile;

@@ -18,7 +18,7 @@ use quorate_types::{KeyspaceId, PARTITIONS, PartitionId, Record, RecordRef, Toke
 
 use crate::bucket::HashedKey;
 use crate::counts::Totals;
-use crate::disk::{Contents, Format, KeyspaceSummary, Runs};
+use crate::disk::{Contents, KeyspaceSummary, Runs};
 use crate::entry::Kind;
 use crate::fetch::{Job, Unreadable};
 use crate::held::Held;
@@ -149,8 +149,7 @@ impl Store {
         }
         store.changes.checkpoint = runs.checkpoint() + 1;
         // After a start, merges keep all truncated records with embedded votes until a checkpoint has released them.
-        store.changes.is_needed = runs.embeds_votes() && store.truncations().next().is_some();
-        store.changes.evicts_siblings = runs.format() >= Format::ColdSiblings;
+        store.changes.is_needed = keyspaces.iter().any(|summary| summary.mark.is_some());
         store.runs = runs;
         store
     }

@@ -4,7 +4,7 @@
 //! its *exceptions*: the records that are later or purged. The slice's summary and the notes of its slots find these, so an
 //! outline reads about as many records as were written or have died lately.
 //!
-//! Invariant: an outline equals the one that is computed from all records, which is what older releases send.
+//! Invariant: an outline equals the one that is computed from all records.
 
 use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, ListedKey, RangeCount, RecordRef, Token};

@@ -10,7 +10,6 @@
 
 use quorate_types::{BucketId, KeyspaceId, PartitionId, Timestamp, Token, Version};
 
-use crate::bucket::Bucket;
 use crate::due::NEVER;
 use crate::log::PartitionMark;
 use crate::memory::{Store, StoreConfig};
@@ -87,18 +86,9 @@ impl Store {
 
     /// The partitions that are sealed, each up to when. O(partitions).
     pub fn seals(&self) -> impl Iterator<Item = PartitionMark> {
-        self.marks(|bucket| bucket.sealed)
-    }
-
-    /// The partitions that were purged, each up to when. O(partitions).
-    pub fn purges(&self) -> impl Iterator<Item = PartitionMark> {
-        self.marks(|bucket| bucket.purged)
-    }
-
-    fn marks(&self, through: fn(&Bucket) -> Timestamp) -> impl Iterator<Item = PartitionMark> {
         let StoreConfig { shard, shards, .. } = self.config();
         let buckets = self.keyspaces.iter().flat_map(move |(&id, keyspace)| {
-            keyspace.buckets.iter().enumerate().map(move |(slot, bucket)| (id, slot, through(bucket)))
+            keyspace.buckets.iter().enumerate().map(move |(slot, bucket)| (id, slot, bucket.sealed))
         });
         buckets.filter(|&(_, _, through)| through > Timestamp(0)).map(move |(keyspace, slot, through)| {
             PartitionMark { keyspace, partition: PartitionId((slot * shards + shard) as u16), through }

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Invariants:
-//! - siblings are pinned until the manifest has the format for their stubs, which older releases refuse;
+//! - siblings that were stored beside a manifest before version 4 are pinned until they are [rewritten](rewrite);
 //! - no merge takes siblings that can't be read for none;
 //! - a record that a truncation has shortened is pinned, because no run has its new value, until it is [rewritten](rewrite).
 
@@ -24,7 +24,6 @@ pub(crate) use self::rewrite::Rewrite;
 pub use self::rewrite::RewriteStep;
 use crate::bucket::HashedKey;
 use crate::damage::LostValue;
-use crate::disk::Format;
 use crate::fetch::Unreadable;
 use crate::held::{Held, Residency, STUB_BYTES, ValueNeeded};
 use crate::memory::{Access, Store};
@@ -122,16 +121,6 @@ impl<'a> Held<'a> {
 }
 
 impl Store {
-    /// Whether the directory has the format in which siblings are evicted.
-    pub fn evicts_siblings(&self) -> bool {
-        self.changes.evicts_siblings
-    }
-
-    /// Has the next checkpoint raise the directory to that format, which releases up to 0.7.0 refuse.
-    pub fn raise_format_for_siblings(&mut self) {
-        self.raise_format_to(Format::ColdSiblings);
-    }
-
     /// The siblings of a key, which are fetched as by [`Store::get`] if they are on disk.
     pub fn get_siblings(
         &mut self,

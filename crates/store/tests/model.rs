@@ -298,18 +298,6 @@ proptest! {
             .collect();
         prop_assert_eq!(paged(&stores[0], KeyspaceId(1), PartitionId(6), (limit, bytes_max)), expected);
     }
-
-    #[test]
-    fn a_walk_in_slices_of_any_size_is_the_same_bytes(writes in writes(), slice in 1usize..2000) {
-        let mut stores = stores(1);
-        for (keyspace, key, record) in &writes {
-            apply(&mut stores, *keyspace, key, record);
-        }
-        let whole = walked(&stores[0], usize::MAX).concat();
-        let slices = walked(&stores[0], slice);
-        prop_assert_eq!(slices.concat(), whole);
-        prop_assert!(slices.iter().all(|s| s.len() < slice + 200));
-    }
 }
 
 fn entry(key: &[u8], record: &Record) -> ListedKey {
@@ -333,18 +321,6 @@ fn listing(
         entries.extend(page.entries);
         if page.done {
             return entries;
-        }
-    }
-}
-
-fn walked(store: &Store, bytes_max: usize) -> Vec<Vec<u8>> {
-    let (mut walk, mut slices) = (store.begin_walk(), Vec::new());
-    loop {
-        let mut slice = Vec::new();
-        let more = walk.next_slice(store, &mut slice, bytes_max);
-        slices.push(slice);
-        if !more {
-            return slices;
         }
     }
 }

@@ -121,11 +121,11 @@ impl LogQueue {
         prefetch_after(self.entries.push_back_mut(Entry::Mutation(mutation)));
     }
 
-    /// Appends a vote in the format of `store`.
-    pub(crate) fn append_vote(&mut self, pending: Box<PendingVote>, store: &Store, log: &mut LogBuffer) {
+    /// Appends a vote, embedded in its record if that can stand for it.
+    pub(crate) fn append_vote(&mut self, pending: Box<PendingVote>, log: &mut LogBuffer) {
         let KeyedRecord { keyspace, key, record: vote, .. } = &pending.vote;
         if let Some(record) = &pending.record
-            && let Some(chain) = store.chain_to_embed(vote.view(), record.view())
+            && let Some(chain) = Store::chain_to_embed(vote.view(), record.view())
         {
             log.push(self.new_sequence(), KIND_EMBEDDED_VOTE, |out| {
                 log::encode_embedded_vote(out, *keyspace, key, record, chain);

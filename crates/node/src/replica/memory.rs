@@ -111,7 +111,7 @@ impl Memory {
     /// Frees the store's buffers if nothing was written for [`Changes::KEPT_FOR`], and measures the free room.
     pub(super) fn run_periodic(&mut self, cx: &Context, store: &mut Store) {
         self.compression.run_periodic();
-        self.siblings.run_periodic(cx, store);
+        self.siblings.run_periodic(cx);
         store.set_time(cx.now.wall_ms);
         let (applied, since) = self.applied;
         if applied != cx.counters.applied {

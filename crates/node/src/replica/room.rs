@@ -138,26 +138,18 @@ fn check_needs_no_memory(cx: &mut Context, store: &Store, write: &KeyedRecord) -
     let Some((before, after)) = held.and_then(|held| Some((held, held.combined(record.view())?))) else {
         return Ok(());
     };
-    let [before, after] = [before, after.view()].map(|record| value_lengths(&Siblings::of(record)));
-    check_siblings_stay_small(cx, store, &before, &after)
+    let [before, after] = [before, after.view()].map(|record| Siblings::of(record).values.len());
+    check_siblings_stay_small(cx, before, after)
 }
 
-/// The length of each value.
-pub(super) fn value_lengths(siblings: &Siblings) -> Vec<usize> {
-    siblings.values.iter().map(|sibling| sibling.value.len()).collect()
-}
-
-/// Refuses a write because memory is full, if it leaves more of a key in memory. `before` and `after` are the lengths of the key's values.
+/// Refuses a write because memory is full, if it leaves more of a key in memory. `before` and `after` count the key's values.
 pub(super) fn check_siblings_stay_small(
     cx: &mut Context,
-    store: &Store,
-    before: &[usize],
-    after: &[usize],
+    before: usize,
+    after: usize,
 ) -> Result<(), Refusal> {
     // Fewer values are always taken, since resolving siblings is the way out.
-    let size =
-        |lengths: &[usize]| (lengths.len(), if store.evicts_siblings() { 0 } else { lengths.iter().sum() });
-    if size(after) <= size(before) {
+    if after <= before {
         return Ok(());
     }
     cx.counters.hits.add(Limit::MemoryBytes);

@@ -1,4 +1,4 @@
-//! Lets the store evict values with siblings once the upgrade is finished, also those that it has pinned until then.
+//! Lets the store evict the values with siblings that are pinned, by an older format or by a truncation.
 
 use quorate_store::{RewriteStep, Store, Ticket};
 use quorate_types::KeyspaceId;
@@ -15,14 +15,10 @@ pub(super) struct SiblingEviction {
 }
 
 impl SiblingEviction {
-    pub(super) fn run_periodic(&mut self, cx: &Context, store: &mut Store) {
+    pub(super) fn run_periodic(&mut self, cx: &Context) {
         let with_siblings = cx.topology.current().keyspaces().filter(|it| it.policy().has_siblings());
         self.due.clear();
         self.due.extend(with_siblings.flat_map(|it| [it.id(), it.id().for_stand_ins()]));
-        // The new format closes the way back to an older release, so only a node that gains from it gets it.
-        if !self.due.is_empty() && !store.evicts_siblings() {
-            store.raise_format_for_siblings();
-        }
     }
 
     /// Takes the next step. Returns whether another can follow at once.

@@ -131,7 +131,7 @@ impl Issuer<'_> {
             if self.memory.is_index_full() && version.is_none() && !own.values.is_empty() {
                 let bucket = BucketId { keyspace, partition: token.partition() };
                 if !cx.peers.suffice_without(cx.config.node, cx.topology.current(), bucket) {
-                    room::check_siblings_stay_small(cx, self.store, &room::value_lengths(own), &all)?;
+                    room::check_siblings_stay_small(cx, own.values.len(), all.len())?;
                 }
             }
         }

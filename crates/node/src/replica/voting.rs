@@ -192,7 +192,7 @@ impl Acceptor<'_> {
             self.backlog.add_peer_write(pending.bytes());
         }
         self.votes.are_used = true;
-        self.storage.log.append_vote(pending, &self.storage.store, &mut out.log);
+        self.storage.log.append_vote(pending, &mut out.log);
         self.storage.sync_atomic(&mut out.log);
     }
 

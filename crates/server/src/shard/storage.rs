@@ -137,7 +137,7 @@ impl StoreDriver {
         }
         if self
             .early_checkpoint_at
-            .take_if(|bytes| changes.bytes() >= *bytes || store.needs_checkpoint() || store.awaits_format())
+            .take_if(|bytes| changes.bytes() >= *bytes || store.needs_checkpoint())
             .is_some()
         {
             self.checkpoints.request_early();

@@ -19,7 +19,7 @@ impl EvictedSiblings {
         let store = shard.store();
         let keyspaces = shard.active_topology().topology.keyspaces();
         let (own, shards) = (store.config().shard, store.config().shards);
-        for keyspace in keyspaces.filter(|it| store.evicts_siblings() && it.policy().has_siblings()) {
+        for keyspace in keyspaces.filter(|it| it.policy().has_siblings()) {
             let partitions = PartitionId::all().filter(|partition| partition.shard(shards) == own);
             for (_, held) in partitions.flat_map(|partition| store.records_of(keyspace.id(), partition)) {
                 if let Some(value) = held.resident().and_then(|record| record.value) {

@@ -300,8 +300,7 @@ impl Process {
         out.fetches.drain(..).for_each(|fetch| self.files.begin_fetch(host, shard, fetch));
         out.snapshots.drain(..).for_each(|order| self.files.begin_snapshot(host, shard, order));
         out.executions.drain(..).for_each(|run| self.executions.begin(host, shard, run));
-        let store = self.shards[shard].store();
-        if store.needs_checkpoint() || store.awaits_format() {
+        if self.shards[shard].store().needs_checkpoint() {
             self.files.hurry_checkpoint(host);
         }
     }

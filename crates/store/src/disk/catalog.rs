@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut};
 use quorate_types::{KeyspaceId, PartitionId, Timestamp, TruncationMark};
 use quorate_wal::{Io, Lsn};
 
-use super::manifest::{self, Manifest};
+use super::manifest::{self, Files, Manifest};
 use crate::counts::Totals;
 use crate::error::DiskError;
 
@@ -79,12 +79,15 @@ impl RunFile {
 impl Catalog {
     /// The manifest of `dir`; `None` if it has none, or one of version 1.
     pub fn read(io: &dyn Io, dir: &Path) -> Result<Option<(Manifest, Catalog)>, DiskError> {
-        Ok(manifest::read(io, dir)?.and_then(|(manifest, catalog)| Some((manifest, catalog?))))
+        Ok(match manifest::read(io, dir)? {
+            Some((manifest, Files::Runs(catalog))) => Some((manifest, catalog)),
+            Some((_, Files::Image(_))) | None => None,
+        })
     }
 
     /// Replaces the manifest of `dir`, atomically and durably. The runs must be durable.
     pub fn publish(&self, io: &dyn Io, dir: &Path, manifest: &Manifest) -> Result<(), DiskError> {
-        manifest.publish(io, dir, Some(self))
+        manifest.publish(io, dir, self)
     }
 
     /// The bytes of all runs.

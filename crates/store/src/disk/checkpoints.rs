@@ -19,7 +19,6 @@ use quorate_wal::io::{LockGuard, OpenMode};
 use quorate_wal::{Io, IoFile, Lsn, Wal};
 
 use super::catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
-use super::legacy::image::Images;
 use super::log_ends::LogEnds;
 use super::manifest::Manifest;
 use super::merge::lock_checkpoints;
@@ -33,7 +32,6 @@ pub struct Checkpoints {
     pub(super) io: Arc<dyn Io>,
     pub(super) dir: PathBuf,
     pub(super) manifest: Manifest,
-    /// Empty while the manifest has version 1.
     pub(super) catalog: Catalog,
     pub(super) runs: Runs,
     pub(super) options: RunOptions,
@@ -46,7 +44,6 @@ pub struct Checkpoints {
     /// Removed runs that are still open. Closing one frees its space, which may take seconds: the merges do that.
     pub(super) unlinked: Vec<Arc<dyn IoFile>>,
     bytes_written: u64,
-    pub(super) images: Images,
     pub(super) skipped_damage: Vec<DiskError>,
     pub(super) log_ends: LogEnds,
     _lock: Arc<dyn LockGuard>,
@@ -79,10 +76,12 @@ fn oldest_marks(taken: &[Taken]) -> Truncations {
 }
 
 /// The marks at a start. The manifest does not say whether the votes of truncated records have become separate.
-fn marks_at_start(manifest: &Manifest, catalog: &Catalog) -> Truncations {
-    let droppable =
-        |mark: Option<_>| Droppable { mark, with_votes: mark.filter(|_| !manifest.embeds_votes()) };
-    catalog.keyspaces.iter().map(|summary| (summary.id, droppable(summary.mark))).collect()
+fn marks_at_start(catalog: &Catalog) -> Truncations {
+    catalog
+        .keyspaces
+        .iter()
+        .map(|summary| (summary.id, Droppable { mark: summary.mark, with_votes: None }))
+        .collect()
 }
 
 struct Taken {
@@ -117,7 +116,7 @@ impl Checkpoints {
         Checkpoints {
             io,
             dir: dir.into(),
-            truncations: marks_at_start(&manifest, &catalog),
+            truncations: marks_at_start(&catalog),
             manifest,
             catalog,
             runs,
@@ -126,7 +125,6 @@ impl Checkpoints {
             retired: Vec::new(),
             unlinked: Vec::new(),
             bytes_written: 0,
-            images: Images::default(),
             skipped_damage: Vec::new(),
             log_ends: LogEnds::default(),
             _lock: lock,
@@ -240,7 +238,6 @@ impl Checkpoints {
             checkpoint,
             ..self.manifest.clone()
         };
-        self.taken.iter().for_each(|taken| manifest.raise_format(taken.changes.format));
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         // The run has what each shard has applied. Without the earlier records of the others, that could be a part of a transaction.
         // No shard has applied a record that is not committed, and such a record may be waiting for the room that this checkpoint frees.

@@ -1,6 +1,4 @@
 //! The file `protocols`: the protocol and the limit on values that each peer had when this node last had a link to it.
-//!
-//! It is a file of its own because earlier releases refuse additions to the others, and a node must be able to go back to them.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -17,7 +17,7 @@ use super::identity::Identity;
 use super::legacy::image::{self, parts_dir};
 use super::legacy::migration::{self, migrate};
 use super::log_ends::{LogEnds, Start};
-use super::manifest::{self, Manifest};
+use super::manifest::{self, Files, Manifest};
 use super::runs::Runs;
 use super::snapshot::refill::check_not_interrupted;
 use super::starts::Starts;
@@ -81,8 +81,8 @@ pub fn wal_dir(dir: &Path) -> PathBuf {
 /// Opens or creates the data directory `dir`. The stores load their partitions through [`Store::take_fetches`], and their
 /// checkpoints are [incremental](Checkpoints::add).
 ///
-/// Reads the directories of the runs, and the log after the replay point. A full image is first turned into runs, after which
-/// release 0.1.0 refuses the directory. With `topology`, it reads that file too, and creates it if it is missing.
+/// Reads the directories of the runs, and the log after the replay point. A full image is first turned into runs, and the
+/// manifest gets the newest version. With `topology`, it reads that file too, and creates it if it is missing.
 pub fn open_lazily(
     io: Arc<dyn Io>,
     dir: &Path,
@@ -90,64 +90,36 @@ pub fn open_lazily(
     topology: Option<FirstTopology>,
     wall_ms: u64,
 ) -> Result<Opened, DiskError> {
-    open_files(io, dir, options, &Format::Runs(topology), wall_ms)
-}
-
-/// Whether a directory keeps the format of its checkpoint when it is opened, or is migrated to runs.
-pub(super) enum Format {
-    AsFound,
-    Runs(Option<FirstTopology>),
-}
-
-impl Format {
-    fn topology(&self) -> Option<&FirstTopology> {
-        if let Format::Runs(topology) = self { topology.as_ref() } else { None }
-    }
+    assert_eq!(options.wal.dir(), wal_dir(dir), "the log lies in the data directory");
+    ensure_dir(&*io, dir)?;
+    let lock: Arc<dyn LockGuard> = lock(&*io, dir)?.into();
+    let stored = check_directory(&*io, dir, &options.identity, topology.as_ref())?;
+    let migrating = matches!(stored, Some((_, Files::Image(_)))).then(|| Arc::clone(&io));
+    crash_point!("start.surveyed");
+    let found = Found { lock: Arc::clone(&lock), stored };
+    recover(io, dir, found, options, topology, wall_ms).inspect_err(|_| {
+        let _ = migrating.map(|io| migration::remove_runs(&*io, dir));
+    })
 }
 
 /// A directory that is locked, and has the right identity.
 struct Found {
     lock: Arc<dyn LockGuard>,
-    manifest: Option<Manifest>,
-    catalog: Option<Catalog>,
-}
-
-pub(super) fn open_files(
-    io: Arc<dyn Io>,
-    dir: &Path,
-    options: OpenOptions,
-    format: &Format,
-    wall_ms: u64,
-) -> Result<Opened, DiskError> {
-    assert_eq!(options.wal.dir(), wal_dir(dir), "the log lies in the data directory");
-    ensure_dir(&*io, dir)?;
-    let lock: Arc<dyn LockGuard> = lock(&*io, dir)?.into();
-    let found = check_directory(&*io, dir, &options.identity, format.topology())?;
-    let is_migration = matches!((&found, format), (Some((_, None)), Format::Runs(_)));
-    let (manifest, catalog) = found.map_or((None, None), |(manifest, catalog)| (Some(manifest), catalog));
-    crash_point!("start.surveyed");
-    let found = Found { lock: Arc::clone(&lock), manifest, catalog };
-    let migrating = is_migration.then(|| Arc::clone(&io));
-    recover(io, dir, found, options, format, wall_ms).inspect_err(|_| {
-        let _ = migrating.map(|io| migration::remove_runs(&*io, dir));
-    })
+    /// `None` at its first start.
+    stored: Option<(Manifest, Files)>,
 }
 
 fn recover(
     io: Arc<dyn Io>,
     dir: &Path,
-    Found { lock, manifest: mut old, mut catalog }: Found,
+    Found { lock, stored }: Found,
     OpenOptions { shards, hash_seed, wal, .. }: OpenOptions,
-    format: &Format,
+    topology: Option<FirstTopology>,
     wall_ms: u64,
 ) -> Result<Opened, DiskError> {
     ensure_dir(&*io, &wal_dir(dir))?;
-    if catalog.is_none() && matches!(format, Format::Runs(_)) {
-        ensure_dir(&*io, &runs_dir(dir))?;
-        let migrated = old.as_mut().map(|manifest| migrate(&io, dir, manifest, hash_seed)).transpose()?;
-        catalog = Some(migrated.unwrap_or(Catalog { hash_seed, ..Catalog::default() }));
-    }
-    let mut replay = Replay::new(&*io, dir, (old.as_ref(), catalog.as_ref()), hash_seed, shards)?;
+    let (old, mut catalog) = ensure_catalog(&io, dir, stored, hash_seed)?;
+    let mut replay = Replay::new(&*io, dir, (old.as_ref(), &catalog), hash_seed, shards)?;
     crash_point!("start.checkpoint_loaded");
     let replay_point = old.as_ref().map_or(Lsn::ZERO, |manifest| manifest.replay_point);
     // Checked before the log is opened, because opening starts a new segment and seals the old end.
@@ -157,16 +129,14 @@ fn recover(
     crash_point!("start.log_opened");
     check_log(dir, old.as_ref(), &recovery)?;
     // The log may have lost entries that the runs have. New ones will get their LSNs.
-    for applied in catalog.iter_mut().flat_map(|catalog| &mut catalog.applied) {
+    for applied in &mut catalog.applied {
         *applied = recovery.last_lsn().min(*applied);
     }
-    replay.log(&*io, dir, &recovery, replay_point.next(), catalog.as_ref())?;
+    replay.log(&*io, dir, &recovery, replay_point.next(), &catalog)?;
     crash_point!("start.log_replayed");
-    let topology =
-        format.topology().map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
-    let manifest = replay.manifest(old.clone(), &recovery, wall_ms);
-    let previous = old.filter(|_| matches!(format, Format::Runs(_)));
-    let log_ends = previous.as_ref().map(|old| {
+    let topology = topology.map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
+    let manifest = replay.manifest(old.as_ref(), &recovery, wall_ms);
+    let log_ends = old.as_ref().map(|old| {
         let start = Start {
             previous: old.generation,
             generation: manifest.generation,
@@ -176,23 +146,46 @@ fn recover(
     });
     let log_ends = log_ends.transpose()?.unwrap_or_default();
     let starts =
-        previous.map(|old| Starts::begin(&*io, dir, &old, manifest.generation, &mut skipped)).transpose()?;
+        old.map(|old| Starts::begin(&*io, dir, &old, manifest.generation, &mut skipped)).transpose()?;
     let starts = Arc::new(starts.unwrap_or_default());
-    manifest.publish(&*io, dir, catalog.as_ref())?;
+    // The replay may have embedded votes, but only in memory. No file of the directory has them before this is durable.
+    manifest.publish(&*io, dir, &catalog)?;
     crash_point!("start.published");
-    let Replay { mut stores, runs, checkpoint_records, log_records, .. } = replay;
+    let Replay { mut stores, runs, log_records, .. } = replay;
     let Manifest { checkpoint, generation, clock_ceiling: clock_start, .. } = manifest;
     let (last_lsn, tail) = (recovery.last_lsn(), recovery.tail());
-    let report = RecoveryReport { checkpoint, checkpoint_records, log_records, last_lsn, tail };
+    let report =
+        RecoveryReport { checkpoint, checkpoint_records: catalog.records(), log_records, last_lsn, tail };
     for store in &mut stores {
         while store.sweep(usize::MAX) {}
         store.starts = Arc::clone(&starts);
     }
-    let mut checkpoints = Checkpoints::new(io, dir, (manifest, catalog.unwrap_or_default(), runs), lock);
+    let mut checkpoints = Checkpoints::new(io, dir, (manifest, catalog, runs), lock);
     (checkpoints.skipped_damage, checkpoints.log_ends) = (skipped, log_ends);
-    checkpoints.sweep()?;
+    image::remove_parts(&*checkpoints.io, dir)?;
     checkpoints.unlinked = remove_unnamed_runs(&*checkpoints.io, dir, &checkpoints.catalog.runs)?;
     Ok(Opened { stores, wal, checkpoints, generation, clock_start, topology, report })
+}
+
+/// The manifest, if there is one, and the runs of the directory. A full image is turned into runs.
+fn ensure_catalog(
+    io: &Arc<dyn Io>,
+    dir: &Path,
+    stored: Option<(Manifest, Files)>,
+    hash_seed: u64,
+) -> Result<(Option<Manifest>, Catalog), DiskError> {
+    match stored {
+        Some((manifest, Files::Runs(catalog))) => Ok((Some(manifest), catalog)),
+        Some((mut manifest, Files::Image(parts))) => {
+            ensure_dir(&**io, &runs_dir(dir))?;
+            let catalog = migrate(io, dir, &mut manifest, &parts, hash_seed)?;
+            Ok((Some(manifest), catalog))
+        }
+        None => {
+            ensure_dir(&**io, &runs_dir(dir))?;
+            Ok((None, Catalog { hash_seed, ..Catalog::default() }))
+        }
+    }
 }
 
 /// Checks the directory's identity (or writes it, if new), and reads the manifest.
@@ -201,7 +194,7 @@ fn check_directory(
     dir: &Path,
     identity: &Identity,
     topology: Option<&FirstTopology>,
-) -> Result<Option<(Manifest, Option<Catalog>)>, DiskError> {
+) -> Result<Option<(Manifest, Files)>, DiskError> {
     let found = Identity::read(io, dir)?;
     if let Some(found) = &found {
         identity.check(dir, found)?;
@@ -260,7 +253,6 @@ struct Replay {
     runs: Runs,
     hash_seed: u64,
     ceiling: Timestamp,
-    checkpoint_records: u64,
     log_records: u64,
 }
 
@@ -269,35 +261,23 @@ impl Replay {
     fn new(
         io: &dyn Io,
         dir: &Path,
-        (manifest, catalog): (Option<&Manifest>, Option<&Catalog>),
+        (manifest, catalog): (Option<&Manifest>, &Catalog),
         hash_seed: u64,
         shards: usize,
     ) -> Result<Replay, DiskError> {
+        if catalog.hash_seed != hash_seed {
+            return Err(DiskError::OtherSeed {
+                dir: dir.into(),
+                found: catalog.hash_seed,
+                expected: hash_seed,
+            });
+        }
         let ceiling = manifest.map_or(Timestamp(0), |it| it.clock_ceiling);
+        let runs = manifest.map(|manifest| Runs::open(io, dir, catalog, manifest)).transpose()?;
+        let runs = runs.unwrap_or(Runs { hash_seed, ..Runs::default() });
         let configs = (0..shards).map(|shard| StoreConfig { hash_seed, shard, shards });
-        let (stores, runs) = (Vec::new(), Runs::default());
-        let mut replay = Replay { stores, runs, hash_seed, ceiling, checkpoint_records: 0, log_records: 0 };
-        if let Some(catalog) = catalog {
-            if catalog.hash_seed != hash_seed {
-                return Err(DiskError::OtherSeed {
-                    dir: dir.into(),
-                    found: catalog.hash_seed,
-                    expected: hash_seed,
-                });
-            }
-            let runs = manifest.map(|manifest| Runs::open(io, dir, catalog, manifest)).transpose()?;
-            (replay.runs, replay.checkpoint_records) =
-                (runs.unwrap_or(Runs { hash_seed, ..Runs::default() }), catalog.records());
-            replay.stores =
-                configs.map(|config| Store::over(config, replay.runs.clone(), &catalog.keyspaces)).collect();
-            return Ok(replay);
-        }
-        replay.stores = configs.map(Store::new).collect();
-        if let Some(manifest) = manifest {
-            image::load(io, dir, manifest, &mut |entry| replay.entry(entry, (0, &[]), |_| false))?;
-            replay.checkpoint_records = manifest.parts.iter().map(|part| part.records).sum();
-        }
-        Ok(replay)
+        let stores = configs.map(|config| Store::over(config, runs.clone(), &catalog.keyspaces)).collect();
+        Ok(Replay { stores, runs, hash_seed, ceiling, log_records: 0 })
     }
 
     fn log(
@@ -306,7 +286,7 @@ impl Replay {
         dir: &Path,
         recovery: &Recovery,
         from: Lsn,
-        catalog: Option<&Catalog>,
+        catalog: &Catalog,
     ) -> Result<(), DiskError> {
         let dir = wal_dir(dir);
         let apply = |record: quorate_wal::Record<'_>| {
@@ -314,7 +294,7 @@ impl Replay {
                 log::decode(record.kind, record.payload).map_err(DiskError::entry(&dir, record.lsn))?;
             self.log_records += 1;
             mutant!(TombstonesNotReplayed if is_tombstone(&entry) => return Ok(()));
-            let is_in_runs = |partition| catalog.is_some_and(|it| record.lsn <= it.applied_of(partition));
+            let is_in_runs = |partition| record.lsn <= catalog.applied_of(partition);
             self.entry(entry, (record.kind, record.payload), is_in_runs);
             Ok(())
         };
@@ -348,18 +328,16 @@ impl Replay {
         }
     }
 
-    /// The manifest of this start: as `old`, with the next generation and all ceilings.
-    fn manifest(&self, old: Option<Manifest>, recovery: &Recovery, wall_ms: u64) -> Manifest {
-        let generation = Generation::next(old.as_ref().map(|manifest| manifest.generation), wall_ms);
-        let fresh = Manifest {
+    /// The manifest of this start: as `old`, with the newest version, the next generation and all ceilings.
+    fn manifest(&self, old: Option<&Manifest>, recovery: &Recovery, wall_ms: u64) -> Manifest {
+        Manifest {
+            version: manifest::VERSION,
             log_id: recovery.log_id(),
-            replay_point: Lsn::ZERO,
-            clock_ceiling: Timestamp(0),
-            generation,
-            checkpoint: 0,
-            parts: Vec::new(),
-        };
-        Manifest { generation, clock_ceiling: self.ceiling, ..old.unwrap_or(fresh) }
+            replay_point: old.map_or(Lsn::ZERO, |old| old.replay_point),
+            clock_ceiling: self.ceiling,
+            generation: Generation::next(old.map(|old| old.generation), wall_ms),
+            checkpoint: old.map_or(0, |old| old.checkpoint),
+        }
     }
 }
 
@@ -375,8 +353,6 @@ mod tests {
     fn the_results_of_open_are_send() {
         fn send<T: Send>() {}
         send::<Opened>();
-        send::<super::super::PartWriter>();
         send::<crate::hints::HintLogs>();
-        send::<crate::Walk>();
     }
 }

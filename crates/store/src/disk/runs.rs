@@ -15,7 +15,7 @@ use quorate_types::{BucketId, PARTITIONS, mutant, value_hash};
 use quorate_wal::Io;
 
 use super::catalog::Catalog;
-use super::manifest::{Format, Manifest};
+use super::manifest::Manifest;
 use super::run::{BlockReader, ReadAhead, Run, RunDamage, Section};
 use crate::bucket::HashedKey;
 use crate::entry::Entry;
@@ -28,7 +28,6 @@ pub struct Runs {
     pub(super) all: Arc<[Arc<Run>]>,
     pub(super) checkpoint: u64,
     pub(super) hash_seed: u64,
-    pub(super) format: Format,
 }
 
 impl fmt::Debug for Runs {
@@ -49,19 +48,7 @@ impl Runs {
     }
 
     pub(super) fn of(all: Arc<[Arc<Run>]>, catalog: &Catalog, manifest: &Manifest) -> Runs {
-        Runs { all, checkpoint: manifest.checkpoint, hash_seed: catalog.hash_seed, format: manifest.format() }
-    }
-
-    /// As [`Manifest::embeds_votes`].
-    #[inline]
-    pub(crate) fn embeds_votes(&self) -> bool {
-        self.format >= Format::EmbeddedVotes
-    }
-
-    /// The format of their manifest.
-    #[inline]
-    pub(crate) fn format(&self) -> Format {
-        self.format
+        Runs { all, checkpoint: manifest.checkpoint, hash_seed: catalog.hash_seed }
     }
 
     /// The last checkpoint that they have.

@@ -108,12 +108,12 @@ mod tests {
 
     fn manifest(generation: u64, checkpoint: u64) -> Manifest {
         Manifest {
+            version: 4,
             log_id: LogId::new(1),
             replay_point: Lsn::ZERO,
             clock_ceiling: Timestamp(0),
             generation: Generation(generation),
             checkpoint,
-            parts: Vec::new(),
         }
     }
 

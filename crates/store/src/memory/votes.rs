@@ -8,8 +8,7 @@
 //! - [`Store::vote`], the digests and the listings are the same as if all votes were separate;
 //! - a separate vote includes the embedded vote of its key, so it is the whole answer;
 //! - a displaced vote is in the same checkpoint as the change of its record. Truncations are no such change, so merges keep the
-//!   truncated record until [`Store::votes_separated_through`] has passed it;
-//! - no vote is embedded before a durable manifest makes older releases refuse the directory.
+//!   truncated record until [`Store::votes_separated_through`] has passed it.
 //!
 //! Source: docs/internals/adr/0038-a-vote-is-embedded-in-its-record.md.
 
@@ -17,9 +16,8 @@ use quorate_types::{
     BucketId, KeyVote, KeyspaceId, Merge, PartitionId, RecordRef, Timestamp, Token, TruncationMark,
 };
 
-use super::{Access, Store, StoreConfig};
+use super::{Access, Store};
 use crate::bucket::{HashedKey, Slice};
-use crate::disk::Format;
 use crate::disk::SpaceLevel;
 use crate::due::Notes;
 use crate::held::{Held, Residency, closed_vote};
@@ -115,7 +113,7 @@ impl Store {
         record: RecordRef<'_>,
     ) -> Access<Merge> {
         let hashed = HashedKey { token, key };
-        if let Some(chain) = self.chain_to_embed(vote, record)
+        if let Some(chain) = Store::chain_to_embed(vote, record)
             && self.replaces_value(keyspace, hashed, record)
             && self.begin_embedding(keyspace.for_votes(), hashed, vote)
         {
@@ -131,11 +129,11 @@ impl Store {
 
     /// The chain of `vote`, if `record` with that chain may stand for both.
     #[inline]
-    pub fn chain_to_embed<'a>(&self, vote: RecordRef<'a>, record: RecordRef<'_>) -> Option<&'a [u8]> {
+    pub fn chain_to_embed<'a>(vote: RecordRef<'a>, record: RecordRef<'_>) -> Option<&'a [u8]> {
         let chain = vote.value.filter(|chain| (1..=EMBEDDED_BYTES_MAX).contains(&chain.len()))?;
         let closed = closed_vote(record.version, chain);
         let is_of_record = (vote.version, vote.expiry) == (closed.version, closed.expiry);
-        (self.embeds_votes() && is_of_record && record.kind().merges_by_version()).then_some(chain)
+        (is_of_record && record.kind().merges_by_version()).then_some(chain)
     }
 
     /// Whether the key will have the version and the value of `record` after a merge, and does not have them yet.
@@ -200,21 +198,6 @@ impl Store {
         }
     }
 
-    /// Copies each embedded vote to a separate one. A full image has no other kind.
-    pub(crate) fn separate_all_votes(&mut self) {
-        let StoreConfig { shard, shards, .. } = self.config;
-        for id in self.keyspaces.keys().copied().collect::<Vec<_>>() {
-            for partition in PartitionId::all().filter(|partition| partition.shard(shards) == shard) {
-                let votes = self.embedded_votes(id, HashedKey::before(partition.first_token()));
-                let votes: Vec<_> =
-                    votes.map(|(it, vote)| (it.token, it.key.to_vec(), vote.to_record())).collect();
-                for (token, key, vote) in votes {
-                    self.merge_separate(id, HashedKey { token, key: &key }, vote.view());
-                }
-            }
-        }
-    }
-
     /// The embedded votes that a bucket of the keyspace `id` of votes lacks among its records, from `after` to the end of that
     /// partition, in order. Reads the slices that were written since the last purge of votes.
     pub(crate) fn embedded_votes<'a>(
@@ -246,7 +229,7 @@ impl Store {
     /// The part of a keyspace's truncation in which every vote is separate or purged. O(buckets) during a sweep.
     pub(crate) fn votes_separated_through(&self, id: KeyspaceId) -> Option<TruncationMark> {
         let keyspace = self.keyspaces.get(&id)?;
-        if self.embeds_votes() && self.is_loading() {
+        if self.is_loading() {
             return None;
         }
         let (mark, votes) = (keyspace.mark?, self.keyspaces.get(&id.for_votes()));
@@ -264,17 +247,5 @@ impl Store {
     pub(super) fn is_sweep_paused(&self, id: KeyspaceId) -> bool {
         // An exhausted disk takes no purge, so there the sweep is the only way on.
         (self.needs_checkpoint() || self.disk_room().level == SpaceLevel::Full) && self.has_hidden_votes(id)
-    }
-
-    /// Whether the directory has the format with embedded votes.
-    #[inline]
-    pub fn embeds_votes(&self) -> bool {
-        self.runs.embeds_votes()
-    }
-
-    /// Has the next checkpoint raise the format of the directory, which releases up to 0.4.0 refuse from then on. Votes are embedded
-    /// once [`Store::set_runs`] has brought that checkpoint.
-    pub fn raise_format(&mut self) {
-        self.raise_format_to(Format::EmbeddedVotes);
     }
 }

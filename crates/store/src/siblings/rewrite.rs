@@ -2,7 +2,7 @@
 //!
 //! | record | why it is written again |
 //! |---|---|
-//! | pinned, from before the directory had the format | its run has the value in the index too |
+//! | pinned, from before the manifest had version 4 | its run has the value in the index too |
 //! | pinned, because a truncation has shortened it | its run has the longer value |
 //! | cold, with a sibling that a truncation hides | the same; it is fetched, and shortened when it arrives |
 //!
@@ -56,7 +56,7 @@ impl Store {
             !keyspace.is_sweeping()
                 && (keyspace.rewrite.next.is_some() || keyspace.rewrite.mark != keyspace.mark)
         });
-        if !(is_due && has_room && self.evicts_siblings()) || self.is_loading() {
+        if !(is_due && has_room && self.changes.is_recording()) || self.is_loading() {
             return RewriteStep::Idle;
         }
         let keyspace = self.keyspace(id);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_store::DiskError;
-use quorate_store::disk::Opened;
+use quorate_store::disk::{Opened, topology_path};
 use quorate_store::log;
 use quorate_types::{Generation, KeyspaceId, Record, Timestamp, TruncationMark};
 use quorate_wal::testkit::{SimIo, SplitMix};
@@ -182,11 +182,11 @@ impl World {
 
     /// Writes go on during the checkpoint. Some checkpoints are left unpublished.
     fn checkpoint(&mut self, node: &mut Opened) -> Result<(), DiskError> {
-        let (format, ceiling) = (self.disk.format, self.acked_ceiling.max(node.clock_start));
+        let ceiling = self.acked_ceiling.max(node.clock_start);
         let write = |node: &mut Opened| if self.chance.one_in(2) { self.write_some(node) } else { Ok(()) };
-        let unpublished = format.collect(node, ceiling, write)?;
+        collect(node, ceiling, write)?;
         if !self.chance.one_in(4) {
-            unpublished.publish(node)?;
+            publish(node)?;
             self.completed.checkpoints += 1;
         }
         Ok(())
@@ -199,12 +199,6 @@ fn every_acknowledged_write_survives_power_cuts_around_checkpoints() {
     for seed in all_tests::seeds!(0..if all_tests::enabled!() { 20 } else { 6 }) {
         runs += 1;
         let mut world = World::new(seed);
-        // A third of the directories begin with full images, and are migrated.
-        if seed % 3 == 0 {
-            world.disk.format = Format::Images;
-            (0..6).for_each(|_| world.live());
-            world.disk.format = Format::Runs;
-        }
         (0..8).for_each(|_| world.live());
         world.sim.cut_power();
         world.check(&world.disk.open(1));
@@ -244,12 +238,12 @@ fn a_first_start_cut_off_at_any_step_is_finished_by_the_next() {
 #[all_tests::only("long")]
 #[test]
 fn a_checkpoint_cut_off_at_any_step_loses_nothing() {
-    for (format, shards) in [(Format::Runs, 1), (Format::Runs, 2), (Format::Images, 1), (Format::Images, 2)] {
+    for shards in [1, 2] {
         let base = SimIo::new(9);
-        let disk = Disk::on(Arc::new(base.clone())).with(format);
+        let disk = Disk::on(Arc::new(base.clone()));
         let mut node = disk.open(shards);
         (0..80u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, &"v".repeat(500))));
-        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+        checkpoint(&mut node, Timestamp(0)).unwrap();
         (40..120u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(2, &"w".repeat(500))));
         let expected = contents(&node.stores);
         drop(node);
@@ -259,13 +253,13 @@ fn a_checkpoint_cut_off_at_any_step_loses_nothing() {
             operations += 1;
             for seed in 0..6 {
                 let sim = base.fork(seed);
-                let disk = Disk::on(Arc::new(sim.clone())).with(format);
+                let disk = Disk::on(Arc::new(sim.clone()));
                 let mut node = disk.open(shards);
                 sim.cut_power_after(operations);
-                let is_published = disk.checkpoint(&mut node, Timestamp(5)).is_ok();
+                let is_published = checkpoint(&mut node, Timestamp(5)).is_ok();
                 done = !sim.is_powered_off();
                 // A run counts even if the power fails while the log is truncated after it.
-                assert!(is_published == done || (is_published && format == Format::Runs));
+                assert!(is_published || !done);
                 drop(node);
                 sim.cut_power();
                 let node = disk.open(3 - shards);
@@ -279,20 +273,18 @@ fn a_checkpoint_cut_off_at_any_step_loses_nothing() {
 
 #[test]
 fn a_failed_sync_leaves_the_old_checkpoint_or_the_new_and_the_node_can_try_again() {
-    // One run or two parts are synced, and then the manifest; the log already is.
-    for (format, syncs) in
-        [(Format::Runs, 1), (Format::Runs, 2), (Format::Images, 1), (Format::Images, 2), (Format::Images, 3)]
-    {
+    // The run is synced, and then the manifest; the log already is.
+    for syncs in [1, 2] {
         let sim = SimIo::new(syncs);
-        let disk = Disk::on(Arc::new(sim.clone())).with(format);
+        let disk = Disk::on(Arc::new(sim.clone()));
         let mut node = disk.open(2);
         (0..60u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, "v")));
-        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+        checkpoint(&mut node, Timestamp(0)).unwrap();
         (30..90u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(2, "w")));
         let expected = contents(&node.stores);
         sim.fail_sync_after(syncs);
-        disk.checkpoint(&mut node, Timestamp(0)).unwrap_err();
-        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+        checkpoint(&mut node, Timestamp(0)).unwrap_err();
+        checkpoint(&mut node, Timestamp(0)).unwrap();
         drop(node);
         sim.cut_power();
         assert_eq!(contents(&disk.open(1).stores), expected);
@@ -330,7 +322,8 @@ fn a_first_start_cut_off_at_any_step_never_passes_for_one_beside_data() {
         }
     }
     // A directory of a release that knew no such file.
-    let disk = Disk::real().with(Format::Images);
-    assert_eq!(disk.open(1).topology, None);
-    assert_eq!(disk.with(Format::Runs).open(1).topology, Some(b"older".to_vec()));
+    let disk = Disk::real();
+    drop(disk.open(1));
+    disk.io.remove(&topology_path(&disk.dir)).unwrap();
+    assert_eq!(disk.open(1).topology, Some(b"older".to_vec()));
 }

@@ -50,7 +50,7 @@ fn the_log_is_replayed_on_top_of_the_checkpoint() {
         for i in 0..200 {
             write(&mut node, KEYSPACE, &key(i), &put(1, "before"));
         }
-        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+        checkpoint(&mut node, Timestamp(0)).unwrap();
         write(&mut node, KEYSPACE, &key(1), &put(2, "after"));
         write(&mut node, KEYSPACE, &key(2), &Record::tombstone(version(2)));
         let expected = contents(&node.stores);
@@ -64,82 +64,71 @@ fn the_log_is_replayed_on_top_of_the_checkpoint() {
 
 #[test]
 fn a_truncation_survives_the_log_and_the_checkpoint_and_hides_what_is_replayed_after_it() {
-    for format in FORMATS {
-        let disk = Disk::real().with(format);
-        let mut node = disk.open(2);
-        (0..200).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(u64::from(i) + 1, "before")));
-        write(&mut node, REMOVED, &key(1), &put(1, "of another keyspace"));
-        truncate(&mut node, KEYSPACE, TruncationMark(Timestamp(150))).unwrap();
-        let expected = contents(&node.stores);
-        assert_eq!(expected.len(), 50 + 1);
-        // From the log alone, then from a checkpoint alone, each with another number of shards.
-        let mut node = disk.restart(node, 1);
-        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
-        let mut node = disk.restart(node, 3);
-        assert_eq!((node.report.log_records, node.report.checkpoint_records), (0, 51));
-        // A hint from before the truncation arrives late.
-        write(&mut node, KEYSPACE, &key(7), &put(8, "before"));
-        assert_eq!(contents(&node.stores), expected);
-        disk.restart(node, 2);
-    }
+    let disk = Disk::real();
+    let mut node = disk.open(2);
+    (0..200).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(u64::from(i) + 1, "before")));
+    write(&mut node, REMOVED, &key(1), &put(1, "of another keyspace"));
+    truncate(&mut node, KEYSPACE, TruncationMark(Timestamp(150))).unwrap();
+    let expected = contents(&node.stores);
+    assert_eq!(expected.len(), 50 + 1);
+    // From the log alone, then from a checkpoint alone, each with another number of shards.
+    let mut node = disk.restart(node, 1);
+    checkpoint(&mut node, Timestamp(0)).unwrap();
+    let mut node = disk.restart(node, 3);
+    assert_eq!((node.report.log_records, node.report.checkpoint_records), (0, 51));
+    // A hint from before the truncation arrives late.
+    write(&mut node, KEYSPACE, &key(7), &put(8, "before"));
+    assert_eq!(contents(&node.stores), expected);
+    disk.restart(node, 2);
 }
 
 #[test]
-fn the_log_is_cut_and_old_parts_go() {
-    for format in FORMATS {
-        let disk = Disk::real().with(format);
-        let mut node = disk.open(2);
-        let value = "v".repeat(1000);
-        for round in 1..=5 {
-            for i in 0..100 {
-                write(&mut node, KEYSPACE, &key(i), &put(round, &value));
-            }
-            disk.checkpoint(&mut node, Timestamp(0)).unwrap();
-            if format == Format::Images {
-                let parts = disk.io.list(&disk.dir.join("checkpoints")).unwrap();
-                assert_eq!(parts, [format!("{round:010}-00.part"), format!("{round:010}-01.part")]);
-            }
+fn the_log_is_cut() {
+    let disk = Disk::real();
+    let mut node = disk.open(2);
+    let value = "v".repeat(1000);
+    for round in 1..=5 {
+        for i in 0..100 {
+            write(&mut node, KEYSPACE, &key(i), &put(round, &value));
         }
-        assert!(node.wal.oldest_lsn() > quorate_wal::Lsn::new(450), "{}", node.wal.oldest_lsn());
-        disk.restart(node, 1);
+        checkpoint(&mut node, Timestamp(0)).unwrap();
     }
+    assert!(node.wal.oldest_lsn() > quorate_wal::Lsn::new(450), "{}", node.wal.oldest_lsn());
+    disk.restart(node, 1);
 }
 
 #[test]
 fn writes_between_two_shards_of_a_checkpoint_are_replayed() {
-    for format in FORMATS {
-        let disk = Disk::real().with(format);
-        let mut node = disk.open(2);
-        (0..100).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "old")));
-        let mut unwritten = 0..100;
-        let unpublished = format.collect(&mut node, Timestamp(0), |node| {
-            unwritten.by_ref().for_each(|i| write(node, KEYSPACE, &key(i), &put(2, "new")));
-            Ok(())
-        });
-        unpublished.unwrap().publish(&mut node).unwrap();
-        assert_eq!(node.checkpoints.manifest().replay_point.get(), 100);
-        assert_eq!(disk.restart(node, 2).report.log_records, 100);
-    }
+    let disk = Disk::real();
+    let mut node = disk.open(2);
+    (0..100).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "old")));
+    let mut unwritten = 0..100;
+    collect(&mut node, Timestamp(0), |node| {
+        unwritten.by_ref().for_each(|i| write(node, KEYSPACE, &key(i), &put(2, "new")));
+        Ok(())
+    })
+    .unwrap();
+    publish(&mut node).unwrap();
+    assert_eq!(node.checkpoints.manifest().replay_point.get(), 100);
+    assert_eq!(disk.restart(node, 2).report.log_records, 100);
 }
 
 #[test]
 fn the_clock_starts_above_every_ceiling_in_manifest_and_log() {
-    for format in FORMATS {
-        let disk = Disk::real().with(format);
-        let mut node = disk.open(1);
-        assert_eq!(node.clock_start, Timestamp(0));
-        raise(&mut node, Timestamp(1_000));
-        drop(node);
-        let mut node = disk.open(1);
-        assert_eq!(node.clock_start, Timestamp(1_000));
-        disk.checkpoint(&mut node, Timestamp(2_000)).unwrap();
-        drop(node);
-        let mut node = disk.open(1);
-        assert_eq!((node.clock_start, node.report.log_records), (Timestamp(2_000), 0));
-        raise(&mut node, Timestamp(1_500));
-        drop(node);
-        assert_eq!(disk.open(1).clock_start, Timestamp(2_000));
-    }
+    let disk = Disk::real();
+    let mut node = disk.open(1);
+    assert_eq!(node.clock_start, Timestamp(0));
+    raise(&mut node, Timestamp(1_000));
+    drop(node);
+    let mut node = disk.open(1);
+    assert_eq!(node.clock_start, Timestamp(1_000));
+    checkpoint(&mut node, Timestamp(2_000)).unwrap();
+    drop(node);
+    let mut node = disk.open(1);
+    assert_eq!((node.clock_start, node.report.log_records), (Timestamp(2_000), 0));
+    raise(&mut node, Timestamp(1_500));
+    drop(node);
+    assert_eq!(disk.open(1).clock_start, Timestamp(2_000));
 }
 
 fn mark(node: &mut Opened, kind: u8, key: &[u8], through: u64) {
@@ -154,27 +143,25 @@ fn seals(stores: &[Store]) -> BTreeSet<(u16, Timestamp)> {
 
 #[test]
 fn seals_and_purges_are_replayed_in_their_place_among_the_writes_and_survive_the_checkpoint() {
-    for format in FORMATS {
-        let disk = Disk::real().with(format);
-        let mut node = disk.open(2);
-        write(&mut node, KEYSPACE, b"gone", &Record::tombstone(version(5)));
-        write(&mut node, KEYSPACE, b"kept", &Record::tombstone(version(5)));
-        mark(&mut node, KIND_PURGE, b"gone", 7);
-        mark(&mut node, KIND_SEAL, b"kept", 8);
-        write(&mut node, KEYSPACE, b"late", &Record::tombstone(version(6)));
-        mark(&mut node, KIND_PURGE, b"late", 5);
-        drop(node);
-        let mut node = disk.open(3);
-        let held: Vec<Vec<u8>> = contents(&node.stores).into_keys().map(|(_, key)| key).collect();
-        assert_eq!(held, [b"kept", b"late"]);
-        let sealed = [(b"gone", 7), (b"kept", 8), (b"late", 5)]
-            .map(|(key, through)| (Token::of(key, SEED).partition().0, Timestamp(through)));
-        assert_eq!(seals(&node.stores), BTreeSet::from(sealed));
-        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
-        drop(node);
-        let node = disk.open(1);
-        assert_eq!((node.report.log_records, seals(&node.stores)), (0, BTreeSet::from(sealed)));
-    }
+    let disk = Disk::real();
+    let mut node = disk.open(2);
+    write(&mut node, KEYSPACE, b"gone", &Record::tombstone(version(5)));
+    write(&mut node, KEYSPACE, b"kept", &Record::tombstone(version(5)));
+    mark(&mut node, KIND_PURGE, b"gone", 7);
+    mark(&mut node, KIND_SEAL, b"kept", 8);
+    write(&mut node, KEYSPACE, b"late", &Record::tombstone(version(6)));
+    mark(&mut node, KIND_PURGE, b"late", 5);
+    drop(node);
+    let mut node = disk.open(3);
+    let held: Vec<Vec<u8>> = contents(&node.stores).into_keys().map(|(_, key)| key).collect();
+    assert_eq!(held, [b"kept", b"late"]);
+    let sealed = [(b"gone", 7), (b"kept", 8), (b"late", 5)]
+        .map(|(key, through)| (Token::of(key, SEED).partition().0, Timestamp(through)));
+    assert_eq!(seals(&node.stores), BTreeSet::from(sealed));
+    checkpoint(&mut node, Timestamp(0)).unwrap();
+    drop(node);
+    let node = disk.open(1);
+    assert_eq!((node.report.log_records, seals(&node.stores)), (0, BTreeSet::from(sealed)));
 }
 
 /// Logs and applies the drop of a key's bucket. Returns the number of its records.
@@ -204,7 +191,7 @@ fn a_drop_removes_the_earlier_records_and_seal_of_its_bucket_wherever_a_checkpoi
         steps[..checkpoint_at].iter().for_each(|step| step(&mut node));
         drop(node);
         let mut node = disk.open(2);
-        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+        checkpoint(&mut node, Timestamp(0)).unwrap();
         steps[checkpoint_at..].iter().for_each(|step| step(&mut node));
         drop(node);
         let stores = disk.open(3).stores;
@@ -217,20 +204,19 @@ fn a_drop_removes_the_earlier_records_and_seal_of_its_bucket_wherever_a_checkpoi
 
 #[test]
 fn buckets_that_are_dropped_during_a_checkpoint_stay_dropped() {
-    for format in FORMATS {
-        let disk = Disk::real().with(format);
-        let mut node = disk.open(1);
-        (0..200).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, &"v".repeat(500))));
-        let (mut keys, mut dropped) = ((0..).map(key), 0);
-        let unpublished = format.collect(&mut node, Timestamp(0), |node| {
-            dropped += drop_bucket(node, &keys.next().unwrap());
-            Ok(())
-        });
-        unpublished.unwrap().publish(&mut node).unwrap();
-        let node = disk.restart(node, 2);
-        let left = contents(&node.stores).len();
-        assert!(left == 200 - dropped && node.report.checkpoint_records as usize > left);
-    }
+    let disk = Disk::real();
+    let mut node = disk.open(1);
+    (0..200).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, &"v".repeat(500))));
+    let (mut keys, mut dropped) = ((0..).map(key), 0);
+    collect(&mut node, Timestamp(0), |node| {
+        dropped += drop_bucket(node, &keys.next().unwrap());
+        Ok(())
+    })
+    .unwrap();
+    publish(&mut node).unwrap();
+    let node = disk.restart(node, 2);
+    let left = contents(&node.stores).len();
+    assert!(left == 200 - dropped && node.report.checkpoint_records as usize > left);
 }
 
 fn raise(node: &mut Opened, ceiling: Timestamp) {
@@ -239,14 +225,12 @@ fn raise(node: &mut Opened, ceiling: Timestamp) {
 
 #[test]
 fn an_abandoned_checkpoint_changes_nothing_and_its_files_go() {
-    for format in FORMATS {
-        let disk = Disk::real().with(format);
-        let mut node = disk.open(1);
-        (0..50).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "v")));
-        format.collect(&mut node, Timestamp(0), |_| Ok(())).unwrap();
-        let mut node = disk.restart(node, 1);
-        assert_eq!(disk.io.list(&disk.dir.join(format.folder())).unwrap(), Vec::<String>::new());
-        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
-        disk.restart(node, 1);
-    }
+    let disk = Disk::real();
+    let mut node = disk.open(1);
+    (0..50).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "v")));
+    collect(&mut node, Timestamp(0), |_| Ok(())).unwrap();
+    let mut node = disk.restart(node, 1);
+    assert_eq!(disk.io.list(&disk.dir.join("runs")).unwrap(), Vec::<String>::new());
+    checkpoint(&mut node, Timestamp(0)).unwrap();
+    disk.restart(node, 1);
 }

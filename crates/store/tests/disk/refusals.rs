@@ -10,21 +10,21 @@ use quorate_wal::Lsn;
 
 use crate::support::*;
 
-/// A directory with a checkpoint and some log after it. Whatever `format` wrote it, it is opened as the programs do.
-fn filled(format: Format) -> Disk {
-    let disk = Disk::real().with(format);
+/// A directory with a checkpoint and some log after it.
+fn filled() -> Disk {
+    let disk = Disk::real();
     let mut node = disk.open(1);
     (0..20u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, "v")));
-    disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+    checkpoint(&mut node, Timestamp(0)).unwrap();
     (20..30u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, "v")));
     node.wal.close().unwrap();
-    disk.with(Format::Runs)
+    disk
 }
 
 /// All files with their bytes, the logs' own housekeeping left out.
 fn files(disk: &Disk) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    for sub in ["", "checkpoints", "runs", "wal"] {
+    for sub in ["", "runs", "wal"] {
         let dir = disk.dir.join(sub);
         for name in disk.io.list(&dir).unwrap_or_default() {
             if let Ok(bytes) = disk.io.read(&dir.join(&name), 1 << 30) {
@@ -49,7 +49,7 @@ fn refused_unchanged(disk: &Disk) -> DiskError {
 
 #[test]
 fn another_nodes_directory() {
-    let disk = filled(Format::Runs);
+    let disk = filled();
     let mut options = disk.options(1);
     options.identity = Identity { node: NodeId::of_name("n2"), node_name: "n2".into(), ..identity() };
     let Err(error) = disk.try_open(options) else { panic!("opened") };
@@ -60,7 +60,7 @@ fn another_nodes_directory() {
 
 #[test]
 fn another_clusters_directory() {
-    let disk = filled(Format::Runs);
+    let disk = filled();
     let mut options = disk.options(1);
     options.identity =
         Identity { cluster: ClusterId::of_name("other"), cluster_name: "other".into(), ..identity() };
@@ -79,21 +79,19 @@ fn a_directory_in_use() {
 
 #[test]
 fn a_manifest_that_is_gone_is_no_first_start() {
-    for format in FORMATS {
-        let disk = filled(format);
-        disk.io.remove(&Manifest::path(&disk.dir)).unwrap();
-        let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
-        assert_eq!(path, Manifest::path(&disk.dir));
-        assert_eq!(proof, disk.file(format.folder(), ""));
-        disk.io.remove(&proof).unwrap();
-        let DiskError::Lost { proof, .. } = refused_unchanged(&disk) else { panic!() };
-        assert_eq!(proof, disk::wal_dir(&disk.dir));
-    }
+    let disk = filled();
+    disk.io.remove(&Manifest::path(&disk.dir)).unwrap();
+    let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
+    assert_eq!(path, Manifest::path(&disk.dir));
+    assert_eq!(proof, disk.file("runs", ""));
+    disk.io.remove(&proof).unwrap();
+    let DiskError::Lost { proof, .. } = refused_unchanged(&disk) else { panic!() };
+    assert_eq!(proof, disk::wal_dir(&disk.dir));
 }
 
 #[test]
 fn an_identity_that_is_gone_is_no_first_start() {
-    let disk = filled(Format::Runs);
+    let disk = filled();
     disk.io.remove(&Identity::path(&disk.dir)).unwrap();
     let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
     assert_eq!((path, proof), (Identity::path(&disk.dir), Manifest::path(&disk.dir)));
@@ -101,7 +99,7 @@ fn an_identity_that_is_gone_is_no_first_start() {
 
 #[test]
 fn a_log_that_is_gone() {
-    let disk = filled(Format::Runs);
+    let disk = filled();
     let wal = disk::wal_dir(&disk.dir);
     for name in disk.io.list(&wal).unwrap() {
         disk.io.remove(&wal.join(name)).unwrap();
@@ -112,50 +110,30 @@ fn a_log_that_is_gone() {
 
 #[test]
 fn a_checkpoint_that_is_gone() {
-    for format in FORMATS {
-        let disk = filled(format);
-        let part = disk.file(format.folder(), "");
-        disk.io.remove(&part).unwrap();
-        let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
-        assert_eq!((path, proof), (part, Manifest::path(&disk.dir)));
-    }
-}
-
-#[test]
-fn a_corrupt_part_is_named_with_the_block() {
-    let disk = filled(Format::Images);
-    let part = disk.file("checkpoints", ".part");
-    disk.damage(&part, 50);
-    let error = refused_unchanged(&disk);
-    let expected =
-        format!("{} is corrupt at byte 28: its checksum is wrong. Nothing was overwritten", part.display());
-    assert!(error.to_string().starts_with(&expected), "{error}");
+    let disk = filled();
+    let part = disk.file("runs", "");
+    disk.io.remove(&part).unwrap();
+    let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
+    assert_eq!((path, proof), (part, Manifest::path(&disk.dir)));
 }
 
 #[test]
 fn a_checkpoint_of_another_time_is_not_taken() {
-    for format in FORMATS {
-        let disk = filled(format).with(format);
-        let old = disk.io.read(&disk.file(format.folder(), ""), 1 << 20).unwrap();
-        disk.checkpoint(&mut disk.open(1), Timestamp(0)).unwrap();
-        let folder = disk.dir.join(format.folder());
-        let newest = folder.join(disk.io.list(&folder).unwrap().into_iter().max().unwrap());
-        disk.io.replace(&newest, &old).unwrap();
-        let DiskError::Corrupt { path, damage, .. } = refused_unchanged(&disk.with(Format::Runs)) else {
-            panic!()
-        };
-        // The checksums of a run cover its id, so another run fails those.
-        assert_eq!(
-            (path, damage),
-            (newest, if format == Format::Runs { Damage::Checksum } else { Damage::NotTheOne })
-        );
-    }
+    let disk = filled();
+    let old = disk.io.read(&disk.file("runs", ""), 1 << 20).unwrap();
+    checkpoint(&mut disk.open(1), Timestamp(0)).unwrap();
+    let folder = disk.dir.join("runs");
+    let newest = folder.join(disk.io.list(&folder).unwrap().into_iter().max().unwrap());
+    disk.io.replace(&newest, &old).unwrap();
+    let DiskError::Corrupt { path, damage, .. } = refused_unchanged(&disk) else { panic!() };
+    // The checksums of a run cover its id, so another run fails those.
+    assert_eq!((path, damage), (newest, Damage::Checksum));
 }
 
 #[test]
 fn a_corrupt_manifest_and_a_corrupt_identity() {
     for file in ["MANIFEST", "identity"] {
-        let disk = filled(Format::Runs);
+        let disk = filled();
         let path = disk.dir.join(file);
         disk.damage(&path, 20);
         let DiskError::Corrupt { path: named, damage, .. } = refused_unchanged(&disk) else { panic!() };
@@ -169,21 +147,19 @@ fn a_corrupt_manifest_and_a_corrupt_identity() {
 
 #[test]
 fn a_corrupt_log() {
-    for format in FORMATS {
-        let disk = filled(format);
-        let wal = disk::wal_dir(&disk.dir);
-        let first = wal.join(disk.io.list(&wal).unwrap().into_iter().find(|n| n.ends_with(".seg")).unwrap());
-        // One of the last records, which the checkpoint does not have.
-        let end = files(&disk)[&first].iter().rposition(|byte| *byte != 0).unwrap();
-        disk.damage(&first, end - 200);
-        let error = refused_unchanged(&disk);
-        assert!(matches!(error, DiskError::Wal(quorate_wal::Error::Corrupt(_))), "{error}");
-    }
+    let disk = filled();
+    let wal = disk::wal_dir(&disk.dir);
+    let first = wal.join(disk.io.list(&wal).unwrap().into_iter().find(|n| n.ends_with(".seg")).unwrap());
+    // One of the last records, which the checkpoint does not have.
+    let end = files(&disk)[&first].iter().rposition(|byte| *byte != 0).unwrap();
+    disk.damage(&first, end - 200);
+    let error = refused_unchanged(&disk);
+    assert!(matches!(error, DiskError::Wal(quorate_wal::Error::Corrupt(_))), "{error}");
 }
 
 #[test]
 fn a_log_with_another_id() {
-    let (disk, other) = (filled(Format::Runs), filled(Format::Runs));
+    let (disk, other) = (filled(), filled());
     swap_log(&disk, &other);
     let error = disk.refused();
     assert!(matches!(error, DiskError::OtherLog { .. }), "{error}");
@@ -212,7 +188,7 @@ fn a_log_that_ends_below_the_replay_point() {
     swap_log(&old, &disk);
     let mut node = disk.open(1);
     (0..30u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, "v")));
-    disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+    checkpoint(&mut node, Timestamp(0)).unwrap();
     node.wal.close().unwrap();
     drop(node);
     let whole = Disk::real();
@@ -229,7 +205,7 @@ fn a_log_that_ends_below_the_replay_point() {
 fn an_interrupted_refill_until_it_is_finished_with_all_old_files_kept() {
     let order = ["wal", "topology", "runs", "MANIFEST"];
     for moved in 1..=order.len() {
-        let disk = filled(Format::Runs);
+        let disk = filled();
         let (io, dir) = (&*disk.io, &disk.dir);
         disk::publish_topology(io, dir, b"old").unwrap();
         let before = files(&disk);

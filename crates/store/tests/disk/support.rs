@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_store::disk::{self, CheckpointRun, FirstTopology, Identity, OpenOptions, Opened, PartDone};
+use quorate_store::disk::{self, FirstTopology, Identity, OpenOptions, Opened};
 use quorate_store::{Changes, DiskError, Store, log};
 use quorate_types::{
     ClusterId, KeyspaceId, NodeId, PageStart, PartitionId, Record, Timestamp, Token, TruncationMark, Version,
@@ -17,14 +17,12 @@ pub const KEYSPACE: KeyspaceId = KeyspaceId(7);
 /// A keyspace that no configuration names any more.
 pub const REMOVED: KeyspaceId = KeyspaceId(u32::MAX);
 pub const WALL_MS: u64 = 5_000;
-pub const FORMATS: [Format; 2] = [Format::Runs, Format::Images];
 
 pub type Contents = BTreeMap<(KeyspaceId, Vec<u8>), Record>;
 
 pub struct Disk {
     pub io: Arc<dyn Io>,
     pub dir: PathBuf,
-    pub format: Format,
     _temp: Option<TempDir>,
 }
 
@@ -48,16 +46,11 @@ pub fn put(t: u64, value: &str) -> Record {
 impl Disk {
     pub fn real() -> Disk {
         let temp = tempfile::tempdir().unwrap();
-        Disk {
-            io: StdIo::shared(),
-            dir: temp.path().join("data/n1"),
-            format: Format::Runs,
-            _temp: Some(temp),
-        }
+        Disk { io: StdIo::shared(), dir: temp.path().join("data/n1"), _temp: Some(temp) }
     }
 
     pub fn on(io: Arc<dyn Io>) -> Disk {
-        Disk { io, dir: PathBuf::from("/data/n1"), format: Format::Runs, _temp: None }
+        Disk { io, dir: PathBuf::from("/data/n1"), _temp: None }
     }
 
     pub fn options(&self, shards: usize) -> OpenOptions {
@@ -66,23 +59,12 @@ impl Disk {
         OpenOptions { identity: identity(), shards, hash_seed: SEED, wal }
     }
 
-    pub fn with(self, format: Format) -> Disk {
-        Disk { format, ..self }
-    }
-
     /// Opens the directory and loads all its partitions.
     pub fn try_open(&self, options: OpenOptions) -> Result<Opened, DiskError> {
-        if self.format == Format::Images {
-            return disk::open(Arc::clone(&self.io), &self.dir, options, WALL_MS);
-        }
         let first = FirstTopology { in_empty: b"empty".to_vec(), beside_data: b"older".to_vec() };
         let mut node = disk::open_lazily(Arc::clone(&self.io), &self.dir, options, Some(first), WALL_MS)?;
         node.stores.iter_mut().try_for_each(Store::finish_fetches)?;
         Ok(node)
-    }
-
-    pub fn checkpoint(&self, node: &mut Opened, ceiling: Timestamp) -> Result<(), DiskError> {
-        self.format.collect(node, ceiling, |_| Ok(()))?.publish(node)
     }
 
     /// Stops `node`, opens the directory again, and checks that it has the same contents.
@@ -155,70 +137,33 @@ pub fn write(node: &mut Opened, keyspace: KeyspaceId, key: &[u8], record: &Recor
     apply(&mut node.stores, keyspace, key, record);
 }
 
-/// How a directory is opened, and what its checkpoints are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// What the programs use.
-    Runs,
-    /// The full images of release 0.1.0.
-    Images,
+/// Takes a whole checkpoint.
+pub fn checkpoint(node: &mut Opened, ceiling: Timestamp) -> Result<(), DiskError> {
+    collect(node, ceiling, |_| Ok(()))?;
+    publish(node)
 }
 
-/// A checkpoint that has the data of all shards, and is not published yet.
-pub enum Unpublished {
-    Changes,
-    Image(CheckpointRun, Vec<PartDone>, Timestamp),
+/// Collects the data of a checkpoint. Calls `meanwhile` after the changes of each shard.
+pub fn collect(
+    node: &mut Opened,
+    ceiling: Timestamp,
+    mut meanwhile: impl FnMut(&mut Opened) -> Result<(), DiskError>,
+) -> Result<(), DiskError> {
+    for shard in node.checkpoints.added()..node.stores.len() {
+        let changes = node.stores[shard].take_changes(Changes::default());
+        node.checkpoints.add(changes, node.wal.last_lsn(), ceiling);
+        meanwhile(node)?;
+    }
+    Ok(())
 }
 
-impl Format {
-    /// The folder that has the files of the checkpoints.
-    pub fn folder(self) -> &'static str {
-        if self == Format::Runs { "runs" } else { "checkpoints" }
+/// Publishes the checkpoint that has the data of all shards.
+pub fn publish(node: &mut Opened) -> Result<(), DiskError> {
+    node.checkpoints.write(&node.wal)?;
+    for store in &mut node.stores {
+        store.set_runs(node.checkpoints.runs().clone());
     }
-
-    /// Collects the data of a checkpoint. Calls `meanwhile` after the changes of each shard, or after each slice of an image.
-    pub fn collect(
-        self,
-        node: &mut Opened,
-        ceiling: Timestamp,
-        mut meanwhile: impl FnMut(&mut Opened) -> Result<(), DiskError>,
-    ) -> Result<Unpublished, DiskError> {
-        let shards = node.stores.len();
-        if self == Format::Runs {
-            for shard in node.checkpoints.added()..shards {
-                let changes = node.stores[shard].take_changes(Changes::default());
-                node.checkpoints.add(changes, node.wal.last_lsn(), ceiling);
-                meanwhile(node)?;
-            }
-            return Ok(Unpublished::Changes);
-        }
-        let (image, mut parts) = (node.checkpoints.begin(shards)?, Vec::new());
-        for shard in (0..shards).rev() {
-            let mut writer = image.part_with(shard, node.wal.last_lsn(), &node.stores[shard].preamble())?;
-            let (mut walk, mut more) = (node.stores[shard].begin_walk(), true);
-            while more {
-                let mut slice = Vec::new();
-                more = walk.next_slice(&node.stores[shard], &mut slice, 2000);
-                writer.write(&slice)?;
-                meanwhile(node)?;
-            }
-            parts.push(writer.finish()?);
-        }
-        Ok(Unpublished::Image(image, parts, ceiling))
-    }
-}
-
-impl Unpublished {
-    pub fn publish(self, node: &mut Opened) -> Result<(), DiskError> {
-        if let Unpublished::Image(image, parts, ceiling) = self {
-            return node.checkpoints.publish(image, parts, &node.wal, ceiling).map(drop);
-        }
-        node.checkpoints.write(&node.wal)?;
-        for store in &mut node.stores {
-            store.set_runs(node.checkpoints.runs().clone());
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Everything the stores hold; digests are checked on the way.

@@ -14,6 +14,7 @@ mod merges;
 mod migration;
 mod model;
 mod node;
+mod old_directories;
 mod siblings;
 mod space;
 mod votes;

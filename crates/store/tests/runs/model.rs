@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_store::disk::{self, MergeStep, Scrub};
 use quorate_store::log::PartitionMark;
-use quorate_store::{DiskError, LostValue, MemoryLimits, Store, Unreadable};
+use quorate_store::{DiskError, LostValue, MemoryLimits, RewriteStep, Store, Unreadable};
 use quorate_types::failpoints::{Failpoints, Seeds, with_failpoints};
 use quorate_types::{
     Actor, BucketId, Dot, DotRange, EncodedChain, Expiry, KeyVote, KeyspaceId, NodeId, PartitionId, Record,
@@ -113,7 +113,7 @@ impl World {
             18..22 => Write::Vote(KEYSPACE, key, KeyVote::open(self.version()), None),
             22 => Write::Vote(KEYSPACE, key, KeyVote::closed(self.version(), None), None),
             23..45 => {
-                // Chains of up to 48 bytes are embedded in their record, once a checkpoint has raised the format.
+                // Chains of up to 48 bytes are embedded in their record.
                 let (record, bytes) = (self.record(KEYSPACE, &key), self.pick(&[0, 1, 6, 6, 48, 49, 900]));
                 let chain = EncodedChain { ballot: record.version, bytes: noise(self.now_ms, bytes).into() };
                 Write::Vote(KEYSPACE, key, KeyVote::closed(chain.ballot, Some(chain)), Some(record))
@@ -136,6 +136,19 @@ impl World {
         for store in self.node.stores.iter_mut().chain([&mut self.oracle.store]) {
             while has_siblings && store.sweep(usize::MAX) {}
         }
+        if has_siblings {
+            self.rewrite_siblings();
+        }
+    }
+
+    /// Siblings on disk lose what a truncation hides only in this pass, and for good only with its checkpoint.
+    fn rewrite_siblings(&mut self) {
+        for shard in 0..self.node.stores.len() {
+            while self.node.stores[shard].rewrite_siblings(WITH_SIBLINGS) != RewriteStep::Idle {
+                self.node.finish_fetches().unwrap();
+            }
+        }
+        (0..2).for_each(|_| self.node.write_checkpoint().unwrap());
     }
 
     fn read(&mut self) {

@@ -116,10 +116,10 @@ impl Write {
         wal.sync_to(wal.stage(kind, &[&out]).unwrap()).unwrap();
     }
 
-    /// [`Write::log`] in the format of `store`.
-    fn log_for(&self, store: &Store, wal: &Wal) {
+    /// [`Write::log`] as a node does it, with an embedded vote if that is possible.
+    fn log_embedding(&self, wal: &Wal) {
         if let Write::Vote(id, key, vote, Some(record)) = self
-            && let Some(chain) = store.chain_to_embed(vote.view(), record.view())
+            && let Some(chain) = Store::chain_to_embed(vote.view(), record.view())
         {
             let mut out = Vec::new();
             log::encode_embedded_vote(&mut out, *id, key, record, chain);
@@ -180,6 +180,11 @@ impl Oracle {
     }
 
     pub fn apply(&mut self, write: &Write) -> usize {
+        if let Write::Vote(id, key, vote, Some(record)) = write {
+            let effect = self.apply(&Write::Record(*id, key.clone(), record.clone()));
+            self.apply(&Write::Vote(*id, key.clone(), vote.clone(), None));
+            return effect;
+        }
         let effect = write.apply(&mut self.store).ready().unwrap();
         if let Some(partition) = write.partition() {
             self.buckets.extend(self.store.stats().map(|(keyspace, _)| BucketId { keyspace, partition }));
@@ -270,13 +275,9 @@ impl Node {
         panic!("a call is still pending after its fetches")
     }
 
-    /// As on a node, a vote makes the next checkpoint raise the format.
+    /// Logs and applies `write`, and compares its effect with that on the oracle.
     pub fn write(&mut self, oracle: &mut Oracle, write: &Write) {
-        let shard = write.partition().map_or(0, |partition| partition.shard(self.stores.len()));
-        write.log_for(&self.stores[shard], &self.wal);
-        if matches!(write, Write::Vote(..)) {
-            self.stores[shard].raise_format();
-        }
+        write.log_embedding(&self.wal);
         let expected = oracle.apply(write);
         match write.partition() {
             Some(partition) => assert_eq!(self.call(partition, |it| write.apply(it)), expected, "{write:?}"),
@@ -357,7 +358,11 @@ impl Node {
             let digests = (store.digest(keyspace, partition), store.recomputed_digest(keyspace, partition));
             (digests, store.sealed(keyspace, partition), store.purged(keyspace, partition))
         };
-        assert_eq!(summary(&self.stores[partition.shard(self.stores.len())]), summary(&oracle.store));
+        assert_eq!(
+            summary(&self.stores[partition.shard(self.stores.len())]),
+            summary(&oracle.store),
+            "{bucket:?}"
+        );
     }
 
     fn check_votes(&mut self, oracle: &Oracle, partition: PartitionId, limit: usize) {
@@ -425,7 +430,7 @@ impl Node {
                 tombstones: sum.tombstones + totals.tombstones,
                 bytes: sum.bytes + totals.bytes,
             });
-            if id != KEYSPACE.for_votes() || !self.stores.iter().any(Store::embeds_votes) {
+            if id != KEYSPACE.for_votes() {
                 assert_eq!(totals, expected, "{id:?}");
             }
             let newest = self.stores.iter().map(|store| store.newest_of(id)).max();

@@ -1,15 +1,15 @@
 //! Records with siblings on disk, compared with those of a store in memory.
 
-use quorate_store::disk::Manifest;
 use quorate_store::{Access, RewriteStep, Unreadable};
 use quorate_types::{
     Actor, AsOf, CausalContext, Dot, NodeId, RangeCount, Record, Sibling, Siblings, Timestamp, TruncationMark,
 };
 
 use crate::node::*;
+use crate::old_directories::{SIBLING_KEYS, with_runs};
 
 /// A write at `ms` that has seen no other.
-fn sibling(key: &[u8], ms: u64) -> Record {
+pub fn sibling(key: &[u8], ms: u64) -> Record {
     let version = version(ms);
     let dot = Dot { actor: Actor { node: NodeId(1), incarnation: ms }, at: version.timestamp };
     let mut context = CausalContext::default();
@@ -38,8 +38,6 @@ fn rewrite(node: &mut Node) {
 /// A node on which each key has siblings of the times 10, 20 and 30 on disk.
 fn with_cold_siblings(keys: &[Vec<u8>]) -> (Node, Oracle) {
     let (mut node, mut oracle) = Node::new(1);
-    node.stores[0].raise_format_for_siblings();
-    node.checkpoint();
     for ms in [10, 20, 30] {
         write(&mut node, &mut oracle, keys, ms);
         node.checkpoint();
@@ -49,30 +47,31 @@ fn with_cold_siblings(keys: &[Vec<u8>]) -> (Node, Oracle) {
 }
 
 fn cold(node: &Node) -> usize {
-    KEYS.iter().filter(|key| node.stores[0].read(KEYSPACE, token(key), key).ready().is_none()).count()
+    cold_among(node, &KEYS)
 }
 
-fn manifest_version(node: &Node) -> u8 {
-    node.sim.contents(Manifest::path(dir())).unwrap()[8]
+fn cold_among(node: &Node, keys: &[Vec<u8>]) -> usize {
+    keys.iter().filter(|key| node.stores[0].read(KEYSPACE, token(key), key).ready().is_none()).count()
 }
 
 #[test]
-fn siblings_stay_in_memory_until_the_manifest_has_version_4_and_then_the_earlier_ones_are_evicted_too() {
-    let (mut node, mut oracle) = Node::new(1);
-    write(&mut node, &mut oracle, &KEYS, 10);
-    rewrite(&mut node);
-    assert_eq!((manifest_version(&node), cold(&node)), (2, 0));
-    let pinned_bytes = node.stores[0].index_bytes_needed();
-    node.stores[0].raise_format_for_siblings();
-    node.checkpoint();
-    node.restart(1);
-    rewrite(&mut node);
-    assert_eq!((manifest_version(&node), cold(&node)), (4, KEYS.len()));
-    assert!(node.stores[0].index_bytes_needed() < pinned_bytes / 10);
-    node.restart(1);
-    node.finish_fetches().unwrap();
-    assert_eq!(cold(&node), KEYS.len());
-    node.check(&mut oracle);
+fn siblings_from_before_version_4_of_the_manifest_are_evicted_once_they_are_rewritten() {
+    for manifest_version in [2, 3] {
+        let (sim, mut oracle) = with_runs(manifest_version);
+        let mut node = Node::open(&sim, 1).unwrap();
+        let cold = |node: &Node| cold_among(node, &KEYS[..SIBLING_KEYS]);
+        node.finish_fetches().unwrap();
+        node.checkpoint();
+        assert_eq!(cold(&node), 1, "the key that the log has written");
+        let pinned_bytes = node.stores[0].index_bytes_needed();
+        rewrite(&mut node);
+        assert_eq!(cold(&node), SIBLING_KEYS);
+        assert!(node.stores[0].index_bytes_needed() + 900 * (SIBLING_KEYS as u64 - 1) < pinned_bytes);
+        node.restart(1);
+        node.finish_fetches().unwrap();
+        assert_eq!(cold(&node), SIBLING_KEYS);
+        node.check(&mut oracle);
+    }
 }
 
 #[test]

@@ -1,15 +1,14 @@
 //! Votes that are embedded in their records. The model compares them with separate ones under all kinds of events.
 
-use std::sync::Arc;
-
-use quorate_store::disk::{self, DiskRoom, Manifest, SpaceLevel, lock_checkpoints};
+use quorate_store::disk::{DiskRoom, SpaceLevel, lock_checkpoints};
 use quorate_store::log::PartitionMark;
 use quorate_store::{ErasureStep, RunErasure};
 use quorate_types::{EncodedChain, KeyVote, Record, TruncationMark};
 
 use crate::node::*;
+use crate::old_directories::with_runs;
 
-fn change(key: &[u8], ms: u64) -> Write {
+pub fn change(key: &[u8], ms: u64) -> Write {
     let chain = EncodedChain { ballot: version(ms), bytes: "chain".into() };
     Write::Vote(
         KEYSPACE,
@@ -22,8 +21,6 @@ fn change(key: &[u8], ms: u64) -> Write {
 /// A node on which each key has an embedded vote of time 10, in a run.
 fn with_embedded_votes() -> (Node, Oracle) {
     let (mut node, mut oracle) = Node::new(1);
-    node.stores[0].raise_format();
-    node.checkpoint();
     KEYS.iter().for_each(|key| node.write(&mut oracle, &change(key, 10)));
     node.checkpoint();
     assert_eq!(separate_votes(&node), 0);
@@ -32,10 +29,6 @@ fn with_embedded_votes() -> (Node, Oracle) {
 
 fn separate_votes(node: &Node) -> u64 {
     node.stores[0].totals(KEYSPACE.for_votes()).keys
-}
-
-fn manifest_version(node: &Node) -> u8 {
-    node.sim.contents(Manifest::path(dir())).unwrap()[8]
 }
 
 fn records_in_runs(node: &Node) -> usize {
@@ -64,26 +57,16 @@ fn purge_votes(node: &mut Node, oracle: &mut Oracle) {
 }
 
 #[test]
-fn no_vote_is_embedded_before_the_manifest_has_version_3_and_it_keeps_that_version() {
-    let ((mut node, mut oracle), key) = (Node::new(1), &KEYS[0]);
-    node.put(&mut oracle, &KEYS, 1, 100);
-    node.checkpoint();
-    node.write(&mut oracle, &change(key, 2));
-    assert_eq!((manifest_version(&node), node.stores[0].awaits_format()), (2, true));
-    node.sim.fail_sync_after(1);
-    node.write_checkpoint().unwrap_err();
-    node.sim.end_faults();
-    node.set_runs();
-    node.write(&mut oracle, &change(key, 3));
-    assert_eq!((manifest_version(&node), separate_votes(&node)), (2, 1));
-    node.checkpoint();
-    node.write(&mut oracle, &change(key, 4));
-    assert_eq!((manifest_version(&node), separate_votes(&node)), (3, 0));
+fn a_separate_vote_from_before_version_3_of_the_manifest_is_embedded_by_the_next_change() {
+    let (sim, mut oracle) = with_runs(2);
+    let mut node = Node::open(&sim, 1).unwrap();
+    node.check(&mut oracle);
+    let before = separate_votes(&node);
+    node.write(&mut oracle, &change(&KEYS[19], 40));
+    assert_eq!(separate_votes(&node), before - 1);
     node.restart(1);
     node.check(&mut oracle);
-    node.checkpoint();
-    node.merge().unwrap();
-    assert_eq!((manifest_version(&node), separate_votes(&node)), (3, 0));
+    assert_eq!(separate_votes(&node), before - 1);
 }
 
 #[test]
@@ -138,13 +121,4 @@ fn on_a_full_disk_a_truncation_frees_its_space_once_the_votes_are_purged_and_wri
         (0, false, 0)
     );
     node.check(&mut oracle);
-}
-
-#[test]
-fn a_store_that_is_opened_for_full_images_has_only_separate_votes() {
-    let (node, _) = with_embedded_votes();
-    node.sim.cut_power();
-    node.sim.end_faults();
-    let opened = disk::open(Arc::new(node.sim.clone()), dir(), options(1), 1_000).unwrap();
-    assert_eq!(opened.stores[0].totals(KEYSPACE.for_votes()).keys, KEYS.len() as u64);
 }

@@ -1,6 +1,6 @@
 //! Turns the full image of a manifest of version 1 into runs, in bounded memory.
 //!
-//! The runs count only when a manifest of version 2 names them. Until then the directory is unchanged for older releases.
+//! The runs count only when a new manifest names them. Until then the image and its manifest are unchanged.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use quorate_types::{RecordRef, Token};
 use quorate_wal::Io;
 
 use super::image;
+use super::part::PartSummary;
 use crate::changes::Changes;
 use crate::disk::catalog::{Catalog, RunFile};
 use crate::disk::checkpoints::{remove_unnamed_runs, write_changes};
@@ -22,11 +23,12 @@ use crate::memory::{Store, StoreConfig};
 /// The bytes of records that become one run.
 const RUN_BYTES: usize = 32 << 20;
 
-/// Writes the runs, and returns their catalog; `manifest` gets the number of the last one instead of its parts.
+/// Writes the runs, and returns their catalog; `manifest`, which names `parts`, gets the number of the last one.
 pub(crate) fn migrate(
     io: &Arc<dyn Io>,
     dir: &Path,
     manifest: &mut Manifest,
+    parts: &[PartSummary],
     hash_seed: u64,
 ) -> Result<Catalog, DiskError> {
     remove_runs(&**io, dir)?;
@@ -45,7 +47,7 @@ pub(crate) fn migrate(
         Ok(())
     };
     let (mut store, mut written) = (new_store(), Ok(()));
-    let loaded = image::load(&**io, dir, manifest, &mut |entry| {
+    let loaded = image::load(&**io, dir, manifest.checkpoint, parts, &mut |entry| {
         if written.is_ok() {
             match entry {
                 LogEntry::Mutation { keyspace, key, record } if may_be_vote(record) => {
@@ -60,11 +62,11 @@ pub(crate) fn migrate(
         }
     });
     loaded.and(written).and_then(|()| write(&mut store))?;
-    (manifest.checkpoint, manifest.parts) = (checkpoint, Vec::new());
+    manifest.checkpoint = checkpoint;
     Ok(catalog)
 }
 
-/// Removes the runs of a migration that has not ended. The next one, or the older release, may need their space.
+/// Removes the runs of a migration that has not ended. The next one may need their space.
 pub(crate) fn remove_runs(io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
     // The manifest must be durable before it says what is not needed.
     io.sync_dir(dir).map_err(DiskError::io("sync", dir))?;

@@ -6,28 +6,25 @@
 //! end     a block without payload
 //! ```
 //!
-//! In version 2 blocks of the [`Preamble`] come first, and one without payload ends them. A part without any is written as version 1,
-//! so that older releases read it.
+//! In version 2 blocks with a preamble come first, and one without payload ends them. The preamble has the truncations, purges and
+//! seals, each as length u32 | kind u8 | payload of a log record.
 //!
-//! Invariants:
-//! - a block's checksum covers the checkpoint's number, its own offset and length, then the payload: a stale or
-//!   shifted block fails; the manifest's checksum covers the file;
-//! - nothing is safe before [`PartWriter::finish`] and a sync of the directory.
+//! Invariant: a block's checksum covers the checkpoint's number, its own offset and length, then the payload: a stale or shifted
+//! block fails; the manifest's checksum covers the file.
 
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::BufMut;
 use crc32fast::Hasher;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_wal::io::{FileWriter, OpenMode};
-use quorate_wal::{Io, IoFile, Lsn};
+use quorate_wal::io::OpenMode;
+use quorate_wal::{Io, IoFile};
 
-use super::preamble::{self, Preamble};
-use crate::disk::manifest::{Manifest, PartSummary};
+use crate::disk::manifest::Manifest;
 use crate::error::{Damage, DiskError};
-use crate::log::{self, KIND_MUTATION, LogEntry};
+use crate::log::{self, EntryInvalid, KIND_MUTATION, LogEntry};
 use crate::packed::read_u32;
 
 const MAGIC: [u8; 8] = *b"QRPART\r\n";
@@ -36,11 +33,19 @@ const VERSION: u32 = 1;
 const VERSION_PREAMBLE: u32 = 2;
 const HEADER_BYTES: usize = 28;
 const BLOCK_HEAD_BYTES: usize = 8;
-/// Longest payload of a block, bytes: a slice of half of it and the longest record always fit.
-pub const BLOCK_BYTES_MAX: usize = 2 * (KEY_BYTES_MAX + VALUE_BYTES_MAX + 64);
+/// Longest payload of a block, bytes.
+const BLOCK_BYTES_MAX: usize = 2 * (KEY_BYTES_MAX + VALUE_BYTES_MAX + 64);
 
-/// Largest slice that a walk gives, bytes; it may pass that by one record.
-pub const SLICE_BYTES_MAX: usize = BLOCK_BYTES_MAX / 2;
+/// Size and checksum of a part, as its manifest has them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PartSummary {
+    /// The file's length.
+    pub bytes: u64,
+    /// Records in it.
+    pub records: u64,
+    /// CRC-32 of the whole file.
+    pub crc: u32,
+}
 
 /// Identifies a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,83 +87,6 @@ impl PartId {
     }
 }
 
-/// Writes one part, block by block.
-pub struct PartWriter {
-    id: PartId,
-    applied: Lsn,
-    path: PathBuf,
-    file: FileWriter,
-    hasher: Hasher,
-    records: u64,
-}
-
-/// A part that is synced, except for its directory entry.
-#[derive(Clone, Copy, Debug)]
-pub struct PartDone {
-    pub(crate) id: PartId,
-    pub(crate) applied: Lsn,
-    pub(crate) part: PartSummary,
-}
-
-impl PartWriter {
-    pub(crate) fn create(
-        io: &dyn Io,
-        dir: &Path,
-        id: PartId,
-        applied: Lsn,
-        preamble: &Preamble,
-    ) -> Result<PartWriter, DiskError> {
-        let path = id.path(dir);
-        let file = FileWriter::create(io, &path).map_err(DiskError::io("create", &path))?;
-        let mut writer = PartWriter { id, applied, path, file, hasher: Hasher::new(), records: 0 };
-        let Preamble(preamble) = preamble;
-        writer.put(&id.header(if preamble.is_empty() { VERSION } else { VERSION_PREAMBLE }))?;
-        for block in preamble {
-            writer.block(block)?;
-        }
-        if !preamble.is_empty() {
-            writer.block(&[])?;
-        }
-        Ok(writer)
-    }
-
-    /// Writes one slice of a [`Walk`](crate::Walk) as a block; an empty one is skipped.
-    pub fn write(&mut self, slice: &[u8]) -> Result<(), DiskError> {
-        assert!(slice.len() <= BLOCK_BYTES_MAX, "a slice of {} bytes", slice.len());
-        if slice.is_empty() {
-            return Ok(());
-        }
-        let mut rest = slice;
-        self.records += std::iter::from_fn(|| take_prefixed(&mut rest)).count() as u64;
-        assert!(rest.is_empty(), "a slice ends within a record");
-        self.block(slice)?;
-        Ok(())
-    }
-
-    /// Ends the file and syncs it.
-    pub fn finish(mut self) -> Result<PartDone, DiskError> {
-        self.block(&[])?;
-        let crc = self.hasher.finalize();
-        let bytes = self.file.finish().map_err(DiskError::io("sync", &self.path))?;
-        let part = PartSummary { bytes, records: self.records, crc };
-        Ok(PartDone { id: self.id, applied: self.applied, part })
-    }
-
-    fn block(&mut self, payload: &[u8]) -> Result<(), DiskError> {
-        let crc = self.id.block_crc(self.file.position(), payload);
-        let mut head = [0; BLOCK_HEAD_BYTES];
-        head[..4].copy_from_slice(&(payload.len() as u32).to_le_bytes());
-        head[4..].copy_from_slice(&crc.to_le_bytes());
-        self.put(&head)?;
-        self.put(payload)
-    }
-
-    fn put(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
-        self.hasher.update(bytes);
-        self.file.write_all(bytes).map_err(DiskError::io("write", &self.path))
-    }
-}
-
 /// Reads the part `id` in `dir`, which must match `expected`: the preamble's entries, then the mutations.
 pub(crate) fn load(
     io: &dyn Io,
@@ -171,7 +99,7 @@ pub(crate) fn load(
     let file = open(io, &path)?;
     let mut reader = PartReader { id, path, file, offset: 0, hasher: Hasher::new() };
     if reader.header()? == VERSION_PREAMBLE {
-        reader.section(|rest| preamble::take_entry(rest).map(&mut *apply).map_err(Damage::Entry))?;
+        reader.section(|rest| take_mark(rest).map(&mut *apply).map_err(Damage::Entry))?;
     }
     let records = reader.section(|rest| {
         let record = take_prefixed(rest).ok_or(Damage::Fields)?;
@@ -275,8 +203,18 @@ impl PartReader {
     }
 }
 
+/// Takes the first entry off a block of the preamble.
+fn take_mark<'a>(rest: &mut &'a [u8]) -> Result<LogEntry<'a>, EntryInvalid> {
+    let entry = take_prefixed(rest).ok_or(EntryInvalid::TooShort)?;
+    let (&kind, payload) = entry.split_first().ok_or(EntryInvalid::TooShort)?;
+    match log::decode(kind, payload)? {
+        entry @ (LogEntry::Seal(_) | LogEntry::Purge(_) | LogEntry::Truncation { .. }) => Ok(entry),
+        _ => Err(EntryInvalid::UnknownKind { kind }),
+    }
+}
+
 /// Takes one length-prefixed entry off the front of `rest`, which is unchanged if it is too short.
-pub(super) fn take_prefixed<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+fn take_prefixed<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let len = read_u32(rest.get(..4)?) as usize;
     rest.split_off(..len.checked_add(4)?)?.get(4..)
 }
@@ -292,15 +230,6 @@ mod tests {
     const ID: PartId = PartId { checkpoint: 3, shard: 1 };
     const PART: PartSummary = PartSummary { bytes: 152, records: 3, crc: 0xdb50_8944 };
 
-    fn slice(mutations: &[&[u8]]) -> Vec<u8> {
-        let mut out = Vec::new();
-        for mutation in mutations {
-            out.put_u32_le(mutation.len() as u32);
-            out.put_slice(mutation);
-        }
-        out
-    }
-
     fn loaded(bytes: &[u8]) -> Result<Vec<(KeyspaceId, Vec<u8>, Record)>, DiskError> {
         let (io, dir) = (SimIo::new(0), Path::new("/checkpoints"));
         io.set_contents(ID.path(dir), bytes.to_vec());
@@ -315,14 +244,10 @@ mod tests {
     #[test]
     fn a_part_of_a_truncated_store_begins_with_the_marks_and_is_frozen() {
         let (io, dir) = (SimIo::new(0), Path::new("/checkpoints"));
-        io.create_dir(dir).unwrap();
-        let mut store = crate::Store::new(crate::StoreConfig { hash_seed: 0, shard: 0, shards: 1 });
         let mark = TruncationMark(Timestamp::from_parts(2000, 1));
-        let _ = store.truncate(KeyspaceId(7), mark);
-        let writer = PartWriter::create(&io, dir, ID, Lsn::ZERO, &store.preamble()).unwrap();
-        let part = writer.finish().unwrap().part;
         let golden = include_bytes!("../../../tests/golden/part2.bin");
-        assert_eq!(io.read(&ID.path(dir), 1000).unwrap(), golden);
+        io.set_contents(ID.path(dir), golden.to_vec());
+        let part = PartSummary { bytes: golden.len() as u64, records: 0, crc: crc32fast::hash(golden) };
 
         let mut found = Vec::new();
         load(&io, dir, ID, part, &mut |entry| found.push(format!("{entry:?}"))).unwrap();
@@ -331,20 +256,6 @@ mod tests {
 
     #[test]
     fn the_file_is_frozen_because_it_is_on_disk() {
-        let mutations = include_bytes!("../../../tests/golden/mutations.bin");
-        let (put, rest) = mutations.split_at(4 + 13 + 1 + 3 + 5);
-        let (_, rest) = rest.split_at(4 + 13 + 8 + 2 + 200);
-        let (tombstone, all) = rest.split_at(4 + 13 + 1 + 4);
-
-        let (io, dir) = (SimIo::new(0), Path::new("/checkpoints"));
-        io.create_dir(dir).unwrap();
-        let mut writer = PartWriter::create(&io, dir, ID, Lsn::ZERO, &Preamble::default()).unwrap();
-        writer.write(&slice(&[put, tombstone])).unwrap();
-        writer.write(&[]).unwrap();
-        writer.write(&slice(&[all])).unwrap();
-        assert_eq!(writer.finish().unwrap().part, PART);
-        assert_eq!(io.read(&ID.path(dir), 1000).unwrap(), GOLDEN);
-
         let keys: Vec<Vec<u8>> = loaded(GOLDEN).unwrap().into_iter().map(|(_, key, _)| key).collect();
         assert_eq!(keys, [b"key".to_vec(), b"gone".to_vec(), b"k".to_vec()]);
         let version = Version::new(Timestamp::from_parts(1000, 1), NodeId(9));

@@ -18,8 +18,7 @@ use crate::error::DiskError;
 
 pub(super) const REPLACING: &str = "replacing";
 pub(super) const REPLACED: &str = "replaced-";
-/// The log goes first, so that nothing has moved if it is a mount point. The manifest goes last, because older releases, which
-/// don't know `replacing/`, refuse a manifest without a log.
+/// The log goes first, so that nothing has moved if it is a mount point.
 const MOVED: [&str; 8] =
     ["wal", "topology", "starts", "log-ends", "hints", "checkpoints", "runs", "MANIFEST"];
 
