@@ -104,7 +104,9 @@ impl Bench {
         self.machine.poll(self.now, &Bucket, &mut effects);
         while let Some(effect) = effects.pop() {
             match effect {
-                Effect::Ask { ticket, request: Request::Compare { .. }, .. } => {
+                Effect::Ask {
+                    ticket, request: Request::Compare { .. } | Request::CompareSum { .. }, ..
+                } => {
                     let equal = Answer::Compared(Ok(Vec::new()));
                     self.machine.on_answer(self.now, ticket, equal, &Bucket, &mut effects);
                 }

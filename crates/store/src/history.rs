@@ -55,12 +55,6 @@ impl<'a> History<'a> {
         self.is_complete_after(0) && self.keyspace.buckets[self.bucket].purged == Timestamp(0)
     }
 
-    /// Calls `found` with the records that changed after `checkpoint`, in no order. Returns how many records it examined, which
-    /// are those of the slices that have changed. It reads no value.
-    pub fn changes_after(self, checkpoint: u64, found: impl FnMut(&'a [u8], Held<'a>)) -> usize {
-        self.changes_from(self.partition.first_token(), checkpoint, usize::MAX, found).0
-    }
-
     /// The same from the slice of the token `from` on, until `records_max` were examined. Also returns the token at which the rest of the
     /// bucket begins, if any is left.
     pub fn changes_from(

@@ -295,6 +295,8 @@ impl<E> Scanner<E> {
         let partition = self.position()?.0;
         let mut result = self.read.remove(&partition)?;
         if let Ok(page) = &mut result {
+            // Callers delete what a page has, so they don't rely on the node for the prefix.
+            page.entries.retain(|(key, _)| key.starts_with(&self.query.prefix));
             self.read_weight -= page.weight;
             self.start = page.next.clone().into();
         }

@@ -51,6 +51,6 @@ fn the_copies_of_a_lost_member_count_as_lost_once_it_is_too_late_for_an_undo() {
 }
 
 #[test]
-fn a_loss_does_not_end_the_way_back_to_releases_without_entries() {
-    assert!(emptied(&cluster(3).then("create one n=1"), 3, &[]).then("accept").entries().is_empty());
+fn a_loss_is_recorded_also_in_a_topology_without_a_floor() {
+    assert_eq!(losses(&emptied(&cluster(3).then("create one n=1"), 3, &[])), ["n3:one"]);
 }

@@ -199,10 +199,20 @@ impl Replica {
         pages
     }
 
-    /// The first pass of a new stream.
-    fn resume(&mut self, since: Position) -> Vec<ChangedKeys> {
+    /// Whether a new stream is refused as that of another cluster.
+    fn refuses(&mut self, since: Position) -> bool {
+        self.begin_stream(since);
+        matches!(self.ask(), Some(Err(Refusal::CursorForeign)))
+    }
+
+    fn begin_stream(&mut self, since: Position) {
         (self.stream, self.request.sequence, self.request.since) =
             (self.stream + 1, 0, Since::Position(since));
+    }
+
+    /// The first pass of a new stream.
+    fn resume(&mut self, since: Position) -> Vec<ChangedKeys> {
+        self.begin_stream(since);
         self.pass()
     }
 }
@@ -356,14 +366,13 @@ fn a_purged_change_is_not_vouched_for_even_after_a_restart_with_more_shards() {
 }
 
 #[test]
-fn a_position_of_another_disk_or_from_the_future_gets_all_keys_and_no_guarantee() {
+fn a_position_of_another_disk_gets_all_keys_and_no_guarantee_and_one_from_the_future_is_refused() {
     let mut replica = Replica::new();
     replica.write("a", &put(5));
     let own = replica.checkpoint();
-    for position in [Position { disk: 1 << 32, ..own }, Position { checkpoint: 2, ..own }] {
-        let pages = replica.resume(position);
-        assert_eq!((keys(&pages), unvouched(&pages).len()), (vec!["a"], PARTITIONS));
-    }
+    let pages = replica.resume(Position { disk: 1 << 32, ..own });
+    assert_eq!((keys(&pages), unvouched(&pages).len()), (vec!["a"], PARTITIONS));
+    assert!(replica.refuses(Position { checkpoint: 2, ..own }));
 }
 
 #[test]
@@ -389,8 +398,8 @@ fn a_disk_that_has_gone_back_knows_no_later_position_but_those_of_its_earlier_st
     assert!(last.checkpoint > of_next_start.checkpoint);
     replica = replica.restart(1);
     replica.store().finish_fetches().unwrap();
-    let gaps = [first, of_same_start, of_next_start, last].map(|it| unvouched(&replica.resume(it)).len());
-    assert_eq!(gaps, [0, PARTITIONS, PARTITIONS, 0]);
+    assert_eq!([first, last].map(|it| unvouched(&replica.resume(it)).len()), [0, 0]);
+    assert!(replica.refuses(of_same_start) && replica.refuses(of_next_start));
 }
 
 #[test]
