@@ -23,7 +23,7 @@ use quorate_types::{
     KeyedRecord, KeyspacePolicy, Mono, NodeId, Now, ReadOutcome, SessionId, Timestamp, Version, WriteOutcome,
 };
 use quorate_wal::StdIo;
-use quorate_wire::{Purpose, Response, ResponseBody};
+use quorate_wire::{Purpose, ResponseBody};
 use tokio::time::{Instant, timeout_at};
 
 use super::link::{Link, Reply};
@@ -160,7 +160,7 @@ impl Driver {
                 }
                 report.hinted.push(target);
             }
-            Effect::Answer { response, .. } => report.answer = Some(Response::from(response).body),
+            Effect::Answer { response, .. } => report.answer = Some(response.body),
             other => return Err(format!("this example does not carry out {other:?}").into()),
         }
         Ok(())

@@ -20,7 +20,6 @@ const PARTS: &[(&str, &str)] = &[
     ("cluster", "Cluster"),
     ("status", "ShardStatus"),
     ("shard", "Shard"),
-    ("released", "Shard"),
 ];
 /// The parts of `LocalReplica` and of `Requests`.
 const INNER_PARTS: &[(&str, &str)] = &[
@@ -51,11 +50,8 @@ fn places_of(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_shard_is_implemented_in_four_files_and_wrapped_in_one() {
-    assert_eq!(
-        places_of("impl Shard {"),
-        ["released", "shard", "shard/access", "shard/dispatch", "shard/peer_messages"]
-    );
+fn the_shard_is_implemented_in_four_files() {
+    assert_eq!(places_of("impl Shard {"), ["shard", "shard/access", "shard/dispatch", "shard/peer_messages"]);
 }
 
 #[test]

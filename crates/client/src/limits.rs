@@ -17,7 +17,7 @@ const PROGRAM_LIMITS: &str = "the limits are 4096 commands and 1048576 words";
 pub(crate) fn check(body: &RequestBody) -> Result<(), ClientError> {
     let bytes_max = VALUE_BYTES_MAX as u64;
     if let Some(bytes) = body.value().map(|value| value.len() as u64).filter(|bytes| *bytes > bytes_max) {
-        let too_large = WireError::ValueLength { kind: Kind::Request.into(), bytes, bytes_max };
+        let too_large = WireError::ValueLength { kind: Kind::Request, bytes, bytes_max };
         return Err(ClientError::Unencodable(too_large));
     }
     if body.key().is_some_and(|key| (1..=KEY_BYTES_MAX).contains(&key.len()))

@@ -51,6 +51,7 @@ impl TestServer {
         TestServer::with(Limits::default())
     }
 
+    #[expect(clippy::needless_pass_by_value, reason = "each test makes its limits for this call")]
     pub(crate) fn with(limits: Limits) -> TestServer {
         let node = Arc::new(FakeNode::default());
         let frontend = Arc::new(Frontend::new(Arc::clone(&node) as _, info(), &limits));

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{BucketId, PartitionId, Timestamp, Token, mutant};
+use quorate_types::{BucketId, Timestamp, Token, mutant};
 
 use crate::due::Notes;
 use crate::held::Held;
@@ -40,7 +40,6 @@ impl Horizons {
 #[derive(Clone, Copy)]
 pub struct History<'a> {
     keyspace: &'a Keyspace,
-    partition: PartitionId,
     bucket: usize,
 }
 
@@ -55,8 +54,9 @@ impl<'a> History<'a> {
         self.is_complete_after(0) && self.keyspace.buckets[self.bucket].purged == Timestamp(0)
     }
 
-    /// The same from the slice of the token `from` on, until `records_max` were examined. Also returns the token at which the rest of the
-    /// bucket begins, if any is left.
+    /// Calls `found` with the records that changed after `checkpoint`, in no order and without their values. It begins at the slice of
+    /// the token `from`, and ends once `records_max` were examined. Returns how many were, and the token at which the rest of the bucket
+    /// begins, if any is left.
     pub fn changes_from(
         self,
         from: Token,
@@ -95,7 +95,7 @@ impl Held<'_> {
 impl Store {
     /// The history of a loaded bucket; `None` if its keyspace was never used.
     pub fn history(&self, BucketId { keyspace, partition }: BucketId) -> Option<History<'_>> {
-        Some(History { keyspace: self.keyspaces.get(&keyspace)?, partition, bucket: self.slot(partition) })
+        Some(History { keyspace: self.keyspaces.get(&keyspace)?, bucket: self.slot(partition) })
     }
 
     /// The last checkpoint that is known to be durable. A crash may cause later numbers to be used again.

@@ -1,12 +1,10 @@
-//! Reads the keys with a prefix: a page of one bucket, or whole buckets from memory and within a budget.
+//! Reads the keys with a prefix: whole buckets, from memory and within a budget.
 
 use bytes::Bytes;
-use quorate_types::{BucketId, PageStart, Record};
+use quorate_types::{BucketId, Record};
 
-use crate::damage::LostValue;
 use crate::keys::ListedValues;
-use crate::memory::{Access, Page, Store};
-use crate::order::Bounds;
+use crate::memory::Store;
 
 /// What one request of a scan may still return and examine.
 #[derive(Debug)]
@@ -26,28 +24,6 @@ impl ScanBudget {
 }
 
 impl Store {
-    /// [`Store::get_page`] of the keys that begin with `prefix`. The values of other keys are not read.
-    pub fn get_page_with_prefix(
-        &mut self,
-        bucket: BucketId,
-        start: PageStart<&[u8]>,
-        prefix: &[u8],
-        limit: usize,
-        bytes_max: usize,
-    ) -> Access<Result<Page, LostValue>> {
-        let mut bounds = Bounds::new(start, limit, bytes_max);
-        bounds.prefix = prefix;
-        let mut page = self.get_page_of_scan(bucket, bounds);
-        while let Access::Ready(Ok(Page { entries, .. })) = &page
-            && let Some((skipped, _)) = entries.first().filter(|(key, _)| !key.starts_with(prefix))
-        {
-            let mut rest = bounds;
-            rest.start = PageStart::After(skipped);
-            page = self.get_page_of_scan(bucket, rest);
-        }
-        page
-    }
-
     /// All records of a bucket whose keys begin with `prefix`, unordered, tombstones and expired ones included.
     ///
     /// `None` if they exceed the `budget`, or if one of their values is on disk. O(records in the bucket).

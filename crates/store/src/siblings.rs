@@ -148,7 +148,7 @@ impl Store {
     /// Replaces lost siblings by the merge of the records of all `others`; whether they were still lost.
     ///
     /// This replica had every sibling from before its last purge that is not deleted. Any other one comes from an old disk, or
-    /// from a write that [`Store::note_unmerged`] has skipped. It is left out, and repair brings it back in the second case.
+    /// from a write that `Store::note_unmerged` has skipped. It is left out, and repair brings it back in the second case.
     pub fn replace_lost_siblings(&mut self, lost: &LostValue, others: RecordRef<'_>) -> bool {
         let is_lost = |held: &Held<'_>| held.is_cold() && self.lost_values().contains_key(lost);
         let Some(held) = self.unchecked(lost.keyspace, lost.hashed()).filter(is_lost) else { return false };

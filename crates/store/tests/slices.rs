@@ -407,7 +407,5 @@ fn a_page_with_a_rare_prefix_ends_early_and_the_scan_still_finds_its_key() {
             break;
         }
     }
-    assert_eq!((found, pages), (vec![last.clone()], 4), "eight slices, of which each page skips two");
-    let page = store.get_page_with_prefix(BUCKET, PageStart::First, &last, 10, usize::MAX).ready();
-    assert_eq!(page.unwrap().unwrap().entries, [(last, Record::put(version(1), "v", None))]);
+    assert_eq!((found, pages), (vec![last], 4), "eight slices, of which each page skips two");
 }

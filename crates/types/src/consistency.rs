@@ -69,7 +69,7 @@ impl Consistency {
         matches!(self, Consistency::LocalOne | Consistency::LocalQuorum)
     }
 
-    /// Whether it is one of the levels that [`Level`] lacks. Releases up to 0.2.0 can't decode them.
+    /// Whether it is one of the levels that [`Level`] lacks.
     #[inline]
     pub fn uses_datacenters(self) -> bool {
         self.is_local() || self == Consistency::EachQuorum

@@ -87,7 +87,10 @@ impl Broadcast {
     pub fn protocol_min(&self) -> u16 {
         match self {
             Broadcast::CountKeys { .. } => PROTOCOL_KEY_COUNTS,
-            _ => PROTOCOL_MIN,
+            Broadcast::Channels(..)
+            | Broadcast::LoadScript(_)
+            | Broadcast::FlushScripts
+            | Broadcast::ListClients { .. } => PROTOCOL_MIN,
         }
     }
 

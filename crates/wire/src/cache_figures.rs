@@ -29,8 +29,7 @@ impl CacheFigures {
             misses: LabelledFigure::KeyspaceMisses.of(status, keyspace)?,
             evicted_keys: LabelledFigure::EvictedKeys.of(status, keyspace)?,
             oldest_age_ms: LabelledFigure::OldestKeyAgeMs.of(status, keyspace)?,
-            // Release 0.4.0 does not report it.
-            expired_bytes: LabelledFigure::CacheExpiredBytes.of(status, keyspace).unwrap_or(0),
+            expired_bytes: LabelledFigure::CacheExpiredBytes.of(status, keyspace)?,
         })
     }
 

@@ -92,6 +92,7 @@ kinds! {
     Undelete = 94,
     Delays = 98,
     KeysThatFit = 99,
+    // Protocol 12 begins here. A new message gets the next number, which keeps it from the previous release.
     Expiring = 100,
 }
 
@@ -115,10 +116,7 @@ impl PeerMessage {
     /// The first protocol in which a node can decode it.
     #[inline]
     pub fn protocol_min(&self) -> u16 {
-        match self {
-            PeerMessage::Expiring(_) => handshake::PROTOCOL_KNOWN_SIZES,
-            _ => handshake::PROTOCOL_MIN,
-        }
+        if self.kind() >= Kind::Expiring { handshake::PROTOCOL_KNOWN_SIZES } else { handshake::PROTOCOL_MIN }
     }
 }
 

@@ -170,8 +170,6 @@ impl Chain {
     }
 
     /// As [`Chain::encode`], but if the round of `ballot` has written the value, a short chain does not repeat that ballot.
-    ///
-    /// For releases up to 0.4.0 such a chain is invalid. That is safe, but they can't recognise a repeated change in it.
     pub fn encode_compact(&self, ballot: Version) -> EncodedChain {
         let compact = || {
             let (_, earlier_rounds) = self.rounds.split_last().filter(|(last, _)| **last == ballot)?;

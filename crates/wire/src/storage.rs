@@ -48,7 +48,7 @@ pub enum StorageRequest {
         /// Its length; cut at [`READ_BYTES_MAX`] and at the end of the file.
         bytes: u32,
     },
-    /// The next keys whose values the node can't read from its disk. Release 0.2.0 closes the connection instead.
+    /// The next keys whose values the node can't read from its disk.
     LostKeys {
         /// The last key of the previous page.
         after: Option<LostKey>,

@@ -62,7 +62,7 @@ struct Report {
 impl Ranking {
     /// The longest time between two checks. The driver sends a report after each.
     pub const CHECK_EVERY: Duration = Duration::from_millis(500);
-    /// The time in which a peer reports, unless it is of an older release or has no Sentinel port.
+    /// The time in which a peer reports, unless it has no Sentinel port.
     const REPORTED_WITHIN: Duration = Self::CHECK_EVERY.saturating_mul(2);
 
     /// The ranking at `node`, which is not ready yet.

@@ -23,7 +23,6 @@ pub(crate) struct GossipWatch {
 impl NodeState {
     /// Logs what has changed in the table.
     pub(crate) fn on_gossip_table(&self, rows: &[GossipRow]) {
-        // Nodes of an older release send no heartbeats.
         let peers = || rows.iter().filter(|row| row.node != self.identity.node && row.heartbeat.is_some());
         let is_member = rows.iter().any(|row| row.node == self.identity.node);
         let is_unreached =

@@ -96,7 +96,7 @@ impl Kinds {
         text.parse().expect("both are valid")
     }
 
-    /// What a put in `keyspace` asks for if its client names no expiry. Nodes of older releases know only `Never`.
+    /// What a put in `keyspace` asks for if its client names no expiry.
     pub(crate) fn plain_expiry(&self, keyspace: &KeyspaceSpec) -> ExpiryRequest {
         self.default_ttl(keyspace).ms().map_or(ExpiryRequest::Never, |_| ExpiryRequest::UNSPECIFIED)
     }

@@ -231,7 +231,7 @@ impl Links {
             let Some(from) = self.sender(link, (k, shard)) else { continue };
             let Ok(Message::Peer(message)) = message else { panic!("{message:?} between nodes") };
             if let Some(messages) = &mut self.messages {
-                let (at, kind) = (kernel.now(), message.kind().into());
+                let (at, kind) = (kernel.now(), message.kind());
                 messages.push(MessageEvent { at, from, to: k, kind, bytes: 0, arrived: true });
             }
             if !self.up.contains_key(&link) {
@@ -271,7 +271,7 @@ impl Links {
             let Some((to, to_shard)) = self.other_end(link, (k, shard)) else { continue };
             let frame = quorate_wire::frame_of(&message).expect("within the frame's limit");
             if let Some(messages) = &mut self.messages {
-                let (kind, bytes) = (message.kind().into(), frame.len());
+                let (kind, bytes) = (message.kind(), frame.len());
                 messages.push(MessageEvent { at: now, from: k, to, kind, bytes, arrived: false });
             }
             // The simulated network has no connections, so each frame begins with the id of its link.

@@ -16,7 +16,7 @@ use crate::node::*;
 use crate::siblings::sibling;
 use crate::votes::change;
 
-fn unpack(mut rest: &[u8], writes: [Vec<Write>; 2]) -> (SimIo, Oracle) {
+fn unpack(mut rest: &[u8], writes: &[Vec<Write>; 2]) -> (SimIo, Oracle) {
     let (sim, mut oracle) = (SimIo::new(1), Oracle::new());
     let take = |rest: &mut &[u8]| {
         let length = rest.get_u32_le() as usize;
@@ -37,7 +37,7 @@ fn unpack(mut rest: &[u8], writes: [Vec<Write>; 2]) -> (SimIo, Oracle) {
 
 /// An image of two shards with values, a tombstone, votes, all marks and the clock ceiling 77; and a log with more.
 pub fn with_image() -> (SimIo, Oracle) {
-    unpack(include_bytes!("../golden/directory1.bin"), writes_of_image())
+    unpack(include_bytes!("../golden/directory1.bin"), &writes_of_image())
 }
 
 /// The writes before the checkpoint, and those after it.
@@ -75,7 +75,7 @@ pub fn with_runs(manifest_version: u8) -> (SimIo, Oracle) {
         3 => include_bytes!("../golden/directory3.bin"),
         other => panic!("no directory has a manifest of version {other}"),
     };
-    unpack(packed, writes_of_runs())
+    unpack(packed, &writes_of_runs())
 }
 
 /// The writes before the checkpoint, and those after it.

@@ -21,7 +21,7 @@ impl Body<'_> {
             Some((last, _)) if rising && u64::from(*last) < asked => {
                 Ok(PeerMessage::Traced(Box::new(Traced { traces, request })))
             }
-            _ => Err(WireError::TracesMisplaced { kind: Kind::Traced.into(), asked }),
+            _ => Err(WireError::TracesMisplaced { kind: Kind::Traced, asked }),
         }
     }
 

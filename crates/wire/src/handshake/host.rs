@@ -164,7 +164,7 @@ mod tests {
         let listed = |hello| host().check_hello(&hello, SessionId(3)).map(|welcome| welcome.protocol);
         let founded =
             |hello| host().check_hello_as_founded(&hello, SessionId(3)).map(|welcome| welcome.protocol);
-        assert_eq!([listed(caller(11 | IS_FOUNDED)), founded(caller(11))], [Ok(11), Ok(11)]);
+        assert_eq!([listed(caller(PROTOCOL_MIN | IS_FOUNDED)), founded(caller(11))], [Ok(11), Ok(11)]);
         assert_eq!(listed(caller(11)), Err(HandshakeRefusal::NodeUnknown { ours: N2, theirs: NodeId(3) }));
         assert_eq!(founded(peer(N1, 1, 77)), Ok(12));
         let no_shard = HandshakeRefusal::NoSuchShard { shard: 2, shards: 2 };

@@ -115,7 +115,29 @@ impl<B> RequestBody<B> {
     pub fn protocol_min(&self) -> u16 {
         match self {
             Admin(admin) => admin.protocol_min(),
-            _ => PROTOCOL_MIN,
+            Get { .. }
+            | Put { .. }
+            | Delete { .. }
+            | Page { .. }
+            | Explain { .. }
+            | Expire { .. }
+            | Truncate { .. }
+            | Repair { .. }
+            | Outline { .. }
+            | Change { .. }
+            | CausalGet { .. }
+            | CausalWrite { .. }
+            | Scan { .. }
+            | Unwatch { .. }
+            | Exists { .. }
+            | Program { .. }
+            | Settle { .. }
+            | Status
+            | Ring
+            | Datacenters
+            | Watch(_)
+            | Range(_)
+            | Users => PROTOCOL_MIN,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The bytes of [`RequestBody::Settle`]. It travels as the only command of a program, because nodes of 0.4.0 read it so.
+//! The bytes of [`RequestBody::Settle`]. It travels as the only command of a program, because nodes of 0.8.0 read it so.
 
 use bytes::Bytes;
 use quorate_types::KeyspaceId;

@@ -126,13 +126,10 @@ impl ShardLoop {
 
     /// Needs no limit of its own: such messages are rare, or bounded by the limits on watches and on pages of hints, or by a timer.
     fn send_to_other_shards(&mut self, recipient: Recipient, message: CrossShardMessage) {
-        match &message {
-            CrossShardMessage::Topology(active) => {
-                self.state.set_topology(active);
-                self.state.follow_value_limits(&self.protocols);
-                self.follow_topology(active);
-            }
-            _ => {}
+        if let CrossShardMessage::Topology(active) = &message {
+            self.state.set_topology(active);
+            self.state.follow_value_limits(&self.protocols);
+            self.follow_topology(active);
         }
         let shards: Vec<usize> = recipient.among(self.state.inboxes.len(), self.index).collect();
         for (shard, message) in shards.iter().zip(std::iter::repeat_n(message, shards.len())) {

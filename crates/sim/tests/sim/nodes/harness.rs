@@ -155,7 +155,7 @@ impl Cluster {
             let asked = Asked(it.session as usize, it.number);
             it.response
                 .into_iter()
-                .for_each(|response| self.answers.entry(asked).or_default().push(response.into()));
+                .for_each(|response| self.answers.entry(asked).or_default().push(response));
         }
         let output = self.sim.take_output();
         for slow in &output.slow {
