@@ -416,7 +416,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A node gets no links, because its release can't read what the cluster stores. Reported by {{ $labels.instance }}."
+          summary: "A node gets no links, because its release is too old for the cluster. Reported by {{ $labels.instance }}."
           action: "Install the release of the other nodes on it. `kvctl status` names it."
       - alert: QuorateUpgradeUnfinished
         expr: "quorate_health_reason{reason=\"upgrade-unfinished\"} == 1"

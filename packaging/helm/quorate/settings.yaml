@@ -81,12 +81,12 @@ http:
   "body_bytes_max": {default: "8MiB", range: ["64KiB", "256MiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "bodies_bytes_max": {default: "256MiB", range: ["1MiB", "4GiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "head_timeout": {default: "30s", range: ["10ms", "1h"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
+  "idle_timeout": {default: "75s", range: ["10ms", "1h"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "body_timeout": {default: "30s", range: ["10ms", "1h"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "write_timeout": {default: "30s", range: ["10ms", "1h"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "subscribers_max": {default: 64, range: [1, 65536], expected: "a whole number", pattern: '\d+'}
   "events_kept_max": {default: 1024, range: [16, 65536], expected: "a whole number", pattern: '\d+'}
   "heartbeat_every": {default: "10s", range: ["100ms", "10m"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
-  "idle_timeout": {default: "75s", range: ["10ms", "1h"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
 admin:
   "connections_max": {default: 16, range: [1, 1024], expected: "a whole number", pattern: '\d+'}
   "allow_remote": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
@@ -124,10 +124,10 @@ clock:
 wal:
   "sync": {default: "always", expected: "\"always\", \"interval\" or \"os\"", pattern: '(?i)always|interval|os'}
   "sync_interval": {default: "10ms", range: ["1ms", "1m"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
+  "sync_atomic": {default: true, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "segment_bytes": {default: "20MiB", range: ["1MiB", "1GiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "wal_bytes_max": {default: "1GiB", range: ["4MiB", "1TiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "inline_sync_below": {default: "300us", range: ["0s", "1s"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
-  "sync_atomic": {default: true, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
 checkpoint:
   "checkpoint_interval": {default: "500ms", range: ["100ms", "1d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "checkpoint_slice_bytes": {default: "256KiB", range: ["4KiB", "64MiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
