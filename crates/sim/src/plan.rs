@@ -540,7 +540,8 @@ mod tests {
             Plan::draw(seed, Shape::default()).faults().map(|(_, fault)| fault.name()).collect()
         };
         assert_eq!(Plan::draw(7, Shape::default()), Plan::draw(7, Shape::default()));
-        let all: std::collections::BTreeSet<_> = (0..40).map(kinds).collect();
+        let all: std::collections::BTreeSet<_> =
+            (0..).map(kinds).filter(|it| !it.is_empty()).take(40).collect();
         assert!(all.len() > 30, "swarm: {} different sets of kinds", all.len());
     }
 

@@ -208,8 +208,9 @@ mod tests {
 
     #[test]
     fn without_a_keyspace_the_others_keep_their_requests() {
-        let plan = Plan::draw(1, Shape::default());
-        let mut two = plan.clone();
+        let mut two = Plan::draw(1, Shape::default());
+        two.kinds = Default::default();
+        two.steps.retain(|step| matches!(step.act, Action::Ask(_)));
         two.cluster.keyspaces =
             ["a", "b"].map(|name| KeyspaceSpec { name: name.into(), n: 1, ..KeyspaceSpec::default() }).into();
         for (i, step) in two.steps.iter_mut().enumerate() {
@@ -222,6 +223,7 @@ mod tests {
         let asks = |plan: &Plan, space| {
             plan.steps.iter().filter(|s| matches!(&s.act, Action::Ask(a) if a.space == space)).count()
         };
+        assert!(asks(&two, 1) > 0);
         assert_eq!(asks(&kept, 0), asks(&two, 1));
         assert_eq!(kept.without_dangling_references().check(), Ok(()));
     }

@@ -22,10 +22,15 @@ fn start() -> (Cluster, [usize; 3]) {
 
 /// Returns the number of the request, whose deadline is shorter than the pauses.
 fn send(cluster: &mut Cluster, k: usize, line: &str) -> u64 {
-    let (keyspace, instructions) = (cluster.keyspace(), vec![instruction(line.split(' '))]);
-    let program =
-        Box::new(Program { instructions, may_write: line.starts_with("RPUSH"), ..Program::default() });
-    let body = RequestBody::Program { keyspace, key: Some(journal_key(keyspace)), program };
+    let keyspace = cluster.keyspace();
+    let journal = Some(journal_key(keyspace));
+    let body = if let Some(pause_ms) = line.strip_prefix("KV.SETTLE ") {
+        RequestBody::Settle { keyspace, journal, pause_ms: pause_ms.parse().unwrap() }
+    } else {
+        let instructions = vec![instruction(line.split(' '))];
+        let program = Program { instructions, may_write: line.starts_with("RPUSH"), ..Program::default() };
+        RequestBody::Program { keyspace, key: journal, program: Box::new(program) }
+    };
     let request = Request { time_left_ms: 500, ..cluster.request(body) };
     let number = request.number;
     cluster.send(k, request);

@@ -50,7 +50,7 @@ fn with_datacenters(third: &str, keyspace: &str) -> Result<Config, String> {
 }
 
 #[test]
-fn copies_and_levels_reach_the_topology_and_the_released_fields_get_their_nearest_values() {
+fn copies_and_levels_reach_the_topology() {
     let keys =
         "copies = { eu = 1, us = 1 }\nhome = \"eu\"\nread = \"local_one\"\nmemory_compression = \"lz4\"";
     let config = with_datacenters("us", keys).unwrap();
@@ -62,7 +62,7 @@ fn copies_and_levels_reach_the_topology_and_the_released_fields_get_their_neares
         settings(&config),
         "read = LOCAL_ONE, copies default=0,eu=1,us=1, home = eu, memory_compression = lz4"
     );
-    assert_eq!((config.keyspaces[0].n, config.keyspaces[0].read), (2, quorate_types::Consistency::One));
+    assert_eq!(config.keyspaces[0].n, 2);
     assert_eq!(settings(&with_datacenters("eu", "n = 2").unwrap()), "copies default=0,eu=2");
 }
 

@@ -113,7 +113,8 @@ fn a_truncation_whose_coordinator_died_reaches_all_nodes_if_it_reached_one() {
     for peer in [2, 3] {
         cluster.cut_both(0, peer);
     }
-    cluster.ask(0, truncate_body(Level::Quorum));
+    // At a higher level, too few nodes would report their newest version, and no mark would be sent.
+    cluster.ask(0, truncate_body(Level::One));
     cluster.run(5 * MS);
     cluster.kill(0);
     cluster.run(50 * MS);
