@@ -80,16 +80,24 @@ pub fn is_linearizable(operations: &[Operation]) -> Option<bool> {
     // The last is tried first: those with an answer, which must have a place.
     let mut operations = operations.to_vec();
     operations.sort_by_key(|operation| operation.answer.is_some());
-    let (mut open, mut seen) = (vec![(0_u64, None)], BTreeSet::new());
-    while let Some((done, value)) = open.pop() {
+    let (mut open, mut seen) = (vec![(0_u64, None, false)], BTreeSet::new());
+    while let Some((done, value, follows_unanswered)) = open.pop() {
         let left = || operations.iter().enumerate().filter(move |(index, _)| done >> index & 1 == 0);
         let Some(first_end) = left().filter_map(|(_, operation)| Some(operation.answer?.0)).min() else {
             return Some(true);
         };
-        for (index, operation) in left().filter(|(_, operation)| operation.begun <= first_end) {
+        let ready = || left().filter(|(_, operation)| operation.begun <= first_end);
+        for (index, operation) in ready() {
             let (after, fits) = operation.apply(value);
-            let next = (done | 1 << index, after);
-            if fits && (operation.answer.is_some() || after != value) && seen.insert(next) {
+            let is_unanswered = operation.answer.is_none();
+            // A put would erase all effects of the unanswered operation, so the order without that one explains as much.
+            let erases = follows_unanswered && matches!(operation.action, Action::Put(_));
+            // Unanswered operations stay ready, so the first with an action can stand for the others.
+            let is_repeated =
+                || ready().any(|(earlier, other)| earlier < index && other.action == operation.action);
+            let is_needless = erases || is_unanswered && (after == value || is_repeated());
+            let next = (done | 1 << index, after, is_unanswered);
+            if fits && !is_needless && seen.insert(next) {
                 open.push(next);
             }
         }
@@ -102,6 +110,9 @@ pub fn is_linearizable(operations: &[Operation]) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
+    use chacha20::ChaCha8Rng;
+    use chacha20::rand_core::{Rng, SeedableRng};
+
     use super::*;
 
     fn answered(begun: u64, ended: u64, action: Action, answer: Answer) -> Operation {
@@ -122,5 +133,56 @@ mod tests {
         let unanswered = Operation { action: Action::Increment(1), begun: Mono(1), answer: None };
         let read = |value| is_linearizable(&[unanswered, answered(2, 3, Action::Get, Answer::Value(value))]);
         assert_eq!([None, Some(1), Some(2)].map(read), [Some(true), Some(true), Some(false)]);
+    }
+
+    /// A counter in a cache under faults: each unanswered increment may also have noticed an eviction.
+    #[test]
+    fn many_unanswered_increments_and_deletes_are_decided() {
+        let actions = (0..10).flat_map(|bit| [Action::Increment(1 << bit), Action::Put(None)]);
+        let unanswered = actions.map(|action| Operation { action, begun: Mono(1), answer: None });
+        let put = answered(2, 3, Action::Put(Some(1 << 20)), Answer::Written);
+        let read = |value| {
+            let get = answered(4, 5, Action::Get, Answer::Value(Some(value)));
+            is_linearizable(&unanswered.clone().chain([put, get]).collect::<Vec<_>>())
+        };
+        assert_eq!([(1 << 20) + 513, 513, 1 << 10].map(read), [Some(true), Some(true), Some(false)]);
+    }
+
+    /// Tries every order.
+    fn has_order(left: &[Operation], value: Option<i64>) -> bool {
+        let Some(first_end) = left.iter().filter_map(|one| Some(one.answer?.0)).min() else { return true };
+        (0..left.len()).any(|index| {
+            let (after, fits) = left[index].apply(value);
+            let rest = [&left[..index], &left[index + 1..]].concat();
+            fits && left[index].begun <= first_end && has_order(&rest, after)
+        })
+    }
+
+    #[test]
+    fn the_search_agrees_with_trying_every_order() {
+        let mut chance = ChaCha8Rng::seed_from_u64(1);
+        let mut draw = |bound: u64| chance.next_u64() % bound;
+        let mut linearizable = 0;
+        for _ in 0..5_000 {
+            let operations = [(); 6].map(|()| {
+                let (begun, number) = (draw(8), draw(3).cast_signed());
+                let value = Some(number).filter(|_| draw(3) > 0);
+                let outcome = [Answer::Written, Answer::Unmet][draw(2) as usize];
+                let (action, answer) = [
+                    (Action::Get, Answer::Value(value)),
+                    (Action::Put(value), Answer::Written),
+                    (Action::Create(number), outcome),
+                    (Action::Update(value), outcome),
+                    (Action::Swap(1, number), outcome),
+                    (Action::Increment(1), Answer::Value(Some(number + 1))),
+                ][draw(6) as usize];
+                let answer = (draw(2) == 0).then(|| (Mono(begun + draw(3)), answer));
+                Operation { action, begun: Mono(begun), answer }
+            });
+            let expected = has_order(&operations, None);
+            assert_eq!(is_linearizable(&operations), Some(expected), "{operations:?}");
+            linearizable += u32::from(expected);
+        }
+        assert!((1_000..4_000).contains(&linearizable), "{linearizable}");
     }
 }
