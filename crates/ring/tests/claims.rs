@@ -58,6 +58,28 @@ fn fair_share(ring: &Ring, node: NodeId) -> f64 {
     ring.ownership(N).iter().find(|o| o.node == node).map_or(0.0, |o| o.fair_share)
 }
 
+/// The copies of `gone` must move. So must those that a node needs for its share beyond the partitions that it or `gone` had.
+fn check_leave(members: &[Member], gone: NodeId) {
+    let old = ring(members);
+    let new = old.leave(gone).unwrap();
+    let with_any = |nodes: &[NodeId]| {
+        PartitionId::all().filter(|p| old.replicas(*p, N).iter().any(|id| nodes.contains(id))).count() as f64
+    };
+    let held = if members.len() > N { with_any(&[gone]) } else { 0.0 };
+    let beyond: f64 =
+        new.ownership(N).iter().map(|o| (o.fair_share - with_any(&[o.node, gone])).max(0.0)).sum();
+    let moved = movement(&old, &new, N).len();
+    assert!(moved as f64 <= 1.1 * (held + beyond), "{moved} copies moved, {held} and {beyond} must");
+    assert!(largest_load(&new) <= 1.05, "{}", largest_load(&new));
+}
+
+#[test]
+fn a_leave_may_give_another_node_a_copy_of_every_partition() {
+    let member = |(i, capacity)| Member::new(node(i), capacity, None);
+    let members: Vec<_> = [1.0, 1.5, 1.0, 1.25, 3.0, 2.75].into_iter().enumerate().map(member).collect();
+    check_leave(&members, node(1));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 16 } else { 1_000 }))]
 
@@ -86,15 +108,7 @@ proptest! {
     fn a_leave_moves_what_the_node_held_and_leaves_all_others_within_their_shares(
         members in members(2..=100), which in any::<prop::sample::Index>(),
     ) {
-        let old = ring(&members);
-        let gone = which.get(&members).id;
-        let new = old.leave(gone).unwrap();
-        let held = old.ownership(N).iter().find(|o| o.node == gone).unwrap().replica;
-        let copies = |ring: &Ring| PARTITIONS * N.min(ring.members().len());
-        let least = held + copies(&new) - copies(&old);
-        let moved = movement(&old, &new, N).len();
-        prop_assert!(moved as f64 <= 1.1 * least as f64, "{moved} copies moved, {least} must");
-        prop_assert!(largest_load(&new) <= 1.05, "{}", largest_load(&new));
+        check_leave(&members, which.get(&members).id);
     }
 
     #[test]
