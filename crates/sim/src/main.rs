@@ -17,8 +17,9 @@ use quorate_sim::run::{run, silence_panics};
 /// The default number of ranges.
 const RANGES: u64 = 5;
 
-/// It needs a backup, a purge and a restore in a row, which takes longer than a random plan. A scenario finds it: see tests/sim/convicted.rs.
-const FOUND_BY_SCENARIO: &str = "PurgedSiblingsRestored";
+/// Scenarios find these: see tests/sim/convicted.rs. The first needs a backup, a purge and a restore in a row, which takes longer than a
+/// random plan. The second needs a delete that is retried after its key has a new value on disk, which few random plans have.
+const FOUND_BY_SCENARIO: [&str; 2] = ["PurgedSiblingsRestored", "ColdValueProposedEmpty"];
 
 /// The arguments.
 struct Args {
@@ -47,7 +48,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
     }
     if args.mutants.is_empty() && args.plan.is_none() {
         args.mutants = Mutant::all();
-        args.mutants.retain(|it| it.to_string() != FOUND_BY_SCENARIO && !it.needs_scenario());
+        args.mutants
+            .retain(|it| !FOUND_BY_SCENARIO.contains(&it.to_string().as_str()) && !it.needs_scenario());
     }
     Ok(args)
 }

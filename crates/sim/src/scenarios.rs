@@ -40,7 +40,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "dc-lock", "dc-refused-write", "dc-remove", "dc-replace-after", "dc-slow-hints", "dc-slow-replica",
     "dc-far-counter", "dc-far-order",
     "dc-witness", "dc-new-disk", "dc-new-disk-unregistered", "dc-lag-without-handoff", "delay",
-    "delete-half", "drop", "duplicate", "fail-put-recover", "gossip-stale-heartbeat",
+    "delete-half", "delete-retried-on-a-cold-key", "drop", "duplicate", "fail-put-recover", "gossip-stale-heartbeat",
     "handoff-by-coordinating", "load-abandoned-rounds", "load-clients-wait", "load-counters", "load-far-backlog",
     "load-far-batch", "load-far-late-answers", "load-hung-disk", "load-many-abandoned-rounds",
     "load-patient-script", "load-serial-neighbour",
