@@ -156,6 +156,7 @@ fn flags_that_a_scenario_would_ignore_and_endless_runs_are_refused() {
     }
 }
 
+#[all_tests::only("long")]
 #[test]
 fn a_plan_without_a_violation_is_not_shrunk_and_leaves_no_file() {
     let dir = tempfile::tempdir().unwrap();

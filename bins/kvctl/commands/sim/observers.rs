@@ -239,8 +239,8 @@ impl Observer for TracePrinter<'_> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_sim::plan::Shape;
     use quorate_sim::run::run_observed;
+    use quorate_sim::scenarios::Scenario;
     use serde_json::json;
 
     use super::*;
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/full")]
     fn a_run_without_disk_space_for_its_files_is_completed_and_names_the_incomplete_files() {
-        let plan = Plan::draw(1, Shape { run_ms: 50, nodes: None });
+        let plan = Scenario::named("create-replicates").unwrap().plan().unwrap();
         let full = |name| Some((Path::new(name), File::options().write(true).open("/dev/full").unwrap()));
         let mut observers = Observers::new(&plan, None, full("e.jsonl"), full("h.jsonl"));
         let report = run_observed(&plan, &mut observers);
