@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn without_a_keyspace_the_others_keep_their_requests() {
         let mut two = Plan::draw(1, Shape::default());
-        two.kinds = Default::default();
+        two.kinds = crate::cluster::Kinds::default();
         two.steps.retain(|step| matches!(step.act, Action::Ask(_)));
         two.cluster.keyspaces =
             ["a", "b"].map(|name| KeyspaceSpec { name: name.into(), n: 1, ..KeyspaceSpec::default() }).into();
