@@ -61,7 +61,7 @@ fn fair_share(ring: &Ring, node: NodeId) -> f64 {
 /// The copies of `gone` must move. So must those that a node needs for its share beyond the partitions that it or `gone` had.
 fn check_leave(members: &[Member], gone: NodeId) {
     let old = ring(members);
-    let new = old.leave(gone).unwrap();
+    let new = old.leave(gone).expect("another member stays");
     let with_any = |nodes: &[NodeId]| {
         PartitionId::all().filter(|p| old.replicas(*p, N).iter().any(|id| nodes.contains(id))).count() as f64
     };
