@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{Config, NodeConfig, Origin, SYSTEM_DATA_DIR};
+use quorate_config::{Config, NodeConfig, Origin, SYSTEM_DATA_DIR};
 
 use crate::failure::Failure;
 

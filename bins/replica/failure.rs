@@ -3,7 +3,7 @@
 use std::{fmt, io};
 
 use anyhow::anyhow;
-use quorate_server::config::{Config, ConfigError, NodeConfig, NodeUnknown, Origin};
+use quorate_config::{Config, ConfigError, NodeConfig, NodeUnknown, Origin};
 use quorate_server::logs::LogError;
 use quorate_server::{JoinError, StartError};
 

@@ -10,9 +10,7 @@ use std::process::ExitCode;
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{ArgGroup, CommandFactory as _, Parser, ValueEnum};
-use quorate_server::config::{
-    Config, NodeConfig, NodeUnknown, Overlay, Setting as _, default_file, is_listenable,
-};
+use quorate_config::{Config, NodeConfig, NodeUnknown, Overlay, Setting as _, default_file, is_listenable};
 use quorate_server::{Ended, Process, Replica, StartError, StartOptions, logs, raise_descriptor_limit};
 use quorate_types::bare_value;
 
@@ -229,7 +227,7 @@ fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
     };
     config.check_exposure().map_err(Failure::config)?;
     if let Ok(node) = node(args, config) {
-        config.check_files(&node.id).map_err(Failure::start)?;
+        quorate_server::check_files(&config, &node.id).map_err(Failure::start)?;
     }
     let nodes =
         if config.nodes.len() == 1 { "1 node".to_owned() } else { format!("{} nodes", config.nodes.len()) };

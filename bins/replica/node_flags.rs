@@ -1,6 +1,6 @@
 //! The flags that describe a node and its cluster, so that no file has to list it.
 
-use quorate_server::config::Overlay;
+use quorate_config::Overlay;
 
 /// Settings of the node and its cluster that may be given on the command line.
 #[derive(Debug, clap::Args)]

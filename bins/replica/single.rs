@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::Config;
+use quorate_config::Config;
 use quorate_server::{OtherKind, has_keys, other_kind};
 
 use crate::data_dir;

@@ -96,8 +96,7 @@ fn the_table_itself_has_no_upward_arrow() {
 }
 
 /// The modules of `crates/server`: each may use those before it.
-const SERVER_MODULES: [&str; 15] = [
-    "config",
+const SERVER_MODULES: [&str; 14] = [
     "error",
     "release_memory",
     "mutex",

@@ -66,6 +66,7 @@ const CRATES: &[Crate] = &[
         &["types", "ring", "wire", "store", "coordinator", "membership", "antientropy", "serial"],
     ),
     entry("client", Kind::Driver, &["types", "ring", "wire", "transport"]),
+    entry("config", Kind::Driver, &["types", "ring", "wire", "membership", "resp", "status", "http", "node"]),
     entry(
         "server",
         Kind::Driver,
@@ -85,6 +86,7 @@ const CRATES: &[Crate] = &[
             "membership",
             "node",
             "transport",
+            "config",
         ],
     ),
     entry(
@@ -103,7 +105,7 @@ const CRATES: &[Crate] = &[
             "client",
         ],
     ),
-    entry("testkit", Kind::Driver, &["transport", "client", "server"]),
+    entry("testkit", Kind::Driver, &["transport", "client", "config", "server"]),
     entry("checker", Kind::Pure, &["types", "wire", "coordinator"]),
     entry(
         "sim",

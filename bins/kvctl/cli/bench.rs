@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use quorate_server::config::ByteSize;
+use quorate_config::ByteSize;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{Level, ReadRepairPolicy};
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use quorate_server::config::ByteSize;
+use quorate_config::ByteSize;
 use quorate_types::is_name;
 
 use super::key::Key;

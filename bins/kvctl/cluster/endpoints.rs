@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 
 use quorate_client::{Credentials, TlsFileError};
-use quorate_server::config::{Config, Origin, RespListeners, TlsMode, default_file};
+use quorate_config::{Config, Origin, RespListeners, TlsMode, default_file};
 use quorate_server::read_secret;
 use quorate_types::{ClusterId, NodeId};
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_client::Options;
-use quorate_server::config::{Config, SyncPolicy};
+use quorate_config::{Config, SyncPolicy};
 use tokio::task::JoinSet;
 
 use crate::cli::{Bench, Global, Preset};

@@ -8,7 +8,7 @@ mod summary;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{Config, TlsConfig, TlsMode, path_for_node};
+use quorate_config::{Config, TlsConfig, TlsMode, path_for_node};
 use quorate_transport::tls::CertificateFields;
 use quorate_types::is_name;
 use serde_json::json;

@@ -14,7 +14,7 @@ use clap::{Arg, Command, FromArgMatches as _};
 use clap_complete::Shell;
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate, complete};
 use clap_complete::env::{CompleteEnv, Shells};
-use quorate_server::config::Config;
+use quorate_config::Config;
 use quorate_wire::RingView;
 
 use crate::cli::{Global, grammar};

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{
+use quorate_config::{
     Config, ConfigError, EffectiveValue, Origin, ProblemKind, Setting as _, render_default,
 };
 use quorate_types::bare_value;

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use quorate_client::{Bytes, CausalContext, Command, Condition, Options, Read, Reply, Values, Written};
+use quorate_config::InputLimit;
 use quorate_interchange::json::JsonCollection;
-use quorate_server::config::InputLimit;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{Receipt, Record, Version};
 use serde_json::{Value, json};

@@ -18,7 +18,7 @@ mod remove;
 use std::io;
 use std::path::Path;
 
-use quorate_server::config::{Config, InputLimit};
+use quorate_config::{Config, InputLimit};
 use quorate_types::{bare_value, toml_text};
 use serde_json::json;
 use toml_edit::{Table, value};

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use quorate_auth::{Rights, SecretHash, User, Users};
 use quorate_client::Options;
-use quorate_server::config::Config;
+use quorate_config::Config;
 use quorate_wire::{ClusterChange, Figure, PermissionEdit, UserChange, UserEdit, UserRecord, UserRecords};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_server::config::Config;
+use quorate_config::Config;
 use quorate_wal::inspect::{Frames, SegmentFile, SegmentState, Verdict, frames, records, segments, verify};
 use quorate_wal::{Error, Io, Lsn, Replay, StdIo, TailState};
 use serde_json::json;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_config::Config;
 use quorate_interchange::json::JsonCollection;
-use quorate_server::config::Config;
 pub use quorate_status::text::{age, bytes, count, counted, time, with_causes};
 use quorate_types::{Head, KeyspaceId, NodeId, TruncationMark, Version};
 use quorate_wire::{Datacenters, RingView};

@@ -11,7 +11,7 @@ use quorate_transport::tls::TlsFileError;
 use quorate_wire::{ChangeRefused, PROTOCOL_MIN, release_of};
 use thiserror::Error;
 
-use crate::config::ConfigError;
+use quorate_config::ConfigError;
 
 /// The text of `error`, followed by those of its causes.
 pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {

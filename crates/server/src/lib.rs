@@ -1,6 +1,6 @@
 //! The server: runs a node with its threads, sockets, clock and disk around the state machine of `quorate-node`.
 //!
-//! A [`Replica`] is started from a [`config::Config`] and runs until it is shut down, killed or fails. It is the `replica`
+//! A [`Replica`] is started from a [`quorate_config::Config`] and runs until it is shut down, killed or fails. It is the `replica`
 //! process as well as one of several nodes in `kvctl demo` or in a test.
 //!
 //! ```text
@@ -14,7 +14,8 @@
 //! ```
 //!
 //! ```
-//! use quorate_server::{Replica, StartOptions, config::Config};
+//! use quorate_config::Config;
+//! use quorate_server::{Replica, StartOptions};
 //!
 //! let dir = tempfile::tempdir()?;
 //! let text = "[cluster]\nname = \"doc\"\n[[node]]\nid = \"n1\"\naddr = \"127.0.0.1:7381\"\n[[keyspace]]\nn = 1\n";
@@ -65,7 +66,6 @@
 #[cfg(few_partitions)]
 compile_error!("`few_partitions` is only for the simulator: a server could not read the data of any other");
 
-pub mod config;
 mod connection_id;
 mod disk;
 mod error;
@@ -90,4 +90,4 @@ pub use start::process::{Ended, Process};
 pub use start::reload::needs_restart;
 pub use start::replica::{Replica, ShutDown, StartOptions};
 pub use state::descriptors::raise_descriptor_limit;
-pub use state::security::policy::read_secret;
+pub use state::security::policy::{check_files, read_secret};

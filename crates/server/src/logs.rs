@@ -20,12 +20,12 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
-pub use crate::config::log_filter::LogError;
-use crate::config::log_filter::parsed;
-use crate::config::{LogConfig, LogFormat};
 use crate::mutex::Mutex;
 pub(crate) use keys::key_in_log;
 use output::Output;
+pub use quorate_config::LogError;
+use quorate_config::parse_log_filter;
+use quorate_config::{LogConfig, LogFormat};
 
 mod keys;
 mod output;
@@ -117,7 +117,7 @@ pub fn filter() -> Option<String> {
 
 /// Sets the filter of all nodes of the process. Returns the previous one.
 pub fn set_filter(filter: &str) -> Result<String, LogError> {
-    let parsed = parsed(filter)?;
+    let parsed = parse_log_filter(filter)?;
     let logs = LOGS.get().ok_or(LogError::NotStarted)?;
     let mut current = logs.filter.lock();
     logs.handle.reload(parsed).map_err(|_| LogError::NotStarted)?;
@@ -142,7 +142,7 @@ fn subscriber<W: Write + 'static>(
     format: LineFormat,
     out: impl Fn() -> W + Send + Sync + 'static,
 ) -> Result<Started, LogError> {
-    let (filter, handle) = reload::Layer::new(parsed(filter)?);
+    let (filter, handle) = reload::Layer::new(parse_log_filter(filter)?);
     let lines = fmt::layer()
         .with_ansi(format == LineFormat::Colored)
         .with_writer(move || Lines { out: out(), format });

@@ -48,9 +48,6 @@ use quorate_wal::Io;
 use quorate_wire::SeedReport;
 use tracing::{error, info, warn};
 
-use crate::config::Config;
-use crate::config::address::is_hidden;
-use crate::config::security::Exposed;
 use crate::disk::checkpoints::CheckpointThread;
 use crate::disk::hints::{HintThread, HintsOpening};
 use crate::disk::readers::Readers;
@@ -81,6 +78,9 @@ use crate::state::security::audit::Audit;
 use crate::state::security::policy::{OwnNode, Policy};
 use crate::state::thread::runtime;
 use crate::state::{NodeIdentity, NodeState};
+use quorate_config::Config;
+use quorate_config::Exposed;
+use quorate_config::is_hidden;
 
 /// The records and the bytes of runs up to which a node loads them before it serves, in some milliseconds.
 const LOADED_AT_ONCE: (u64, u64) = (50_000, 8 << 20);

@@ -58,7 +58,6 @@ use quorate_wire::{BroadcastReply, ChannelRequest};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::{info, warn};
 
-use crate::config::Config;
 use crate::connection_id::ConnectionId;
 use crate::inbox::caller::Caller;
 use crate::inbox::message::ShardMessage;
@@ -80,6 +79,7 @@ use gossip_watch::GossipWatch;
 use heartbeats::{HUNG_AFTER, Heartbeats};
 use node_info::NodeInfo;
 use peer_health::{PeerHealth, PeerTransition};
+use quorate_config::Config;
 use redis_clients::RedisClients;
 use referrals::Referrals;
 use run_state::RunState;

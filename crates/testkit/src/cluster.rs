@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
 use quorate_client::{Client, ClientConfig, ClientError, Credentials, NodeId};
-use quorate_server::config::{ByteSize, Config, NodeConfig, Origin};
+use quorate_config::{ByteSize, Config, NodeConfig, Origin};
 use quorate_server::{Replica, StartOptions, raise_descriptor_limit};
 use tempfile::TempDir;
 

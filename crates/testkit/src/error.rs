@@ -1,7 +1,7 @@
 //! Errors of a cluster for tests.
 
+use quorate_config::ConfigError;
 use quorate_server::StartError;
-use quorate_server::config::ConfigError;
 
 /// Why a cluster or a node did not start, or did not settle.
 #[derive(Debug, thiserror::Error)]

@@ -54,5 +54,5 @@ pub use addresses::Addresses;
 pub use cluster::{Cluster, keyspace_in};
 pub use error::Error;
 pub use quorate_client as client;
+pub use quorate_config::Config;
 pub use quorate_server::Replica;
-pub use quorate_server::config::Config;

@@ -103,8 +103,7 @@ fn a_transaction_counts_its_own_subscription_and_its_reply_precedes_the_message(
 #[test]
 fn the_setting_for_a_fixed_reply_of_publish_is_refused_with_advice() {
     let config = "[[node]]\nid = \"n1\"\naddr = \"h:1\"\n[limits]\nscript_publish_returns_0 = true\n";
-    let error =
-        quorate_server::config::Config::parse(config, "cluster.toml".as_ref()).unwrap_err().to_string();
+    let error = quorate_config::Config::parse(config, "cluster.toml".as_ref()).unwrap_err().to_string();
     assert!(
         error.contains("5:1: a fixed reply of PUBLISH is not supported by this version; remove it"),
         "{error}"

@@ -10,7 +10,7 @@ use std::thread;
 use anyhow::{Context as _, anyhow};
 use quorate_checker::history::NodeEventKind;
 use quorate_client::{NodeId, Options};
-use quorate_server::config::InputLimit;
+use quorate_config::InputLimit;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 

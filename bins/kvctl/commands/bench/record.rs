@@ -18,7 +18,7 @@ use quorate_checker::history::{
     NodeName, Outcome, PlacementEvent, Promise, Request, Sync, Writer,
 };
 use quorate_client::{ClientError, DataState, Read, Reply, Written};
-use quorate_server::config::{self, Config};
+use quorate_config::{self as config, Config};
 use quorate_status::Topology;
 use quorate_types::{Consistency, Key, KeyspacePolicy, NodeId};
 use quorate_wire::{KeyspaceSpec, RingView};

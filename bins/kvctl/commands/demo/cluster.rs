@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
+use quorate_config::Config;
 use quorate_http::{BoxFuture, DemoControls, Faults, Feed};
-use quorate_server::config::Config;
 use quorate_status::{Event, EventKind, Fault, FaultAction};
 use quorate_testkit::{Addresses, Replica, keyspace_in};
 use quorate_types::NodeId;

@@ -2,7 +2,7 @@
 
 use std::slice::from_ref;
 
-use quorate_server::config::{Config, NodeConfig};
+use quorate_config::{Config, NodeConfig};
 use quorate_wire::{MemberState, TopologyMember};
 use serde_json::json;
 use toml_edit::{Table, value};

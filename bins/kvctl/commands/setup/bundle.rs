@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
 use quorate_auth::SecretHash;
-use quorate_server::config::{Config, InputLimit, Overlay};
+use quorate_config::{Config, InputLimit, Overlay};
 use toml_edit::{DocumentMut, table, value};
 
 use super::backup_settings::BackupSettings;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use quorate_auth::SecretHash;
-use quorate_server::config::Config;
-use quorate_server::read_secret;
+use quorate_config::Config;
+use quorate_server::{check_files, read_secret};
 use serde_json::Value;
 
 use super::backup_settings::temporary_key;
@@ -46,7 +46,7 @@ pub(super) fn check_certificate(config: &Config, node: &str) -> Result<(), Answe
     }
     let advice =
         "correct the directory; `kvctl cert renew` makes certificates that fit its configuration and CA";
-    config.check_files(node).map_err(|why| refused(&format!("{node} would not start: {why}"), advice))
+    check_files(config, node).map_err(|why| refused(&format!("{node} would not start: {why}"), advice))
 }
 
 /// A line for each contradiction that does not affect the bundle of `node`.

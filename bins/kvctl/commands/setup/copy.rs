@@ -4,7 +4,7 @@
 //! - the copy has a CA of its own, so none of its nodes can connect to a node of the original, whatever address a backup names;
 //! - the copy has no `backup.env`, so none of its machines makes backups.
 
-use quorate_server::config::{Config, TlsMode};
+use quorate_config::{Config, TlsMode};
 use serde_json::json;
 
 use super::members::NodeList;

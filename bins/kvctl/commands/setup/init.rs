@@ -5,7 +5,7 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::Config;
+use quorate_config::Config;
 use serde_json::json;
 use toml_edit::{Table, value};
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use nix::unistd::{User, geteuid};
-use quorate_server::config::{Config, NodeConfig, Overlay};
+use quorate_config::{Config, NodeConfig, Overlay};
 use quorate_server::{has_keys, needs_restart};
 use quorate_store::disk::Identity;
 use quorate_transport::tls::read_certificates;

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use quorate_client::Options;
-use quorate_server::config::Config;
+use quorate_config::Config;
 use quorate_wire::TopologyMember;
 use toml_edit::{ArrayOfTables, DocumentMut, value};
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_backup::Link;
-use quorate_server::config::{Config, path_for_node};
+use quorate_config::{Config, path_for_node};
 use quorate_status::ClusterStatus;
 use quorate_types::{NodeId, PartitionId};
 

@@ -1,6 +1,6 @@
 //! `setup remove`: takes a machine out of the cluster, and then out of the directory.
 
-use quorate_server::config::Config;
+use quorate_config::Config;
 use quorate_wire::{MemberState, TopologyMember};
 use serde_json::json;
 

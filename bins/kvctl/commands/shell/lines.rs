@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
-use quorate_server::config::InputLimit;
+use quorate_config::InputLimit;
 use quorate_types::decode_text;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use quorate_server::config::InputLimit;
+use quorate_config::InputLimit;
 use quorate_types::toml_text;
 
 use super::refusal::Refusal;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_backup::{Archive, Link, RestoreOptions, RestorePlan, Summary};
 use quorate_client::Credentials;
-use quorate_server::config::{Config, NodeConfig, Origin, Overlay};
+use quorate_config::{Config, NodeConfig, Origin, Overlay};
 use quorate_wire::UserRecords;
 use serde_json::{Value, json};
 

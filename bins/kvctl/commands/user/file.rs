@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_auth::{SecretHash, Users};
-use quorate_server::config::InputLimit;
+use quorate_config::InputLimit;
 use quorate_types::toml_text;
 use quorate_wire::{UserChange, UserEdit, UserRecord};
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use quorate_server::config::InputLimit;
+use quorate_config::InputLimit;
 use quorate_types::{bare_value, decode_text};
 use rustix::io::Errno;
 

@@ -421,7 +421,7 @@ mod tests {
     use quorate_wire::Step;
 
     use super::*;
-    use crate::config::Config;
+    use quorate_config::Config;
 
     #[test]
     fn only_the_member_that_is_set_aside_refuses_snapshots_and_only_until_it_has_caught_up() {

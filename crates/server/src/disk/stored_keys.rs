@@ -12,7 +12,7 @@ use quorate_types::{KeyspaceId, RecordRef};
 use quorate_wal::{Io, StdIo, inspect};
 use quorate_wire::Evict;
 
-use crate::config::Config;
+use quorate_config::Config;
 
 /// How the keyspaces in a data directory differ from those that the configuration of a single node promises.
 #[derive(Debug, PartialEq, Eq)]

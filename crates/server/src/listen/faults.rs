@@ -11,10 +11,10 @@ use quorate_status::{Event, EventKind, Fault, FaultAction};
 use tokio::task::JoinSet;
 use tracing::warn;
 
-use crate::config::duration_to_text;
 use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
+use quorate_config::duration_to_text;
 
 /// The longest fault.
 const FAULT_DURATION_MAX: Duration = Duration::from_mins(10);

@@ -13,11 +13,11 @@ use quorate_resp::{ClusterEndpoint, Observation, OtherSentinel, Ranking, Sentine
 use quorate_types::NodeId;
 use tracing::{info, warn};
 
-use crate::config::{RespListeners, Setting as _};
 use crate::inbox::message::ShardMessage;
 use crate::report::readiness;
 use crate::state::NodeState;
 use crate::state::outage::{Outage, Reach};
+use quorate_config::{RespListeners, Setting as _};
 
 /// Runs until the node stops.
 pub(super) async fn follow(state: Arc<NodeState>) {

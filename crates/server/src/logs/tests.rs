@@ -61,9 +61,9 @@ fn a_control_character_in_any_field_is_escaped_and_a_line_stays_one_line() {
 fn the_filter_can_be_changed_while_lines_are_written() {
     let lines = lines("warn", LineFormat::Plain, |handle| {
         info!("before");
-        handle.reload(parsed("info").unwrap()).unwrap();
+        handle.reload(parse_log_filter("info").unwrap()).unwrap();
         info!("between");
-        handle.reload(parsed("warn,quorate_server=debug").unwrap()).unwrap();
+        handle.reload(parse_log_filter("warn,quorate_server=debug").unwrap()).unwrap();
         debug!("after");
         warn!(target: "elsewhere", "warned");
         info!(target: "elsewhere", "unheard");
@@ -81,11 +81,11 @@ fn an_invalid_filter_is_refused_with_the_reason() {
         ("quorate_node=loud", "expected one of"),
         (&"info,".repeat(300), "it has more than 1024 bytes"),
     ] {
-        let refused = parsed(filter).unwrap_err().to_string();
+        let refused = parse_log_filter(filter).unwrap_err().to_string();
         assert!(refused.contains(why) && refused.contains("use a level or filters"), "{refused}");
     }
     for filter in ["info", "WARN", "warn,quorate_node=debug", "off", "quorate_server=trace,info"] {
-        assert!(parsed(filter).is_ok(), "{filter}");
+        assert!(parse_log_filter(filter).is_ok(), "{filter}");
     }
 }
 

@@ -73,7 +73,7 @@ fn names_are_unique_and_valid_and_a_description_is_one_line() {
 
 #[test]
 fn limits_are_called_what_the_configuration_calls_them() {
-    let rendered = crate::config::render_default();
+    let rendered = quorate_config::render_default();
     let (mut section, mut keys) = (String::new(), BTreeSet::new());
     for line in rendered.lines().map(|line| line.trim_start_matches(['#', ' '])) {
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.split(']').next()) {

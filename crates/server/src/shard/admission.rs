@@ -11,12 +11,12 @@ use quorate_wire::{
 };
 use tracing::warn;
 
-use crate::config::Config;
 use crate::inbox::new_connection::NativeClient;
 use crate::logs::key_in_log;
 use crate::state::NodeState;
 use crate::state::counters::Counters;
 use crate::state::security::audit::Entry;
+use quorate_config::Config;
 
 /// The least time between two log lines about large values; the counter has all.
 const WARN_EVERY: Duration = Duration::from_secs(10);

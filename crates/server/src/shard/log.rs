@@ -18,10 +18,10 @@ use quorate_node::{LogBuffer, LogRecord};
 use quorate_store::{Appended, AppendedRecords, LogMarks};
 use quorate_wal::{Durability, Error, Lsn, Stager, Wal};
 
-use crate::config::{SyncPolicy, WalConfig};
 use crate::shard::standby::commit_inline;
 use crate::state::NodeState;
 use crate::state::counters::Counters;
+use quorate_config::{SyncPolicy, WalConfig};
 
 /// The most records of a sync in the shard's own thread. The flusher thread syncs larger batches, so that the shard can read the
 /// next requests meanwhile. That makes SET a tenth faster with a pipeline of 16.

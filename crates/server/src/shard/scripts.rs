@@ -7,8 +7,8 @@ use quorate_resp::is_notification;
 use quorate_script::{Limits, Luau};
 use quorate_wire::{ChannelRequest, Publication};
 
-use crate::config::Config;
 use crate::state::NodeState;
+use quorate_config::Config;
 
 pub(crate) fn interpreter(config: &Config, state: &Arc<NodeState>) -> Box<dyn Interpreter> {
     let (config, counters) = (&config.limits, Arc::clone(&state.counters));

@@ -12,12 +12,12 @@ use quorate_wire::SeedReport;
 use tokio::task::JoinSet;
 use tracing::warn;
 
-use crate::config::Config;
-use crate::config::address::Address;
 use crate::error::{JoinError, StartError};
 use crate::report::node_client::NodeClient;
 use crate::state::security::Security;
 use crate::state::thread::runtime;
+use quorate_config::Address;
+use quorate_config::Config;
 
 /// How long it waits for an answer. The other nodes may be starting too.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);

@@ -7,8 +7,8 @@ use quorate_types::PartitionId;
 use quorate_wire::{KeyspaceEdit, KeyspaceSpec, MemberState};
 use tracing::{info, warn};
 
-use crate::config::Config;
 use crate::state::NodeState;
+use quorate_config::Config;
 
 /// Logs each difference, once the cluster is founded and edited keyspaces are applied.
 pub(super) async fn log_when_known(state: Arc<NodeState>) {

@@ -6,8 +6,8 @@ use std::path::Path;
 use quorate_store::disk;
 use tracing::warn;
 
-use crate::config::security::Exposed;
 use crate::state::security::policy::Policy;
+use quorate_config::Exposed;
 
 /// The permission bit that lets all users of the machine enter a directory.
 const OTHERS_MAY_ENTER: u32 = 0o001;

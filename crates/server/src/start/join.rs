@@ -25,8 +25,6 @@ use quorate_wire::{
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 
-use crate::config::address::{Address, Host};
-use crate::config::{Config, NodeConfig};
 use crate::error::{JoinError, StartError};
 use crate::listen::bound::Bound;
 use crate::listen::native::secure;
@@ -36,6 +34,8 @@ use crate::start::setup::NodeSetup;
 use crate::state::data_dir::WENT_BACK;
 use crate::state::security::Security;
 use crate::state::thread::runtime;
+use quorate_config::{Address, Host};
+use quorate_config::{Config, NodeConfig};
 
 /// The pause after all seeds were tried.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -18,10 +18,10 @@ use tokio::time::timeout;
 
 use super::alone;
 use super::setup::NodeSetup;
-use crate::config::Config;
 use crate::error::{JoinError, StartError};
 use crate::state::security::Security;
 use crate::state::thread::runtime;
+use quorate_config::Config;
 
 /// How long it waits for a node that neither answers nor refuses the connection.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);

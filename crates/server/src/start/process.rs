@@ -10,12 +10,12 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 use tracing::{info, warn};
 
-use crate::config::{Config, ConfigError};
 use crate::error::StartError;
 use crate::start::reload::reload;
 use crate::start::replica::{Replica, ShutDown};
 use crate::state::NodeState;
 use crate::state::thread::{runtime, spawn};
+use quorate_config::{Config, ConfigError};
 
 /// How the node ended.
 #[derive(Clone, Debug, PartialEq, Eq)]

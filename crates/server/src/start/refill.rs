@@ -18,12 +18,12 @@ use quorate_wal::Io;
 use quorate_wire::{Figure, SeedReport};
 use tracing::{debug, error, warn};
 
-use crate::config::Config;
 use crate::error::{JoinError, StartError};
 use crate::report::node_client::{CallError, NodeClient};
 use crate::start::setup::NodeSetup;
 use crate::state::security::Security;
 use crate::state::thread::runtime;
+use quorate_config::Config;
 
 /// The pause after all members were asked.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -10,8 +10,6 @@ use quorate_http::NodeEvent;
 use quorate_status::text::age;
 use tracing::{error, info, warn};
 
-use crate::config::reload::{ReloadPlan, Started};
-use crate::config::{Config, ConfigError};
 use crate::error::{StartError, with_causes};
 use crate::inbox::message::ShardMessage;
 use crate::logs;
@@ -22,6 +20,8 @@ use crate::state::NodeState;
 use crate::state::security::ReloadFailures;
 use crate::state::security::audit::Entry;
 use crate::state::security::policy::Policy;
+use quorate_config::{Config, ConfigError};
+use quorate_config::{ReloadPlan, Started};
 
 /// The time between two log lines about a certificate that expires soon.
 const WARN_EVERY: Duration = Duration::from_hours(12);

@@ -21,7 +21,6 @@ use quorate_wal::StdIo;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use crate::config::Config;
 use crate::disk::checkpoints::CheckpointThread;
 use crate::disk::snapshots::Snapshots;
 use crate::error::StartError;
@@ -32,6 +31,7 @@ use crate::release_memory::ReleaseMemory;
 use crate::report::readiness;
 use crate::start::setup::NodeSetup;
 use crate::state::NodeState;
+use quorate_config::Config;
 
 /// Options of a start that override the configuration.
 #[derive(Clone, Debug, Default)]

@@ -8,11 +8,11 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal as wal;
 
-use crate::config::value_limit::RECORD_SLACK_BYTES;
-use crate::config::{Compression, Config, NodeConfig, RespListener, SyncPolicy};
 use crate::listen::bound::Bound;
 use crate::shard::settings::{resp_limits, within_memory};
 use crate::state::{NodeIdentity, NodeState};
+use quorate_config::RECORD_SLACK_BYTES;
+use quorate_config::{Compression, Config, NodeConfig, RespListener, SyncPolicy};
 
 /// The owner that the data directory must have.
 pub(crate) fn identity(config: &Config, node: NodeId, name: &str) -> Identity {

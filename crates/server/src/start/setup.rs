@@ -6,9 +6,9 @@ use quorate_types::NodeId;
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
-use crate::config::{Config, RespListener};
 use crate::error::StartError;
 use crate::start::replica::StartOptions;
+use quorate_config::{Config, RespListener};
 
 /// The node's part of the configuration, with the options of this start over it.
 pub(super) struct NodeSetup {

@@ -5,8 +5,8 @@
 use quorate_node::ActiveTopology;
 use quorate_wire::{Endpoints, TopologyMember};
 
-use crate::config::NodeConfig;
 use crate::state::NodeState;
+use quorate_config::NodeConfig;
 
 impl NodeState {
     /// The addresses at which to dial `member`, the most likely first.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_http::Quota;
 
-use crate::config::Config;
+use quorate_config::Config;
 
 #[derive(Debug, Default)]
 pub(crate) struct ClientLimits {

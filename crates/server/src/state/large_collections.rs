@@ -56,7 +56,7 @@ mod tests {
     use quorate_wire::KeyName;
 
     use super::*;
-    use crate::config::Config;
+    use quorate_config::Config;
 
     #[test]
     fn the_largest_collection_is_reported_until_five_minutes_after_its_last_write() {

@@ -13,11 +13,11 @@ use quorate_wal::Wal;
 use quorate_wire::WalStatus;
 use tokio::sync::watch;
 
-use crate::config::{Config, SyncPolicy};
 use crate::mutex::Mutex;
 use crate::state::data_dir::DataDir;
 use crate::state::disk_space::why_full;
 use crate::state::lineages::Lineages;
+use quorate_config::{Config, SyncPolicy};
 
 /// What handshakes and status reports need to know about the node as a whole.
 pub(crate) struct NodeInfo {

@@ -10,10 +10,10 @@ use quorate_types::{Mono, NodeId};
 use quorate_wire::Readiness;
 use tokio::sync::{Notify, watch};
 
-use crate::config::Config;
 use crate::mutex::Mutex;
 use crate::state::outage::{Levels, Outage, Reach};
 use crate::state::{NodeIdentity, NodeState};
+use quorate_config::Config;
 
 /// The readiness of the nodes, and what follows from it for clients.
 pub(crate) struct Referrals {

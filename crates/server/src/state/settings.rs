@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::config::Config;
 use crate::state::security::policy::Policy;
+use quorate_config::Config;
 
 /// The configuration in force, and the one with which the node started.
 pub(crate) struct NodeSettings {

@@ -11,10 +11,10 @@ use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wire::SnapshotSummary;
 use tokio::sync::watch;
 
-use crate::config::Config;
 use crate::mutex::Mutex;
 use crate::state::clock::wall_ms;
 use crate::state::memory_budget::MemoryBudget;
+use quorate_config::Config;
 
 /// A node at its limit has room whenever a few keys are purged. That is logged only once it has lasted for this time.
 const ROOM_LOGGED_AFTER: Duration = Duration::from_secs(3);

@@ -61,8 +61,8 @@ impl Drop for PanicGuard {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::Config;
     use crate::{Replica, StartOptions};
+    use quorate_config::Config;
 
     #[test]
     fn a_failed_assertion_ends_the_node_with_a_message_that_says_what_to_report() {

@@ -17,9 +17,9 @@ use tracing::info;
 use super::NodeState;
 use super::memory_budget::MemoryBudget;
 use super::peer_protocols::PeerProtocols;
-use crate::config::Config;
-use crate::config::value_limit::OwnValueLimit;
 use crate::mutex::Mutex;
+use quorate_config::Config;
+use quorate_config::OwnValueLimit;
 
 /// `status` warns for this long after a value was refused.
 const REFUSALS_SHOWN_FOR: Duration = Duration::from_mins(15);

@@ -5,9 +5,9 @@ use std::fmt::Write;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::config::Config;
 use crate::{Replica, ShutDown, StartOptions};
 use bytes::Bytes;
+use quorate_config::Config;
 use quorate_transport::{Connection, ReservedPorts, Tcp, Transport, TransportError, handshake};
 use quorate_types::{ClusterId, Consistency, KeyspaceId};
 use quorate_wire::{

@@ -10,8 +10,8 @@ use super::cluster::{Cluster, Raw, get, poll, put, put_at};
 use super::disk_fault::Faulty;
 use super::http::send;
 use super::resp::Client;
-use crate::config::{ByteSize, WalConfig};
 use crate::{Replica, StartOptions};
+use quorate_config::{ByteSize, WalConfig};
 
 const MIB: usize = 1 << 20;
 const SETTINGS: &str =
@@ -27,7 +27,7 @@ fn stopped(nodes: usize) -> Cluster {
 /// Starts `node` with log segments of the default size, and with a failure detector that suits a busy machine.
 fn start(cluster: &Cluster, node: &str) -> Replica {
     let mut config = cluster.config();
-    (config.wal, config.liveness) = (WalConfig::default(), crate::config::LivenessConfig::default());
+    (config.wal, config.liveness) = (WalConfig::default(), quorate_config::LivenessConfig::default());
     config.liveness.silent_after *= 10;
     Replica::start(&config, node, &StartOptions::default()).unwrap()
 }

@@ -1,6 +1,6 @@
 {{/*
 Refuses settings with which a node would not start. A schema can't compare sizes or durations, or one value with another.
-The rules are those of crates/server/src/config/check.rs, and tests/helm/values.py compares them with the real program.
+The rules are those of crates/config/src/check.rs, and tests/helm/values.py compares them with the real program.
 */}}
 
 {{/* A number, a size in bytes or a duration in nanoseconds. Pass the result through float64. */}}

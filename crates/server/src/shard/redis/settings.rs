@@ -7,9 +7,9 @@ use quorate_resp::{ClusterEndpoint, DatabaseSettings, DatacenterSettings, Limits
 use quorate_types::{KeyspaceId, KeyspacePolicy, PartitionId};
 use quorate_wire::{MemberState, TopologyMember};
 
-use crate::config::value_limit::REQUEST_SLACK_BYTES;
-use crate::config::{RespListeners, Setting as _};
 use crate::state::NodeState;
+use quorate_config::REQUEST_SLACK_BYTES;
+use quorate_config::{RespListeners, Setting as _};
 
 /// The topology that a shard has, and the settings that were derived from it.
 #[derive(Debug)]

@@ -20,12 +20,12 @@ use tracing::{error, info};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 
-use crate::config::{Config, path_for_node};
 use crate::error::StartError;
 use crate::inbox::caller::Caller;
 use crate::logs;
 use crate::state::counters::Counters;
 use crate::state::thread::spawn;
+use quorate_config::{Config, path_for_node};
 
 /// The limit `audit_queue_bytes_max`: about 80,000 lines.
 const QUEUE_BYTES_MAX: usize = 16 << 20;

@@ -15,11 +15,11 @@ use quorate_wire::{HandshakeRefusal, SettingValue, UserRecords};
 
 use super::tls::{Tls, Trust};
 use super::user_sources::UserSources;
-use crate::config::security::Exposed;
-use crate::config::{Config, InputLimit, TlsMode};
 use crate::error::StartError;
 use crate::inbox::caller::Caller;
 use crate::inbox::new_connection::NativeClient;
+use quorate_config::Exposed;
+use quorate_config::{Config, InputLimit, TlsMode};
 
 /// Only the nodes that know of the first change of the users report this, so it never differs.
 pub(crate) const CLUSTER_HAS_USERS: &str = "cluster_has_users";
@@ -70,16 +70,14 @@ pub(crate) struct Policy {
     pub(crate) loaded_at: Instant,
 }
 
-impl Config {
-    /// Checks the certificates and the users file as a start of `node` would.
-    pub fn check_files(&self, node: &str) -> Result<(), StartError> {
-        let node =
-            OwnNode { name: node.to_owned(), cluster: None, exposed: Vec::new(), has_redis_listener: false };
-        let mut config = self.clone();
-        // It may be a pipe, which only the node must read.
-        config.resp.password_file.clear();
-        Policy::load(Arc::new(config), node, None).map(drop)
-    }
+/// Checks the certificates and the users file as a start of `node` would.
+pub fn check_files(config: &Config, node: &str) -> Result<(), StartError> {
+    let node =
+        OwnNode { name: node.to_owned(), cluster: None, exposed: Vec::new(), has_redis_listener: false };
+    let mut config = config.clone();
+    // It may be a pipe, which only the node must read.
+    config.resp.password_file.clear();
+    Policy::load(Arc::new(config), node, None).map(drop)
 }
 
 impl Policy {

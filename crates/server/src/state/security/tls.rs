@@ -7,10 +7,10 @@ use quorate_transport::tls::{
     Authority, ClientTls, Identity, RequiredNames, ServerTls, TlsFileError, TlsPeer, Validity,
 };
 
-use crate::config::address::Address;
-use crate::config::{Config, path_for_node};
 use crate::mutex::Mutex;
 use crate::state::clock::wall_ms;
+use quorate_config::Address;
+use quorate_config::{Config, path_for_node};
 
 /// As what the certificate of the other side is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

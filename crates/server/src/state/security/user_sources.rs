@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use quorate_auth::{SecretHash, Users};
 use quorate_wire::{UserRecord, UserRecords};
 
-use crate::config::Config;
+use quorate_config::Config;
 
 /// Everything from which the users in force follow.
 #[derive(Clone, Debug, Default)]

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_wire::KeyspaceEdit;
 
-use crate::config::{Config, Overlay};
+use crate::{Config, Overlay};
 
 fn of_n5(text: &str, addr: &str) -> Result<Config, String> {
     let overlay = Overlay::default().with_flag("--addr", "node.n5.addr", addr);

@@ -8,11 +8,13 @@ use super::{Config, ConfigError, NodeConfig, ProblemKind, TlsMode};
 
 /// An address of a node that other machines can reach.
 #[derive(Clone, Debug)]
-pub(crate) struct Exposed {
-    pub(crate) node: String,
-    pub(crate) key: &'static str,
+pub struct Exposed {
+    /// The name of its node.
+    pub node: String,
+    /// The setting that has its address.
+    pub key: &'static str,
     /// Where it listens.
-    pub(crate) addr: String,
+    pub addr: String,
 }
 
 /// `path` with the id of a node for `{node}`.
@@ -69,7 +71,7 @@ impl Config {
     }
 
     /// The same for these addresses. The error is about the first that is not allowed.
-    pub(crate) fn check_exposed(&self, exposed: &[Exposed]) -> Result<(), ConfigError> {
+    pub fn check_exposed(&self, exposed: &[Exposed]) -> Result<(), ConfigError> {
         let problem = exposed.iter().find_map(|Exposed { node, key, addr }| {
             let wrong = ProblemKind::Exposed { key, addr: addr.clone(), advice: self.exposure_problem(key)? };
             let is_by_host = *key != "admin_addr" && !self.server.listen_host.is_empty();

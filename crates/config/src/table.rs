@@ -77,7 +77,6 @@ word_setting! {
 
 word_setting! {
     /// Which transactions of Redis clients may have several keys.
-    #[non_exhaustive]
     pub enum SplitPolicy {
         /// None.
         None = "none",

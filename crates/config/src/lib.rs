@@ -7,12 +7,14 @@
 //! - the origin of every value is known.
 //!
 //! ```
-//! use quorate_server::config::Config;
+//! use quorate_config::Config;
 //!
 //! let text = "[cluster]\nname = \"demo\"\n[[node]]\nid = \"n1\"\naddr = \"127.0.0.1:7381\"\n[[keyspace]]\nn = 1\n";
 //! let config = Config::parse(text, std::path::Path::new(".")).unwrap();
 //! assert_eq!(config.limits.request_deadline.as_secs(), 2);
 //! ```
+
+#![forbid(unsafe_code)]
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,7 +23,7 @@ use std::time::Duration;
 use quorate_types::limits::SHARDS_MAX;
 use quorate_types::{ClusterId, NodeId, toml_text};
 
-pub(crate) mod address;
+mod address;
 mod check;
 mod databases;
 mod datacenters;
@@ -30,13 +32,13 @@ mod error;
 mod hosts;
 mod input_limit;
 mod listeners;
-pub(crate) mod log_filter;
+mod log_filter;
 mod overlay;
 mod reader;
-pub(crate) mod reload;
+mod reload;
 mod render;
 mod section;
-pub(crate) mod security;
+mod security;
 mod seeds;
 mod sentinel;
 mod setting;
@@ -44,19 +46,21 @@ mod suggest;
 mod table;
 mod topology;
 mod unsupported;
-pub(crate) mod value_limit;
+mod value_limit;
 
-pub use address::is_listenable;
+pub use address::{Address, Host, is_hidden, is_listenable};
 pub use discovery::{NodeUnknown, SYSTEM_DATA_DIR, default_file};
 pub use error::{ConfigError, Origin, Problem, ProblemKind};
 pub use hosts::HostNames;
 pub use input_limit::InputLimit;
 pub use listeners::{RespListener, RespListeners};
+pub use log_filter::{LogError, parse_log_filter};
 pub use overlay::{Flag, Overlay};
 pub use quorate_types::ReadRepairPolicy;
+pub use reload::{ReloadPlan, Started};
 pub use render::{EffectiveValue, reference, render_default};
 pub use section::{KeyInfo, Section};
-pub use security::path_for_node;
+pub use security::{Exposed, path_for_node};
 pub use setting::{ByteSize, Setting, Written, duration_from_text, duration_to_text};
 pub use table::{
     AdminConfig, AuditConfig, AuthConfig, CheckpointConfig, ClockConfig, ClusterConfig, Compression,
@@ -64,8 +68,8 @@ pub use table::{
     ReadsConfig, RepairConfig, RespConfig, SecurityConfig, ServerConfig, SplitPolicy, SyncPolicy, TlsConfig,
     TlsMode, WalConfig,
 };
+pub use value_limit::{OwnValueLimit, RECORD_SLACK_BYTES, REQUEST_SLACK_BYTES};
 
-use address::{Address, Host};
 use section::{Found, InvalidValue};
 
 const LIGHT_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -115,8 +119,10 @@ pub struct Config {
     pub log: LogConfig,
     /// Whether flags describe a node that is not in the file.
     has_unlisted_node: bool,
-    pub(crate) may_bootstrap: bool,
-    pub(crate) kept_zone: Option<String>,
+    /// Whether the node may found a cluster.
+    pub may_bootstrap: bool,
+    /// The zone that the node keeps in place of the configured one.
+    pub kept_zone: Option<String>,
     file: Option<PathBuf>,
     origins: BTreeMap<String, Origin>,
 }
@@ -214,7 +220,7 @@ impl Config {
     }
 
     /// The time between two checkpoints under a light load, if they may be deferred.
-    pub(crate) fn light_checkpoint_interval(&self) -> Option<Duration> {
+    pub fn light_checkpoint_interval(&self) -> Option<Duration> {
         // If the log is never synced, a later checkpoint would let a power loss take more writes.
         let may_defer = !self.is_set("checkpoint.checkpoint_interval") && self.wal.sync != SyncPolicy::Os;
         // The first cursor of a watch is as old as the last checkpoint, and becomes invalid with the purge of a later deletion.
@@ -222,7 +228,7 @@ impl Config {
     }
 
     /// Where a listener binds that others reach at `addr`.
-    pub(crate) fn listen_addr(&self, addr: &str) -> String {
+    pub fn listen_addr(&self, addr: &str) -> String {
         match (Host::of(&self.server.listen_host), Address::of(addr)) {
             (Some(host), Some(Address { port, .. })) => Address { host, port }.to_string(),
             _ => addr.to_owned(),

@@ -5,33 +5,35 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX}
 use super::Config;
 
 /// More than the bytes of a record beside its key and value.
-pub(crate) const RECORD_SLACK_BYTES: usize = 4096;
+pub const RECORD_SLACK_BYTES: usize = 4096;
 /// A request may be this much larger than its value: keys and the payloads of `RESTORE` need that room.
-pub(crate) const REQUEST_SLACK_BYTES: u64 = 64 << 10;
+pub const REQUEST_SLACK_BYTES: u64 = 64 << 10;
 /// The memory budget holds this many of the largest values. Under overload, the buffers of clients, links, log and checkpoints
 /// were measured to hold about 70 together.
 const VALUES_PER_BUDGET: u64 = 128;
 
 /// A limit on values, and the setting from which it follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OwnValueLimit {
-    pub(crate) bytes: u32,
-    pub(crate) setting: &'static str,
+pub struct OwnValueLimit {
+    /// The limit.
+    pub bytes: u32,
+    /// The name of the setting.
+    pub setting: &'static str,
 }
 
 impl Config {
     /// Whether `value_bytes_max` is a fixed size.
-    pub(crate) fn has_value_bytes_max(&self) -> bool {
+    pub fn has_value_bytes_max(&self) -> bool {
         self.limits.value_bytes_max.0 > 0
     }
 
     /// The size of the values that the other settings must have room for.
-    pub(crate) fn least_value_bytes_max(&self) -> u64 {
+    pub fn least_value_bytes_max(&self) -> u64 {
         if self.has_value_bytes_max() { self.limits.value_bytes_max.0 } else { VALUE_BYTES_DEFAULT as u64 }
     }
 
     /// What this node allows with a memory budget of `memory_bytes`.
-    pub(crate) fn own_value_limit(&self, memory_bytes: u64) -> OwnValueLimit {
+    pub fn own_value_limit(&self, memory_bytes: u64) -> OwnValueLimit {
         let Config { limits, resp, .. } = self;
         if self.has_value_bytes_max() {
             return OwnValueLimit { bytes: limits.value_bytes_max.0 as u32, setting: "value_bytes_max" };
@@ -51,7 +53,7 @@ impl Config {
     }
 
     /// The most bytes of values that one record of the log can have.
-    pub(crate) fn record_bytes_max(&self) -> usize {
+    pub fn record_bytes_max(&self) -> usize {
         let fitting =
             (self.wal.segment_bytes.0 as usize / 2).saturating_sub(KEY_BYTES_MAX + 2 * RECORD_SLACK_BYTES);
         fitting.min(VALUE_BYTES_MAX)

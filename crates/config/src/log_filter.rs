@@ -24,7 +24,7 @@ pub enum LogError {
 }
 
 /// Parses `filter` and refuses unknown levels: `EnvFilter` would take `inof` as the name of a module and log nothing.
-pub(crate) fn parsed(filter: &str) -> Result<EnvFilter, LogError> {
+pub fn parse_log_filter(filter: &str) -> Result<EnvFilter, LogError> {
     let invalid = |why: String| {
         let filter = filter.chars().take(FILTER_BYTES_MAX).collect();
         LogError::FilterInvalid { filter, why }

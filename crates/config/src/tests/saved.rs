@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::{ONE_NODE, overlay, refused};
-use crate::config::{Config, ConfigError, Overlay, SyncPolicy, render_default};
+use crate::{Config, ConfigError, Overlay, SyncPolicy, render_default};
 
 fn saved(bytes: &[u8]) -> Result<Config, ConfigError> {
     let dir = tempfile::tempdir().unwrap();

@@ -149,9 +149,9 @@ macro_rules! word_setting {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum $Name { $($(#[$vdoc])* $Variant,)* }
 
-        impl $crate::config::setting::Setting for $Name {
+        impl $crate::setting::Setting for $Name {
             const EXPECTED: &'static str = $expected;
-            const WRITTEN: $crate::config::setting::Written = $crate::config::setting::Written::Text;
+            const WRITTEN: $crate::setting::Written = $crate::setting::Written::Text;
 
             fn from_text(text: &str) -> Option<Self> {
                 $(if text.eq_ignore_ascii_case($word) { return Some($Name::$Variant); })*

@@ -11,7 +11,7 @@ use super::setting::{Setting, Written};
 
 /// The names by which Sentinel clients ask for the primary, written with commas between them or as an array. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SentinelNames(pub(crate) Vec<String>);
+pub struct SentinelNames(pub Vec<String>);
 
 impl Default for SentinelNames {
     fn default() -> SentinelNames {
@@ -41,7 +41,7 @@ impl Config {
 
     /// The shortest pause of a node after which its peers may name another. They count its silence from the last answer to their
     /// pings, which may have come before the pause began.
-    pub(crate) fn noticed_pause(&self) -> Duration {
+    pub fn noticed_pause(&self) -> Duration {
         self.liveness.silent_after.saturating_sub(self.liveness.ping_every)
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
         replication(config, keyspace, &spec, &mut found);
     }
     contradictions(config, &mut found);
-    if let Err(failure) = log_filter::parsed(&config.log.filter) {
+    if let Err(failure) = log_filter::parse_log_filter(&config.log.filter) {
         found.push(("log.filter".into(), ProblemKind::NotAFilter { why: failure.to_string() }));
     }
     found.into_iter().map(|(path, wrong)| config.problem_at(&path, wrong)).collect()

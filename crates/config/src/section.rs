@@ -143,7 +143,7 @@ macro_rules! section {
 
         impl $Name {
             #[allow(dead_code, reason = "the entries of a list follow no reload")]
-            pub(super) const RELOADABLE: &[Option<$crate::config::section::Reloadable>] =
+            pub(super) const RELOADABLE: &[Option<$crate::section::Reloadable>] =
                 &[$(section!(@copy $section.$key $($mark)?)),*];
         }
 
@@ -153,14 +153,14 @@ macro_rules! section {
             }
         }
 
-        impl $crate::config::section::Section for $Name {
+        impl $crate::section::Section for $Name {
             const NAME: &'static str = stringify!($section);
             const DOC: &'static [&'static str] = &[$($head),*];
 
-            fn keys() -> Vec<$crate::config::section::KeyInfo> {
-                use $crate::config::setting::Setting;
+            fn keys() -> Vec<$crate::section::KeyInfo> {
+                use $crate::setting::Setting;
                 let defaults = Self::default();
-                vec![$($crate::config::section::KeyInfo {
+                vec![$($crate::section::KeyInfo {
                     name: stringify!($key),
                     doc: &[$($doc),*],
                     expected: <$ty as Setting>::EXPECTED,
@@ -172,21 +172,21 @@ macro_rules! section {
             fn set(
                 &mut self,
                 key: &str,
-                found: &$crate::config::section::Found<'_>,
-            ) -> Result<(), $crate::config::section::InvalidValue> {
+                found: &$crate::section::Found<'_>,
+            ) -> Result<(), $crate::section::InvalidValue> {
                 match key {
                     $(stringify!($key) => {
-                        let value: $ty = $crate::config::section::typed(found)?;
-                        $(let value = $crate::config::section::within(value, &$min, &$max)?;)?
+                        let value: $ty = $crate::section::typed(found)?;
+                        $(let value = $crate::section::within(value, &$min, &$max)?;)?
                         self.$key = value;
                     })*
-                    _ => return Err($crate::config::section::InvalidValue::NoSuchKey),
+                    _ => return Err($crate::section::InvalidValue::NoSuchKey),
                 }
                 Ok(())
             }
 
             fn shown(&self, key: &str) -> Option<String> {
-                use $crate::config::setting::Setting;
+                use $crate::setting::Setting;
                 match key {
                     $(stringify!($key) => Some(self.$key.to_toml()),)*
                     _ => None,

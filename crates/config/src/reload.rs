@@ -16,21 +16,23 @@ pub(super) fn is_reloadable(path: &str) -> bool {
 
 /// What a reload makes of a changed configuration.
 #[derive(Debug)]
-pub(crate) struct ReloadPlan {
+pub struct ReloadPlan {
     /// The configuration after the reload.
-    pub(crate) config: Config,
+    pub config: Config,
     /// The settings that change, as `path = value`.
-    pub(crate) applied: Vec<String>,
+    pub applied: Vec<String>,
     /// The paths of the settings that stay different from the file. Of a keyspace, only `compression` is compared.
-    pub(crate) needs_restart: Vec<String>,
+    pub needs_restart: Vec<String>,
 }
 
 /// A node as it was started.
-pub(crate) struct Started<'a> {
-    pub(crate) node: &'a str,
-    pub(crate) config: &'a Config,
+pub struct Started<'a> {
+    /// Its name.
+    pub node: &'a str,
+    /// Its configuration at the start.
+    pub config: &'a Config,
     /// The largest value that a configuration allows on this machine.
-    pub(crate) value_bytes_max: fn(&Config) -> u32,
+    pub value_bytes_max: fn(&Config) -> u32,
 }
 
 impl Started<'_> {
@@ -44,7 +46,7 @@ impl Started<'_> {
     }
 
     /// Plans the change from the configuration in force to `wanted`.
-    pub(crate) fn plan(&self, current: &Config, wanted: &Config) -> ReloadPlan {
+    pub fn plan(&self, current: &Config, wanted: &Config) -> ReloadPlan {
         let (mut config, mut left) = (current.clone(), differing(current, wanted));
         // One setting may make room for another, as `bodies_bytes_max` does for `body_bytes_max`.
         while let Some(next) = self.with_one_more(&config, wanted, &mut left) {
@@ -104,7 +106,7 @@ fn differing(old: &Config, new: &Config) -> BTreeMap<String, String> {
 
 impl Config {
     /// `purge_delay`, raised to twice the longest time that a write can be in transit by the clock of any node.
-    pub(crate) fn purge_delay(&self) -> Duration {
+    pub fn purge_delay(&self) -> Duration {
         self.repair.purge_delay.max(2 * (self.limits.request_deadline + self.clock.clock_skew_max))
     }
 }

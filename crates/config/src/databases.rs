@@ -13,7 +13,7 @@ pub struct Databases(Vec<String>);
 
 impl Databases {
     /// The keyspace of each database, given that of database 0.
-    pub(crate) fn all(&self, first: &str) -> Vec<String> {
+    pub fn all(&self, first: &str) -> Vec<String> {
         let unlisted = (1 + self.0.len()..DATABASES_MIN).map(|number| format!("db{number}"));
         [first.to_owned()].into_iter().chain(self.0.iter().cloned()).chain(unlisted).collect()
     }

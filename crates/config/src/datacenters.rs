@@ -35,7 +35,7 @@ impl Config {
     }
 
     /// The same, if the file, a variable or a flag sets it.
-    pub(crate) fn given_datacenter(&self, node: &str) -> Option<&str> {
+    pub fn given_datacenter(&self, node: &str) -> Option<&str> {
         self.is_set(&format!("node.{node}.datacenter")).then(|| self.datacenter(node))
     }
 

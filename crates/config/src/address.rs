@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The host of an address, normalized: `[::ffff:10.0.0.1]` is `10.0.0.1`, `DB1.` is `db1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Host {
+pub enum Host {
+    /// An IP address.
     Ip(IpAddr),
     /// Not resolved, since the result may change and differ between machines.
     Name(String),
@@ -22,20 +23,22 @@ pub fn is_listenable(addr: &str) -> bool {
 
 /// Whether `addr` is a host name that resolved to loopback, where other machines can't connect: in Debian's `/etc/hosts` the
 /// machine's own name is 127.0.1.1.
-pub(crate) fn is_hidden(addr: &str, bound: IpAddr) -> bool {
+pub fn is_hidden(addr: &str, bound: IpAddr) -> bool {
     bound.is_loopback() && Address::of(addr).is_some_and(|addr| !addr.host.is_loopback())
 }
 
 /// A host and a port other than 0: others must be able to dial it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Address {
-    pub(crate) host: Host,
-    pub(crate) port: u16,
+pub struct Address {
+    /// The host.
+    pub host: Host,
+    /// The port.
+    pub port: u16,
 }
 
 impl Host {
     /// The host that `text` names, an IPv6 address with or without brackets.
-    pub(crate) fn of(text: &str) -> Option<Host> {
+    pub fn of(text: &str) -> Option<Host> {
         let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
         if let Ok(ip) = bare.parse::<IpAddr>() {
             return Some(Host::Ip(ip.to_canonical()));
@@ -51,12 +54,12 @@ impl Host {
     }
 
     /// Whether it means all addresses of a machine, so that others can't connect to it.
-    pub(crate) fn is_unspecified(&self) -> bool {
+    pub fn is_unspecified(&self) -> bool {
         matches!(self, Host::Ip(ip) if ip.is_unspecified())
     }
 
     /// Whether only the same machine can connect to it. Of names, only `localhost` is known to be loopback.
-    pub(crate) fn is_loopback(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         matches!(self, Host::Ip(ip) if ip.is_loopback())
     }
 
@@ -86,7 +89,7 @@ impl fmt::Display for Host {
 
 impl Address {
     /// Parses `text`. `None`: it is not an address.
-    pub(crate) fn of(text: &str) -> Option<Address> {
+    pub fn of(text: &str) -> Option<Address> {
         // For zones of IPv6: `[fe80::1%2]:7381`.
         if let Ok(at) = text.parse::<SocketAddr>() {
             return (at.port() != 0)

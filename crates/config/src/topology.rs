@@ -54,7 +54,7 @@ impl Config {
     }
 
     /// The topology with which `nodes` found a cluster.
-    pub(crate) fn first_topology(&self, nodes: &[NodeConfig]) -> Result<Arc<Topology>, TopologyInvalid> {
+    pub fn first_topology(&self, nodes: &[NodeConfig]) -> Result<Arc<Topology>, TopologyInvalid> {
         let founder = |node: &NodeConfig| Founder {
             member: Member::new(
                 node.number(),
@@ -88,41 +88,42 @@ impl Config {
     }
 
     /// The keyspaces whose edits change the cluster. A node that joins without entries must not impose the defaults.
-    pub(crate) fn configured_keyspaces(&self) -> Vec<KeyspaceSpec> {
+    pub fn configured_keyspaces(&self) -> Vec<KeyspaceSpec> {
         if self.has_keyspace_entries() || self.has_member_list() { self.keyspace_specs() } else { Vec::new() }
     }
 
     /// Whether it does not say how many copies `keyspace` has. A new keyspace then gets the usual number, and an existing one keeps its own.
-    pub(crate) fn leaves_copies_open(&self, keyspace: &str) -> bool {
+    pub fn leaves_copies_open(&self, keyspace: &str) -> bool {
         !["n", "copies"].iter().any(|key| self.is_set(&format!("keyspace.{keyspace}.{key}")))
     }
 
-    pub(crate) fn has_keyspace_entries(&self) -> bool {
+    /// Whether it has any `[[keyspace]]` entry.
+    pub fn has_keyspace_entries(&self) -> bool {
         self.origins.keys().any(|path| path.starts_with("keyspace."))
     }
 
     /// Whether other nodes must be able to connect to these.
-    pub(crate) fn has_peers(&self) -> bool {
+    pub fn has_peers(&self) -> bool {
         self.nodes.len() > 1 || !self.has_member_list()
     }
 
     /// The time after which a peer that is dialled has noticed the end of this node's last process.
-    pub(crate) fn seen_down_within(&self) -> Duration {
+    pub fn seen_down_within(&self) -> Duration {
         self.liveness.silent_after + Duration::from_secs(2)
     }
 
     /// The newest protocol for links to peers, as a hello has it.
-    pub(crate) fn peer_protocol(&self, topology: &Topology) -> u16 {
+    pub fn peer_protocol(&self, topology: &Topology) -> u16 {
         if topology.is_founded() { PROTOCOL_MAX | IS_FOUNDED } else { self.protocol_max() }
     }
 
     /// `cluster.protocol_max`, or the oldest protocol of this release if that is newer.
-    pub(crate) fn protocol_max(&self) -> u16 {
+    pub fn protocol_max(&self) -> u16 {
         self.cluster.protocol_max.max(PROTOCOL_MIN)
     }
 
     /// Whether the file, a variable or a flag sets `path`.
-    pub(crate) fn is_set(&self, path: &str) -> bool {
+    pub fn is_set(&self, path: &str) -> bool {
         self.origin(path) != Origin::Default
     }
 
@@ -164,7 +165,7 @@ impl KeyspaceConfig {
 
 impl NodeConfig {
     /// The addresses that it reports to the other nodes.
-    pub(crate) fn endpoints(&self) -> Endpoints {
+    pub fn endpoints(&self) -> Endpoints {
         let listeners: Vec<String> = self.resp_addr.0.iter().map(ToString::to_string).collect();
         Endpoints {
             addr: self.addr.clone(),
