@@ -70,8 +70,8 @@ pub(crate) use disks::{files, is_run};
 pub(crate) use inspect::{Contents, counter_names};
 use invariants::Invariants;
 pub(crate) use invariants::{Written, counted_groups};
+pub use kinds::KeyspaceKind;
 pub(crate) use kinds::REUSED_KEYSPACE;
-pub use kinds::{KeyspaceKind, Kinds};
 use links::Links;
 pub(crate) use machine::DiskEvent;
 pub use machine::Moment;
@@ -100,7 +100,6 @@ const START_ROUND_TRIPS: u32 = 4;
 /// A simulated cluster with its network and clock.
 pub struct Cluster {
     spec: ClusterSpec,
-    kinds: Kinds,
     membership: Membership,
     storage: Storage,
     kernel: Kernel<Task>,
@@ -160,23 +159,8 @@ impl Cluster {
         datacenters: Datacenters,
         faults: LinkFaults,
     ) -> Cluster {
-        Cluster::start_with_kinds(seed, (spec, Kinds::default()), membership, datacenters, faults)
-    }
-
-    /// [`Cluster::start_in_datacenters`] with caches or a serial keyspace.
-    ///
-    /// # Panics
-    /// As [`Cluster::start_in_datacenters`], and if `kinds` does not fit the keyspaces.
-    pub fn start_with_kinds(
-        seed: u64,
-        (spec, kinds): (ClusterSpec, Kinds),
-        membership: Membership,
-        datacenters: Datacenters,
-        faults: LinkFaults,
-    ) -> Cluster {
-        let listed =
-            listed(seed, &spec, &kinds, membership, &datacenters).expect("a specification that was checked");
-        let mut cluster = Cluster::new(seed, (spec, kinds), listed, membership, datacenters, faults);
+        let listed = listed(seed, &spec, membership, &datacenters).expect("a specification that was checked");
+        let mut cluster = Cluster::new(seed, spec, listed, membership, datacenters, faults);
         cluster.start_all();
         cluster
     }
@@ -184,7 +168,8 @@ impl Cluster {
     /// Starts the cluster of `plan`.
     pub(crate) fn start_planned(plan: &Plan) -> Cluster {
         let listed = plan.first_topology().expect("a plan that was checked");
-        let (spec, datacenters) = ((plan.cluster.clone(), plan.kinds.clone()), plan.datacenters.clone());
+        let spec = plan.cluster.clone();
+        let datacenters = plan.datacenters.clone();
         let mut cluster =
             Cluster::new(plan.seed, spec, listed, plan.membership, datacenters, LinkFaults::default());
         cluster.storage.set_aside_after_ms = plan.storage.set_aside_after_ms;
@@ -204,14 +189,14 @@ impl Cluster {
     /// A cluster whose nodes are down and have empty disks.
     fn new(
         seed: u64,
-        (spec, kinds): (ClusterSpec, Kinds),
+        spec: ClusterSpec,
         listed: Topology,
         membership: Membership,
         datacenters: Datacenters,
         faults: LinkFaults,
     ) -> Cluster {
         let streams = Streams::new(seed);
-        let serial = kinds.serial_space(&spec.keyspaces).map(|space| spec.keyspaces[space].id());
+        let serial = spec.serial_space().map(|space| spec.keyspaces[space].id());
         let mut cluster = Cluster {
             membership,
             storage: Storage::default(),
@@ -228,7 +213,6 @@ impl Cluster {
             changes: None,
             probe: None,
             spec,
-            kinds,
         };
         (0..cluster.spec.nodes).for_each(|_| cluster.replicas.add(streams, &cluster.spec));
         cluster
@@ -479,7 +463,6 @@ impl Cluster {
         let entries = self.probe.as_ref().and_then(|probe| probe.entries.get(&k));
         let start = Start {
             spec: &self.spec,
-            kinds: &self.kinds,
             setup: self.probe.as_ref().map(|probe| &probe.setup),
             entries: entries.map_or(entry.as_slice(), Vec::as_slice),
             membership: self.membership,
@@ -511,9 +494,8 @@ impl Cluster {
     pub(crate) fn configure(&mut self, k: usize, kind: KeyspaceKind) {
         let mut founders = self.spec.clone().with_nodes(self.spec.nodes - self.membership.spares);
         let (name, n) = (REUSED_KEYSPACE.to_owned(), founders.nodes.min(3));
-        founders.keyspaces.push(KeyspaceSpec { name, n, ..KeyspaceSpec::default() });
-        let (seed, kinds) = (self.topology().ring().seed(), self.kinds.clone().with(REUSED_KEYSPACE, kind));
-        let listed = self.links.datacenters.first_topology(seed, &founders, &kinds);
+        founders.keyspaces.push(KeyspaceSpec { name, kind, n, ..KeyspaceSpec::default() });
+        let listed = self.links.datacenters.first_topology(self.topology().ring().seed(), &founders);
         self.replicas[k].listed = Some(Arc::new(listed.expect("the plan was checked")));
     }
 

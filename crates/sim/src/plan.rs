@@ -22,9 +22,9 @@ mod fault;
 mod features;
 mod inspections;
 mod lasting;
+mod legacy;
 mod limits;
 mod load;
-mod older_files;
 mod ordered;
 mod ordinary;
 mod programs;
@@ -48,9 +48,7 @@ use quorate_types::{Consistency, TomlFault, toml_faults};
 use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
-use crate::cluster::{
-    Capacity, ClusterSpec, Datacenters, KeyspaceKind, Kinds, Membership, REPAIR_INTERVAL_MS, Storage, listed,
-};
+use crate::cluster::{Capacity, ClusterSpec, Datacenters, Membership, REPAIR_INTERVAL_MS, Storage, listed};
 use crate::history::text;
 pub use backlogs::Jobs;
 pub use bursts::{Burst, BurstKind};
@@ -112,9 +110,6 @@ pub struct Plan {
     /// The cluster.
     #[serde(default)]
     pub cluster: ClusterSpec,
-    /// Which of its keyspaces are caches, serial or ordered.
-    #[serde(default, skip_serializing_if = "Kinds::is_empty")]
-    pub kinds: Kinds,
     /// Its first members.
     #[serde(default, skip_serializing_if = "Membership::is_default")]
     pub membership: Membership,
@@ -410,10 +405,11 @@ impl Plan {
     /// # Errors
     /// What is wrong, and where.
     pub fn parse(text: &str) -> Result<Plan, PlanInvalid> {
-        let mut plan: Plan =
-            toml::from_str(text).map_err(|error| PlanInvalid::Syntax(syntax_error(text, &error)))?;
-        plan.infer_kinds();
-        plan.infer_restore();
+        let (mut plan, older) = legacy::parse(text).map_err(|mut error| {
+            error.set_input(Some(text));
+            PlanInvalid::Syntax(syntax_error(text, &error))
+        })?;
+        older.apply(&mut plan).map_err(PlanInvalid::Cluster)?;
         plan.check_limits()?;
         plan.check()?;
         plan.check_programs()?;
@@ -427,8 +423,7 @@ impl Plan {
 
     /// The topology that its cluster starts with.
     pub(crate) fn first_topology(&self) -> Result<Topology, PlanInvalid> {
-        listed(self.seed, &self.cluster, &self.kinds, self.membership, &self.datacenters)
-            .map_err(PlanInvalid::Cluster)
+        listed(self.seed, &self.cluster, self.membership, &self.datacenters).map_err(PlanInvalid::Cluster)
     }
 
     /// The faults, with their times.
@@ -461,7 +456,7 @@ impl Plan {
 
     /// Whether the keyspace with this index is an ordinary one throughout the run.
     pub(crate) fn stays_ordinary(&self, space: usize) -> bool {
-        self.kinds.of(&self.cluster.keyspaces[space]) == KeyspaceKind::Ordinary && !self.converts(space)
+        self.cluster.keyspaces[space].kind.is_ordinary() && !self.converts(space)
     }
 
     /// Whether anti-entropy runs within the time of a run.

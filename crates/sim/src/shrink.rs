@@ -137,16 +137,14 @@ const CHANGES: &[Change] = &[
 ];
 
 fn with_defaults(space: &KeyspaceSpec) -> KeyspaceSpec {
-    KeyspaceSpec { name: space.name.clone(), n: space.n, ..KeyspaceSpec::default() }
+    let KeyspaceSpec { read_repair, hinted_handoff, .. } = KeyspaceSpec::default();
+    KeyspaceSpec { read_repair, hinted_handoff, ..space.clone() }
 }
 
 /// The plan without a keyspace and the requests for it.
 fn without_space(plan: &Plan, gone: usize) -> Plan {
     let mut plan = plan.clone();
-    let keyspace = plan.cluster.keyspaces.remove(gone);
-    plan.kinds.by_name.remove(&keyspace.name);
-    plan.kinds.ordered.remove(&keyspace.name);
-    plan.kinds.default_ttl.remove(&keyspace.name);
+    plan.cluster.keyspaces.remove(gone);
     plan.steps.retain_mut(|step| match &mut step.act {
         Action::Ask(ClientRequest { space, .. })
         | Action::Session(SessionRequest { ask: ClientRequest { space, .. }, .. })
@@ -209,7 +207,6 @@ mod tests {
     #[test]
     fn without_a_keyspace_the_others_keep_their_requests() {
         let mut two = Plan::draw(1, Shape::default());
-        two.kinds = crate::cluster::Kinds::default();
         two.steps.retain(|step| matches!(step.act, Action::Ask(_)));
         two.cluster.keyspaces =
             ["a", "b"].map(|name| KeyspaceSpec { name: name.into(), n: 1, ..KeyspaceSpec::default() }).into();

@@ -26,11 +26,10 @@
 
 use std::time::Duration;
 
-use quorate_transport::memory::LinkFaults;
 pub use quorate_types::{Level, ReadOutcome, WriteOutcome};
 
-use crate::cluster::{self, Datacenters, Membership};
-pub use crate::cluster::{ClusterSpec, KeyspaceKind, Kinds, WriteResult};
+use crate::cluster;
+pub use crate::cluster::{ClusterSpec, KeyspaceKind, WriteResult};
 
 /// A simulated cluster of nodes n1, n2 and so on.
 ///
@@ -49,20 +48,7 @@ impl Cluster {
 
     /// The cluster of `spec`; requests use its first keyspace. Panics if [`ClusterSpec::check`] fails.
     pub fn start_with(seed: u64, spec: ClusterSpec) -> Cluster {
-        Cluster::start_with_kinds(seed, spec, Kinds::default())
-    }
-
-    /// [`Cluster::start_with`] with caches or a serial keyspace. Also panics if `kinds` names a keyspace that `spec` lacks, or makes
-    /// another than the first one serial.
-    pub fn start_with_kinds(seed: u64, spec: ClusterSpec, kinds: Kinds) -> Cluster {
-        let (membership, datacenters) = (Membership::default(), Datacenters::default());
-        Cluster(cluster::Cluster::start_with_kinds(
-            seed,
-            (spec, kinds),
-            membership,
-            datacenters,
-            LinkFaults::default(),
-        ))
+        Cluster(cluster::Cluster::start(seed, spec))
     }
 
     /// Writes through `node`, and waits for the outcome.
@@ -163,17 +149,18 @@ mod tests {
 
     #[test]
     fn a_keyspace_evicts_because_of_its_kind_and_not_because_its_name_begins_with_cache() {
-        let keeps_first_key = |kinds| {
+        let keeps_first_key = |kind| {
             let mut spec = ClusterSpec::default().with_nodes(1).with_n(1);
             spec.keyspaces[0].name = "cached_pages".to_owned();
-            let mut cluster = Cluster::start_with_kinds(1, spec, kinds);
+            spec.keyspaces[0].kind = kind;
+            let mut cluster = Cluster::start_with(1, spec);
             for key in 0..12 {
                 assert!(cluster.put("n1", &key.to_string(), &"x".repeat(8_192), Level::All).is_written());
             }
             cluster.run_for(Duration::from_secs(7));
             cluster.get("n1", "0", Level::All).unwrap().is_some()
         };
-        assert!(keeps_first_key(Kinds::default()));
-        assert!(!keeps_first_key(Kinds::default().with("cached_pages", KeyspaceKind::Cache)));
+        assert!(keeps_first_key(KeyspaceKind::Ordinary));
+        assert!(!keeps_first_key(KeyspaceKind::Cache));
     }
 }

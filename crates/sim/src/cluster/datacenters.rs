@@ -11,7 +11,7 @@ use quorate_types::DEFAULT_DATACENTER;
 use quorate_wire::{Copies, KeyspaceSpec};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterSpec, Kinds, node_id};
+use super::{ClusterSpec, node_id};
 
 /// Where the nodes and the first copies are. By default there is one data centre, and each keyspace has its `n`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,12 +74,7 @@ impl Datacenters {
     }
 
     /// The first topology, or why there can be none.
-    pub(super) fn first_topology(
-        &self,
-        hash_seed: u64,
-        founders: &ClusterSpec,
-        kinds: &Kinds,
-    ) -> Result<Topology, String> {
+    pub(super) fn first_topology(&self, hash_seed: u64, founders: &ClusterSpec) -> Result<Topology, String> {
         let founder = |k| Founder {
             member: Member::new(node_id(k), 1.0, None),
             name: format!("n{k}"),
@@ -87,15 +82,15 @@ impl Datacenters {
             datacenter: self.of(k).to_owned(),
         };
         let keyspaces = founders.keyspaces.iter().map(|space| {
-            let kind = kinds.of(space);
-            let mut spec = KeyspaceSpec::new(&space.name, space.policy(kind));
+            let kind = space.kind;
+            let mut spec = KeyspaceSpec::new(&space.name, space.policy());
             spec.options.cache_bytes_max = kind.is_cache().then_some(super::CACHE_BYTES_MAX);
             spec.options.serial = kind.is_serial();
-            spec.options.ordered = kinds.is_ordered(space);
-            spec.options.default_ttl = kinds.default_ttl(space);
-            if kind.is_serial() && kinds.evicts && space.name != super::REUSED_KEYSPACE {
-                (spec.options.evict, spec.options.keys_max) =
-                    (quorate_wire::Evict::Expiring, kinds.keys_max.unwrap_or(100));
+            spec.options.ordered = space.ordered;
+            spec.options.default_ttl = space.ttl();
+            if let Some(keys_max) = space.keys_max {
+                spec.options.evict = quorate_wire::Evict::Expiring;
+                spec.options.keys_max = keys_max;
             }
             if kind.is_notifying() {
                 spec.options.notify_keyspace_events = "EA".parse().expect("the flags are valid");

@@ -112,7 +112,7 @@ impl Cluster {
 
     /// The index and the id of the serial keyspace, which must exist.
     pub(crate) fn serial_keyspace(&self) -> (usize, KeyspaceId) {
-        let space = self.kinds.serial_space(&self.spec.keyspaces).expect("the plan has a serial keyspace");
+        let space = self.spec.serial_space().expect("the plan has a serial keyspace");
         (space, self.spec.keyspaces[space].id())
     }
 

@@ -11,7 +11,7 @@ use quorate_types::{BucketId, KeyspaceId, NodeId};
 use quorate_wire::Aside;
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterSpec, Datacenters, Kinds, Storage, node_id};
+use super::{ClusterSpec, Datacenters, Storage, node_id};
 use crate::random::Streams;
 
 /// With this time between two heartbeats, a silent member is suspected within three seconds.
@@ -56,17 +56,16 @@ impl Membership {
 pub(crate) fn listed(
     seed: u64,
     spec: &ClusterSpec,
-    kinds: &Kinds,
     membership: Membership,
     datacenters: &Datacenters,
 ) -> Result<Topology, String> {
     // The copies in data centres replace `n`.
     let spec = if datacenters.is_default() { spec.clone() } else { spec.clone().with_n(1) };
-    spec.check_with(kinds)?;
+    spec.check()?;
     datacenters.check(spec.nodes)?;
     let founders = spec.clone().with_nodes(spec.nodes.saturating_sub(membership.spares));
-    founders.check_with(kinds).map_err(|why| format!("without the spares, {why}"))?;
-    datacenters.first_topology(Streams::new(seed).number("ring", &[]), &founders, kinds)
+    founders.check().map_err(|why| format!("without the spares, {why}"))?;
+    datacenters.first_topology(Streams::new(seed).number("ring", &[]), &founders)
 }
 
 /// The member that is set aside in a keyspace, or is returning.

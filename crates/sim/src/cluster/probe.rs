@@ -13,7 +13,7 @@ use quorate_types::{Generation, NodeId};
 use quorate_wire::{KeyspaceSpec, PeerMessage, Purpose};
 
 use super::tasks::Task;
-use super::{Cluster, ClusterSpec, Datacenters, Kinds, Membership, node_id};
+use super::{Cluster, ClusterSpec, Datacenters, Membership, node_id};
 
 /// Settings that a [`ClusterSpec`] can't express. Shards have the defaults of a real node, not those of the tuning.
 #[derive(Clone, Copy)]
@@ -83,14 +83,7 @@ impl Cluster {
         let config = setup.shard_config(&spec.shard_config(NodeId(0), Generation(0), 0, 1));
         spec.tuning.purge_delay_ms = config.repair.purge_delay.as_millis() as u64;
         let (membership, datacenters) = (Membership::default(), Datacenters::default());
-        let mut cluster = Cluster::new(
-            seed,
-            (spec, Kinds::default()),
-            listed,
-            membership,
-            datacenters,
-            LinkFaults::default(),
-        );
+        let mut cluster = Cluster::new(seed, spec, listed, membership, datacenters, LinkFaults::default());
         let (held_logs, output) = Default::default();
         cluster.probe = Some(Box::new(Probe { setup, entries, held_logs, output }));
         cluster.start_all();

@@ -30,7 +30,7 @@ use super::probe::Setup;
 use super::run_files::RunFiles;
 use super::start_queues::StartQueues;
 use super::tasks::Work;
-use super::{ClusterSpec, KeyspaceKind, Kinds, Membership, Storage};
+use super::{ClusterSpec, Membership, Storage};
 use crate::interpreter::ListScripts;
 
 /// How long after a failure the state of the agreement is saved again.
@@ -78,7 +78,6 @@ pub(crate) struct Counts {
 /// What a replica starts with.
 pub(crate) struct Start<'a> {
     pub spec: &'a ClusterSpec,
-    pub kinds: &'a Kinds,
     pub setup: Option<&'a Setup>,
     /// The `[[keyspace]]` entries of its configuration.
     pub entries: &'a [KeyspaceSpec],
@@ -105,16 +104,8 @@ impl Start<'_> {
     }
 
     fn shard_config(&self, node: NodeId, generation: Generation, shard: usize, shards: usize) -> ShardConfig {
-        let &Start { spec, kinds, setup, membership, storage, .. } = self;
+        let &Start { spec, setup, membership, storage, .. } = self;
         let mut config = spec.shard_config(node, generation, shard, shards);
-        let serial = kinds.serial_space(&spec.keyspaces).map(|space| kinds.of(&spec.keyspaces[space]));
-        if let Some(
-            KeyspaceKind::Serial { page_bytes: Some(bytes) }
-            | KeyspaceKind::Notifying { page_bytes: Some(bytes) },
-        ) = serial
-        {
-            config.limits.serial_page_bytes = bytes;
-        }
         if let Some(bytes) = storage.runner_cache_bytes {
             config.limits.serial_cache_bytes_max = bytes;
         }

@@ -9,10 +9,10 @@ use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
 use quorate_node::ShardConfig;
 use quorate_store::hints::HintOptions;
 use quorate_types::{ConflictPolicy, Generation, KeyspaceId, Level, NodeId, ReadRepairPolicy};
-use quorate_wire::PROTOCOL_MAX;
+use quorate_wire::{DefaultTtl, ExpiryRequest, PROTOCOL_MAX};
 use serde::{Deserialize, Serialize};
 
-use super::{KeyspaceKind, Kinds};
+use super::KeyspaceKind;
 use crate::kernel::Order;
 
 /// Slower responses are slow requests. Every run has some.
@@ -67,12 +67,23 @@ impl Default for ClusterSpec {
 pub struct KeyspaceSpec {
     /// Its name.
     pub name: String,
+    /// Its kind.
+    pub kind: KeyspaceKind,
     /// Replicas of a key.
     pub n: usize,
     /// What reads do about stale replicas.
     pub read_repair: ReadRepairPolicy,
     /// Whether hints are stored.
     pub hinted_handoff: bool,
+    /// Whether it is ordered at first.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ordered: bool,
+    /// Whether it has a default time to live of a day.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub default_ttl: bool,
+    /// The quota of a serial keyspace at first. Above it, keys with an expiry are evicted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys_max: Option<u64>,
 }
 
 impl Default for KeyspaceSpec {
@@ -80,9 +91,13 @@ impl Default for KeyspaceSpec {
     fn default() -> KeyspaceSpec {
         KeyspaceSpec {
             name: "default".to_owned(),
+            kind: KeyspaceKind::Ordinary,
             n: 3,
             read_repair: ReadRepairPolicy::Blocking,
             hinted_handoff: true,
+            ordered: false,
+            default_ttl: false,
+            keys_max: None,
         }
     }
 }
@@ -193,28 +208,40 @@ impl KeyspaceSpec {
         KeyspaceId::of_name(&self.name)
     }
 
-    /// Whether it has `conflict = "siblings"`: if its name begins with `siblings`.
+    /// Whether it has `conflict = "siblings"`.
     pub fn has_siblings(&self) -> bool {
-        self.name.starts_with("siblings")
+        self.kind == KeyspaceKind::Siblings
     }
 
-    /// Whether it evicts keys above 64 KiB unless [`Kinds`] says otherwise: if it is called `cache`.
-    pub fn is_cache(&self) -> bool {
-        KeyspaceKind::of_name(&self.name).is_cache()
+    /// Another keyspace with the same replicas, read repair and handoff.
+    pub(crate) fn beside(&self, name: &str, kind: KeyspaceKind) -> KeyspaceSpec {
+        let &KeyspaceSpec { n, read_repair, hinted_handoff, .. } = self;
+        KeyspaceSpec {
+            name: name.to_owned(),
+            kind,
+            n,
+            read_repair,
+            hinted_handoff,
+            ..KeyspaceSpec::default()
+        }
     }
 
-    /// Whether it is serial unless [`Kinds`] says otherwise: if it is called `serial` or `serial-N`.
-    pub fn is_serial(&self) -> bool {
-        KeyspaceKind::of_name(&self.name).is_serial()
+    pub(super) fn ttl(&self) -> DefaultTtl {
+        if self.default_ttl { "1d" } else { "0" }.parse().expect("both are valid")
     }
 
-    pub(super) fn policy(&self, kind: KeyspaceKind) -> KeyspacePolicy {
+    /// What a put asks for if its client names no expiry.
+    pub(crate) fn plain_expiry(&self) -> ExpiryRequest {
+        if self.default_ttl { ExpiryRequest::UNSPECIFIED } else { ExpiryRequest::Never }
+    }
+
+    pub(super) fn policy(&self) -> KeyspacePolicy {
         KeyspacePolicy {
             n: self.n,
             read_level: Level::Quorum,
             write_level: Level::Quorum,
             read_repair: self.read_repair,
-            hinted_handoff: self.hinted_handoff && !kind.is_serial(),
+            hinted_handoff: self.hinted_handoff && !self.kind.is_serial(),
             conflict: if self.has_siblings() { ConflictPolicy::Siblings } else { ConflictPolicy::Lww },
             ..KeyspacePolicy::default()
         }
@@ -255,6 +282,11 @@ impl ClusterSpec {
         self
     }
 
+    /// The index of the serial keyspace.
+    pub(crate) fn serial_space(&self) -> Option<usize> {
+        self.keyspaces.iter().position(|space| space.kind.is_serial())
+    }
+
     /// The configuration of one shard.
     pub(crate) fn shard_config(
         &self,
@@ -279,6 +311,11 @@ impl ClusterSpec {
             limits.serial_piece_bytes = limits.record_bytes_max / 32;
         }
         limits.serial_work_bytes_max = (64 * limits.record_bytes_max).min(WORK_BYTES_MAX);
+        for space in &self.keyspaces {
+            if let KeyspaceKind::Serial { page_bytes } | KeyspaceKind::Notifying { page_bytes } = space.kind {
+                limits.serial_page_bytes = page_bytes.unwrap_or(limits.serial_page_bytes);
+            }
+        }
         limits.session_numbers = tuning.session_numbers;
         limits.clock_parked_max = tuning.clock_parked_max;
         limits.hints_pending_max = tuning.hints_pending_max;
@@ -302,10 +339,6 @@ impl ClusterSpec {
     /// # Errors
     /// What is wrong, with the value.
     pub fn check(&self) -> Result<(), String> {
-        self.check_with(&Kinds::default())
-    }
-
-    pub(super) fn check_with(&self, kinds: &Kinds) -> Result<(), String> {
         let within = |what: &str, value: usize, most: usize| {
             if (1..=most).contains(&value) {
                 Ok(())
@@ -321,7 +354,12 @@ impl ClusterSpec {
         if names.len() < self.keyspaces.len() {
             return Err("two keyspaces have the same name".to_owned());
         }
-        kinds.check(&self.keyspaces)?;
+        if self.keyspaces.iter().filter(|space| space.kind.is_serial()).count() > 1 {
+            return Err("only one keyspace can be serial".to_owned());
+        }
+        if self.keyspaces.iter().any(|space| space.keys_max.is_some() && !space.kind.is_serial()) {
+            return Err("only a serial keyspace can have keys_max".to_owned());
+        }
         for (what, bytes) in [
             ("wal_segment_bytes", self.tuning.wal_segment_bytes),
             ("hint_segment_bytes", self.tuning.hint_segment_bytes),

@@ -8,7 +8,7 @@ use quorate_types::failpoints::Point;
 use super::{
     Action, Change, ClientRequest, Condition, Fault, Plan, RequestKind, Restart, SessionRequest, Step, serial,
 };
-use crate::cluster::{KeyspaceKind, KeyspaceSpec, Moment, ReadRepairPolicy};
+use crate::cluster::{KeyspaceSpec, Moment, ReadRepairPolicy};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -30,8 +30,7 @@ impl Plan {
     pub(crate) fn may_purge_by_majority(&self, space: usize) -> bool {
         let is_allowed = |step: &Step| matches!(step.act, Action::Change { what: Change::PurgeByMajority { space: of }, .. } if of == space);
         self.storage.set_aside_after_ms.is_some()
-            && (self.kinds.of(&self.cluster.keyspaces[space]) != KeyspaceKind::Ordinary
-                || self.steps.iter().any(is_allowed))
+            && (!self.cluster.keyspaces[space].kind.is_ordinary() || self.steps.iter().any(is_allowed))
     }
 }
 

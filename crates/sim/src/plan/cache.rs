@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::load::Drawn;
 use super::{Action, DISTANT_TTL_MS, ListProgram, Plan, RequestKind, Step};
-use crate::cluster::{CACHE_BYTES_MAX, KeyspaceSpec};
+use crate::cluster::{CACHE_BYTES_MAX, KeyspaceKind};
 use crate::random::{Stream, pick};
 
 /// The longest deadline of their requests.
@@ -33,25 +33,20 @@ pub struct CacheClients {
 
 impl CacheClients {
     pub(super) fn check(&self, plan: &Plan) -> Result<(), String> {
-        let is_cache =
-            plan.cluster.keyspaces.get(self.space).is_some_and(|space| plan.kinds.of(space).is_cache());
-        if is_cache {
-            Ok(())
-        } else {
-            Err(format!("keyspace {} is no cache; set its kind in [kinds]", self.space))
-        }
+        let is_cache = plan.cluster.keyspaces.get(self.space).is_some_and(|space| space.kind.is_cache());
+        if is_cache { Ok(()) } else { Err(format!("keyspace {} is no cache; set its `kind`", self.space)) }
     }
 }
 
 impl Plan {
     /// Whether it has a keyspace that evicts.
     pub(crate) fn has_cache(&self) -> bool {
-        self.cluster.keyspaces.iter().any(|space| self.kinds.of(space).is_cache())
+        self.cluster.keyspaces.iter().any(|space| space.kind.is_cache())
     }
 
     /// Whether the keyspace with this index evicts.
     pub(crate) fn is_cache(&self, space: usize) -> bool {
-        self.kinds.of(&self.cluster.keyspaces[space]).is_cache()
+        self.cluster.keyspaces[space].kind.is_cache()
     }
 
     /// A deadline that the plan's `purge_delay` allows.
@@ -98,7 +93,7 @@ pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
     }
     let keyspaces = &mut plan.cluster.keyspaces;
     let (space, every_ms) = (keyspaces.len(), pick(draw, &[10, 20, 40]));
-    keyspaces.push(KeyspaceSpec { name: "cache".to_owned(), ..keyspaces[0].clone() });
+    keyspaces.push(keyspaces[0].beside("cache", KeyspaceKind::Cache));
     let clients = CacheClients { space, every_ms, for_ms: plan.run_ms, truncate: draw.one_in(5) };
     plan.steps.push(Step { at_ms: 0, act: Action::Cache(clients) });
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::load::Drawn;
 use super::{Action, Change, DISTANT_TTL_MS, ListProgram, Plan, RequestKind, Step};
-use crate::cluster::{KeyspaceKind, KeyspaceSpec};
+use crate::cluster::KeyspaceKind;
 use crate::random::{Stream, pick};
 
 pub(super) const CLIENT: u64 = 19;
@@ -38,8 +38,7 @@ impl Plan {
 
     /// Refuses to make the keyspace with this index serial, unless only [`ConversionClients`] can use it.
     pub(super) fn check_conversion(&self, space: usize) -> Result<(), String> {
-        let is_ordinary =
-            self.cluster.keyspaces.get(space).is_some_and(|it| self.kinds.of(it) == KeyspaceKind::Ordinary);
+        let is_ordinary = self.cluster.keyspaces.get(space).is_some_and(|it| it.kind.is_ordinary());
         let is_other = |step: &Step| match &step.act {
             Action::Conversion(ConversionClients { space: other, .. })
             | Action::Change { what: Change::Serial { space: other }, .. } => *other != space,
@@ -78,7 +77,7 @@ pub(super) fn request(draw: &mut Stream, id: u64) -> Drawn {
 
 /// Adds the keyspace that becomes serial, with its clients.
 pub(super) fn keyspace(draw: &mut Stream, plan: &mut Plan) {
-    let converted = KeyspaceSpec { name: "converted".to_owned(), ..plan.cluster.keyspaces[0].clone() };
+    let converted = plan.cluster.keyspaces[0].beside("converted", KeyspaceKind::Ordinary);
     plan.cluster.keyspaces.push(converted);
     let clients = ConversionClients {
         space: plan.cluster.keyspaces.len() - 1,

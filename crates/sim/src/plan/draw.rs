@@ -119,8 +119,8 @@ stages! {
     "watchers" [Watchers] call!(watches::watchers),
     "cache" [Cache] call!(cache::clients),
     "default time to live" [DefaultTtl] |_, plan, _| {
-        let others = plan.cluster.keyspaces.iter().filter(|space| !plan.kinds.of(space).is_serial());
-        plan.kinds.default_ttl = others.map(|space| space.name.clone()).collect();
+        let others = plan.cluster.keyspaces.iter_mut().filter(|space| !space.kind.is_serial());
+        others.for_each(|space| space.default_ttl = true);
     },
     "burst" [Burst] call!(bursts::burst),
     "rates" [Burst] call!(bursts::rates),
@@ -237,6 +237,7 @@ fn keyspace(draw: &mut Stream, number: usize, nodes: usize) -> KeyspaceSpec {
         n: pick(draw, &[1, 2, 3, 3, 3, 3, 4]).min(nodes),
         read_repair: pick(draw, &[blocking, blocking, background, ReadRepairPolicy::Off]),
         hinted_handoff: !draw.one_in(5),
+        ..KeyspaceSpec::default()
     }
 }
 

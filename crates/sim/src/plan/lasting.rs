@@ -96,12 +96,12 @@ fn add_clients(draw: &mut Stream, plan: &mut Plan, faulty: usize, from_ms: u64) 
     let healthy: Vec<usize> = (1..=plan.cluster.nodes).filter(|k| *k != faulty).collect();
     let (mut ids, ms) = (IDS.., plan.run_ms);
     for (space, keyspace) in plan.cluster.keyspaces.clone().iter().enumerate() {
-        if plan.kinds.is_ordered(keyspace) && !plan.has_changes() {
+        if keyspace.ordered && !plan.has_changes() {
             let (for_ms, levels, by) = (ms - from_ms, vec![Quorum], healthy.clone());
             let clients = RangeClients { space, every_ms: 150, for_ms, levels, by, must_succeed: true };
             plan.steps.push(Step { at_ms: from_ms, act: Action::Ranges(clients) });
         }
-        if plan.kinds.of(keyspace).is_serial() {
+        if keyspace.kind.is_serial() {
             let clients = SerialClients::new(75, vec![SerialKind::Pops, SerialKind::Pushes]);
             plan.add_serial_clients(
                 from_ms,

@@ -50,15 +50,13 @@ impl RangeClients {
 
 /// All keyspaces are ordered. In a third of the plans, the operator switches that off and on for one of them.
 pub(super) fn keyspaces(draw: &mut Stream, plan: &mut Plan) {
-    plan.kinds.ordered = plan.cluster.keyspaces.iter().map(|space| space.name.clone()).collect();
+    plan.cluster.keyspaces.iter_mut().for_each(|space| space.ordered = true);
     if !draw.one_in(3) {
         return;
     }
     let (space, switches) = (plan.random_keyspace(draw), 1 + draw.below(4));
     let mut ordered = switches.is_multiple_of(2);
-    if !ordered {
-        plan.kinds.ordered.remove(&plan.cluster.keyspaces[space].name);
-    }
+    plan.cluster.keyspaces[space].ordered = ordered;
     let mut at_ms = 0;
     for _ in 0..switches {
         let within_ms = pick(draw, &[50, plan.run_ms.div_ceil(5), plan.run_ms.div_ceil(5)]);

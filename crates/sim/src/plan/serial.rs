@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Action, Change, Fault, Plan, Restart, Step};
 use crate::clocks::ClockError;
-use crate::cluster::{KeyspaceKind, KeyspaceSpec, Tuning, node_id};
+use crate::cluster::{KeyspaceKind, Tuning, node_id};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -135,13 +135,11 @@ impl SerialClients {
 impl Plan {
     /// The index of its serial keyspace.
     pub(crate) fn serial_space(&self) -> Option<usize> {
-        self.kinds.serial_space(&self.cluster.keyspaces)
+        self.cluster.serial_space()
     }
 
     pub(super) fn check_serial_space(&self) -> Result<(), String> {
-        self.serial_space()
-            .map(drop)
-            .ok_or_else(|| "no keyspace is serial; set its kind in [kinds]".to_owned())
+        self.serial_space().map(drop).ok_or_else(|| "no keyspace is serial; set the `kind` of one".to_owned())
     }
 
     /// Adds clients that send requests from `at_ms` to the end of the run.
@@ -169,10 +167,7 @@ impl Plan {
 
 /// Adds a keyspace of this `kind` with the replicas of the first one.
 pub(super) fn add_keyspace(plan: &mut Plan, kind: KeyspaceKind) {
-    plan.kinds.by_name.insert("jobs".to_owned(), kind);
-    plan.cluster
-        .keyspaces
-        .push(KeyspaceSpec { name: "jobs".to_owned(), ..plan.cluster.keyspaces[0].clone() });
+    plan.cluster.keyspaces.push(plan.cluster.keyspaces[0].beside("jobs", kind));
 }
 
 /// Draws the settings of the nodes and of their storage. Most of these plans purge within seconds.
@@ -249,9 +244,13 @@ pub(super) fn small_cache(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
+/// The usual quota of a keyspace that evicts.
+const KEYS_MAX: u64 = 100;
+
 /// The keyspace evicts. Two keys with a common expiry may then vanish one by one.
 pub(super) fn eviction(_: &mut Stream, plan: &mut Plan) {
-    plan.kinds.evicts = true;
+    let Some(space) = plan.serial_space() else { return };
+    plan.cluster.keyspaces[space].keys_max = Some(KEYS_MAX);
     plan.steps.retain(|step| !matches!(&step.act, Action::Serial(it) if it.what == [SerialKind::Pairs]));
     plan.add_serial_clients(0, SerialClients::new(30, vec![SerialKind::Evictable]));
 }
@@ -259,7 +258,7 @@ pub(super) fn eviction(_: &mut Stream, plan: &mut Plan) {
 /// In half of the plans, the quota is lowered while a replica of the journal is away. Its copy is then too large when it returns.
 pub(super) fn lowered_quota(draw: &mut Stream, plan: &mut Plan) {
     let Some(space) = plan.serial_space().filter(|_| draw.one_in(2)) else { return };
-    plan.kinds.keys_max = Some(1_000);
+    plan.cluster.keyspaces[space].keys_max = Some(1_000);
     plan.add_serial_clients(0, SerialClients::new(30, vec![SerialKind::Evictable]));
     let (node, at_ms, ms) = (pick(draw, &plan.journal_replicas()), plan.run_ms / 2, 500 + draw.below(2_500));
     let back = Restart { after_ms: ms, ..Restart::default() };
@@ -268,13 +267,14 @@ pub(super) fn lowered_quota(draw: &mut Stream, plan: &mut Plan) {
         at_ms,
         [Fault::Kill { node, back }, Fault::Pause { node, ms }, cut][draw.below(3) as usize].clone(),
     );
-    plan.add_change(draw, at_ms + 1, Change::Quota { space, keys_max: 100 });
+    plan.add_change(draw, at_ms + 1, Change::Quota { space, keys_max: KEYS_MAX });
 }
 
 /// In a third of the other plans, keys without an expiry fill the keyspace so far that evictions can't reach their target.
 pub(super) fn permanent_keys(draw: &mut Stream, plan: &mut Plan) {
-    if plan.kinds.keys_max.is_none() && draw.one_in(3) {
-        plan.kinds.keys_max = Some(1_000);
+    let Some(space) = plan.serial_space() else { return };
+    if plan.cluster.keyspaces[space].keys_max == Some(KEYS_MAX) && draw.one_in(3) {
+        plan.cluster.keyspaces[space].keys_max = Some(1_000);
         plan.add_serial_clients(0, SerialClients::new(50, vec![SerialKind::Permanent]));
     }
 }

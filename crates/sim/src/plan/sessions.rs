@@ -6,7 +6,7 @@ use quorate_types::Consistency;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Change, ClientRequest, Expect, Fault, Plan, PlanInvalid, RequestKind, Restart, Step};
-use crate::cluster::KeyspaceSpec;
+use crate::cluster::{KeyspaceKind, KeyspaceSpec};
 use crate::random::{Stream, pick};
 
 /// The first id of random requests.
@@ -146,9 +146,7 @@ fn add_old_disk(plan: &mut Plan, node: usize) {
 /// Returns its index.
 fn add_keyspace(draw: &mut Stream, plan: &mut Plan) -> usize {
     let (space, node) = (plan.cluster.keyspaces.len(), plan.random_node(draw));
-    plan.cluster
-        .keyspaces
-        .push(KeyspaceSpec { name: "siblings".to_owned(), ..plan.cluster.keyspaces[0].clone() });
+    plan.cluster.keyspaces.push(plan.cluster.keyspaces[0].beside("siblings", KeyspaceKind::Siblings));
     if plan.has_changes() && draw.one_in(2) {
         let what = Change::Alter { space, n: None, sloppy: Some(true) };
         plan.steps.push(Step { at_ms: 0, act: Action::Change { by: node, what } });

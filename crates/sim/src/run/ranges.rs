@@ -311,7 +311,7 @@ impl Page {
     fn count(&self, cx: &mut Context<'_>) {
         let topology = cx.cluster.topology();
         let is_down = |k| !cx.cluster.is_up(k) && topology.voters().contains(&node_id(k));
-        let is_after_switch = !cx.plan.kinds.is_ordered(&cx.plan.cluster.keyspaces[self.space]);
+        let is_after_switch = !cx.plan.cluster.keyspaces[self.space].ordered;
         for (name, has_happened) in [
             ("range continued", self.query.cursor.is_some()),
             ("range in reverse", self.query.direction == Direction::Descending),

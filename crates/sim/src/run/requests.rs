@@ -107,7 +107,7 @@ impl Requests {
         let (intent, expiry) = match &request.what {
             RequestKind::Explain => return self.explain(cx, request),
             RequestKind::Put { ttl_ms, bytes } => {
-                let plain = cx.plan.kinds.plain_expiry(&cx.plan.cluster.keyspaces[request.space]);
+                let plain = cx.plan.cluster.keyspaces[request.space].plain_expiry();
                 let (value, expiry) =
                     (value("w", request.id, *bytes), ttl_ms.map_or(plain, ExpiryRequest::TtlMs));
                 (Intent::Put { value, expires: expiry != ExpiryRequest::Never }, expiry)

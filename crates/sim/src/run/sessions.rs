@@ -60,8 +60,7 @@ impl Sessions {
             }
             _ => (None, None),
         };
-        let (expiry, version) =
-            (expiry.unwrap_or(cx.plan.kinds.plain_expiry(&cx.plan.cluster.keyspaces[ask.space])), None);
+        let (expiry, version) = (expiry.unwrap_or(cx.plan.cluster.keyspaces[ask.space].plain_expiry()), None);
         let body = match ask.what {
             RequestKind::Get => RequestBody::CausalGet { keyspace, key, level, context },
             RequestKind::Truncate => RequestBody::Truncate { keyspace, level, version, force: false },

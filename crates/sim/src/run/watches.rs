@@ -136,7 +136,7 @@ pub(super) fn read_by(
 ) -> Result<Vec<Sibling>, String> {
     let space = &cx.plan.cluster.keyspaces[key.space];
     let (keyspace, key, level) = (space.id(), key.name.clone().into(), Some(Consistency::All));
-    let get = if cx.plan.kinds.of(space).is_serial() {
+    let get = if space.kind.is_serial() {
         RequestBody::Get { keyspace, key, level }
     } else {
         RequestBody::CausalGet { keyspace, key, level, context: Box::default() }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_commands::instruction;
 use quorate_serial::journal_key;
-use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceSpec, Storage};
+use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, Storage};
 use quorate_types::{Mono, Token};
 use quorate_wire::{Change, NodeSettings, Program, Reply, RequestBody, ResponseBody};
 
@@ -29,7 +29,9 @@ fn draw(seed: u64, step: u64, end: u64) -> u64 {
 }
 
 fn start(seed: u64, shards: usize, storage: Storage) -> Cluster {
-    let keyspaces = vec![KeyspaceSpec { name: "serial-64".to_owned(), n: 1, ..KeyspaceSpec::default() }];
+    let kind = KeyspaceKind::Serial { page_bytes: Some(64) };
+    let keyspaces =
+        vec![KeyspaceSpec { name: "serial-64".to_owned(), kind, n: 1, ..KeyspaceSpec::default() }];
     let mut spec = ClusterSpec { nodes: 1, shards, keyspaces, ..ClusterSpec::default() };
     // So transactions are committed and stored while a checkpoint goes from one shard to the next.
     spec.tuning.slice_us = 15_000;
@@ -187,7 +189,8 @@ fn answers_like_a_map(seed: u64) -> bool {
 
 /// Whether a job is kept or delivered, if a pop finds nothing at its own node while its copy is on the way to another runner.
 fn keeps_a_job_from_a_late_copy(seed: u64) -> bool {
-    let keyspaces = vec![KeyspaceSpec { name: "serial-64".to_owned(), ..KeyspaceSpec::default() }];
+    let kind = KeyspaceKind::Serial { page_bytes: Some(64) };
+    let keyspaces = vec![KeyspaceSpec { name: "serial-64".to_owned(), kind, ..KeyspaceSpec::default() }];
     let mut cluster = Cluster::start(seed, ClusterSpec { nodes: 3, keyspaces, ..ClusterSpec::default() });
     cluster.run_for(Duration::from_secs(2));
     let [own, second, third] = cluster.replicas_of(&journal_key(cluster.keyspace()))[..] else { panic!() };

@@ -9,7 +9,8 @@ fn violation(plan: &Plan, rule: &str) -> String {
 }
 
 fn plan(step: &str) -> Plan {
-    let cluster = "nodes = 3\nkeyspaces = [{ name = 'serial-64' }]\ntuning.wal_segment_bytes = 65536";
+    let cluster = "nodes = 3\nkeyspaces = [{ name = 'serial-64', kind.serial.page_bytes = 64 }]\n\
+        tuning.wal_segment_bytes = 65536";
     Plan::parse(&format!("seed = 1\nrun_ms = 500\n[cluster]\n{cluster}\n[[step]]\nat_ms = 0\n{step}"))
         .unwrap()
 }

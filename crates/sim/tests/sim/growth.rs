@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use quorate_commands::instruction;
 use quorate_serial::journal_key;
-use quorate_sim::cluster::{Cluster, ClusterSpec, DiskImage, KeyspaceSpec, Membership, node_id};
+use quorate_sim::cluster::{
+    Cluster, ClusterSpec, DiskImage, KeyspaceKind, KeyspaceSpec, Membership, node_id,
+};
 use quorate_transport::memory::LinkFaults;
 use quorate_types::{KeyspaceId, Level, Mono, WriteOutcome};
 use quorate_wire::{
@@ -62,8 +64,10 @@ struct Stage {
 }
 
 fn start() -> Cluster {
-    let keyspace = |name: &str| KeyspaceSpec { name: name.to_owned(), n: 1, ..KeyspaceSpec::default() };
-    let keyspaces = vec![keyspace("default"), keyspace("serial")];
+    let keyspace =
+        |name: &str, kind| KeyspaceSpec { name: name.to_owned(), kind, n: 1, ..KeyspaceSpec::default() };
+    let serial = KeyspaceKind::Serial { page_bytes: None };
+    let keyspaces = vec![keyspace("default", KeyspaceKind::Ordinary), keyspace("serial", serial)];
     let spec = ClusterSpec { nodes: NODES.len(), shards: 2, keyspaces, ..ClusterSpec::default() };
     Cluster::start_with(1, spec, Membership { spares: 2, ..Membership::default() }, LinkFaults::default())
 }

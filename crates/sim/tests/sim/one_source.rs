@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use quorate_node::{Direction, Event, LinkId, LinkPeer};
-use quorate_sim::cluster::{Cluster, node_id};
+use quorate_sim::cluster::{Cluster, KeyspaceKind, node_id};
 use quorate_sim::scenarios::Scenario;
 use quorate_types::Consistency::{All, Quorum};
 use quorate_types::{Generation, ReadOutcome, Record, Timestamp};
 use quorate_wire::{LinkEpoch, PeerMessage, ReplicaWrite, RequestBody, ResponseBody, WriteBatch};
 
 const LONG: Duration = Duration::from_mins(1);
+const SERIAL: (&str, KeyspaceKind) = ("serial", KeyspaceKind::Serial { page_bytes: None });
+const CACHE: (&str, KeyspaceKind) = ("cache", KeyspaceKind::Cache);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Member {
@@ -19,10 +21,11 @@ enum Member {
 }
 
 /// Whether n1 and n3 answer a read, after n3 was set aside and n2 has stopped.
-fn answers(keyspace: &str, member: Member) -> bool {
+fn answers((keyspace, kind): (&str, KeyspaceKind), member: Member) -> bool {
     let mut plan = Scenario::named("return-set-aside").unwrap().plan().unwrap();
     plan.cluster.keyspaces.truncate(1);
     keyspace.clone_into(&mut plan.cluster.keyspaces[0].name);
+    plan.cluster.keyspaces[0].kind = kind;
     plan.cluster.shards = 1;
     let mut cluster = Cluster::start(1, plan.cluster);
     cluster.set_storage(plan.storage);
@@ -97,15 +100,15 @@ fn plant(cluster: &mut Cluster, key: &str, record: Record) {
 #[all_tests::only("long")]
 #[test]
 fn it_answers_only_in_a_serial_keyspace_and_only_if_it_equals_its_source_up_to_the_seal() {
-    assert!(answers("serial", Member::Equal));
-    assert!(!answers("serial", Member::Different));
-    assert!(!answers("cache", Member::Equal));
+    assert!(answers(SERIAL, Member::Equal));
+    assert!(!answers(SERIAL, Member::Different));
+    assert!(!answers(CACHE, Member::Equal));
 }
 
 #[cfg(feature = "mutants")]
 #[test]
 fn the_planted_bugs_answer_where_it_must_wait() {
     use quorate_types::mutants::one_source::{Mutant, with};
-    assert!(with(Some(Mutant::EqualOnlyToPurgeMark), || answers("serial", Member::Different)));
-    assert!(with(Some(Mutant::OneSourceInAnyKeyspace), || answers("cache", Member::Equal)));
+    assert!(with(Some(Mutant::EqualOnlyToPurgeMark), || answers(SERIAL, Member::Different)));
+    assert!(with(Some(Mutant::OneSourceInAnyKeyspace), || answers(CACHE, Member::Equal)));
 }

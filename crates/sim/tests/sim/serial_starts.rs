@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_commands::instruction;
 use quorate_serial::journal_key;
-use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceSpec, Storage};
+use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, Storage};
 use quorate_wire::{Program, Reply, RequestBody, ResponseBody};
 
 const NODES: [usize; 3] = [1, 2, 3];
@@ -30,7 +30,8 @@ fn call(cluster: &mut Cluster, node: usize, line: &str) -> Reply {
 
 /// A cluster whose `restarted` nodes are loading from slow disks. The key `k7` has the value 7, and so on.
 fn loading_cluster(shards: usize, restarted: &[usize]) -> Cluster {
-    let keyspaces = vec![KeyspaceSpec { name: "serial".to_owned(), ..KeyspaceSpec::default() }];
+    let kind = KeyspaceKind::Serial { page_bytes: None };
+    let keyspaces = vec![KeyspaceSpec { name: "serial".to_owned(), kind, ..KeyspaceSpec::default() }];
     let mut cluster =
         Cluster::start(1, ClusterSpec { nodes: 3, shards, keyspaces, ..ClusterSpec::default() });
     let pairs: Vec<String> = (0..KEYS).map(|key| format!("k{key} {key}")).collect();
@@ -84,7 +85,8 @@ fn the_only_runner_that_is_loaded_gets_the_requests() {
 /// when the node stopped."
 #[test]
 fn commits_go_on_if_an_old_disk_loses_the_last_one_while_no_peer_runs() {
-    let keyspaces = vec![KeyspaceSpec { name: "serial".to_owned(), ..KeyspaceSpec::default() }];
+    let kind = KeyspaceKind::Serial { page_bytes: None };
+    let keyspaces = vec![KeyspaceSpec { name: "serial".to_owned(), kind, ..KeyspaceSpec::default() }];
     let mut cluster = Cluster::start(1, ClusterSpec { nodes: 3, keyspaces, ..ClusterSpec::default() });
     assert_eq!(call(&mut cluster, 1, "SET kept 1"), Reply::OK);
     cluster.kill(3);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_commands::instruction;
 use quorate_resp::{Observation, Ranking};
 use quorate_serial::journal_key;
-use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceSpec, node_id};
+use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, node_id};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::{Level, Mono, NodeId, ReadOutcome};
 use quorate_wire::{
@@ -85,8 +85,8 @@ fn seeds() -> impl Iterator<Item = u64> {
     all_tests::seeds!(1..2)
 }
 
-fn start(seed: u64, keyspace: &str) -> Cluster {
-    let keyspaces = vec![KeyspaceSpec { name: keyspace.to_owned(), ..KeyspaceSpec::default() }];
+fn start(seed: u64, keyspace: &str, kind: KeyspaceKind) -> Cluster {
+    let keyspaces = vec![KeyspaceSpec { name: keyspace.to_owned(), kind, ..KeyspaceSpec::default() }];
     let spec = ClusterSpec { nodes: 3, shards: 1 + seed as usize % 2, keyspaces, ..ClusterSpec::default() };
     let mut cluster = Cluster::start(seed, spec);
     cluster.run_for(2 * SECOND + Duration::from_millis(seed * 137 % 1_000));
@@ -100,7 +100,7 @@ fn delay(time: Duration) -> LinkFaults {
 impl Queue {
     /// `clients` are places among the replicas of the journal.
     fn new(seed: u64, clients: &[usize]) -> Queue {
-        let cluster = start(seed, "serial-64");
+        let cluster = start(seed, "serial-64", KeyspaceKind::Serial { page_bytes: Some(64) });
         let nodes: [usize; 3] = cluster.replicas_of(&journal_key(cluster.keyspace())).try_into().unwrap();
         let clients = clients.iter().map(|place| (nodes[*place], None)).collect();
         let sentinels = Sentinels::new(nodes);
@@ -266,7 +266,7 @@ fn changes_by_load(seed: u64, busy: fn(&Queue) -> &[NodeId]) -> usize {
 
 /// The verdict if only the link between two nodes is slow, for which neither is to blame.
 fn verdict_on_one_link(seed: u64) -> Vec<Vec<NodeId>> {
-    let mut cluster = start(seed, "default");
+    let mut cluster = start(seed, "default", KeyspaceKind::Ordinary);
     cluster.set_link(1, 2, delay(Duration::from_millis(150)));
     cluster.run_for(12 * SECOND);
     cluster.slow_nodes(3).into_iter().filter(|slow| !slow.is_empty()).collect()
@@ -275,7 +275,7 @@ fn verdict_on_one_link(seed: u64) -> Vec<Vec<NodeId>> {
 /// Whether an idle cluster with slow disks creates a keyspace at the first request, within six saves of its topology.
 fn changes_topology_on_slow_disks(seed: u64) -> bool {
     // A real save needs two syncs, and may follow one of the log.
-    let (mut cluster, save) = (start(seed, "default"), 3 * SYNC);
+    let (mut cluster, save) = (start(seed, "default", KeyspaceKind::Ordinary), 3 * SYNC);
     (1..=3).for_each(|k| cluster.slow_disk(k, save));
     let create = ClusterChange::CreateKeyspace { name: "new".to_owned(), edit: KeyspaceEdit::default() };
     let request = cluster.request(RequestBody::Admin(Box::new(Admin::apply(1, create))));
@@ -296,7 +296,7 @@ fn send_read(cluster: &mut Cluster, k: usize, key: String) -> u64 {
 
 /// The longest read of a new value at a healthy node, while one disk is slow.
 fn longest_read_of_new_value(seed: u64) -> Duration {
-    let mut cluster = start(seed, "default");
+    let mut cluster = start(seed, "default", KeyspaceKind::Ordinary);
     cluster.slow_disk(3, SYNC);
     // So the node with the slow disk answers reads fastest, and is asked first.
     cluster.set_link(1, 2, delay(Duration::from_millis(1)));

@@ -61,7 +61,7 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
         || cx.plan.steps.iter().any(|step| matches!(step.act, Action::Fault(Fault::MemoryFull { .. })))
         || !Losses::of_cluster(cx).is_empty()
         || cx.plan.has_serial_clients(&[SerialKind::FlushingTransactions]);
-    if cx.plan.kinds.evicts && !is_excused {
+    if cx.plan.cluster.keyspaces.iter().any(|space| space.keys_max.is_some()) && !is_excused {
         check_sizes(cx);
     }
 }

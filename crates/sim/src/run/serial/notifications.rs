@@ -18,7 +18,7 @@ enum State {
 
 pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
     let space = &cx.plan.cluster.keyspaces[cx.cluster.serial_keyspace().0];
-    if !cx.plan.kinds.of(space).is_notifying() {
+    if !space.kind.is_notifying() {
         return;
     }
     let flushes: Vec<Span> =
