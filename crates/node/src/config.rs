@@ -165,8 +165,6 @@ pub struct ShardLimits {
     pub serial_cache_bytes_max: usize,
     /// The size of the pieces in which a large reply travels from a runner to a sender.
     pub serial_piece_bytes: usize,
-    /// Whether a truncation or a drop waits until all live nodes have noted it, and have taken their snapshots.
-    pub announces_deletions: bool,
 }
 
 impl ShardLimits {
@@ -196,7 +194,6 @@ impl Default for ShardLimits {
             serial_time_max: Duration::from_secs(10),
             serial_cache_bytes_max: 8 << 20,
             serial_piece_bytes: 256 << 10,
-            announces_deletions: false,
         }
     }
 }

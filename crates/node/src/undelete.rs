@@ -50,7 +50,7 @@ impl Undelete {
         deadline: Mono,
         refuse: impl FnOnce(&mut Context, &Admin) -> bool,
     ) {
-        let keyspace = dropped_by(cx, &admin).filter(|_| cx.config.limits.announces_deletions);
+        let keyspace = dropped_by(cx, &admin);
         if keyspace.is_some() && refuse(cx, &admin) {
             return;
         }

@@ -175,7 +175,6 @@ impl Cluster {
         cluster.storage.set_aside_after_ms = plan.storage.set_aside_after_ms;
         cluster.storage.replace_from_minority = plan.storage.replace_from_minority;
         cluster.storage.runner_cache_bytes = plan.storage.runner_cache_bytes;
-        cluster.storage.undelete = plan.storage.undelete;
         cluster.storage.light_checkpoint_interval_ms = plan.storage.light_checkpoint_interval_ms;
         if let Some(older) = &plan.older {
             older.nodes.iter().for_each(|k| cluster.set_protocol(*k, older.protocol));

@@ -107,12 +107,8 @@ impl Truncator<'_> {
         }
         cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters).map_err(refused)?;
         self.truncations.queries.add(cx.now.mono, unstamped);
-        if cx.config.limits.announces_deletions {
-            let plan = PlannedDeletion::new(cx.now, keyspace, Deleter::Truncation(id), deadline);
-            cx.emit(Outcome::WillDelete(Box::new(plan)));
-        } else {
-            self.begin_query(cx, replica, id);
-        }
+        let plan = PlannedDeletion::new(cx.now, keyspace, Deleter::Truncation(id), deadline);
+        cx.emit(Outcome::WillDelete(Box::new(plan)));
         Ok(())
     }
 

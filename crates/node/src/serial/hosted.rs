@@ -205,7 +205,6 @@ impl Hosted {
         let poll = |own_store: Option<&Arc<dyn OwnStore>>| {
             let mut context = quorate_serial::Context {
                 cache_bytes_max: limits.serial_cache_bytes_max.min(share_max),
-                wants_snapshots: limits.announces_deletions,
                 has_large_values,
                 hash_seed,
                 is_protected,

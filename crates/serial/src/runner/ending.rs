@@ -28,7 +28,7 @@ impl Runner {
             self.phase = Phase::Full;
             return;
         }
-        if cx.wants_snapshots && run.flushes() {
+        if run.flushes() {
             return self.begin_flush(cx, run, out);
         }
         self.stage_or_confirm(cx, run, out);

@@ -58,14 +58,11 @@ pub enum RunnerEffect {
 }
 
 /// What a runner needs of its node for one call.
-#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct Context<'a> {
     /// The keyspace.
     pub keyspace: KeyspaceId,
     /// Whether it must not be flushed.
     pub is_protected: bool,
-    /// Whether snapshots precede a flush.
-    pub wants_snapshots: bool,
     /// The seed of the token hash.
     pub hash_seed: u64,
     /// The time.

@@ -149,7 +149,6 @@ impl Host {
         let mut out = Vec::new();
         let mut cx = Context {
             keyspace: KeyspaceId(1),
-            wants_snapshots: false,
             is_protected: false,
             hash_seed: 0,
             now: self.now,

@@ -42,7 +42,6 @@ pub(crate) fn shard_config(
     config.limits.record_bytes_max = all.record_bytes_max();
     config.limits.serial_page_bytes = limits.serial_page_bytes.0 as usize;
     config.limits.serial_time_max = limits.serial_time_max;
-    config.limits.announces_deletions = true;
     config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
     // A replica that falls behind keeps these writes in memory, as this node does. Further ones wait on disk, as hints.
     config.limits.link_outstanding_bytes_max =

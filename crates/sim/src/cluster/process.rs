@@ -109,7 +109,6 @@ impl Start<'_> {
         if let Some(bytes) = storage.runner_cache_bytes {
             config.limits.serial_cache_bytes_max = bytes;
         }
-        config.limits.announces_deletions = storage.undelete;
         config.syncs_atomic = !storage.skips_atomic_syncs;
         if storage.light_checkpoint_interval_ms.is_some() {
             config.clock = config.clock.with_early_idling();

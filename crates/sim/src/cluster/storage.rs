@@ -66,9 +66,6 @@ pub struct Storage {
     /// the next start on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replace_from_minority: Option<bool>,
-    /// Whether snapshots precede each truncation and drop, however many there are.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub undelete: bool,
     /// Whether the fault `wipe` is left out while another node has not caught up after the loss of its disk.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub one_disk_at_a_time: bool,
@@ -94,7 +91,6 @@ impl Default for Storage {
             runner_cache_bytes: None,
             set_aside_after_ms: None,
             replace_from_minority: None,
-            undelete: false,
             one_disk_at_a_time: false,
         }
     }

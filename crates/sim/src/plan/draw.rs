@@ -103,7 +103,6 @@ stages! {
     "serial clients" [Serial !Backlog] call!(serial::clients),
     "sets and streams" [Serial !Backlog] call!(serial::collection_clients),
     "small cache of the runner" [Serial !Backlog !Datacenters !Lasting] call!(serial::small_cache),
-    "undelete" [Undelete] |_, plan, _| plan.storage.undelete = true,
     "flushes to undo" [Undelete Serial !Backlog] |_, plan, _| {
         plan.add_serial_clients(0, SerialClients::new(2_000, vec![SerialKind::Flushes]));
     },

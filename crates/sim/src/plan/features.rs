@@ -90,7 +90,7 @@ features! {
     FullMemory "full-memory" 12 false,
     /// The run ends with nodes that come back in an older state.
     Returns "returns" 50 false,
-    /// Snapshots precede truncations and drops, and a serial keyspace is flushed.
+    /// A serial keyspace is flushed regularly, so that the snapshots before a flush are checked.
     Undelete "undelete" 60 false,
     /// Several members are cut off together for longer than `replace_after`.
     Splits "splits" 20 true,

@@ -1,6 +1,6 @@
 //! Reads the plan files of releases up to 0.8.0.
 //!
-//! Their keyspaces have no `kind`. It follows from the table `[kinds]`, which also has their options, or from their names.
+//! Their keyspaces have no `kind`. It follows from their names, or from the table `[kinds]`, which has options too.
 
 use std::collections::{BTreeMap, BTreeSet};
 

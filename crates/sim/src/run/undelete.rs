@@ -87,7 +87,7 @@ impl Kept {
 
 /// Y2 and Y4 in ordinary keyspaces.
 pub(super) fn check(cx: &mut Context<'_>) {
-    for id in 0..if cx.plan.storage.undelete { cx.recorder.ops.len() } else { 0 } {
+    for id in 0..cx.recorder.ops.len() {
         let op = &cx.recorder.ops[id];
         if op.intent == Intent::Truncate
             && op.retry_of.is_none()

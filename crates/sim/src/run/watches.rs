@@ -181,7 +181,7 @@ pub(super) fn check_write_times(cx: &mut Context<'_>) {
     for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
         let recorded = &cx.recorder.history.ops()[id];
         // docs/operations/backup.md: "A deletion waits for the snapshots"
-        let phases = 1 + u32::from(matches!(op.intent, Intent::Truncate) && cx.plan.storage.undelete);
+        let phases = 1 + u32::from(matches!(op.intent, Intent::Truncate));
         let time_max = phases * local_time_max(cx);
         let due = recorded.begun + time_max;
         let is_late = recorded.answers.first().is_none_or(|answer| answer.at > due);

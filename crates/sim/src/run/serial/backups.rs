@@ -148,10 +148,9 @@ impl Backup {
 
 /// Y3: gives each acknowledged flush the replies that its snapshots have, for the history to judge.
 pub(super) fn read_before_flushes(cx: &mut Context<'_>, operations: &mut [Operation]) {
-    let (is_on, deadline) =
-        (cx.plan.storage.undelete, Duration::from_millis(cx.plan.longest_deadline_ms().into()));
+    let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().into());
     let name = cx.plan.cluster.keyspaces[cx.cluster.serial_keyspace().0].name.clone();
-    for flush in operations.iter_mut().filter(|it| is_on && it.program.is_flush()) {
+    for flush in operations.iter_mut().filter(|it| it.program.is_flush()) {
         let Outcome::Ran(_, Some(version)) = flush.outcome else { continue };
         let end = (Span::new(flush.sent.0, flush.ended.0), 4 * flush.ended.0.since(flush.sent.0) >= deadline);
         let kept = Kept::to_judge(cx, Rule::Y3, end, |it| {

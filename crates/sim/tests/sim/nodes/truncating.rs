@@ -115,7 +115,8 @@ fn a_truncation_whose_coordinator_died_reaches_all_nodes_if_it_reached_one() {
     }
     // At a higher level, too few nodes would report their newest version, and no mark would be sent.
     cluster.ask(0, truncate_body(Level::One));
-    cluster.run(5 * MS);
+    // It first waits for the snapshots of the nodes that it can't reach.
+    cluster.run_until(Duration::from_secs(2), |cluster| shown(cluster, 1) == 0);
     cluster.kill(0);
     cluster.run(50 * MS);
     assert_eq!([1, 2, 3].map(|node| shown(&cluster, node)), [0; 3]);
