@@ -42,8 +42,8 @@ impl Membership {
         if config.set_aside.after.is_some() {
             (config.set_aside.dead_percent, config.gossip_every) = (0, QUICK_GOSSIP_EVERY);
         }
-        config.replace_from_minority = storage.replace_from_minority.unwrap_or(true);
-        if !config.replace_from_minority {
+        config.replace_from_minority = storage.replace_from_minority;
+        if self.replace_after_ms.is_some() && !config.replace_from_minority {
             config.gossip_every = QUICK_GOSSIP_EVERY;
         }
         config.replace_after = self.replace_after_ms.map(Duration::from_millis);

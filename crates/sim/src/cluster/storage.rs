@@ -62,10 +62,9 @@ pub struct Storage {
     /// A member that is missed for so long is set aside, however few keys are dead; `None`: none is. It applies from the next start on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set_aside_after_ms: Option<u64>,
-    /// `replace_from_minority`. Unlike on a real node it is on unless it is given, because earlier plans rely on that. It applies from
-    /// the next start on.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub replace_from_minority: Option<bool>,
+    /// `replace_from_minority`. It applies from the next start on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replace_from_minority: bool,
     /// Whether the fault `wipe` is left out while another node has not caught up after the loss of its disk.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub one_disk_at_a_time: bool,
@@ -90,7 +89,7 @@ impl Default for Storage {
             execution_ms_most: None,
             runner_cache_bytes: None,
             set_aside_after_ms: None,
-            replace_from_minority: None,
+            replace_from_minority: false,
             one_disk_at_a_time: false,
         }
     }

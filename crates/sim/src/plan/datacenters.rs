@@ -164,6 +164,7 @@ pub(super) fn rarer_repair(_: &mut Stream, plan: &mut Plan) {
 pub(super) fn cuts(draw: &mut Stream, plan: &mut Plan) {
     if plan.faults().next().is_none() && draw.one_in(2) {
         plan.membership.replace_after_ms = Some(1_000);
+        plan.storage.replace_from_minority = true;
     }
     for _ in 0..pick(draw, &[0, 1, 1, 2, 3]) {
         let ways = Cut::Datacenter(plan.datacenters.of(plan.random_node(draw)).to_owned());

@@ -25,7 +25,7 @@ pub(super) fn cluster(plan: &mut Plan, nodes: Option<usize>) {
 impl Plan {
     /// Sets `replace_after`, with the default of real nodes that keeps majorities.
     pub(super) fn replace_after(&mut self, ms: u64) {
-        (self.membership.replace_after_ms, self.storage.replace_from_minority) = (Some(ms), Some(false));
+        (self.membership.replace_after_ms, self.storage.replace_from_minority) = (Some(ms), false);
     }
 
     /// Whether a minority of the replicas, or stand-ins, may acknowledge one of its writes.

@@ -25,7 +25,7 @@ pub(super) fn counts_as_lost_disk(cx: &Context<'_>, topology: &Topology, node: N
             .flat_map(|it| it.keyspaces())
             .any(|it| it.spec().copies().of(datacenter) == 1)
     };
-    let keeps_majorities = is_absent(topology, node) && cx.plan.storage.replace_from_minority == Some(false);
+    let keeps_majorities = is_absent(topology, node) && !cx.plan.storage.replace_from_minority;
     topology.is_lost(node) && (!keeps_majorities || cx.plan.has_minority_writes() || has_single_copy())
 }
 
