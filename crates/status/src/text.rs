@@ -1,6 +1,9 @@
 //! Numbers, ages, times and errors in messages.
 
 use std::error::Error;
+use std::time::Duration;
+
+use time::UtcDateTime;
 
 pub use quorate_types::{DURATION_SYNTAX, duration_from_text, duration_to_text};
 
@@ -45,19 +48,14 @@ pub fn bytes(bytes: u64) -> String {
     if unit == 0 { format!("{bytes} B") } else { format!("{value:.1} {}", units[unit]) }
 }
 
-/// RFC 3339 in UTC with milliseconds. Days to date: Hinnant, `civil_from_days` (2014).
+/// RFC 3339 in UTC with milliseconds. A year after 9999 has more digits.
 pub fn time(wall_ms: u64) -> String {
-    let (days, ms) = (wall_ms / 86_400_000, wall_ms % 86_400_000);
-    let z = days + 719_468;
-    let (era, day_of_era) = (z / 146_097, z % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
-    let (h, m, s) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
-    format!("{year:04}-{month:02}-{day:02}T{h:02}:{m:02}:{s:02}.{:03}Z", ms % 1_000)
+    // An expiry may lie after the year 9999, with which `UtcDateTime` ends. The calendar repeats every 400 years.
+    const CYCLE_MS: u64 = 146_097 * 86_400_000;
+    let at = UtcDateTime::UNIX_EPOCH + Duration::from_millis(wall_ms % CYCLE_MS);
+    let year = wall_ms / CYCLE_MS * 400 + u64::from(at.year().unsigned_abs());
+    let (h, m, s, ms) = at.as_hms_milli();
+    format!("{year}-{:02}-{:02}T{h:02}:{m:02}:{s:02}.{ms:03}Z", u8::from(at.month()), at.day())
 }
 
 /// An error and its causes, separated by colons.
@@ -75,5 +73,7 @@ mod tests {
         assert_eq!(time(951_782_400_123), "2000-02-29T00:00:00.123Z");
         assert_eq!(time(1_795_160_463_112), "2026-11-20T07:41:03.112Z");
         assert_eq!(time(4_107_542_399_999), "2100-02-28T23:59:59.999Z");
+        assert_eq!(time(253_402_300_800_000), "10000-01-01T00:00:00.000Z");
+        assert_eq!(time(u64::MAX), "584556019-04-03T14:25:51.615Z");
     }
 }
