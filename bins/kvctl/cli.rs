@@ -24,7 +24,7 @@ use clap::builder::{
 };
 use clap::{Arg, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use quorate_status::text::{DURATION_SYNTAX, duration_from_text};
-use quorate_types::{Consistency, ReadRepairPolicy, bare_value};
+use quorate_types::{Level, ReadRepairPolicy, bare_value};
 
 pub use self::bench::{Bench, Check, Preset};
 pub use self::command_line::CommandLine;
@@ -135,13 +135,13 @@ pub struct RequestArgs {
     /// Replicas that must answer a read: one, two, three, quorum, all, linearizable, local_one, local_quorum,
     /// each_quorum or a number
     #[arg(short, long, value_parser = level, value_name = "LEVEL")]
-    pub read: Option<Consistency>,
+    pub read: Option<Level>,
     /// Replicas that must have a write on disk; linearizable asks a majority for the newest version first
     #[arg(short, long, value_parser = level, value_name = "LEVEL")]
-    pub write: Option<Consistency>,
+    pub write: Option<Level>,
     /// Level of reads and writes
     #[arg(short, long, env = "KV_CONSISTENCY", value_parser = Unquoted(level), value_name = "LEVEL")]
-    pub consistency: Option<Consistency>,
+    pub consistency: Option<Level>,
     /// Send the request to this node only
     #[arg(long, value_name = "NODE")]
     pub coordinator: Option<String>,
@@ -155,12 +155,12 @@ pub struct RequestArgs {
 
 impl RequestArgs {
     /// The level of reads, if one is given.
-    pub fn read_level(&self) -> Option<Consistency> {
+    pub fn read_level(&self) -> Option<Level> {
         self.read.or(self.consistency)
     }
 
     /// The level of writes, if one is given.
-    pub fn write_level(&self) -> Option<Consistency> {
+    pub fn write_level(&self) -> Option<Level> {
         self.write.or(self.consistency)
     }
 }
@@ -471,8 +471,8 @@ impl<P: TypedValueParser> TypedValueParser for Unquoted<P> {
     }
 }
 
-fn level(text: &str) -> Result<Consistency, String> {
-    text.parse::<Consistency>().map_err(|error| error.to_string())
+fn level(text: &str) -> Result<Level, String> {
+    text.parse::<Level>().map_err(|error| error.to_string())
 }
 
 fn read_repair() -> impl TypedValueParser<Value = ReadRepairPolicy> {
@@ -518,7 +518,7 @@ mod tests {
         let Verb::Request(Request::Get(GetValue { read: get, .. })) = cli.verb else { panic!("a get") };
         assert_eq!(
             (get.request.read_level(), get.request.write_level()),
-            (Some(Consistency::One), Some(Consistency::All))
+            (Some(Level::One), Some(Level::All))
         );
     }
 

@@ -81,7 +81,7 @@ impl Lines {
             client: READER,
             session: None,
             keyspace: None,
-            level: Level::All.into(),
+            level: Level::All,
             coordinator: None,
             retry_of: None,
             ask: Request::Get { key },

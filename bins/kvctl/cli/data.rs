@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use quorate_client::Options;
 use quorate_commands::Selection;
-use quorate_types::{CausalContext, Consistency, Version};
+use quorate_types::{CausalContext, Level, Version};
 
 use super::{RequestArgs, level, positive_duration};
 use crate::cli::key::Key;
@@ -218,7 +218,7 @@ pub struct Truncate {
     pub force: bool,
     /// Replicas of each key that must have it on disk [default: the keyspace's write level]
     #[arg(short, long, value_parser = level, value_name = "LEVEL")]
-    pub write: Option<Consistency>,
+    pub write: Option<Level>,
 }
 
 /// `scan`

@@ -1,7 +1,7 @@
 //! The arguments of `topology`, `keyspace`, `upgrade` and `gossip`.
 
 use clap::{Args, Subcommand};
-use quorate_types::{Compression, ConflictPolicy, Consistency, KeyspaceSettings, ReadRepairPolicy};
+use quorate_types::{Compression, ConflictPolicy, KeyspaceSettings, Level, ReadRepairPolicy};
 use quorate_wire::{Copies, KeyspaceEdit};
 
 use super::read_repair;
@@ -235,10 +235,10 @@ pub struct KeyspaceChange {
     pub home: Option<String>,
     /// Level of reads that name none
     #[arg(short, long, value_name = "LEVEL")]
-    pub read: Option<Consistency>,
+    pub read: Option<Level>,
     /// Level of writes that name none
     #[arg(short, long, value_name = "LEVEL")]
-    pub write: Option<Consistency>,
+    pub write: Option<Level>,
     /// How reads repair stale replicas
     #[arg(long, value_parser = read_repair(), ignore_case = true, value_name = "POLICY")]
     pub read_repair: Option<ReadRepairPolicy>,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_client::{Client, ClientConfig, ClientError, Options};
 use quorate_status::Topology;
-use quorate_types::{CausalContext, Consistency, NodeId, Refusal};
+use quorate_types::{CausalContext, Level, NodeId, Refusal};
 use quorate_wire::{Datacenters, NodeStatus, RingView};
 
 use crate::cli::{Global, RequestArgs};
@@ -91,7 +91,7 @@ impl Session {
     /// Whether the keyspace of `request` keeps concurrent values.
     pub async fn has_siblings(&self, request: &RequestArgs) -> Result<bool, ClientError> {
         let name = request.keyspace.as_deref().unwrap_or("default");
-        let options = Options::default().deadline(self.timeout).keyspace(name).consistency(Consistency::One);
+        let options = Options::default().deadline(self.timeout).keyspace(name).level(Level::One);
         let found = match self.client.topology(&options).await {
             // Without the permission to observe, a read of any key tells it.
             Err(ClientError::Rejected { reason: Refusal::Denied { .. }, .. }) => {
@@ -108,10 +108,10 @@ impl Session {
     }
 
     /// The options of a request at `level`, or an error for an unknown node or keyspace.
-    pub fn options(&self, request: &RequestArgs, level: Option<Consistency>) -> Result<Options, Answer> {
+    pub fn options(&self, request: &RequestArgs, level: Option<Level>) -> Result<Options, Answer> {
         let mut options = Options::default().deadline(self.timeout);
         if let Some(level) = level {
-            options = options.consistency(level);
+            options = options.level(level);
         }
         if let Some(keyspace) = &request.keyspace {
             self.check_keyspace(keyspace)?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use quorate_types::{Consistency, Version};
+use quorate_types::{Level, Version};
 use quorate_wire::{CopyView, Explanation, ReplicaView};
 use serde_json::{Value, json};
 
@@ -15,8 +15,8 @@ use crate::output::failure::RequestInfo;
 use crate::output::text::{Names, bytes, counted, elapsed, json_bytes, time};
 
 /// The levels that a verdict describes, with one data centre and with several.
-const LEVELS: &[Consistency] = &[Consistency::One, Consistency::Quorum, Consistency::All];
-const LOCAL_LEVELS: &[Consistency] = &[Consistency::LocalOne, Consistency::LocalQuorum];
+const LEVELS: &[Level] = &[Level::One, Level::Quorum, Level::All];
+const LOCAL_LEVELS: &[Level] = &[Level::LocalOne, Level::LocalQuorum];
 
 /// The replicas in one data centre.
 #[derive(Default)]
@@ -162,7 +162,7 @@ pub fn copy_text(copy: &CopyView, names: &Names) -> String {
     }
 }
 
-fn verdict(explanation: &Explanation, group: &Group<'_>, levels: &[Consistency], names: &Names) -> String {
+fn verdict(explanation: &Explanation, group: &Group<'_>, levels: &[Level], names: &Names) -> String {
     if group.n == 0 {
         return "reads use the other data centres until the first copy has arrived".to_owned();
     }
@@ -173,7 +173,7 @@ fn verdict(explanation: &Explanation, group: &Group<'_>, levels: &[Consistency],
         Some(_) => format!("{} of {} replicas have the newest version", group.current, group.n),
         None => "no replica that answered has the key".to_owned(),
     };
-    let result = |level: &Consistency| read_result(explanation, group, *level, names);
+    let result = |level: &Level| read_result(explanation, group, *level, names);
     let first = result(&levels[0]);
     if levels.iter().all(|level| result(level) == first) {
         let kind = if levels == LOCAL_LEVELS { "a local" } else { "any" };
@@ -184,7 +184,7 @@ fn verdict(explanation: &Explanation, group: &Group<'_>, levels: &[Consistency],
 }
 
 /// The result of a read at `level`, whichever replicas of `group` it asks.
-fn read_result(explanation: &Explanation, group: &Group<'_>, level: Consistency, names: &Names) -> String {
+fn read_result(explanation: &Explanation, group: &Group<'_>, level: Level, names: &Names) -> String {
     let silent = group.replicas.iter().filter(|replica| !is_answering(replica));
     let answering = group.replicas.len() - silent.clone().count();
     let behind = answering - group.current;

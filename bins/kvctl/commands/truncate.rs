@@ -22,7 +22,7 @@ pub async fn truncate(session: &Session, args: &Truncate, screen: &mut Screen<'_
     }
     let mut options = Options::default().deadline(session.timeout).keyspace(&args.name);
     if let Some(level) = args.write {
-        options = options.consistency(level);
+        options = options.level(level);
     }
     let force = if args.force { Force::Yes } else { Force::No };
     let started = Instant::now();

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use quorate_client::{Attempt, ChangeRefusedKind, ClientError, DataState, Failure, Trail};
 use quorate_transport::TransportError;
-use quorate_types::{Cause, Consistency, NodeId, Receipt, Refusal, Scope};
+use quorate_types::{Cause, Level, NodeId, Receipt, Refusal, Scope};
 use quorate_wire::{HandshakeRefusal, WireError};
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ pub struct RequestInfo<'a> {
     /// The key, if it has one.
     pub key: Option<&'a [u8]>,
     /// The level, if one was given.
-    pub level: Option<Consistency>,
+    pub level: Option<Level>,
 }
 
 /// Nodes that are down according to another node: `n3 down 41s`.
@@ -236,7 +236,7 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
             "start a node (`replica`, `systemctl start quorate`), name one with --endpoints, or `kvctl demo`".to_owned()
         }
         ClientError::Unavailable { trail, .. }
-            if matches!(request.level, Some(Consistency::One | Consistency::LocalOne))
+            if matches!(request.level, Some(Level::One | Level::LocalOne))
                 || trail.receipt.as_deref().and_then(Receipt::unavailable_datacenter).is_some() =>
         {
             "`kvctl status`".to_owned()
@@ -417,7 +417,7 @@ mod tests {
     use crate::output::answer::tests::shown;
 
     fn put_all() -> RequestInfo<'static> {
-        RequestInfo { verb: "put", key: Some(b"k"), level: Some(Consistency::All) }
+        RequestInfo { verb: "put", key: Some(b"k"), level: Some(Level::All) }
     }
 
     #[test]

@@ -20,7 +20,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{Consistency, Mono};
+use quorate_types::{Level, Mono};
 
 use super::losses::NEVER;
 use super::register::{Read, ReadKind, Register, Write};
@@ -184,7 +184,7 @@ fn check_linearizable(findings: &mut Findings, register: &Register<'_>, sources:
     let repairs = |read: &&Read<'_>| {
         read.kind != ReadKind::Scan
             && is_majority(read.required)
-            && (is_blocking || read.level == Consistency::Linearizable)
+            && (is_blocking || read.level == Level::Linearizable)
     };
     let has_no_loss = |from, to| register.losses.count_between(from, to) == 0;
     let ack_of = |write: &Write<'_>| write.first_ack().filter(|ack| has_no_loss(write.begun, ack.at));

@@ -6,7 +6,7 @@
 
 use std::ops::RangeInclusive;
 
-use quorate_types::{Consistency, Level, NodeId};
+use quorate_types::{Level, NodeId};
 
 use crate::history::History;
 use crate::scope::Scope;
@@ -57,7 +57,7 @@ impl Quorums {
     }
 
     /// How many of [`Quorums::n`] replicas answer a request through `coordinator`; `None` if there are too few.
-    pub(super) fn required(&self, level: Consistency, coordinator: Option<NodeId>) -> Option<usize> {
+    pub(super) fn required(&self, level: Level, coordinator: Option<NodeId>) -> Option<usize> {
         let Some(level) = self.scope.level_of(level, coordinator) else { return Some(0) };
         level.required(self.n_max).ok()?;
         match level {

@@ -17,7 +17,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_types::{Consistency, Mono, NodeId, Timestamp, TruncationMark, Version};
+use quorate_types::{Level, Mono, NodeId, Timestamp, TruncationMark, Version};
 
 use super::losses::DiskLosses;
 use super::quorums::Quorums;
@@ -68,7 +68,7 @@ pub(super) struct Write<'a> {
     pub(super) op: usize,
     /// When the first attempt began.
     pub(super) begun: Mono,
-    pub(super) level: Consistency,
+    pub(super) level: Level,
     /// The fewest replicas that one of its attempts needs.
     pub(super) required: usize,
     /// The value; `None` deletes.
@@ -116,7 +116,7 @@ pub(super) struct Read<'a> {
     pub(super) op: usize,
     pub(super) begun: Mono,
     pub(super) ended: Mono,
-    pub(super) level: Consistency,
+    pub(super) level: Level,
     pub(super) required: usize,
     /// The version that was returned, also of a tombstone or an expired value.
     pub(super) version: Option<Version>,
@@ -267,7 +267,7 @@ impl<'a> Register<'a> {
     /// How many replicas `op` is sure to have reached at `level` by its `answer`; `None` if there are too few.
     ///
     /// docs/consistency.md: "These stand-ins count for all levels except `ALL` and `LINEARIZABLE`"
-    fn required(&self, op: &Op, level: Consistency, answer: Option<&Answer>) -> Option<usize> {
+    fn required(&self, op: &Op, level: Level, answer: Option<&Answer>) -> Option<usize> {
         let required =
             self.quorums.required(level, answer.and_then(|it| it.coordinator).or(op.coordinator))?;
         let may_have_stand_ins = self.history.insight(self.key).map_or(self.quorums.is_sloppy, |known| {
@@ -276,7 +276,7 @@ impl<'a> Register<'a> {
                 op.begun <= *it.end() && answer.is_none_or(|answer| *it.start() <= answer.at)
             })
         });
-        let is_strict = matches!(level, Consistency::All | Consistency::Linearizable);
+        let is_strict = matches!(level, Level::All | Level::Linearizable);
         Some(if may_have_stand_ins && !is_strict { 0 } else { required })
     }
 
@@ -468,7 +468,7 @@ impl<'a> Register<'a> {
     ) {
         let op = &self.history.ops()[at];
         let sees_all = kind != ReadKind::Scan && self.is_serial_at(op.begun);
-        let reached = if sees_all { Consistency::All } else { self.level_reached(op, answer) };
+        let reached = if sees_all { Level::All } else { self.level_reached(op, answer) };
         let Some(required) = self.required(op, reached, Some(answer)) else { return };
         let (begun, ended, level) = (op.begun, answer.at, op.level);
         self.reads.push(Read { op: at, begun, ended, level, required, version, purged: None, record, kind });
@@ -477,10 +477,10 @@ impl<'a> Register<'a> {
     /// The level that `op` has reached if `answer` is a success.
     ///
     /// docs/queues.md: "Every command needs a majority, even a read, whatever its consistency level."
-    fn level_reached(&self, op: &Op, answer: &Answer) -> Consistency {
+    fn level_reached(&self, op: &Op, answer: &Answer) -> Level {
         let required = |level| self.required(op, level, Some(answer));
-        let is_lowered = self.is_serial_at(answer.at) && required(op.level) > required(Consistency::Quorum);
-        if is_lowered { Consistency::Quorum } else { op.level }
+        let is_lowered = self.is_serial_at(answer.at) && required(op.level) > required(Level::Quorum);
+        if is_lowered { Level::Quorum } else { op.level }
     }
 
     fn add_write(&mut self, at: usize, op: &'a Op) {

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use quorate_types::limits::COPIES_MAX;
-use quorate_types::{Consistency, Level, NodeId};
+use quorate_types::{Level, NodeId};
 
 use crate::history::DatacentersEvent;
 
@@ -65,18 +65,16 @@ impl Scope {
     /// The level that a request through `coordinator` is sure to reach here; `None`: it may reach no replica.
     ///
     /// docs/consistency.md: "A request asks only the replicas that its level counts."
-    pub(super) fn level_of(&self, level: Consistency, coordinator: Option<NodeId>) -> Option<Level> {
+    pub(super) fn level_of(&self, level: Level, coordinator: Option<NodeId>) -> Option<Level> {
         let is_reached = match self {
             Scope::Everywhere if level.is_local() => return Some(Level::One),
             Scope::Single | Scope::Everywhere => true,
             Scope::Datacenter { nodes, .. } if level.is_local() => {
                 coordinator.is_some_and(|node| nodes.contains(&node))
             }
-            Scope::Datacenter { is_home, .. } => {
-                *is_home || matches!(level, Consistency::All | Consistency::EachQuorum)
-            }
+            Scope::Datacenter { is_home, .. } => *is_home || matches!(level, Level::All | Level::EachQuorum),
         };
-        is_reached.then(|| level.level())
+        is_reached.then(|| level.in_one_datacenter())
     }
 
     /// Whether `node` may be one of its replicas.

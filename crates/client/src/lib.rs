@@ -137,8 +137,8 @@ pub use options::{Options, Receipts, Retries};
 pub use quorate_transport::TransportError;
 pub use quorate_transport::tls::TlsFileError;
 pub use quorate_types::{
-    CausalContext, ClusterId, Compression, ConflictPolicy, Consistency, KeyInvalid, Level, NodeId,
-    PartitionId, ReadRepairPolicy, Receipt, Record, Refusal, Version,
+    CausalContext, ClusterId, Compression, ConflictPolicy, KeyInvalid, Level, NodeId, PartitionId,
+    ReadRepairPolicy, Receipt, Record, Refusal, Version,
 };
 pub use quorate_wire::{
     BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterChange, ClusterReport,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::{Consistency, KeyspaceId, Level, NodeId, Version};
+use quorate_types::{KeyspaceId, Level, NodeId, Version};
 use quorate_wire::ExpiryRequest;
 
 /// Options of a request. The default: levels of the keyspace, no receipt, any coordinator, safe retries.
@@ -12,7 +12,7 @@ use quorate_wire::ExpiryRequest;
 /// | option | applies to | ignored by |
 /// |---|---|---|
 /// | [`keyspace`](Self::keyspace) | all calls on keys, and `truncate` | reports, `repair`, `outline`, changes of the topology |
-/// | [`level`](Self::level), [`consistency`](Self::consistency) | `get`, `put`, `delete`, `truncate`, `page`, scans, `range`, `get_all`, `replace`, `resolve`, sessions | all others. Conditional writes, `increment`, `atomically`, `watch` and `mirror` always use a majority |
+/// | [`level`](Self::level) | `get`, `put`, `delete`, `truncate`, `page`, scans, `range`, `get_all`, `replace`, `resolve`, sessions | all others. Conditional writes, `increment`, `atomically`, `watch` and `mirror` always use a majority |
 /// | [`ttl`](Self::ttl), [`expires_at_ms`](Self::expires_at_ms), [`without_expiry`](Self::without_expiry) | the value that `put`, `create`, `update`, `replace`, `resolve` or a session writes; a counter that `increment` creates | all others. The commands of `atomically` have their own expiries |
 /// | [`version`](Self::version) | all writes of keys, and `truncate` | all others |
 /// | [`with_receipt`](Self::with_receipt) | the [`Reply`](crate::Reply) of a read or write, and its error | reports, changes of the topology, `watch`, `mirror`. Scans and `range` have a receipt only in an error |
@@ -24,7 +24,7 @@ use quorate_wire::ExpiryRequest;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     pub(crate) keyspace: Option<KeyspaceId>,
-    pub(crate) level: Option<Consistency>,
+    pub(crate) level: Option<Level>,
     pub(crate) deadline: Option<Duration>,
     pub(crate) coordinator: Option<NodeId>,
     pub(crate) receipt: Receipts,
@@ -65,13 +65,7 @@ impl Options {
 
     /// Sets the consistency level; the default is that of the keyspace.
     #[must_use]
-    pub fn level(self, level: Level) -> Options {
-        self.consistency(level.into())
-    }
-
-    /// Like [`Options::level`], but also takes the levels for several data centres.
-    #[must_use]
-    pub fn consistency(mut self, level: Consistency) -> Options {
+    pub fn level(mut self, level: Level) -> Options {
         self.level = Some(level);
         self
     }

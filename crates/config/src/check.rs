@@ -257,7 +257,7 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, 
     }
     // A keyspace without copies in its home is reported above.
     let n = spec.counted_copies().max(1);
-    for (key, level) in [("read", keyspace.read.level()), ("write", keyspace.write.level())] {
+    for (key, level) in [("read", keyspace.read), ("write", keyspace.write)] {
         if let (Level::Linearizable, conflict @ ConflictPolicy::Siblings) = (level, keyspace.conflict) {
             let (other_value, rule) = (conflict.to_toml(), "concurrent values have no order");
             found.push((

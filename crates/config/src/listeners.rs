@@ -3,7 +3,7 @@
 use std::fmt;
 
 use quorate_resp::ClusterEndpoint;
-use quorate_types::{Consistency, NodeId};
+use quorate_types::{Level, NodeId};
 
 use super::address::Address;
 use super::setting::{Setting, Written};
@@ -14,9 +14,9 @@ pub struct RespListener {
     /// Where it listens, host:port.
     pub addr: String,
     /// Replicas that must answer a read; `None`: the keyspace's default.
-    pub read: Option<Consistency>,
+    pub read: Option<Level>,
     /// Replicas that must have a write on disk; `None`: the keyspace's default.
-    pub write: Option<Consistency>,
+    pub write: Option<Level>,
 }
 
 /// All listeners of a node, separated by commas.
@@ -96,10 +96,7 @@ mod tests {
         let text = "127.0.0.1:7379, h:7378 read=ONE write=3";
         let listeners = RespListeners::from_text(text).unwrap();
         assert_eq!(listeners.0[0], RespListener { addr: "127.0.0.1:7379".into(), ..RespListener::default() });
-        assert_eq!(
-            (listeners.0[1].read, listeners.0[1].write),
-            (Some(Consistency::One), Some(Consistency::Exactly(3)))
-        );
+        assert_eq!((listeners.0[1].read, listeners.0[1].write), (Some(Level::One), Some(Level::Exactly(3))));
         assert_eq!(listeners.to_toml(), format!("\"{text}\""));
         assert_eq!(RespListeners::from_text("").unwrap().to_toml(), "\"\"");
         for bad in ["h:1 read=most", "h:1 read", "h:1 level=ONE", "h:1 read=ONE read=TWO", "h:1,"] {

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 pub use quorate_status::text::{duration_from_text, duration_to_text};
 use quorate_types::{
-    Compression, ConflictPolicy, Consistency, Level, ReadRepairPolicy, SIZE_EXPECTED, size_from_text,
-    size_to_text,
+    Compression, ConflictPolicy, Level, ReadRepairPolicy, SIZE_EXPECTED, size_from_text, size_to_text,
 };
 
 /// Which TOML types a setting may be written as.
@@ -84,13 +83,10 @@ settings! {
     Duration: Text "a duration like \"2s\" (units us, ms, s, m, h, d)",
         |text| duration_from_text(text),
         |duration| quoted(&duration_to_text(*duration));
-    Level: TextOrInteger "a level: \"ONE\", \"TWO\", \"THREE\", \"QUORUM\", \"ALL\", \"LINEARIZABLE\" or a number",
-        |text| text.parse().ok(),
-        |level| if let Level::Exactly(k) = level { k.to_string() } else { format!("\"{level}\"") };
-    Consistency: TextOrInteger "a level: \"ONE\", \"TWO\", \"THREE\", \"QUORUM\", \"ALL\", \"LINEARIZABLE\", \"LOCAL_ONE\", \
+    Level: TextOrInteger "a level: \"ONE\", \"TWO\", \"THREE\", \"QUORUM\", \"ALL\", \"LINEARIZABLE\", \"LOCAL_ONE\", \
             \"LOCAL_QUORUM\", \"EACH_QUORUM\" or a number",
         |text| text.parse().ok(),
-        |level| if level.uses_datacenters() { format!("\"{level}\"") } else { level.level().to_toml() };
+        |level| if let Level::Exactly(k) = level { k.to_string() } else { format!("\"{level}\"") };
     Compression: Text "\"none\" or \"lz4\"",
         |text| text.parse().ok(),
         |compression| format!("\"{compression}\"");

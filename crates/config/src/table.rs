@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_MAX};
-use quorate_types::{ConflictPolicy, Consistency, DEFAULT_DATACENTER, KeyspaceId, NodeId, ReadRepairPolicy};
+use quorate_types::{ConflictPolicy, DEFAULT_DATACENTER, KeyspaceId, Level, NodeId, ReadRepairPolicy};
 use quorate_wire::{Copies, NO_HOME, PROTOCOL_MAX};
 
 use super::databases::Databases;
@@ -173,9 +173,9 @@ section! {
         /// Whether truncating it (FLUSHALL, FLUSHDB, kvctl truncate, HTTP) needs force.
         protect: bool = false;
         /// Default consistency level of reads. Scans at LINEARIZABLE are read at QUORUM.
-        read: Consistency = Consistency::Quorum;
+        read: Level = Level::Quorum;
         /// Default consistency level of writes.
-        write: Consistency = Consistency::Quorum;
+        write: Level = Level::Quorum;
         /// Number of copies in each data centre, in place of `n`; at most 15 together. Only `kvctl` removes all copies from a
         /// data centre.
         copies: Copies = Copies::default();

@@ -35,7 +35,7 @@ fn missing_keys_have_their_default() {
     let keyspace = config.keyspace("default").unwrap();
     assert_eq!(
         (keyspace.n, keyspace.read, keyspace.write),
-        (1, quorate_types::Consistency::Quorum, quorate_types::Consistency::Quorum)
+        (1, quorate_types::Level::Quorum, quorate_types::Level::Quorum)
     );
     assert_eq!(config.origin("limits.request_deadline"), Origin::Default);
     assert_eq!(config.origin("keyspace.default.n"), Origin::File { line: 5, column: 5 });
@@ -257,7 +257,7 @@ fn flags_win_over_the_environment_and_that_over_the_file_and_origins_say_so() {
     .with_flag("--listen", "node.n1.addr", "h:10");
     let config = Config::parse_with(&text, Path::new("/base"), &over).unwrap();
     assert_eq!((config.limits.requests_max, config.nodes[0].addr.as_str()), (8, "h:10"));
-    assert_eq!(config.keyspaces[0].read, quorate_types::Consistency::One);
+    assert_eq!(config.keyspaces[0].read, quorate_types::Level::One);
     let shown = config.shown();
     let line = |path: &str| {
         let shown = shown.iter().find(|shown| shown.path == path).unwrap();
@@ -300,7 +300,7 @@ fn the_shipped_files_are_valid_and_the_reference_is_rendered_from_the_table() {
     assert_eq!((classic.nodes.len(), classic.keyspaces[0].n), (4, 4));
     assert_eq!(
         (classic.keyspaces[0].read, classic.keyspaces[0].write),
-        (quorate_types::Consistency::Two, quorate_types::Consistency::Two)
+        (quorate_types::Level::Two, quorate_types::Level::Two)
     );
     let single = load("docs/configs/single.toml");
     assert_eq!((single.nodes.len(), single.keyspaces[0].n, single.nodes[0].id.as_str()), (1, 1, "n1"));

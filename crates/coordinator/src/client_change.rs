@@ -1,7 +1,7 @@
 //! A request that needs a round, and all the ways in which one comes about.
 
 use quorate_commands::{is_unconditional, time};
-use quorate_types::{Consistency, Mono, Record, Refusal, Timestamp, TruncationMark, Version};
+use quorate_types::{Level, Mono, Record, Refusal, Timestamp, TruncationMark, Version};
 use quorate_wire::{Command, Condition, ExpiryRequest, Program, SENT_ONCE};
 
 use crate::answer::Findings;
@@ -176,7 +176,7 @@ impl ClientChange {
     /// A round without commands, which ends open promises and gives all replicas the newest record with its chain.
     pub(crate) fn empty_round(
         KeyId { keyspace, token, key }: KeyId,
-        level: Consistency,
+        level: Level,
         deadline: Mono,
     ) -> ClientChange {
         let (owner, level) = (Owner::Nobody, Some(level));
@@ -213,8 +213,8 @@ impl ClientChange {
     }
 
     #[inline]
-    pub(crate) fn level(&self) -> Consistency {
-        self.head.level.unwrap_or(Consistency::Linearizable)
+    pub(crate) fn level(&self) -> Level {
+        self.head.level.unwrap_or(Level::Linearizable)
     }
 
     #[inline]

@@ -10,8 +10,8 @@ use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::{
-    BucketId, CausalContext, Consistency, KeyspaceId, Mono, NodeId, Now, ReadOutcome, Refusal,
-    TruncationMark, Version, WriteOutcome, mutant,
+    BucketId, CausalContext, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark,
+    Version, WriteOutcome, mutant,
 };
 use quorate_wire::{CacheFigures, ChainedRecord, Promise, ReadResult, ResponseBody};
 
@@ -196,11 +196,11 @@ impl Coordinator {
     /// Whether a write at `level` (`None`: the keyspace's default) is LINEARIZABLE: it begins with
     /// [`Self::start_unstamped_write`], unless it is a retry that carries its version.
     #[inline]
-    pub fn stamps_later(&self, keyspace: KeyspaceId, level: Option<Consistency>) -> bool {
+    pub fn stamps_later(&self, keyspace: KeyspaceId, level: Option<Level>) -> bool {
         mutant!(StampWithoutAsking => return false);
         let default =
-            || self.shared.topology.keyspace(keyspace).map(|keyspace| keyspace.policy().write_level.into());
-        level.or_else(default) == Some(Consistency::Linearizable)
+            || self.shared.topology.keyspace(keyspace).map(|keyspace| keyspace.policy().write_level);
+        level.or_else(default) == Some(Level::Linearizable)
     }
 
     /// Whether enough replicas are alive for `write`, but only if those for which `predicate` is true accept it.

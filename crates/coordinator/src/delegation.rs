@@ -20,7 +20,7 @@
 use std::time::Duration;
 
 use quorate_membership::Placement;
-use quorate_types::{Consistency, Mono, NodeId, Record, Refusal, WriteOutcome, mutant};
+use quorate_types::{Level, Mono, NodeId, Record, Refusal, WriteOutcome, mutant};
 use quorate_wire::{
     ChainedRecord, Decision, Delegation, FullIf, Purpose, ReadResult, ResponseBody, SENT_ONCE,
 };
@@ -370,7 +370,7 @@ pub(crate) fn for_round_here(
     let is_local = spec.is_some_and(|spec| spec.read_level().is_local() || spec.write_level().is_local())
         && local_plan(context, live, &change).is_some_and(|plan| plan.quorum.is_met_by(plan.alive));
     if is_local {
-        change.head.level = Some(Consistency::LocalQuorum);
+        change.head.level = Some(Level::LocalQuorum);
     }
     change
 }
@@ -378,7 +378,7 @@ pub(crate) fn for_round_here(
 /// The plan of `LOCAL_QUORUM`, in which only the replicas in this data centre are alive. Stand-ins take no part.
 fn local_plan(context: &Context, live: &dyn Liveness, change: &ClientChange) -> Option<Plan> {
     let plan =
-        choose_replicas(context, live, change.head.bucket(), Some(Consistency::LocalQuorum), Operation::Page)
+        choose_replicas(context, live, change.head.bucket(), Some(Level::LocalQuorum), Operation::Page)
             .ok()?;
     let local = plan.quorum.replicas.members_where(|node| !context.shared.is_remote(node));
     Some(Plan { alive: plan.alive.and(local), ..plan })

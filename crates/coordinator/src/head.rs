@@ -1,7 +1,7 @@
 //! What every request for one key has from its arrival to its answer: its head, which names its owner.
 
 use bytes::Bytes;
-use quorate_types::{BucketId, Consistency, KeyedRecord, KeyspaceId, Mono, Record, SessionId, Token};
+use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Level, Mono, Record, SessionId, Token};
 
 use crate::tag::Tag;
 
@@ -113,7 +113,7 @@ pub struct Head {
     /// The key's token.
     pub token: Token,
     /// How many replicas must answer. `None` means the keyspace's default, or LINEARIZABLE for a change.
-    pub level: Option<Consistency>,
+    pub level: Option<Level>,
     /// When to stop waiting, for all phases together.
     pub deadline: Mono,
     /// Whether the answer includes a receipt.

@@ -10,7 +10,7 @@
 //!
 //! Source: CASSANDRA-8933 (short reads).
 
-use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, Refusal, mutant};
+use quorate_types::{BucketId, KeyspaceId, Level, Mono, NodeId, Refusal, mutant};
 use quorate_wire::{Entries, PageOutcome, PageResult, ResponseBody, ScanContent};
 
 use self::further::Further;
@@ -40,7 +40,7 @@ pub(crate) struct PageTask {
     ask: PageAsk,
     /// What the owner wants of each record. The replicas may be asked for more.
     content: ScanContent,
-    level: Consistency,
+    level: Level,
     /// Each with the replica that has sent it.
     pages: Vec<(u8, ReplicaPage)>,
     further: Further,
@@ -187,9 +187,7 @@ pub(crate) fn plan_page(
     request: &PlanRequest,
 ) -> Option<Plan> {
     let planned = match request.level {
-        Some(Consistency::Linearizable) => {
-            Err(PlanError::unsupported("a page at LINEARIZABLE; read it at QUORUM"))
-        }
+        Some(Level::Linearizable) => Err(PlanError::unsupported("a page at LINEARIZABLE; read it at QUORUM")),
         _ => plan(context, live, request),
     };
     planned.map_err(|why| decline_page(context, owner, why)).ok()

@@ -2,7 +2,7 @@
 
 use quorate_membership::Placement;
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{BucketId, Consistency, KeyspacePolicy, Mono, NodeId, Refusal, mutant};
+use quorate_types::{BucketId, KeyspacePolicy, Level, Mono, NodeId, Refusal, mutant};
 use quorate_wire::KeyspaceSpec;
 
 use crate::answer::{NotServed, PlanError};
@@ -27,7 +27,7 @@ pub(crate) enum Operation {
 /// The properties of a request that planning needs.
 pub(crate) struct PlanRequest {
     pub(crate) bucket: BucketId,
-    pub(crate) level: Option<Consistency>,
+    pub(crate) level: Option<Level>,
     pub(crate) operation: Operation,
     pub(crate) deadline: Mono,
     /// Bytes of key and value.
@@ -52,7 +52,7 @@ impl PlanRequest {
 pub(crate) struct Plan {
     pub(crate) bucket: BucketId,
     pub(crate) policy: KeyspacePolicy,
-    pub(crate) level: Consistency,
+    pub(crate) level: Level,
     pub(crate) quorum: Quorum,
     /// The live replicas among those that count.
     pub(crate) alive: ReplicaMask,
@@ -78,7 +78,7 @@ pub(crate) fn choose_replicas(
     context: &Context,
     live: &dyn Liveness,
     bucket: BucketId,
-    level: Option<Consistency>,
+    level: Option<Level>,
     operation: Operation,
 ) -> Result<Plan, Refusal> {
     Ok(check_request(context, bucket, level, operation)?.plan(context, live))
@@ -88,7 +88,7 @@ pub(crate) fn choose_replicas(
 struct Checked<'a> {
     keyspace: Placement<'a>,
     bucket: BucketId,
-    level: Consistency,
+    level: Level,
     operation: Operation,
 }
 
@@ -96,7 +96,7 @@ struct Checked<'a> {
 fn check_request<'a>(
     context: &'a Context,
     bucket: BucketId,
-    level: Option<Consistency>,
+    level: Option<Level>,
     operation: Operation,
 ) -> Result<Checked<'a>, Refusal> {
     let Some(keyspace) = context.shared.topology.keyspace(bucket.keyspace) else {
@@ -105,12 +105,12 @@ fn check_request<'a>(
     let (policy, spec) = (keyspace.policy(), keyspace.spec());
     let level = level.unwrap_or_else(|| match operation {
         Operation::Write | Operation::Round => spec.write_level(),
-        Operation::Page if spec.read_level() == Consistency::Linearizable => Consistency::Quorum,
+        Operation::Page if spec.read_level() == Level::Linearizable => Level::Quorum,
         Operation::Read | Operation::Page | Operation::Watch => spec.read_level(),
     });
     check_level(spec, level)?;
     let is_round = matches!(operation, Operation::Round);
-    if (is_round || level == Consistency::Linearizable) && policy.has_siblings() {
+    if (is_round || level == Level::Linearizable) && policy.has_siblings() {
         let what =
             "LINEARIZABLE and compare-and-set in a keyspace with siblings; use one with conflict = lww";
         return Err(Refusal::Unsupported { what: what.to_owned() });
@@ -139,10 +139,10 @@ impl Checked<'_> {
         };
         if matches!(operation, Operation::Round) {
             plan.quorum.require_majority();
-            mutant!(datacenters::RoundAtLocalLevel => plan.quorum = quorum_at(Consistency::LocalQuorum));
+            mutant!(datacenters::RoundAtLocalLevel => plan.quorum = quorum_at(Level::LocalQuorum));
         }
         plan.alive = context.shared.alive(live, &plan.quorum.replicas).and(plan.quorum.counted());
-        if plan.policy.is_sloppy_at(level.level()) {
+        if plan.policy.is_sloppy_at(level) {
             add_stand_ins(context, live, &mut plan, operation);
         }
         plan
@@ -151,10 +151,10 @@ impl Checked<'_> {
 
 /// Refuses a level that needs more replicas than the keyspace has, or than it has in its home.
 #[inline]
-pub(crate) fn check_level(spec: &KeyspaceSpec, level: Consistency) -> Result<(), Refusal> {
+pub(crate) fn check_level(spec: &KeyspaceSpec, level: Level) -> Result<(), Refusal> {
     let required = level.required(spec.policy.n)?;
     match (&spec.options.home, level) {
-        (Some(home), Consistency::Two | Consistency::Three | Consistency::Exactly(_)) => {
+        (Some(home), Level::Two | Level::Three | Level::Exactly(_)) => {
             let Some(copies) =
                 spec.options.copies.0.get(home).filter(|copies| usize::from(**copies) < required)
             else {
@@ -175,7 +175,7 @@ pub(crate) fn plan_round(
     context: &Context,
     live: &dyn Liveness,
     bucket: BucketId,
-    level: Consistency,
+    level: Level,
 ) -> Result<Plan, Refusal> {
     choose_replicas(context, live, bucket, Some(level), Operation::Round)
 }
@@ -212,7 +212,7 @@ fn add_stand_ins(context: &Context, live: &dyn Liveness, plan: &mut Plan, operat
 pub(crate) fn plan_explain(context: &Context, explain: &Head) -> Result<Quorum, Refusal> {
     let keyspace = context.shared.topology.keyspace(explain.keyspace).ok_or(Refusal::UnknownKeyspace)?;
     admit(context, explain.deadline, explain.key.len() as u64)?;
-    Ok(Quorum::new(keyspace.replica_sets(explain.token.partition()), Consistency::All))
+    Ok(Quorum::new(keyspace.replica_sets(explain.token.partition()), Level::All))
 }
 
 #[inline]

@@ -6,7 +6,7 @@
 mod spread;
 
 use quorate_membership::{Placement, ReplicaSets, Topology};
-use quorate_types::{Consistency, NodeId, PartitionId, mutant};
+use quorate_types::{Level, NodeId, PartitionId, mutant};
 
 use self::spread::Spread;
 use crate::replicas::{ReplicaMask, Replicas};
@@ -29,7 +29,7 @@ pub(crate) struct Quorum {
 }
 
 /// The answers that `level` needs from a set of this size: more than it has if the level is a larger number.
-pub(crate) fn required_of(level: Consistency, replicas: usize) -> u8 {
+pub(crate) fn required_of(level: Level, replicas: usize) -> u8 {
     level.required(replicas).unwrap_or_else(|unmeetable| unmeetable.required) as u8
 }
 
@@ -40,7 +40,7 @@ impl Quorum {
         topology: &Topology,
         keyspace: Placement,
         partition: PartitionId,
-        level: Consistency,
+        level: Level,
         coordinator: NodeId,
     ) -> Quorum {
         let sets = keyspace.replica_sets(partition);
@@ -54,7 +54,7 @@ impl Quorum {
 
     /// The quorum in which all replicas count alike.
     #[inline]
-    pub(crate) fn new(sets: ReplicaSets, level: Consistency) -> Quorum {
+    pub(crate) fn new(sets: ReplicaSets, level: Level) -> Quorum {
         let stand_ins = ReplicaMask::NONE;
         match sets {
             ReplicaSets::Settled(set) => {
@@ -129,7 +129,7 @@ impl Quorum {
     }
 
     /// The answers that a request at `level` reports as required, if a round with this quorum decides it.
-    pub(crate) fn required_at(&self, level: Consistency) -> u8 {
+    pub(crate) fn required_at(&self, level: Level) -> u8 {
         if self.needs_each_datacenter() {
             self.required
         } else {
@@ -204,10 +204,8 @@ mod tests {
 
     #[test]
     fn a_moving_partition_needs_the_level_in_both_sets_in_any_order_of_asking() {
-        let mut quorum = Quorum::new(
-            ReplicaSets::Joint(&[1, 2, 3].map(NodeId), &[4, 2, 3].map(NodeId)),
-            Consistency::Quorum,
-        );
+        let mut quorum =
+            Quorum::new(ReplicaSets::Joint(&[1, 2, 3].map(NodeId), &[4, 2, 3].map(NodeId)), Level::Quorum);
         for order in [[1, 2, 3, 4], [3, 2, 1, 4]] {
             assert_eq!(quorum.replicas.as_slice(), order.map(NodeId));
             let is_met =
@@ -222,7 +220,7 @@ mod tests {
     fn while_n_changes_each_set_needs_the_level_of_its_own_size() {
         let nodes = [0, 1, 2, 3, 4].map(NodeId);
         for (old, new) in [(1, 2), (3, 4), (5, 1), (5, 3), (4, 2)] {
-            for level in [Consistency::One, Consistency::Two, Consistency::Quorum, Consistency::All] {
+            for level in [Level::One, Level::Two, Level::Quorum, Level::All] {
                 let quorum = Quorum::new(ReplicaSets::Joint(&nodes[..old], &nodes[..new]), level);
                 for bits in 0..32u32 {
                     let among_first = |size: usize| (bits % (1 << size)).count_ones() as usize;
@@ -238,7 +236,7 @@ mod tests {
     #[test]
     fn the_largest_sets_fit_together() {
         let nodes: Vec<NodeId> = (0..16).map(NodeId).collect();
-        let quorum = Quorum::new(ReplicaSets::Joint(&nodes[..15], &nodes[1..]), Consistency::All);
+        let quorum = Quorum::new(ReplicaSets::Joint(&nodes[..15], &nodes[1..]), Level::All);
         assert!(quorum.is_met_by(quorum.replicas.all()));
         assert!(!quorum.is_met_by((0..15).collect()));
     }

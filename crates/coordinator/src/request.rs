@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_membership::Topology;
 use quorate_types::{
-    BucketId, Consistency, Expiry, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Record, Refusal, Version,
+    BucketId, Expiry, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, Record, Refusal, Version,
 };
 use quorate_wire::{PageResult, Promise, ReadResult, ScanScope};
 
@@ -203,7 +203,7 @@ pub struct ClientPage {
     /// Most entries; 0 counts as 1.
     pub limit: u32,
     /// How many replicas must answer; `None` = the keyspace's default for reads.
-    pub level: Option<Consistency>,
+    pub level: Option<Level>,
     /// When to stop waiting.
     pub deadline: Mono,
 }

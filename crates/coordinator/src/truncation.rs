@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use quorate_membership::{Placement, Topology};
-use quorate_types::{Consistency, NodeId, PartitionId, Receipt, Refusal, mutant};
+use quorate_types::{Level, NodeId, PartitionId, Receipt, Refusal, mutant};
 
 use crate::context::lost_members;
 use crate::plan::check_level;
@@ -16,7 +16,7 @@ use crate::shortage::shortage;
 /// The state of one truncation. It sends nothing: the caller asks the nodes and passes in their answers.
 #[derive(Clone, Debug)]
 pub struct Truncation {
-    level: Consistency,
+    level: Level,
     coordinator: NodeId,
     required: u8,
     /// The quorums of the partitions, each once.
@@ -32,7 +32,7 @@ impl Truncation {
     pub fn new(
         topology: &Topology,
         keyspace: Placement<'_>,
-        level: Consistency,
+        level: Level,
         coordinator: NodeId,
     ) -> Result<Truncation, Refusal> {
         check_level(keyspace.spec(), level)?;
@@ -115,7 +115,7 @@ impl Truncation {
 fn quorums_of(
     topology: &Topology,
     keyspace: Placement<'_>,
-    level: Consistency,
+    level: Level,
     coordinator: NodeId,
 ) -> Vec<Quorum> {
     let mut seen = BTreeSet::new();
@@ -143,7 +143,7 @@ mod tests {
         let members = NODES.map(|node| Member::new(node, 1.0, None));
         let ring = Ring::build(3, &members, &[(KeyspaceId(1), 3)]).unwrap();
         let topology = Topology::unnamed(ring.into(), &[(KeyspaceId(1), KeyspacePolicy::default())].into());
-        Truncation::new(&topology, topology.keyspace(KeyspaceId(1)).unwrap(), Consistency::Quorum, NODES[0])
+        Truncation::new(&topology, topology.keyspace(KeyspaceId(1)).unwrap(), Level::Quorum, NODES[0])
             .unwrap()
     }
 

@@ -14,7 +14,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, Version, decode_text};
+use quorate_types::{KeyspaceId, Level, Version, decode_text};
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ const EXPECTED: &str = r#"lines, or an array, of {"op":"get"|"put"|"delete","key
 /// Parameters that apply to all operations of a batch.
 struct BatchOptions {
     keyspace: KeyspaceId,
-    level: Option<Consistency>,
+    level: Option<Level>,
     deadline_ms: u32,
     names: Arc<Names>,
 }

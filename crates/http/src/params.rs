@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use quorate_status::text::{DURATION_SYNTAX, duration_from_text};
-use quorate_types::{Consistency, KeyspaceId};
+use quorate_types::{KeyspaceId, Level};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
 use crate::frontend::Frontend;
@@ -115,7 +115,7 @@ impl Params {
     }
 
     /// The level.
-    pub(crate) fn level(&self) -> Result<Option<Consistency>, Problem> {
+    pub(crate) fn level(&self) -> Result<Option<Level>, Problem> {
         self.parsed("level")
     }
 

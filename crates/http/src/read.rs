@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::collection::{has_mark, type_name};
-use quorate_types::{CausalContext, Cause, Consistency, KeyspaceId, ReadOutcome, Receipt, Record};
+use quorate_types::{CausalContext, Cause, KeyspaceId, Level, ReadOutcome, Receipt, Record};
 use quorate_wire::{RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
@@ -20,7 +20,7 @@ use crate::{condition, siblings};
 pub(crate) struct KeyRead {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) key: Bytes,
-    level: Option<Consistency>,
+    level: Option<Level>,
     seen: Seen,
     format: Format,
     deadline_ms: u32,
@@ -89,10 +89,10 @@ impl KeyRead {
 }
 
 /// A long poll reads at the level of its watch. A lower one could miss the change that the watch has reported.
-fn level(params: &Params) -> Result<Option<Consistency>, Problem> {
+fn level(params: &Params) -> Result<Option<Level>, Problem> {
     match (params.level()?, params.bytes("wait")) {
         (level, None) => Ok(level),
-        (None, Some(_)) => Ok(Some(Consistency::LocalQuorum)),
+        (None, Some(_)) => Ok(Some(Level::LocalQuorum)),
         (Some(_), Some(_)) => {
             Err(params::bad("level", "a request with wait always reads at a majority; leave level out"))
         }
@@ -152,7 +152,7 @@ fn found(record: &Record, format: Format, headers: &HeaderMap) -> Result<Respons
 /// Reads once more, without the context, to say which version a replica has.
 async fn stale(frontend: &Frontend, KeyRead { keyspace, key, seen, .. }: &KeyRead) -> Problem {
     const DEADLINE_MS: u32 = 100;
-    let body = RequestBody::Get { keyspace: *keyspace, key: key.clone(), level: Some(Consistency::One) };
+    let body = RequestBody::Get { keyspace: *keyspace, key: key.clone(), level: Some(Level::One) };
     let reply = frontend.call(body, RequestOptions::without_receipt(DEADLINE_MS)).await;
     let held = reply.and_then(|reply| outcome::read(reply.body)).ok().and_then(|read| read.version());
     let detail = "the replicas that answer have an older version than the context: try again, or without it";

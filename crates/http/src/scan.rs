@@ -18,7 +18,7 @@ use base64::Engine as _;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use quorate_types::{Consistency, Direction, KeyspaceId, PARTITIONS, PartitionId, Record};
+use quorate_types::{Direction, KeyspaceId, Level, PARTITIONS, PartitionId, Record};
 use quorate_wire::{
     ALL_PARTITIONS, KeyspaceSpec, RequestBody, ResponseBody, ScanContent, ScanOrder, ScanPosition, ScanQuery,
     ScanTicket, ScannedPage, Scanner, keys_between,
@@ -117,9 +117,9 @@ async fn records(frontend: &Frontend, request: Request) -> Result<(Vec<u8>, Opti
 }
 
 /// `linearizable` is refused: it holds for single keys, not for a scan.
-fn level(params: &Params) -> Result<Option<Consistency>, Problem> {
+fn level(params: &Params) -> Result<Option<Level>, Problem> {
     match params.level()? {
-        Some(Consistency::Linearizable) => {
+        Some(Level::Linearizable) => {
             Err(params::bad("level", "linearizable is not supported for scans; use quorum"))
         }
         level => Ok(level),

@@ -142,8 +142,8 @@ fn keyspaces_of(ring: &RingView, names: &Names) -> Vec<Value> {
         json!({
             "name": keyspace.name,
             "n": keyspace.n,
-            "read": spec.map_or(keyspace.read.into(), KeyspaceSpec::read_level).to_string(),
-            "write": spec.map_or(keyspace.write.into(), KeyspaceSpec::write_level).to_string(),
+            "read": spec.map_or(keyspace.read, KeyspaceSpec::read_level).to_string(),
+            "write": spec.map_or(keyspace.write, KeyspaceSpec::write_level).to_string(),
             "evict": spec.map(|spec| spec.options.evict).unwrap_or_default().to_string(),
             "default_ttl": default_ttl.map(|ttl| ttl.to_string()),
         })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{Consistency, DatacenterId, KeyspaceId, NodeId, PartitionId};
+use quorate_types::{DatacenterId, KeyspaceId, Level, NodeId, PartitionId};
 use quorate_wire::{MemberMoves, Moves};
 
 use crate::{Placement, Topology};
@@ -58,7 +58,7 @@ impl Topology {
         for node in PartitionId::all().flat_map(|partition| layout.replicas(partition)) {
             moves.members[at(node)].copies += count;
         }
-        let mut write_levels: Vec<(Consistency, u64)> = Vec::new();
+        let mut write_levels: Vec<(Level, u64)> = Vec::new();
         for level in keyspaces.iter().map(|keyspace| keyspace.spec().write_level()) {
             match write_levels.iter_mut().find(|(known, _)| *known == level) {
                 Some((_, keyspaces)) => *keyspaces += 1,
@@ -87,7 +87,7 @@ impl Topology {
     /// Whether those of `replicas` that `counts` selects can acknowledge a write at `level` without the others.
     pub(crate) fn is_met_by(
         &self,
-        level: Consistency,
+        level: Level,
         home: Option<DatacenterId>,
         replicas: &[NodeId],
         counts: impl Fn(NodeId) -> bool,
@@ -99,8 +99,8 @@ impl Topology {
         };
         let mut datacenters = replicas.iter().map(|node| self.datacenter_of(*node));
         match level {
-            Consistency::All => is_met_in(None),
-            Consistency::EachQuorum => datacenters.all(is_met_in),
+            Level::All => is_met_in(None),
+            Level::EachQuorum => datacenters.all(is_met_in),
             _ if level.is_local() => datacenters.any(is_met_in),
             _ => is_met_in(home),
         }

@@ -1,7 +1,7 @@
 //! The verb and the level of a request, which travel in its tag. The start queue decides by them, and metrics count by them.
 
 use quorate_coordinator::Tag;
-use quorate_types::Consistency;
+use quorate_types::Level;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_wire::{RequestBody, Verb};
 
@@ -28,19 +28,19 @@ pub const LEVELS: [&str; 18] = [
 ];
 
 #[inline]
-fn level_at(level: Option<Consistency>) -> u8 {
+fn level_at(level: Option<Level>) -> u8 {
     match level {
         None => 0,
-        Some(Consistency::One) => 1,
-        Some(Consistency::Two) => 2,
-        Some(Consistency::Three) => 3,
-        Some(Consistency::Quorum) => 4,
-        Some(Consistency::All) => 5,
-        Some(Consistency::Linearizable) => 6,
-        Some(Consistency::Exactly(k @ 1..=7)) => 6 + k,
-        Some(Consistency::LocalOne) => 14,
-        Some(Consistency::LocalQuorum) => 15,
-        Some(Consistency::EachQuorum) => 16,
+        Some(Level::One) => 1,
+        Some(Level::Two) => 2,
+        Some(Level::Three) => 3,
+        Some(Level::Quorum) => 4,
+        Some(Level::All) => 5,
+        Some(Level::Linearizable) => 6,
+        Some(Level::Exactly(k @ 1..=7)) => 6 + k,
+        Some(Level::LocalOne) => 14,
+        Some(Level::LocalQuorum) => 15,
+        Some(Level::EachQuorum) => 16,
         Some(_) => 17,
     }
 }
@@ -53,13 +53,13 @@ const _: () = assert!(Verb::ALL.len() * LEVELS.len() <= 256, "`Labels` has one b
 
 impl Labels {
     /// Those of `body`. `default` is called if the request leaves its level to the keyspace.
-    pub fn of_request(body: &RequestBody, default: impl FnOnce() -> Option<Consistency>) -> Labels {
+    pub fn of_request(body: &RequestBody, default: impl FnOnce() -> Option<Level>) -> Labels {
         if let RequestBody::Program { key: Some(key), program, .. } = body
             && key.starts_with(&RESERVED_KEY_PREFIX)
         {
             // A command that may block waits on purpose, like the request of a watch.
             let verb = if quorate_serial::program_may_block(program) { Verb::Watch } else { Verb::Change };
-            return Labels::new(verb, Some(Consistency::Linearizable));
+            return Labels::new(verb, Some(Level::Linearizable));
         }
         let (verb, level) = body.verb_and_level(default);
         Labels::new(verb, level)
@@ -68,12 +68,12 @@ impl Labels {
     /// Whether they are those of a Redis command in a serial keyspace that does not block. No other change has a level.
     #[inline]
     pub(crate) fn is_serial(self) -> bool {
-        self.0 == Labels::new(Verb::Change, Some(Consistency::Linearizable)).0
+        self.0 == Labels::new(Verb::Change, Some(Level::Linearizable)).0
     }
 
     /// Those of a request with this verb and level.
     #[inline]
-    pub fn new(verb: Verb, level: Option<Consistency>) -> Labels {
+    pub fn new(verb: Verb, level: Option<Level>) -> Labels {
         Labels(verb as u8 * LEVELS.len() as u8 + level_at(level))
     }
 

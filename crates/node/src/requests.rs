@@ -34,8 +34,8 @@ use quorate_membership::Topology;
 use quorate_serial::{is_journal_key, journal_key};
 use quorate_store::Store;
 use quorate_types::{
-    CausalContext, Consistency, Dot, KeyspaceId, Limit, Mono, NodeId, Now, Refusal, Sibling, Siblings,
-    Version, mutant,
+    CausalContext, Dot, KeyspaceId, Level, Limit, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
+    mutant,
 };
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
@@ -81,7 +81,7 @@ impl Arrival {
         cx: &Context,
         keyspace: KeyspaceId,
         key: Bytes,
-        level: Option<Consistency>,
+        level: Option<Level>,
     ) -> Result<Head, Refusal> {
         let (Arrival { owner, deadline, want_receipt }, token) = (self, cx.topology.checked_key(&key)?);
         Ok(Head { owner, keyspace, key, token, level, deadline, want_receipt, needs_value: true })

@@ -39,7 +39,7 @@ use std::collections::BTreeMap;
 
 use quorate_coordinator::{Origin, RunnerTicket};
 use quorate_serial::{Access, Accessed, Caller, Route, SenderEffect, journal_key};
-use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark};
+use quorate_types::{KeyspaceId, Level, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark};
 use quorate_wire::{
     Batch, BatchReply, JournalState, Request, RequestBody, ResponseBody, SerialMessage, Work, WorkResult,
 };
@@ -263,9 +263,9 @@ impl Serial {
                 }
                 match &mut request.body {
                     RequestBody::Page { level, .. } | RequestBody::Scan { level, .. } => {
-                        *level = Some(Consistency::Quorum);
+                        *level = Some(Level::Quorum);
                     }
-                    RequestBody::Range(page) => page.level = Some(Consistency::Quorum),
+                    RequestBody::Range(page) => page.level = Some(Level::Quorum),
                     _ => {}
                 }
                 request.time_left_ms = time_left_ms(cx.now.mono, deadline);

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a database whose scan fails is listed, with 0 keys. So are those after it, so that `INFO` waits for one timeout only.
 
-use quorate_types::{Consistency, KeyspaceId, Mono, PARTITIONS};
+use quorate_types::{KeyspaceId, Level, Mono, PARTITIONS};
 use quorate_wire::{KeyCounts, LabelledFigure, NodeStatus, RequestBody, ResponseBody};
 
 use crate::cluster::ClusterMap;
@@ -35,7 +35,7 @@ impl Census {
         (status, counted): (&NodeStatus, &[KeyCounts]),
         taken_over: usize,
         settings: &Settings,
-        level: Option<Consistency>,
+        level: Option<Level>,
     ) -> Census {
         let mut census = Census { taken_over, ..Census::default() };
         let ring = ring_of(settings);
@@ -112,7 +112,7 @@ impl Census {
     }
 }
 
-fn scan(settings: &Settings, keyspace: &str, level: Option<Consistency>, ring: RingSections) -> Scan {
+fn scan(settings: &Settings, keyspace: &str, level: Option<Level>, ring: RingSections) -> Scan {
     let wanted = ScanOptions { count: COUNTED_KEYS, ..ScanOptions::all(ScanReply::Count { estimate: 0 }) };
     Scan::new(KeyspaceId::of_name(keyspace), settings.hash_seed, level, wanted, ring)
 }

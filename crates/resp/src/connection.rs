@@ -28,7 +28,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_auth::{Rights, Users};
 use quorate_commands::Args;
-use quorate_types::{Consistency, KeyspacePolicy, Limit, Mono, Now};
+use quorate_types::{KeyspacePolicy, Level, Limit, Mono, Now};
 use quorate_wire::{ClientCounters, Response, Traffic};
 
 use crate::call::{Call, Value};
@@ -172,7 +172,7 @@ impl Connection {
     }
 
     /// The levels of its reads and of its writes; `None`: that of the keyspace.
-    pub fn levels(&self) -> [Option<Consistency>; 2] {
+    pub fn levels(&self) -> [Option<Level>; 2] {
         let Context { session, settings, .. } = &self.context;
         [session.read.or(settings.read), session.write.or(settings.write)]
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::Cursor;
-use quorate_types::{Consistency, KeyspaceId, KeyspacePolicy, Now, Token};
+use quorate_types::{KeyspaceId, KeyspacePolicy, Level, Now, Token};
 use quorate_wire::{ClientCounters, Request, RequestBody, Traffic};
 
 use crate::client_info::{ClientInfo, ClientType, Peer};
@@ -79,7 +79,7 @@ impl Context {
         RequestOptions {
             keyspace: self.settings.keyspace,
             read: if is_watching {
-                Some(Consistency::Linearizable)
+                Some(Level::Linearizable)
             } else {
                 self.session.read.or(self.settings.read)
             },

@@ -16,9 +16,7 @@
 //! - once the change may have written, every failure is an unknown outcome.
 
 use bytes::Bytes;
-use quorate_types::{
-    Consistency, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Scope, Version, WriteOutcome,
-};
+use quorate_types::{KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Scope, Version, WriteOutcome};
 use quorate_wire::{Command, Condition, RequestBody, ResponseBody};
 
 use crate::outcome;
@@ -28,7 +26,7 @@ use crate::settings::DatacenterSettings;
 /// How keys are deleted by a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AtomicPlan {
-    level: Consistency,
+    level: Level,
     required: u8,
     majority: u8,
     /// Whether a read at `level` repairs before it answers.
@@ -40,18 +38,18 @@ impl AtomicPlan {
     pub(crate) fn of(
         policy: KeyspacePolicy,
         datacenters: Option<&DatacenterSettings>,
-        level: Option<Consistency>,
+        level: Option<Level>,
     ) -> Option<AtomicPlan> {
-        let (default, voters) = datacenters
-            .map_or((policy.write_level.into(), policy.n), |it| (it.write_level, it.home_replicas));
+        let (default, voters) =
+            datacenters.map_or((policy.write_level, policy.n), |it| (it.write_level, it.home_replicas));
         let level = level.unwrap_or(default);
         if datacenters.is_some() && level.uses_datacenters() {
             // The majority of a change may be far away, and need not overlap with those of this level.
             return None;
         }
-        let counted = if level == Consistency::All { policy.n } else { voters };
+        let counted = if level == Level::All { policy.n } else { voters };
         let (required, majority) = (level.required(counted).ok()? as u8, voters as u8 / 2 + 1);
-        let is_repaired = policy.read_repair_at(level.level()) == ReadRepairPolicy::Blocking;
+        let is_repaired = policy.read_repair_at(level) == ReadRepairPolicy::Blocking;
         (required >= majority && !policy.sloppy && !policy.has_siblings()).then_some(AtomicPlan {
             level,
             required,

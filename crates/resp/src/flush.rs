@@ -3,7 +3,7 @@
 //! A `FLUSHALL` that may not empty the other databases scans them first, and deletes nothing unless they are empty.
 
 use quorate_commands::unsupported;
-use quorate_types::{Consistency, KeyspaceId, Mono};
+use quorate_types::{KeyspaceId, Level, Mono};
 use quorate_wire::{RequestBody, ResponseBody};
 
 use crate::census::Census;
@@ -30,7 +30,7 @@ impl Flush {
     }
 
     /// The requests to send now: the first pages of the check, or the next truncation at `level`.
-    pub(crate) fn begin_next(&mut self, now: Mono, level: Option<Consistency>) -> Vec<RequestBody> {
+    pub(crate) fn begin_next(&mut self, now: Mono, level: Option<Level>) -> Vec<RequestBody> {
         if self.result.is_some() || std::mem::replace(&mut self.is_sent, true) {
             return Vec::new();
         }

@@ -1,7 +1,7 @@
 //! Builds the requests on one key.
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, Consistency, KeyspaceId, KeyspacePolicy, Version};
+use quorate_types::{CausalContext, KeyspaceId, KeyspacePolicy, Level, Version};
 use quorate_wire::{Command, ExpiryRequest, Program, RequestBody, SENT_ONCE};
 
 use crate::settings::Settings;
@@ -10,8 +10,8 @@ use crate::settings::Settings;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestOptions {
     pub(crate) keyspace: KeyspaceId,
-    pub(crate) read: Option<Consistency>,
-    pub(crate) write: Option<Consistency>,
+    pub(crate) read: Option<Level>,
+    pub(crate) write: Option<Level>,
     /// The version of the first attempt, if this repeats a write.
     pub(crate) version: Option<Version>,
     /// Whether requests get the contexts of the session.
@@ -22,13 +22,13 @@ impl RequestOptions {
     /// Whether the majority that decides a round also meets its levels. It does not meet `ALL`, and may be in another data centre.
     pub(crate) fn is_met_by_round(self, settings: &Settings, policy: KeyspacePolicy) -> bool {
         let datacenters = settings.about.datacenters.as_ref();
-        let (write, voters) = datacenters
-            .map_or((policy.write_level.into(), policy.n), |it| (it.write_level, it.home_replicas));
-        let is_met = |level: Consistency| {
-            (datacenters.is_none() || level != Consistency::All && !level.uses_datacenters())
+        let (write, voters) =
+            datacenters.map_or((policy.write_level, policy.n), |it| (it.write_level, it.home_replicas));
+        let is_met = |level: Level| {
+            (datacenters.is_none() || level != Level::All && !level.uses_datacenters())
                 && level.required(voters).is_ok_and(|required| required <= voters / 2 + 1)
         };
-        is_met(self.write.unwrap_or(write)) && is_met(self.read.unwrap_or(policy.read_level.into()))
+        is_met(self.write.unwrap_or(write)) && is_met(self.read.unwrap_or(policy.read_level))
     }
 
     pub(crate) fn get(self, key: Bytes) -> RequestBody {

@@ -24,7 +24,7 @@ use quorate_commands::{
     Cursor, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, PATTERN_TOO_SLOW, glob, listed_bytes,
 };
 use quorate_types::collection::type_name;
-use quorate_types::{Consistency, KeyRange, KeyspaceId, Limit, Mono, PageStart, PartitionId, Record, Token};
+use quorate_types::{KeyRange, KeyspaceId, Level, Limit, Mono, PageStart, PartitionId, Record, Token};
 use quorate_wire::{
     Entries, RequestBody, ResponseBody, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner,
 };
@@ -169,7 +169,7 @@ impl Scan {
     pub(crate) fn new(
         keyspace: KeyspaceId,
         hash_seed: u64,
-        level: Option<Consistency>,
+        level: Option<Level>,
         mut wanted: ScanOptions,
         sections: RingSections,
     ) -> Scan {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use quorate_auth::Principal;
-use quorate_types::{Consistency, Limit, Mono, Receipt};
+use quorate_types::{Level, Limit, Mono, Receipt};
 use quorate_wire::Watch;
 
 use crate::Proto;
@@ -35,9 +35,9 @@ pub(crate) struct Session {
     pub(crate) lib_name: String,
     pub(crate) lib_version: String,
     /// The level of reads, if it was set by `KV.CONSISTENCY`.
-    pub(crate) read: Option<Consistency>,
+    pub(crate) read: Option<Level>,
     /// The same for writes.
-    pub(crate) write: Option<Consistency>,
+    pub(crate) write: Option<Level>,
     /// Set by `KV.SESSION`.
     pub(crate) is_causal: bool,
     pub(crate) receipts: bool,

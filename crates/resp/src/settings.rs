@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{Consistency, KeyspaceId, NodeId};
+use quorate_types::{KeyspaceId, Level, NodeId};
 use quorate_wire::{Evict, Notifications};
 
 use crate::Limits;
@@ -21,9 +21,9 @@ pub struct Settings {
     /// The seed of the token hash.
     pub hash_seed: u64,
     /// The level of reads; `None`: that of the keyspace.
-    pub read: Option<Consistency>,
+    pub read: Option<Level>,
     /// The level of writes; `None`: that of the keyspace.
-    pub write: Option<Consistency>,
+    pub write: Option<Level>,
     /// The password of `AUTH` for [`Connection::new`](crate::Connection::new); `None`: no authentication.
     pub password: Option<Vec<u8>>,
     /// The nodes for cluster clients; `None`: cluster support is disabled.
@@ -110,7 +110,7 @@ pub struct DatacenterSettings {
     /// The data centre of each member.
     pub of_members: BTreeMap<NodeId, String>,
     /// The keyspace's default level of writes.
-    pub write_level: Consistency,
+    pub write_level: Level,
     /// How many replicas of a key decide a compare-and-set: those in the keyspace's home, or else all.
     pub home_replicas: usize,
 }

@@ -44,7 +44,7 @@ mod watches;
 use std::time::Duration;
 
 use quorate_node::Topology;
-use quorate_types::{Consistency, TomlFault, toml_faults};
+use quorate_types::{Level, TomlFault, toml_faults};
 use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
@@ -257,7 +257,7 @@ pub struct ClientRequest {
     pub key: String,
     /// The consistency level.
     #[serde(with = "text")]
-    pub level: Consistency,
+    pub level: Level,
     /// The timeout.
     #[serde(default = "default_timeout_ms")]
     pub time_left_ms: u32,
@@ -273,13 +273,7 @@ pub struct ClientRequest {
 
 impl ClientRequest {
     /// A request with defaults for everything else.
-    pub(crate) fn new(
-        id: u64,
-        by: usize,
-        key: String,
-        level: Consistency,
-        what: RequestKind,
-    ) -> ClientRequest {
+    pub(crate) fn new(id: u64, by: usize, key: String, level: Level, what: RequestKind) -> ClientRequest {
         let (client, space, time_left_ms) = (0, 0, default_timeout_ms());
         ClientRequest { id, client, by, space, key, level, time_left_ms, what, retry_by: None, expect: None }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_membership::{Placement, ReplicaSets};
-use quorate_types::{Consistency, DatacenterId, NodeId, PARTITIONS, PartitionId, mutant};
+use quorate_types::{DatacenterId, Level, NodeId, PARTITIONS, PartitionId, mutant};
 use quorate_wire::{Aside, Figure, KeyspaceSpec, NodeStatus, RingKeyspace};
 
 use crate::cluster::ClusterStatus;
@@ -14,9 +14,9 @@ pub struct Coverage<'a> {
     /// The keyspace.
     pub keyspace: &'a RingKeyspace,
     /// Its default level of reads.
-    pub read: Consistency,
+    pub read: Level,
     /// Its default level of writes.
-    pub write: Consistency,
+    pub write: Level,
     /// Its definition with copies and home; `None` if the cluster has only one data centre.
     pub spec: Option<&'a KeyspaceSpec>,
     /// The data centres in which requests lack replicas; empty if the cluster has only one.
@@ -137,10 +137,10 @@ impl ClusterStatus {
     }
 
     /// The default levels of reads and writes. The ring has only those that released clients know.
-    fn levels(&self, keyspace: &RingKeyspace) -> [Consistency; 2] {
+    fn levels(&self, keyspace: &RingKeyspace) -> [Level; 2] {
         match self.placement(keyspace).map(Placement::spec) {
             Some(spec) => [spec.read_level(), spec.write_level()],
-            None => [keyspace.read.into(), keyspace.write.into()],
+            None => [keyspace.read, keyspace.write],
         }
     }
 
@@ -224,10 +224,7 @@ impl ClusterStatus {
         let counts = |node: &NodeId| answers(node) && (are_all_up || !reach.behind.contains(node));
         self.levels(keyspace).into_iter().all(|level| {
             let mut replicas: Vec<_> = set.iter().map(|node| (datacenter_of(node), counts(node))).collect();
-            if self
-                .placement(keyspace)
-                .is_some_and(|placement| placement.policy().is_sloppy_at(level.level()))
-            {
+            if self.placement(keyspace).is_some_and(|placement| placement.policy().is_sloppy_at(level)) {
                 for stand_in in reach.up.iter().filter(|node| !set.contains(node)).map(datacenter_of) {
                     if let Some((_, answers)) =
                         replicas.iter_mut().find(|replica| **replica == (stand_in, false))

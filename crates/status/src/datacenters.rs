@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_membership::{Datacenter, Placement, Topology};
-use quorate_types::{Consistency, DatacenterId, NodeId, PartitionId, Receipt};
+use quorate_types::{DatacenterId, Level, NodeId, PartitionId, Receipt};
 use quorate_wire::{NodeStatus, PeerStatus};
 use serde::Serialize;
 
@@ -119,11 +119,11 @@ fn stopped_requests(topology: &Topology, keyspace: Placement<'_>, lost: Datacent
         return Some("all requests".to_owned());
     }
     let home = spec.options.home.as_deref().map(DatacenterId::of_name);
-    let fails = |level: Consistency| survivors().any(|(local, _)| !level.is_met(&replicas, *local, home));
+    let fails = |level: Level| survivors().any(|(local, _)| !level.is_met(&replicas, *local, home));
     let kinds = [
         fails(spec.read_level()).then_some("reads"),
         fails(spec.write_level()).then_some("writes"),
-        (fails(Consistency::Linearizable) && !spec.policy.has_siblings()).then_some("compare-and-set"),
+        (fails(Level::Linearizable) && !spec.policy.has_siblings()).then_some("compare-and-set"),
     ];
     let stopped: Vec<&str> = kinds.into_iter().flatten().collect();
     let (last, others) = stopped.split_last()?;

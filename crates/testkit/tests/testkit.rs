@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use quorate_testkit::Cluster;
-use quorate_testkit::client::{Consistency, Options};
+use quorate_testkit::client::{Level, Options};
 
 /// Long timeouts, so that a busy machine fails no request.
 const PATIENT: &str = "[limits]\nrequest_deadline = \"60s\"";
@@ -93,7 +93,7 @@ async fn a_data_centre_that_is_cut_off_stays_ready_and_serves_local_levels_at_ev
     let request = |line: &str| format!("{line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n");
     let (client, local) =
         (cluster.client_in("us").await.unwrap(), Options::default().deadline(Duration::from_mins(1)));
-    let each = local.clone().consistency(Consistency::EachQuorum).with_receipt();
+    let each = local.clone().level(Level::EachQuorum).with_receipt();
     cluster.set_round_trip(Duration::from_millis(40));
     let receipt = client.put("k", "v", &each).await.unwrap().receipt.unwrap();
     assert!(receipt.answered[2].elapsed_us >= 40_000, "the delay is a lower bound: {receipt:?}");

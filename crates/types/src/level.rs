@@ -8,7 +8,9 @@ use thiserror::Error;
 
 use crate::limits::REPLICAS_MAX;
 
-/// A consistency level, chosen per request. [`Consistency`](crate::Consistency) adds the levels for several data centres.
+/// A consistency level, chosen per request.
+///
+/// If a keyspace has a home data centre, the levels up to `Linearizable` count only the replicas there, except `All`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Level {
     /// One replica.
@@ -19,7 +21,7 @@ pub enum Level {
     Three,
     /// More than half of the `n` replicas.
     Quorum,
-    /// All `n` replicas.
+    /// All `n` replicas, in all data centres.
     All,
     /// This many replicas, 1 to [`REPLICAS_MAX`].
     Exactly(u8),
@@ -30,6 +32,12 @@ pub enum Level {
     /// Source: Attiya, Bar-Noy, Dolev, Sharing Memory Robustly in Message-Passing Systems (1995); for several
     /// writers: Lynch and Shvartsman (1997).
     Linearizable,
+    /// One replica in the coordinator's data centre. If the key has none there, it is the same as `One`.
+    LocalOne,
+    /// More than half of the replicas in the coordinator's data centre. If the key has none there, it is the same as `Quorum`.
+    LocalQuorum,
+    /// More than half of the replicas in each data centre that has any.
+    EachQuorum,
 }
 
 /// A level that asks for more replicas than a key has. Nothing was sent.
@@ -53,14 +61,25 @@ pub struct LevelUnmeetable {
 pub struct LevelInvalid(pub String);
 
 impl Level {
-    /// The number of replicas that must answer when a key has `n`.
+    /// The equivalent level in a cluster with one data centre.
+    #[inline]
+    #[must_use]
+    pub fn in_one_datacenter(self) -> Level {
+        match self {
+            Level::LocalOne => Level::One,
+            Level::LocalQuorum | Level::EachQuorum => Level::Quorum,
+            level => level,
+        }
+    }
+
+    /// The number of answers that it needs from a group of `n` replicas.
     #[inline]
     pub fn required(self, n: usize) -> Result<usize, LevelUnmeetable> {
         let required = match self {
-            Level::One => 1,
+            Level::One | Level::LocalOne => 1,
             Level::Two => 2,
             Level::Three => 3,
-            Level::Quorum | Level::Linearizable => n / 2 + 1,
+            Level::Quorum | Level::Linearizable | Level::LocalQuorum | Level::EachQuorum => n / 2 + 1,
             Level::All => n,
             Level::Exactly(k) => usize::from(k),
         };
@@ -68,6 +87,47 @@ impl Level {
             Err(LevelUnmeetable { level: self, required, n })
         } else {
             Ok(required)
+        }
+    }
+
+    /// Whether it counts the replicas in the coordinator's data centre.
+    #[inline]
+    pub fn is_local(self) -> bool {
+        matches!(self, Level::LocalOne | Level::LocalQuorum)
+    }
+
+    /// Whether it counts replicas by data centre.
+    #[inline]
+    pub fn uses_datacenters(self) -> bool {
+        self.is_local() || self == Level::EachQuorum
+    }
+
+    /// Whether the level is met in one replica set, given each replica's data centre and whether it answers.
+    pub fn is_met<D: Copy + Eq>(self, replicas: &[(D, bool)], local: D, home: Option<D>) -> bool {
+        let is_met_in = |group: Option<D>| {
+            let counted =
+                replicas.iter().filter(|(datacenter, _)| group.is_none_or(|group| group == *datacenter));
+            let answers = counted.clone().filter(|(_, answers)| *answers).count();
+            self.required(counted.count()).is_ok_and(|required| answers >= required)
+        };
+        let mut datacenters = replicas.iter().map(|&(datacenter, _)| datacenter);
+        if self == Level::EachQuorum && !replicas.is_empty() {
+            return datacenters.all(|datacenter| is_met_in(Some(datacenter)));
+        }
+        is_met_in(self.counted_datacenter(local, home, |wanted| datacenters.clone().any(|it| it == wanted)))
+    }
+
+    /// The only data centre whose replicas count for a coordinator in `local`, or `None` if all replicas count.
+    pub fn counted_datacenter<D: Copy>(
+        self,
+        local: D,
+        home: Option<D>,
+        has_replica: impl Fn(D) -> bool,
+    ) -> Option<D> {
+        match self {
+            Level::All | Level::EachQuorum => None,
+            _ if self.is_local() && has_replica(local) => Some(local),
+            _ => home.filter(|home| has_replica(*home)),
         }
     }
 }
@@ -82,6 +142,9 @@ impl fmt::Display for Level {
             Level::All => f.write_str("ALL"),
             Level::Exactly(k) => write!(f, "{k}"),
             Level::Linearizable => f.write_str("LINEARIZABLE"),
+            Level::LocalOne => f.write_str("LOCAL_ONE"),
+            Level::LocalQuorum => f.write_str("LOCAL_QUORUM"),
+            Level::EachQuorum => f.write_str("EACH_QUORUM"),
         }
     }
 }
@@ -90,13 +153,16 @@ impl FromStr for Level {
     type Err = LevelInvalid;
 
     fn from_str(text: &str) -> Result<Level, LevelInvalid> {
-        Ok(match text.to_ascii_lowercase().as_str() {
+        Ok(match text.to_ascii_lowercase().replace('-', "_").as_str() {
             "one" => Level::One,
             "two" => Level::Two,
             "three" => Level::Three,
             "quorum" => Level::Quorum,
             "all" => Level::All,
             "linearizable" => Level::Linearizable,
+            "local_one" => Level::LocalOne,
+            "local_quorum" => Level::LocalQuorum,
+            "each_quorum" => Level::EachQuorum,
             number => match number.parse::<u8>() {
                 Ok(k) if (1..=REPLICAS_MAX as u8).contains(&k) => Level::Exactly(k),
                 _ => return Err(LevelInvalid(text.to_owned())),
@@ -107,6 +173,7 @@ impl FromStr for Level {
 
 #[cfg(test)]
 mod tests {
+    use super::Level::{All, EachQuorum, Exactly, LocalOne, LocalQuorum, One, Quorum};
     use super::*;
 
     #[test]
@@ -134,5 +201,28 @@ mod tests {
         for bad in ["0", "8", "most", ""] {
             assert_eq!(bad.parse::<Level>(), Err(LevelInvalid(bad.to_owned())));
         }
+    }
+
+    #[test]
+    fn all_levels_parse_in_any_case_and_with_hyphens() {
+        for level in [One, Exactly(5), LocalOne, LocalQuorum, EachQuorum] {
+            assert_eq!(level.to_string().parse(), Ok(level));
+        }
+        assert_eq!("local-Quorum".parse(), Ok(LocalQuorum));
+        assert_eq!("local_serial".parse::<Level>(), Err(LevelInvalid("local_serial".to_owned())));
+    }
+
+    #[test]
+    fn a_level_counts_the_local_data_centre_the_home_or_all() {
+        let replicas =
+            [("eu", true), ("eu", true), ("eu", false), ("us", true), ("us", false), ("us", false)];
+        let met = |local, home| {
+            [LocalOne, LocalQuorum, Quorum, EachQuorum, All].map(|level| level.is_met(&replicas, local, home))
+        };
+        assert_eq!(met("eu", None), [true, true, false, false, false]);
+        assert_eq!(met("us", Some("eu")), [true, false, true, false, false]);
+        assert_eq!(met("asia", Some("eu")), [true, true, true, false, false]);
+        assert_eq!(met("asia", None), [true, false, false, false, false]);
+        assert!(EachQuorum.is_met(&replicas[..4], "eu", None));
     }
 }

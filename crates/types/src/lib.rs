@@ -32,7 +32,6 @@ mod cause;
 mod clock;
 pub mod collection;
 mod compression;
-mod consistency;
 mod controls;
 mod duration;
 pub mod failpoints;
@@ -72,7 +71,6 @@ pub use cause::{Cause, Scope};
 pub use clock::{ClockSkew, FutureStamps, Hlc, HlcExhausted};
 pub use collection::head::Head;
 pub use compression::Compression;
-pub use consistency::Consistency;
 pub use controls::{escape_controls, is_unicode_control};
 pub use duration::{DURATION_SYNTAX, duration_from_text, duration_to_text};
 pub use ident::{

@@ -13,7 +13,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, WriteOutcome};
+use quorate_types::{KeyspaceId, Level, PARTITIONS, WriteOutcome};
 
 use crate::{
     ALL_PARTITIONS, PageOutcome, RequestBody, ResponseBody, ScanContent, ScanOrder, ScanPosition, ScanQuery,
@@ -32,9 +32,9 @@ pub struct DeletionQuery {
     keyspace: KeyspaceId,
     prefix: Bytes,
     /// The level of the scan. `LINEARIZABLE`, which scans do not support, is read at `QUORUM`.
-    pub read: Option<Consistency>,
+    pub read: Option<Level>,
     /// The level of the deletes.
-    pub write: Option<Consistency>,
+    pub write: Option<Level>,
     /// The most deletes in a second.
     pub rate: Option<NonZeroU32>,
     /// The most requests in flight; at least 1.
@@ -94,7 +94,7 @@ impl PrefixDeletion {
     /// A deletion that has sent nothing yet.
     pub fn new(query: DeletionQuery) -> PrefixDeletion {
         let level = query.read.map(|level| match level {
-            Consistency::Linearizable => Consistency::Quorum,
+            Level::Linearizable => Level::Quorum,
             other => other,
         });
         let mut scan = ScanQuery::new(query.keyspace, level, PAGE_LIMIT);

@@ -9,7 +9,7 @@ mod forgetting;
 mod notifications;
 mod options;
 
-use quorate_types::{Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy, Limit, Refusal, Timestamp};
+use quorate_types::{DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy, Level, Limit, Refusal, Timestamp};
 
 pub use self::aside::{Aside, OUTDATED_READ_MARK};
 pub use self::conversion::{Conversion, ConversionReport};
@@ -194,19 +194,20 @@ impl KeyspaceSpec {
 
     /// The level of reads that name none.
     #[inline]
-    pub fn read_level(&self) -> Consistency {
-        self.options.read_level.unwrap_or(self.policy.read_level.into())
+    pub fn read_level(&self) -> Level {
+        self.options.read_level.unwrap_or(self.policy.read_level)
     }
 
     /// The level of writes that name none.
     #[inline]
-    pub fn write_level(&self) -> Consistency {
-        self.options.write_level.unwrap_or(self.policy.write_level.into())
+    pub fn write_level(&self) -> Level {
+        self.options.write_level.unwrap_or(self.policy.write_level)
     }
 
     /// Sets the default levels of reads and writes.
-    pub fn set_levels(&mut self, read: Consistency, write: Consistency) {
-        (self.policy.read_level, self.policy.write_level) = (read.level(), write.level());
+    pub fn set_levels(&mut self, read: Level, write: Level) {
+        (self.policy.read_level, self.policy.write_level) =
+            (read.in_one_datacenter(), write.in_one_datacenter());
         [self.options.read_level, self.options.write_level] =
             [read, write].map(|level| level.uses_datacenters().then_some(level));
     }

@@ -2,7 +2,7 @@
 //! send each other for it.
 
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyRange, KeyspaceId, PARTITIONS, PartitionId, TruncationMark};
+use quorate_types::{KeyRange, KeyspaceId, Level, PARTITIONS, PartitionId, TruncationMark};
 use serde::{Deserialize, Serialize};
 
 use crate::{Entries, ScanContent};
@@ -20,7 +20,7 @@ pub struct RangeRequest {
     /// The most entries; 0 counts as 1.
     pub limit: u32,
     /// How many replicas of each partition must answer.
-    pub level: Option<Consistency>,
+    pub level: Option<Level>,
     /// What is returned of each record.
     pub content: ScanContent,
 }

@@ -10,9 +10,7 @@ pub(crate) mod description;
 pub(crate) mod settle;
 
 use bytes::Bytes;
-use quorate_types::{
-    AsOf, BucketId, CausalContext, Consistency, KeyspaceId, PageStart, PartitionId, Version,
-};
+use quorate_types::{AsOf, BucketId, CausalContext, KeyspaceId, Level, PageStart, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::range::RangeRequest;
@@ -64,7 +62,7 @@ pub enum RequestBody<B = Bytes> {
         /// The key.
         key: B,
         /// How many replicas must answer.
-        level: Option<Consistency>,
+        level: Option<Level>,
     },
     /// Set the value of a key, and its expiry.
     Put {
@@ -75,7 +73,7 @@ pub enum RequestBody<B = Bytes> {
         /// The value.
         value: B,
         /// How many replicas must have it on disk.
-        level: Option<Consistency>,
+        level: Option<Level>,
         /// When it expires.
         expiry: ExpiryRequest,
         /// The version of the first attempt, if this is a retry.
@@ -88,7 +86,7 @@ pub enum RequestBody<B = Bytes> {
         /// The key.
         key: B,
         /// How many replicas must have it on disk.
-        level: Option<Consistency>,
+        level: Option<Level>,
         /// The version of the first attempt, if this is a retry.
         version: Option<Version>,
     },
@@ -103,7 +101,7 @@ pub enum RequestBody<B = Bytes> {
         /// The maximum number of entries.
         limit: u32,
         /// How many replicas must answer.
-        level: Option<Consistency>,
+        level: Option<Level>,
     },
     /// A key's replicas and their copies.
     Explain {
@@ -127,9 +125,9 @@ pub enum RequestBody<B = Bytes> {
         /// The new expiry. Not [`ExpiryRequest::Keep`].
         expiry: ExpiryRequest,
         /// How many replicas must answer the read.
-        read: Option<Consistency>,
+        read: Option<Level>,
         /// How many replicas must have it on disk.
-        write: Option<Consistency>,
+        write: Option<Level>,
         /// The version of the first attempt, if this is a retry.
         version: Option<Version>,
     },
@@ -138,7 +136,7 @@ pub enum RequestBody<B = Bytes> {
         /// The keyspace.
         keyspace: KeyspaceId,
         /// How many replicas of each key must have it on disk.
-        level: Option<Consistency>,
+        level: Option<Level>,
         /// The version of the first attempt, if this is a retry.
         version: Option<Version>,
         /// Whether a keyspace that is protected against it is truncated, too.
@@ -178,7 +176,7 @@ pub enum RequestBody<B = Bytes> {
         /// The key.
         key: B,
         /// How many replicas must answer.
-        level: Option<Consistency>,
+        level: Option<Level>,
         /// What the client has seen of the key.
         context: Box<CausalContext>,
     },
@@ -191,7 +189,7 @@ pub enum RequestBody<B = Bytes> {
         /// The value; `None` deletes. Boxed, so that all requests stay small.
         value: Option<Box<B>>,
         /// How many replicas must have it on disk.
-        level: Option<Consistency>,
+        level: Option<Level>,
         /// When the value expires.
         expiry: ExpiryRequest,
         /// The version of the first attempt, if this is a retry.
@@ -210,7 +208,7 @@ pub enum RequestBody<B = Bytes> {
         /// The most entries that one replica returns, of all partitions together.
         limit: u32,
         /// How many replicas must answer.
-        level: Option<Consistency>,
+        level: Option<Level>,
         /// The prefix and the further partitions.
         scope: Box<ScanScope>,
     },
@@ -237,7 +235,7 @@ pub enum RequestBody<B = Bytes> {
         /// The key.
         key: B,
         /// How many replicas must answer.
-        level: Option<Consistency>,
+        level: Option<Level>,
     },
     /// Runs a program atomically, at most once. This and `Settle` have a message type of their own. They must stay the last
     /// variants, so that they take no number.

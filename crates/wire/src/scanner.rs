@@ -30,7 +30,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_types::{Cause, Consistency, KeyRange, KeyspaceId, PARTITIONS, PageStart, PartitionId};
+use quorate_types::{Cause, KeyRange, KeyspaceId, Level, PARTITIONS, PageStart, PartitionId};
 
 use self::order::{ALL_PARTITIONS, ScanOrder, ScanPosition};
 use crate::{
@@ -50,7 +50,7 @@ pub struct ScanQuery {
     /// The keyspace.
     pub keyspace: KeyspaceId,
     /// How many replicas must answer.
-    pub level: Option<Consistency>,
+    pub level: Option<Level>,
     /// The most records of one page.
     pub limit: u32,
     /// Only keys that begin with it are returned.
@@ -63,7 +63,7 @@ pub struct ScanQuery {
 
 impl ScanQuery {
     /// A query for all records, which reads one page ahead.
-    pub fn new(keyspace: KeyspaceId, level: Option<Consistency>, limit: u32) -> ScanQuery {
+    pub fn new(keyspace: KeyspaceId, level: Option<Level>, limit: u32) -> ScanQuery {
         ScanQuery {
             keyspace,
             level,

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorate_client::{Client, ClientError, Options, Read};
-use quorate_types::Consistency;
+use quorate_types::Level;
 
 use crate::cli::{Bench, Preset};
 use crate::commands::bench::draw::{Keys, Random, Zipfian};
@@ -38,7 +38,7 @@ pub struct Plan {
     seed: u64,
     mixed: Mixed,
     /// Levels that were asked for: (of reads, of writes). The mix draws the others.
-    given: (Option<Consistency>, Option<Consistency>),
+    given: (Option<Level>, Option<Level>),
     /// Records the requests if `--history` is given.
     pub recorder: Option<Arc<Recorder>>,
     /// Present if `--events` is given.
@@ -202,7 +202,7 @@ impl Worker {
             let (op, outcome) = match &*work {
                 Work::Load { .. } => (Op::Put, self.perform(Op::Put, at, Overrides::default()).await),
                 Work::ReadBack { keys } => {
-                    let at_all = Overrides { level: Some(Consistency::All), ttl: None };
+                    let at_all = Overrides { level: Some(Level::All), ttl: None };
                     (Op::Get, self.perform(Op::Get, keys[at as usize], at_all).await)
                 }
                 // These deletions are not recorded in the history.
@@ -310,7 +310,7 @@ impl Worker {
 /// The options of one request.
 fn with_overrides(options: &Options, overrides: Overrides) -> Options {
     let options = options.clone();
-    let options = overrides.level.into_iter().fold(options, Options::consistency);
+    let options = overrides.level.into_iter().fold(options, Options::level);
     // The history says which values expire, so none may get the default of its keyspace.
     overrides.ttl.into_iter().fold(options.without_expiry(), Options::ttl)
 }

@@ -8,14 +8,13 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 
 use crate::commands::bench::draw::Random;
 use crate::commands::bench::tally::Op;
 
-const READS: &[Consistency] = &[Consistency::One, Consistency::Quorum, Consistency::Quorum, Consistency::All];
-const WRITES: &[Consistency] =
-    &[Consistency::One, Consistency::Quorum, Consistency::Quorum, Consistency::Quorum, Consistency::All];
+const READS: &[Level] = &[Level::One, Level::Quorum, Level::Quorum, Level::All];
+const WRITES: &[Level] = &[Level::One, Level::Quorum, Level::Quorum, Level::Quorum, Level::All];
 
 /// The shortest time for which a value that expires lives, and what is drawn on top, milliseconds.
 const TTL_MS: (u64, u64) = (100, 3_000);
@@ -24,7 +23,7 @@ const TTL_MS: (u64, u64) = (100, 3_000);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Overrides {
     /// The level; `None`: as for all requests.
-    pub level: Option<Consistency>,
+    pub level: Option<Level>,
     /// Time after which the value expires.
     pub ttl: Option<Duration>,
 }
@@ -74,9 +73,9 @@ impl Mixed {
         }
     }
 
-    fn level(&self, op: Op, key: u64, random: &mut Random) -> Consistency {
+    fn level(&self, op: Op, key: u64, random: &mut Random) -> Level {
         if key < self.hot && key.is_multiple_of(4) {
-            return Consistency::Linearizable;
+            return Level::Linearizable;
         }
         let levels = if op == Op::Get { READS } else { WRITES };
         levels[random.below(levels.len() as u64) as usize]
@@ -101,7 +100,7 @@ mod tests {
     fn a_hot_key_in_four_is_used_at_linearizable_only_and_no_other_key_ever() {
         for Operation { key, overrides, .. } in drawn(5_000) {
             assert_eq!(
-                overrides.level == Some(Consistency::Linearizable),
+                overrides.level == Some(Level::Linearizable),
                 key < 8 && key % 4 == 0,
                 "key {key}, {overrides:?}"
             );
@@ -114,7 +113,7 @@ mod tests {
         let came = |op: Op, overrides: &dyn Fn(Overrides) -> bool| {
             drawn.iter().any(|d| d.op == op && overrides(d.overrides))
         };
-        for level in [Consistency::One, Consistency::Quorum, Consistency::All, Consistency::Linearizable] {
+        for level in [Level::One, Level::Quorum, Level::All, Level::Linearizable] {
             for op in [Op::Get, Op::Put, Op::Delete] {
                 assert!(came(op, &|overrides| overrides.level == Some(level)), "{op:?} at {level}");
             }

@@ -20,7 +20,7 @@ use quorate_checker::history::{
 use quorate_client::{ClientError, DataState, Read, Reply, Written};
 use quorate_config::{self as config, Config};
 use quorate_status::Topology;
-use quorate_types::{Consistency, Key, KeyspacePolicy, NodeId};
+use quorate_types::{Key, KeyspacePolicy, Level, NodeId};
 use quorate_wire::{KeyspaceSpec, RingView};
 
 use crate::cli::Bench;
@@ -44,8 +44,8 @@ pub struct Recorder {
 /// The levels of reads and writes.
 #[derive(Clone, Copy, Debug)]
 pub struct Levels {
-    pub read: Consistency,
-    pub write: Consistency,
+    pub read: Level,
+    pub write: Level,
 }
 
 struct State {
@@ -140,7 +140,7 @@ impl Recorder {
         self.end(id, reply, written);
     }
 
-    fn begin(&self, client: u64, level: Consistency, ask: impl FnOnce(u64) -> Request) -> u64 {
+    fn begin(&self, client: u64, level: Level, ask: impl FnOnce(u64) -> Request) -> u64 {
         let mut state = self.state();
         state.operations += 1;
         let id = state.operations;
@@ -228,16 +228,8 @@ pub fn header(
     // The ring has only the levels that released clients know.
     let spec = topology.and_then(|topology| Some(topology.keyspace(keyspace.id)?.spec()));
     let levels = Levels {
-        read: args
-            .request
-            .read_level()
-            .or(spec.map(KeyspaceSpec::read_level))
-            .unwrap_or(keyspace.read.into()),
-        write: args
-            .request
-            .write_level()
-            .or(spec.map(KeyspaceSpec::write_level))
-            .unwrap_or(keyspace.write.into()),
+        read: args.request.read_level().or(spec.map(KeyspaceSpec::read_level)).unwrap_or(keyspace.read),
+        write: args.request.write_level().or(spec.map(KeyspaceSpec::write_level)).unwrap_or(keyspace.write),
     };
     let known = config.and_then(|config| config.keyspace(name));
     let read_repair = known.map(|known| known.read_repair);

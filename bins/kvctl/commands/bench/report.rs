@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use quorate_types::Consistency;
+use quorate_types::Level;
 use serde_json::{Value, json};
 
 use crate::cli::{Bench, Preset};
@@ -99,7 +99,7 @@ fn fixed(args: &Bench, run: &Run, measured: &Histogram<u64>) -> Histogram<u64> {
     if args.rate.is_some() { measured.clone() } else { corrected(measured, run.workers, run.elapsed) }
 }
 
-fn level(level: Option<Consistency>) -> String {
+fn level(level: Option<Level>) -> String {
     level.map_or_else(|| "default".to_owned(), |level| level.to_string())
 }
 

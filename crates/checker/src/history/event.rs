@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{Consistency, Key, NodeId};
+use quorate_types::{Key, Level, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Promise, StoredRecord, Value, blob, text};
@@ -113,7 +113,7 @@ pub struct Invoke {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keyspace: Option<String>,
     #[serde(with = "text")]
-    pub level: Consistency,
+    pub level: Level,
     /// The node that received the request.
     #[serde(default, with = "text::option", skip_serializing_if = "Option::is_none")]
     pub coordinator: Option<NodeId>,

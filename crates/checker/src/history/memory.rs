@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::limits::COPIES_MAX;
-use quorate_types::{Consistency, Key, Mono, NodeId, Timestamp};
+use quorate_types::{Key, Level, Mono, NodeId, Timestamp};
 
 use super::{
     BucketDigests, Complete, CopyEvent, CopyTime, Counter, DatacentersEvent, Event, EventRejected, Header,
@@ -76,7 +76,7 @@ pub struct Op {
     /// What it does.
     pub kind: OpKind,
     /// The consistency level.
-    pub level: Consistency,
+    pub level: Level,
     /// The node that received the request.
     pub coordinator: Option<NodeId>,
     /// The index of the first attempt, if this is a retry.

@@ -1,6 +1,6 @@
 //! What a keyspace promises: what a history is checked against.
 
-use quorate_types::{Consistency, Level, ReadRepairPolicy};
+use quorate_types::{Level, ReadRepairPolicy};
 use serde::{Deserialize, Serialize};
 
 use super::text;
@@ -67,7 +67,7 @@ impl Promise {
         }
     }
 
-    pub(crate) fn is_linearizable_at(&self, level: Consistency) -> bool {
+    pub(crate) fn is_linearizable_at(&self, level: Level) -> bool {
         self.linearizable.iter().any(|promised| level == *promised)
     }
 

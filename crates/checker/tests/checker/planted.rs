@@ -77,7 +77,8 @@ fn done(events: &[Event]) -> Vec<Done> {
         let (Request::Get { key } | Request::Put { key, .. } | Request::Delete { key }) = ask else {
             return None;
         };
-        let (key, level, ask, outcome) = (key.clone(), level.level(), ask.clone(), outcome.clone());
+        let (key, level, ask, outcome) =
+            (key.clone(), level.in_one_datacenter(), ask.clone(), outcome.clone());
         let required = level.required(N).unwrap();
         Some(Done { key, begun: *began, ended: *at_ns, required, level, ask, outcome, at, id: *id })
     });
@@ -434,7 +435,7 @@ fn a_session_that_does_not_read_its_own_write_is_found() {
         assert_eq!(fine.ruling(), quorate_checker::Ruling::Holds, "seed {seed}");
         for event in &mut events {
             match event {
-                Event::Invoke(invoke) => invoke.level = Level::One.into(),
+                Event::Invoke(invoke) => invoke.level = Level::One,
                 Event::Complete(Complete { outcome: Outcome::Written { required, .. }, .. }) => *required = 1,
                 _ => {}
             }

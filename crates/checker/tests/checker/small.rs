@@ -171,7 +171,7 @@ fn a_request_without_an_answer_is_found_though_its_node_stops_right_behind_the_d
         client: 1,
         session: None,
         keyspace: None,
-        level: quorate_types::Consistency::One,
+        level: quorate_types::Level::One,
         coordinator: Some(node(0)),
         retry_of: None,
         ask: Request::Get { key },

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_types::{Compression, Consistency};
+use quorate_types::{Compression, Level};
 use quorate_wire::{Copies, Notifications};
 
 use crate::databases::Databases;
@@ -20,10 +20,7 @@ const PATTERNS: &[(&str, &str)] = &[
     (u64::EXPECTED, r"\d+"),
     (ByteSize::EXPECTED, r"\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB"),
     (Duration::EXPECTED, r"\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?"),
-    (
-        Consistency::EXPECTED,
-        "(?i)[1-7]|one|two|three|quorum|all|linearizable|local[-_](one|quorum)|each[-_]quorum",
-    ),
+    (Level::EXPECTED, "(?i)[1-7]|one|two|three|quorum|all|linearizable|local[-_](one|quorum)|each[-_]quorum"),
     (Compression::EXPECTED, "(?i)none|off|lz4"),
     (Copies::EXPECTED, "[ -~]*"),
     (Notifications::EXPECTED, "none|[Ag$lshzxetdaKE]*"),

@@ -9,7 +9,7 @@
 
 use bytes::Bytes;
 use quorate_membership::ReplicaSets;
-use quorate_types::{BucketId, Consistency, Refusal, Version, crash_point, mutant};
+use quorate_types::{BucketId, Level, Refusal, Version, crash_point, mutant};
 use quorate_wire::{ChainedRecord, Promise, Proposal};
 
 use super::proposal::Draft;
@@ -142,6 +142,6 @@ impl DirectChanges {
 }
 
 fn new_tracker(context: &Context) -> Tracker {
-    let quorum = Quorum::new(ReplicaSets::Settled(&[context.shared.config.node]), Consistency::Linearizable);
+    let quorum = Quorum::new(ReplicaSets::Settled(&[context.shared.config.node]), Level::Linearizable);
     Tracker::new(context, quorum)
 }

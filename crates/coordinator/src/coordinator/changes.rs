@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_commands::{Environment, Interpreter};
-use quorate_types::{BucketId, Consistency, Now};
+use quorate_types::{BucketId, Level, Now};
 use quorate_wire::{Decision, Proposal};
 
 use super::Coordinator;
@@ -164,7 +164,7 @@ impl Coordinator {
             Handover::Repair(key) => {
                 // A local level adds the replicas of this data centre to the round, if it is not the home.
                 let has_datacenters = context.shared.topology.has_datacenters();
-                let level = if has_datacenters { Consistency::LocalOne } else { Consistency::Linearizable };
+                let level = if has_datacenters { Level::LocalOne } else { Level::Linearizable };
                 // A round has up to three phases.
                 let bucket = BucketId { keyspace: key.keyspace, partition: key.token.partition() };
                 let phase = live.distance_max() + live.sync_time(&context.shared.topology, bucket);

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, PageStart, PartitionId, mutant};
+use quorate_types::{BucketId, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, mutant};
 use quorate_wire::Entries;
 
 use super::distance;
@@ -33,7 +33,7 @@ const SHARE_FACTOR: u64 = 2;
 #[derive(Debug)]
 pub(super) struct Further {
     keyspace: KeyspaceId,
-    level: Consistency,
+    level: Level,
     /// In ascending order.
     offered: Vec<PartitionId>,
     /// The partitions that each node was asked for, in ascending order.
@@ -45,7 +45,7 @@ pub(super) struct Further {
 }
 
 impl Further {
-    pub(super) fn new(keyspace: KeyspaceId, level: Consistency, offered: Vec<PartitionId>) -> Further {
+    pub(super) fn new(keyspace: KeyspaceId, level: Level, offered: Vec<PartitionId>) -> Further {
         Further { keyspace, level, offered, asked: BTreeMap::new(), answers: BTreeMap::new(), awaited: None }
     }
 
@@ -150,7 +150,7 @@ impl Further {
 
     fn quorum(&self, context: &Context, partition: PartitionId) -> Option<Quorum> {
         let (topology, own) = (&context.shared.topology, context.shared.config.node);
-        mutant!(scans::FurtherMissesLevel => return Some(Quorum::of(topology, topology.keyspace(self.keyspace)?, partition, Consistency::One, own)));
+        mutant!(scans::FurtherMissesLevel => return Some(Quorum::of(topology, topology.keyspace(self.keyspace)?, partition, Level::One, own)));
         Some(Quorum::of(topology, topology.keyspace(self.keyspace)?, partition, self.level, own))
     }
 

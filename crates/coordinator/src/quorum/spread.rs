@@ -14,7 +14,7 @@
 //! replica, so local levels also ask its voters.
 
 use quorate_membership::ReplicaSets;
-use quorate_types::{Consistency, NodeId, mutant};
+use quorate_types::{Level, NodeId, mutant};
 
 use super::{Quorum, required_of};
 use crate::effect::IfBehind;
@@ -56,7 +56,7 @@ impl Quorum {
     pub(super) fn across_datacenters<D: Copy + Eq>(
         sets: ReplicaSets,
         homes: [Option<D>; 2],
-        mut level: Consistency,
+        mut level: Level,
         coordinator: NodeId,
         datacenter_of: impl Fn(NodeId) -> Option<D>,
     ) -> Quorum {
@@ -64,26 +64,26 @@ impl Quorum {
         // A node that is no member has no data centre, so it must overlap with the local quorums of all.
         // LOCAL_ONE is such a quorum too where there is only one copy.
         if local.is_none() && level.is_local() {
-            level = Consistency::EachQuorum;
+            level = Level::EachQuorum;
         }
         let (datacenters, number_bits) = number_datacenters(&quorum.replicas, datacenter_of);
         let whole = quorum.sets;
         let within = |set: usize, datacenter| -> ReplicaMask {
             whole[set].iter().filter(|&member| datacenters[usize::from(member)] == datacenter).collect()
         };
-        let counted = |level: Consistency| {
+        let counted = |level: Level| {
             [0, 1].map(|set| {
                 let only =
                     level.counted_datacenter(local, homes[set].map(Some), |it| !within(set, it).is_empty());
                 only.map_or(whole[set], |datacenter| within(set, datacenter))
             })
         };
-        let (needs_each, mut sets) = (level == Consistency::EachQuorum, counted(level));
+        let (needs_each, mut sets) = (level == Level::EachQuorum, counted(level));
         mutant!(datacenters::EmptySetIsMet if level.is_local() && within(0, local).is_empty() => sets[0] = sets[1]);
         mutant!(datacenters::LocalOfOldSetOnly if level.is_local() => sets[1] = sets[0]);
         mutant!(datacenters::LocalOfNewSetOnly if level.is_local() => sets[0] = sets[1]);
         mutant!(datacenters::EachSkipsNewDatacenter if needs_each => sets[1] = sets[0]);
-        let voters = counted(Consistency::Quorum);
+        let voters = counted(Level::Quorum);
         let is_local = level.is_local() && datacenters[usize::from(sets[0].first().unwrap_or(0))] == local;
         (quorum.sets, quorum.spread) =
             (sets, Some(Spread { number_bits, voters, needs_each, needs_voters: false, is_local }));
@@ -165,7 +165,7 @@ fn number_datacenters<D: Copy + Eq, const BITS: usize>(
 
 #[cfg(test)]
 mod tests {
-    use Consistency::{All, EachQuorum, LocalOne, LocalQuorum, One, Three};
+    use Level::{All, EachQuorum, LocalOne, LocalQuorum, One, Three};
     use proptest::prelude::*;
     use proptest::sample::{select, subsequence};
 
@@ -182,11 +182,11 @@ mod tests {
             sets in [sets(), sets()],
             homes in [proptest::option::of(0..3u32), proptest::option::of(0..3u32)],
             datacenters in select(vec![2, 3, 4, 16u32]),
-            level in select(vec![One, Three, Consistency::Quorum, All, LocalOne, LocalQuorum, EachQuorum]),
+            level in select(vec![One, Three, Level::Quorum, All, LocalOne, LocalQuorum, EachQuorum]),
             answers in proptest::array::uniform16(proptest::bool::weighted(0.75)),
         ) {
             let answers = |node: NodeId| answers[node.0 as usize];
-            let is_met = |level: Consistency| {
+            let is_met = |level: Level| {
                 sets.iter().zip(homes).all(|(set, home)| {
                     let replicas: Vec<_> = set.iter().map(|&node| (node.0 % datacenters, answers(node))).collect();
                     level.is_met(&replicas, 1, home)
@@ -198,10 +198,10 @@ mod tests {
             quorum.sort_by(|node| node.0 % 5);
             let answered = quorum.replicas.members_where(answers);
             prop_assert_eq!(quorum.is_met_by(answered.and(quorum.counted())), is_met(level));
-            prop_assert_eq!(quorum.is_majority(answered), is_met(Consistency::Quorum));
+            prop_assert_eq!(quorum.is_majority(answered), is_met(Level::Quorum));
             quorum.require_majority();
             let is_decided = quorum.is_met_by(answered.and(quorum.counted()));
-            prop_assert_eq!(is_decided, is_met(level) && is_met(Consistency::Quorum));
+            prop_assert_eq!(is_decided, is_met(level) && is_met(Level::Quorum));
         }
     }
 }

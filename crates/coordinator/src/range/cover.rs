@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_membership::{Placement, ReplicaSets, Topology};
-use quorate_types::{Consistency, NodeId, PARTITIONS, PartitionId, mutant};
+use quorate_types::{Level, NodeId, PARTITIONS, PartitionId, mutant};
 
 use crate::quorum::Quorum;
 
@@ -19,7 +19,7 @@ pub(super) struct Cover {
 }
 
 impl Cover {
-    fn new(topology: &Topology, keyspace: Placement, level: Consistency, coordinator: NodeId) -> Cover {
+    fn new(topology: &Topology, keyspace: Placement, level: Level, coordinator: NodeId) -> Cover {
         let (mut quorums, mut partitions_held) = (BTreeMap::new(), BTreeMap::new());
         for partition in (0..PARTITIONS as u16).map(PartitionId) {
             let sets = keyspace.replica_sets(partition);
@@ -29,7 +29,7 @@ impl Cover {
                 set.sort_unstable();
             }
             quorums.entry((sorted, keyspace.homes(partition))).or_insert_with(|| {
-                mutant!(ranges::MissesLevel => return Quorum::new(sets, Consistency::One));
+                mutant!(ranges::MissesLevel => return Quorum::new(sets, Level::One));
                 if let ReplicaSets::Joint(_, new) = sets {
                     mutant!(ranges::LostInMove => return Quorum::new(ReplicaSets::Settled(new), level));
                 }
@@ -47,14 +47,14 @@ impl Cover {
 
 /// The covers that were needed in the active topology. Keyspaces with the same layout share them.
 #[derive(Debug, Default)]
-pub(super) struct Covers(Vec<((usize, Consistency), Arc<Cover>)>);
+pub(super) struct Covers(Vec<((usize, Level), Arc<Cover>)>);
 
 impl Covers {
     pub(super) fn of(
         &mut self,
         topology: &Topology,
         keyspace: Placement,
-        level: Consistency,
+        level: Level,
         coordinator: NodeId,
     ) -> Arc<Cover> {
         let wanted = (usize::from(keyspace.entry.layout), level);

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use quorate_membership::ReplicaSets;
-use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, ReadRepairPolicy, Record, mutant};
+use quorate_types::{KeyspaceId, Level, Mono, NodeId, ReadRepairPolicy, Record, mutant};
 use quorate_wire::{FullIf, ReadResult, Response, ResponseBody};
 
 use super::Reads;
@@ -35,7 +35,7 @@ pub struct ReadRoute {
 /// A route that holds for all settled partitions with these replicas, until the time or the liveness changes.
 #[derive(Debug)]
 pub(crate) struct KnownRoute {
-    request: (KeyspaceId, Option<Consistency>),
+    request: (KeyspaceId, Option<Level>),
     replicas: Replicas,
     route: Option<ReadRoute>,
 }
@@ -92,7 +92,7 @@ impl DirectReader<'_> {
         let Plan { policy, level, quorum, alive, .. } = &self.plan(read)?;
         let this = self.context.shared.config.node;
         let own = ReplicaMask::one(quorum.replicas.member(this).filter(|own| alive.contains(*own))?);
-        let compares_all = policy.read_repair_at(level.level()) == ReadRepairPolicy::Background;
+        let compares_all = policy.read_repair_at(*level) == ReadRepairPolicy::Background;
         if compares_all && own != quorum.replicas.all() || distance(&self.context, self.live, this) > 0 {
             return None;
         }

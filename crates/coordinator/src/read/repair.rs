@@ -57,7 +57,7 @@ impl ReadTask {
     /// The policy of a client's read.
     pub(super) fn policy_of(plan: &Plan) -> ReadRepairPolicy {
         let has_stand_ins = !plan.quorum.stand_ins.is_empty();
-        if has_stand_ins { ReadRepairPolicy::Off } else { plan.policy.read_repair_at(plan.level.level()) }
+        if has_stand_ins { ReadRepairPolicy::Off } else { plan.policy.read_repair_at(plan.level) }
     }
 
     /// The policy of a watch's read. A value is on a majority before a watcher gets it, so that no other node later gives an older one.

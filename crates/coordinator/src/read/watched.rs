@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, NodeId, Refusal, Token, mutant};
+use quorate_types::{KeyspaceId, Level, NodeId, Refusal, Token, mutant};
 
 use super::Reads;
 use super::task::ReadTask;
@@ -46,7 +46,7 @@ impl Reads {
     ) {
         let WatchRead { keyspace, token, key, reporters, epoch } = read;
         let (owner, level, deadline) =
-            (Owner::Watch(number), Some(Consistency::LocalQuorum), context.now.mono + TIMEOUT);
+            (Owner::Watch(number), Some(Level::LocalQuorum), context.now.mono + TIMEOUT);
         let read =
             Head { owner, keyspace, key, token, level, deadline, want_receipt: false, needs_value: true };
         let planned = plan(context, live, &PlanRequest::of(&read, Operation::Watch));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_membership::{Placement, Topology};
-use quorate_types::{Consistency, KeyspaceId, NodeId};
+use quorate_types::{KeyspaceId, Level, NodeId};
 
 use super::partitions::{Partitions, Scope};
 use crate::quorum::Quorum;
@@ -25,7 +25,7 @@ impl Holders {
     fn new(topology: &Topology, keyspace: Placement, scope: Scope, node: NodeId) -> Holders {
         let mut holders = Holders::default();
         for (index, partition) in scope.partitions().enumerate() {
-            let quorum = Quorum::of(topology, keyspace, partition, Consistency::LocalQuorum, node);
+            let quorum = Quorum::of(topology, keyspace, partition, Level::LocalQuorum, node);
             for member in quorum.counted().iter() {
                 let held = holders.held.entry(quorum.replicas.node(member)).or_default();
                 if quorum.old_set().contains(member) {

@@ -3,7 +3,7 @@
 mod planted;
 
 use quorate_types::{
-    Consistency, KeyedRecord, KeyspacePolicy, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version,
+    KeyedRecord, KeyspacePolicy, Level, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version,
     WriteOutcome, mutant,
 };
 use quorate_wire::{Purpose, ResponseBody};
@@ -74,8 +74,8 @@ impl WriteTask {
         tracker: Tracker,
     ) -> WriteTask {
         let chosen = match (plan.level, version) {
-            (Consistency::Linearizable, WriteVersion::New(_)) => Stamp::Queried,
-            (Consistency::Linearizable, WriteVersion::Repeated(_)) => Stamp::RepeatedQueried,
+            (Level::Linearizable, WriteVersion::New(_)) => Stamp::Queried,
+            (Level::Linearizable, WriteVersion::Repeated(_)) => Stamp::RepeatedQueried,
             (_, WriteVersion::New(_)) => Stamp::Clock,
             (_, WriteVersion::Repeated(_)) => Stamp::Repeated,
             (_, WriteVersion::Committed(_)) => Stamp::Committed,

@@ -7,9 +7,7 @@ use quorate_coordinator::machine::Coordinator;
 use quorate_coordinator::{ClientChange, CoordinatorConfig, Truncation};
 use quorate_membership::{Founder, Step, Topology};
 use quorate_ring::Member;
-use quorate_types::Consistency::{
-    self, All, EachQuorum, Exactly, Linearizable, LocalOne, LocalQuorum, Quorum,
-};
+use quorate_types::Level::{self, All, EachQuorum, Exactly, Linearizable, LocalOne, LocalQuorum, Quorum};
 use quorate_types::{DiskId, KeyspacePolicy, NodeId, ReadRepairPolicy, Refusal};
 use quorate_wire::{KeyspaceSpec, ReadResult};
 
@@ -72,7 +70,7 @@ fn shortage(harness: &Harness) -> String {
         .to_string()
 }
 
-fn start_round(harness: &mut Harness, level: Consistency) -> Vec<String> {
+fn start_round(harness: &mut Harness, level: Level) -> Vec<String> {
     harness.want_receipt = false;
     let change = ClientChange::of_commands(harness.head(level), Vec::new(), None);
     let mut out = Vec::new();

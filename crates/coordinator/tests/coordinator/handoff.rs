@@ -4,7 +4,7 @@
 //! sent by the node, so their row is tested in `crates/sim/tests/sim/nodes/handoff.rs`.
 
 use quorate_coordinator::{ClientChange, KeyspacePolicy, WriteVersion};
-use quorate_types::Consistency::{Linearizable, Quorum};
+use quorate_types::Level::{Linearizable, Quorum};
 use quorate_wire::{Command, Condition, ExpiryRequest, Promise};
 
 use crate::datacenters::{harness_with, targets};

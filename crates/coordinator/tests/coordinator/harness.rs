@@ -17,7 +17,7 @@ use quorate_coordinator::{
 use quorate_membership::Topology;
 use quorate_ring::{Member, Ring};
 use quorate_types::{
-    Consistency, Expiry, KeyspaceId, Mono, NodeId, Now, PageStart, ReadOutcome, Receipt, Record, Refusal,
+    Expiry, KeyspaceId, Level, Mono, NodeId, Now, PageStart, ReadOutcome, Receipt, Record, Refusal,
     SessionId, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
@@ -144,32 +144,32 @@ impl Harness {
         self.now.mono + Duration::from_secs(2)
     }
 
-    pub fn head(&mut self, level: impl Into<Consistency>) -> Head {
+    pub fn head(&mut self, level: Level) -> Head {
         Head {
             owner: Owner::Client(self.origin()),
             keyspace: KEYSPACE,
             key: Bytes::from_static(KEY),
             token: self.token(),
-            level: Some(level.into()),
+            level: Some(level),
             deadline: self.deadline(),
             want_receipt: self.want_receipt,
             needs_value: true,
         }
     }
 
-    pub fn client_write(&mut self, value: &str, level: impl Into<Consistency>) -> ClientWrite {
+    pub fn client_write(&mut self, value: &str, level: Level) -> ClientWrite {
         let value = Some(value.to_owned().into());
         ClientWrite { head: self.head(level), value, part: RecordPart::Both, expires_at_ms: None }
     }
 
     /// A put of version 5.
-    pub fn put(&mut self, level: impl Into<Consistency>) -> Vec<String> {
+    pub fn put(&mut self, level: Level) -> Vec<String> {
         let write = self.client_write("v5", level);
         self.start_write(write, WriteVersion::New(at(5)))
     }
 
     /// A put that its client repeats with `version`.
-    pub fn retry(&mut self, version: u64, level: impl Into<Consistency>) -> Vec<String> {
+    pub fn retry(&mut self, version: u64, level: Level) -> Vec<String> {
         let write = self.client_write(&format!("v{version}"), level);
         self.start_write(write, WriteVersion::Repeated(at(version)))
     }
@@ -182,7 +182,7 @@ impl Harness {
 
     /// A put of `value` at LINEARIZABLE, which has no version yet.
     pub fn put_unstamped(&mut self, value: &str) -> Vec<String> {
-        let (write, mut out) = (self.client_write(value, Consistency::Linearizable), Vec::new());
+        let (write, mut out) = (self.client_write(value, Level::Linearizable), Vec::new());
         self.coordinator.start_unstamped_write(self.now, &self.live, write, &mut out);
         self.describe(out)
     }
@@ -195,7 +195,7 @@ impl Harness {
         self.describe(out)
     }
 
-    pub fn get(&mut self, level: impl Into<Consistency>) -> Vec<String> {
+    pub fn get(&mut self, level: Level) -> Vec<String> {
         let read = self.head(level);
         self.start_read(read)
     }
@@ -206,7 +206,7 @@ impl Harness {
         self.describe(out)
     }
 
-    pub fn page(&mut self, level: impl Into<Consistency>, limit: u32) -> Vec<String> {
+    pub fn page(&mut self, level: Level, limit: u32) -> Vec<String> {
         let page = ClientPage {
             scope: None,
             owner: quorate_coordinator::Owner::Client(self.origin()),
@@ -214,7 +214,7 @@ impl Harness {
             partition: self.token().partition(),
             start: PageStart::First,
             limit,
-            level: Some(level.into()),
+            level: Some(level),
             deadline: self.deadline(),
         };
         let mut out = Vec::new();
@@ -223,7 +223,7 @@ impl Harness {
     }
 
     pub fn explain(&mut self) -> Vec<String> {
-        let explain = self.head(Consistency::All);
+        let explain = self.head(Level::All);
         let mut out = Vec::new();
         self.coordinator.start_explain(self.now, &self.live, explain, &mut out);
         self.describe(out)

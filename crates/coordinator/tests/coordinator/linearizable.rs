@@ -99,12 +99,11 @@ mod put_in_two_phases {
         let policy = KeyspacePolicy { write_level: Level::Linearizable, ..KeyspacePolicy::default() };
         let ours = Harness::new(policy).coordinator;
         assert!(ours.stamps_later(KEYSPACE, None));
-        assert!(!ours.stamps_later(KEYSPACE, Some(Level::Quorum.into())));
+        assert!(!ours.stamps_later(KEYSPACE, Some(Level::Quorum)));
         assert!(!ours.stamps_later(KeyspaceId(1), None));
         let other = harness().coordinator;
         assert!(
-            !other.stamps_later(KEYSPACE, None)
-                && other.stamps_later(KEYSPACE, Some(Level::Linearizable.into()))
+            !other.stamps_later(KEYSPACE, None) && other.stamps_later(KEYSPACE, Some(Level::Linearizable))
         );
     }
 

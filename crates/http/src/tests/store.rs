@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    Consistency, KeyspaceId, Limit, NodeId, Refusal, SpanId, Timestamp, Trace, TraceId, Version, WriteOutcome,
+    KeyspaceId, Level, Limit, NodeId, Refusal, SpanId, Timestamp, Trace, TraceId, Version, WriteOutcome,
 };
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
@@ -89,7 +89,7 @@ async fn levels_deadlines_expiries_and_keyspaces_reach_the_node() {
         keyspace: KeyspaceId::of_name("other"),
         key: Bytes::from("k"),
         value: Bytes::from("v"),
-        level: Some(Consistency::One),
+        level: Some(Level::One),
         expiry: ExpiryRequest::TtlMs(30_000),
         version: None,
     };
@@ -100,7 +100,7 @@ async fn levels_deadlines_expiries_and_keyspaces_reach_the_node() {
     let keyspace = KeyspaceId::of_name("default");
     assert_eq!(
         server.node.last().body,
-        RequestBody::Delete { keyspace, key, level: Some(Consistency::All), version: None }
+        RequestBody::Delete { keyspace, key, level: Some(Level::All), version: None }
     );
 }
 

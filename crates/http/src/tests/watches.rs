@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, Limit, ReadOutcome, Record, Refusal, Siblings, Timestamp, Version};
+use quorate_types::{Level, Limit, ReadOutcome, Record, Refusal, Siblings, Timestamp, Version};
 use quorate_wire::WatchEvent::{self, Delete, Put, Reset, Stalled, Synced};
 use quorate_wire::{RequestBody, ResetReason, ResponseBody, WatchStart, Watched};
 use serde_json::{Value, json};
@@ -218,10 +218,7 @@ async fn a_long_poll_waits_only_while_the_client_has_the_state_of_the_key() {
     server.send("PUT /api/v1/store/k", "", "v").await;
     let (status, seconds, tag) = poll(&server, absent).await;
     assert_eq!((status, seconds), (200, 0));
-    assert!(matches!(
-        server.node.last().body,
-        RequestBody::Get { level: Some(Consistency::LocalQuorum), .. }
-    ));
+    assert!(matches!(server.node.last().body, RequestBody::Get { level: Some(Level::LocalQuorum), .. }));
     for known in [tag.as_str(), "*"] {
         assert_eq!(poll(&server, known).await, (304, 32, tag.clone()));
     }

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, Version};
+use quorate_types::{KeyspaceId, Level, Version};
 use quorate_wire::{RequestBody, WatchEvent};
 
 use super::OpenWatch;
@@ -80,7 +80,7 @@ impl ExpiryTimer {
     }
 
     async fn read(&self, watch: &OpenWatch) -> Result<Read, Problem> {
-        let level = Some(Consistency::LocalQuorum);
+        let level = Some(Level::LocalQuorum);
         outcome::read(
             watch.call(RequestBody::Get { keyspace: self.keyspace, key: self.key.clone(), level }, 0).await?,
         )

@@ -1,6 +1,6 @@
 //! Plans changes of keyspaces.
 
-use quorate_types::{Consistency, KeyspaceId};
+use quorate_types::{KeyspaceId, Level};
 use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound, Unavailable};
 use quorate_wire::{ChangeRefused, Conversion, Copies, KeyspaceEdit, KeyspaceSpec};
 
@@ -158,7 +158,7 @@ fn check_options(spec: &KeyspaceSpec) -> Result<(), ChangeRefused> {
 /// Refuses default levels that the keyspace can never meet.
 pub(super) fn check_levels(spec: &KeyspaceSpec) -> Result<(), ChangeRefused> {
     let (levels, n) = ([spec.read_level(), spec.write_level()], spec.counted_copies());
-    if spec.policy.has_siblings() && levels.contains(&Consistency::Linearizable) {
+    if spec.policy.has_siblings() && levels.contains(&Level::Linearizable) {
         return Err(Invalid.because("a keyspace with siblings can't be LINEARIZABLE", "use QUORUM"));
     }
     let Some(level) = levels.into_iter().find(|level| level.required(n).is_err()) else { return Ok(()) };

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use quorate_coordinator::{Head, Origin, Owner, ReadEnd, ReadReply, RecordPart, SlowRequest};
 use quorate_types::{
-    Consistency, KeyspaceId, Limit, ReadOutcome, Receipt, Record, Refusal, Trace, WriteOutcome, mutant,
+    KeyspaceId, Level, Limit, ReadOutcome, Receipt, Record, Refusal, Trace, WriteOutcome, mutant,
 };
 use quorate_wire::{ExpiryRequest, ReadResult, Response, ResponseBody};
 
@@ -68,7 +68,7 @@ impl ReadingFirst {
 
 impl Requests {
     /// Reads the key of a write, which continues when the read is answered.
-    pub(super) fn read_first(&mut self, cx: &mut Context, pending: PendingWrite, level: Option<Consistency>) {
+    pub(super) fn read_first(&mut self, cx: &mut Context, pending: PendingWrite, level: Option<Level>) {
         cx.counters.reads_first += 1;
         self.reading_first.last_number += 1;
         let number = self.reading_first.last_number;

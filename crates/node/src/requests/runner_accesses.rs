@@ -11,7 +11,7 @@ use quorate_coordinator::{
 };
 use quorate_serial::{Access, journal_key};
 use quorate_types::{
-    BucketId, Consistency, KeyspaceId, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant,
+    BucketId, KeyspaceId, Level, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant,
 };
 use quorate_wire::{Command, Condition, ExpiryRequest, RequestBody, SENT_ONCE};
 
@@ -34,15 +34,13 @@ impl Requests {
         access: Access,
     ) -> Result<(), Refusal> {
         let (key, mut level, timeout) = match &access {
-            Access::ReadJournal => (journal_key(ticket.keyspace), Consistency::Linearizable, TIMEOUT),
-            Access::Commit { .. } => {
-                (journal_key(ticket.keyspace), Consistency::Linearizable, COMMIT_TIMEOUT)
-            }
+            Access::ReadJournal => (journal_key(ticket.keyspace), Level::Linearizable, TIMEOUT),
+            Access::Commit { .. } => (journal_key(ticket.keyspace), Level::Linearizable, COMMIT_TIMEOUT),
             Access::Scan(scan) => return self.start_scan(cx, ticket, (**scan).clone()),
-            Access::Read(key) | Access::Put(key, _) => (key.clone(), Consistency::Quorum, TIMEOUT),
+            Access::Read(key) | Access::Put(key, _) => (key.clone(), Level::Quorum, TIMEOUT),
         };
-        mutant!(serial::KeysReadAtOne if matches!(access, Access::Read(_)) => level = Consistency::One);
-        mutant!(serial::OneAckCounts if matches!(access, Access::Put(..)) => level = Consistency::One);
+        mutant!(serial::KeysReadAtOne if matches!(access, Access::Read(_)) => level = Level::One);
+        mutant!(serial::OneAckCounts if matches!(access, Access::Put(..)) => level = Level::One);
         let token = cx.topology.checked_key(&key)?;
         let bucket = BucketId { keyspace: ticket.keyspace, partition: token.partition() };
         let step = cx.peers.distance_max() + cx.peers.sync_time(cx.topology.current(), bucket);

@@ -18,7 +18,7 @@ use quorate_coordinator::machine::Coordinator;
 use quorate_coordinator::{Origin, Replies, RequestTarget, Truncation};
 use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
-    Consistency, KeyspaceId, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
+    KeyspaceId, Level, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
 };
 use quorate_wire::{MarkArrival, PeerMessage, Response, ResponseBody};
 
@@ -44,7 +44,7 @@ pub(super) struct TruncateRequest {
     pub(super) keyspace: KeyspaceId,
     pub(super) version: Option<Version>,
     pub(super) is_forced: bool,
-    pub(super) level: Option<Consistency>,
+    pub(super) level: Option<Level>,
     pub(super) deadline: Mono,
 }
 

@@ -2,7 +2,7 @@
 
 use quorate_coordinator::machine::ClientWrite;
 use quorate_coordinator::{Head, RecordPart, WriteVersion};
-use quorate_types::{Consistency, KeyspaceId, Limit, Refusal, collection, crash_point, mutant, rarely};
+use quorate_types::{KeyspaceId, Level, Limit, Refusal, collection, crash_point, mutant, rarely};
 use quorate_wire::{ExpiryRequest, Request, RequestBody};
 
 use super::causal::check_context;
@@ -98,7 +98,7 @@ impl Requests {
                 || !cx.topology.is_complete(bucket)
             {
                 let is_local = write_level(cx, head).is_local();
-                let level = if is_local { Consistency::LocalOne } else { Consistency::One };
+                let level = if is_local { Level::LocalOne } else { Level::One };
                 self.read_first(cx, PendingWrite { is_looked_up: true, ..pending }, Some(level));
                 return Ok(());
             }
@@ -154,9 +154,9 @@ impl Requests {
 }
 
 /// The level that a write names, or else the default of its keyspace.
-pub(super) fn write_level(cx: &Context, head: &Head) -> Consistency {
+pub(super) fn write_level(cx: &Context, head: &Head) -> Level {
     let default = || Some(cx.topology.current().keyspace(head.keyspace)?.spec().write_level());
-    head.level.or_else(default).unwrap_or(Consistency::Quorum)
+    head.level.or_else(default).unwrap_or(Level::Quorum)
 }
 
 /// Checks a value that a client writes. With the mark of a collection, as in an import, it must be a valid one.

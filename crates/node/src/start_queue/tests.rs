@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use quorate_coordinator::Tag;
-use quorate_types::{Consistency, KeyspaceId, SessionId};
+use quorate_types::{KeyspaceId, Level, SessionId};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
 use super::*;
@@ -117,7 +117,7 @@ fn a_light_client_does_not_wait_behind_a_pipeline_but_many_of_them_do() {
 #[test]
 fn commands_of_serial_keyspaces_take_no_budget_but_slow_down_their_clients_by_their_size() {
     let mut queue = queue(4);
-    let tag = Tag::new(at(0), Labels::new(Verb::Change, Some(Consistency::Linearizable)).0);
+    let tag = Tag::new(at(0), Labels::new(Verb::Change, Some(Level::Linearizable)).0);
     let mut started = Vec::new();
     while queue.serial_share().is_none() {
         let Waiting { origin, request, .. } = put(redis(1), started.len() as u64, 12 << 10, at(0));

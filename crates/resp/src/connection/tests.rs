@@ -408,7 +408,7 @@ fn kv_commands_return_versions_and_levels() {
         written.contains("$5\r\nacked\r\n:2\r\n") && written.contains("$13\r\nexpires_at_ms\r\n:"),
         "{written}"
     );
-    assert!(client.last_write_level().is_some_and(|level| level == quorate_types::Consistency::All));
+    assert!(client.last_write_level().is_some_and(|level| level == quorate_types::Level::All));
     let read = client.call("KV.GET k META");
     assert!(read.contains("$6\r\nresult\r\n$5\r\nfound\r\n$5\r\nvalue\r\n$1\r\nv\r\n"), "{read}");
     assert_eq!(client.call("KV.DEL k"), "+OK\r\n");
@@ -420,7 +420,7 @@ fn kv_commands_return_versions_and_levels() {
         "*4\r\n$4\r\nread\r\n$3\r\nONE\r\n$5\r\nwrite\r\n$3\r\nALL\r\n"
     );
     client.call("SET k v");
-    assert!(client.last_write_level().is_some_and(|level| level == quorate_types::Consistency::All));
+    assert!(client.last_write_level().is_some_and(|level| level == quorate_types::Level::All));
 }
 
 #[test]

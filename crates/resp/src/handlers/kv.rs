@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use quorate_commands::{Access, Args, Error, SYNTAX_ERROR, err, expiry_option, string_argument};
-use quorate_types::{CausalContext, Consistency, Version};
+use quorate_types::{CausalContext, Level, Version};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
 use super::selected;
@@ -19,7 +19,7 @@ const RELATIVE_EXPIRY: &str =
 
 /// The options behind the fixed arguments of a `KV.` command.
 struct Options {
-    level: Option<Consistency>,
+    level: Option<Level>,
     expiry: Option<ExpiryRequest>,
     version: Option<Version>,
     context: Option<Box<CausalContext>>,
@@ -134,8 +134,7 @@ pub(super) fn consistency(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return call.ok();
     }
     let options = call.context.request_options();
-    let word =
-        |level: Option<Consistency>| level.map_or("the keyspace's".to_owned(), |level| level.to_string());
+    let word = |level: Option<Level>| level.map_or("the keyspace's".to_owned(), |level| level.to_string());
     call.reply(|w| {
         w.map(2);
         w.field("read", word(options.read));

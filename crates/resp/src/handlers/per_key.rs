@@ -13,7 +13,7 @@ use quorate_commands::{
     unsupported,
 };
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_types::{Consistency, Token};
+use quorate_types::{Level, Token};
 use quorate_wire::{ExpiryRequest, Instruction, Program, RequestBody, Writes};
 
 use super::{follow_up, program};
@@ -175,7 +175,7 @@ fn rename(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return Err(unsupported("RENAME", why));
     }
     call.effects.counts.splits += 1;
-    let (from, to, level) = (args.bytes(1), args.bytes(2), Some(Consistency::Linearizable));
+    let (from, to, level) = (args.bytes(1), args.bytes(2), Some(Level::Linearizable));
     let options =
         RequestOptions { read: level, write: level, is_in_session: false, ..call.context.request_options() };
     let (token, read) = (Token::of(&to, call.context.settings.hash_seed).0, options.get(from.clone()));
@@ -253,7 +253,7 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return call.ok();
     }
     call.context.session.watched_at = call.context.now.mono;
-    let read = |key| RequestBody::Get { keyspace, key, level: Some(Consistency::Linearizable) };
+    let read = |key| RequestBody::Get { keyspace, key, level: Some(Level::Linearizable) };
     call.begin(Operation::Watch, key, call.context.request_options(), read)
 }
 

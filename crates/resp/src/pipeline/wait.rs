@@ -6,7 +6,7 @@
 //!
 //! A flush has no key. So the nodes are asked for their last truncations first, in the same rhythm.
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 use quorate_wire::Broadcast;
 
 use crate::context::Context;
@@ -50,7 +50,7 @@ impl Pipeline {
         // A number as the level counts only the replicas in the keyspace's home.
         let datacenters = context.settings.about.datacenters.as_ref();
         let exceeds_home = datacenters.is_some_and(|it| usize::from(wait.wanted()) > it.home_replicas);
-        let read = Some(if exceeds_home { Consistency::All } else { Consistency::Exactly(wait.wanted()) });
+        let read = Some(if exceeds_home { Level::All } else { Level::Exactly(wait.wanted()) });
         let options = RequestOptions {
             keyspace: context.settings.keyspace,
             read,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::{Consistency, KeyspaceId, Mono, PARTITIONS, PageStart};
+use quorate_types::{KeyspaceId, Level, Mono, PARTITIONS, PageStart};
 use quorate_wire::{ResponseBody, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner, WorkResult};
 
 use super::host::Tickets;
@@ -24,7 +24,7 @@ pub(super) struct KeyScan {
 impl KeyScan {
     /// A scan from `start` in the partition `first` to the end of the ring, with `page_keys` in each page.
     pub(super) fn new(keyspace: KeyspaceId, page_keys: usize, first: usize, start: PageStart) -> KeyScan {
-        let mut query = ScanQuery::new(keyspace, Some(Consistency::Quorum), page_keys as u32);
+        let mut query = ScanQuery::new(keyspace, Some(Level::Quorum), page_keys as u32);
         query.content = ScanContent::Keys;
         KeyScan { scanner: Scanner::new(query, first..PARTITIONS, start), sent: BTreeMap::new() }
     }

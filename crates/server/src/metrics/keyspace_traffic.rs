@@ -4,7 +4,7 @@
 //! its number while other keyspaces are created and dropped.
 
 use quorate_node::Labels;
-use quorate_types::{Consistency, KeyspaceId, ReadOutcome};
+use quorate_types::{KeyspaceId, Level, ReadOutcome};
 use quorate_wire::{
     Command, CommandResult, Entries, Instruction, KeyspaceEntry, PageOutcome, Reply, RequestBody,
     ResponseBody, Verb,
@@ -32,8 +32,8 @@ impl Traffic {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
     keyspace: Option<KeyspaceId>,
-    read: Option<Consistency>,
-    write: Option<Consistency>,
+    read: Option<Level>,
+    write: Option<Level>,
     /// The labels of a get and of a put at these levels.
     pub(super) get: Labels,
     pub(super) put: Labels,
@@ -47,7 +47,7 @@ impl Default for Slot {
 }
 
 impl Slot {
-    fn new(keyspace: Option<KeyspaceId>, read: Option<Consistency>, write: Option<Consistency>) -> Slot {
+    fn new(keyspace: Option<KeyspaceId>, read: Option<Level>, write: Option<Level>) -> Slot {
         let (get, put) = (Labels::new(Verb::Get, read), Labels::new(Verb::Put, write));
         Slot { keyspace, read, write, get, put, traffic: Traffic::default() }
     }

@@ -11,7 +11,7 @@
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::{LEVELS, Labels};
 use quorate_status::Requests;
-use quorate_types::{Consistency, KeyspaceId, Mono};
+use quorate_types::{KeyspaceId, Level, Mono};
 use quorate_wire::{KeyspaceEntry, RequestBody, ResponseBody, Verb};
 
 use super::keyspace_traffic::{Slots, Traffic, request_bytes, response_bytes};
@@ -115,10 +115,7 @@ pub(crate) struct Meter {
 
 impl Meter {
     /// For these keyspaces, and listeners with levels of their own.
-    pub(crate) fn new(
-        keyspaces: &[KeyspaceEntry],
-        listeners: &[(Option<Consistency>, Option<Consistency>)],
-    ) -> Meter {
+    pub(crate) fn new(keyspaces: &[KeyspaceEntry], listeners: &[(Option<Level>, Option<Level>)]) -> Meter {
         let mut meter = Meter { keyspaces: Slots::new(), counts: RequestCounts::new() };
         meter.counts.usual = [Verb::Change, Verb::Explain, Verb::Status, Verb::Ring]
             .map(|verb| Labels::new(verb, None))
@@ -136,7 +133,7 @@ impl Meter {
     }
 
     /// Shows the counts of these read and write levels before their first request.
-    fn show_levels(&mut self, levels: impl Iterator<Item = (Option<Consistency>, Option<Consistency>)>) {
+    fn show_levels(&mut self, levels: impl Iterator<Item = (Option<Level>, Option<Level>)>) {
         let verbs = [Verb::Get, Verb::Page, Verb::Put, Verb::Delete, Verb::Expire];
         for (verb, level) in
             levels.flat_map(|(read, write)| verbs.into_iter().zip([read, read, write, write, write]))
@@ -215,10 +212,10 @@ mod tests {
         let mut spec = quorate_wire::KeyspaceSpec::new("default", policy);
         spec.id = KeyspaceId(1);
         let keyspace = KeyspaceEntry { spec, layout: 0, cleared: None, was_sloppy: false };
-        Meter::new(&[keyspace], &[(None, None), (Some(Consistency::Two), None)])
+        Meter::new(&[keyspace], &[(None, None), (Some(Level::Two), None)])
     }
 
-    fn get(level: Option<Consistency>) -> RequestBody {
+    fn get(level: Option<Level>) -> RequestBody {
         RequestBody::Get { keyspace: KeyspaceId(1), key: Bytes::from_static(b"k"), level }
     }
 
@@ -230,20 +227,13 @@ mod tests {
     fn verb_and_level_survive_the_tag() {
         let mut meter = meter();
         let mut word = |level| LEVELS[Labels::of(meter.tag(Mono(u64::MAX), &get(level))).level()];
-        let named = [
-            Consistency::One,
-            Consistency::Two,
-            Consistency::Three,
-            Consistency::Quorum,
-            Consistency::All,
-            Consistency::Linearizable,
-        ];
-        for level in named.into_iter().chain((1..=7).map(Consistency::Exactly)) {
+        let named = [Level::One, Level::Two, Level::Three, Level::Quorum, Level::All, Level::Linearizable];
+        for level in named.into_iter().chain((1..=7).map(Level::Exactly)) {
             assert_eq!(word(Some(level)), level.to_string());
         }
-        assert_eq!((word(Some(Consistency::Exactly(200))), word(None)), ("other", "ONE"));
+        assert_eq!((word(Some(Level::Exactly(200))), word(None)), ("other", "ONE"));
         for &verb in Verb::ALL {
-            let labels = Labels::new(verb, Some(Consistency::Exactly(200)));
+            let labels = Labels::new(verb, Some(Level::Exactly(200)));
             let tag = Tag::new(Mono(77), labels.0);
             assert_eq!((Labels::of(tag), labels.verb()), (labels, verb as usize));
         }
@@ -257,7 +247,7 @@ mod tests {
         let connections = [ConnectionId::new(1, 0), ConnectionId::redis(2, 0), ConnectionId::http(0)];
         for (at, protocol) in connections.into_iter().enumerate() {
             for shard in &mut shards {
-                let tag = shard.tag(Mono(4_097), &get(Some(Consistency::All)));
+                let tag = shard.tag(Mono(4_097), &get(Some(Level::All)));
                 let took = shard.answered(Mono(34_097), &origin(protocol, tag), &refused);
                 assert_eq!(took, 30_000);
                 (0..at).for_each(|_| shard.unanswered(&origin(protocol, tag)));

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use quorate_membership::Placement;
 use quorate_node::Topology;
-use quorate_types::{Consistency, KeyspaceId, NodeId, PartitionId};
+use quorate_types::{KeyspaceId, Level, NodeId, PartitionId};
 
 use crate::state::NodeState;
 
 /// The levels of reads and of writes; `None`: that of the keyspace.
-pub(crate) type Levels = [Option<Consistency>; 2];
+pub(crate) type Levels = [Option<Level>; 2];
 
 /// Why other nodes probably serve clients better than this one.
 pub(crate) enum Outage {
@@ -37,7 +37,7 @@ impl Outage {
         let Some(keyspace) = reach.topology.keyspace(KeyspaceId::of_name(keyspace)) else { return true };
         let (spec, [read, write]) = (keyspace.spec(), levels);
         let levels = if spec.is_serial() {
-            [Consistency::Quorum; 2]
+            [Level::Quorum; 2]
         } else {
             [read.unwrap_or(spec.read_level()), write.unwrap_or(spec.write_level())]
         };
@@ -66,8 +66,8 @@ impl Reach {
         2 * local_up < self.local.len() || 2 * local_up == self.local.len() && 2 * self.up.len() < members
     }
 
-    fn meets(&self, level: Consistency, keyspace: Placement<'_>, partition: PartitionId) -> bool {
-        let is_sloppy = keyspace.policy().is_sloppy_at(level.level());
+    fn meets(&self, level: Level, keyspace: Placement<'_>, partition: PartitionId) -> bool {
+        let is_sloppy = keyspace.policy().is_sloppy_at(level);
         keyspace.replica_sets(partition).sets().zip(keyspace.homes(partition)).all(|(set, home)| {
             let mut stand_ins = self.up.iter().filter(|node| is_sloppy && !set.contains(node));
             let mut answers = |node| self.up.contains(node) || stand_ins.next().is_some();

@@ -9,7 +9,7 @@ use crate::{Replica, ShutDown, StartOptions};
 use bytes::Bytes;
 use quorate_config::Config;
 use quorate_transport::{Connection, ReservedPorts, Tcp, Transport, TransportError, handshake};
-use quorate_types::{ClusterId, Consistency, KeyspaceId};
+use quorate_types::{ClusterId, KeyspaceId, Level};
 use quorate_wire::{
     ExpiryRequest, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_MIN, Request,
     RequestBody, Response, ResponseBody, Role, decode,
@@ -180,11 +180,11 @@ pub(super) fn put(key: &str, value: &str) -> RequestBody {
 }
 
 /// A put at `level`.
-pub(super) fn put_at(key: &str, value: &str, level: Consistency) -> RequestBody {
+pub(super) fn put_at(key: &str, value: &str, level: Level) -> RequestBody {
     put_with(key, value, Some(level))
 }
 
-fn put_with(key: &str, value: &str, level: Option<Consistency>) -> RequestBody {
+fn put_with(key: &str, value: &str, level: Option<Level>) -> RequestBody {
     RequestBody::Put {
         keyspace: keyspace(),
         key: Bytes::copy_from_slice(key.as_bytes()),

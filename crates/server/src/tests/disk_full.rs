@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_store::disk::RESERVE_BYTES;
-use quorate_types::{Consistency, NodeId, ReadOutcome, Refusal, WriteOutcome};
+use quorate_types::{Level, NodeId, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wal::Io;
 use quorate_wire::ResponseBody;
 
@@ -209,7 +209,7 @@ fn hints_take_a_fifth_of_the_free_space_and_are_deleted_before_writes_are_refuse
 #[test]
 fn the_refill_of_a_lost_disk_pauses_for_room_while_writes_go_on() {
     let mut cluster = Cluster::start(3, "[server]\nshards = 1\n");
-    poll("all have the key", || is_written(&cluster.client("n2").call(put_at("k0", "v", Consistency::All))));
+    poll("all have the key", || is_written(&cluster.client("n2").call(put_at("k0", "v", Level::All))));
     poll("n1 has registered its disk", || {
         cluster.replica("n1").is_founded() && cluster.replica("n1").is_ready()
     });
@@ -221,7 +221,7 @@ fn the_refill_of_a_lost_disk_pauses_for_room_while_writes_go_on() {
     let _replica = start(&cluster, &disk);
     let ready = || send(cluster.http_addr("n1"), "GET /health/ready", "");
     poll("it pauses", || ready().1.contains("this is paused because its disk is nearly full"));
-    poll("it takes writes", || is_written(&cluster.client("n1").call(put_at("k1", "v", Consistency::All))));
+    poll("it takes writes", || is_written(&cluster.client("n1").call(put_at("k1", "v", Level::All))));
     disk.report_free(1 << 30);
     poll("it has its copies", || ready().0 == 200);
 }

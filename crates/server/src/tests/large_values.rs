@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_types::{Consistency, ReadOutcome, Refusal, WriteOutcome};
+use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wal::Io;
 use quorate_wire::ResponseBody;
 
@@ -49,7 +49,7 @@ fn a_value_of_8_mib_is_stored_by_default_and_reaches_a_member_that_was_down_duri
     n1.shut_down();
     let _n1 = start(&cluster, "n1");
     let (mut client, value) = (cluster.client("n1"), "v".repeat(8 * MIB));
-    poll("it is written", || is_written(&client.call(put_at("k", &value, Consistency::One))));
+    poll("it is written", || is_written(&client.call(put_at("k", &value, Level::One))));
     poll("its hint is stored", || client.status().hints.iter().any(|hints| hints.bytes > 8 << 20));
     let _n2 = start(&cluster, "n2");
     poll("its hint is delivered", || client.counter("hints_replayed") > 0);

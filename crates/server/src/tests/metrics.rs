@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use quorate_types::{Consistency, PageStart, PartitionId};
+use quorate_types::{Level, PageStart, PartitionId};
 use quorate_wire::RequestBody;
 
 use super::cluster::{Cluster, get, keyspace, poll, put, put_at};
@@ -73,13 +73,13 @@ fn requests_of_each_protocol_are_counted_once_with_any_number_of_shards() {
         }
         client.call(get("a"));
         client.call(get("nobody"));
-        client.call(put_at("a", "w", Consistency::All));
+        client.call(put_at("a", "w", Level::All));
         client.call(RequestBody::Page {
             keyspace: keyspace(),
             partition: PartitionId(1),
             start: PageStart::First,
             limit: 10,
-            level: Some(Consistency::One),
+            level: Some(Level::One),
         });
         client.call(RequestBody::Ring);
         http(&cluster, "PUT /api/v1/store/d", "v");

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use quorate_types::{Consistency, NodeId, Refusal, Timestamp, Version, WriteOutcome};
+use quorate_types::{Level, NodeId, Refusal, Timestamp, Version, WriteOutcome};
 use quorate_wal::Io;
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
@@ -162,7 +162,7 @@ fn leave_a_stamp_ahead(cluster: &mut Cluster, ahead_ms: u64) {
         keyspace: keyspace(),
         key: Bytes::from("ahead"),
         value: Bytes::from("v"),
-        level: Some(Consistency::One),
+        level: Some(Level::One),
         expiry: ExpiryRequest::Never,
         version: Some(Version::new(Timestamp::from_parts(wall_ms + ahead_ms, 0), NodeId(1))),
     };

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, Raw, get, keyspace, poll, put, put_at};
 use crate::{DiskError, Replica, ShutDown, StartError, StartOptions};
-use quorate_types::{ClusterId, Consistency, ReadOutcome, Refusal, WriteOutcome};
+use quorate_types::{ClusterId, Level, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{CopyView, HandshakeRefusal, RequestBody, ResponseBody};
 
 fn found(body: &ResponseBody) -> Option<&[u8]> {
@@ -64,13 +64,13 @@ fn a_quorum_write_through_one_node_is_read_through_another_at_each_level() {
         let cluster = Cluster::start(4, &format!("[server]\nshards = {shards}\n"));
         let (mut n1, mut n3) = (cluster.client("n1"), cluster.client("n3"));
         cluster.wait_for_links();
-        for level in [Consistency::Two, Consistency::Quorum, Consistency::All] {
+        for level in [Level::Two, Level::Quorum, Level::All] {
             let key = format!("at {level}");
             assert!(written(&n1.call(put_at(&key, "v", level))), "{key}");
             let read = n3.call(RequestBody::Get {
                 keyspace: keyspace(),
                 key: key.clone().into(),
-                level: Some(Consistency::Two),
+                level: Some(Level::Two),
             });
             assert_eq!(found(&read), Some(&b"v"[..]), "{key}");
         }
@@ -85,9 +85,9 @@ fn writes_continue_without_a_killed_node_and_it_gets_them_when_it_is_back() {
     cluster.kill("n2");
     poll("n1 sees n2 down", || n1.status().peers.iter().any(|peer| !peer.alive));
     for i in 0..40 {
-        assert!(written(&n1.call(put_at(&format!("k{i}"), "v", Consistency::Two))), "k{i}");
+        assert!(written(&n1.call(put_at(&format!("k{i}"), "v", Level::Two))), "k{i}");
     }
-    let all = n1.call(put_at("k0", "never", Consistency::All));
+    let all = n1.call(put_at("k0", "never", Level::All));
     assert!(
         matches!(
             all,
@@ -125,13 +125,13 @@ fn a_paused_node_counts_as_down_and_serves_again_when_resumed() {
     cluster.replica("n3").pause();
     poll("n1 sees n3 down", || n1.status().peers.iter().any(|peer| !peer.alive));
     assert!(matches!(
-        n1.call(put_at("k", "v", Consistency::All)),
+        n1.call(put_at("k", "v", Level::All)),
         ResponseBody::Write(WriteOutcome::Unavailable { required: 3, alive: 2 })
     ));
-    assert!(written(&n1.call(put_at("k", "v", Consistency::Quorum))));
+    assert!(written(&n1.call(put_at("k", "v", Level::Quorum))));
     cluster.replica("n3").resume();
     cluster.wait_for_links();
-    assert!(written(&n1.call(put_at("k", "w", Consistency::All))));
+    assert!(written(&n1.call(put_at("k", "w", Level::All))));
 }
 
 #[test]

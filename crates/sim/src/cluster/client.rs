@@ -1,7 +1,7 @@
 //! The responses that clients get from a simulated cluster.
 
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, Version, WriteOutcome};
+use quorate_types::{KeyspaceId, Level, Version, WriteOutcome};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
 pub use super::responses::ClientResponse;
@@ -31,6 +31,6 @@ impl WriteResult {
 }
 
 /// A put of a value that never expires.
-pub(crate) fn put_body(keyspace: KeyspaceId, key: Bytes, value: Bytes, level: Consistency) -> RequestBody {
+pub(crate) fn put_body(keyspace: KeyspaceId, key: Bytes, value: Bytes, level: Level) -> RequestBody {
     RequestBody::Put { keyspace, key, value, level: Some(level), expiry: ExpiryRequest::Never, version: None }
 }

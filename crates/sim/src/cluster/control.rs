@@ -8,7 +8,7 @@ use quorate_node::{Event, TracedRequest};
 use quorate_store::{DiskError, LostValue};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::failpoints::{Kind, Point};
-use quorate_types::{Consistency, ReadOutcome, SessionId, Trace};
+use quorate_types::{Level, ReadOutcome, SessionId, Trace};
 use quorate_wal::testkit::SplitMix;
 use quorate_wire::{Admin, AdminReply, Explanation, Request, RequestBody, Response, ResponseBody, Target};
 
@@ -34,16 +34,15 @@ impl Cluster {
     }
 
     /// Writes through replica `k`, and waits for the response.
-    pub fn put(&mut self, k: usize, key: &str, value: &str, level: impl Into<Consistency>) -> WriteResult {
+    pub fn put(&mut self, k: usize, key: &str, value: &str, level: Level) -> WriteResult {
         let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
-        self.write(k, put_body(self.keyspace(), key, value, level.into()))
+        self.write(k, put_body(self.keyspace(), key, value, level))
     }
 
     /// Deletes through replica `k`, and waits for the response.
-    pub fn delete(&mut self, k: usize, key: &str, level: impl Into<Consistency>) -> WriteResult {
+    pub fn delete(&mut self, k: usize, key: &str, level: Level) -> WriteResult {
         let key = Bytes::copy_from_slice(key.as_bytes());
-        let body =
-            RequestBody::Delete { keyspace: self.keyspace(), key, level: Some(level.into()), version: None };
+        let body = RequestBody::Delete { keyspace: self.keyspace(), key, level: Some(level), version: None };
         self.write(k, body)
     }
 
@@ -56,16 +55,16 @@ impl Cluster {
     }
 
     /// Reads through replica `k`, and waits for the response.
-    pub fn get(&mut self, k: usize, key: &str, level: impl Into<Consistency>) -> ReadOutcome {
+    pub fn get(&mut self, k: usize, key: &str, level: Level) -> ReadOutcome {
         let key = Bytes::copy_from_slice(key.as_bytes());
-        match self.call(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level.into()) }) {
+        match self.call(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level) }) {
             ResponseBody::Read(outcome) => outcome,
             other => panic!("{other:?} answers a get"),
         }
     }
 
     /// The value that a read through replica `k` returns.
-    pub fn value(&mut self, k: usize, key: &str, level: impl Into<Consistency>) -> Option<String> {
+    pub fn value(&mut self, k: usize, key: &str, level: Level) -> Option<String> {
         match self.get(k, key, level) {
             ReadOutcome::Found { record } => {
                 Some(String::from_utf8(record.value.expect("found has a value").to_vec()).expect("text"))
@@ -92,9 +91,9 @@ impl Cluster {
     }
 
     /// A put request to send with [`Cluster::send`], also more than once.
-    pub fn put_request(&mut self, key: &str, value: &str, level: impl Into<Consistency>) -> Request {
+    pub fn put_request(&mut self, key: &str, value: &str, level: Level) -> Request {
         let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
-        self.request(put_body(self.keyspace(), key, value, level.into()))
+        self.request(put_body(self.keyspace(), key, value, level))
     }
 
     /// A request with the next number of the cluster's own client.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_types::Consistency::{self, All, One, Quorum};
+use quorate_types::Level::{self, All, One, Quorum};
 use quorate_types::failpoints::Point;
 
 use super::{
@@ -176,7 +176,7 @@ impl Keys {
         plan: &mut Plan,
         space: usize,
         key: &str,
-        requests: impl Iterator<Item = (u64, usize, Consistency, RequestKind)>,
+        requests: impl Iterator<Item = (u64, usize, Level, RequestKind)>,
     ) {
         for (at_ms, by, level, what) in requests {
             let request = ClientRequest::new(self.next_id, by, key.to_owned(), level, what);

@@ -2,7 +2,7 @@
 
 use std::ops::RangeFrom;
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 
 use super::{Action, ClientRequest, Fault, LinkConditions, ListProgram, Plan, RequestKind, Step};
 use crate::cuts::Cut;
@@ -53,7 +53,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
                 id,
                 plan.random_node(draw),
                 format!("atomic-{burst}"),
-                Consistency::Linearizable,
+                Level::Linearizable,
                 what,
             );
             let (retry_by, time_left_ms) =
@@ -73,16 +73,8 @@ pub(super) fn quorum_puts(draw: &mut Stream, plan: &mut Plan) {
             && request.id >= IDS
             && !request.what.is_atomic()
         {
-            request.level = pick(
-                draw,
-                &[
-                    Consistency::Quorum,
-                    Consistency::Quorum,
-                    Consistency::Quorum,
-                    Consistency::All,
-                    Consistency::Linearizable,
-                ],
-            );
+            request.level =
+                pick(draw, &[Level::Quorum, Level::Quorum, Level::Quorum, Level::All, Level::Linearizable]);
         }
     }
 }
@@ -107,7 +99,7 @@ pub(super) fn around_truncations(draw: &mut Stream, plan: &mut Plan) {
                     id,
                     plan.random_node(draw),
                     key.clone(),
-                    Consistency::Linearizable,
+                    Level::Linearizable,
                     what.clone(),
                 );
                 plan.add_request(at_ms, ClientRequest { client: 14, space, ..request });
@@ -137,7 +129,7 @@ pub(super) fn late_attempts(draw: &mut Stream, plan: &mut Plan) {
         let requests =
             [(10, late, RequestKind::Increment), (1_000, reader, RequestKind::Get), (1_200, reader, PUT)];
         for ((after_ms, by, what), id) in requests.into_iter().take(2 + key % 2).zip(&mut ids) {
-            let request = ClientRequest::new(id, by, format!("late-{key}"), Consistency::Linearizable, what);
+            let request = ClientRequest::new(id, by, format!("late-{key}"), Level::Linearizable, what);
             plan.add_request(at_ms + after_ms, request);
         }
     }
@@ -162,7 +154,7 @@ fn overtaken_puts(draw: &mut Stream, plan: &mut Plan, ids: &mut RangeFrom<u64>) 
         let key = format!("overtaken-{}", ids.start - IDS);
         let requests = [(1, slow, PUT), (170, other, RequestKind::Increment)];
         for ((after_ms, by, what), id) in requests.into_iter().zip(&mut *ids) {
-            let request = ClientRequest::new(id, by, key.clone(), Consistency::Linearizable, what);
+            let request = ClientRequest::new(id, by, key.clone(), Level::Linearizable, what);
             plan.add_request(at_ms + after_ms, request);
         }
     }

@@ -1,6 +1,6 @@
 //! Bursts of load, and the stages of random plans with a limited capacity.
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Plan, Step};
@@ -22,7 +22,7 @@ pub struct Burst {
     pub space: usize,
     /// The level of gets and puts.
     #[serde(with = "text")]
-    pub level: Consistency,
+    pub level: Level,
     /// The size of the values of puts.
     pub bytes: usize,
     /// Its size, as the time that its requests take at the measured capacity.
@@ -47,7 +47,7 @@ impl Burst {
 impl Default for Burst {
     /// As many puts at QUORUM as arrive in half a second at ten times the capacity.
     fn default() -> Burst {
-        let (what, level) = (BurstKind::Put, Consistency::Quorum);
+        let (what, level) = (BurstKind::Put, Level::Quorum);
         Burst { what, space: 0, level, bytes: 0, work_ms: 5_000, started_max: None, by: Vec::new() }
     }
 }

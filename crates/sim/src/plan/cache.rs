@@ -1,6 +1,6 @@
 //! Clients that write more to a cache than it holds, and random ones for a plan.
 
-use quorate_types::Consistency::{All, Linearizable, One, Quorum};
+use quorate_types::Level::{All, Linearizable, One, Quorum};
 use serde::{Deserialize, Serialize};
 
 use super::load::Drawn;

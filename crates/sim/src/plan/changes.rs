@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_node::Topology;
-use quorate_types::Consistency;
+use quorate_types::Level;
 use quorate_wire::{Capacity, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, NodeSettings};
 use serde::{Deserialize, Serialize};
 
@@ -254,9 +254,9 @@ fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, node: usize) {
 fn ask_for_majorities(plan: &mut Plan) {
     for step in &mut plan.steps {
         if let Action::Ask(ask) = &mut step.act
-            && matches!(ask.level, Consistency::One | Consistency::Exactly(_))
+            && matches!(ask.level, Level::One | Level::Exactly(_))
         {
-            ask.level = Consistency::Quorum;
+            ask.level = Level::Quorum;
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! They are made of ordinary steps, so that `shrink` can take them apart.
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 
 use super::ordinary::SHORT_DEADLINE_MS;
 use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart};
@@ -72,8 +72,8 @@ pub(super) fn duplicate_acks(draw: &mut Stream, plan: &mut Plan) {
     plan.add_fault(at_ms + 400, link(LinkConditions::default()));
     let mut combinations = Combinations { plan, ids: DUPLICATE_ACKS_IDS };
     for key in (0..6).map(|key| format!("twice-{key}")) {
-        combinations.ask(at_ms + 5, ClientRequest::new(0, writer, key.clone(), Consistency::All, PUT));
-        combinations.ask(at_ms + 300, ClientRequest::new(0, late, key, Consistency::One, RequestKind::Get));
+        combinations.ask(at_ms + 5, ClientRequest::new(0, writer, key.clone(), Level::All, PUT));
+        combinations.ask(at_ms + 300, ClientRequest::new(0, late, key, Level::One, RequestKind::Get));
     }
 }
 
@@ -87,7 +87,7 @@ pub(super) fn writes_during_moves(draw: &mut Stream, plan: &mut Plan) {
         let slow = 1 + writer % combinations.plan.cluster.nodes;
         combinations.plan.add_fault(at_ms, Fault::Clog { from: writer, to: slow, ms: 380 });
         for key in 0..16 {
-            let request = ClientRequest::new(0, writer, format!("moving-{key}"), Consistency::All, PUT);
+            let request = ClientRequest::new(0, writer, format!("moving-{key}"), Level::All, PUT);
             combinations.ask(at_ms + key, ClientRequest { time_left_ms: SHORT_DEADLINE_MS, ..request });
         }
     }
@@ -109,10 +109,10 @@ pub(super) fn missed_truncation(draw: &mut Stream, plan: &mut Plan, space: usize
     };
     let mut combinations = Combinations { plan, ids: TRUNCATION_IDS };
     for key in 0..4 {
-        combinations.ask(at_ms, request(writer, key, Consistency::All, PUT));
-        combinations.ask(at_ms + 600, request(away, key, Consistency::One, RequestKind::Get));
+        combinations.ask(at_ms, request(writer, key, Level::All, PUT));
+        combinations.ask(at_ms + 600, request(away, key, Level::One, RequestKind::Get));
     }
-    combinations.ask(at_ms + 210, request(writer, 0, Consistency::All, RequestKind::Truncate));
+    combinations.ask(at_ms + 210, request(writer, 0, Level::All, RequestKind::Truncate));
 }
 
 /// A truncation through a node with slow links. Counters are incremented before it, while its mark is on its way, and after it.
@@ -124,7 +124,7 @@ pub(super) fn slow_truncation(draw: &mut Stream, plan: &mut Plan) {
     let other = 1 + slow % plan.cluster.nodes;
     let request = |by, key: u64, what| ClientRequest {
         space,
-        ..ClientRequest::new(0, by, format!("recounted-{key}"), Consistency::Quorum, what)
+        ..ClientRequest::new(0, by, format!("recounted-{key}"), Level::Quorum, what)
     };
     let mut combinations = Combinations { plan, ids: SLOW_TRUNCATION_IDS };
     combinations.ask(at_ms + 200, request(slow, 0, RequestKind::Truncate));
@@ -166,8 +166,7 @@ impl Combinations<'_> {
         let failing = self.plan.faults().filter(|(_, fault)| fault.may_lose_state());
         let places: Vec<_> = failing.filter_map(|(at, fault)| Some((at, *fault.nodes().first()?))).collect();
         for (at_ms, node) in places {
-            let level =
-                pick(draw, &[Consistency::All, Consistency::All, Consistency::One, Consistency::Quorum]);
+            let level = pick(draw, &[Level::All, Level::All, Level::One, Level::Quorum]);
             for _ in 0..2 + draw.below(5) {
                 let when = at_ms.saturating_sub(4) + draw.below(30);
                 self.put(when, node, level);
@@ -190,8 +189,8 @@ impl Combinations<'_> {
             // Not at once: a write for which the clock ceiling is too low blocks those after it.
             let (before, behind) =
                 (at_ms + 150 + draw.below(240), at_ms + 400 + back.after_ms + draw.below(600));
-            self.put(before, node, Consistency::One);
-            self.put(behind, node, Consistency::One);
+            self.put(before, node, Level::One);
+            self.put(behind, node, Level::One);
         }
     }
 
@@ -234,16 +233,16 @@ impl Combinations<'_> {
             ..ClientRequest::new(0, by, key.to_owned(), level, what)
         };
         for key in &keys {
-            self.ask(at_ms, request(deleter, key, Consistency::All, PUT));
-            self.ask(at_ms + 210, request(writer, key, Consistency::One, PUT));
-            self.ask(at_ms + 450, request(deleter, key, Consistency::Quorum, RequestKind::Delete));
+            self.ask(at_ms, request(deleter, key, Level::All, PUT));
+            self.ask(at_ms + 210, request(writer, key, Level::One, PUT));
+            self.ask(at_ms + 450, request(deleter, key, Level::Quorum, RequestKind::Delete));
         }
         let link = |weather| Fault::Link { from: writer, to: deleter, weather };
         let back_ms = at_ms + away_ms;
         // Some reads begin before the purge, and end after it.
         self.plan.add_fault(back_ms, link(slow));
         for (read, key) in (0..96).zip(keys.iter().cycle()) {
-            self.ask(back_ms + 150 + 30 * read, request(writer, key, Consistency::Quorum, RequestKind::Get));
+            self.ask(back_ms + 150 + 30 * read, request(writer, key, Level::Quorum, RequestKind::Get));
         }
         self.plan.add_fault(back_ms + 3_500, link(LinkConditions::default()));
     }
@@ -271,8 +270,8 @@ impl Combinations<'_> {
                 space,
                 ..ClientRequest::new(0, writer, format!("pulled-{key}"), level, what)
             };
-            self.ask(at_ms + 1 + key, request(Consistency::One, PUT));
-            self.ask(deletes_ms + 1 + key, request(Consistency::All, RequestKind::Delete));
+            self.ask(at_ms + 1 + key, request(Level::One, PUT));
+            self.ask(deletes_ms + 1 + key, request(Level::All, RequestKind::Delete));
         }
     }
 
@@ -283,11 +282,11 @@ impl Combinations<'_> {
     }
 
     fn linearizable(&mut self, at_ms: u64, by: usize, key: &str, what: RequestKind) {
-        let request = ClientRequest::new(0, by, key.to_owned(), Consistency::Linearizable, what);
+        let request = ClientRequest::new(0, by, key.to_owned(), Level::Linearizable, what);
         self.ask(at_ms, ClientRequest { client: 7, ..request });
     }
 
-    fn put(&mut self, at_ms: u64, by: usize, level: Consistency) {
+    fn put(&mut self, at_ms: u64, by: usize, level: Level) {
         let space = (self.ids % self.plan.cluster.keyspaces.len() as u64) as usize;
         let request = ClientRequest::new(0, by, format!("burst-{}", self.ids), level, PUT);
         self.ask(at_ms, ClientRequest { client: 5, space, ..request });

@@ -1,6 +1,6 @@
 //! The clients of a keyspace that becomes serial, and the random plans in which that happens.
 
-use quorate_types::Consistency::{Linearizable, One, Quorum};
+use quorate_types::Level::{Linearizable, One, Quorum};
 use serde::{Deserialize, Serialize};
 
 use super::load::Drawn;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 
 use super::{Action, Change, ClientRequest, Fault, Plan, RequestKind, Restart, SessionRequest};
 use crate::cluster::Datacenters;
@@ -143,8 +143,8 @@ pub(super) fn levels(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-fn level(draw: &mut Stream, usage: Usage, ask: &ClientRequest) -> Consistency {
-    use Consistency::{EachQuorum, LocalOne, LocalQuorum, One, Quorum};
+fn level(draw: &mut Stream, usage: Usage, ask: &ClientRequest) -> Level {
+    use Level::{EachQuorum, LocalOne, LocalQuorum, One, Quorum};
     match (usage, ask.level) {
         (Usage::Global, _) => ask.level,
         (Usage::Mixed, Quorum) => pick(draw, &[Quorum, LocalQuorum, EachQuorum]),

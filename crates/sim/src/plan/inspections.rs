@@ -1,6 +1,6 @@
 //! Requests for pages, explanations and truncations.
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 
 use super::ordinary::HOT_KEYS;
 use super::{ClientRequest, Plan, RequestKind};
@@ -21,8 +21,7 @@ pub(super) fn inspections(draw: &mut Stream, plan: &mut Plan) {
         } else {
             RequestKind::Page { limit: pick(draw, &[1, 4, 100]) }
         };
-        let level =
-            pick(draw, &[Consistency::One, Consistency::Quorum, Consistency::Quorum, Consistency::All]);
+        let level = pick(draw, &[Level::One, Level::Quorum, Level::Quorum, Level::All]);
         let space = plan.random_keyspace(draw);
         let ask = ClientRequest::new(id, by, format!("hot-{}", draw.below(HOT_KEYS)), level, what);
         plan.add_request(draw.below(plan.run_ms), ClientRequest { client: 6, space, ..ask });
@@ -37,8 +36,7 @@ pub(super) fn truncations(draw: &mut Stream, plan: &mut Plan) {
     let space = plan.random_keyspace(draw);
     for id in TRUNCATION_IDS..=TRUNCATION_IDS + draw.below(5) {
         let by = plan.random_node(draw);
-        let level =
-            pick(draw, &[Consistency::One, Consistency::Quorum, Consistency::Quorum, Consistency::All]);
+        let level = pick(draw, &[Level::One, Level::Quorum, Level::Quorum, Level::All]);
         let retry_by = draw.one_in(2).then(|| plan.random_node(draw));
         let key = format!("hot-{}", draw.below(HOT_KEYS));
         let ask = ClientRequest::new(id, by, key, level, RequestKind::Truncate);

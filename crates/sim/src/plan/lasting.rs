@@ -5,7 +5,7 @@
 //!
 //! Source: the liveness mode of TigerBeetle's simulator.
 
-use quorate_types::Consistency::{Linearizable, Quorum};
+use quorate_types::Level::{Linearizable, Quorum};
 
 use super::{
     Action, ClientRequest, Expect, Fault, LinkConditions, Plan, RangeClients, RequestKind, Restart,
@@ -126,7 +126,7 @@ fn add_requests(
     plan: &mut Plan,
     space: usize,
     at_ms: u64,
-    mut request: impl FnMut(&str, quorate_types::Consistency, RequestKind) -> ClientRequest,
+    mut request: impl FnMut(&str, quorate_types::Level, RequestKind) -> ClientRequest,
 ) {
     let key = ["served", "also-served"][at_ms as usize / EVERY_MS % 2];
     let put = request(key, Quorum, RequestKind::Put { ttl_ms: None, bytes: 0 });

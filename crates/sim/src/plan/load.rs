@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -31,10 +31,10 @@ pub struct Load {
     pub bytes: usize,
     /// The level of reads.
     #[serde(with = "text")]
-    pub read: Consistency,
+    pub read: Level,
     /// The level of writes.
     #[serde(with = "text")]
-    pub write: Consistency,
+    pub write: Level,
     /// The nodes that receive the requests; empty: all.
     pub by: Vec<usize>,
 }
@@ -50,8 +50,8 @@ impl Default for Load {
             writes_percent: 50,
             deletes_percent: 0,
             bytes: 0,
-            read: Consistency::Quorum,
-            write: Consistency::Quorum,
+            read: Level::Quorum,
+            write: Level::Quorum,
             by: Vec::new(),
         }
     }
@@ -63,10 +63,10 @@ impl Default for Load {
 pub struct Grid {
     /// Levels of reads.
     #[serde(with = "text::list")]
-    pub read: Vec<Consistency>,
+    pub read: Vec<Level>,
     /// Levels of writes.
     #[serde(with = "text::list")]
-    pub write: Vec<Consistency>,
+    pub write: Vec<Level>,
 }
 
 /// The number of clients.
@@ -79,7 +79,7 @@ const FIRST_PERIODIC_ID: u64 = 1_000_000_000;
 const TRUNCATIONS_MAX: u64 = 5;
 
 /// The key, level and operation of a request.
-pub(super) type Drawn = (String, Consistency, RequestKind);
+pub(super) type Drawn = (String, Level, RequestKind);
 
 /// Clients that send a request at fixed intervals, each through a random node.
 struct Periodic {
@@ -147,11 +147,11 @@ impl Plan {
         for i in 0..requests {
             let (key, level, what) = if clients.truncate && draw.one_in((requests / TRUNCATIONS_MAX).max(120))
             {
-                ("truncated".to_owned(), Consistency::Quorum, RequestKind::Truncate)
+                ("truncated".to_owned(), Level::Quorum, RequestKind::Truncate)
             } else {
                 (clients.request)(&mut draw, first_id + i)
             };
-            let level = if needs_majority && level == Consistency::One { Consistency::Quorum } else { level };
+            let level = if needs_majority && level == Level::One { Level::Quorum } else { level };
             let ask = ClientRequest::new(first_id + i, self.random_node(&mut draw), key, level, what);
             let time_left_ms = self.longest_deadline_ms();
             self.add_request(from_ms + i * every_ms, ClientRequest { client, space, time_left_ms, ..ask });
@@ -187,7 +187,7 @@ impl Plan {
         pairs.map(|(read, write)| (format!("R {read}, W {write}"), self.at_levels(read, write))).collect()
     }
 
-    fn at_levels(&self, read: Consistency, write: Consistency) -> Plan {
+    fn at_levels(&self, read: Level, write: Level) -> Plan {
         let mut plan = Plan { grid: None, ..self.clone() };
         plan.loads.iter_mut().for_each(|load| (load.read, load.write) = (read, write));
         plan

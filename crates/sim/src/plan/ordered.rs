@@ -1,6 +1,6 @@
 //! The clients that read ranges, and the stages that give a random plan ordered keyspaces.
 
-use quorate_types::Consistency::{self, All, EachQuorum, LocalOne, LocalQuorum, One, Quorum};
+use quorate_types::Level::{self, All, EachQuorum, LocalOne, LocalQuorum, One, Quorum};
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Change, ClientRequest, Plan, RequestKind, Step};
@@ -26,7 +26,7 @@ pub struct RangeClients {
     pub for_ms: u64,
     /// The levels from which each range draws its own.
     #[serde(with = "text::list")]
-    pub levels: Vec<Consistency>,
+    pub levels: Vec<Level>,
     /// The nodes that receive the requests; all if it is empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub by: Vec<usize>,

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 
 use super::{Action, ClientRequest, Fault, Plan, RequestKind, SessionRequest, Step, combinations};
 use crate::clocks::ClockError;
@@ -65,12 +65,12 @@ fn add_asks(draw: &mut Stream, plan: &mut Plan, ids: Range<u64>, key: fn(&mut St
     }
 }
 
-fn level(draw: &mut Stream, mix: u64, n: usize) -> Consistency {
-    let quorum = Consistency::Quorum;
+fn level(draw: &mut Stream, mix: u64, n: usize) -> Level {
+    let quorum = Level::Quorum;
     match mix {
         0 => quorum,
-        1 => pick(draw, &[quorum, quorum, Consistency::One, Consistency::All]),
-        _ => pick(draw, &[Consistency::One, quorum, Consistency::All, Consistency::Exactly(n.min(2) as u8)]),
+        1 => pick(draw, &[quorum, quorum, Level::One, Level::All]),
+        _ => pick(draw, &[Level::One, quorum, Level::All, Level::Exactly(n.min(2) as u8)]),
     }
 }
 
@@ -95,7 +95,7 @@ pub(super) fn linearizable(draw: &mut Stream, plan: &mut Plan) {
         let (client, by) = (4 + draw.below(3), plan.random_node(draw));
         let key = format!("register-{}", draw.below(keys));
         let retry_by = draw.one_in(2).then(|| plan.random_node(draw));
-        let ask = ClientRequest::new(LINEARIZABLE_IDS + id, by, key, Consistency::Linearizable, what);
+        let ask = ClientRequest::new(LINEARIZABLE_IDS + id, by, key, Level::Linearizable, what);
         let ask = ClientRequest { client, retry_by, ..ask };
         plan.add_request(draw.below(plan.run_ms), ask);
     }
@@ -149,8 +149,8 @@ pub(super) fn reconcile(_: &mut Stream, plan: &mut Plan) {
     for step in &mut plan.steps {
         if let Action::Ask(ask) | Action::Session(SessionRequest { ask, .. }) = &mut step.act {
             ask.time_left_ms = ask.time_left_ms.min(deadline_ms);
-            if loses_member && matches!(ask.level, Consistency::One | Consistency::Exactly(_)) {
-                ask.level = Consistency::Quorum;
+            if loses_member && matches!(ask.level, Level::One | Level::Exactly(_)) {
+                ask.level = Level::Quorum;
             }
         }
     }

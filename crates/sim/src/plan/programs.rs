@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, ClientRequest, Plan, PlanInvalid, RequestKind, Step};
@@ -72,7 +72,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
                 id,
                 plan.random_node(draw),
                 format!("list-{burst}"),
-                Consistency::Linearizable,
+                Level::Linearizable,
                 what,
             );
             let time_left_ms = if draw.one_in(10) { 20 } else { deadline_ms };

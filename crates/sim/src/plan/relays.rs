@@ -1,7 +1,7 @@
 //! Writes that begin right after the one before was acknowledged, and what makes it hard for the later one to win: fast
 //! machines, clocks that differ, restarts, and slow changes.
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 
 use super::{
     Action, ClientRequest, FIRST_RELAY_CLIENT, Fault, LinkConditions, Plan, RequestKind, Restart, Step,
@@ -44,14 +44,9 @@ pub(super) fn relays(draw: &mut Stream, plan: &mut Plan) {
         return;
     }
     let may_restart = plan.may_lose_state();
-    let levels: &[Consistency] = pick(
+    let levels: &[Level] = pick(
         draw,
-        &[
-            &[Consistency::Quorum][..],
-            &[Consistency::Quorum],
-            &[Consistency::Quorum, Consistency::All],
-            &[Consistency::One, Consistency::All],
-        ],
+        &[&[Level::Quorum][..], &[Level::Quorum], &[Level::Quorum, Level::All], &[Level::One, Level::All]],
     );
     let mut id = IDS;
     for number in 0..plan.run_ms / MS_PER_RELAY {
@@ -80,8 +75,7 @@ pub(super) fn slow_changes(draw: &mut Stream, plan: &mut Plan) {
     }
     let mut id = SLOW_CHANGE_IDS;
     for number in 0..plan.run_ms / MS_PER_RELAY {
-        let mut relay =
-            Relay::new(draw, plan, &mut id, format!("overlapped-{number}"), &[Consistency::Quorum]);
+        let mut relay = Relay::new(draw, plan, &mut id, format!("overlapped-{number}"), &[Level::Quorum]);
         let (at_ms, slow) = (draw.below(relay.plan.run_ms - 1_000), relay.plan.random_node(draw));
         let puts_ms = if draw.one_in(8) {
             relay.leap(draw, at_ms)
@@ -106,7 +100,7 @@ struct Relay<'a> {
     client: u64,
     space: usize,
     key: String,
-    levels: &'a [Consistency],
+    levels: &'a [Level],
 }
 
 impl<'a> Relay<'a> {
@@ -115,7 +109,7 @@ impl<'a> Relay<'a> {
         plan: &'a mut Plan,
         next_id: &'a mut u64,
         key: String,
-        levels: &'a [Consistency],
+        levels: &'a [Level],
     ) -> Relay<'a> {
         let space = plan.random_keyspace(draw);
         Relay { client: FIRST_RELAY_CLIENT + *next_id - IDS, plan, next_id, space, key, levels }

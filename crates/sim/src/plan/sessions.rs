@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_types::Consistency;
+use quorate_types::Level;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Change, ClientRequest, Expect, Fault, Plan, PlanInvalid, RequestKind, Restart, Step};
@@ -78,7 +78,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
     let loses_member = plan.has_change(|it| {
         matches!(it, Change::Remove { lost: true, .. } | Change::Replace { lost: true, .. })
     });
-    let least = if loses_member { Consistency::Quorum } else { Consistency::One };
+    let least = if loses_member { Level::Quorum } else { Level::One };
     let tuning = &plan.cluster.tuning;
     let truncates = plan.has_repair() && draw.one_in(4);
     let (deadline_ms, mut ids) = ((tuning.purge_delay_ms * 2 / 5).min(2_000) as u32, IDS..);
@@ -93,8 +93,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
                 ..4 | 9 => Get,
                 _ => Put { ttl_ms: (expires && draw.one_in(2)).then(|| 20 + draw.below(2_000)), bytes: 0 },
             };
-            let level =
-                pick(draw, &[least, least, Consistency::Quorum, Consistency::Quorum, Consistency::All]);
+            let level = pick(draw, &[least, least, Level::Quorum, Level::Quorum, Level::All]);
             let ask = ClientRequest {
                 client: draw.below(clients),
                 space,
@@ -121,13 +120,8 @@ pub(super) fn purged_siblings(draw: &mut Stream, plan: &mut Plan) {
         // The other replicas then have a record again, which knows nothing of the first value.
         asks.extend(draw.one_in(2).then_some((1, run_ms * 3 / 4, put())));
         for ((client, at_ms, what), id) in asks.into_iter().zip(first_id..) {
-            let ask = ClientRequest::new(
-                id,
-                plan.random_node(draw),
-                format!("purged-{key}"),
-                Consistency::All,
-                what,
-            );
+            let ask =
+                ClientRequest::new(id, plan.random_node(draw), format!("purged-{key}"), Level::All, what);
             let act = Action::Session(ClientRequest { client, space, ..ask }.into());
             plan.steps.push(Step { at_ms: at_ms + draw.below(run_ms / 20), act });
         }

@@ -1,6 +1,6 @@
 //! The random plans in which several members are cut off for longer than `replace_after`, while clients use both sides.
 
-use quorate_types::Consistency::{self, Exactly, LocalOne, LocalQuorum, One, Quorum};
+use quorate_types::Level::{self, Exactly, LocalOne, LocalQuorum, One, Quorum};
 
 use super::{Action, Fault, Plan, RUN_MS_MAX, RequestKind, SessionRequest};
 use crate::cuts::Cut;
@@ -69,7 +69,7 @@ fn writes(what: &RequestKind) -> bool {
     !matches!(what, RequestKind::Get | RequestKind::Page { .. } | RequestKind::Explain)
 }
 
-fn at_least_majority(level: Consistency) -> Consistency {
+fn at_least_majority(level: Level) -> Level {
     match level {
         One | Exactly(_) => Quorum,
         LocalOne => LocalQuorum,

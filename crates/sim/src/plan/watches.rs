@@ -1,6 +1,6 @@
 //! The steps of watchers, and the stages that add them to a random plan.
 
-use quorate_types::{Consistency, Key};
+use quorate_types::{Key, Level};
 use serde::{Deserialize, Serialize};
 
 use super::ordinary::{HOT_KEYS, SHORT_DEADLINE_MS};
@@ -164,7 +164,7 @@ pub(super) fn checkpoints_and_purges(draw: &mut Stream, plan: &mut Plan) {
 
 /// Adds keys that are written once and changed once, so that no later write hides a missed event.
 pub(super) fn writes(draw: &mut Stream, plan: &mut Plan) {
-    let level = if plan.datacenters.is_default() { Consistency::Quorum } else { Consistency::LocalQuorum };
+    let level = if plan.datacenters.is_default() { Level::Quorum } else { Level::LocalQuorum };
     for number in 0..plan.run_ms.isqrt() / 3 {
         let put = |ttl_ms| RequestKind::Put { ttl_ms, bytes: 20 };
         let change = match draw.below(6) {

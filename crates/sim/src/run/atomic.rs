@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_linearizable};
 use quorate_types::{
-    Consistency, Mono, ReadOutcome, ReadRepairPolicy, Receipt, TruncationMark, Version, WriteOutcome,
+    Level, Mono, ReadOutcome, ReadRepairPolicy, Receipt, TruncationMark, Version, WriteOutcome,
 };
 use quorate_wire::{
     Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody, SENT_ONCE,
@@ -192,8 +192,8 @@ impl AtomicKeys {
 /// Whether a request is sure to reach a majority of the key's replicas.
 fn reaches_majority(cx: &Context<'_>, key: &Key, one: &Recorded) -> bool {
     match one.request.level {
-        Consistency::All | Consistency::Linearizable => true,
-        Consistency::Quorum | Consistency::EachQuorum => !cx.has_stand_ins(key.space, one.span()),
+        Level::All | Level::Linearizable => true,
+        Level::Quorum | Level::EachQuorum => !cx.has_stand_ins(key.space, one.span()),
         _ => false,
     }
 }
@@ -202,7 +202,7 @@ fn reaches_majority(cx: &Context<'_>, key: &Key, one: &Recorded) -> bool {
 ///
 /// docs/consistency.md: "A truncation counts as a delete of every key."
 pub(super) fn truncations_of(cx: &Context<'_>, key: &Key) -> Vec<Truncation> {
-    use Consistency::{All, EachQuorum, Linearizable, Quorum};
+    use Level::{All, EachQuorum, Linearizable, Quorum};
     cx.recorder.truncations(key.space, &[Quorum, EachQuorum, All, Linearizable])
 }
 
@@ -211,7 +211,7 @@ pub(super) fn truncations_of(cx: &Context<'_>, key: &Key) -> Vec<Truncation> {
 /// docs/consistency.md: "the same, with the default `read_repair = "blocking"` and `2 R > n`"
 fn is_ordered(cx: &Context<'_>, key: &Key, read: &Recorded) -> bool {
     let is_blocking = cx.plan.cluster.keyspaces[key.space].read_repair == ReadRepairPolicy::Blocking;
-    read.request.level == Consistency::Linearizable || is_blocking && reaches_majority(cx, key, read)
+    read.request.level == Level::Linearizable || is_blocking && reaches_majority(cx, key, read)
 }
 
 /// The time of the first put below a majority, or of the first loss that the key need not survive.
@@ -398,7 +398,7 @@ impl Recorded {
     /// Whether it is a put or delete that gets its first version without asking the replicas.
     fn may_move(&self) -> bool {
         matches!(self.operation.action, Action::Put(_))
-            && self.request.level != Consistency::Linearizable
+            && self.request.level != Level::Linearizable
             && self.may_exist()
     }
 

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_types::{Consistency, Mono, Timestamp, Version};
+use quorate_types::{Level, Mono, Timestamp, Version};
 
 use super::context::Context;
 use super::recorder::Key;
@@ -104,7 +104,7 @@ impl Cache {
             age_ms < MARK_AGE_MS_MIN && self.newest.get(a_second_ago).is_some_and(|(_, it)| *it < mark);
         // A node has the mark of a truncation by the time that it is acknowledged, so an earlier one is not young.
         let recently = Span::new(Mono(cx.now().0.saturating_sub(1_000_000_000)), cx.now());
-        let levels = [Consistency::One, Consistency::Quorum, Consistency::All];
+        let levels = [Level::One, Level::Quorum, Level::All];
         let may_be_truncation = is_young
             && cx.recorder.truncations(key.space, &levels).iter().any(|it| it.may_follow(recently.from));
         let excuses = [

@@ -7,7 +7,7 @@ mod returns;
 use std::time::Duration;
 
 use quorate_types::failpoints::Point;
-use quorate_types::{Consistency, Record};
+use quorate_types::{Level, Record};
 
 use super::context::Context;
 use super::disks::{check_contents, check_slices};
@@ -143,7 +143,7 @@ impl Run<'_> {
         }
         for (index, key) in keys.iter().enumerate() {
             let by = 1 + index % self.cx.plan.cluster.nodes;
-            for level in [Consistency::Linearizable, Consistency::All] {
+            for level in [Level::Linearizable, Level::All] {
                 let read = ClientRequest::new(0, by, key.name.clone(), level, RequestKind::Get);
                 self.atomic.request(&mut self.cx, &ClientRequest { space: key.space, ..read });
                 self.run_for(Duration::from_millis(20));
@@ -187,20 +187,20 @@ impl Run<'_> {
             // docs/concurrency.md: "fails at its deadline if none does"
             for client in self.sessions.clients(&key).into_iter().filter(|_| circumstances.losses.is_empty())
             {
-                self.read_finally(&key, client, Consistency::One);
+                self.read_finally(&key, client, Level::One);
             }
-            self.read_finally(&key, u64::MAX, Consistency::All);
+            self.read_finally(&key, u64::MAX, Level::All);
             self.sessions.check(&mut self.cx, &key, &circumstances);
         }
     }
 
-    fn read_finally(&mut self, key: &Key, client: u64, level: Consistency) {
+    fn read_finally(&mut self, key: &Key, client: u64, level: Level) {
         for by in self.cx.replicas_of(key).into_iter().cycle().take(3) {
             let ask = ClientRequest::new(0, by, key.name.clone(), level, RequestKind::Get);
             self.sessions.request(&mut self.cx, &ClientRequest { client, space: key.space, ..ask }.into());
             for _ in 0..60 {
                 // Longer than a sync, so that repairs in the background stay within the smallest limits.
-                self.run_for(Duration::from_millis(if level == Consistency::All { 100 } else { 40 }));
+                self.run_for(Duration::from_millis(if level == Level::All { 100 } else { 40 }));
                 if self.sessions.is_last_answered(key) {
                     return;
                 }
@@ -219,7 +219,7 @@ impl Run<'_> {
         for at_a_time in [if is_background { 1 } else { 16 }, 1, 1] {
             let begin = self.cx.recorder.ops.len();
             for (i, key) in keys.iter().enumerate() {
-                let read = Op::new(key.clone(), Consistency::All, Intent::Get);
+                let read = Op::new(key.clone(), Level::All, Intent::Get);
                 let by = 1 + i % self.cx.plan.cluster.nodes;
                 self.requests.send_extra(&mut self.cx, read, READER, by);
                 if i % at_a_time == 0 {
@@ -245,7 +245,7 @@ impl Run<'_> {
         for by in self.cx.nodes() {
             let key = Key { space: 0, name: format!("{LAST_KEYS}{by}") };
             let value = value("last", by as u64, 0);
-            let put = Op::new(key.clone(), Consistency::All, Intent::Put { value, expires: false });
+            let put = Op::new(key.clone(), Level::All, Intent::Put { value, expires: false });
             let op = self.requests.send_extra(&mut self.cx, put, WRITER, by);
             self.run_for(Duration::from_secs(1));
             if !self.cx.recorder.succeeded(op) {
@@ -350,7 +350,7 @@ fn may_lack_hint(cx: &Context<'_>, key: &Key) -> bool {
         cx.cluster.is_up(k)
             && ["limit_disk_stall", "hints_for_self"].iter().all(|name| cx.cluster.counters(k)[name] > 0)
     };
-    let has_query_phase = |op: &&Op| op.key == *key && op.writes() && op.level == Consistency::Linearizable;
+    let has_query_phase = |op: &&Op| op.key == *key && op.writes() && op.level == Level::Linearizable;
     cx.ballots(key).is_some()
         || cx.recorder.ops.iter().filter(has_query_phase).any(|op| missed_own_write(op.by))
 }

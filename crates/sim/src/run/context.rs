@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
-use quorate_types::{BucketId, Consistency, Mono, NodeId, Record, Timestamp};
+use quorate_types::{BucketId, Level, Mono, NodeId, Record, Timestamp};
 use quorate_wire::{Request, RequestBody};
 
 use super::Tally;
@@ -198,7 +198,7 @@ impl<'a> Context<'a> {
     /// The nodes that were replicas of `bucket` in any topology of the run.
     pub fn replicas_ever(&self, bucket: BucketId) -> BTreeSet<NodeId> {
         let topologies = self.topologies().after(0).filter(|it| it.keyspace(bucket.keyspace).is_some());
-        topologies.flat_map(|it| counted_groups(it, bucket, Consistency::All, None)).flatten().collect()
+        topologies.flat_map(|it| counted_groups(it, bucket, Level::All, None)).flatten().collect()
     }
 
     pub fn are_all_up(&self) -> bool {
@@ -227,7 +227,7 @@ impl<'a> Context<'a> {
     pub fn groups_ever_counted(
         &self,
         key: &Key,
-        level: Consistency,
+        level: Level,
         by: usize,
     ) -> impl Iterator<Item = Vec<usize>> {
         let bucket = self.bucket_of(key);
@@ -240,7 +240,7 @@ impl<'a> Context<'a> {
 
     /// The replicas of a key that QUORUM counts at the end.
     pub fn voters_of(&self, key: &Key) -> Vec<usize> {
-        self.groups_ever_counted(key, Consistency::Quorum, 1).last().unwrap_or_default()
+        self.groups_ever_counted(key, Level::Quorum, 1).last().unwrap_or_default()
     }
 
     /// What each running replica of a key holds.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_node::Topology;
-use quorate_types::{Consistency, Mono, Version};
+use quorate_types::{Level, Mono, Version};
 
 use super::context::Context;
 use super::given_up::is_absent;
@@ -101,7 +101,7 @@ pub(super) fn may_queue(cx: &Context<'_>, op: &Op) -> bool {
 /// docs/consistency.md: "In these cases a local request needs more than its level"
 fn is_local(cx: &Context<'_>, op: &Op) -> bool {
     let near = cx.plan.datacenters.nodes_in(cx.plan.datacenters.of(op.by));
-    (op.level.is_local() || matches!(op.level, Consistency::One | Consistency::Quorum))
+    (op.level.is_local() || matches!(op.level, Level::One | Level::Quorum))
         && !matches!(op.intent, Intent::Truncate | Intent::Page { .. })
         && cx.stays_ordinary(op.key.space)
         && cx.ballots(&op.key).is_none()

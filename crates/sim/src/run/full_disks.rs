@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, ReadOutcome};
+use quorate_types::{KeyspaceId, Level, ReadOutcome};
 use quorate_wal::testkit::SplitMix;
 use quorate_wire::{Admin, Change, KeyspaceSettings, RequestBody, ResponseBody};
 
@@ -61,7 +61,7 @@ impl Client<'_> {
         full: usize,
         mut keys: impl Iterator<Item = Bytes>,
     ) -> Result<(), String> {
-        let (keyspace, level) = (KeyspaceId::of_name(FILLER), Some(Consistency::All));
+        let (keyspace, level) = (KeyspaceId::of_name(FILLER), Some(Level::All));
         match remedy {
             Remedy::Delete => keys.try_for_each(|key| {
                 self.write("a deletion", full, &RequestBody::Delete { keyspace, key, level, version: None })
@@ -145,5 +145,5 @@ fn value(number: usize) -> Bytes {
 }
 
 fn put(keyspace: &str, number: usize) -> RequestBody {
-    put_body(KeyspaceId::of_name(keyspace), key(number), value(number), Consistency::All)
+    put_body(KeyspaceId::of_name(keyspace), key(number), value(number), Level::All)
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, ReadOutcome, WriteOutcome};
+use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
 use quorate_wire::{RequestBody, ResponseBody};
 
 use super::full_disks::{Client, FILLER};
@@ -47,8 +47,7 @@ pub(super) fn fill_and_recover(cluster: &mut Cluster, remedy: Remedy, seed: usiz
     }
     client.cluster.run_for(SETTLE);
     for key in refused {
-        let get =
-            RequestBody::Get { keyspace: KeyspaceId::of_name(FILLER), key, level: Some(Consistency::All) };
+        let get = RequestBody::Get { keyspace: KeyspaceId::of_name(FILLER), key, level: Some(Level::All) };
         client.repeat("the check that a refused key is absent", running[0], &get, |reply| {
             matches!(reply, ResponseBody::Read(ReadOutcome::NotFound { .. }))
         })?;
@@ -61,7 +60,7 @@ fn fill(client: &mut Client<'_>, running: &[usize]) -> Result<(Vec<Bytes>, Vec<B
     let (mut accepted, mut refused) = (Vec::new(), Vec::new());
     for (number, &k) in (0..KEYS_MAX).zip(running.iter().cycle()) {
         let key = Bytes::from(format!("{number:0KEY_BYTES$}"));
-        let put = put_body(KeyspaceId::of_name(FILLER), key.clone(), "v".into(), Consistency::Quorum);
+        let put = put_body(KeyspaceId::of_name(FILLER), key.clone(), "v".into(), Level::Quorum);
         let request = client.cluster.request(put);
         let response = client.cluster.ask(k, request);
         match response.body {

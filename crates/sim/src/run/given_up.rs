@@ -1,7 +1,7 @@
 //! What a member that was given up excuses. By default, `replace_after` excuses nothing at a majority.
 
 use quorate_node::Topology;
-use quorate_types::{BucketId, Consistency, NodeId, PartitionId};
+use quorate_types::{BucketId, Level, NodeId, PartitionId};
 use quorate_wire::{FURTHER_PARTITIONS_MAX, MemberState};
 
 use super::context::Context;
@@ -46,8 +46,7 @@ fn may_ask_only_absent(cx: &Context<'_>, op: &Op, known: &Topology) -> bool {
     };
     let is_absent_group = |group: &Vec<NodeId>| {
         let required = op.level.required(group.len()).unwrap_or(group.len());
-        let is_single_copy =
-            group.len() == 1 && matches!(op.level, Consistency::LocalOne | Consistency::LocalQuorum);
+        let is_single_copy = group.len() == 1 && matches!(op.level, Level::LocalOne | Level::LocalQuorum);
         (2 * required <= group.len() || is_single_copy)
             && group.iter().filter(is_given_up).count() >= required
     };

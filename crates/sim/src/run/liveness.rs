@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, PageStart, ReadOutcome, Version, WriteOutcome};
+use quorate_types::{Level, PageStart, ReadOutcome, Version, WriteOutcome};
 use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 
 use super::Run;
@@ -56,7 +56,7 @@ pub(super) fn check_overwrites(run: &mut Run<'_>) {
 /// Writes `name` through each running node, and reads it back.
 fn overwrite(run: &mut Run<'_>, name: &Key) {
     let (keyspace, nodes) = (run.cx.plan.cluster.keyspaces[name.space].id(), run.cx.plan.cluster.nodes);
-    let (key, level) = (Bytes::from(name.name.clone()), Some(Consistency::Quorum));
+    let (key, level) = (Bytes::from(name.name.clone()), Some(Level::Quorum));
     for by in (1..=nodes).cycle().skip(run.cx.plan.seed as usize % nodes).take(nodes) {
         if !run.cx.cluster.is_up(by) {
             continue;
@@ -64,8 +64,7 @@ fn overwrite(run: &mut Run<'_>, name: &Key) {
         let value = Bytes::from(format!("last-{by}"));
         run.run_for(PAUSE);
         let may_be_missed = newest_of_a_minority(&run.cx, name);
-        let answer =
-            run.cx.cluster.call(by, put_body(keyspace, key.clone(), value.clone(), Consistency::Quorum));
+        let answer = run.cx.cluster.call(by, put_body(keyspace, key.clone(), value.clone(), Level::Quorum));
         let ResponseBody::Write(WriteOutcome::Written { version, .. }) = answer else {
             let what = format!("a put through n{by} fails after the faults (O4): {answer:?}");
             return run.cx.fail_key(name, what);
@@ -85,8 +84,7 @@ fn overwrite(run: &mut Run<'_>, name: &Key) {
 /// Checks that the keys whose values were given up work again.
 fn check_keys_given_up(run: &mut Run<'_>) {
     for lost in run.processes.disks.given_up().to_vec() {
-        let (keyspaces, keyspace, level) =
-            (&run.cx.plan.cluster.keyspaces, lost.keyspace, Some(Consistency::All));
+        let (keyspaces, keyspace, level) = (&run.cx.plan.cluster.keyspaces, lost.keyspace, Some(Level::All));
         let Some(space) = keyspaces.iter().position(|it| it.id() == keyspace) else { continue };
         let key = Key { space, name: String::from_utf8_lossy(&lost.key).into_owned() };
         let has_siblings = keyspaces[space].has_siblings();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_types::{BucketId, Consistency, Mono, NodeId};
+use quorate_types::{BucketId, Level, Mono, NodeId};
 
 use super::context::Context;
 use super::recorder::Key;
@@ -97,14 +97,14 @@ impl Losses {
         let (replicas, topologies) = (cx.replicas_ever(bucket), cx.topologies().after(0));
         let is_replicated = topologies
             .filter(|topology| topology.keyspace(bucket.keyspace).is_some())
-            .flat_map(|topology| counted_groups(topology, bucket, Consistency::Quorum, None))
+            .flat_map(|topology| counted_groups(topology, bucket, Level::Quorum, None))
             .all(|voters| voters.len() > 1);
         Losses { is_replicated, ..losses }.of_nodes(|node| replicas.contains(&node))
     }
 
     /// Those of the replicas of `key` that count for the majority of a round. Disks outside the home do not matter.
     pub fn of_voters(cx: &Context<'_>, key: &Key) -> Losses {
-        let voters = cx.groups_ever_counted(key, Consistency::Quorum, 1).flatten();
+        let voters = cx.groups_ever_counted(key, Level::Quorum, 1).flatten();
         let datacenters: BTreeSet<_> = voters.map(|k| cx.plan.datacenters.of(k)).collect();
         cx.losses_of(key)
             .of_nodes(|node| datacenters.contains(cx.plan.datacenters.of(cx.cluster.number_of(node))))

@@ -13,7 +13,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorate_commands::OwnedArgs;
 use quorate_types::collection::Collection;
-use quorate_types::{Consistency, Mono, ReadOutcome, WriteOutcome};
+use quorate_types::{Level, Mono, ReadOutcome, WriteOutcome};
 use quorate_wire::{
     Executed, Instruction, Output, Program, Reply, RequestBody, ResponseBody, Script, Watch, Writes,
 };
@@ -237,7 +237,7 @@ pub(super) fn push_script() -> Program {
 
 fn read(cx: &Context<'_>, key: &Key) -> RequestBody {
     let keyspace = cx.plan.cluster.keyspaces[key.space].id();
-    RequestBody::Get { keyspace, key: Bytes::from(key.name.clone()), level: Some(Consistency::Linearizable) }
+    RequestBody::Get { keyspace, key: Bytes::from(key.name.clone()), level: Some(Level::Linearizable) }
 }
 
 /// The elements that a read found, or `None` if it failed.

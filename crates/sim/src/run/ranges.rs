@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{Consistency, Direction, KeyRange, KeyspaceId, Mono, Now, Record};
+use quorate_types::{Direction, KeyRange, KeyspaceId, Level, Mono, Now, Record};
 use quorate_wire::{Entries, PageOutcome, RangeRequest, RequestBody, ResponseBody, ScanContent};
 
 use super::context::{Context, Sender};
@@ -70,7 +70,7 @@ struct Query {
     cursor: Option<Bytes>,
     direction: Direction,
     limit: u32,
-    level: Consistency,
+    level: Level,
     content: ScanContent,
 }
 
@@ -239,7 +239,7 @@ impl Query {
 impl Page {
     /// Whether it has asked a majority of the replicas, or more, wherever its coordinator is.
     pub fn is_of_majority(&self) -> bool {
-        matches!(self.query.level, Consistency::Quorum | Consistency::EachQuorum | Consistency::All)
+        matches!(self.query.level, Level::Quorum | Level::EachQuorum | Level::All)
     }
 
     pub fn has_values(&self) -> bool {

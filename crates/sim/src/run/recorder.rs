@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use quorate_types::{Consistency, Mono, Record, Version, WriteOutcome};
+use quorate_types::{Level, Mono, Record, Version, WriteOutcome};
 use quorate_wire::{Response, ResponseBody};
 
 use super::requests::{Intent, Op};
@@ -103,7 +103,7 @@ impl Recorder {
     }
 
     /// The truncations of a keyspace that may have been applied. One counts as acknowledged only at one of the `levels`.
-    pub fn truncations(&self, space: usize, levels: &[Consistency]) -> Vec<Truncation> {
+    pub fn truncations(&self, space: usize, levels: &[Level]) -> Vec<Truncation> {
         let (mut found, at) = (BTreeMap::new(), |since_start: Mono| Mono(self.begin.0 + since_start.0));
         for (id, (op, recorded)) in self.ops.iter().zip(self.history.ops()).enumerate() {
             let is_refused =

@@ -13,8 +13,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use quorate_resp::HeldMessages;
-use quorate_types::Consistency::{All, Quorum};
-use quorate_types::{Consistency, Mono};
+use quorate_types::Level::{All, Quorum};
+use quorate_types::{Level, Mono};
 use quorate_wire::{Broadcast, ChannelRequest};
 
 use self::connection::RedisConnection;
@@ -293,7 +293,7 @@ impl Group {
     /// to take"
     fn ordered_until(&self, cx: &Context<'_>, to: usize) -> Mono {
         let near = cx.plan.datacenters.nodes_in(cx.plan.datacenters.of(to));
-        let mut counted = cx.groups_ever_counted(&self.key, Consistency::LocalQuorum, to).flatten();
+        let mut counted = cx.groups_ever_counted(&self.key, Level::LocalQuorum, to).flatten();
         let (tuning, usual) = (&cx.plan.cluster.tuning, Tuning::default());
         let may_drop_hints = tuning.hints_pending_max < usual.hints_pending_max
             || tuning.hint_bytes_per_target_max < usual.hint_bytes_per_target_max

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_node::Topology;
-use quorate_types::{Consistency, PageStart, PartitionId, ReadOutcome, Version};
+use quorate_types::{Level, PageStart, PartitionId, ReadOutcome, Version};
 use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, RequestBody, ResponseBody, ScanScope};
 
 use super::atomic::AtomicKeys;
@@ -48,7 +48,7 @@ pub(crate) enum Intent {
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub key: Key,
-    pub level: Consistency,
+    pub level: Level,
     pub intent: Intent,
     pub client: u64,
     pub by: usize,
@@ -58,7 +58,7 @@ pub(crate) struct Op {
 }
 
 impl Op {
-    pub fn new(key: Key, level: Consistency, intent: Intent) -> Op {
+    pub fn new(key: Key, level: Level, intent: Intent) -> Op {
         Op { key, level, intent, client: 0, by: 0, time_left: Duration::ZERO, retry_of: None }
     }
 
@@ -241,8 +241,7 @@ impl Requests {
         } else {
             1 + op / 2 % cx.plan.cluster.nodes
         };
-        let level =
-            if write.level.uses_datacenters() { Consistency::LocalQuorum } else { Consistency::Quorum };
+        let level = if write.level.uses_datacenters() { Level::LocalQuorum } else { Level::Quorum };
         if !cx.is_quiescent && !cx.plan.is_scenario() && cx.takes_requests(by) {
             let key = cx.recorder.ops[op].key.clone();
             self.send_extra(cx, Op::new(key, level, Intent::Get), PROBER, by);

@@ -5,7 +5,7 @@ mod guarantees;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, Consistency, ReadOutcome, Version, WriteOutcome};
+use quorate_types::{CausalContext, Level, ReadOutcome, Version, WriteOutcome};
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::context::{Context, Sender};
@@ -107,7 +107,7 @@ impl Sessions {
         self.events += 1;
         if let Some((values, context)) = success(body) {
             operation.span.to = cx.now();
-            if matches!((what, level), (RequestKind::Put { .. }, Consistency::Quorum | Consistency::All))
+            if matches!((what, level), (RequestKind::Put { .. }, Level::Quorum | Level::All))
                 && !cx.has_stand_ins(key.space, operation.span)
             {
                 self.written.entry(key.clone()).or_default().push(operation.span);
@@ -182,7 +182,7 @@ pub(super) fn circumstances(cx: &Context<'_>, key: &Key) -> Circumstances {
         has_siblings: cx.plan.cluster.keyspaces[key.space].has_siblings(),
         losses: cx.losses_of(key),
         replicas: cx
-            .groups_ever_counted(key, Consistency::EachQuorum, 1)
+            .groups_ever_counted(key, Level::EachQuorum, 1)
             .map(|group| group.len())
             .min()
             .unwrap_or(1),

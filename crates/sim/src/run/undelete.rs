@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_checker::history::Outcome;
 use quorate_serial::is_journal_key;
-use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, PartitionId, Record, Timestamp};
+use quorate_types::{BucketId, KeyspaceId, Level, Mono, PartitionId, Record, Timestamp};
 use quorate_wire::JournalState;
 
 use super::context::Context;
@@ -71,7 +71,7 @@ impl Kept {
         let absent: Vec<_> = members.filter(|node| all.iter().all(|it| it.node != *node)).collect();
         let is_covered = PartitionId::all()
             .flat_map(|partition| {
-                counted_groups(topology, BucketId { keyspace, partition }, Consistency::Quorum, None)
+                counted_groups(topology, BucketId { keyspace, partition }, Level::Quorum, None)
             })
             .all(|voters| {
                 absent.iter().filter(|node| is_sloppy || voters.contains(node)).count() <= voters.len() / 2
@@ -104,7 +104,7 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
     let (space, name) = (key.space, cx.plan.cluster.keyspaces[key.space].name.clone());
     let since_start = recorded.begun;
     let [sent, ended] = [since_start, recorded.answers[0].at].map(|at| Mono(cx.begin.0 + at.0));
-    let mut others = cx.recorder.truncations(space, &[Consistency::Quorum, Consistency::All]);
+    let mut others = cx.recorder.truncations(space, &[Level::Quorum, Level::All]);
     others.retain(|other| other.begun <= ended);
     let own = others.iter().position(|other| other.begun == sent).expect("it was not refused");
     others.remove(own);
@@ -138,8 +138,7 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
         let answer = recorded.answers.first().filter(|answer| answer.at < since_start)?;
         let Outcome::Written { version, .. } = answer.outcome else { return None };
         // docs/operations/backup.md: "every write that was acknowledged at `QUORUM` before the deletion was sent"
-        let is_promised =
-            op.intent != Intent::Truncate && matches!(op.level, Consistency::Quorum | Consistency::All);
+        let is_promised = op.intent != Intent::Truncate && matches!(op.level, Level::Quorum | Level::All);
         let first_attempt = op.retry_of.map_or(recorded, |first| &cx.recorder.history.ops()[first]);
         let may_be_truncated = version.timestamp <= kept.mark && !others.is_empty()
             || kept.records.is_empty()

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_node::WatchLoad;
-use quorate_types::{Consistency, Mono, ReadOutcome, Sibling, Siblings};
+use quorate_types::{Level, Mono, ReadOutcome, Sibling, Siblings};
 use quorate_wire::{RequestBody, ResponseBody};
 
 use super::context::Context;
@@ -135,7 +135,7 @@ pub(super) fn read_by(
     pause: Duration,
 ) -> Result<Vec<Sibling>, String> {
     let space = &cx.plan.cluster.keyspaces[key.space];
-    let (keyspace, key, level) = (space.id(), key.name.clone().into(), Some(Consistency::All));
+    let (keyspace, key, level) = (space.id(), key.name.clone().into(), Some(Level::All));
     let get = if space.kind.is_serial() {
         RequestBody::Get { keyspace, key, level }
     } else {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec};
-use quorate_types::{Consistency, ReadOutcome};
+use quorate_types::{Level, ReadOutcome};
 use quorate_wire::{Kind, Request, RequestBody, ResponseBody};
 
 use crate::keyspaces::put_all;
@@ -13,9 +13,9 @@ fn with_stale_n3() -> Cluster {
     let mut cluster = Cluster::start(1, ClusterSpec::default().with_nodes(3).without_handoff());
     put_all(&mut cluster, "k");
     cluster.kill(3);
-    assert!(cluster.delete(1, "k0", Consistency::Quorum).is_written());
+    assert!(cluster.delete(1, "k0", Level::Quorum).is_written());
     for (key, value) in [("k1", "changed"), ("new", "v"), ("k2", &"large".repeat(2_000))] {
-        assert!(cluster.put(1, key, value, Consistency::Quorum).is_written());
+        assert!(cluster.put(1, key, value, Level::Quorum).is_written());
     }
     cluster.restart(3);
     cluster.run_for(Duration::from_secs(1));
@@ -24,7 +24,7 @@ fn with_stale_n3() -> Cluster {
 }
 
 /// Reads through node `k` after `fault`, in two equal clusters, and returns the answers that both ways agree on.
-fn read_both_ways(k: usize, level: Consistency, fault: impl Fn(&mut Cluster)) -> [ResponseBody; 6] {
+fn read_both_ways(k: usize, level: Level, fault: impl Fn(&mut Cluster)) -> [ResponseBody; 6] {
     let [direct, by_task] = [false, true].map(|want_receipt| {
         let mut cluster = with_stale_n3();
         fault(&mut cluster);
@@ -38,7 +38,7 @@ fn read_both_ways(k: usize, level: Consistency, fault: impl Fn(&mut Cluster)) ->
         });
         let answers = numbers.map(|number| cluster.answer(number).body);
         let was_direct = cluster.take_events().1.iter().any(|message| message.kind == Kind::ConfirmReads);
-        assert_eq!(was_direct, !want_receipt && level != Consistency::One);
+        assert_eq!(was_direct, !want_receipt && level != Level::One);
         assert_eq!(cluster.violations(), [""; 0]);
         answers
     });
@@ -53,9 +53,9 @@ fn is_found(answer: &ResponseBody) -> bool {
 #[all_tests::only("long")]
 #[test]
 fn copies_that_differ_are_merged() {
-    assert!(!is_found(&read_both_ways(3, Consistency::One, |_| {})[0]));
+    assert!(!is_found(&read_both_ways(3, Level::One, |_| {})[0]));
     for k in 1..=3 {
-        assert!(is_found(&read_both_ways(k, Consistency::Quorum, |_| {})[0]));
+        assert!(is_found(&read_both_ways(k, Level::Quorum, |_| {})[0]));
     }
 }
 
@@ -63,14 +63,14 @@ fn copies_that_differ_are_merged() {
 #[test]
 fn a_silent_replica_is_replaced() {
     for silent in [1, 2] {
-        assert!(is_found(&read_both_ways(3, Consistency::Quorum, |cluster| cluster.pause(silent))[0]));
+        assert!(is_found(&read_both_ways(3, Level::Quorum, |cluster| cluster.pause(silent))[0]));
     }
 }
 
 #[all_tests::only("long")]
 #[test]
 fn an_empty_disk_does_not_confirm_that_a_key_is_absent() {
-    let answers = read_both_ways(3, Consistency::Quorum, |cluster| {
+    let answers = read_both_ways(3, Level::Quorum, |cluster| {
         cluster.kill(2);
         cluster.wipe_disk(2);
         cluster.restart(2);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Datacenters, Membership, node_id};
 use quorate_transport::memory::LinkFaults;
-use quorate_types::Consistency::{EachQuorum, LocalQuorum};
+use quorate_types::Level::{EachQuorum, LocalQuorum};
 use quorate_wire::{Admin, AdminReply, Change, NodeSettings};
 
 const MEMBERS: usize = 100;

@@ -96,7 +96,7 @@ fn write_pages(cluster: &mut Cluster, numbers: std::ops::Range<u32>, ttl_ms: u64
     let keyspace = KeyspaceId::of_name("pages");
     for number in numbers {
         let (key, value) = (number.to_string().into(), vec![7; 1_000].into());
-        let (level, expiry) = (Some(Level::Quorum.into()), ExpiryRequest::TtlMs(ttl_ms));
+        let (level, expiry) = (Some(Level::Quorum), ExpiryRequest::TtlMs(ttl_ms));
         cluster.call(1, RequestBody::Put { keyspace, key, value, level, expiry, version: None });
         cluster.run_for(Duration::from_millis(100));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_node::{Direction, Event, LinkId, LinkPeer};
 use quorate_sim::cluster::{Cluster, KeyspaceKind, node_id};
 use quorate_sim::scenarios::Scenario;
-use quorate_types::Consistency::{All, Quorum};
+use quorate_types::Level::{All, Quorum};
 use quorate_types::{Generation, ReadOutcome, Record, Timestamp};
 use quorate_wire::{LinkEpoch, PeerMessage, ReplicaWrite, RequestBody, ResponseBody, WriteBatch};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Capacity, Cluster, ClusterSpec};
-use quorate_types::Consistency::{All, Quorum};
+use quorate_types::Level::{All, Quorum};
 use quorate_wire::Change;
 
 use crate::keyspaces::apply;

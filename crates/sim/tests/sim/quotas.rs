@@ -106,11 +106,7 @@ fn hints_and_moves_go_on_above_a_quota_and_no_refused_write_appears() {
     assert_eq!([1, 2, 3].map(|k| copies(&cluster, k)), [written.len() as u64; 3]);
     for number in 0..2 * KEYS_MAX {
         assert!(!put(&mut cluster, number));
-        let get = RequestBody::Get {
-            keyspace,
-            key: format!("{number:090}").into(),
-            level: Some(Level::All.into()),
-        };
+        let get = RequestBody::Get { keyspace, key: format!("{number:090}").into(), level: Some(Level::All) };
         let is_found = matches!(cluster.call(1, get), ResponseBody::Read(ReadOutcome::Found { .. }));
         assert_eq!(is_found, written.contains(&number));
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Capacity, Cluster, ClusterSpec};
-use quorate_types::Consistency::{All, Quorum};
+use quorate_types::Level::{All, Quorum};
 use quorate_types::{Direction, KeyRange, PARTITIONS, WriteOutcome};
 use quorate_wire::{
     Admin, AdminReply, ClusterChange, ExpiryRequest, KeyspaceEdit, PageOutcome, RangeRequest, RequestBody,

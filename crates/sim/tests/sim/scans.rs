@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Datacenters, Membership, Storage};
 use quorate_transport::memory::LinkFaults;
-use quorate_types::{Consistency, PARTITIONS, PageStart, PartitionId};
+use quorate_types::{Level, PARTITIONS, PageStart, PartitionId};
 use quorate_wire::{
     Change, NodeSettings, PageOutcome, RequestBody, ResponseBody, ScanContent, ScanQuery, ScanScope, Scanner,
 };
 
 use crate::keyspaces::{KEYS, apply, put_all};
 
-const LEVEL: Option<Consistency> = Some(Consistency::Quorum);
+const LEVEL: Option<Level> = Some(Level::Quorum);
 
 /// Scans through node `k`, and returns the sorted keys and the number of requests.
 fn scan(cluster: &mut Cluster, k: usize, prefix: &'static str, limit: u32) -> (Vec<String>, usize) {
@@ -46,7 +46,7 @@ fn list(cluster: &mut Cluster, k: usize, query: ScanQuery) -> (Vec<String>, usiz
     (keys, requests)
 }
 
-fn keys_at(cluster: &Cluster, level: Consistency) -> ScanQuery {
+fn keys_at(cluster: &Cluster, level: Level) -> ScanQuery {
     let mut query = ScanQuery::new(cluster.keyspace(), Some(level), 1_000);
     query.content = ScanContent::Keys;
     query
@@ -78,7 +78,7 @@ fn start_with_stale_n3(spec: ClusterSpec, members: usize, shards: usize) -> Clus
     put_all(&mut cluster, "old");
     cluster.kill(3);
     for key in written("old") {
-        assert!(cluster.delete(1, &key, Consistency::Quorum).is_written());
+        assert!(cluster.delete(1, &key, Level::Quorum).is_written());
     }
     put_all(&mut cluster, "new");
     put_all(&mut cluster, "other");
@@ -154,7 +154,7 @@ fn live_keys() -> Vec<String> {
 #[test]
 fn on_twelve_nodes_a_scan_asks_each_node_once_for_256_partitions_also_if_one_is_dead_or_hangs() {
     let mut cluster = start_with_stale_n3(ClusterSpec::default().with_nodes(12), 12, 1);
-    let (query, before) = (keys_at(&cluster, Consistency::Quorum), peer_reads(&cluster, 1..=12));
+    let (query, before) = (keys_at(&cluster, Level::Quorum), peer_reads(&cluster, 1..=12));
     assert_eq!(list(&mut cluster, 3, query.clone()), (live_keys(), 16));
     assert!(peer_reads(&cluster, 1..=12) - before <= 16 * 11);
     assert_eq!(list(&mut cluster, 1, query.clone()), (live_keys(), 16));
@@ -176,7 +176,7 @@ fn a_page_that_does_not_end_its_partition_asks_only_the_replicas_of_that() {
     let mut cluster = Cluster::start(1, ClusterSpec::default().with_nodes(12));
     let keys = (0..).map(|i| format!("k{i}")).filter(|key| cluster.partition_of(key.as_bytes()).0 == 0);
     for key in keys.take(3).collect::<Vec<_>>() {
-        assert!(cluster.put(1, &key, "v", Consistency::All).is_written());
+        assert!(cluster.put(1, &key, "v", Level::All).is_written());
     }
     let (k, before) = (cluster.replicas_of(b"k0")[0], peer_reads(&cluster, 1..=12));
     let query = ScanQuery::new(cluster.keyspace(), LEVEL, 2);
@@ -190,7 +190,7 @@ fn a_page_that_does_not_end_its_partition_asks_only_the_replicas_of_that() {
 #[test]
 fn a_scan_of_many_nodes_with_different_numbers_of_shards_lists_the_live_keys_in_few_requests() {
     let mut cluster = start_with_stale_n3(ClusterSpec::default().with_nodes(6).with_shards(2), 6, 3);
-    let query = keys_at(&cluster, Consistency::Quorum);
+    let query = keys_at(&cluster, Level::Quorum);
     for k in [1, 3] {
         let (keys, requests) = list(&mut cluster, k, query.clone());
         assert!(keys == live_keys() && requests < 120, "{requests} requests for {keys:?}");
@@ -202,7 +202,7 @@ fn a_scan_of_many_nodes_with_different_numbers_of_shards_lists_the_live_keys_in_
 fn a_scan_of_partitions_that_move_misses_no_key_and_takes_few_requests() {
     let mut cluster = start_with_stale_n3(ClusterSpec::default().with_nodes(7), 6, 1);
     apply(&mut cluster, 1, 1, Change::Add(vec![NodeSettings::named("n7")]));
-    let query = keys_at(&cluster, Consistency::Quorum);
+    let query = keys_at(&cluster, Level::Quorum);
     let is_moving = |cluster: &Cluster| {
         let keyspace = cluster.active_topology(3).topology.keyspace(cluster.keyspace()).unwrap();
         PartitionId::all().any(|partition| keyspace.replica_sets(partition).replicas().count() > 3)
@@ -232,10 +232,10 @@ fn a_scan_at_a_local_level_asks_no_node_of_another_data_centre() {
     let mut cluster = Cluster::start_in_datacenters(1, spec, membership, datacenters, LinkFaults::default());
     put_all(&mut cluster, "k");
     cluster.run_for(Duration::from_secs(1));
-    let (local, before) = (keys_at(&cluster, Consistency::LocalQuorum), peer_reads(&cluster, 6..=10));
+    let (local, before) = (keys_at(&cluster, Level::LocalQuorum), peer_reads(&cluster, 6..=10));
     assert_eq!(list(&mut cluster, 1, local), (written("k"), 16));
     assert_eq!(peer_reads(&cluster, 6..=10), before);
-    let each = keys_at(&cluster, Consistency::EachQuorum);
+    let each = keys_at(&cluster, Level::EachQuorum);
     let (keys, requests) = list(&mut cluster, 1, each);
     assert!(keys == written("k") && requests <= 24, "{requests} requests for {keys:?}");
     assert!(peer_reads(&cluster, 6..=10) > before);
@@ -245,7 +245,7 @@ fn a_scan_at_a_local_level_asks_no_node_of_another_data_centre() {
 fn a_scan_of_keys_does_not_stop_at_values_on_disk() {
     let mut cluster = Cluster::start(1, ClusterSpec::default().with_nodes(3));
     for key in written("k") {
-        assert!(cluster.put(1, &key, &"v".repeat(2_000), Consistency::All).is_written());
+        assert!(cluster.put(1, &key, &"v".repeat(2_000), Level::All).is_written());
     }
     let mut storage = Storage::default();
     storage.memory_bytes_max = Some(1);
@@ -257,7 +257,7 @@ fn a_scan_of_keys_does_not_stop_at_values_on_disk() {
         keys == written("k") && requests > KEYS,
         "each value on disk ends a request, but there were {requests}"
     );
-    let query = keys_at(&cluster, Consistency::Quorum);
+    let query = keys_at(&cluster, Level::Quorum);
     assert_eq!(list(&mut cluster, 1, query), (written("k"), 16));
 }
 

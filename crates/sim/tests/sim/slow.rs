@@ -287,7 +287,7 @@ fn changes_topology_on_slow_disks(seed: u64) -> bool {
 
 /// Returns the number of the request.
 fn send_read(cluster: &mut Cluster, k: usize, key: String) -> u64 {
-    let (keyspace, level) = (cluster.keyspace(), Some(Level::Quorum.into()));
+    let (keyspace, level) = (cluster.keyspace(), Some(Level::Quorum));
     let request = cluster.request(RequestBody::Get { keyspace, key: key.into(), level });
     let number = request.number;
     cluster.send(k, request);

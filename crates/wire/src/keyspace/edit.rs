@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_types::{Consistency, KeyspacePolicy, KeyspaceSettings, SIZE_EXPECTED, size_from_text};
+use quorate_types::{KeyspacePolicy, KeyspaceSettings, Level, SIZE_EXPECTED, size_from_text};
 
 use super::options::parse;
 use super::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec};
@@ -51,7 +51,7 @@ impl KeyspaceEdit {
     }
 
     /// The levels of reads and of writes, if they are given.
-    pub fn levels(&self) -> [Option<Consistency>; 2] {
+    pub fn levels(&self) -> [Option<Level>; 2] {
         [
             self.read_level.or(self.settings.read_level.map(Into::into)),
             self.write_level.or(self.settings.write_level.map(Into::into)),
@@ -137,7 +137,7 @@ impl KeyspaceEdit {
 
     /// The same settings for nodes before protocol 6, if they know all of them.
     pub(crate) fn as_basic(&self) -> Option<KeyspaceSettings> {
-        let [read_level, write_level] = self.levels().map(|level| level.map(Consistency::level));
+        let [read_level, write_level] = self.levels().map(|level| level.map(Level::in_one_datacenter));
         let settings = KeyspaceSettings { read_level, write_level, ..self.settings };
         settings.given().eq(self.given()).then_some(settings)
     }

@@ -6,7 +6,7 @@
 //! The last variant has the options after protocol 9 by name, so a new row of the table needs no code here. The names of the fields and
 //! variants are released too, because programs can write these types as JSON.
 
-use quorate_types::{Compression, Consistency, KeyspaceSettings};
+use quorate_types::{Compression, KeyspaceSettings, Level};
 use serde::{Deserialize, Serialize};
 
 use super::options::{ROWS, Row};
@@ -114,8 +114,8 @@ impl Last {
 pub(super) struct EncodedOptions {
     copies: Copies,
     home: Option<String>,
-    read_level: Option<Consistency>,
-    write_level: Option<Consistency>,
+    read_level: Option<Level>,
+    write_level: Option<Level>,
     memory_compression: Last,
 }
 
@@ -145,8 +145,8 @@ pub(super) struct EncodedEdit {
     settings: KeyspaceSettings,
     copies: Copies,
     home: Option<String>,
-    read_level: Option<Consistency>,
-    write_level: Option<Consistency>,
+    read_level: Option<Level>,
+    write_level: Option<Level>,
     memory_compression: Option<Last>,
 }
 

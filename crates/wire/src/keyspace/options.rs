@@ -10,7 +10,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use quorate_types::{Compression, Consistency, KeyspaceSettings, size_to_text};
+use quorate_types::{Compression, KeyspaceSettings, Level, size_to_text};
 use serde::{Deserialize, Serialize};
 
 use super::{Aside, Conversion, Copies, DefaultTtl, Evict, Notifications};
@@ -35,9 +35,9 @@ macro_rules! options {
             /// The data centre whose replicas count for compare-and-set and for levels such as QUORUM. Without one, all count.
             pub home: Option<String>,
             /// The default level of reads, if it refers to data centres. The policy then has the nearest older level.
-            pub read_level: Option<Consistency>,
+            pub read_level: Option<Level>,
             /// The same for writes.
-            pub write_level: Option<Consistency>,
+            pub write_level: Option<Level>,
             $($(#[$doc])+ pub $key: options!(@stored $Value $(, $Stored)?),)+
             /// The member that is set aside. It is no setting: the members change it themselves.
             pub aside: Option<Aside>,
@@ -59,9 +59,9 @@ macro_rules! options {
             /// The name of the home, or `"none"`.
             pub home: Option<String>,
             /// The default level of reads. It takes priority over the one in `settings`.
-            pub read_level: Option<Consistency>,
+            pub read_level: Option<Level>,
             /// The same for writes.
-            pub write_level: Option<Consistency>,
+            pub write_level: Option<Level>,
             $($(#[$doc])+ pub $key: Option<$Value>,)+
         }
 

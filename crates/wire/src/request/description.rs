@@ -5,7 +5,7 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, Version};
+use quorate_types::{KeyspaceId, Level, PARTITIONS, PartitionId, Version};
 
 use super::ExpiryRequest;
 use super::RequestBody::{
@@ -84,10 +84,7 @@ impl<B> RequestBody<B> {
 
     /// Its verb, and its consistency level if it has one. `default` is called if the request leaves the level to its keyspace.
     #[inline]
-    pub fn verb_and_level(
-        &self,
-        default: impl FnOnce() -> Option<Consistency>,
-    ) -> (Verb, Option<Consistency>) {
+    pub fn verb_and_level(&self, default: impl FnOnce() -> Option<Level>) -> (Verb, Option<Level>) {
         match self {
             Get { level, .. } | Exists { level, .. } | CausalGet { level, .. } => {
                 (Verb::Get, level.or_else(default))

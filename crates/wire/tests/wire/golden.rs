@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, DiskId, Level};
+use quorate_types::{DiskId, Level};
 use quorate_wire::{
     FrameWriter, HandshakeRefusal, Hello, HelloReply, Kind, Lineage, Message, PeerMessage, Purpose,
     ReadResult, Role, WireError, decode, frame_of, handshake_frame,
@@ -53,7 +53,7 @@ fn every_frozen_frame_decodes_to_its_message() {
 
 #[test]
 fn the_levels_and_the_purpose_for_data_centres_follow_the_released_ones() {
-    use Consistency::{EachQuorum, LocalOne, LocalQuorum};
+    use Level::{EachQuorum, LocalOne, LocalQuorum};
     let added = (Level::Linearizable, LocalOne, LocalQuorum, EachQuorum, Purpose::Forward);
     assert_eq!(postcard::to_slice(&added, &mut [0; 8]).unwrap(), [6, 7, 8, 9, 4]);
 }

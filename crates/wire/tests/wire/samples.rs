@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, NodeTiming, PageStart, PartitionId,
+    ClusterId, Expiry, Generation, KeyspaceId, Level, NodeId, NodeTiming, PageStart, PartitionId,
     ReadOutcome, ReadRepair, Receipt, Record, Refusal, SessionId, SpanId, Timestamp, Token, Trace, TraceId,
     TruncationMark, Version, WriteOutcome,
 };
@@ -353,7 +353,7 @@ fn truncates() -> Vec<PeerMessage> {
 }
 
 fn truncate_request() -> Request {
-    let (level, version) = (Some(Consistency::All), Some(version(1000)));
+    let (level, version) = (Some(Level::All), Some(version(1000)));
     let body = RequestBody::Truncate { keyspace: KS, level, version, force: true };
     Request { number: 30, time_left_ms: 1500, want_receipt: false, body }
 }
@@ -365,14 +365,7 @@ fn truncate_refusals() -> Vec<Response> {
 
 fn requests() -> Vec<Request> {
     let key = || Bytes::from("k1");
-    let levels = [
-        Consistency::One,
-        Consistency::Two,
-        Consistency::Three,
-        Consistency::Quorum,
-        Consistency::All,
-        Consistency::Exactly(5),
-    ];
+    let levels = [Level::One, Level::Two, Level::Three, Level::Quorum, Level::All, Level::Exactly(5)];
     let get = |level| RequestBody::Get { keyspace: KS, key: key(), level: Some(level) };
     let gets = levels.map(get);
     let expiries =
@@ -397,7 +390,7 @@ fn requests() -> Vec<Request> {
         RequestBody::Explain { keyspace: KS, key: key() },
         RequestBody::Status,
         RequestBody::Ring,
-        get(Consistency::Linearizable),
+        get(Level::Linearizable),
         RequestBody::Put {
             keyspace: KS,
             key: key(),
@@ -410,8 +403,8 @@ fn requests() -> Vec<Request> {
             keyspace: KS,
             key: key(),
             expiry: ExpiryRequest::TtlMs(60_000),
-            read: Some(Consistency::One),
-            write: Some(Consistency::Two),
+            read: Some(Level::One),
+            write: Some(Level::Two),
             version: Some(version(1000)),
         },
         RequestBody::Page {

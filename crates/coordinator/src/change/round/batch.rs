@@ -1,6 +1,6 @@
 //! Which of the waiting requests share a round, and which leave at their deadlines.
 
-use quorate_types::{Consistency, Refusal};
+use quorate_types::{Level, Refusal};
 
 use super::{Phase, Rounds, Step};
 use crate::answer::NotServed;
@@ -14,9 +14,8 @@ impl Rounds {
     /// Adds the next requests of the queue that the same replicas can decide.
     pub(super) fn fill_batch(&mut self) {
         let needs = |waiter: &Waiter| {
-            Some(waiter.change.level()).filter(|level| {
-                !matches!(level, Consistency::One | Consistency::Quorum | Consistency::Linearizable)
-            })
+            Some(waiter.change.level())
+                .filter(|level| !matches!(level, Level::One | Level::Quorum | Level::Linearizable))
         };
         let mut listed = self.batch.iter().filter(|waiter| waiter.is_listed()).count();
         while let Some(next) = self.queue.front() {

@@ -20,7 +20,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, Mono, Version, mutant};
+use quorate_types::{KeyspaceId, Level, Mono, Version, mutant};
 use quorate_wire::{ChainedRecord, Promise};
 
 use super::{Phase, Rounds, Step};
@@ -50,7 +50,7 @@ impl Prepared {
 impl Rounds {
     /// Whether the round has one new request, which the promises of any majority can decide.
     fn is_single_change(&self) -> bool {
-        matches!(&self.batch[..], [one] if one.is_new() && one.change.level() == Consistency::Linearizable)
+        matches!(&self.batch[..], [one] if one.is_new() && one.change.level() == Level::Linearizable)
     }
 
     /// Whether the accept of this round names the next ballot.

@@ -2,7 +2,7 @@
 
 use quorate_coordinator::Tag;
 use quorate_ring::{Member, Ring};
-use quorate_types::{Consistency, DiskId, Generation, KeyspacePolicy, PartitionId, SessionId, Timestamp};
+use quorate_types::{DiskId, Generation, KeyspacePolicy, Level, PartitionId, SessionId, Timestamp};
 use quorate_wire::{Change, NodeSettings, PlaceId, Step};
 
 use super::*;
@@ -19,8 +19,7 @@ fn truncating() -> (Topology, Task) {
     let founded = first.after(&Step::Found(Box::new(goal))).unwrap();
     let origin = Origin { connection: 1, session: SessionId(1), number: 1, tag: Tag::default() };
     let replicas =
-        Truncation::new(&founded, founded.keyspace(KEYSPACE).unwrap(), Consistency::Quorum, NodeId(1))
-            .unwrap();
+        Truncation::new(&founded, founded.keyspace(KEYSPACE).unwrap(), Level::Quorum, NodeId(1)).unwrap();
     let unstamped = Unstamped { id: 1, origin, keyspace: KEYSPACE, deadline: Mono(1), replicas };
     let mut task = Task::new(Mono(0), unstamped, Version::new(Timestamp(5), NODES[0]));
     assert_eq!(confirmed(&mut task, NODES[0], &founded, &founded), 1);

@@ -1,6 +1,6 @@
 //! Transactions, and changes with an unknown outcome. tests/clients compares the replies of all commands with Redis.
 
-use quorate_types::{Consistency, Limit, Refusal};
+use quorate_types::{Level, Limit, Refusal};
 use quorate_wire::{RequestBody, ResponseBody};
 
 use super::node::{Failure, TestClient};
@@ -144,7 +144,7 @@ fn exec_carries_what_watch_read_and_reads_between_them_are_linearizable() {
     };
     assert!(matches!(next(), RequestBody::Put { .. }));
     for _ in 0..2 {
-        assert!(matches!(next(), RequestBody::Get { level: Some(Consistency::Linearizable), .. }));
+        assert!(matches!(next(), RequestBody::Get { level: Some(Level::Linearizable), .. }));
     }
     assert!(matches!(next(), RequestBody::Program { program, .. } if program.watch.unwrap().exists));
     assert!(matches!(next(), RequestBody::Get { level: None, .. }));

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{KeyState, run_program};
 use quorate_types::{
-    ClusterId, Consistency, Direction, Expiry, Generation, KeyspaceId, Limit, NodeId, Now, PageStart,
-    PartitionId, ReadOutcome, Receipt, Record, Refusal, Timestamp, Token, Version, WriteOutcome,
+    ClusterId, Direction, Expiry, Generation, KeyspaceId, Level, Limit, NodeId, Now, PageStart, PartitionId,
+    ReadOutcome, Receipt, Record, Refusal, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
     Changed, CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome,
@@ -43,7 +43,7 @@ pub struct TestClient {
     records: BTreeMap<Bytes, Record>,
     stamps: u64,
     failure: Option<Failure>,
-    write_level: Option<Consistency>,
+    write_level: Option<Level>,
     write_version: Option<Version>,
     /// Replicas that have everything, of three.
     pub caught_up: usize,
@@ -168,7 +168,7 @@ impl TestClient {
         self.write_version
     }
 
-    pub fn last_write_level(&self) -> Option<Consistency> {
+    pub fn last_write_level(&self) -> Option<Level> {
         self.write_level
     }
 

@@ -15,9 +15,7 @@ use quorate_node::Topology;
 use quorate_serial::{Journal, journal_key};
 use quorate_store::log::LogEntry;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{
-    BucketId, Consistency, KeyspaceId, Mono, NodeId, RecordRef, Timestamp, Version, value_hash,
-};
+use quorate_types::{BucketId, KeyspaceId, Level, Mono, NodeId, RecordRef, Timestamp, Version, value_hash};
 use quorate_wire::{Aside, KeyEvent, KeyEvents, PeerMessage, WorkResult};
 
 use self::prepared::PreparedBallots;
@@ -315,7 +313,7 @@ fn majorities(
 ) -> impl Iterator<Item = bool> {
     let bucket = BucketId { keyspace, partition: cx.partition_of(key) };
     cx.topologies.values().rev().map(move |topology| {
-        let groups = counted_groups(topology, bucket, Consistency::Quorum, None);
+        let groups = counted_groups(topology, bucket, Level::Quorum, None);
         groups.iter().all(|group| 2 * group.iter().filter(|node| has(**node)).count() > group.len())
     })
 }

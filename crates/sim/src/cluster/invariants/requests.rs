@@ -9,8 +9,8 @@ use quorate_commands::may_block;
 use quorate_coordinator::Origin;
 use quorate_node::{Effects, LinkId, Topology};
 use quorate_types::{
-    BucketId, Consistency, DatacenterId, DiskId, FutureStamps, KeyspaceId, Mono, NodeId, PartitionId,
-    ReadOutcome, Version, WriteOutcome,
+    BucketId, DatacenterId, DiskId, FutureStamps, KeyspaceId, Level, Mono, NodeId, PartitionId, ReadOutcome,
+    Version, WriteOutcome,
 };
 use quorate_wire::{
     LOCAL_READ_MARK, PageResult, PeerMessage, Purpose, ReadResult, Request, RequestBody, Response,
@@ -23,7 +23,7 @@ use crate::cluster::node_id;
 use crate::cluster::tasks::ShardId;
 
 /// With the data centre that its coordinator had when it arrived.
-type Write = (KeyspaceId, Bytes, Consistency, Option<DatacenterId>);
+type Write = (KeyspaceId, Bytes, Level, Option<DatacenterId>);
 
 #[derive(Default)]
 pub(super) struct Requests {
@@ -63,8 +63,7 @@ impl Requests {
         }
         if let RequestBody::Put { keyspace, key, level: Some(level), .. }
         | RequestBody::Delete { keyspace, key, level: Some(level), .. }
-        | RequestBody::Get { keyspace, key, level: Some(level @ Consistency::Linearizable) } =
-            &request.body
+        | RequestBody::Get { keyspace, key, level: Some(level @ Level::Linearizable) } = &request.body
         {
             let write = self.writes.entry((session, request.number));
             write.or_insert_with(|| Some((*keyspace, key.clone(), *level, datacenter)));
@@ -130,7 +129,7 @@ impl Requests {
                 level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
             };
             // docs/consistency.md: "These stand-ins count for all levels except `ALL` and `LINEARIZABLE`"
-            (keyspace.entry.was_sloppy && !matches!(level, Consistency::All | Consistency::Linearizable))
+            (keyspace.entry.was_sloppy && !matches!(level, Level::All | Level::Linearizable))
                 || [topology.datacenter_of(node_id(by.0)), datacenter]
                     .into_iter()
                     .any(|own| counted_groups(topology, bucket, level, own).iter().all(has_level))

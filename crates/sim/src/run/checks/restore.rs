@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::Consistency;
+use quorate_types::Level;
 use quorate_wire::{Admin, Capacity, ClusterChange, NodeSettings, RequestBody};
 
 use crate::cluster::{Cluster, node_id, put_body};
@@ -161,7 +161,7 @@ fn purge_without_a_member(
 }
 
 fn delete(cluster: &mut Cluster, by: usize, key: &Key) -> Result<(), String> {
-    let (keyspace, level) = (cluster.keyspace(), Some(Consistency::Quorum));
+    let (keyspace, level) = (cluster.keyspace(), Some(Level::Quorum));
     let delete = RequestBody::Delete { keyspace, key: key.name.clone().into(), level, version: None };
     repeat(cluster, by, &delete, PAUSE, is_written).map(drop).map_err(|why| format!("a deletion {why}"))
 }
@@ -181,7 +181,7 @@ fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Resu
     for space in cluster.spec().keyspaces.clone() {
         let truncate = RequestBody::Truncate {
             keyspace: space.id(),
-            level: Some(Consistency::All),
+            level: Some(Level::All),
             version: None,
             force: true,
         };
@@ -261,8 +261,7 @@ pub(in crate::run) fn check_values(
 
 /// Writes a key at ALL with its name as the value.
 fn put(cx: &mut Context<'_>, by: usize, name: &str) -> Result<(Key, Values), String> {
-    let put =
-        put_body(cx.cluster.keyspace(), name.to_owned().into(), name.to_owned().into(), Consistency::All);
+    let put = put_body(cx.cluster.keyspace(), name.to_owned().into(), name.to_owned().into(), Level::All);
     // It uses up the number of a request, so that a seed keeps its trace.
     let body = cx.cluster.request(put).body;
     repeat(&mut cx.cluster, by, &body, PAUSE, is_written).map_err(|why| format!("a put of {name} {why}"))?;

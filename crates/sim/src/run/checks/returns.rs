@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::{Placement, Topology};
-use quorate_types::Consistency::{self, All, Quorum};
+use quorate_types::Level::{self, All, Quorum};
 use quorate_types::{BucketId, KeyspaceId, PartitionId};
 use quorate_wire::{Admin, Change, ClusterChange, KeyspaceEdit, RequestBody};
 
@@ -335,7 +335,7 @@ impl Returns<'_> {
         &self.cluster.active_topology(k).topology
     }
 
-    fn write(&mut self, value: &'static str, level: Consistency) -> Result<(), String> {
+    fn write(&mut self, value: &'static str, level: Level) -> Result<(), String> {
         self.keyspaces
             .iter_mut()
             .try_for_each(|keyspace| keyspace.write(self.cluster, self.others[0], value, level))

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_types::{Consistency, Direction, KeyspaceId, PARTITIONS, PageStart};
+use quorate_types::{Direction, KeyspaceId, Level, PARTITIONS, PageStart};
 use quorate_wire::{Entries, PageOutcome, RequestBody, ResponseBody, ScanContent, ScanQuery, Scanner};
 
 use super::Query;
@@ -82,7 +82,7 @@ fn read_range(
     limit: usize,
 ) -> Result<Entries, String> {
     let (start, end, prefix, cursor) = Default::default();
-    let (limit, level, content) = (limit as u32, Consistency::All, ScanContent::Records);
+    let (limit, level, content) = (limit as u32, Level::All, ScanContent::Records);
     let mut query = Query { start, end, prefix, cursor, direction, limit, level, content };
     let mut all = Entries::new();
     for &by in nodes.iter().cycle() {
@@ -103,7 +103,7 @@ fn read_range(
 
 /// All live records, sorted by key.
 fn scan(cluster: &mut Cluster, by: usize, keyspace: KeyspaceId) -> Result<Entries, String> {
-    let query = ScanQuery::new(keyspace, Some(Consistency::All), 1_000);
+    let query = ScanQuery::new(keyspace, Some(Level::All), 1_000);
     let (mut scanner, mut all) = (Scanner::new(query, 0..PARTITIONS, PageStart::First), Entries::new());
     while let Some((ticket, body)) = scanner.next_request() {
         let response =

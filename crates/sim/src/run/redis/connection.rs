@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_node::Placement;
 use quorate_resp::{Connection, DriverReply, DriverRequest, Effects, Limits, Peer, ServerInfo, Settings};
-use quorate_types::{Consistency, KeyspaceId, Mono};
+use quorate_types::{KeyspaceId, Level, Mono};
 use quorate_wire::{Broadcast, BroadcastReply, Reply, Response};
 
 use crate::cluster::ClientKind;
@@ -37,7 +37,7 @@ pub(in crate::run) struct RedisConnection {
 impl RedisConnection {
     pub fn open(cx: &Context<'_>, node: usize) -> RedisConnection {
         let keyspace = &cx.plan.cluster.keyspaces[0];
-        let mut settings = settings(cx, &keyspace.name, Some(Consistency::LocalQuorum));
+        let mut settings = settings(cx, &keyspace.name, Some(Level::LocalQuorum));
         settings.about.replicas = keyspace.n;
         RedisConnection::new(cx, node, (Sender::Redis, CLIENT), settings)
     }
@@ -163,7 +163,7 @@ fn decode(output: &mut Bytes) -> Option<Reply> {
     })
 }
 
-fn settings(cx: &Context<'_>, keyspace: &str, level: Option<Consistency>) -> Settings {
+fn settings(cx: &Context<'_>, keyspace: &str, level: Option<Level>) -> Settings {
     Settings {
         limits: Limits::default(),
         keyspace: KeyspaceId::of_name(keyspace),

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{Consistency, Mono, NodeId, Version};
+use quorate_types::{Level, Mono, NodeId, Version};
 
 use crate::plan::{RequestKind, SessionRequest};
 use crate::run::losses::Losses;
@@ -109,11 +109,8 @@ impl Operation {
     fn is_durable(&self, circumstances: &Circumstances, read: &Operation) -> bool {
         let level = self.request.ask.level;
         let has_stand_ins = circumstances.stand_ins.is_some_and(|it| it.overlaps(self.span));
-        let copies = if has_stand_ins && level != Consistency::All {
-            Ok(1)
-        } else {
-            level.required(circumstances.replicas)
-        };
+        let copies =
+            if has_stand_ins && level != Level::All { Ok(1) } else { level.required(circumstances.replicas) };
         matches!(self.ending, Ending::Answered(_))
             && copies.is_ok_and(|copies| {
                 copies > circumstances.losses.missing_copies(self.span, copies, read.span)

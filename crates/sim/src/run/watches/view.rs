@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{Consistency, Mono, Record, Sibling, Siblings, Version};
+use quorate_types::{Level, Mono, Record, Sibling, Siblings, Version};
 use quorate_wire::{ResetReason, WatchEvent, WatchFilter};
 
 use crate::cluster::{REPAIR_INTERVAL_MS, WATCH_BYTES_MAX, node_id};
@@ -220,7 +220,7 @@ impl View {
         let is_near = |k: &usize| plan.datacenters.of(*k) == plan.datacenters.of(by);
         // Some replica must keep its history while the others restart, catch up or move.
         let disturbed = 1 + failures_during_refills(cx).max(plan.may_disturb_two_replicas().into());
-        let mut groups = cx.groups_ever_counted(&any_key, Consistency::LocalQuorum, by);
+        let mut groups = cx.groups_ever_counted(&any_key, Level::LocalQuorum, by);
         let has_history = self.must_follow_moves(cx, by)
             || groups.all(|group| group.len() > disturbed && group.iter().all(is_near));
         let has_checkpoints = plan
@@ -335,7 +335,7 @@ fn is_on_majority(cx: &Context<'_>, by: usize, key: &Key, version: Version) -> b
         };
         newest.max(invariants.truncation(logged_key.0, node)) >= Some(version)
     };
-    let mut groups = cx.groups_ever_counted(key, Consistency::LocalQuorum, by);
+    let mut groups = cx.groups_ever_counted(key, Level::LocalQuorum, by);
     groups.any(|group| group.iter().filter(has_it).count() > group.len() / 2)
 }
 

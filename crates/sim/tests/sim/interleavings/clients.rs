@@ -80,7 +80,7 @@ impl Clients {
 
     fn send(&mut self, node: usize, op: usize, time_left_ms: u32) {
         let Op { operation, level, version, .. } = self.ops[op];
-        let (keyspace, key, level) = (KEYSPACE, self.world.key.clone(), Some(level.into()));
+        let (keyspace, key, level) = (KEYSPACE, self.world.key.clone(), Some(level));
         let change = |command| RequestBody::Change {
             keyspace,
             key: key.clone(),

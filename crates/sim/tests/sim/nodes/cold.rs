@@ -50,7 +50,7 @@ fn cold_copies(cluster: &Cluster) -> usize {
 }
 
 fn exists(cluster: &mut Cluster, node: usize) -> ReadOutcome {
-    let body = RequestBody::Exists { keyspace: keyspace(), key: "k".into(), level: Some(Level::All.into()) };
+    let body = RequestBody::Exists { keyspace: keyspace(), key: "k".into(), level: Some(Level::All) };
     let ResponseBody::Read(outcome) = cluster.call(node, body) else { panic!("the read was refused") };
     outcome
 }

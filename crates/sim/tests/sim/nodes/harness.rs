@@ -328,7 +328,7 @@ impl Cluster {
     }
 
     pub fn delete(&mut self, node: usize, key: &str, level: Level) -> WriteOutcome {
-        let (keyspace, key, level) = (keyspace(), key.to_owned().into(), Some(level.into()));
+        let (keyspace, key, level) = (keyspace(), key.to_owned().into(), Some(level));
         self.write(node, RequestBody::Delete { keyspace, key, level, version: None })
     }
 
@@ -366,12 +366,12 @@ impl Cluster {
 }
 
 pub fn put_body(key: &str, value: &str, level: Level, version: Option<Version>) -> RequestBody {
-    let (key, value, level) = (key.to_owned().into(), value.to_owned().into(), Some(level.into()));
+    let (key, value, level) = (key.to_owned().into(), value.to_owned().into(), Some(level));
     RequestBody::Put { keyspace: keyspace(), key, value, level, expiry: ExpiryRequest::Never, version }
 }
 
 pub fn expiring_put_body(key: &str, value: &str, level: Level, expiry: ExpiryRequest) -> RequestBody {
-    let (key, value, level) = (key.to_owned().into(), value.to_owned().into(), Some(level.into()));
+    let (key, value, level) = (key.to_owned().into(), value.to_owned().into(), Some(level));
     RequestBody::Put { keyspace: keyspace(), key, value, level, expiry, version: None }
 }
 
@@ -380,16 +380,16 @@ pub fn keep_body(key: &str, value: &str) -> RequestBody {
 }
 
 pub fn expire_body(key: &str, expiry: ExpiryRequest) -> RequestBody {
-    let (key, level) = (key.to_owned().into(), Some(Level::Quorum.into()));
+    let (key, level) = (key.to_owned().into(), Some(Level::Quorum));
     RequestBody::Expire { keyspace: keyspace(), key, expiry, read: level, write: level, version: None }
 }
 
 pub fn get_body(key: &str, level: Level) -> RequestBody {
-    RequestBody::Get { keyspace: keyspace(), key: key.to_owned().into(), level: Some(level.into()) }
+    RequestBody::Get { keyspace: keyspace(), key: key.to_owned().into(), level: Some(level) }
 }
 
 pub fn page_body(partition: PartitionId, start: PageStart, level: Level) -> RequestBody {
-    RequestBody::Page { keyspace: keyspace(), partition, start, limit: 1_000, level: Some(level.into()) }
+    RequestBody::Page { keyspace: keyspace(), partition, start, limit: 1_000, level: Some(level) }
 }
 
 pub fn explain_body(key: &str) -> RequestBody {
@@ -397,7 +397,7 @@ pub fn explain_body(key: &str) -> RequestBody {
 }
 
 pub fn truncate_body(level: Level) -> RequestBody {
-    RequestBody::Truncate { keyspace: keyspace(), level: Some(level.into()), version: None, force: false }
+    RequestBody::Truncate { keyspace: keyspace(), level: Some(level), version: None, force: false }
 }
 
 /// Links that delay each frame by a time within `delay_us` and reorder it, and that lose and double some.

@@ -74,8 +74,8 @@ fn requests_that_read_first_and_linearizable_ones_are_traced_in_all_their_phases
         keyspace: keyspace(),
         key: "k".into(),
         expiry: ExpiryRequest::TtlMs(60_000),
-        read: Some(Level::All.into()),
-        write: Some(Level::All.into()),
+        read: Some(Level::All),
+        write: Some(Level::All),
         version: None,
     };
     let asked = cluster.ask_traced(0, expire, trace(2));

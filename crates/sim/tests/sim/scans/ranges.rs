@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Storage};
-use quorate_types::{Cause, Consistency, Direction, KeyRange, KeyspaceId};
+use quorate_types::{Cause, Direction, KeyRange, KeyspaceId, Level};
 use quorate_wire::{
     Admin, AdminReply, Change, ClusterChange, Entries, KeyspaceEdit, NodeSettings, PageOutcome, RangeRequest,
     RequestBody, ResponseBody, ScanContent,
@@ -87,9 +87,9 @@ fn deleted_keys_do_not_count_for_the_limit_of_a_page() {
     let mut cluster = Cluster::start(1, ClusterSpec::default().with_nodes(3));
     make_ordered(&mut cluster);
     for key in written("a") {
-        assert!(cluster.delete(1, &key, Consistency::All).is_written());
+        assert!(cluster.delete(1, &key, Level::All).is_written());
     }
-    assert!(cluster.put(1, "b", "v", Consistency::All).is_written());
+    assert!(cluster.put(1, "b", "v", Level::All).is_written());
     let one = request(cluster.keyspace(), 1);
     let pages = pages(&mut cluster, 1, one);
     assert_eq!((pages.len(), keys(&pages)), (1, vec!["b".to_owned()]));
@@ -127,7 +127,7 @@ fn values_on_disk_in_many_partitions_come_in_one_page_and_large_ones_within_its_
         .chain(["l1", "l2"].map(|key| (key.to_owned(), &large)));
     let values: Vec<_> = values.collect();
     for (key, value) in &values {
-        assert!(cluster.put(1, key, value, Consistency::All).is_written());
+        assert!(cluster.put(1, key, value, Level::All).is_written());
     }
     let mut storage = Storage::default();
     storage.memory_bytes_max = Some(1);

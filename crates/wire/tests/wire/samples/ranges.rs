@@ -1,6 +1,6 @@
 //! The messages of a range.
 
-use quorate_types::{Consistency, Direction, KeyRange, Timestamp, TruncationMark};
+use quorate_types::{Direction, KeyRange, Level, Timestamp, TruncationMark};
 use quorate_wire::{
     Completeness, Message, PageResult, PeerMessage, RangeAsk, RangePage, RangeRequest, RangeValues, Request,
     RequestBody, ScanContent,
@@ -10,7 +10,7 @@ use super::{KS, record};
 
 pub fn all() -> Vec<Message> {
     let range = KeyRange::all(Direction::Descending).with_prefix(b"k");
-    let (level, content) = (Some(Consistency::Quorum), ScanContent::Keys);
+    let (level, content) = (Some(Level::Quorum), ScanContent::Keys);
     let body = RequestBody::Range(Box::new(RangeRequest {
         keyspace: KS,
         range: range.clone(),

@@ -1,8 +1,8 @@
 //! Siblings and sessions.
 
 use quorate_types::{
-    Actor, CausalContext, ConflictPolicy, Consistency, DotRange, KeyspacePolicy, Sibling, Siblings,
-    Timestamp, WriteOutcome,
+    Actor, CausalContext, ConflictPolicy, DotRange, KeyspacePolicy, Level, Sibling, Siblings, Timestamp,
+    WriteOutcome,
 };
 use quorate_wire::{
     Admin, ChainedRecord, Change, CopyView, DotRequest, ExpiryRequest, FullIf, Goal, IssuedDot,
@@ -31,7 +31,7 @@ fn policy() -> KeyspacePolicy {
 }
 
 pub fn messages() -> Vec<Message> {
-    let (keyspace, level, version) = (KS, Some(Consistency::One), version(1001));
+    let (keyspace, level, version) = (KS, Some(Level::One), version(1001));
     let values = vec![Sibling { version, dot: RANGE.last(), value: "v".into(), expires_at_ms: Some(5000) }];
     let outcome = WriteOutcome::Written { version, expires_at_ms: None, acked: 2, required: 1 };
     let create =

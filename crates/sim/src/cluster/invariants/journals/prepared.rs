@@ -5,7 +5,7 @@ use std::convert::identity;
 
 use quorate_serial::{Journal, journal_key};
 use quorate_store::log::LogEntry;
-use quorate_types::{BucketId, Consistency, KeyVote, KeyspaceId, NodeId, Timestamp, Version};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, Level, NodeId, Timestamp, Version};
 use quorate_wire::Proposal;
 
 use super::{Context, counted_groups, majorities};
@@ -68,7 +68,7 @@ impl PreparedBallots {
         self.runners.insert(ballot.node);
         let topology = cx.topologies.values().next_back().expect("there is a first topology");
         let bucket = BucketId { keyspace, partition: cx.partition_of(&journal_key(keyspace)) };
-        let replica_sets = counted_groups(topology, bucket, Consistency::Quorum, None);
+        let replica_sets = counted_groups(topology, bucket, Level::Quorum, None);
         let repeats_a_write = journal.writes.iter().any(|(key, write)| before.writes.get(key) == Some(write));
         let events = [
             (journal.parts != before.parts, "prepared commit of a part"),

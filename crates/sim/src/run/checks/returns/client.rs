@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::instruction;
 use quorate_serial::journal_key;
-use quorate_types::Consistency::{self, All, One, Quorum};
+use quorate_types::Level::{self, All, One, Quorum};
 use quorate_types::{
     BucketId, Direction, KeyRange, KeyspaceId, PageStart, ReadOutcome, Version, WriteOutcome,
 };
@@ -44,7 +44,7 @@ impl Written {
         cluster: &mut Cluster,
         by: usize,
         value: &'static str,
-        level: Consistency,
+        level: Level,
     ) -> Result<(), String> {
         let keyspace = self.spec.id;
         for (number, known) in self.values.iter_mut().enumerate() {
