@@ -72,7 +72,7 @@ impl Connection {
         let permits_bytes_max =
             u32::try_from(config.in_flight_bytes_max / BUDGET_UNIT_BYTES).unwrap_or(u32::MAX >> 4).max(1);
         let shared = Arc::new(Shared {
-            pipeline: Mutex::new(Pipeline::default()),
+            pipeline: Mutex::new(Pipeline::new(welcome.protocol)),
             wake: Notify::new(),
             ended: AtomicBool::new(false),
             window: Window::new(config),

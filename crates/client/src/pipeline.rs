@@ -70,6 +70,10 @@ pub(crate) struct Pipeline {
 const SLOTS_MIN: usize = 64;
 
 impl Pipeline {
+    pub(crate) fn new(protocol: u16) -> Pipeline {
+        Pipeline { writer: FrameWriter::for_protocol(protocol), ..Pipeline::default() }
+    }
+
     /// Adds `request` with deadline `until` and sets its number. Also returns whether it starts a new frame, so that the driver
     /// must be woken.
     pub(crate) fn submit(

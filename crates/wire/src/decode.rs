@@ -10,13 +10,13 @@ mod commands;
 mod delegation;
 mod traced;
 
+pub(crate) use body::Body;
 pub(crate) use delegation::is_valid;
 
 use bytes::Bytes;
 
-use self::body::Body;
 use crate::frame::{FRAME_HEADER_BYTES, FRAME_VERSION, MESSAGE_HEADER_BYTES, PREFIX_BYTES};
-use crate::{Kind, Message, WireError};
+use crate::{Kind, Message, WireError, legacy};
 
 /// The messages of `frame`, which is a whole frame with its header.
 ///
@@ -57,7 +57,8 @@ impl Messages {
             return Ok(None);
         }
         let (kind, body) = split_message(&self.frame[self.at..])?;
-        let message = Body { kind, frame: &self.frame, rest: body }.message()?;
+        let version = self.frame[self.at + 1];
+        let message = Body { kind, frame: &self.frame, rest: body }.message(version)?;
         self.at += MESSAGE_HEADER_BYTES + body.len();
         Ok(Some(message))
     }
@@ -80,7 +81,7 @@ fn split_message(rest: &[u8]) -> Result<(Kind, &[u8]), WireError> {
 /// The kind of a message that begins with these bytes, if this build reads it.
 fn known_kind(byte: u8, version: u8) -> Result<Kind, WireError> {
     let kind = Kind::of_byte(byte).ok_or(WireError::UnknownType { found: byte })?;
-    if version != kind.version() {
+    if version != kind.version() && Some(version) != legacy::version_of(kind) {
         return Err(WireError::UnknownVersion { kind, found: version, known: kind.version() });
     }
     Ok(kind)

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::request::settle;
 use crate::{
     Hello, HelloReply, Instruction, Kind, Lineage, Login, Message, PeerMessage, Request, RequestBody,
-    Response, ResponseBody, StorageReply, StorageRequest, Traced,
+    Response, ResponseBody, StorageReply, StorageRequest, Traced, legacy,
 };
 
 /// A message that can be pushed into a frame.
@@ -20,11 +20,13 @@ impl<T: sealed::Body> Encode for T {}
 pub struct BoundedBuffer<'a> {
     pub(crate) buffer: &'a mut BytesMut,
     pub(crate) bytes_max: usize,
+    /// Whether the message gets its form of protocol 11.
+    pub(crate) is_legacy: bool,
 }
 
 impl BoundedBuffer<'_> {
-    fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
-        let storage = BoundedBuffer { buffer: &mut *self.buffer, bytes_max: self.bytes_max };
+    pub(crate) fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
+        let storage = BoundedBuffer { buffer: &mut *self.buffer, ..*self };
         postcard::serialize_with_flavor(value, storage)
     }
 }
@@ -91,6 +93,7 @@ impl sealed::Body for Request {
             RequestBody::Settle { keyspace, pause_ms, .. } => {
                 commands_body(self, keyspace, &[settle::command(pause_ms)], out)
             }
+            _ if out.is_legacy => legacy::write_request(self, out),
             _ => out.put(self),
         }
     }
@@ -118,6 +121,7 @@ impl sealed::Body for Response {
     fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
         match &self.body {
             ResponseBody::Executed(executed) => out.put(&(self.number, executed)),
+            _ if out.is_legacy => legacy::write_response(self, out),
             _ => out.put(self),
         }
     }

@@ -14,8 +14,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_types::limits::FRAME_BYTES_MAX;
 
 use crate::encode::BoundedBuffer;
-use crate::handshake::{HANDSHAKE_BYTES_MAX, MAGIC};
-use crate::{Encode, FirstBytes, Message, WireError};
+use crate::handshake::{HANDSHAKE_BYTES_MAX, MAGIC, PROTOCOL_MAX};
+use crate::{Encode, FirstBytes, Message, WireError, legacy};
 
 /// The frame layout that this build writes and reads.
 pub const FRAME_VERSION: u8 = 1;
@@ -31,6 +31,7 @@ pub const MESSAGE_HEADER_BYTES: usize = 6;
 pub struct FrameWriter {
     buffer: BytesMut,
     bytes_max: usize,
+    protocol: u16,
 }
 
 impl Default for FrameWriter {
@@ -42,7 +43,16 @@ impl Default for FrameWriter {
 impl FrameWriter {
     /// A writer of frames of at most `bytes_max` bytes, header included; at most [`FRAME_BYTES_MAX`].
     pub fn new(bytes_max: usize) -> FrameWriter {
-        FrameWriter { buffer: BytesMut::new(), bytes_max: bytes_max.min(FRAME_BYTES_MAX) }
+        FrameWriter {
+            buffer: BytesMut::new(),
+            bytes_max: bytes_max.min(FRAME_BYTES_MAX),
+            protocol: PROTOCOL_MAX,
+        }
+    }
+
+    /// A writer for a connection whose handshake has agreed on `protocol`. Other writers use the newest one.
+    pub fn for_protocol(protocol: u16) -> FrameWriter {
+        FrameWriter { protocol, ..FrameWriter::default() }
     }
 
     /// Adds `message` to the frame.
@@ -68,9 +78,15 @@ impl FrameWriter {
 
     fn push_message(&mut self, message: &impl Encode) -> postcard::Result<()> {
         let kind = message.body_kind();
-        self.buffer.put_slice(&[kind as u8, kind.version(), 0, 0, 0, 0]);
+        let older = if self.protocol < PROTOCOL_MAX { legacy::version_of(kind) } else { None };
+        self.buffer.put_slice(&[kind as u8, older.unwrap_or(kind.version()), 0, 0, 0, 0]);
         let body_at = self.buffer.len();
-        message.body(&mut BoundedBuffer { buffer: &mut self.buffer, bytes_max: self.bytes_max })?;
+        let is_legacy = older.is_some();
+        message.body(&mut BoundedBuffer {
+            buffer: &mut self.buffer,
+            bytes_max: self.bytes_max,
+            is_legacy,
+        })?;
         let body_bytes = (self.buffer.len() - body_at) as u32;
         self.buffer[body_at - 4..body_at].copy_from_slice(&body_bytes.to_le_bytes());
         Ok(())

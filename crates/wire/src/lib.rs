@@ -77,6 +77,7 @@ mod gossip;
 mod handshake;
 mod hot_keys;
 mod keyspace;
+mod legacy;
 mod lineage;
 mod login;
 mod message;

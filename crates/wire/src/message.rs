@@ -125,7 +125,9 @@ impl Kind {
     pub fn version(self) -> u8 {
         match self {
             // 2: the level LINEARIZABLE, its refusals, and the queried in a receipt.
-            Kind::Request | Kind::Response | Kind::Commands | Kind::Replies => 2,
+            Kind::Commands | Kind::Replies => 2,
+            // 3: protocol 12.
+            Kind::Request | Kind::Response => 3,
             _ => 1,
         }
     }

@@ -55,6 +55,7 @@ impl CallError {
 /// A connection to a node of any cluster.
 pub(crate) struct NodeClient {
     connection: Connection,
+    writer: FrameWriter,
     number: u64,
 }
 
@@ -72,8 +73,9 @@ impl NodeClient {
         let welcome = handshake::initiate(&mut connection, &hello, TIMEOUT).await?;
         // Its hello has offered older protocols too.
         let hello = Hello { protocol_min: PROTOCOL_MIN, ..hello };
+        let writer = FrameWriter::for_protocol(welcome.protocol);
         hello.accept(welcome).map_err(|refusal| handshake::refused(&connection, refusal))?;
-        Ok(NodeClient { connection, number: 0 })
+        Ok(NodeClient { connection, writer, number: 0 })
     }
 
     pub(crate) async fn cluster_name(&mut self) -> Result<String, CallError> {
@@ -117,10 +119,10 @@ impl NodeClient {
 
     async fn call(&mut self, body: RequestBody) -> Result<ResponseBody, CallError> {
         self.number += 1;
-        let (mut writer, mut frames) = (FrameWriter::default(), Vec::new());
+        let mut frames = Vec::new();
         let time_left_ms = TIMEOUT.as_millis() as u32;
-        writer.push(&Request { number: self.number, time_left_ms, want_receipt: false, body })?;
-        self.connection.sink.try_send(writer.finish()).map_err(|_| TransportError::Closed)?;
+        self.writer.push(&Request { number: self.number, time_left_ms, want_receipt: false, body })?;
+        self.connection.sink.try_send(self.writer.finish()).map_err(|_| TransportError::Closed)?;
         timeout(2 * TIMEOUT, self.connection.source.recv(&mut frames)).await??;
         let message = frames.into_iter().flat_map(decode).next().ok_or(CallError::Unexpected)??;
         match Response::try_from(message)?.body {

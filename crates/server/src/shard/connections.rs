@@ -228,13 +228,14 @@ impl ConnectionTable {
         id: ConnectionId,
         sink: FrameSink,
         kind: ConnectionKind,
+        protocol: u16,
         reader: AbortHandle,
     ) {
         self.open.insert(
             id.0,
             OpenConnection {
                 sink,
-                writer: FrameWriter::default(),
+                writer: FrameWriter::for_protocol(protocol),
                 reader,
                 kind,
                 queue_bytes_max: self.queue_bytes_max,

@@ -148,11 +148,7 @@ impl Links {
         self.up.insert(link, (from, to));
         let (dialler, answerer) = (link_peer(replicas, from), link_peer(replicas, to));
         let epoch = LinkEpoch { generation: dialler.generation, connection: link.0 };
-        let protocol = [from.0, to.0]
-            .iter()
-            .filter_map(|k| self.protocols.get(k))
-            .fold(self.protocol, |a, b| a.min(*b))
-            .max(quorate_wire::PROTOCOL_MIN);
+        let protocol = self.protocol_between(from.0, to.0);
         let direction = Direction::Inbound { protocol };
         let inbound = Event::LinkUp { link, peer: dialler, direction };
         replicas[to.0].machine.feed(kernel, to.1, inbound);
@@ -265,11 +261,21 @@ impl Links {
         }
     }
 
+    fn protocol_between(&self, from: usize, to: usize) -> u16 {
+        [from, to]
+            .iter()
+            .filter_map(|k| self.protocols.get(k))
+            .fold(self.protocol, |a, b| a.min(*b))
+            .max(quorate_wire::PROTOCOL_MIN)
+    }
+
     pub fn send_frames(&mut self, kernel: &mut Kernel<Task>, (k, shard): ShardId, out: &mut Effects) {
         let now = kernel.now();
         for (link, message) in out.sends.drain(..) {
             let Some((to, to_shard)) = self.other_end(link, (k, shard)) else { continue };
-            let frame = quorate_wire::frame_of(&message).expect("within the frame's limit");
+            let mut writer = quorate_wire::FrameWriter::for_protocol(self.protocol_between(k, to));
+            writer.push(&message).expect("within the frame's limit");
+            let frame = writer.finish();
             if let Some(messages) = &mut self.messages {
                 let (kind, bytes) = (message.kind(), frame.len());
                 messages.push(MessageEvent { at: now, from: k, to, kind, bytes, arrived: false });

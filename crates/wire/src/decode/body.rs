@@ -13,7 +13,7 @@ use crate::{
     Acks, BatchRange, ChangesAsk, ChangesReply, CombinedProposal, Compare, CompareSum, ConfirmReads, FullIf,
     Inventory, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult, PeerMessage, RangeAsk,
     ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, ScanScope, UnconfirmedRead,
-    WireError, WriteBatch,
+    WireError, WriteBatch, legacy,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.
@@ -31,15 +31,25 @@ const REQUEST_CHANGE: u32 = 12;
 const ADMIN_BYTES_MAX: usize = 128 << 10;
 
 /// The undecoded rest of one message's body.
-pub(super) struct Body<'a> {
-    pub(super) kind: Kind,
+pub(crate) struct Body<'a> {
+    pub(crate) kind: Kind,
     pub(super) frame: &'a Bytes,
     pub(super) rest: &'a [u8],
 }
 
 impl<'a> Body<'a> {
-    pub(super) fn message(mut self) -> Result<Message, WireError> {
-        let message = match self.kind {
+    pub(super) fn message(mut self, version: u8) -> Result<Message, WireError> {
+        let message =
+            if version == self.kind.version() { self.current_message() } else { legacy::read(&mut self) }?;
+        match self.rest.len() {
+            0 => Ok(message),
+            bytes => Err(WireError::TrailingBytes { kind: self.kind, bytes: bytes as u64 }),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn current_message(&mut self) -> Result<Message, WireError> {
+        Ok(match self.kind {
             Kind::Hello => Message::Hello(self.take()?),
             Kind::HelloReply => Message::HelloReply(self.take()?),
             Kind::Login => Message::Login(self.take()?),
@@ -51,11 +61,7 @@ impl<'a> Body<'a> {
             Kind::StorageRequest => Message::StorageRequest(self.take()?),
             Kind::StorageReply => Message::StorageReply(self.take()?),
             _ => Message::Peer(self.peer_message()?),
-        };
-        match self.rest.len() {
-            0 => Ok(message),
-            bytes => Err(WireError::TrailingBytes { kind: self.kind, bytes: bytes as u64 }),
-        }
+        })
     }
 
     #[expect(clippy::too_many_lines, reason = "an arm for each kind")]
@@ -144,11 +150,16 @@ impl<'a> Body<'a> {
     }
 
     #[inline]
-    pub(super) fn take<T: Deserialize<'a>>(&mut self) -> Result<T, WireError> {
+    pub(crate) fn take<T: Deserialize<'a>>(&mut self) -> Result<T, WireError> {
         let (value, rest) = postcard::take_from_bytes(self.rest)
             .map_err(|source| WireError::Body { kind: self.kind, source })?;
         self.rest = rest;
         Ok(value)
+    }
+
+    /// What the body continues with, if that is a `T`. It is not consumed.
+    pub(crate) fn peek<T: Deserialize<'a>>(&self) -> Option<T> {
+        postcard::from_bytes(self.rest).ok()
     }
 
     /// Consumes `prefix`, if the body continues with it.
@@ -322,13 +333,18 @@ impl<'a> Body<'a> {
         Ok(PeerMessage::Outline(Box::new(request)))
     }
 
-    fn request(&mut self) -> Result<Request, WireError> {
+    pub(crate) fn check_admin_size(&self) -> Result<(), WireError> {
         if self.rest.len() > ADMIN_BYTES_MAX
             && let Ok((.., REQUEST_ADMIN)) = postcard::from_bytes::<(u64, u32, bool, u32)>(self.rest)
         {
             let (bytes, bytes_max) = (self.rest.len() as u64, ADMIN_BYTES_MAX as u64);
             return Err(WireError::AdminTooLarge { bytes, bytes_max });
         }
+        Ok(())
+    }
+
+    fn request(&mut self) -> Result<Request, WireError> {
+        self.check_admin_size()?;
         // A command of one byte takes a hundred when it is decoded. The node refuses smaller excesses by name.
         if self.rest.len() > ADMIN_BYTES_MAX
             && let Ok((.., REQUEST_CHANGE, _, _, ADMIN_BYTES_MAX..)) =

@@ -5,8 +5,8 @@ use std::fmt::Write;
 use bytes::Bytes;
 use quorate_types::{DiskId, Level};
 use quorate_wire::{
-    FrameWriter, HandshakeRefusal, Hello, HelloReply, Kind, Lineage, Message, PeerMessage, Purpose,
-    ReadResult, Role, WireError, decode, frame_of, handshake_frame,
+    FrameWriter, HandshakeRefusal, Hello, HelloReply, Kind, Lineage, Message, PROTOCOL_MIN, PeerMessage,
+    Purpose, ReadResult, Role, WireError, decode, frame_of, handshake_frame,
 };
 
 use crate::samples;
@@ -33,10 +33,12 @@ fn golden() -> Vec<(&'static str, &'static str)> {
 }
 
 #[test]
-fn every_message_encodes_to_its_frozen_frame() {
+fn every_message_encodes_to_its_frozen_frame_for_the_previous_release() {
     let mut encoded = String::new();
     for (name, message) in samples::all() {
-        writeln!(encoded, "{name} {}", hex(&frame_of(&message).unwrap())).unwrap();
+        let mut writer = FrameWriter::for_protocol(PROTOCOL_MIN);
+        writer.push(&message).unwrap();
+        writeln!(encoded, "{name} {}", hex(&writer.finish())).unwrap();
     }
     assert_eq!(encoded, GOLDEN, "a byte moved; if that is meant, the message's version must rise\n{encoded}");
 }

@@ -34,8 +34,9 @@ impl ShardLoop {
                 let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
                 let tracked =
                     TrackedClient::new(&self.state, &client.caller, client.user.name(), Arc::default());
+                let protocol = client.protocol;
                 let kind = ConnectionKind::Client(in_flight, client, tracked);
-                self.connections.add(id, connection.sink, kind, reader);
+                self.connections.add(id, connection.sink, kind, protocol, reader);
             }
             Remote::Peer { peer, direction, caller, lineage } => {
                 let has_left =
@@ -48,8 +49,9 @@ impl ShardLoop {
                     Reader { id, inbox, in_flight: None, peer: Some((peer.node, Arc::clone(&self.state))) };
                 let kept = (ended, security.links.add(connection.tls().as_ref()));
                 let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
-                self.connections.add(id, connection.sink, kind, reader);
-                if let Direction::Outbound { protocol, .. } = direction {
+                let (Direction::Inbound { protocol } | Direction::Outbound { protocol, .. }) = direction;
+                self.connections.add(id, connection.sink, kind, protocol, reader);
+                if let Direction::Outbound { .. } = direction {
                     self.remember_protocol(peer.node, protocol);
                     if self.index == 0 {
                         let settings = self.settings_message();
