@@ -12,7 +12,7 @@ mod upgrade;
 use std::slice::from_ref;
 
 use quorate_status::node_settings;
-use quorate_wire::{Change, ClusterChange, NodeSettings};
+use quorate_wire::{Change, NodeSettings};
 
 use crate::cli::topology::{AskedNode, ChangeArgs, Keyspace, KeyspaceVerb, Share, Topology, TopologyVerb};
 use crate::cluster::session::{Session, rejected};
@@ -39,9 +39,7 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
         let settled = admin.wait(0, joining, screen).await?;
         return Ok(screen.show(&settled)?);
     };
-    if let (TopologyVerb::Force { datacenter, .. }, ClusterChange::Basic(Change::Force(names))) =
-        (verb, &mut change)
-    {
+    if let (TopologyVerb::Force { datacenter, .. }, Change::Force(names)) = (verb, &mut change) {
         for datacenter in datacenter {
             names.extend(members_of(&admin, datacenter).await?);
         }
@@ -50,29 +48,29 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
 }
 
 /// The change that `verb` asks for, if any. A forced one still lacks the members of its data centres.
-fn change_of(verb: &TopologyVerb) -> Result<Option<(ClusterChange, &ChangeArgs)>, Answer> {
+fn change_of(verb: &TopologyVerb) -> Result<Option<(Change, &ChangeArgs)>, Answer> {
     Ok(Some(match verb {
         TopologyVerb::Wait { .. } | TopologyVerb::Scale(_) => return Ok(None),
         TopologyVerb::Add { nodes, addr, datacenter, share, how } => {
-            (ClusterChange::add(settings(nodes, addr, share)?, datacenter.as_deref()), how)
+            (Change::add(settings(nodes, addr, share)?, datacenter.as_deref()), how)
         }
         TopologyVerb::RenameDatacenter { name, to, how } => {
-            (ClusterChange::RenameDatacenter { name: name.clone(), to: to.clone() }, how)
+            (Change::RenameDatacenter { name: name.clone(), to: to.clone() }, how)
         }
         TopologyVerb::Remove { datacenter: Some(name), lost, how, .. } => {
-            (ClusterChange::RemoveDatacenter { name: name.clone(), is_lost: *lost }, how)
+            (Change::RemoveDatacenter { name: name.clone(), is_lost: *lost }, how)
         }
         TopologyVerb::Remove { nodes, lost, how, .. } => {
-            (Change::Remove { names: nodes.clone(), is_lost: *lost }.into(), how)
+            (Change::Remove { names: nodes.clone(), is_lost: *lost }, how)
         }
         TopologyVerb::Replace { node, with, addr, lost, share, how } => {
             let with = settings(from_ref(with), addr.as_slice(), share)?.remove(0);
-            (Change::Replace { name: node.clone(), with, is_lost: *lost }.into(), how)
+            (Change::Replace { name: node.clone(), with, is_lost: *lost }, how)
         }
-        TopologyVerb::Set { nodes, share, how } => (Change::Set(settings(nodes, &[], share)?).into(), how),
-        TopologyVerb::Undo(how) => (Change::Undo.into(), how),
-        TopologyVerb::AcceptLoss(how) => (ClusterChange::AcceptLoss, how),
-        TopologyVerb::Force { lost, how, .. } => (Change::Force(lost.clone()).into(), how),
+        TopologyVerb::Set { nodes, share, how } => (Change::Set(settings(nodes, &[], share)?), how),
+        TopologyVerb::Undo(how) => (Change::Undo, how),
+        TopologyVerb::AcceptLoss(how) => (Change::AcceptLoss, how),
+        TopologyVerb::Force { lost, how, .. } => (Change::Force(lost.clone()), how),
     }))
 }
 
@@ -98,13 +96,13 @@ pub async fn keyspace(session: &Session, args: &Keyspace, screen: &mut Screen<'_
     let (change, how) = match args.verb.as_ref().unwrap_or(&KeyspaceVerb::List) {
         KeyspaceVerb::List => return Ok(screen.show(&tables::keyspaces(&admin.newest().await?.topology))?),
         KeyspaceVerb::Create(args) => {
-            (ClusterChange::CreateKeyspace { name: args.name.clone(), edit: args.edit() }, args.how)
+            (Change::CreateKeyspace { name: args.name.clone(), edit: args.edit() }, args.how)
         }
         KeyspaceVerb::Alter(args) => {
-            (ClusterChange::AlterKeyspace { name: args.name.clone(), edit: args.edit() }, args.how)
+            (Change::AlterKeyspace { name: args.name.clone(), edit: args.edit() }, args.how)
         }
         KeyspaceVerb::Drop { name, how } => {
-            (Change::DropKeyspace { name: name.clone(), is_forced: how.force }.into(), *how)
+            (Change::DropKeyspace { name: name.clone(), is_forced: how.force }, *how)
         }
     };
     admin.change(change, how, screen).await

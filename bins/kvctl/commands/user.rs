@@ -8,7 +8,7 @@ use std::path::Path;
 use quorate_auth::{Rights, SecretHash, User, Users};
 use quorate_client::Options;
 use quorate_config::Config;
-use quorate_wire::{ClusterChange, Figure, PermissionEdit, UserChange, UserEdit, UserRecord, UserRecords};
+use quorate_wire::{Change, Figure, PermissionEdit, UserChange, UserEdit, UserRecord, UserRecords};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -172,7 +172,7 @@ async fn shared_users(global: &Global, here: &Path) -> Result<(Session, Option<U
 /// Makes the change, and names the members that have not confirmed it.
 async fn change_cluster(session: &Session, change: &UserChange) -> Result<Answer, Answer> {
     let (verb, options) = (change.verb(), Options::default().deadline(CHANGE_TIMEOUT.max(session.timeout)));
-    let call = session.client.change_cluster(ClusterChange::User(Box::new(change.clone())), &options);
+    let call = session.client.change(Change::User(Box::new(change.clone())), &options);
     let epoch = session.call(RequestInfo { verb, key: None, level: None }, call).await?.value.epoch;
     let checks = session.view.iter().flat_map(|view| &view.nodes).map(|member| {
         let (client, name) = (session.client.clone(), member.name.clone());

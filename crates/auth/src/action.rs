@@ -1,7 +1,7 @@
 //! What each request of the native protocol needs. HTTP requests become such requests; Redis commands have their own table.
 
 use quorate_types::KeyspaceId;
-use quorate_wire::{Admin, ClusterChange, Command, RequestBody, StorageRequest, Writes};
+use quorate_wire::{Admin, Change, Command, RequestBody, StorageRequest, Writes};
 
 use crate::Rights;
 
@@ -103,7 +103,7 @@ pub(crate) fn verb_and_needs(body: &RequestBody) -> (&'static str, Rights) {
         RequestBody::Admin(admin) if **admin == Admin::Show => ("topology", Rights::OBSERVE),
         RequestBody::Users => ("user list", Rights::OPERATE),
         // It needs every permission, so that nobody gains one by it.
-        RequestBody::Admin(admin) if matches!(admin.change(), Some(ClusterChange::User(_))) => {
+        RequestBody::Admin(admin) if matches!(admin.change(), Some(Change::User(_))) => {
             ("user change", Rights::ALL)
         }
         RequestBody::Admin(admin) if admin.applies() => ("topology change", Rights::OPERATE),

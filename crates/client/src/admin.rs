@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_types::NodeId;
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeReport, ClusterChange, ClusterReport, Figure, NodeStatus, RequestBody,
-    ResponseBody, UserRecords,
+    Admin, AdminReply, Change, ChangeReport, ClusterReport, Figure, NodeStatus, RequestBody, ResponseBody,
+    UserRecords,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -30,15 +30,6 @@ impl Client {
         change: Change,
         options: &Options,
     ) -> Result<Reply<ChangeReport>, ClientError> {
-        self.dry_run_cluster(change, options).await
-    }
-
-    /// As [`Client::dry_run`], also for changes of data centres and of a keyspace's copies, home and compression in memory.
-    pub async fn dry_run_cluster(
-        &self,
-        change: impl Into<ClusterChange>,
-        options: &Options,
-    ) -> Result<Reply<ChangeReport>, ClientError> {
         let value = |reply| if let AdminReply::Planned(report) = reply { Some(report) } else { None };
         self.admin(Admin::dry_run(change), options, value).await
     }
@@ -52,15 +43,6 @@ impl Client {
     pub async fn change(
         &self,
         change: Change,
-        options: &Options,
-    ) -> Result<Reply<ChangeReport>, ClientError> {
-        self.change_cluster(change, options).await
-    }
-
-    /// As [`Client::change`], also for changes of data centres and of a keyspace's copies, home and compression in memory.
-    pub async fn change_cluster(
-        &self,
-        change: impl Into<ClusterChange>,
         options: &Options,
     ) -> Result<Reply<ChangeReport>, ClientError> {
         let until = Instant::now() + options.deadline.unwrap_or(self.inner.config().deadline);

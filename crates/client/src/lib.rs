@@ -141,8 +141,8 @@ pub use quorate_types::{
     ReadRepairPolicy, Receipt, Record, Refusal, Version,
 };
 pub use quorate_wire::{
-    BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterChange, ClusterReport,
-    Command, CommandError, CommandResult, Condition, Copies, DatacenterView, Datacenters, ExpiryCondition,
+    BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterReport, Command,
+    CommandError, CommandResult, Condition, Copies, DatacenterView, Datacenters, ExpiryCondition,
     ExpiryRequest, Explanation, KeyspaceEdit, KeyspaceSettings, MemberState, NodeSettings, NodeStatus,
     Overflow, ResetReason, RingView, WireError,
 };

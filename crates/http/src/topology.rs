@@ -9,10 +9,10 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate_status::{Topology, admin_json, moves, node_settings};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefused, ChangeRefusedKind, ClusterChange, ClusterReport, KeyspaceEdit,
-    RequestBody, ResponseBody,
+    Admin, AdminReply, Change, ChangeRefused, ChangeRefusedKind, ClusterReport, KeyspaceEdit, RequestBody,
+    ResponseBody,
 };
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::admin::refuse_web_page;
 use crate::frontend::{Frontend, RequestOptions, Shared};
@@ -69,20 +69,18 @@ pub(crate) async fn change_members(State(frontend): Shared, request: Request) ->
     let is_lost = params.flag("lost")?;
     let owned = |name| params.required(name).map(str::to_owned);
     let change = match action {
-        "add" => ClusterChange::add(settings(&names()?)?, params.text("datacenter")?),
-        "remove" => Change::Remove { names: names()?, is_lost }.into(),
+        "add" => Change::add(settings(&names()?)?, params.text("datacenter")?),
+        "remove" => Change::Remove { names: names()?, is_lost },
         "replace" => {
             let with = settings(&[owned("with")?])?.remove(0);
-            Change::Replace { name: owned("node")?, with, is_lost }.into()
+            Change::Replace { name: owned("node")?, with, is_lost }
         }
-        "set" => Change::Set(settings(&names()?)?).into(),
-        "force" => Change::Force(names()?).into(),
-        "rename-datacenter" => {
-            ClusterChange::RenameDatacenter { name: owned("datacenter")?, to: owned("to")? }
-        }
-        "remove-datacenter" => ClusterChange::RemoveDatacenter { name: owned("datacenter")?, is_lost },
-        "accept-loss" => ClusterChange::AcceptLoss,
-        _ => Change::Undo.into(),
+        "set" => Change::Set(settings(&names()?)?),
+        "force" => Change::Force(names()?),
+        "rename-datacenter" => Change::RenameDatacenter { name: owned("datacenter")?, to: owned("to")? },
+        "remove-datacenter" => Change::RemoveDatacenter { name: owned("datacenter")?, is_lost },
+        "accept-loss" => Change::AcceptLoss,
+        _ => Change::Undo,
     };
     if is_lost || action == "force" {
         check_confirmed(
@@ -107,11 +105,11 @@ pub(crate) async fn change_keyspace(State(frontend): Shared, request: Request) -
         }
     }
     let change = match action {
-        "create" => ClusterChange::CreateKeyspace { name, edit },
-        "alter" => ClusterChange::AlterKeyspace { name, edit },
+        "create" => Change::CreateKeyspace { name, edit },
+        "alter" => Change::AlterKeyspace { name, edit },
         _ => {
             check_confirmed(&params, &name)?;
-            Change::DropKeyspace { name, is_forced: params.flag("force")? }.into()
+            Change::DropKeyspace { name, is_forced: params.flag("force")? }
         }
     };
     submit(&frontend, &params, change).await
@@ -142,13 +140,12 @@ fn check_confirmed(params: &Params, names: &str) -> Result<(), Problem> {
     Err(Problem::bad("confirmation-missing", detail).with("parameter", "confirm"))
 }
 
-async fn submit(frontend: &Frontend, params: &Params, change: ClusterChange) -> Result<Response, Problem> {
+async fn submit(frontend: &Frontend, params: &Params, change: Change) -> Result<Response, Problem> {
     let id =
         params.text("id")?.map_or_else(|| format!("{:016x}", RandomState::new().hash_one(())), str::to_owned);
     let is_dry_run = params.flag("dry-run")?;
     // For a drop, `force` overrides the protection of the keyspace instead.
-    let is_forced =
-        params.flag("force")? && !matches!(change, ClusterChange::Basic(Change::DropKeyspace { .. }));
+    let is_forced = params.flag("force")? && !matches!(change, Change::DropKeyspace { .. });
     let caveat = lost_majority(frontend, params.deadline_ms()?, moves::declared_lost(&change)).await;
     let answer = |result, report| {
         let mut fields = admin_json::change(result, &report);
@@ -161,7 +158,7 @@ async fn submit(frontend: &Frontend, params: &Params, change: ClusterChange) -> 
         Admin::dry_run(change)
     } else {
         // With the change in the hash, an id that is used again for another change is not taken for a repetition.
-        Admin::apply(xxh3_64(format!("{id} {}", change.details()).as_bytes()), change)
+        Admin::apply(xxh3_64_with_seed(&change.to_bytes(), xxh3_64(id.as_bytes())), change)
     };
     let pending = frontend.submit(
         RequestBody::Admin(Box::new(if is_forced { admin.forced() } else { admin })),

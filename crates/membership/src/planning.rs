@@ -12,9 +12,7 @@ mod vnodes;
 
 use quorate_types::{NAME_BYTES_MAX, Timestamp, is_name};
 use quorate_wire::ChangeRefusedKind::{Conflict, Invalid};
-use quorate_wire::{
-    Change, ChangeRefused, ClusterChange, Decree, Goal, GoalChange, MemberState, Step, TopologyEntries,
-};
+use quorate_wire::{Change, ChangeRefused, Decree, Goal, GoalChange, MemberState, Step, TopologyEntries};
 
 pub(crate) use self::single::mark_copies_as_chosen;
 use crate::rings::Replication;
@@ -42,19 +40,18 @@ impl Topology {
     pub fn plan(
         &self,
         id: u64,
-        change: impl Into<ClusterChange>,
+        change: &Change,
         time: Timestamp,
     ) -> Result<(GoalChange, Topology), ChangeRefused> {
-        let change = change.into();
         let mut planner =
             Planner { topology: self, goal: self.goal(), entries: self.entries().clone(), request: id };
-        let description = planner.apply(&change)?;
-        let (follows, is_undo) = (self.last_change(), change == Change::Undo.into());
+        let description = planner.apply(change)?;
+        let (follows, is_undo) = (self.last_change(), *change == Change::Undo);
         let planned = GoalChange { id, follows, description, goal: planner.goal, is_undo, time };
         let entries =
             Some(planner.entries).filter(|entries| change.sets_entries() || entries != self.entries());
         let next = match change {
-            ClusterChange::Basic(Change::Force(_)) => self.forced(&planned),
+            Change::Force(_) => self.forced(&planned),
             _ => self.after_decree(&Decree { step: Step::Change(Box::new(planned.clone())), entries }),
         };
         let next = next.map_err(|why| match why {
@@ -76,49 +73,32 @@ impl Topology {
 
 impl Planner<'_> {
     /// Edits the goal. Returns the description of the change.
-    fn apply(&mut self, change: &ClusterChange) -> Result<String, ChangeRefused> {
-        let description = match change {
-            ClusterChange::AddToDatacenter { datacenter, nodes } => self.add(nodes, Some(datacenter)),
-            ClusterChange::RemoveDatacenter { name, is_lost: true } => {
-                self.remove_datacenter(name, MemberState::Lost)
-            }
-            ClusterChange::RemoveDatacenter { name, .. } => {
-                self.remove_datacenter(name, MemberState::Leaving)
-            }
-            ClusterChange::RenameDatacenter { name, to } => return self.rename_datacenter(name, to),
-            ClusterChange::CreateKeyspace { name, edit } => return self.create(name, edit),
-            ClusterChange::AlterKeyspace { name, edit } => return self.alter(name, edit),
-            ClusterChange::FinishUpgrade => {
-                self.entries = self.topology.entries_when_finished();
-                return Ok("finish the upgrade".to_owned());
-            }
-            ClusterChange::AcceptLoss => {
-                self.entries = self.topology.entries_without_losses();
-                return Ok("accept the loss of keys".to_owned());
-            }
-            ClusterChange::User(change) => return self.change_user(change),
-            ClusterChange::Basic(change) => return self.apply_basic(change),
-            _ => Err(Invalid.because("this node does not know the change", "upgrade it")),
-        }?;
-        self.place_vnodes()?;
-        Ok(description)
-    }
-
-    fn apply_basic(&mut self, change: &Change) -> Result<String, ChangeRefused> {
+    fn apply(&mut self, change: &Change) -> Result<String, ChangeRefused> {
         let removed = |is_lost| if is_lost { MemberState::Lost } else { MemberState::Leaving };
         let description = match change {
-            Change::Add(nodes) => self.add(nodes, None),
+            Change::Add { nodes, datacenter } => self.add(nodes, datacenter.as_deref()),
             Change::Remove { names, is_lost } => self.remove(names, removed(*is_lost)),
             Change::Replace { name, with, is_lost } => self.replace(name, with, removed(*is_lost)),
             Change::Set(nodes) => self.set(nodes),
             Change::Force(names) => self.force(names),
             Change::MarkAbsent(name) => self.mark_absent(name),
+            Change::RemoveDatacenter { name, is_lost } => self.remove_datacenter(name, removed(*is_lost)),
+            Change::RenameDatacenter { name, to } => return self.rename_datacenter(name, to),
             Change::Undo => return self.undo(),
-            Change::CreateKeyspace { .. } | Change::AlterKeyspace { .. } => {
-                return self.apply(&change.into());
-            }
+            Change::CreateKeyspace { name, edit } => return self.create(name, edit),
+            Change::AlterKeyspace { name, edit } => return self.alter(name, edit),
             Change::DropKeyspace { name, is_forced: true } => return self.drop_keyspace(name),
             Change::DropKeyspace { name, is_forced: false } => return self.drop_unprotected(name),
+            Change::FinishUpgrade => {
+                self.entries = self.topology.entries_when_finished();
+                return Ok("finish the upgrade".to_owned());
+            }
+            Change::AcceptLoss => {
+                self.entries = self.topology.entries_without_losses();
+                return Ok("accept the loss of keys".to_owned());
+            }
+            Change::User(change) => return self.change_user(change),
+            _ => Err(Invalid.because("this node does not know the change", "upgrade it")),
         }?;
         self.place_vnodes()?;
         Ok(description)

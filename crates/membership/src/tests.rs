@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use quorate_ring::{Member, Ring};
 use quorate_types::{BucketId, DiskId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId, Timestamp};
-use quorate_wire::{Change, ClusterChange, KeyspaceEdit, KeyspaceSpec, NodeSettings, Place, PlaceId};
+use quorate_wire::{Change, KeyspaceEdit, KeyspaceSpec, NodeSettings, Place, PlaceId};
 
 use crate::{Step, Topology};
 
@@ -66,36 +66,30 @@ fn bucket(partition: PartitionId) -> BucketId {
 }
 
 /// The change of a command such as `replace n1 n4 lost`. `join`, `rename` and `close` take a data centre first.
-fn change(command: &str) -> ClusterChange {
+fn change(command: &str) -> Change {
     let is_lost = command.ends_with(" lost");
     let words: Vec<&str> = command.trim_end_matches(" lost").split(' ').collect();
     let names = || words[1..].iter().map(ToString::to_string).collect();
     let nodes = || words[1..].iter().map(|word| node_settings(word)).collect();
     let name = || words[1].to_owned();
-    let change = match words[0] {
-        "join" => {
-            return ClusterChange::add(
-                words[2..].iter().map(|word| node_settings(word)).collect(),
-                Some(words[1]),
-            );
-        }
-        "accept" => return ClusterChange::AcceptLoss,
-        "finish" => return ClusterChange::FinishUpgrade,
-        "rename" => return ClusterChange::RenameDatacenter { name: name(), to: words[2].to_owned() },
-        "close" => return ClusterChange::RemoveDatacenter { name: name(), is_lost },
-        "add" => Change::Add(nodes()),
+    match words[0] {
+        "join" => Change::add(words[2..].iter().map(|word| node_settings(word)).collect(), Some(words[1])),
+        "accept" => Change::AcceptLoss,
+        "finish" => Change::FinishUpgrade,
+        "rename" => Change::RenameDatacenter { name: name(), to: words[2].to_owned() },
+        "close" => Change::RemoveDatacenter { name: name(), is_lost },
+        "add" => Change::add(nodes(), None),
         "set" => Change::Set(nodes()),
         "remove" => Change::Remove { names: names(), is_lost },
         "replace" => Change::Replace { name: name(), with: node_settings(words[2]), is_lost },
         "undo" => Change::Undo,
         "force" => Change::Force(names()),
         "absent" => Change::MarkAbsent(name()),
-        "create" => return ClusterChange::CreateKeyspace { name: name(), edit: keyspace_edit(&words[2..]) },
-        "alter" => return ClusterChange::AlterKeyspace { name: name(), edit: keyspace_edit(&words[2..]) },
+        "create" => Change::CreateKeyspace { name: name(), edit: keyspace_edit(&words[2..]) },
+        "alter" => Change::AlterKeyspace { name: name(), edit: keyspace_edit(&words[2..]) },
         "drop" => Change::DropKeyspace { name: name(), is_forced: words.contains(&"force") },
         _ => panic!("{command}"),
-    };
-    change.into()
+    }
 }
 
 /// `NAME[,capacity=C][,zone=Z][,addr=A]`.
@@ -130,7 +124,7 @@ impl Topology {
                 let next = topology.then("start; step");
                 if next == topology { next } else { next.then("settle") }
             }
-            _ => topology.plan(topology.epoch(), change(command), Timestamp(77)).expect(command).1,
+            _ => topology.plan(topology.epoch(), &change(command), Timestamp(77)).expect(command).1,
         })
     }
 

@@ -15,9 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_coordinator::Origin;
 use quorate_store::Store;
 use quorate_types::{KeyspaceId, Mono, NodeId, PartitionId, Timestamp, mutant};
-use quorate_wire::{
-    Admin, Change, ClusterChange, Deletion, JournalState, KeyCount, PeerMessage, UndeleteMessage,
-};
+use quorate_wire::{Admin, Change, Deletion, JournalState, KeyCount, PeerMessage, UndeleteMessage};
 
 use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Recipient};
@@ -223,8 +221,8 @@ fn count(cx: &Context, store: &Store, id: KeyspaceId) -> KeyCount {
 /// The keyspace that `admin` drops, unless it is a dry run, will be refused for `protect`, or repeats a change that was made.
 fn dropped_by(cx: &Context, admin: &Admin) -> Option<KeyspaceId> {
     let (id, topology) = (admin.id()?, cx.topology.current());
-    let ClusterChange::Basic(Change::DropKeyspace { name, is_forced }) = admin.change()? else { return None };
-    let keyspace = topology.keyspace(KeyspaceId::of_name(&name))?;
+    let Change::DropKeyspace { name, is_forced } = admin.change()? else { return None };
+    let keyspace = topology.keyspace(KeyspaceId::of_name(name))?;
     let is_new = topology.view().history.iter().all(|past| past.id != id);
-    (is_new && (is_forced || !keyspace.policy().protect)).then(|| keyspace.id())
+    (is_new && (*is_forced || !keyspace.policy().protect)).then(|| keyspace.id())
 }

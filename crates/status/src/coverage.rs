@@ -300,7 +300,7 @@ mod tests {
     #[test]
     fn stand_ins_keep_a_sloppy_keyspace_available_while_enough_nodes_are_up() {
         let settings = KeyspaceSettings { sloppy: Some(true), ..KeyspaceSettings::default() };
-        let sloppy = Change::AlterKeyspace { name: "default".into(), settings };
+        let sloppy = Change::AlterKeyspace { name: "default".into(), edit: settings.into() };
         assert_eq!(after(&sloppy, &[3, 4, 5]).health(), ClusterHealth::Degraded);
         assert_eq!(after(&sloppy, &[2, 3, 4, 5]).health(), ClusterHealth::Impaired);
     }

@@ -3,8 +3,8 @@
 use quorate_membership::Topology;
 use quorate_types::NodeId;
 use quorate_wire::{
-    Change, ClusterChange, ClusterReport, Figure, GossipRow, KeyspaceSpec, MemberMoves, MemberState, Moves,
-    NodeStatus, TopologyMember, TopologyView,
+    Change, ClusterReport, Figure, GossipRow, KeyspaceSpec, MemberMoves, MemberState, Moves, NodeStatus,
+    TopologyMember, TopologyView,
 };
 
 use crate::reasons::storage::values_lost;
@@ -148,10 +148,10 @@ pub fn risks(moves: &Moves) -> Vec<String> {
 }
 
 /// The members that `change` declares lost.
-pub fn declared_lost(change: &ClusterChange) -> &[String] {
+pub fn declared_lost(change: &Change) -> &[String] {
     match change {
-        ClusterChange::Basic(Change::Remove { names, is_lost: true }) => names,
-        ClusterChange::Basic(Change::Replace { name, is_lost: true, .. }) => std::slice::from_ref(name),
+        Change::Remove { names, is_lost: true } => names,
+        Change::Replace { name, is_lost: true, .. } => std::slice::from_ref(name),
         _ => &[],
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_membership::Topology;
 use quorate_types::Timestamp;
-use quorate_wire::{Change, ClusterChange, ClusterReport, NodeSettings, TopologyMember};
+use quorate_wire::{Change, ClusterReport, NodeSettings, TopologyMember};
 
 /// The advice for the members of one report.
 pub(crate) struct Removals<'a> {
@@ -33,7 +33,7 @@ impl<'a> Removals<'a> {
             topology.get_or_init(|| Topology::of_view(report.topology.clone(), None).ok()).as_ref()?;
         let mut candidates = candidates(report, member).into_iter();
         let found = candidates.find(|(advice, change)| {
-            let is_planned = || topology.plan(0, change.clone(), Timestamp(0)).is_ok();
+            let is_planned = || topology.plan(0, &change, Timestamp(0)).is_ok();
             *accepted.entry(advice.clone()).or_insert_with(is_planned)
         });
         found.map(|(advice, _)| advice)
@@ -41,7 +41,7 @@ impl<'a> Removals<'a> {
 }
 
 /// The changes that do without `member`, the best first.
-fn candidates(report: &ClusterReport, member: &TopologyMember) -> Vec<(String, ClusterChange)> {
+fn candidates(report: &ClusterReport, member: &TopologyMember) -> Vec<(String, Change)> {
     let (TopologyMember { name, datacenter, .. }, is_lost) = (member, member.disk.is_some());
     let (lost, mut candidates) = (if is_lost { " --lost" } else { "" }, Vec::new());
     let mut members = report.topology.members.iter().zip(&report.gossip);
@@ -49,18 +49,18 @@ fn candidates(report: &ClusterReport, member: &TopologyMember) -> Vec<(String, C
         // If it is only cut off, it still acknowledges local writes, and as a home it still grants locks.
         let command = format!("kvctl topology remove --datacenter {datacenter} --lost");
         let advice = format!("`{command}` if all of {datacenter} is stopped for good");
-        candidates.push((advice, ClusterChange::RemoveDatacenter { name: datacenter.clone(), is_lost }));
+        candidates.push((advice, Change::RemoveDatacenter { name: datacenter.clone(), is_lost }));
     }
     let remove = Change::Remove { names: vec![name.clone()], is_lost };
     let replace = Change::Replace { name: name.clone(), with: NodeSettings::named("NEW"), is_lost };
-    candidates.push((format!("`kvctl topology remove {name}{lost}`"), remove.into()));
-    candidates.push((format!("`kvctl topology replace {name} --with NEW{lost}`"), replace.into()));
+    candidates.push((format!("`kvctl topology remove {name}{lost}`"), remove));
+    candidates.push((format!("`kvctl topology replace {name} --with NEW{lost}`"), replace));
     candidates
 }
 
 /// The commands that declare the members `names` lost. If too few members would be left, each needs a new node.
 pub(crate) fn accepting_loss(topology: &Topology, names: &[String]) -> String {
-    if topology.plan(0, Change::Remove { names: names.to_vec(), is_lost: true }, Timestamp(0)).is_ok() {
+    if topology.plan(0, &Change::Remove { names: names.to_vec(), is_lost: true }, Timestamp(0)).is_ok() {
         return format!("`kvctl topology remove {} --lost`", names.join(" "));
     }
     let replace = |name| format!("`kvctl topology replace {name} --with NEW --lost`");

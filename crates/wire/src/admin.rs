@@ -1,11 +1,11 @@
 //! Requests of operators that show or change members and keyspaces.
 
-use quorate_types::KeyspaceSettings;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Capacity, ClusterChange, PROTOCOL_MIN};
+use crate::{Capacity, KeyspaceEdit, PROTOCOL_MIN, UserChange};
 
-/// The first protocol with [`ClusterChange::AcceptLoss`].
+/// The first protocol with [`Change::AcceptLoss`].
 const PROTOCOL_LOSSES: u16 = 12;
 
 /// A request about the topology. Any node answers it.
@@ -13,100 +13,60 @@ const PROTOCOL_LOSSES: u16 = 12;
 pub enum Admin {
     /// The topology, the progress of moves, and the gossip table.
     Show,
-    /// What a change would do.
-    DryRun(Change),
-    /// Makes a change.
-    Apply {
-        /// A random number. A request that is repeated with it, through any node, changes nothing more.
-        id: u64,
-        /// The change.
-        change: Change,
-    },
-    /// As `DryRun`, even if the copies would not fit on a member.
-    ForcedDryRun(Change),
-    /// As `Apply`, even if the copies would not fit on a member.
-    ForcedApply {
-        /// As in `Apply`.
-        id: u64,
-        /// The change.
-        change: Change,
-    },
-    /// Plans or makes a change that the variants above can't express.
-    Extended {
-        /// As in `Apply`; `None` for a dry run.
+    /// Plans or makes a change.
+    Change {
+        /// A random number. A request that is repeated with it, through any node, changes nothing more. A dry run
+        /// has none.
         id: Option<u64>,
         /// The change.
-        change: ClusterChange,
+        change: Change,
         /// Whether it is accepted even if the copies would not fit on a member.
         is_forced: bool,
     },
 }
 
 impl Admin {
-    /// Asks what `change` would do, in the oldest protocol that can express it.
-    pub fn dry_run(change: impl Into<ClusterChange>) -> Admin {
-        let change = change.into();
-        change.as_basic().map_or(Admin::Extended { id: None, change, is_forced: false }, Admin::DryRun)
+    /// Asks what `change` would do.
+    pub fn dry_run(change: Change) -> Admin {
+        Admin::Change { id: None, change, is_forced: false }
     }
 
-    /// Makes `change`, in the oldest protocol that can express it.
-    pub fn apply(id: u64, change: impl Into<ClusterChange>) -> Admin {
-        let change = change.into();
-        match change.as_basic() {
-            Some(change) => Admin::Apply { id, change },
-            None => Admin::Extended { id: Some(id), change, is_forced: false },
-        }
+    /// Makes `change`.
+    pub fn apply(id: u64, change: Change) -> Admin {
+        Admin::Change { id: Some(id), change, is_forced: false }
     }
 
     /// The change that it plans or makes.
-    pub fn change(&self) -> Option<ClusterChange> {
-        match self {
-            Admin::Show => None,
-            Admin::DryRun(change)
-            | Admin::ForcedDryRun(change)
-            | Admin::Apply { change, .. }
-            | Admin::ForcedApply { change, .. }
-            | Admin::Extended { change: ClusterChange::Basic(change), .. } => Some(change.into()),
-            Admin::Extended { change, .. } => Some(change.clone()),
-        }
+    pub fn change(&self) -> Option<&Change> {
+        if let Admin::Change { change, .. } = self { Some(change) } else { None }
     }
 
     /// Its id, if it asks for a change to be made.
     pub fn id(&self) -> Option<u64> {
-        match *self {
-            Admin::Show | Admin::DryRun(_) | Admin::ForcedDryRun(_) => None,
-            Admin::Apply { id, .. } | Admin::ForcedApply { id, .. } => Some(id),
-            Admin::Extended { id, .. } => id,
-        }
+        if let Admin::Change { id, .. } = self { *id } else { None }
     }
 
     /// The same request without the check of the members' free disk space and memory.
     #[must_use]
     pub fn forced(self) -> Admin {
         match self {
-            Admin::DryRun(change) => Admin::ForcedDryRun(change),
-            Admin::Apply { id, change } => Admin::ForcedApply { id, change },
-            Admin::Extended { id, change, .. } => Admin::Extended { id, change, is_forced: true },
-            other => other,
+            Admin::Show => Admin::Show,
+            Admin::Change { id, change, .. } => Admin::Change { id, change, is_forced: true },
         }
     }
 
     /// Whether it is [forced](Admin::forced).
     pub fn is_forced(&self) -> bool {
-        matches!(
-            self,
-            Admin::ForcedDryRun(_) | Admin::ForcedApply { .. } | Admin::Extended { is_forced: true, .. }
-        )
+        matches!(self, Admin::Change { is_forced: true, .. })
     }
 
     /// The oldest protocol in which a node can decode it.
     pub(crate) fn protocol_min(&self) -> u16 {
-        match self {
-            Admin::Extended {
-                change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
-                ..
-            } => edit.options_protocol().unwrap_or(0).max(PROTOCOL_MIN),
-            Admin::Extended { change: ClusterChange::AcceptLoss, .. } => PROTOCOL_LOSSES,
+        match self.change() {
+            Some(Change::CreateKeyspace { edit, .. } | Change::AlterKeyspace { edit, .. }) => {
+                edit.options_protocol().unwrap_or(0).max(PROTOCOL_MIN)
+            }
+            Some(Change::AcceptLoss) => PROTOCOL_LOSSES,
             _ => PROTOCOL_MIN,
         }
     }
@@ -117,11 +77,18 @@ impl Admin {
     }
 }
 
-/// A change of members or keyspaces.
+/// A change of members, data centres, keyspaces or users.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Change {
     /// Adds nodes, or makes leaving or lost members active again.
-    Add(Vec<NodeSettings>),
+    Add {
+        /// The nodes.
+        nodes: Vec<NodeSettings>,
+        /// Their data centre, unless the cluster has only one. A new one holds nothing until a keyspace gets copies
+        /// there.
+        datacenter: Option<String>,
+    },
     /// Removes members.
     Remove {
         /// Their names.
@@ -151,14 +118,14 @@ pub enum Change {
         /// Its name.
         name: String,
         /// The settings that are not the default; `n` defaults to 3, or to fewer nodes if no other keyspace has 3.
-        settings: KeyspaceSettings,
+        edit: KeyspaceEdit,
     },
     /// Changes a keyspace.
     AlterKeyspace {
         /// Its name.
         name: String,
         /// The settings that change.
-        settings: KeyspaceSettings,
+        edit: KeyspaceEdit,
     },
     /// Deletes a keyspace with its data.
     DropKeyspace {
@@ -167,6 +134,54 @@ pub enum Change {
         /// Whether it is dropped even if it is protected.
         is_forced: bool,
     },
+    /// Gives a data centre another name. Nothing moves.
+    RenameDatacenter {
+        /// Its name.
+        name: String,
+        /// The new name.
+        to: String,
+    },
+    /// Removes all members of a data centre, and the copies of all keyspaces there.
+    RemoveDatacenter {
+        /// Its name.
+        name: String,
+        /// Whether its data is gone, so that moves don't wait for it.
+        is_lost: bool,
+    },
+    /// Lets the nodes store the formats of their release, and refuse the nodes of older ones. It can't be undone.
+    FinishUpgrade,
+    /// Changes a user, on nodes that have `auth.shared`.
+    #[doc(hidden)]
+    User(Box<UserChange>),
+    /// Accepts that the last copies of some keys are lost, so that the status stops reporting it.
+    AcceptLoss,
+}
+
+impl Change {
+    /// Adds `nodes` to `datacenter`, or else to the only data centre of the cluster.
+    pub fn add(nodes: Vec<NodeSettings>, datacenter: Option<&str>) -> Change {
+        Change::Add { nodes, datacenter: datacenter.map(str::to_owned) }
+    }
+
+    /// Whether it sets an entry of the topology, perhaps to the same value.
+    #[doc(hidden)]
+    pub fn sets_entries(&self) -> bool {
+        matches!(self, Change::FinishUpgrade | Change::User(_))
+    }
+
+    /// Its encoding, from which an id is hashed. No name of a field or variant is part of it.
+    #[doc(hidden)]
+    pub fn to_bytes(&self) -> Bytes {
+        postcard::to_stdvec(self).expect("every change has an encoding").into()
+    }
+
+    /// All its fields as text, for logs.
+    pub fn details(&self) -> String {
+        match self {
+            Change::User(user) => format!("user {}: {:?}", user.name, user.edit),
+            change => format!("{change:?}"),
+        }
+    }
 }
 
 /// The settings of a node; `None`: the default, or unchanged.

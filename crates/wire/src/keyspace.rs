@@ -15,7 +15,6 @@ pub use self::aside::{Aside, OUTDATED_READ_MARK};
 pub use self::conversion::{Conversion, ConversionReport};
 pub use self::copies::Copies;
 pub use self::edit::NO_HOME;
-pub(crate) use self::encoding::{PROTOCOL_QUOTAS, rows_from};
 pub use self::forgetting::{DefaultTtl, Evict};
 pub use self::notifications::{KeyEvent, KeyEvents, Notifications};
 pub use self::options::{KeyspaceEdit, KeyspaceOptions};

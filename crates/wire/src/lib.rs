@@ -59,7 +59,6 @@ mod cache_figures;
 mod change;
 mod changed_keys;
 mod clients;
-mod cluster_change;
 mod confirm;
 mod datacenter_view;
 mod decode;
@@ -122,7 +121,6 @@ pub use changed_keys::{
     ChangedKey, ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, Coverage, NextPage, Position, Since,
 };
 pub use clients::{ClientCounters, ClientKey, ClientsReport, Traffic};
-pub use cluster_change::ClusterChange;
 pub use confirm::{ConfirmReads, UnconfirmedRead};
 pub use datacenter_view::{DatacenterView, Datacenters};
 pub use decode::{Messages, decode};

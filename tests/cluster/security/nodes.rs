@@ -76,7 +76,7 @@ fn the_certificate_of_a_node_lets_it_add_itself_and_nothing_else() {
     cluster.start_all();
     let mut n2 = connect(&cluster, Some("n2"));
     assert_eq!(n2.hello(Role::Client {}, None).expect("an answer"), "welcome");
-    let apply = |change| RequestBody::Admin(Box::new(Admin::Apply { id: 7, change }));
+    let apply = |change| RequestBody::Admin(Box::new(Admin::apply(7, change)));
     let own = NodeSettings { addr: Some(cluster.listener(2, 7381)), ..NodeSettings::named("n2") };
     for (number, (body, is_denied)) in (1..).zip([
         (
@@ -84,9 +84,9 @@ fn the_certificate_of_a_node_lets_it_add_itself_and_nothing_else() {
             true,
         ),
         (apply(Change::Remove { names: vec!["n1".to_owned()], is_lost: false }), true),
-        (apply(Change::Add(vec![NodeSettings { name: "n3".to_owned(), ..own.clone() }])), true),
-        (apply(Change::Add(vec![own.clone(), NodeSettings::named("n3")])), true),
-        (apply(Change::Add(vec![own])), false),
+        (apply(Change::add(vec![NodeSettings { name: "n3".to_owned(), ..own.clone() }], None)), true),
+        (apply(Change::add(vec![own.clone(), NodeSettings::named("n3")], None)), true),
+        (apply(Change::add(vec![own], None)), false),
     ]) {
         let request = Request { number, time_left_ms: 0, want_receipt: false, body };
         let Message::Response(response) = n2.call(&request).expect("an answer") else {

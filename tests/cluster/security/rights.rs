@@ -218,8 +218,8 @@ fn requests() -> Vec<(RequestBody, &'static str)> {
         (RequestBody::Repair { start: false }, OBSERVE),
         (RequestBody::Repair { start: true }, OPERATE),
         (admin(Admin::Show), OBSERVE),
-        (admin(Admin::DryRun(Change::Undo)), OBSERVE),
-        (admin(Admin::Apply { id: 1, change: Change::Undo }), OPERATE),
+        (admin(Admin::dry_run(Change::Undo)), OBSERVE),
+        (admin(Admin::apply(1, Change::Undo)), OPERATE),
     ]
 }
 

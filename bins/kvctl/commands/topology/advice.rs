@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Parser;
 use quorate_sim::cluster::{Cluster, ClusterSpec, Datacenters, Membership};
 use quorate_status::moves::obstacles;
-use quorate_wire::{Admin, AdminReply, ClusterChange};
+use quorate_wire::{Admin, AdminReply, Change};
 
 use super::change_of;
 use crate::cli::topology::{Keyspace, KeyspaceVerb, Topology};
@@ -19,13 +19,13 @@ const SPARE_ROOM: &str = "nodes.default = [1, 2, 3, 4]\ncopies.default = 3";
 const TWO_REGIONS: &str =
     "nodes = { us = [1, 2], witness = [3], eu = [4, 5] }\ncopies = { eu = 2, us = 2 }\nhome = 'eu'";
 
-fn parse(command: &str) -> ClusterChange {
+fn parse(command: &str) -> Change {
     match Cli::try_parse_from(command.split(' ')).unwrap_or_else(|why| panic!("{command}: {why}")).verb {
         Verb::Request(Request::Topology(Topology { verb: Some(verb), .. })) => {
             change_of(&verb).ok().flatten().expect(command).0
         }
         Verb::Request(Request::Keyspace(Keyspace { verb: Some(KeyspaceVerb::Alter(args)), .. })) => {
-            ClusterChange::AlterKeyspace { name: args.name.clone(), edit: args.edit() }
+            Change::AlterKeyspace { name: args.name.clone(), edit: args.edit() }
         }
         _ => panic!("{command} is no change"),
     }

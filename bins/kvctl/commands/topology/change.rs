@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_status::{admin_json, moves};
 use quorate_types::KeyspaceId;
-use quorate_wire::{Change, ChangeReport, ClusterChange};
+use quorate_wire::{Change, ChangeReport};
 use serde_json::json;
 
 use super::oversized;
@@ -21,15 +21,10 @@ use crate::output::exit::Exit;
 pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl AdminSession<'_> {
-    pub(super) async fn change(
-        mut self,
-        change: ClusterChange,
-        how: ChangeArgs,
-        screen: &mut Screen<'_>,
-    ) -> Ended {
+    pub(super) async fn change(mut self, change: Change, how: ChangeArgs, screen: &mut Screen<'_>) -> Ended {
         let (session, client) = (self.session, &self.session.client);
         let mut options = self.options(session.wait_max.unwrap_or(CHANGE_TIMEOUT.max(session.timeout)));
-        if how.force && !matches!(change, ClusterChange::Basic(Change::DropKeyspace { .. })) {
+        if how.force && !matches!(change, Change::DropKeyspace { .. }) {
             options = options.without_room_check();
         }
         let (mut loss, caveats) = (loss(&change).filter(|_| !how.yes), Box::pin(self.caveats(&change)).await);
@@ -46,8 +41,7 @@ impl AdminSession<'_> {
             }
         }
         if how.dry_run || loss.is_some() {
-            let planned =
-                session.call(self.request, client.dry_run_cluster(change.clone(), &options)).await?;
+            let planned = session.call(self.request, client.dry_run(change.clone(), &options)).await?;
             let Some((warning, names)) = loss.filter(|_| !how.dry_run) else {
                 let text = summary(&planned.value) + &caveat + "dry run: nothing was changed\n";
                 return Ok(screen.show(&self.answer("planned", text, &planned.value, &caveats))?);
@@ -57,10 +51,10 @@ impl AdminSession<'_> {
             options = options.coordinator(planned.coordinator);
         }
         let ordered = match &change {
-            ClusterChange::AlterKeyspace { name, edit } if edit.ordered == Some(true) => Some(name.clone()),
+            Change::AlterKeyspace { name, edit } if edit.ordered == Some(true) => Some(name.clone()),
             _ => None,
         };
-        let report = session.call(self.request, client.change_cluster(change, &options)).await?.value;
+        let report = session.call(self.request, client.change(change, &options)).await?.value;
         let mut text = format!("ok  epoch {}  {}{caveat}", report.epoch, summary(&report));
         if !how.wait && report.moves.partitions > 0 {
             text.push_str("progress: `kvctl topology`; until it ends: `kvctl topology wait`\n");
@@ -87,14 +81,11 @@ impl AdminSession<'_> {
     }
 
     /// For a change of a keyspace that is hard or impossible to undo: the warning, and the name that confirms it.
-    async fn lasting_effect(&self, change: &ClusterChange) -> Option<(&'static str, String)> {
-        let (ClusterChange::AlterKeyspace { name, edit } | ClusterChange::CreateKeyspace { name, edit }) =
-            change
-        else {
+    async fn lasting_effect(&self, change: &Change) -> Option<(&'static str, String)> {
+        let (Change::AlterKeyspace { name, edit } | Change::CreateKeyspace { name, edit }) = change else {
             return None;
         };
-        let (id, is_altered) =
-            (KeyspaceId::of_name(name), matches!(change, ClusterChange::AlterKeyspace { .. }));
+        let (id, is_altered) = (KeyspaceId::of_name(name), matches!(change, Change::AlterKeyspace { .. }));
         let keyspaces = self.report().await.ok()?.topology.keyspaces;
         let old = keyspaces.iter().map(|entry| &entry.spec).find(|spec| is_altered && spec.id == id);
         let converts = old.is_some_and(|old| !old.is_serial() && edit.serial == Some(true));
@@ -115,10 +106,10 @@ impl AdminSession<'_> {
     }
 
     /// What clients can't do or rely on after `change`.
-    async fn caveats(&self, change: &ClusterChange) -> Vec<String> {
+    async fn caveats(&self, change: &Change) -> Vec<String> {
         let lost = moves::declared_lost(change);
         match change {
-            ClusterChange::AlterKeyspace { name, edit } if edit.serial == Some(true) => {
+            Change::AlterKeyspace { name, edit } if edit.serial == Some(true) => {
                 let general = "a keyspace stays serial for good; it needs a majority at every level, and refuses writes that bring \
                                their own version or id";
                 [vec![general.to_owned()], oversized::warnings(self.session, name).await].concat()
@@ -148,15 +139,15 @@ fn summary(report: &ChangeReport) -> String {
 }
 
 /// For a change that gives up data or the way back: the warning, and the names that confirm it.
-fn loss(change: &ClusterChange) -> Option<(&'static str, String)> {
+fn loss(change: &Change) -> Option<(&'static str, String)> {
     let lost = "Writes that no other member has are given up.";
-    if let ClusterChange::RemoveDatacenter { name, is_lost: true } = change {
-        return Some(("Writes that have reached no other data centre are given up.", name.clone()));
-    }
-    if *change == ClusterChange::FinishUpgrade {
-        return Some(("No node can go back to a release before 0.8.0 afterwards.", "finish".to_owned()));
-    }
-    match &change.as_basic()? {
+    match change {
+        Change::RemoveDatacenter { name, is_lost: true } => {
+            Some(("Writes that have reached no other data centre are given up.", name.clone()))
+        }
+        Change::FinishUpgrade => {
+            Some(("No node can go back to a release before 0.8.0 afterwards.", "finish".to_owned()))
+        }
         Change::Remove { names, is_lost: true } => Some((lost, names.join(","))),
         Change::Replace { name, is_lost: true, .. } => Some((lost, name.clone())),
         Change::Force(names) => Some((

@@ -3,7 +3,7 @@
 //! Invariant: it succeeds only when no node beyond the count has copies, so that these nodes can be stopped.
 
 use quorate_status::node_settings;
-use quorate_wire::{Change, ClusterChange, MemberState, TopologyMember};
+use quorate_wire::{Change, MemberState, TopologyMember};
 use serde_json::json;
 
 use super::change::CHANGE_TIMEOUT;
@@ -27,10 +27,10 @@ impl AdminSession<'_> {
                 added.iter().filter_map(|name| args.addr_of(name, &topology.members)).collect();
             let nodes =
                 node_settings(&added, &addrs, args.zone.as_slice(), None).map_err(|why| rejected(&why))?;
-            epoch = self.apply(ClusterChange::add(nodes, args.datacenter(&topology.members))).await?;
+            epoch = self.apply(Change::add(nodes, args.datacenter(&topology.members))).await?;
         }
         if !removed.is_empty() {
-            epoch = self.apply(Change::Remove { names: removed.clone(), is_lost: false }.into()).await?;
+            epoch = self.apply(Change::Remove { names: removed.clone(), is_lost: false }).await?;
             // The change may remove the coordinator.
             self.coordinator = None;
             let waited = self.wait(epoch, &[], screen).await?;
@@ -52,10 +52,10 @@ impl AdminSession<'_> {
     }
 
     /// Returns the epoch of the change.
-    async fn apply(&self, change: ClusterChange) -> Result<u64, Answer> {
+    async fn apply(&self, change: Change) -> Result<u64, Answer> {
         let session = self.session;
         let options = self.options(session.wait_max.unwrap_or(CHANGE_TIMEOUT));
-        Ok(session.call(self.request, session.client.change_cluster(change, &options)).await?.value.epoch)
+        Ok(session.call(self.request, session.client.change(change, &options)).await?.value.epoch)
     }
 }
 

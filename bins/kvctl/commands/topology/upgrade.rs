@@ -1,7 +1,7 @@
 //! `upgrade`: the release of each member, and the finish.
 
 use quorate_status::ClusterStatus;
-use quorate_wire::{ClusterChange, Figure, LabelledFigure, PROTOCOL_STORED, release_of};
+use quorate_wire::{Change, Figure, LabelledFigure, PROTOCOL_STORED, release_of};
 use serde_json::json;
 
 use super::report::AdminSession;
@@ -41,7 +41,7 @@ pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>)
         return Err(problem.answer("upgrade", "nothing was changed").into());
     }
     let how = ChangeArgs { dry_run: false, wait: false, yes: *yes, force: true };
-    admin.change(ClusterChange::FinishUpgrade, how, screen).await
+    admin.change(Change::FinishUpgrade, how, screen).await
 }
 
 fn is_finished(cluster: &ClusterStatus) -> bool {

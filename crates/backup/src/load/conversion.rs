@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use quorate_types::KeyspaceId;
-use quorate_wire::{ClusterChange, KeyspaceEdit};
+use quorate_wire::{Change, KeyspaceEdit};
 
 use super::survey::Survey;
 use super::{Loader, Written, destination, options};
@@ -35,16 +35,16 @@ impl Loader<'_> {
         written: &mut Written,
     ) -> Result<(), Error> {
         let (name, options) = (&self.target.specs[&id].name, options(self.args));
-        let creation = |edit| ClusterChange::CreateKeyspace { name: name.clone(), edit };
+        let creation = |edit| Change::CreateKeyspace { name: name.clone(), edit };
         if survey.before_conversion.iter().all(|(keyspace, _)| *keyspace != id) {
-            self.client.change_cluster(creation(edit), &options).await?;
+            self.client.change(creation(edit), &options).await?;
             return Ok(());
         }
         // A conversion changes no other setting, and only a serial keyspace has events.
         let (mut conversion, mut events) = (KeyspaceEdit::default(), KeyspaceEdit::default());
         conversion.serial = edit.serial.take();
         events.notify_keyspace_events = edit.notify_keyspace_events.take();
-        self.client.change_cluster(creation(edit), &options).await?;
+        self.client.change(creation(edit), &options).await?;
         self.write_before_conversion(id, survey, written).await?;
         for edit in [conversion, events].into_iter().filter(|edit| edit.given().count() > 0) {
             self.alter(id, edit).await?;
@@ -54,9 +54,9 @@ impl Loader<'_> {
 
     /// Changes the keyspace that gets the keys of the backup's keyspace `id`.
     pub(super) async fn alter(&self, id: KeyspaceId, edit: KeyspaceEdit) -> Result<(), Error> {
-        let change = ClusterChange::AlterKeyspace { name: self.target.specs[&id].name.clone(), edit };
+        let change = Change::AlterKeyspace { name: self.target.specs[&id].name.clone(), edit };
         let mut patience = Patience::default();
-        while let Err(error) = self.client.change_cluster(change.clone(), &options(self.args)).await {
+        while let Err(error) = self.client.change(change.clone(), &options(self.args)).await {
             patience.wait(error).await?;
         }
         Ok(())

@@ -8,9 +8,7 @@ use quorate_commands::{due_key, instruction, is_absent_token};
 use quorate_membership::Topology;
 use quorate_status::ClusterStatus;
 use quorate_types::{ConflictPolicy, KeyspaceId, Refusal};
-use quorate_wire::{
-    Change, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyView,
-};
+use quorate_wire::{Change, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyView};
 
 use super::overlap::Present;
 use super::serial::tokens;
@@ -189,9 +187,9 @@ async fn creation(
         (edit.copies, edit.home) = (Copies::default(), None);
         spec.policy.n = edit.settings.n.unwrap_or(spec.policy.n);
     }
-    let change = ClusterChange::CreateKeyspace { name: spec.name.clone(), edit: edit.clone() };
+    let change = Change::CreateKeyspace { name: spec.name.clone(), edit: edit.clone() };
     client
-        .dry_run_cluster(change, &options(args))
+        .dry_run(change, &options(args))
         .await
         .map_err(|cause| Error::CreateKeyspace { name: spec.name.clone(), cause: Arc::new(cause) })?;
     Ok(edit)
@@ -222,8 +220,8 @@ async fn has_keys(client: &Client, keyspace: &str, args: &LoadOptions) -> Result
 
 /// Asks for a keyspace without a name, which needs the permission to operate and is always refused.
 async fn check_may_create(client: &Client, args: &LoadOptions) -> Result<(), Error> {
-    let probe = Change::CreateKeyspace { name: String::new(), settings: KeyspaceSettings::default() };
-    check_allowed(client.change_cluster(probe, &options(args).without_retries()).await)
+    let probe = Change::CreateKeyspace { name: String::new(), edit: KeyspaceSettings::default().into() };
+    check_allowed(client.change(probe, &options(args).without_retries()).await)
 }
 
 fn check_allowed<T>(probed: Result<T, ClientError>) -> Result<(), Error> {

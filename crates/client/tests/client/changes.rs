@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::{
     Change, ChangeRefusedKind, ChangeReport, ClientError, ClusterId, DataState, Options, Refusal,
 };
-use quorate_wire::{AdminReply, ClusterChange, Moves, PROTOCOL_MIN, RequestBody, ResponseBody};
+use quorate_wire::{AdminReply, Change, Moves, PROTOCOL_MIN, RequestBody, ResponseBody};
 use tokio::time::sleep;
 
 use crate::fake::{Act, Fake, Fakes, view_of};
@@ -88,7 +88,7 @@ async fn nodes_of_the_previous_release_get_no_change_that_they_do_not_know() {
     let fakes = Fakes::new(3).await;
     fakes.nodes.iter().for_each(|node| node.protocol.set(PROTOCOL_MIN).unwrap());
     let client = fakes.client().await;
-    let error = client.change_cluster(ClusterChange::AcceptLoss, &Options::default()).await.unwrap_err();
+    let error = client.change(Change::AcceptLoss, &Options::default()).await.unwrap_err();
     assert!(matches!(error, ClientError::Rejected { reason: Refusal::PeerTooOld { .. }, .. }), "{error}");
     assert_eq!(fakes.total_requests(), 0);
 }

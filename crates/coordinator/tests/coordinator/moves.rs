@@ -150,7 +150,7 @@ fn requests_for_a_keyspace_that_is_dropped_meanwhile_are_answered() {
         Harness::founded(KeyspacePolicy { hinted_handoff: false, ..KeyspacePolicy::default() });
     let two = changed(
         &founded,
-        &Change::CreateKeyspace { name: "a".to_owned(), settings: KeyspaceSettings::default() },
+        &Change::CreateKeyspace { name: "a".to_owned(), edit: KeyspaceSettings::default().into() },
     );
     let dropped = changed(&two, &Change::DropKeyspace { name: KEYSPACE.to_string(), is_forced: false });
     harness.put(Level::All);

@@ -3,8 +3,8 @@
 use axum::http::HeaderMap;
 use quorate_types::{Level, NodeId, NodeTiming};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefusedKind, ChangeReport, ClusterChange, Copies, KeyspaceEdit,
-    KeyspaceSettings, Moves, NodeSettings, RequestBody, ResponseBody,
+    Admin, AdminReply, Change, ChangeRefusedKind, ChangeReport, Copies, KeyspaceEdit, KeyspaceSettings,
+    Moves, NodeSettings, RequestBody, ResponseBody,
 };
 
 use super::{Reply, TestServer, admin, node};
@@ -30,7 +30,7 @@ async fn each_action_is_its_change_and_a_dry_run_needs_no_confirmation() {
     let settings =
         KeyspaceSettings { n: Some(2), write_level: Some(Level::All), ..KeyspaceSettings::default() };
     for (query, change) in [
-        ("topology?do=add&node=a,b&zone=z", Change::Add(vec![in_zone("a"), in_zone("b")])),
+        ("topology?do=add&node=a,b&zone=z", Change::add(vec![in_zone("a"), in_zone("b")], None)),
         ("topology?do=set&node=a&zone=z", Change::Set(vec![in_zone("a")])),
         ("topology?do=remove&node=a,b&lost=true", Change::Remove { names: names(), is_lost: true }),
         (
@@ -39,13 +39,19 @@ async fn each_action_is_its_change_and_a_dry_run_needs_no_confirmation() {
         ),
         ("topology?do=force&node=a,b", Change::Force(names())),
         ("topology?do=undo", Change::Undo),
-        ("keyspace?do=create&name=a&n=2&write=all", Change::CreateKeyspace { name: name(), settings }),
-        ("keyspace?do=alter&name=a&n=2&write=all", Change::AlterKeyspace { name: name(), settings }),
+        (
+            "keyspace?do=create&name=a&n=2&write=all",
+            Change::CreateKeyspace { name: name(), edit: settings.into() },
+        ),
+        (
+            "keyspace?do=alter&name=a&n=2&write=all",
+            Change::AlterKeyspace { name: name(), edit: settings.into() },
+        ),
         ("keyspace?do=drop&name=a&force=true", Change::DropKeyspace { name: name(), is_forced: true }),
     ] {
         let report = ChangeReport { epoch: 3, description: String::new(), moves: Moves::default() };
         let (answer, admin) = post(&format!("{query}&dry-run=true"), AdminReply::Planned(report)).await;
-        assert_eq!((answer.status, admin), (200, Admin::DryRun(change)));
+        assert_eq!((answer.status, admin), (200, Admin::dry_run(change)));
     }
 }
 
@@ -54,24 +60,18 @@ async fn data_centres_and_copies_have_their_parameters() {
     let (name, mut edit) = (|| "us".to_owned(), KeyspaceEdit::default());
     (edit.copies, edit.home) = (Copies::only_in("us", 3), Some("eu".to_owned()));
     for (query, change) in [
-        (
-            "topology?do=add&node=a&datacenter=us",
-            ClusterChange::add(vec![NodeSettings::named("a")], Some("us")),
-        ),
+        ("topology?do=add&node=a&datacenter=us", Change::add(vec![NodeSettings::named("a")], Some("us"))),
         (
             "topology?do=rename-datacenter&datacenter=us&to=b",
-            ClusterChange::RenameDatacenter { name: name(), to: "b".into() },
+            Change::RenameDatacenter { name: name(), to: "b".into() },
         ),
         (
             "topology?do=remove-datacenter&datacenter=us&lost=true&confirm=us",
-            ClusterChange::RemoveDatacenter { name: name(), is_lost: true },
+            Change::RemoveDatacenter { name: name(), is_lost: true },
         ),
-        (
-            "keyspace?do=alter&name=a&copies=us=3&home=eu",
-            ClusterChange::AlterKeyspace { name: "a".into(), edit },
-        ),
+        ("keyspace?do=alter&name=a&copies=us=3&home=eu", Change::AlterKeyspace { name: "a".into(), edit }),
     ] {
-        assert_eq!(post(query, AdminReply::Undecided).await.1.change(), Some(change));
+        assert_eq!(post(query, AdminReply::Undecided).await.1.change(), Some(&change));
     }
 }
 
@@ -108,7 +108,7 @@ async fn the_id_of_an_undecided_change_repeats_only_that_change() {
     let refused = AdminReply::Refused(ChangeRefusedKind::NotFound.because("no a", "use b"));
     let (answer, other) = post(&format!("keyspace?do=drop&name=a&confirm=a&id={id}"), refused).await;
     assert_eq!(answer.status, 404);
-    assert!(matches!((first, other), (Admin::Apply { id: a, .. }, Admin::Apply { id: b, .. }) if a != b));
+    assert!(matches!((first.id(), other.id()), (Some(a), Some(b)) if a != b));
 }
 
 #[test]

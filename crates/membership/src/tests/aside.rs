@@ -7,7 +7,7 @@ use super::{bucket, change, cluster, node};
 use crate::Topology;
 
 fn changed(topology: &Topology, command: &str) -> Topology {
-    topology.plan(1, change(command), Timestamp(0)).unwrap().1
+    topology.plan(1, &change(command), Timestamp(0)).unwrap().1
 }
 
 fn default_id() -> KeyspaceId {
@@ -58,7 +58,7 @@ fn only_a_keyspace_that_allows_it_and_whose_writes_need_another_replica_sets_a_m
     }
     for options in ["sloppy=true", "conflict=siblings"] {
         let refused =
-            cluster(3).plan(1, change(&format!("create k purge_by_majority=true {options}")), Timestamp(0));
+            cluster(3).plan(1, &change(&format!("create k purge_by_majority=true {options}")), Timestamp(0));
         assert!(refused.unwrap_err().problem.contains("can't purge by a majority"), "{options}");
     }
 }

@@ -7,8 +7,8 @@ use super::{bucket, change, cluster, node};
 use crate::Topology;
 
 fn draining() -> Topology {
-    let other = cluster(3).plan(1, change("create other"), Timestamp(0)).unwrap().1;
-    other.plan(7, change("alter default serial=true"), Timestamp(0)).unwrap().1
+    let other = cluster(3).plan(1, &change("create other"), Timestamp(0)).unwrap().1;
+    other.plan(7, &change("alter default serial=true"), Timestamp(0)).unwrap().1
 }
 
 fn after(topology: &Topology, next: Conversion) -> Topology {
@@ -34,7 +34,7 @@ fn only_the_last_step_makes_a_keyspace_serial_and_ends_the_requests_of_earlier_e
 #[test]
 fn one_keyspace_is_converted_at_a_time_and_a_cancelled_one_is_as_before() {
     let draining = draining();
-    let refused = draining.plan(8, change("alter other serial=true"), Timestamp(0)).unwrap_err();
+    let refused = draining.plan(8, &change("alter other serial=true"), Timestamp(0)).unwrap_err();
     assert_eq!(
         (refused.kind, &*refused.problem),
         (ChangeRefusedKind::Unavailable, "keyspace default is becoming serial")
@@ -47,5 +47,5 @@ fn one_keyspace_is_converted_at_a_time_and_a_cancelled_one_is_as_before() {
         (!7, "keyspace default has not become serial, because n2 is down")
     );
     assert!(cancelled.keyspaces().all(|it| !it.spec().has_options()));
-    assert!(cancelled.plan(8, change("alter other serial=true"), Timestamp(0)).is_ok());
+    assert!(cancelled.plan(8, &change("alter other serial=true"), Timestamp(0)).is_ok());
 }

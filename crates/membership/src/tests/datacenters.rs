@@ -130,7 +130,7 @@ fn a_keyspace_is_ordered_until_the_option_is_withdrawn() {
 fn a_serial_keyspace_has_no_copies_outside_a_home() {
     let two =
         founded(&[("eu", 2), ("us", 2)], "copies=eu=2").then("create a serial=true copies=eu=2 home=eu");
-    let planned = |command| two.plan(1, change(command), quorate_types::Timestamp(1)).map(drop);
+    let planned = |command| two.plan(1, &change(command), quorate_types::Timestamp(1)).map(drop);
     for command in ["alter a copies=us=1", "create b serial=true copies=eu=2,us=1 home=eu"] {
         assert!(planned(command).unwrap_err().problem.contains("needs home = none"), "{command}");
     }
@@ -191,7 +191,7 @@ fn a_change_that_does_not_fit_the_data_centres_is_refused_with_advice() {
         ("alter default home=witness", "no copies in its home, witness"),
         ("alter near copies=eu=1", "add --home us"),
     ] {
-        let refused = topology.plan(1, change(command), Timestamp(1)).map(drop).expect_err(command);
+        let refused = topology.plan(1, &change(command), Timestamp(1)).map(drop).expect_err(command);
         assert!(refused.to_string().contains(text), "{command}: {refused}");
     }
 }
@@ -207,7 +207,7 @@ fn among_a_hundred_nodes_a_change_moves_copies_only_within_its_data_centre_and_n
     assert!((700..1_000).contains(&moves.copies()), "its share is 843: {}", moves.copies());
 
     let refused =
-        hundred.plan(1, change("alter default copies=b=0,c=7"), Timestamp(1)).map(drop).unwrap_err();
+        hundred.plan(1, &change("alter default copies=b=0,c=7"), Timestamp(1)).map(drop).unwrap_err();
     assert!(refused.problem.contains("while its copies move"), "{refused}");
     let replaced = hundred.then("close b lost; alter default copies=c=2 home=a");
     assert_eq!(path(replaced), "a7 b7, a7 b7 c1 (1), a7 b6 c2 (1), A7 c2 (9)");

@@ -3,27 +3,27 @@
 use std::sync::Arc;
 
 use quorate_types::{DiskId, Timestamp};
-use quorate_wire::{ClusterChange, PROTOCOL_MAX, PROTOCOL_STORED};
+use quorate_wire::{Change, PROTOCOL_MAX, PROTOCOL_STORED};
 
 use super::{change, cluster, node};
 use crate::{Saved, Step, Topology, TopologyInvalid};
 
-fn after(topology: &Topology, change: ClusterChange) -> Topology {
+fn after(topology: &Topology, change: &Change) -> Topology {
     topology.plan(topology.epoch() + 1_000, change, Timestamp(1)).unwrap().1
 }
 
 #[test]
 fn the_floor_outlasts_every_step_and_the_finish_keeps_what_can_be_undone() {
     let before = cluster(4).then("remove n4; settle");
-    let finished = after(&before, ClusterChange::FinishUpgrade);
+    let finished = after(&before, &Change::FinishUpgrade);
     assert_eq!((before.stored_floor(), finished.stored_floor()), (0, PROTOCOL_STORED));
     assert_eq!(finished.view().undo, before.view().undo);
-    assert!(before.is_balanced() && after(&finished, ClusterChange::FinishUpgrade).view().undo.is_some());
+    assert!(before.is_balanced() && after(&finished, &Change::FinishUpgrade).view().undo.is_some());
     let mut restored = finished.goal();
     restored.members.iter_mut().for_each(|member| member.disk = Some(DiskId(77)));
     let later = [
-        after(&finished, change("undo")),
-        after(&finished, change("force n2")),
+        after(&finished, &change("undo")),
+        after(&finished, &change("force n2")),
         finished.after(&Step::Admit { node: node(1), disk: DiskId(77) }).unwrap(),
         finished.after(&Step::Found(Box::new(restored))).unwrap(),
         finished.separated(1),

@@ -47,7 +47,8 @@ fn a_change_of_members_moves_no_copy_by_itself_and_its_moves_reach_the_goal() {
 fn assert_refused(cases: &[(&str, &str, ChangeRefusedKind, &str)]) {
     let three = cluster(3);
     for (before, command, kind, problem) in cases {
-        let refused = three.then(before).plan(1, change(command), Timestamp(1)).map(drop).expect_err(command);
+        let refused =
+            three.then(before).plan(1, &change(command), Timestamp(1)).map(drop).expect_err(command);
         assert!(refused.kind == *kind && refused.problem.contains(problem), "{command}: {refused:?}");
     }
 }
@@ -119,7 +120,7 @@ fn a_change_of_keyspaces_is_refused_with_its_reason() {
 fn names_with_the_same_hash_and_too_many_keyspaces_are_refused() {
     let three = cluster(3);
     let problem = |view, command| {
-        let planned = Topology::of_view(view, None).unwrap().plan(1, change(command), Timestamp(1));
+        let planned = Topology::of_view(view, None).unwrap().plan(1, &change(command), Timestamp(1));
         planned.map(drop).unwrap_err().problem
     };
     let mut view = three.view().clone();
@@ -137,7 +138,7 @@ fn names_with_the_same_hash_and_too_many_keyspaces_are_refused() {
 #[test]
 fn a_change_that_was_planned_before_another_one_does_not_apply_after_it_but_does_after_moves() {
     let growing = cluster(4).then("add n5");
-    let step = Step::Change(Box::new(growing.plan(1, change("remove n1"), Timestamp(1)).unwrap().0));
+    let step = Step::Change(Box::new(growing.plan(1, &change("remove n1"), Timestamp(1)).unwrap().0));
     assert_eq!(growing.then("create a").after(&step), Err(TopologyInvalid::Step { epoch: 4 }));
     assert_eq!(members(&growing.then("start; step").after(&step).unwrap()), "n1:Leaving n2 n3 n4 n5");
 }
@@ -185,7 +186,7 @@ fn other_settings_than_n_change_no_partition_and_stand_ins_are_remembered() {
 fn a_forced_change_is_the_same_through_any_node_and_lost_replicas_count_until_they_are_replaced() {
     let three = cluster(3);
     let forced = three.then("force n2 n3");
-    assert_eq!(three.plan(9, change("force n3 n2"), Timestamp(9)).unwrap().1, forced);
+    assert_eq!(three.plan(9, &change("force n3 n2"), Timestamp(9)).unwrap().1, forced);
     assert_ne!(three.then("force n1 n2").view().lineage, forced.view().lineage);
     assert_eq!((forced.epoch_of(three.tag()), three.epoch_of(forced.tag())), (None, None));
     assert_eq!(members(&forced.then("settle")), "n1 (n2:Lost) (n3:Lost)");

@@ -143,7 +143,7 @@ fn moves_reach_the_goal_after_any_sequence_of_changes() {
             let random = |part: u8, below: usize| xxh3_64_with_seed(&[id, part], seed) as usize % below;
             let [x, y] = [1, 2].map(|part| (1 + random(part, 7)).to_string());
             let command = commands[random(0, commands.len())].replace('X', &x).replace('Y', &y);
-            if let Ok((_, next)) = topology.plan(id.into(), change(&command), Timestamp(1)) {
+            if let Ok((_, next)) = topology.plan(id.into(), &change(&command), Timestamp(1)) {
                 topology = next.then(["", "start; step", "start; step; step"][random(3, 3)]);
                 given.push(command);
             }

@@ -7,7 +7,7 @@ use super::{change, cluster};
 use crate::Topology;
 
 fn refusal(topology: &Topology, command: &str) -> String {
-    topology.plan(99, change(command), Timestamp(0)).unwrap_err().to_string()
+    topology.plan(99, &change(command), Timestamp(0)).unwrap_err().to_string()
 }
 
 fn replicas(topology: &Topology) -> Vec<usize> {

@@ -42,7 +42,7 @@ fn a_topology_that_no_steps_lead_to_is_refused() {
 #[test]
 fn an_invalid_goal_is_refused() {
     let four = cluster(4);
-    let (valid, _) = four.plan(1, change("create a"), Timestamp(1)).unwrap();
+    let (valid, _) = four.plan(1, &change("create a"), Timestamp(1)).unwrap();
     let edits: [fn(&mut GoalChange); 5] = [
         |change| change.goal.members.clear(),
         |change| change.goal.members.push(change.goal.members[0].clone()),

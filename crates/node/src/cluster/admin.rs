@@ -12,8 +12,8 @@ use quorate_membership::Topology;
 use quorate_types::{ConflictPolicy, KeyspaceId, Limit, Mono, NodeId, Refusal, Timestamp};
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterChange, ClusterReport, Decree, GoalChange,
-    Moves, Response, ResponseBody, Room, Step, TopologyEntries,
+    Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterReport, Decree, GoalChange, Moves,
+    Response, ResponseBody, Room, Step, TopologyEntries,
 };
 
 use self::capacity::Resource;
@@ -76,8 +76,8 @@ impl Cluster {
             return false;
         }
         let checked = agreement
-            .check_reachable(cx.peers, &change)
-            .and_then(|()| plan(cx, replica, topology, admin.id().unwrap_or(0), &change));
+            .check_reachable(cx.peers, change)
+            .and_then(|()| plan(cx, replica, topology, admin.id().unwrap_or(0), change));
         let Err(why) = checked else { return false };
         respond(cx, origin, AdminReply::Refused(why));
         true
@@ -142,7 +142,7 @@ impl AgreementDriver {
         request: &mut AdminRequest,
     ) -> Result<Option<AdminReply>, ChangeRefused> {
         let topology = Arc::clone(&self.active);
-        let Some(change) = &request.admin.change() else {
+        let Some(change) = request.admin.change() else {
             let report = self.cluster_report(cx, replica, cx.now.mono);
             return Ok(Some(AdminReply::Cluster(Box::new(report))));
         };
@@ -152,8 +152,7 @@ impl AgreementDriver {
             if converts(&topology, change) {
                 return check_not_cancelled(&topology, past.id).map(|()| None);
             }
-            let is_conversion =
-                matches!(change, ClusterChange::AlterKeyspace { edit, .. } if edit.serial.is_some());
+            let is_conversion = matches!(change, Change::AlterKeyspace { edit, .. } if edit.serial.is_some());
             let (epoch, description) =
                 (if is_conversion { topology.epoch() } else { past.epoch }, past.description.clone());
             return Ok(Some(AdminReply::Applied(ChangeReport {
@@ -186,7 +185,7 @@ impl AgreementDriver {
         }
         request.entries = (change.sets_entries() || next.entries() != topology.entries())
             .then(|| [topology.entries().clone(), next.entries().clone()]);
-        if let (ClusterChange::Basic(Change::Force(_)), Some(forced)) = (change, next.view().history.last()) {
+        if let (Change::Force(_), Some(forced)) = (change, next.view().history.last()) {
             planned.id = forced.id;
             self.machine.force(next, &mut self.effects);
         }
@@ -195,7 +194,7 @@ impl AgreementDriver {
     }
 
     /// Refuses a change that can't be decided now, or that declares a running node lost.
-    fn check_reachable(&self, peers: &Peers, change: &ClusterChange) -> Result<(), ChangeRefused> {
+    fn check_reachable(&self, peers: &Peers, change: &Change) -> Result<(), ChangeRefused> {
         let topology = &self.active;
         let lost = declared_lost(topology, change);
         if let Some(running) =
@@ -213,7 +212,7 @@ impl AgreementDriver {
             (self.reachable_votes(peers), topology.votes_required(), down.join(","));
         let is_current =
             |node| self.linked.get(node).is_none_or(|linked| linked.topology_hash == topology.hash());
-        let is_forced = matches!(change, ClusterChange::Basic(Change::Force(_)));
+        let is_forced = matches!(change, Change::Force(_));
         let (kind, problem, advice) = match (is_forced, votes >= required) {
             (_, false) if !topology.is_founded() => (
                 Unavailable,
@@ -288,15 +287,15 @@ pub(super) fn plan(
     replica: &LocalReplica,
     topology: &Topology,
     id: u64,
-    change: &ClusterChange,
+    change: &Change,
 ) -> Result<(GoalChange, Topology), ChangeRefused> {
-    if matches!(change, ClusterChange::CreateKeyspace { edit, .. } if edit.settings.conflict == Some(ConflictPolicy::Siblings))
+    if matches!(change, Change::CreateKeyspace { edit, .. } if edit.settings.conflict == Some(ConflictPolicy::Siblings))
     {
         cx.peers
             .check_founded(cx.topology.current(), "siblings")
             .map_err(|why| Unavailable.because(why.to_string(), "then try again"))?;
     }
-    if let ClusterChange::Basic(Change::DropKeyspace { name, .. }) = change
+    if let Change::DropKeyspace { name, .. } = change
         && cx.topology.is_cache(KeyspaceId::of_name(name))
     {
         let advice = "start or remove that node; meanwhile, `kvctl truncate` frees the space of the cache";
@@ -304,7 +303,7 @@ pub(super) fn plan(
         check_all_up(cx, topology, "a cache can't be dropped", advice)?;
     }
     let newest = match change {
-        ClusterChange::CreateKeyspace { name, .. } => replica.store().newest_of(KeyspaceId::of_name(name)),
+        Change::CreateKeyspace { name, .. } => replica.store().newest_of(KeyspaceId::of_name(name)),
         _ => Timestamp(0),
     };
     // The mark of a new keyspace tells it from the earlier ones of its name, so it must not repeat one that is ahead of the clocks.
@@ -328,13 +327,13 @@ fn check_all_up(cx: &Context, topology: &Topology, problem: &str, advice: &str) 
 }
 
 /// The names of the members that `change` declares lost.
-fn declared_lost(topology: &Topology, change: &ClusterChange) -> Vec<String> {
+fn declared_lost(topology: &Topology, change: &Change) -> Vec<String> {
     match change {
-        ClusterChange::Basic(Change::Remove { names, is_lost: true } | Change::Force(names)) => names.clone(),
-        ClusterChange::Basic(Change::Replace { name, is_lost: true, .. } | Change::MarkAbsent(name)) => {
+        Change::Remove { names, is_lost: true } | Change::Force(names) => names.clone(),
+        Change::Replace { name, is_lost: true, .. } | Change::MarkAbsent(name) => {
             vec![name.clone()]
         }
-        ClusterChange::RemoveDatacenter { name, is_lost: true } => {
+        Change::RemoveDatacenter { name, is_lost: true } => {
             let members = topology.members().iter().filter(|member| member.datacenter == *name);
             members.map(|member| member.name.clone()).collect()
         }

@@ -4,8 +4,7 @@
 use quorate_types::{Mono, NodeId, mutant};
 use quorate_wire::ChangeRefusedKind::Conflict;
 use quorate_wire::{
-    Change, ChangeRefused, ClusterChange, GoalChange, KeyspaceEdit, KeyspaceSpec, MemberState, NodeSettings,
-    Step,
+    Change, ChangeRefused, GoalChange, KeyspaceEdit, KeyspaceSpec, MemberState, NodeSettings, Step,
 };
 
 use super::AgreementDriver;
@@ -21,7 +20,7 @@ pub(super) struct Automatic {
     /// Those that were refused with a newer option, and are tried again when the upgrade is finished.
     after_upgrade: Vec<KeyspaceSpec>,
     /// What was planned since the change of this epoch; `None`: it was refused.
-    planned: (u64, Vec<(ClusterChange, Option<GoalChange>)>),
+    planned: (u64, Vec<(Change, Option<GoalChange>)>),
     /// The missing members that could not be given up in this epoch, because a majority would be lost with them.
     indispensable: (u64, Vec<NodeId>),
     pub(super) last_stand_in: Option<LastStandIn>,
@@ -48,14 +47,14 @@ impl Automatic {
 impl AgreementDriver {
     /// The change that applies the edits of an entry; `None`: the cluster has them. Settings that were not edited, or that
     /// were changed in the cluster too, stay: a node that restarts weeks after the edit must not undo `kvctl keyspace alter`.
-    fn change_for(&self, spec: &KeyspaceSpec) -> Result<Option<ClusterChange>, ChangeRefused> {
+    fn change_for(&self, spec: &KeyspaceSpec) -> Result<Option<Change>, ChangeRefused> {
         let name = spec.name.clone();
         if self.active.dropped().contains(&spec.id) {
             let advice = format!("remove its [[keyspace]] entry, or run `kvctl keyspace create {name}`");
             return Err(Conflict.because(format!("keyspace {name} was dropped"), advice));
         }
         let Some(keyspace) = self.active.keyspace(spec.id) else {
-            return Ok(Some(ClusterChange::CreateKeyspace { name, edit: KeyspaceEdit::creating(spec) }));
+            return Ok(Some(Change::CreateKeyspace { name, edit: KeyspaceEdit::creating(spec) }));
         };
         let Some(before) = self.machine.configured(spec) else { return Ok(None) };
         let actual = keyspace.spec();
@@ -65,7 +64,7 @@ impl AgreementDriver {
             KeyspaceEdit::between(&before, &edited).except(&KeyspaceEdit::between(&before, actual));
         // Only an operator's command removes a data centre's copies. An entry may omit them by mistake (scylladb#20282).
         edit.copies.0.retain(|_, copies| *copies > 0);
-        let change = (edit != KeyspaceEdit::default()).then_some(ClusterChange::AlterKeyspace { name, edit });
+        let change = (edit != KeyspaceEdit::default()).then_some(Change::AlterKeyspace { name, edit });
         // It can't be undone, so only an operator's command does it.
         if change.as_ref().is_some_and(|change| converts(&self.active, change)) {
             let problem = format!("an edited [[keyspace]] entry does not make keyspace {} serial", spec.name);
@@ -97,7 +96,7 @@ impl AgreementDriver {
         let (topology, table, now) = (&self.active, &self.gossip.table, cx.now.mono);
         if let Some(own) = topology.member(self.machine.node()).filter(|own| own.state == MemberState::Absent)
         {
-            return self.step_for(cx, replica, Change::Add(vec![NodeSettings::named(&own.name)]).into());
+            return self.step_for(cx, replica, Change::add(vec![NodeSettings::named(&own.name)], None));
         }
         let missing = table
             .own()
@@ -109,7 +108,7 @@ impl AgreementDriver {
             .filter_map(|node| topology.member(*node));
         let missing: Vec<_> = missing.map(|member| (member.node, member.name.clone())).collect();
         missing.into_iter().find_map(|(node, name)| {
-            let step = self.step_for(cx, replica, Change::MarkAbsent(name).into())?;
+            let step = self.step_for(cx, replica, Change::MarkAbsent(name))?;
             (cx.config.membership.replace_from_minority || !self.is_indispensable(node)).then_some(step)
         })
     }
@@ -157,7 +156,7 @@ impl AgreementDriver {
     }
 
     /// Plans a change once for each goal.
-    fn step_for(&mut self, cx: &mut Context, replica: &LocalReplica, change: ClusterChange) -> Option<Step> {
+    fn step_for(&mut self, cx: &mut Context, replica: &LocalReplica, change: Change) -> Option<Step> {
         let (topology, (follows, planned)) = (&self.active, &mut self.automatic.planned);
         if std::mem::replace(follows, topology.last_change()) != topology.last_change() {
             planned.clear();

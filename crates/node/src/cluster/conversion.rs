@@ -14,9 +14,7 @@ use std::time::Duration;
 use quorate_membership::{Placement, Topology};
 use quorate_types::{Mono, NodeId, Timestamp, mutant};
 use quorate_wire::ChangeRefusedKind::Conflict;
-use quorate_wire::{
-    ChangeRefused, ClusterChange, Conversion, ConversionReport, PeerMessage, Step, TopologyMember,
-};
+use quorate_wire::{Change, ChangeRefused, Conversion, ConversionReport, PeerMessage, Step, TopologyMember};
 
 use super::AgreementDriver;
 use crate::context::Context;
@@ -135,8 +133,8 @@ fn next_state(cx: &Context, state: Conversion, newest: Timestamp) -> Conversion 
 }
 
 /// Whether `change` asks for an ordinary keyspace of `topology` to become serial.
-pub(super) fn converts(topology: &Topology, change: &ClusterChange) -> bool {
-    let ClusterChange::AlterKeyspace { name, edit } = change else { return false };
+pub(super) fn converts(topology: &Topology, change: &Change) -> bool {
+    let Change::AlterKeyspace { name, edit } = change else { return false };
     edit.serial == Some(true)
         && topology.keyspaces().any(|it| it.spec().name == *name && !it.spec().is_serial())
 }

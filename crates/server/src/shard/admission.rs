@@ -6,8 +6,7 @@ use quorate_auth::{Action, Subject};
 use quorate_coordinator::LargeWrite;
 use quorate_types::{Limit, Mono, Refusal};
 use quorate_wire::{
-    Change, ClusterChange, Command, CommandError, CommandResult, NodeSettings, Request, RequestBody,
-    ResponseBody,
+    Change, Command, CommandError, CommandResult, NodeSettings, Request, RequestBody, ResponseBody,
 };
 use tracing::warn;
 
@@ -90,8 +89,7 @@ impl Admission {
 pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &RequestBody) -> Result<(), Refusal> {
     let (NativeClient { caller, user, .. }, action) = (client, Action::of_body(body));
     if let Subject::Change(admin) = action.subject
-        && let Some(ClusterChange::Basic(Change::Add(nodes)) | ClusterChange::AddToDatacenter { nodes, .. }) =
-            admin.change()
+        && let Some(Change::Add { nodes, .. }) = admin.change()
         && let ([NodeSettings { name, addr, .. }], Some(tls), true) =
             (&nodes[..], &caller.tls, user.is_node())
         && state.security.policy().check_node(tls, |named| named == name, addr.as_slice()).is_ok()

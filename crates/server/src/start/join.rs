@@ -19,9 +19,7 @@ use quorate_store::disk::{self, Identity};
 use quorate_transport::{Transport, handshake};
 use quorate_wal::Io;
 use quorate_wire::ChangeRefusedKind::{Exists, Invalid, Unavailable};
-use quorate_wire::{
-    Admin, AdminReply, ClusterChange, ClusterReport, MemberState, NodeSettings, Role, SeedReport,
-};
+use quorate_wire::{Admin, AdminReply, Change, ClusterReport, MemberState, NodeSettings, Role, SeedReport};
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 
@@ -200,7 +198,7 @@ impl Joiner<'_> {
         let capacity = self.config.is_set(&format!("node.{id}.capacity")).then(|| capacity.into());
         let settings =
             NodeSettings { name: id, addr: Some(addr), capacity, zone: (!zone.is_empty()).then_some(zone) };
-        let change = ClusterChange::add(vec![settings], self.config.given_datacenter(&self.own.id));
+        let change = Change::add(vec![settings], self.config.given_datacenter(&self.own.id));
         match seed.admin(Admin::apply(self.change_id, change)).await? {
             AdminReply::Applied(_) => Ok(()),
             AdminReply::Refused(why) if matches!(why.kind, Unavailable | Exists) => {

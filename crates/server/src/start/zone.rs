@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_node::Topology;
 use quorate_wire::{
-    Admin, AdminReply, Change, ClusterChange, MemberState, NodeSettings, Request, RequestBody, ResponseBody,
+    Admin, AdminReply, Change, MemberState, NodeSettings, Request, RequestBody, ResponseBody,
 };
 use tokio::sync::oneshot;
 use tracing::{Span, info, warn};
@@ -42,7 +42,7 @@ pub(super) async fn keep(state: Arc<NodeState>, zone: String) {
 async fn ask(state: &NodeState, zone: &str) -> Result<(), String> {
     let name = state.identity.name.clone();
     let own = NodeSettings { name, zone: Some(zone.to_owned()), ..NodeSettings::default() };
-    let change = ClusterChange::from(Change::Set(vec![own]));
+    let change = Change::Set(vec![own]);
     let body = RequestBody::Admin(Box::new(Admin::apply(RandomState::new().hash_one(zone), change)));
     let request = Request { number: 0, want_receipt: false, time_left_ms: 0, body };
     let (response, received) = oneshot::channel();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_node::Topology;
 use quorate_types::Level;
-use quorate_wire::{Capacity, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, NodeSettings};
+use quorate_wire::{Capacity, Change as Requested, Copies, KeyspaceEdit, KeyspaceSettings, NodeSettings};
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Fault, Plan, Restart, ReusedKind, Step};
@@ -117,37 +117,39 @@ impl Change {
     }
 
     /// The request for it, with the names that the data centres have in `topology`.
-    pub fn request(&self, plan: &Plan, topology: &Topology) -> ClusterChange {
-        use quorate_wire::Change as Basic;
+    pub fn request(&self, plan: &Plan, topology: &Topology) -> Requested {
         let name = |node: usize| format!("n{node}");
         let named = |node| NodeSettings::named(&name(node));
         let present = |datacenter: &str| plan.datacenters.name_in(topology, datacenter).to_owned();
-        let add = |datacenter, nodes: &[usize]| ClusterChange::AddToDatacenter {
-            datacenter: present(datacenter),
+        let add = |datacenter, nodes: &[usize]| Requested::Add {
+            datacenter: Some(present(datacenter)),
             nodes: nodes.iter().copied().map(named).collect(),
         };
         let alter = |space: usize, fill: &dyn Fn(&mut KeyspaceEdit)| {
             let mut edit = KeyspaceEdit::default();
             fill(&mut edit);
-            ClusterChange::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), edit }
+            Requested::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), edit }
         };
         match *self {
-            Change::Add { node } if plan.datacenters.is_default() => Basic::Add(vec![named(node)]).into(),
+            Change::Add { node } if plan.datacenters.is_default() => Requested::add(vec![named(node)], None),
             Change::Add { node } => add(plan.datacenters.of(node), &[node]),
-            Change::Remove { node, lost } => Basic::Remove { names: vec![name(node)], is_lost: lost }.into(),
+            Change::Remove { node, lost } => Requested::Remove { names: vec![name(node)], is_lost: lost },
             Change::Replace { node, with, lost } => {
-                Basic::Replace { name: name(node), with: named(with), is_lost: lost }.into()
+                Requested::Replace { name: name(node), with: named(with), is_lost: lost }
             }
             Change::Set { node, capacity } => {
                 let capacity = Some(Capacity::from(f64::from(capacity)));
-                Basic::Set(vec![NodeSettings { capacity, ..named(node) }]).into()
+                Requested::Set(vec![NodeSettings { capacity, ..named(node) }])
             }
-            Change::FinishUpgrade => ClusterChange::FinishUpgrade,
-            Change::Undo => Basic::Undo.into(),
-            Change::Force { ref lost } => Basic::Force(lost.iter().copied().map(name).collect()).into(),
+            Change::FinishUpgrade => Requested::FinishUpgrade,
+            Change::Undo => Requested::Undo,
+            Change::Force { ref lost } => Requested::Force(lost.iter().copied().map(name).collect()),
             Change::Alter { space, n, sloppy } => {
                 let settings = KeyspaceSettings { n, sloppy, ..KeyspaceSettings::default() };
-                Basic::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), settings }.into()
+                Requested::AlterKeyspace {
+                    name: plan.cluster.keyspaces[space].name.clone(),
+                    edit: settings.into(),
+                }
             }
             Change::PurgeByMajority { space } => alter(space, &|edit| edit.purge_by_majority = Some(true)),
             Change::Serial { space } => alter(space, &|edit| edit.serial = Some(true)),
@@ -158,15 +160,15 @@ impl Change {
                 edit.home = home.as_deref().map(present);
             }),
             Change::Create { kind } => {
-                ClusterChange::CreateKeyspace { name: REUSED_KEYSPACE.to_owned(), edit: kind.edit() }
+                Requested::CreateKeyspace { name: REUSED_KEYSPACE.to_owned(), edit: kind.edit() }
             }
-            Change::Drop => Basic::DropKeyspace { name: REUSED_KEYSPACE.to_owned(), is_forced: false }.into(),
+            Change::Drop => Requested::DropKeyspace { name: REUSED_KEYSPACE.to_owned(), is_forced: false },
             Change::AddDatacenter { ref name } => add(name, plan.datacenters.nodes_in(name)),
             Change::RenameDatacenter { ref name, ref to } => {
-                ClusterChange::RenameDatacenter { name: present(name), to: to.clone() }
+                Requested::RenameDatacenter { name: present(name), to: to.clone() }
             }
             Change::RemoveDatacenter { ref name, lost } => {
-                ClusterChange::RemoveDatacenter { name: present(name), is_lost: lost }
+                Requested::RemoveDatacenter { name: present(name), is_lost: lost }
             }
         }
     }

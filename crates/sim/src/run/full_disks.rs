@@ -49,7 +49,10 @@ impl Client<'_> {
     pub(super) fn create_keyspaces(&mut self) -> Result<(), String> {
         let settings = KeyspaceSettings { n: Some(self.members.len().min(3)), ..KeyspaceSettings::default() };
         for name in [FILLER, KEPT] {
-            self.change(self.members[0], Change::CreateKeyspace { name: name.to_owned(), settings })?;
+            self.change(
+                self.members[0],
+                Change::CreateKeyspace { name: name.to_owned(), edit: settings.into() },
+            )?;
         }
         self.write("a write before the nodes fill", self.members[0], &put(KEPT, 0))
     }
@@ -107,7 +110,7 @@ impl Client<'_> {
         self.changes += 1;
         // These ids are above those of all earlier changes.
         let (what, id) = (format!("{change:?}"), 2_000_000 + self.changes);
-        self.repeat(&what, k, &RequestBody::Admin(Box::new(Admin::Apply { id, change })), is_applied)
+        self.repeat(&what, k, &RequestBody::Admin(Box::new(Admin::apply(id, change))), is_applied)
     }
 
     fn write(&mut self, what: &str, k: usize, body: &RequestBody) -> Result<(), String> {

@@ -144,7 +144,7 @@ fn syncs_after_a_join(seed: u64) -> bool {
     let mut cluster = start(seed, 1, syncing_once_a_second());
     write(&mut cluster, 1);
     // The new member does not start, so all copies stay here.
-    apply(&mut cluster, 1, 1, Change::Add(vec![NodeSettings::named("n2")]));
+    apply(&mut cluster, 1, 1, Change::add(vec![NodeSettings::named("n2")], None));
     (2..20).for_each(|number| write(&mut cluster, number));
     cluster.cut_power(1);
     restart(&mut cluster);

@@ -13,8 +13,7 @@ use quorate_sim::cluster::{
 use quorate_transport::memory::LinkFaults;
 use quorate_types::{KeyspaceId, Level, Mono, WriteOutcome};
 use quorate_wire::{
-    Admin, AdminReply, Change, ClusterChange, KeyspaceEdit, NodeSettings, Program, Reply, RequestBody,
-    ResponseBody,
+    Admin, AdminReply, Change, KeyspaceEdit, NodeSettings, Program, Reply, RequestBody, ResponseBody,
 };
 
 /// The members in each stage. Each has all keys.
@@ -72,8 +71,8 @@ fn start() -> Cluster {
     Cluster::start_with(1, spec, Membership { spares: 2, ..Membership::default() }, LinkFaults::default())
 }
 
-fn apply(cluster: &mut Cluster, by: usize, change: impl Into<ClusterChange>) {
-    let reply = cluster.admin(by, Admin::apply(cluster.now().mono.0, change.into()));
+fn apply(cluster: &mut Cluster, by: usize, change: Change) {
+    let reply = cluster.admin(by, Admin::apply(cluster.now().mono.0, change));
     assert!(matches!(reply, AdminReply::Applied(_)), "{reply:?}");
 }
 
@@ -95,7 +94,7 @@ fn set_copies(cluster: &mut Cluster, by: usize, copies: usize) {
     for name in ["default", "serial"] {
         let mut edit = KeyspaceEdit::default();
         edit.settings.n = Some(copies);
-        apply(cluster, by, ClusterChange::AlterKeyspace { name: name.to_owned(), edit });
+        apply(cluster, by, Change::AlterKeyspace { name: name.to_owned(), edit });
     }
 }
 
@@ -113,7 +112,7 @@ fn stages() -> Vec<Stage> {
     for (stage, members) in STAGES.into_iter().enumerate() {
         let by = *members.iter().find(|k| before.contains(k)).unwrap();
         if let Some(new) = members.iter().find(|k| !before.contains(k)) {
-            apply(&mut cluster, by, Change::Add(vec![NodeSettings::named(&format!("n{new}"))]));
+            apply(&mut cluster, by, Change::add(vec![NodeSettings::named(&format!("n{new}"))], None));
             cluster.run_for(SETTLE);
             set_copies(&mut cluster, by, members.len());
         } else if let Some(old) = before.iter().find(|k| !members.contains(k)) {
@@ -245,7 +244,7 @@ impl Case {
             let mut edit = KeyspaceEdit::default();
             edit.settings.n = Some(1);
             let name = format!("k{}", cluster.active_topology(node).topology.epoch());
-            apply(cluster, node, ClusterChange::CreateKeyspace { name: name.clone(), edit });
+            apply(cluster, node, Change::CreateKeyspace { name: name.clone(), edit });
             apply(cluster, node, Change::DropKeyspace { name, is_forced: true });
         };
         match step {

@@ -21,7 +21,7 @@ fn start(keyspaces: usize) -> Cluster {
 }
 
 fn add_n4(cluster: &mut Cluster) {
-    apply(cluster, 1, u64::MAX, Change::Add(vec![NodeSettings::named("n4")]));
+    apply(cluster, 1, u64::MAX, Change::add(vec![NodeSettings::named("n4")], None));
     cluster.run_for(Duration::from_secs(10));
     assert_eq!(cluster.unbalanced(), None);
 }

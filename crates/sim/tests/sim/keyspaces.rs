@@ -9,7 +9,7 @@ use quorate_wire::{Admin, AdminReply, Change, ChangeRefusedKind, KeyspaceSetting
 pub const KEYS: usize = 40;
 
 pub fn create(name: &str) -> Change {
-    Change::CreateKeyspace { name: name.to_owned(), settings: KeyspaceSettings::default() }
+    Change::CreateKeyspace { name: name.to_owned(), edit: KeyspaceSettings::default().into() }
 }
 
 fn drop_default() -> Change {
@@ -18,7 +18,7 @@ fn drop_default() -> Change {
 
 /// Returns the epoch of the change.
 pub fn apply(cluster: &mut Cluster, k: usize, id: u64, change: Change) -> u64 {
-    match cluster.admin(k, Admin::Apply { id, change }) {
+    match cluster.admin(k, Admin::apply(id, change)) {
         AdminReply::Applied(report) => report.epoch,
         other => panic!("{other:?}"),
     }
@@ -96,6 +96,6 @@ fn a_dropped_keyspace_is_refused_and_its_records_are_gone_after_a_restart() {
 fn a_request_repeated_through_any_node_is_applied_once() {
     let mut cluster = Cluster::start(1, ClusterSpec::default());
     assert_eq!([1, 2, 3, 4].map(|k| apply(&mut cluster, k, 7, create("other"))), [3; 4]);
-    let reply = cluster.admin(2, Admin::Apply { id: 8, change: create("other") });
+    let reply = cluster.admin(2, Admin::apply(8, create("other")));
     assert!(matches!(reply, AdminReply::Refused(why) if why.kind == ChangeRefusedKind::Exists));
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy, Storage, WriteResult};
 use quorate_types::{KeyspaceId, Level, Refusal};
-use quorate_wire::{Admin, AdminReply, Change, ClusterChange, ExpiryRequest, KeyspaceEdit, RequestBody};
+use quorate_wire::{Admin, AdminReply, Change, ExpiryRequest, KeyspaceEdit, RequestBody};
 
 use crate::keyspaces::apply;
 
@@ -107,7 +107,7 @@ fn write_pages(cluster: &mut Cluster, numbers: std::ops::Range<u32>, ttl_ms: u64
 fn cache_with_expired_values() -> Cluster {
     let (mut cluster, mut edit) = (Cluster::start(1, ClusterSpec::default()), KeyspaceEdit::default());
     edit.cache_bytes_max = Some(64 << 10);
-    let create = ClusterChange::CreateKeyspace { name: "pages".to_owned(), edit };
+    let create = Change::CreateKeyspace { name: "pages".to_owned(), edit };
     assert!(matches!(cluster.admin(1, Admin::apply(1, create)), AdminReply::Applied(_)));
     cluster.run_for(Duration::from_secs(1));
     cluster.kill(4);

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy, Storage};
 use quorate_types::{Cause, KeyspaceId, Level, ReadOutcome, WriteOutcome};
-use quorate_wire::{
-    Admin, AdminReply, Change, ClusterChange, ExpiryRequest, KeyspaceEdit, RequestBody, ResponseBody,
-};
+use quorate_wire::{Admin, AdminReply, Change, ExpiryRequest, KeyspaceEdit, RequestBody, ResponseBody};
 
 use crate::keyspaces::apply;
 
@@ -19,7 +17,7 @@ fn start(seed: u64, settings: &str) -> Cluster {
     for (key, value) in settings.split(' ').filter_map(|setting| setting.split_once('=')) {
         edit.set(key, value).expect("a setting");
     }
-    let create = ClusterChange::CreateKeyspace { name: "tenant".to_owned(), edit };
+    let create = Change::CreateKeyspace { name: "tenant".to_owned(), edit };
     assert!(matches!(cluster.admin(1, Admin::apply(1, create)), AdminReply::Applied(_)));
     cluster.run_for(SECOND);
     cluster

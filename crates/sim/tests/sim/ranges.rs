@@ -6,7 +6,7 @@ use quorate_sim::cluster::{Capacity, Cluster, ClusterSpec};
 use quorate_types::Level::{All, Quorum};
 use quorate_types::{Direction, KeyRange, PARTITIONS, WriteOutcome};
 use quorate_wire::{
-    Admin, AdminReply, ClusterChange, ExpiryRequest, KeyspaceEdit, PageOutcome, RangeRequest, RequestBody,
+    Admin, AdminReply, Change, ExpiryRequest, KeyspaceEdit, PageOutcome, RangeRequest, RequestBody,
     ResponseBody, ScanContent,
 };
 
@@ -19,7 +19,7 @@ const STEP_RECORDS_MAX: u64 = 4_500;
 fn start_ordered(spec: ClusterSpec) -> Cluster {
     let (mut cluster, mut edit) = (Cluster::start(1, spec), KeyspaceEdit::default());
     edit.ordered = Some(true);
-    let change = ClusterChange::AlterKeyspace { name: "default".to_owned(), edit };
+    let change = Change::AlterKeyspace { name: "default".to_owned(), edit };
     assert!(matches!(cluster.admin(1, Admin::apply(1, change)), AdminReply::Applied(_)));
     cluster
 }

@@ -102,7 +102,7 @@ fn a_scan_through_a_stale_node_with_other_shards_lists_the_live_keys_in_few_requ
 #[test]
 fn scans_miss_no_key_while_a_node_joins() {
     let mut cluster = with_stale_n3(ClusterSpec::default());
-    apply(&mut cluster, 1, 1, Change::Add(vec![NodeSettings::named("n4")]));
+    apply(&mut cluster, 1, 1, Change::add(vec![NodeSettings::named("n4")], None));
     assert!(cluster.unbalanced().is_some());
     for k in [3, 1, 3] {
         assert_eq!(scan(&mut cluster, k, "o", 1_000).0, written("other"));
@@ -201,7 +201,7 @@ fn a_scan_of_many_nodes_with_different_numbers_of_shards_lists_the_live_keys_in_
 #[test]
 fn a_scan_of_partitions_that_move_misses_no_key_and_takes_few_requests() {
     let mut cluster = start_with_stale_n3(ClusterSpec::default().with_nodes(7), 6, 1);
-    apply(&mut cluster, 1, 1, Change::Add(vec![NodeSettings::named("n7")]));
+    apply(&mut cluster, 1, 1, Change::add(vec![NodeSettings::named("n7")], None));
     let query = keys_at(&cluster, Level::Quorum);
     let is_moving = |cluster: &Cluster| {
         let keyspace = cluster.active_topology(3).topology.keyspace(cluster.keyspace()).unwrap();

@@ -10,9 +10,7 @@ use quorate_serial::journal_key;
 use quorate_sim::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, node_id};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::{Level, Mono, NodeId, ReadOutcome};
-use quorate_wire::{
-    Admin, AdminReply, ClusterChange, KeyspaceEdit, Program, Reply, RequestBody, ResponseBody,
-};
+use quorate_wire::{Admin, AdminReply, Change, KeyspaceEdit, Program, Reply, RequestBody, ResponseBody};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SYNC: Duration = Duration::from_millis(400);
@@ -277,7 +275,7 @@ fn changes_topology_on_slow_disks(seed: u64) -> bool {
     // A real save needs two syncs, and may follow one of the log.
     let (mut cluster, save) = (start(seed, "default", KeyspaceKind::Ordinary), 3 * SYNC);
     (1..=3).for_each(|k| cluster.slow_disk(k, save));
-    let create = ClusterChange::CreateKeyspace { name: "new".to_owned(), edit: KeyspaceEdit::default() };
+    let create = Change::CreateKeyspace { name: "new".to_owned(), edit: KeyspaceEdit::default() };
     let request = cluster.request(RequestBody::Admin(Box::new(Admin::apply(1, create))));
     cluster.send(1, request);
     cluster.run_for(6 * save);

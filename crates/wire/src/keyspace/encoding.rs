@@ -9,13 +9,8 @@
 use quorate_types::{Compression, KeyspaceSettings, Level};
 use serde::{Deserialize, Serialize};
 
-use super::options::{ROWS, Row};
+use super::options::ROWS;
 use super::{Aside, Conversion, Copies, KeyspaceEdit, KeyspaceOptions, Notifications};
-
-/// The rows of this protocol and of later ones.
-pub(crate) fn rows_from(protocol: u16) -> &'static [Row] {
-    &ROWS[ROWS.partition_point(|row| row.1 < protocol)..]
-}
 
 /// The last field of both encodings. The first two variants are those of [`Compression`].
 #[derive(Serialize, Deserialize)]
@@ -33,7 +28,7 @@ enum Last {
 }
 
 /// The protocol of the last options that have a variant of [`Last`] of their own.
-pub(crate) const PROTOCOL_QUOTAS: u16 = 9;
+const PROTOCOL_QUOTAS: u16 = 9;
 
 /// The first field of the variants from protocol 8 on. An edit has neither of the states.
 #[derive(Default, Serialize, Deserialize)]

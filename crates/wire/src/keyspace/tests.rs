@@ -1,11 +1,11 @@
-//! The bytes and texts of options and edits, which released nodes decode and hash.
+//! The bytes and texts of options and edits, which released nodes decode.
 
 use quorate_types::NodeId;
 use serde::Serialize;
 
 use super::options::ROWS;
 use super::*;
-use crate::{ClusterChange, PROTOCOL_STORED};
+use crate::PROTOCOL_STORED;
 
 const ALL: &str = "memory_compression=lz4 cache_bytes_max=5B serial=true purge_by_majority=true notify_keyspace_events=g \
                    ordered=true bytes_max=6B keys_max=300";
@@ -20,10 +20,6 @@ fn edit(settings: &str) -> KeyspaceEdit {
         edit.set(key, text).unwrap();
     }
     edit
-}
-
-fn alter(settings: &str) -> ClusterChange {
-    ClusterChange::AlterKeyspace { name: "k".to_owned(), edit: edit(settings) }
 }
 
 #[track_caller]
@@ -84,21 +80,6 @@ fn an_edit_has_the_bytes_of_the_oldest_variant_that_holds_it() {
         (ALL, &[1, 8, 1, 1, 1, 5, 1, 1, 1, 1, 0, 0, 1, 1, 0, 1, 1, 1, 6, 1, 172, 2]),
     ] {
         assert_bytes(&edit(settings), &[EDIT_START, end].concat());
-    }
-}
-
-#[test]
-fn the_details_of_a_change_have_the_text_that_older_releases_hash() {
-    let protocol_8 = "purge_by_majority: None, notify_keyspace_events: None, ordered: None";
-    for (settings, end) in [
-        ("memory_compression=lz4", format!("Some(Lz4), {protocol_8}")),
-        ("serial=true", format!("None, serial: Some(true), {protocol_8}")),
-        ("keys_max=7", format!("None, {protocol_8}, bytes_max: None, keys_max: Some(7)")),
-    ] {
-        let details = alter(settings).details();
-        let end =
-            format!(" home: None, read_level: None, write_level: None, memory_compression: {end} }} }}");
-        assert!(details.ends_with(&end), "{details}");
     }
 }
 

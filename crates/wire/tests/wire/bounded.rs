@@ -7,8 +7,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_types::KeyspaceId;
 use quorate_wire::{
-    Admin, ChainedRecord, Change, Command, Kind, PeerMessage, Proposal, Request, RequestBody, WireError,
-    decode, frame_of,
+    Admin, ChainedRecord, Change, Command, FrameWriter, Kind, PROTOCOL_MAX, PROTOCOL_MIN, PeerMessage,
+    Proposal, Request, RequestBody, WireError, decode, frame_of,
 };
 
 use crate::frames::{framed, message};
@@ -86,11 +86,16 @@ fn a_count_of_four_billion_elements_in_a_short_message_allocates_nothing_of_the_
 
 #[test]
 fn an_admin_request_of_a_million_names_is_refused_before_it_is_decoded() {
-    let body = RequestBody::Admin(Box::new(Admin::DryRun(Change::Force(vec![String::new(); 1_000_000]))));
-    let frame = frame_of(&Request { number: 1, time_left_ms: 1, want_receipt: false, body }).unwrap();
-    assert!(peak_of_decoding(&frame[9..]) < 1_000);
-    let refused = WireError::AdminTooLarge { bytes: 1_000_009, bytes_max: 131_072 };
-    assert_eq!(decode(frame).next(), Some(Err(refused)));
+    let body = RequestBody::Admin(Box::new(Admin::dry_run(Change::Force(vec![String::new(); 1_000_000]))));
+    let request = Request { number: 1, time_left_ms: 1, want_receipt: false, body };
+    for (protocol, bytes) in [(PROTOCOL_MIN, 1_000_009), (PROTOCOL_MAX, 1_000_011)] {
+        let mut writer = FrameWriter::for_protocol(protocol);
+        writer.push(&request).unwrap();
+        let frame = writer.finish();
+        assert!(peak_of_decoding(&frame[9..]) < 1_000);
+        let refused = WireError::AdminTooLarge { bytes, bytes_max: 131_072 };
+        assert_eq!(decode(frame).next(), Some(Err(refused)));
+    }
 }
 
 #[test]

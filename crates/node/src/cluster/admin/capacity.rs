@@ -3,7 +3,7 @@
 use quorate_membership::{Placement, Topology};
 use quorate_types::{KeyspaceId, NodeId, PartitionId};
 use quorate_wire::ChangeRefusedKind::Conflict;
-use quorate_wire::{Change, ChangeRefused, ClusterChange, TopologyMember};
+use quorate_wire::{Change, ChangeRefused, TopologyMember};
 
 const MIB: u64 = 1 << 20;
 
@@ -30,13 +30,8 @@ impl Resource<'_> {
 }
 
 /// Whether `change` is checked. The others are the way out of a worse state.
-pub(super) fn applies_to(change: &ClusterChange) -> bool {
-    !matches!(
-        change,
-        ClusterChange::Basic(
-            Change::Undo | Change::Force(_) | Change::MarkAbsent(_) | Change::DropKeyspace { .. }
-        )
-    )
+pub(super) fn applies_to(change: &Change) -> bool {
+    !matches!(change, Change::Undo | Change::Force(_) | Change::MarkAbsent(_) | Change::DropKeyspace { .. })
 }
 
 /// Refuses `next` if a member would get more than it has room for, and more than it gets by `current` anyway.

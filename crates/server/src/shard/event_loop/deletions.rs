@@ -8,8 +8,7 @@ use quorate_coordinator::Origin;
 use quorate_node::SnapshotOrder;
 use quorate_types::{KeyspaceId, Limit, WriteOutcome};
 use quorate_wire::{
-    AdminReply, Change, ClusterChange, Instruction, Program, RequestBody, ResponseBody, UnkeptDeletion,
-    Writes,
+    AdminReply, Change, Instruction, Program, RequestBody, ResponseBody, UnkeptDeletion, Writes,
 };
 use tracing::info;
 
@@ -60,10 +59,8 @@ impl ShardLoop {
     pub(super) fn note_client(&mut self, origin: Origin, body: &RequestBody) {
         let keyspace = match body {
             RequestBody::Admin(admin) if !admin.applies() => return,
-            RequestBody::Admin(admin)
-                if let Some(ClusterChange::Basic(Change::DropKeyspace { name, .. })) = admin.change() =>
-            {
-                Some(KeyspaceId::of_name(&name))
+            RequestBody::Admin(admin) if let Some(Change::DropKeyspace { name, .. }) = admin.change() => {
+                Some(KeyspaceId::of_name(name))
             }
             _ => body.keyspace(),
         };

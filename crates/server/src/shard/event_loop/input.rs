@@ -9,8 +9,8 @@ use quorate_node::{CrossShardMessage, Drain, Event, LinkId, LinkLoss, TracedRequ
 use quorate_resp::DriverReply;
 use quorate_types::{Limit, Now, Refusal, SessionId, Token, Trace};
 use quorate_wire::{
-    Admin, AdminReply, ClusterChange, PeerMessage, Request, RequestBody, Response, ResponseBody, Target,
-    Traffic, WireError, decode,
+    Admin, AdminReply, Change, PeerMessage, Request, RequestBody, Response, ResponseBody, Target, Traffic,
+    WireError, decode,
 };
 use tracing::info;
 
@@ -296,7 +296,7 @@ impl ShardLoop {
                 body => authorize(&self.state, client, body),
             };
             if let (Ok(()), RequestBody::Admin(admin)) = (&admitted, &mut request.body)
-                && let Admin::Extended { change: ClusterChange::User(change), .. } = &mut **admin
+                && let Admin::Change { change: Change::User(change), .. } = &mut **admin
                 && let Err(why) = self.state.prepare_user_change(&client.user, change)
             {
                 taken += 1;

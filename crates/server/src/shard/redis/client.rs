@@ -32,7 +32,7 @@ const READ_AHEAD_PART: usize = 4;
 
 /// A change of a keyspace on which the members are agreeing.
 pub(super) struct Changing {
-    pub(super) change: quorate_wire::ClusterChange,
+    pub(super) change: quorate_wire::Change,
     pub(super) user: quorate_auth::Principal,
     /// The keyspaces that get the same notifications afterwards.
     pub(super) further: Vec<String>,

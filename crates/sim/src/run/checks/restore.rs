@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::Level;
-use quorate_wire::{Admin, Capacity, ClusterChange, NodeSettings, RequestBody};
+use quorate_wire::{Admin, Capacity, Change, NodeSettings, RequestBody};
 
 use crate::cluster::{Cluster, node_id, put_body};
 use crate::pairs::Feature;
@@ -172,10 +172,8 @@ fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Resu
     let settings =
         NodeSettings { capacity: Some(Capacity::from(0.1)), ..NodeSettings::named(&format!("n{new}")) };
     let datacenter = cluster.topology().member(node_id(by)).filter(|_| cluster.topology().has_datacenters());
-    let add = Admin::apply(
-        u64::MAX,
-        ClusterChange::add(vec![settings], datacenter.map(|it| it.datacenter.as_str())),
-    );
+    let add =
+        Admin::apply(u64::MAX, Change::add(vec![settings], datacenter.map(|it| it.datacenter.as_str())));
     repeat(cluster, by, &RequestBody::Admin(Box::new(add)), PAUSE, is_applied)
         .map_err(|why| format!("the join {why}"))?;
     for space in cluster.spec().keyspaces.clone() {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_node::{Placement, Topology};
 use quorate_types::Level::{self, All, Quorum};
 use quorate_types::{BucketId, KeyspaceId, PartitionId};
-use quorate_wire::{Admin, Change, ClusterChange, KeyspaceEdit, RequestBody};
+use quorate_wire::{Admin, Change, KeyspaceEdit, RequestBody};
 
 use self::client::{PAUSE, Written};
 use crate::clocks::ClockError;
@@ -271,19 +271,19 @@ impl Returns<'_> {
     fn miss_topology(&mut self) -> Result<&'static str, String> {
         let (name, by, mut serial) = (|| MISSED.to_owned(), self.others[0], KeyspaceEdit::default());
         serial.serial = Some(true);
-        self.change(ClusterChange::CreateKeyspace { name: name(), edit: KeyspaceEdit::default() })?;
+        self.change(Change::CreateKeyspace { name: name(), edit: KeyspaceEdit::default() })?;
         let spec = self.topology(by).keyspace(KeyspaceId::of_name(MISSED)).map(|it| it.spec().clone());
         let mut missed = Written::new(spec.ok_or("a new keyspace does not exist")?);
         missed.write(self.cluster, by, "old", All)?;
         if self.draw.one_in(2) {
             let image = self.cluster.disk_image(self.node);
-            self.change(ClusterChange::AlterKeyspace { name: name(), edit: serial })?;
+            self.change(Change::AlterKeyspace { name: name(), edit: serial })?;
             self.cut_power_of_all();
             self.cluster.restore_disk(self.node, &image);
         } else {
             self.cluster.kill(self.node);
-            self.change(Change::DropKeyspace { name: name(), is_forced: true }.into())?;
-            self.change(ClusterChange::CreateKeyspace { name: name(), edit: serial })?;
+            self.change(Change::DropKeyspace { name: name(), is_forced: true })?;
+            self.change(Change::CreateKeyspace { name: name(), edit: serial })?;
             missed = Written::new(missed.spec);
         }
         self.start_cut_off();
@@ -349,7 +349,7 @@ impl Returns<'_> {
         self.keyspaces.iter().try_for_each(|keyspace| keyspace.check(self.cluster, by))
     }
 
-    fn change(&mut self, change: ClusterChange) -> Result<(), String> {
+    fn change(&mut self, change: Change) -> Result<(), String> {
         let body = RequestBody::Admin(Box::new(Admin::apply(self.draw.below(u64::MAX), change)));
         repeat(self.cluster, self.others[0], &body, PAUSE, is_applied)
             .map(drop)

@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_sim::cluster::{Cluster, ClusterSpec, Storage};
 use quorate_types::{Cause, Direction, KeyRange, KeyspaceId, Level};
 use quorate_wire::{
-    Admin, AdminReply, Change, ClusterChange, Entries, KeyspaceEdit, NodeSettings, PageOutcome, RangeRequest,
-    RequestBody, ResponseBody, ScanContent,
+    Admin, AdminReply, Change, Entries, KeyspaceEdit, NodeSettings, PageOutcome, RangeRequest, RequestBody,
+    ResponseBody, ScanContent,
 };
 
 use super::{LEVEL, live_keys, peer_reads, start_with_stale_n3, with_stale_n3, written};
@@ -15,7 +15,7 @@ use crate::keyspaces::{apply, put_all};
 fn make_ordered(cluster: &mut Cluster) {
     let mut edit = KeyspaceEdit::default();
     edit.ordered = Some(true);
-    let alter = ClusterChange::AlterKeyspace { name: "default".to_owned(), edit };
+    let alter = Change::AlterKeyspace { name: "default".to_owned(), edit };
     assert!(matches!(cluster.admin(1, Admin::apply(76, alter)), AdminReply::Applied(_)));
     cluster.run_for(Duration::from_secs(1));
 }
@@ -106,7 +106,7 @@ fn a_range_lists_the_live_keys_while_a_node_hangs_and_while_another_joins() {
     assert!(cluster.counters(3)["reads_hedged"] > 0);
     cluster.resume(4);
     cluster.run_for(Duration::from_secs(1));
-    apply(&mut cluster, 1, 1, Change::Add(vec![NodeSettings::named("n6")]));
+    apply(&mut cluster, 1, 1, Change::add(vec![NodeSettings::named("n6")], None));
     for k in [3, 1, 3, 2] {
         assert_eq!(keys(&pages(&mut cluster, k, all.clone())), live_keys());
     }

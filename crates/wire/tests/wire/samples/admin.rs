@@ -16,7 +16,7 @@ pub fn requests() -> Vec<Request> {
     let node = NodeSettings { name: name(), addr, capacity: Some(1.5.into()), zone };
     let [_, protected, sloppy] = policies();
     let changes = [
-        Change::Add(vec![node.clone()]),
+        Change::add(vec![node.clone()], None),
         Change::Remove { names: vec![name()], is_lost: true },
         Change::Replace { name: name(), with: NodeSettings::named("b"), is_lost: true },
         Change::Set(vec![node]),
@@ -25,13 +25,16 @@ pub fn requests() -> Vec<Request> {
         Change::MarkAbsent(name()),
         Change::CreateKeyspace {
             name: name(),
-            settings: KeyspaceSettings { conflict: None, ..KeyspaceSettings::between(None, protected) },
+            edit: KeyspaceSettings { conflict: None, ..KeyspaceSettings::between(None, protected) }.into(),
         },
-        Change::AlterKeyspace { name: name(), settings: KeyspaceSettings::between(Some(protected), sloppy) },
+        Change::AlterKeyspace {
+            name: name(),
+            edit: KeyspaceSettings::between(Some(protected), sloppy).into(),
+        },
         Change::DropKeyspace { name: name(), is_forced: true },
     ];
-    let applied = changes.map(|change| Admin::Apply { id: 0x55, change });
-    let bodies = [Admin::Show, Admin::DryRun(Change::Undo)]
+    let applied = changes.map(|change| Admin::apply(0x55, change));
+    let bodies = [Admin::Show, Admin::dry_run(Change::Undo)]
         .into_iter()
         .chain(applied)
         .map(Box::new)

@@ -2,7 +2,7 @@
 
 use quorate_types::DatacenterId;
 use quorate_wire::{
-    Admin, ClusterChange, KeyspaceEdit, Message, NodeSettings, PeerMessage, RequestBody, TopologyMessage,
+    Admin, Change, KeyspaceEdit, Message, NodeSettings, PeerMessage, RequestBody, TopologyMessage,
 };
 
 use super::request;
@@ -27,11 +27,11 @@ pub fn all() -> Vec<Message> {
         }
     }
     let requests = [
-        Admin::dry_run(ClusterChange::add(vec![NodeSettings::named("a")], Some("eu"))),
-        Admin::apply(0x55, ClusterChange::RenameDatacenter { name: name(), to: "b".to_owned() }),
-        Admin::dry_run(ClusterChange::RemoveDatacenter { name: name(), is_lost: true }).forced(),
-        Admin::dry_run(ClusterChange::CreateKeyspace { name: "ks".to_owned(), edit: edit.clone() }),
-        Admin::dry_run(ClusterChange::AlterKeyspace { name: "ks".to_owned(), edit }),
+        Admin::dry_run(Change::add(vec![NodeSettings::named("a")], Some("eu"))),
+        Admin::apply(0x55, Change::RenameDatacenter { name: name(), to: "b".to_owned() }),
+        Admin::dry_run(Change::RemoveDatacenter { name: name(), is_lost: true }).forced(),
+        Admin::dry_run(Change::CreateKeyspace { name: "ks".to_owned(), edit: edit.clone() }),
+        Admin::dry_run(Change::AlterKeyspace { name: "ks".to_owned(), edit }),
     ];
     let whole = PeerMessage::Topology(Box::new(TopologyMessage::Whole(Box::new(view))));
     requests
@@ -47,7 +47,7 @@ fn of_option(key: &str, value: &str) -> [Message; 2] {
     let (mut edit, mut view) = (KeyspaceEdit::default(), super::topology::view());
     edit.set(key, value).expect("it is valid");
     (view.keyspaces[0].spec, view.undo) = (edit.new_keyspace("ks"), None);
-    let create = Admin::dry_run(ClusterChange::CreateKeyspace { name: "ks".to_owned(), edit });
+    let create = Admin::dry_run(Change::CreateKeyspace { name: "ks".to_owned(), edit });
     let whole = PeerMessage::Topology(Box::new(TopologyMessage::Whole(Box::new(view))));
     [request(RequestBody::Admin(Box::new(create))), Message::Peer(whole)]
 }

@@ -20,7 +20,7 @@ pub fn all() -> Vec<Message> {
             memory_bytes: Some(9),
             disk_bytes: None,
         })),
-        forced(Admin::DryRun(Change::Undo)),
-        forced(Admin::Apply { id: 0x55, change: Change::Undo }),
+        forced(Admin::dry_run(Change::Undo)),
+        forced(Admin::apply(0x55, Change::Undo)),
     ]
 }

@@ -35,7 +35,7 @@ pub fn messages() -> Vec<Message> {
     let values = vec![Sibling { version, dot: RANGE.last(), value: "v".into(), expires_at_ms: Some(5000) }];
     let outcome = WriteOutcome::Written { version, expires_at_ms: None, acked: 2, required: 1 };
     let create =
-        Change::CreateKeyspace { name: "a".into(), settings: KeyspaceSettings::between(None, policy()) };
+        Change::CreateKeyspace { name: "a".into(), edit: KeyspaceSettings::between(None, policy()).into() };
     let mut explained = explanation();
     explained.replicas[0].copy =
         CopyView::Siblings { version, values: vec![(version, 1)], clock: context().clock() };
@@ -50,7 +50,7 @@ pub fn messages() -> Vec<Message> {
             version: Some(version),
             context: context().into(),
         }),
-        request(RequestBody::Admin(Box::new(Admin::DryRun(create)))),
+        request(RequestBody::Admin(Box::new(Admin::dry_run(create)))),
         response(ResponseBody::Siblings(Box::new(Siblings { values, context: context() }))),
         response(ResponseBody::SiblingWritten { outcome, context: context().into() }),
         response(ResponseBody::Explain(Box::new(explained))),

@@ -1,7 +1,7 @@
 //! The settings that nodes compare, and the users that a cluster keeps.
 
 use quorate_wire::{
-    Admin, ClusterChange, HashBytes, Message, PeerMessage, PermissionEdit, Request, RequestBody, Response,
+    Admin, Change, HashBytes, Message, PeerMessage, PermissionEdit, Request, RequestBody, Response,
     ResponseBody, SettingValue, Settings, UserChange, UserEdit, UserRecord,
 };
 
@@ -14,7 +14,7 @@ pub fn all() -> Vec<Message> {
     let request = |body| Message::Request(Request { number: 1, time_left_ms: 2, want_receipt: false, body });
     let change = |edit| {
         let change = UserChange { name: "u".to_owned(), edit, file: [].into() };
-        request(RequestBody::Admin(Box::new(Admin::apply(5, ClusterChange::User(Box::new(change))))))
+        request(RequestBody::Admin(Box::new(Admin::apply(5, Change::User(Box::new(change))))))
     };
     let body = ResponseBody::Users(Some([("u".to_owned(), user.clone())].into()));
     vec![

@@ -6,8 +6,7 @@ use quorate_auth::{Action, Principal};
 use quorate_resp::DriverReply;
 use quorate_types::KeyspaceId;
 use quorate_wire::{
-    Admin, AdminReply, ClusterChange, KeyspaceEdit, Notifications, Request, RequestBody, Response,
-    ResponseBody,
+    Admin, AdminReply, Change, KeyspaceEdit, Notifications, Request, RequestBody, Response, ResponseBody,
 };
 
 use super::{RedisConnections, Requester};
@@ -39,7 +38,7 @@ impl RedisConnections {
         edit.evict.take_if(|_| !self.settings.limits.all_databases);
         // The operator accepts its price for each keyspace.
         edit.purge_by_majority = None;
-        let change = ClusterChange::CreateKeyspace { name: name.clone(), edit };
+        let change = Change::CreateKeyspace { name: name.clone(), edit };
         let changing = Changing { change, user: creator.clone(), further: Vec::new() };
         (!self.begin_change((id, number), changing)).then_some(DriverReply::NoKeyspace(name))
     }
@@ -56,7 +55,7 @@ impl RedisConnections {
         let Some(name) = keyspaces.pop() else { return Some(DriverReply::Altered(Ok(()))) };
         let mut edit = KeyspaceEdit::default();
         edit.notify_keyspace_events = Some(flags);
-        let change = ClusterChange::AlterKeyspace { name, edit };
+        let change = Change::AlterKeyspace { name, edit };
         let has_begun = self.begin_change(requester, Changing { change, user, further: keyspaces });
         (!has_begun).then(|| DriverReply::Altered(Err("the user needs operate in all keyspaces".to_owned())))
     }
@@ -84,8 +83,8 @@ impl RedisConnections {
             _ => "the members did not agree in time".to_owned(),
         };
         let reply = match &changing.change {
-            ClusterChange::CreateKeyspace { name, .. } if self.switch(id, name) => DriverReply::Selected,
-            ClusterChange::AlterKeyspace { name, edit } => {
+            Change::CreateKeyspace { name, .. } if self.switch(id, name) => DriverReply::Selected,
+            Change::AlterKeyspace { name, edit } => {
                 let topology = self.state.info.topology();
                 let flags = topology
                     .keyspace(KeyspaceId::of_name(name))
