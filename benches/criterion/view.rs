@@ -10,7 +10,7 @@ fn main() {
         for status in cluster.statuses.iter_mut().flatten() {
             // A real node has about as many counters.
             status.counters.extend((0..150).map(|k| (format!("other_counter_{k}"), k)));
-            status.counters.extend(Requests { latency: [1_000_000; _], failed: 12 }.counters());
+            Requests { latency: [1_000_000; _], failed: 12 }.report(status);
         }
         let before = View::of(&sample::cluster(nodes, &[]), 0);
         criterion.bench_function(&format!("view/nodes={nodes}"), |bencher| {

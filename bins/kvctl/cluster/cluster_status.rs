@@ -8,7 +8,7 @@ use quorate_ring::Ring;
 use quorate_status::moves::is_settled;
 use quorate_status::{ClusterStatus, NodeHealth, Topology};
 use quorate_types::{KeyspaceId, NodeId};
-use quorate_wire::{Datacenters, Figure, LabelledFigure, NodeStatus, RingNode, RingView};
+use quorate_wire::{Datacenters, Figure, NodeStatus, RingNode, RingView};
 
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
@@ -50,7 +50,8 @@ pub async fn evictions(session: &Session, before: &ClusterStatus, keyspaces: &[S
         return vec!["keys may have been evicted meanwhile; the nodes did not answer".to_owned()];
     };
     let has_evicted = |name: &&String| {
-        let count = |status: &NodeStatus| LabelledFigure::EvictedKeys.of(status, name).unwrap_or(0);
+        let id = KeyspaceId::of_name(name);
+        let count = |status: &NodeStatus| status.keyspace(id).and_then(|it| it.evicted_keys).unwrap_or(0);
         let has_grown = |old: &NodeStatus| {
             after.statuses.iter().flatten().any(|new| new.node == old.node && count(new) > count(old))
         };

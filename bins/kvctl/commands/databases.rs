@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use quorate_client::{ClientError, Options, Refusal};
-use quorate_wire::LabelledFigure;
 
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
@@ -17,7 +16,7 @@ pub async fn keyspaces(session: &Session, verb: &'static str) -> Result<BTreeMap
         Err(ClientError::Rejected { reason: Refusal::Denied { .. }, .. }) => return Ok(BTreeMap::new()),
         Err(error) => return Err(session.failed(RequestInfo { verb, key: None, level: None }, &error).await),
     };
-    Ok(LabelledFigure::Database.all(&status).map(|(name, number)| (number, name.to_owned())).collect())
+    Ok(status.databases.into_iter().map(|(name, number)| (number, name)).collect())
 }
 
 /// The database that has the keyspace `name` with the default settings.

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use anstyle::Style;
 use quorate_client::{Options, ring_of};
 use quorate_status::moves::state_name;
-use quorate_status::{ClusterStatus, NodeSummary, visible_keys};
+use quorate_status::{ClusterStatus, NodeSummary};
 use quorate_types::PARTITIONS;
 use quorate_wire::{Datacenters, Figure, NodeStatus, RingView};
 use serde_json::{Value, json};
@@ -82,7 +82,7 @@ fn node_row(line: &NodeSummary<'_>) -> Vec<String> {
         line.node.addr.clone(),
         line.node.zone.clone().unwrap_or_else(|| DASH.to_owned()),
         line.node.capacity.value().to_string(),
-        cell(|status| count(visible_keys(status).sum())),
+        cell(|status| count(status.visible_keys())),
         cell(|status| bytes(status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum())),
         cell(|status| bytes(status.wal.bytes)),
         cell(|status| elapsed(status.wal.sync_us.into())),
@@ -125,7 +125,7 @@ pub fn node_json(line: &NodeSummary<'_>) -> Value {
         fields["shards"] = json!(status.shards);
         fields["ring"] = json!(format!("{:016x}", status.ring_hash));
         fields["keys"] = json!(status.keyspaces.iter().map(|keyspace| keyspace.keys).sum::<u64>());
-        fields["visible_keys"] = json!(visible_keys(status).sum::<u64>());
+        fields["visible_keys"] = json!(status.visible_keys());
         fields["tombstones"] =
             json!(status.keyspaces.iter().map(|keyspace| keyspace.tombstones).sum::<u64>());
         fields["bytes"] = json!(status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum::<u64>());

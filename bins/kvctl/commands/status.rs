@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use quorate_status::{ClusterHealth, ClusterStatus, NodeHealth};
 use quorate_types::PARTITIONS;
-use quorate_wire::Figure;
+use quorate_wire::{Figure, NodeStatus};
 use serde_json::{Value, json};
 
 use crate::cli::Status;
@@ -195,7 +195,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
 
 fn totals_text(cluster: &ClusterStatus) -> String {
     let statuses = || cluster.statuses.iter().flatten();
-    let copies: u64 = statuses().flat_map(quorate_status::visible_keys).sum();
+    let copies: u64 = statuses().map(NodeStatus::visible_keys).sum();
     let hints: u64 = statuses().flat_map(|status| &status.hints).map(|hint| hint.durable).sum();
     let clients = match statuses().filter_map(|status| Figure::RespConnections.of(status)).sum() {
         0 => String::new(),
@@ -273,8 +273,8 @@ mod tests {
     #[test]
     fn a_serial_keyspace_is_shown_with_its_runner() {
         let mut cluster = cluster(3, &[]);
-        let runner = quorate_types::NodeId::of_name("n2").0.into();
-        cluster.statuses[0].as_mut().unwrap().counters.push(("serial_runner:default".to_owned(), runner));
+        let runner = quorate_types::NodeId::of_name("n2");
+        cluster.statuses[0].as_mut().unwrap().keyspaces[0].runner = Some(runner);
         let answer = render(&cluster, &NONE, None);
         assert_eq!(answer.text.lines().nth(2), Some("      serial: runs on n2"));
         assert_eq!(answer.json["keyspaces"][0]["runner"], json!("n2"));

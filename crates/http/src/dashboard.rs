@@ -11,7 +11,6 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_status::{LATENCY_BOUNDS_US, NodeView, View};
-use quorate_wire::LabelledFigure;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::MissedTickBehavior;
@@ -45,11 +44,10 @@ pub(crate) async fn view(State(frontend): Shared, request: Request) -> Result<Re
     let fault_ms_max = faults.and_then(|faults| faults.duration_max()).map(|max| max.as_millis() as u64);
     let history = if after.is_empty() { frontend.history.borrow().points() } else { Vec::new() };
     // `kvctl` has no logins of its own. It writes as the user with which it has asked the nodes.
-    let statuses =
-        snapshot.cluster.statuses.iter().flatten().filter(|_| matches!(frontend.role, Role::Dashboard));
+    let is_kvctl = matches!(frontend.role, Role::Dashboard);
     let read_only = snapshot.cluster.view.keyspaces.iter().filter(|keyspace| {
         access::is_read_only(keyspace.id)
-            || statuses.clone().any(|status| LabelledFigure::ReadOnly.of(status, &keyspace.name).is_some())
+            || is_kvctl && snapshot.cluster.reports_of(keyspace.id).any(|it| it.is_read_only)
     });
     let rest = json!({
         "schema": SCHEMA,

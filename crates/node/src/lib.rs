@@ -136,7 +136,6 @@ pub use quorate_membership::{
 pub use quorate_store::{HintBacklog, HintCommand};
 pub use replica::headroom::{Fullness, Shortage};
 pub use replica::log_waits::LogWait;
-pub use serial::SerialReport;
 pub use shard::Shard;
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};

@@ -41,7 +41,8 @@ use quorate_coordinator::{Origin, RunnerTicket};
 use quorate_serial::{Access, Accessed, Caller, Route, SenderEffect, journal_key};
 use quorate_types::{KeyspaceId, Level, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark};
 use quorate_wire::{
-    Batch, BatchReply, JournalState, Request, RequestBody, ResponseBody, SerialMessage, Work, WorkResult,
+    Batch, BatchReply, JournalState, KeyspaceSpec, KeyspaceStatus, Request, RequestBody, ResponseBody,
+    SerialMessage, Work, WorkResult,
 };
 
 use self::hosted::Hosted;
@@ -57,26 +58,6 @@ use crate::replica::LocalReplica;
 use crate::requests::Requests;
 use crate::slow::WaitedFor;
 use crate::timers::time_left_ms;
-
-/// What a shard reports of a serial keyspace that it hosts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct SerialReport {
-    /// The keyspace.
-    pub keyspace: KeyspaceId,
-    /// The node that this one ranks first as its runner.
-    pub runner: Option<NodeId>,
-    /// The requests of this node that `serial_work_bytes_max` has refused since the last 15 minutes without such a refusal.
-    pub memory_refusals: u64,
-    /// The same for `serial_time_max`.
-    pub time_refusals: u64,
-    /// Whether a request that this node ran within the last minute has met a missing or invalid page.
-    pub lacks_pages: bool,
-    /// The keys that this node has evicted as its runner.
-    pub evicted_keys: u64,
-    /// Whether this node, as its runner, may evict too little to keep it away from its limits.
-    pub has_nothing_to_evict: bool,
-}
 
 /// The serial keyspaces, as far as this shard takes part in them.
 #[derive(Default)]
@@ -417,9 +398,11 @@ impl Serial {
         self.hosted.values().filter(|hosted| hosted.activity.is_busy(now)).count()
     }
 
-    /// The keyspaces that this shard hosts.
-    pub(crate) fn keyspaces(&self, now: Mono) -> impl Iterator<Item = SerialReport> {
-        self.hosted.values().map(move |hosted| hosted.report(now))
+    /// Adds what concerns the runner to the `status` of a keyspace, if this shard hosts it.
+    pub(crate) fn report(&self, now: Mono, spec: &KeyspaceSpec, status: &mut KeyspaceStatus) {
+        if let Some(hosted) = self.hosted.get(&spec.id) {
+            hosted.report(now, spec, status);
+        }
     }
 
     /// Whether no client and no sender waits for this shard.

@@ -4,34 +4,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_coordinator::InFlight;
-use quorate_store::Totals;
 use quorate_types::{KeyspaceId, NodeId};
-use quorate_wire::CacheFigures;
+use quorate_wire::KeyspaceStatus;
 
 use crate::HintBacklog;
 use crate::peers::liveness::PeerView;
-use crate::serial::SerialReport;
 use crate::watches::WatchLoad;
 
 /// A snapshot of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardStatus {
-    /// Totals per keyspace, ordered by keyspace id.
-    pub keyspaces: Vec<(KeyspaceId, Totals)>,
-    /// Keys with an expiry, in the same order.
-    pub expiring: Vec<(KeyspaceId, u64)>,
-    /// Expired keys, in the same order; precise to a second, or 1/32 of their time to live.
-    pub expired: Vec<(KeyspaceId, u64)>,
+    /// Its part of each keyspace. The quotas are those of the whole cluster, and only one shard reports what concerns
+    /// the runner. The server adds what no shard knows, such as the name.
+    pub keyspaces: BTreeMap<KeyspaceId, KeyspaceStatus>,
     /// How many values have expired since the start.
     pub values_expired: u64,
-    /// The journals and pages among the keys of serial keyspaces, in the same order.
-    pub reserved: Vec<(KeyspaceId, u64)>,
-    /// The keyspaces that evict.
-    pub caches: Vec<(KeyspaceId, CacheFigures)>,
-    /// The entries of a status for the quotas. They are those of the whole cluster, so don't add them up.
-    pub quotas: Vec<(String, u64)>,
-    /// The serial keyspaces whose journals belong to it.
-    pub serial: Vec<SerialReport>,
     /// Records that it holds as a stand-in.
     pub stand_in_records: u64,
     /// Buckets that it must still hand over or drop.

@@ -6,7 +6,7 @@
 //! Invariant: a database whose scan fails is listed, with 0 keys. So are those after it, so that `INFO` waits for one timeout only.
 
 use quorate_types::{KeyspaceId, Level, Mono, PARTITIONS};
-use quorate_wire::{KeyCounts, LabelledFigure, NodeStatus, RequestBody, ResponseBody};
+use quorate_wire::{KeyCounts, NodeStatus, RequestBody, ResponseBody};
 
 use crate::cluster::ClusterMap;
 use crate::info::{KeyCount, Sections};
@@ -132,17 +132,12 @@ pub(crate) fn totals(
     if let Some(counted) = counted.filter(|counted| counted.partitions > 0) {
         return counted.of_one_copy();
     }
-    let id = KeyspaceId::of_name(keyspace);
-    let (held, bytes) =
-        status.keyspaces.iter().find(|held| held.id == id).map_or((0, 0), |held| (held.keys, held.bytes));
-    let [expiring, expired, reserved] =
-        [LabelledFigure::KeysExpiring, LabelledFigure::KeysExpired, LabelledFigure::KeysReserved]
-            .map(|figure| figure.of(status, keyspace).unwrap_or(0));
+    let held = status.keyspace(KeyspaceId::of_name(keyspace)).cloned().unwrap_or_default();
     let own = KeyCounts {
         partitions: settings.about.partitions_of(keyspace) as u64,
-        keys: held.saturating_sub(expired + reserved),
-        expiring: expiring.saturating_sub(expired),
-        bytes,
+        keys: held.visible_keys(),
+        expiring: held.expiring.saturating_sub(held.expired),
+        bytes: held.bytes,
         ..KeyCounts::default()
     };
     own.of_one_copy()

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use quorate_auth::Rights;
 use quorate_commands::OwnedArgs;
 use quorate_types::KeyspaceId;
-use quorate_wire::{CacheFigures, Figure, LabelledFigure, NodeStatus};
+use quorate_wire::{Figure, KeyspaceStatus, NodeStatus};
 
 use crate::login::Login;
 use crate::settings::{REDIS_VERSION, ServerInfo};
@@ -190,7 +190,7 @@ impl View<'_> {
             totals[at].saturating_sub(before[at]) * 1_000 / self.wall_ms.saturating_sub(then).max(1)
         };
         let kib_per_second = |at| format!("{:.2}", rate(at) as f64 / 1024.0);
-        let evicted: u64 = LabelledFigure::EvictedKeys.all(self.status).map(|(_, keys)| keys).sum();
+        let evicted: u64 = self.status.keyspaces.iter().filter_map(|keyspace| keyspace.evicted_keys).sum();
         vec![
             ("total_connections_received", self.figure(Figure::RespConnectionsAccepted)),
             ("total_commands_processed", self.figure(Figure::RespCommands)),
@@ -246,11 +246,12 @@ impl View<'_> {
         fields.extend(
             self.about.datacenters.as_ref().map(|datacenters| ("kv_datacenter", datacenters.local.clone())),
         );
-        if let Some(cache) = CacheFigures::of(self.status, &self.about.keyspace) {
+        let selected = self.status.keyspaces.iter().find(|keyspace| keyspace.name == self.about.keyspace);
+        if let Some(KeyspaceStatus { cache: Some(cache), evicted_keys, .. }) = selected {
             let figures = [
                 ("kv_cache_hits", cache.hits),
                 ("kv_cache_misses", cache.misses),
-                ("kv_cache_evicted_keys", cache.evicted_keys),
+                ("kv_cache_evicted_keys", evicted_keys.unwrap_or(0)),
                 ("kv_cache_oldest_key_age_ms", cache.oldest_age_ms),
             ];
             fields.extend(figures.map(|(name, value)| (name, value.to_string())));

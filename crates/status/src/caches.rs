@@ -1,6 +1,6 @@
 //! The keyspaces that evict: how full they are, and how well they serve.
 
-use quorate_wire::{CacheFigures, RingKeyspace};
+use quorate_wire::RingKeyspace;
 use serde::Serialize;
 
 use crate::cluster::ClusterStatus;
@@ -29,18 +29,16 @@ impl ClusterStatus {
     /// `None` if the keyspace is no cache.
     pub fn cache(&self, keyspace: &RingKeyspace) -> Option<CacheSummary> {
         let bytes_max = self.placement(keyspace)?.spec().options.cache_bytes_max?;
-        let statuses = || self.statuses.iter().flatten();
-        let figures: Vec<_> =
-            statuses().filter_map(|status| CacheFigures::of(status, &keyspace.name)).collect();
-        let held = statuses().flat_map(|status| &status.keyspaces).filter(|held| held.id == keyspace.id);
+        let figures: Vec<_> = self.reports_of(keyspace.id).filter_map(|it| it.cache).collect();
+        let bytes: u64 = self.reports_of(keyspace.id).map(|it| it.bytes).sum();
         let copies = CopiesReported::of(self, keyspace);
         let expired_bytes = figures.iter().map(|it| it.expired_bytes).sum();
         Some(CacheSummary {
-            bytes: copies.once(held.map(|held| held.bytes).sum::<u64>().saturating_sub(expired_bytes))?,
+            bytes: copies.once(bytes.saturating_sub(expired_bytes))?,
             bytes_max,
             hits: figures.iter().map(|it| it.hits).sum(),
             misses: figures.iter().map(|it| it.misses).sum(),
-            evicted_keys: copies.once(figures.iter().map(|it| it.evicted_keys).sum())?,
+            evicted_keys: copies.once(self.reports_of(keyspace.id).filter_map(|it| it.evicted_keys).sum())?,
             oldest_age_ms: figures.iter().map(|it| it.oldest_age_ms).max()?,
         })
     }

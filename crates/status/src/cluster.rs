@@ -1,13 +1,14 @@
 //! The health of each node and of the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_membership::Topology;
 use quorate_ring::Ring;
-use quorate_types::NodeId;
+use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::{
-    Figure, LabelledFigure, MemberState, NodeStatus, PeerStatus, RepairView, RingKeyspace, RingNode, RingView,
+    Conditions, Figure, KeyspaceStatus, MemberState, NodeStatus, PeerStatus, RepairView, RingKeyspace,
+    RingNode, RingView,
 };
 use serde::Serialize;
 
@@ -31,6 +32,8 @@ pub struct ClusterStatus {
     pub repairs: BTreeMap<NodeId, RepairView>,
     /// Injected faults that are known, by the name of the node.
     pub faults: BTreeMap<String, Fault>,
+    /// The name of each peer whose status is missing, with the name of a reason that it has reported on its links.
+    pub peer_reasons: Vec<(String, &'static str)>,
 }
 
 /// One node, with what its peers report.
@@ -92,6 +95,7 @@ impl ClusterStatus {
             seen_by: None,
             repairs: BTreeMap::new(),
             faults: BTreeMap::new(),
+            peer_reasons: Vec::new(),
         }
     }
 
@@ -119,16 +123,13 @@ impl ClusterStatus {
 
     /// What the node `name` has, if two histories keep it apart from the others. The refusal of a link can only list possible causes.
     fn side_in_fork(&self, name: &str) -> Option<&'static str> {
-        let sides = [
-            (LabelledFigure::PeerKeptNewer, "it has writes that the others have lost"),
-            (LabelledFigure::PeerWentBack, "it went back to an older disk"),
-        ];
-        sides.into_iter().find_map(|(figure, side)| {
-            self.connected()
-                .flat_map(|status| figure.all(status))
-                .any(|(peer, _)| peer == name)
-                .then_some(side)
-        })
+        let is_in = |side: fn(&Conditions) -> &BTreeSet<String>| {
+            self.connected().any(|it| side(&it.conditions).contains(name))
+        };
+        if is_in(|it| &it.peers_kept_newer) {
+            return Some("it has writes that the others have lost");
+        }
+        is_in(|it| &it.peers_gone_back).then_some("it went back to an older disk")
     }
 
     fn line<'a>(
@@ -181,6 +182,16 @@ impl ClusterStatus {
     /// The nodes whose reports about others count. An isolated node sees all others down, which says nothing about them.
     pub(crate) fn connected(&self) -> impl Iterator<Item = &NodeStatus> {
         self.statuses.iter().flatten().filter(|status| !self.is_isolated(status))
+    }
+
+    /// What each node that answered reports of the keyspace `id`.
+    pub fn reports_of(&self, id: KeyspaceId) -> impl Iterator<Item = &KeyspaceStatus> {
+        self.statuses.iter().flatten().filter_map(move |status| status.keyspace(id))
+    }
+
+    /// The conditions of each node that answered.
+    pub(crate) fn conditions(&self) -> impl Iterator<Item = &Conditions> {
+        self.statuses.iter().flatten().map(|status| &status.conditions)
     }
 
     /// Whether a node reaches no peer, while other nodes reach each other.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_membership::{Datacenter, Placement, Topology};
 use quorate_types::{DatacenterId, Level, NodeId, PartitionId, Receipt};
-use quorate_wire::{NodeStatus, PeerStatus};
+use quorate_wire::PeerStatus;
 use serde::Serialize;
 
 use crate::cluster::{ClusterStatus, NodeHealth};
@@ -39,13 +39,12 @@ impl ClusterStatus {
         let lines = self.lines();
         let summary = |datacenter: &Datacenter| {
             let members = lines.iter().filter(|line| line.datacenter == Some(&datacenter.name));
-            let lags = self.statuses.iter().flatten().flat_map(NodeStatus::replication_lag);
-            let lag = lags.filter(|(name, _)| *name == datacenter.name).map(|(_, lag)| lag).max();
+            let lags = self.statuses.iter().flatten().map(|status| &status.replication_lag_ms);
             DatacenterSummary {
                 name: datacenter.name.clone(),
                 nodes: members.clone().count(),
                 nodes_up: members.filter(|line| line.health == NodeHealth::Up).count(),
-                lag_ms: lag.map(|lag| lag.as_millis() as u64),
+                lag_ms: lags.filter_map(|lags| lags.get(&datacenter.name)).max().copied(),
                 rtt_us: self.round_trips_from(&datacenter.name),
                 loss_stops: loss_stops(topology, datacenter.id),
             }
@@ -256,7 +255,7 @@ mod tests {
         let mut cluster = cluster(6, &[], LOCAL);
         cluster.statuses[0].as_mut().unwrap().peers[4].alive = false;
         for (status, lag_ms) in cluster.statuses.iter_mut().flatten().zip([40, 900]) {
-            status.counters.push(("replication_lag_ms:us".to_owned(), lag_ms));
+            status.replication_lag_ms.insert("us".to_owned(), lag_ms);
         }
         assert_eq!(cluster.reasons(), ["some links from data centre eu to n6 in us are down"]);
         assert_eq!(

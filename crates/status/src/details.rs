@@ -6,13 +6,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId};
-use quorate_wire::{Figure, LabelledFigure, NodeStatus, RingKeyspace, ShownIn};
+use quorate_wire::{Figure, NodeStatus, RingKeyspace, ShownIn};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::admin_json;
 use crate::cluster::ClusterStatus;
-use crate::keys::visible_keys;
 use crate::moves::is_settled;
 
 /// The snapshots of one name on all nodes that answered.
@@ -44,7 +43,7 @@ impl ClusterStatus {
 fn node(status: &NodeStatus) -> Value {
     let mut fields = json!({
         "id": status.name,
-        "version": LabelledFigure::Version.all(status).next().map(|(version, _)| version),
+        "version": status.version,
         "shards": status.shards,
         "sync": status.wal.sync,
     });
@@ -57,13 +56,10 @@ fn node(status: &NodeStatus) -> Value {
 /// Keys and bytes count each key once. If nodes are missing, they are extrapolated from the partitions of the others.
 fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
     let mut totals: BTreeMap<KeyspaceId, [u64; 3]> = BTreeMap::new();
-    let statuses = cluster.statuses.iter().flatten();
-    for (keyspace, visible_here) in
-        statuses.flat_map(|status| status.keyspaces.iter().zip(visible_keys(status)))
-    {
+    for keyspace in cluster.statuses.iter().flatten().flat_map(|status| &status.keyspaces) {
         let [keys, visible, bytes] = totals.entry(keyspace.id).or_default();
         *keys += keyspace.keys;
-        *visible += visible_here;
+        *visible += keyspace.visible_keys();
         *bytes += keyspace.bytes;
     }
     let settings = cluster.topology.iter().flat_map(|topology| admin_json::keyspaces(topology.view()));
@@ -116,17 +112,15 @@ fn moves(cluster: &ClusterStatus) -> Vec<Value> {
 fn snapshots(cluster: &ClusterStatus) -> Vec<Snapshot<'_>> {
     let mut by_name: BTreeMap<&str, Snapshot<'_>> = BTreeMap::new();
     for status in cluster.statuses.iter().flatten() {
-        for (name, bytes) in LabelledFigure::SnapshotBytes.all(status) {
-            let snapshot = by_name.entry(name).or_default();
-            snapshot.bytes += bytes;
+        for own in &status.snapshots {
+            let snapshot = by_name.entry(&own.name).or_default();
+            if own.damage.is_some() {
+                snapshot.damaged.insert(&status.name);
+                continue;
+            }
+            snapshot.bytes += own.bytes;
             snapshot.nodes.insert(&status.name);
-        }
-        for (name, created_ms) in LabelledFigure::SnapshotCreatedMs.all(status) {
-            let earliest = by_name.entry(name).or_default().created_ms.get_or_insert(created_ms);
-            *earliest = created_ms.min(*earliest);
-        }
-        for (name, _) in LabelledFigure::SnapshotDamaged.all(status) {
-            by_name.entry(name).or_default().damaged.insert(&status.name);
+            snapshot.created_ms = snapshot.created_ms.into_iter().chain([own.created_ms]).min();
         }
     }
     let mut all: Vec<_> = by_name.into_iter().map(|(name, snapshot)| Snapshot { name, ..snapshot }).collect();

@@ -1,7 +1,6 @@
 //! How full the keyspaces with a quota are.
 
 use quorate_types::{KeyspaceId, Limit};
-use quorate_wire::LabelledFigure;
 use serde::Serialize;
 
 use crate::cluster::ClusterStatus;
@@ -22,19 +21,16 @@ pub struct Quota {
 impl ClusterStatus {
     /// Whether the keyspace with this name, which evicts keys, may evict too little to stay away from its quotas. `None`: it evicts none.
     pub(crate) fn has_too_little_to_evict(&self, keyspace: &str) -> Option<bool> {
-        let reports =
-            self.statuses.iter().flatten().filter_map(|it| LabelledFigure::NothingToEvict.of(it, keyspace));
-        reports.max().map(|most| most > 0)
+        self.reports_of(KeyspaceId::of_name(keyspace)).filter_map(|it| it.has_nothing_to_evict).max()
     }
 
     /// The quotas of the keyspace with this name.
     pub fn quotas(&self, keyspace: &str) -> Vec<Quota> {
-        let placement = self.topology.as_ref().and_then(|it| it.keyspace(KeyspaceId::of_name(keyspace)));
+        let id = KeyspaceId::of_name(keyspace);
+        let placement = self.topology.as_ref().and_then(|it| it.keyspace(id));
         let quota = |(limit, max): (Limit, u64)| {
-            let label = format!("{limit}:{keyspace}");
-            let used =
-                self.statuses.iter().flatten().filter_map(|it| LabelledFigure::QuotaUsed.of(it, &label));
-            Some(Quota { setting: limit.name(), used: used.max()?, max })
+            let used = self.reports_of(id).filter_map(|it| it.quota_used.get(limit.name()));
+            Some(Quota { setting: limit.name(), used: *used.max()?, max })
         };
         placement
             .iter()

@@ -3,8 +3,8 @@
 //! `kvctl status` and its exit code, `kvctl top`, the dashboard, `/health/ready`, the metric `quorate_health_reason` and the
 //! alert rules all follow from this list. To add a reason, add a [`Reason`] to the module of its subject.
 //!
-//! A reason reads the figures in [`NodeStatus::counters`]. Nodes of older releases lack some of them, so a missing figure
-//! must mean that all is well.
+//! A reason reads the fields and figures of a [`NodeStatus`]. Nodes of older releases lack some of them, so a missing
+//! figure must mean that all is well.
 
 mod members;
 mod memory;
@@ -14,6 +14,7 @@ pub(crate) mod storage;
 mod upgrade;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use quorate_types::PARTITIONS;
 use quorate_wire::{Figure, NodeStatus};
@@ -112,9 +113,8 @@ impl Reason {
             Check::Node(check) => cluster.statuses.iter().flatten().filter_map(check).collect(),
             Check::Cluster(check) => check(cluster),
         };
-        let figures = cluster.statuses.iter().flatten().flat_map(|node| &node.counters);
-        let peers = figures.filter_map(|(name, _)| name.strip_prefix(self.name)?.strip_prefix(':'));
-        cases.extend(peers.map(|peer| format!("{peer}: {} See `kvctl status`", self.meaning)));
+        let peers = cluster.peer_reasons.iter().filter(|(_, reason)| *reason == self.name);
+        cases.extend(peers.map(|(peer, _)| format!("{peer}: {} See `kvctl status`", self.meaning)));
         cases.sort_unstable();
         cases
     }
@@ -132,11 +132,6 @@ impl Reason {
     /// Whether the status of one node shows this reason by itself.
     pub fn applies_to(&self, node: &NodeStatus) -> bool {
         matches!(self.check, Check::Node(check) if check(node).is_some())
-    }
-
-    /// The figure with which a node that lacks the status of `peer` passes on that `peer` has this reason.
-    pub fn reported_by(&self, peer: &str) -> (String, u64) {
-        (format!("{}:{peer}", self.name), 1)
     }
 }
 
@@ -195,6 +190,11 @@ impl ClusterStatus {
 /// The value of `figure`, unless it is 0 or missing.
 fn nonzero(node: &NodeStatus, figure: Figure) -> Option<u64> {
     figure.of(node).filter(|value| *value > 0)
+}
+
+/// The `names` with commas between them, unless there are none.
+fn listed(names: &BTreeSet<String>) -> Option<String> {
+    names.iter().cloned().reduce(|list, name| format!("{list}, {name}"))
 }
 
 impl NodeSummary<'_> {

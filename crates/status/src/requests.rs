@@ -1,6 +1,6 @@
 //! Counts of the requests for keys that a node has answered, and rates between two views.
 
-use quorate_wire::{Figure, LabelledFigure, NodeStatus};
+use quorate_wire::{Figure, NodeStatus};
 use serde::Serialize;
 
 use crate::view::NodeView;
@@ -28,22 +28,15 @@ impl Requests {
         self.failed += other.failed;
     }
 
-    /// As entries of [`NodeStatus::counters`]. Empty buckets are left out.
-    pub fn counters(self) -> impl Iterator<Item = (String, u64)> {
-        let filled = self.latency.into_iter().enumerate().filter(|(_, count)| *count > 0);
-        let buckets = filled.map(|(at, count)| LabelledFigure::KeyRequestsLatencyBucket.entry(at, count));
-        buckets.chain([Figure::KeyRequestsFailed.entry(self.failed)])
+    /// Puts the counts into `status`.
+    pub fn report(self, status: &mut NodeStatus) {
+        status.latency = self.latency;
+        status.counters.push(Figure::KeyRequestsFailed.entry(self.failed));
     }
 
     /// The counts in `status`; `None` if it has none.
     pub fn of(status: &NodeStatus) -> Option<Requests> {
-        let mut requests = Requests { failed: Figure::KeyRequestsFailed.of(status)?, ..Requests::default() };
-        for (at, count) in LabelledFigure::KeyRequestsLatencyBucket.all(status) {
-            if let Some(bucket) = at.parse::<usize>().ok().and_then(|at| requests.latency.get_mut(at)) {
-                *bucket = count;
-            }
-        }
-        Some(requests)
+        Some(Requests { latency: status.latency, failed: Figure::KeyRequestsFailed.of(status)? })
     }
 
     pub(crate) fn total(&self) -> u64 {

@@ -76,6 +76,7 @@ fn status(k: usize, nodes: usize, down: &[usize]) -> NodeStatus {
             keys: 1_200,
             tombstones: 3,
             bytes: 150_000,
+            ..KeyspaceStatus::default()
         }],
         hints: down
             .iter()
@@ -101,5 +102,6 @@ fn status(k: usize, nodes: usize, down: &[usize]) -> NodeStatus {
             failed: None,
         },
         counters: vec![("hints_taken".into(), 400)],
+        ..NodeStatus::default()
     }
 }

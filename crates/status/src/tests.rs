@@ -65,7 +65,7 @@ fn the_runner_is_the_one_that_most_nodes_name() {
     let mut cluster = cluster(3, &[]);
     assert_eq!(cluster.runner(&cluster.view.keyspaces[0]), None);
     for (status, runner) in cluster.statuses.iter_mut().flatten().zip(["n1", "n3", "n3"]) {
-        status.counters.push(("serial_runner:default".to_owned(), NodeId::of_name(runner).0.into()));
+        status.keyspaces[0].runner = Some(NodeId::of_name(runner));
     }
     assert_eq!(cluster.details()["keyspaces"][0]["runner"], "n3");
 }
@@ -167,7 +167,8 @@ fn loaded(generation: u64, uptime_ms: u64, count: u64) -> Vec<NodeView> {
     requests.latency[3] = count;
     let status = cluster.statuses[0].as_mut().unwrap();
     (status.generation.0, status.uptime_ms) = (generation, uptime_ms);
-    status.counters.extend(requests.counters().chain([("repair_acks".to_owned(), count / 100)]));
+    requests.report(status);
+    status.counters.push(("repair_acks".to_owned(), count / 100));
     cluster.repairs.insert(status.node, RepairView::default());
     View::of(&cluster, 0).nodes
 }
@@ -268,11 +269,16 @@ fn with_figures(figures: &[(&str, u64)]) -> (ClusterHealth, Vec<String>) {
 
 #[test]
 fn repeated_refusals_of_a_serial_keyspace_are_a_warning_that_names_it_and_the_setting() {
-    let figures =
-        [("serial_refusals:serial_time_max:db1", 2), ("serial_refusals:serial_work_bytes_max:db2", 3)];
+    let mut cluster = cluster(3, &[]);
+    for (name, setting, refusals) in [("db1", "serial_time_max", 2), ("db2", "serial_work_bytes_max", 3)] {
+        let serial_refusals = [(setting.to_owned(), refusals)].into();
+        let keyspace =
+            quorate_wire::KeyspaceStatus { name: name.to_owned(), serial_refusals, ..Default::default() };
+        cluster.statuses[0].as_mut().unwrap().keyspaces.push(keyspace);
+    }
     let warning = "n1 has refused 3 requests in keyspace db2 that exceeded limits.serial_work_bytes_max. A queue may \
                    have stopped: raise the limit on all nodes";
-    assert_eq!(with_figures(&figures), (ClusterHealth::Healthy, vec![warning.to_owned()]));
+    assert_eq!((cluster.health(), cluster.reasons()), (ClusterHealth::Healthy, vec![warning.to_owned()]));
 }
 
 #[test]

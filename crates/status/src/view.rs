@@ -223,7 +223,7 @@ fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
         generation: status.map(|status| status.generation.0),
         uptime_ms,
         keys: status.map(|status| status.keyspaces.iter().map(|keyspace| keyspace.keys).sum()),
-        visible_keys: status.map(|status| crate::visible_keys(status).sum()),
+        visible_keys: status.map(NodeStatus::visible_keys),
         bytes: status.map(|status| status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum()),
         sync_us: status.map(|status| status.wal.sync_us),
         epoch: counted(Figure::TopologyEpoch),

@@ -188,81 +188,6 @@ figures! {
     AuditLinesLost = "audit_lines_lost" [Status],
 }
 
-quorate_types::labels! {
-    /// A figure that a status has once for each label. Its name is a prefix, which the label follows.
-    pub LabelledFigure:
-    // By keyspace
-    KeysExpiring = "keys_expiring_",
-    KeysExpired = "keys_expired_",
-    KeysReserved = "keys_reserved:",
-    CacheBytesMax = "cache_bytes_max:",
-    KeyspaceHits = "keyspace_hits:",
-    KeyspaceMisses = "keyspace_misses:",
-    EvictedKeys = "evicted_keys:",
-    CacheExpiredBytes = "cache_expired_bytes:",
-    OldestKeyAgeMs = "oldest_key_age_ms:",
-    SerialRunner = "serial_runner:",
-    PagesMissing = "pages_missing:",
-    NothingToEvict = "nothing_to_evict:",
-    ListenerKeyspaceMissing = "listener_keyspace_missing:",
-    Database = "database:",
-
-    // By keyspace, for the user who has asked
-    ReadOnly = "read_only:",
-
-    // By the number of a keyspace
-    LargeCollectionBytes = "large_collection_bytes:",
-
-    // By setting and keyspace, with a colon between them
-    SerialRefusals = "serial_refusals:",
-    QuotaUsed = "quota_used:",
-    QuotaMax = "quota_max:",
-
-    // By peer
-    AwaitedPeer = "awaited_peer:",
-    OverloadedNode = "overloaded_node:",
-    SlowPingMs = "slow_ping_ms:",
-    SlowSyncMs = "slow_sync_ms:",
-    OtherLineage = "other_lineage:",
-    PeerWentBack = "peer_went_back:",
-    PeerKeptNewer = "peer_kept_newer:",
-    NotReplaced = "not_replaced:",
-    ProtocolOfPeer = "protocol_of_peer:",
-    RefusedProtocol = "refused_protocol:",
-    ValueLimitOfPeer = "value_limit_of_peer:",
-
-    // By voter and the peer that has named it, with a colon between them
-    UnconfirmedVoter = "unconfirmed_voter:",
-
-    // By member and keyspace, with a colon between them
-    LastCopyLost = "last_copy_lost:",
-
-    // By setting
-    NeedsRestart = "needs_restart:",
-    ValueLimitOfSetting = "value_limit_of_setting:",
-
-    // By setting, node and value, with colons between them. A hash is replaced by `#` and a number. The figure is the age in seconds.
-    DifferingSetting = "differing_setting:",
-
-    // By user
-    UserEditIgnored = "user_edit_ignored:",
-    UserOutdated = "user_outdated:",
-
-    // By snapshot
-    SnapshotBytes = "snapshot_bytes:",
-    SnapshotCreatedMs = "snapshot_created_ms:",
-    SnapshotDamaged = "snapshot_damaged:",
-
-    // By data centre, shard, number of the bucket, and release
-    ReplicationLagMs = "replication_lag_ms:",
-    ShardStalledSeconds = "shard_stalled_seconds:",
-    KeyRequestsLatencyBucket = "key_requests_latency_bucket_",
-    Version = "version:",
-
-    // By directory
-    ReplacedData = "replaced_data:"
-}
-
 impl Figure {
     /// Its name in a status.
     pub fn name(self) -> &'static str {
@@ -307,73 +232,27 @@ impl Figure {
     }
 }
 
-impl LabelledFigure {
-    fn prefix(self) -> &'static str {
-        LabelledFigure::WORDS[self as usize]
-    }
-
-    /// The entry of a status that gives it this value for `label`.
-    pub fn entry(self, label: impl std::fmt::Display, value: u64) -> (String, u64) {
-        (format!("{}{label}", self.prefix()), value)
-    }
-
-    /// Its value for `label` in `status`; `None` if that node does not report it.
-    pub fn of(self, status: &NodeStatus, label: &str) -> Option<u64> {
-        self.all(status).find(|(known, _)| *known == label).map(|(_, value)| value)
-    }
-
-    /// Its labels in `status`, each with its value.
-    pub fn all(self, status: &NodeStatus) -> impl Iterator<Item = (&str, u64)> {
-        status
-            .counters
-            .iter()
-            .filter_map(move |(name, value)| Some((name.strip_prefix(self.prefix())?, *value)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use quorate_types::{ClusterId, Generation, NodeId};
-
     use super::*;
-    use crate::WalStatus;
 
     fn status(counters: Vec<(String, u64)>) -> NodeStatus {
-        NodeStatus {
-            node: NodeId(1),
-            name: "n1".to_owned(),
-            cluster: ClusterId(1),
-            generation: Generation(1),
-            uptime_ms: 0,
-            shards: 1,
-            ring_hash: 0,
-            peers: Vec::new(),
-            keyspaces: Vec::new(),
-            hints: Vec::new(),
-            wal: WalStatus::default(),
-            counters,
-        }
+        NodeStatus { counters, ..NodeStatus::default() }
     }
 
     #[test]
     fn an_unknown_name_is_ignored_and_a_missing_figure_is_none() {
-        let entries = [("of_a_later_release", 1), ("topology_epoch", 7), ("snapshot_bytes:a:b", 9)];
+        let entries = [("of_a_later_release", 1), ("topology_epoch", 7)];
         let status = status(entries.map(|(name, value)| (name.to_owned(), value)).into());
         assert_eq!((Figure::TopologyEpoch.of(&status), Figure::LostValues.of(&status)), (Some(7), None));
-        assert_eq!(LabelledFigure::SnapshotBytes.all(&status).collect::<Vec<_>>(), [("a:b", 9)]);
-        assert_eq!(LabelledFigure::SnapshotBytes.of(&status, "a"), None);
     }
 
     #[test]
     fn no_figure_is_taken_for_another() {
         let plain = Figure::ALL.iter().map(|figure| figure.entry(*figure as u64));
-        let labelled = LabelledFigure::ALL.iter().map(|figure| figure.entry("x", *figure as u64));
-        let status = status(plain.chain(labelled).collect());
+        let status = status(plain.collect());
         for &figure in Figure::ALL.iter().filter(|figure| figure.is_in_status()) {
             assert_eq!(figure.of(&status), Some(figure as u64), "{figure:?}");
-        }
-        for &figure in LabelledFigure::ALL {
-            assert_eq!(figure.all(&status).collect::<Vec<_>>(), [("x", figure as u64)], "{figure:?}");
         }
         let report = Figure::entries(Storage, |figure| Some(figure as u64));
         for &figure in Figure::ALL.iter().filter(|figure| figure.name_in(Storage).is_some()) {

@@ -1,8 +1,8 @@
 //! The wire protocol: frames of many messages, between nodes and from clients.
 //!
 //! Internal to Quorate: the Rust API may change in any release. It is only a codec, without sockets, clocks or connection
-//! state. The format is not self-describing (both sides must know a message's version) and not compressed. The checksum
-//! detects corruption, not attacks.
+//! state. The format is not self-describing (both sides must know a message's version) and not compressed. Only a
+//! [`NodeStatus`] names its fields. The checksum detects corruption, not attacks.
 //!
 //! ```
 //! use quorate_wire::{FrameReader, FrameWriter, Message, PeerMessage, decode};
@@ -55,10 +55,10 @@
 mod admin;
 mod admin_reply;
 mod broadcast;
-mod cache_figures;
 mod change;
 mod changed_keys;
 mod clients;
+mod conditions;
 mod confirm;
 mod datacenter_view;
 mod decode;
@@ -113,7 +113,6 @@ pub use admin_reply::{
     AdminReply, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, GossipRow, MemberMoves, Moves,
 };
 pub use broadcast::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest, KeyCounts};
-pub use cache_figures::CacheFigures;
 pub use change::{
     BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow, SENT_ONCE,
 };
@@ -121,6 +120,7 @@ pub use changed_keys::{
     ChangedKey, ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, Coverage, NextPage, Position, Since,
 };
 pub use clients::{ClientCounters, ClientKey, ClientsReport, Traffic};
+pub use conditions::{Conditions, DifferingSetting, ShownValue};
 pub use confirm::{ConfirmReads, UnconfirmedRead};
 pub use datacenter_view::{DatacenterView, Datacenters};
 pub use decode::{Messages, decode};
@@ -132,7 +132,7 @@ pub use encode::Encode;
 pub use entries::{Decree, SeedReport, TopologyEntries};
 pub use error::{FirstBytes, WireError};
 pub use explain::{CopyView, Explanation, ReplicaView};
-pub use figure::{Figure, LabelledFigure, ShownIn};
+pub use figure::{Figure, ShownIn};
 pub use frame::{
     FRAME_HEADER_BYTES, FRAME_VERSION, FrameReader, FrameWriter, MESSAGE_HEADER_BYTES, frame_of,
     handshake_frame,
@@ -180,7 +180,7 @@ pub use scanner::{ScanQuery, ScanTicket, ScannedPage, Scanner};
 pub use scope::{FURTHER_PARTITIONS_MAX, ScanContent, ScanScope};
 pub use serial::{Batch, BatchId, BatchReply, Blocked, Piece, SerialMessage, Work, WorkResult};
 pub use settings::{SettingValue, Settings};
-pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
+pub use status::{CacheFigures, HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use storage::{
     LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,
     StorageRequest,

@@ -34,7 +34,7 @@ pub enum ResponseBody {
     /// The replicas of a key, and the copy that each holds.
     Explain(Box<Explanation>),
     /// The status of the node.
-    Status(Box<NodeStatus>),
+    Status(#[serde(with = "crate::status::as_json")] Box<NodeStatus>),
     /// The ring of the node's data centre.
     Ring(Box<RingView>),
     /// Refused before execution: nothing was sent to any replica, nothing has changed.

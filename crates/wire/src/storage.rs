@@ -129,6 +129,7 @@ pub struct LostKey {
 
 /// One snapshot on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SnapshotSummary {
     /// Its name.
     pub name: String,

@@ -54,8 +54,12 @@ fn the_status_names_each_difference_with_its_nodes_until_it_is_removed() {
     cluster.edit_config(|text| text.replace("shared = true", "shared = false"));
     cluster.reload(3);
     cluster.edit_config(|text| text.replace("shared = false", "shared = true"));
+    let off = quorate_wire::ShownValue::Text("false".to_owned());
     cluster.await_that("all know it", || {
-        (1..=2).all(|k| cluster.counter(k, "differing_setting:auth.shared:n3:false").is_some())
+        (1..=2).all(|k| {
+            let mut differing = cluster.status(k).into_iter().flat_map(|it| it.conditions.differing_settings);
+            differing.any(|it| it.setting == "auth.shared" && it.node == "n3" && it.value == off)
+        })
     });
     assert!(as_admin(&cluster, "user remove shop").stderr.contains("not all nodes have auth.shared"));
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use quorate_status::ClusterStatus;
-use quorate_wire::{LabelledFigure, RingKeyspace, StorageRequest};
+use quorate_wire::{NodeStatus, RingKeyspace, StorageRequest};
 use serde_json::{Value, json};
 
 use crate::cli::key::to_text;
@@ -15,15 +15,15 @@ use crate::output::text::{bytes, json_bytes};
 
 /// A line and an object for each keyspace that has such a collection.
 pub(super) async fn notes(session: &Session, cluster: &ClusterStatus) -> Vec<(String, Value)> {
-    let figure = LabelledFigure::LargeCollectionBytes;
-    let reporting: Vec<_> =
-        cluster.statuses.iter().flatten().filter(|it| figure.all(it).next().is_some()).collect();
+    let has_one = |status: &&NodeStatus| status.keyspaces.iter().any(|it| it.large_collection_bytes > 0);
+    let reporting: Vec<_> = cluster.statuses.iter().flatten().filter(has_one).collect();
     let mut view = cluster.view.clone();
     view.nodes.retain(|member| reporting.iter().any(|status| status.node == member.node));
     let (keys, _) =
         gather_for(session, &view, &StorageRequest::LargeCollections, Duration::from_secs(2)).await;
     let note = |RingKeyspace { id, name, .. }: &RingKeyspace| {
-        let size = reporting.iter().filter_map(|status| figure.of(status, &id.0.to_string())).max()?;
+        let size =
+            cluster.reports_of(*id).map(|it| it.large_collection_bytes).max().filter(|size| *size > 0)?;
         let found = keys.largest.iter().find(|key| key.name.keyspace == *id);
         let (key, size) = found.map_or((None, size), |key| (Some(&key.name.start[..]), key.bytes));
         let line = format!(

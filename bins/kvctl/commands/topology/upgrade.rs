@@ -1,7 +1,7 @@
 //! `upgrade`: the release of each member, and the finish.
 
 use quorate_status::ClusterStatus;
-use quorate_wire::{Change, Figure, LabelledFigure, PROTOCOL_STORED, release_of};
+use quorate_wire::{Change, Figure, PROTOCOL_STORED, release_of};
 use serde_json::json;
 
 use super::report::AdminSession;
@@ -28,7 +28,7 @@ pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>)
     let unfinished =
         cluster.statuses.iter().flatten().filter(|node| Figure::UpgradeUnfinishedSeconds.of(node).is_some());
     let best = unfinished.clone().max_by_key(|node| {
-        let has_this_release = LabelledFigure::Version.of(node, env!("CARGO_PKG_VERSION")).is_some();
+        let has_this_release = node.version.as_deref() == Some(env!("CARGO_PKG_VERSION"));
         (has_this_release, node.peers.iter().filter(|peer| peer.alive).count())
     });
     admin.coordinator = admin.coordinator.or(best.map(|node| node.node));

@@ -8,7 +8,7 @@ use quorate_status::{ClusterStatus, Quota};
 use quorate_store::Store;
 use quorate_types::limits::{RESERVED_KEY_PREFIX, SIBLINGS_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, Limit};
-use quorate_wire::{Figure, KeyspaceSpec, KeyspaceStatus, LabelledFigure, NodeStatus, RingKeyspace};
+use quorate_wire::{Figure, KeyspaceSpec, KeyspaceStatus, NodeStatus, RingKeyspace};
 
 use super::Room;
 use super::transactions::{check_write, write_bytes};
@@ -174,8 +174,7 @@ impl Capacity {
             .find(|it| it.id == id && (spec.is_cache() || spec.evicts_at_quota()))?;
         let mut reported = [self.cluster.cache(keyspace).map_or(0, |cache| cache.bytes), 0];
         self.quotas(keyspace).for_each(|(at, quota)| reported[at] = quota.used);
-        let expiring = |status| LabelledFigure::KeysExpiring.of(status, &spec.name) > Some(0);
-        let has_expiries = self.cluster.statuses.iter().flatten().any(expiring);
+        let has_expiries = self.cluster.reports_of(id).any(|it| it.expiring > 0);
         let stored = [0, 1].map(|at| self.stored_sum(id, at) / self.copies(&spec).max(1));
         Some(Room { spec, reported, stored, has_expiries, sizes: BTreeMap::new(), growth: [0; 2] })
     }

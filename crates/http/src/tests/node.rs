@@ -196,7 +196,8 @@ impl Node for FakeNode {
         requests.latency[3] = 100 * *calls;
         let status = cluster.statuses[0].as_mut().unwrap();
         status.uptime_ms = 5_000 * *calls;
-        status.counters.extend(requests.counters().chain([("repair_acks".to_owned(), 5 * *calls)]));
+        requests.report(status);
+        status.counters.push(("repair_acks".to_owned(), 5 * *calls));
         let repair = quorate_wire::RepairView { pulled_records: 10 * *calls, ..Default::default() };
         cluster.repairs.insert(status.node, repair);
         Box::pin(async { Some(cluster) })

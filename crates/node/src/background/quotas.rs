@@ -17,7 +17,7 @@ use quorate_membership::{Placement, Topology};
 use quorate_serial::{Fullness, journal_key};
 use quorate_store::{Held, Store};
 use quorate_types::{KeyspaceId, Limit, Mono, NodeId, PARTITIONS, Refusal};
-use quorate_wire::{Evict, KeyspaceSpec, LabelledFigure, PeerMessage, QuotaPart};
+use quorate_wire::{Evict, KeyspaceSpec, KeyspaceStatus, PeerMessage, QuotaPart};
 
 use self::sizes::CopySize;
 use super::Job;
@@ -124,8 +124,8 @@ impl Quotas {
         self.keys_that_fit.retain(|node, _| *node == cx.config.node || cx.peers.is_alive(*node));
         self.reports[Counted::All as usize].update(cx, replica, Counted::All, own);
         self.reports[Counted::Expiring as usize].update(cx, replica, Counted::Expiring, expiring);
-        let reached =
-            self.uses(topology).filter(|(spec, _, used, max)| used >= max && !spec.evicts_at_quota());
+        let uses = limited(topology).flat_map(|keyspace| self.uses(keyspace.spec()));
+        let reached = uses.filter(|(spec, _, used, max)| used >= max && !spec.evicts_at_quota());
         let reached = reached
             .map(|(spec, limit, ..)| {
                 (spec.id, store.truncation(spec.id), Refusal::quota_reached(limit, &spec.name))
@@ -178,24 +178,18 @@ impl Quotas {
         }
     }
 
-    /// Each quota with what one copy uses of it, and with its maximum.
-    fn uses<'a>(&self, topology: &'a Topology) -> impl Iterator<Item = (&'a KeyspaceSpec, Limit, u64, u64)> {
-        let of_keyspace = |spec: &'a KeyspaceSpec| {
-            spec.quotas()
-                .into_iter()
-                .zip(self.reports[Counted::All as usize].size(spec.id).likely)
-                .map(move |((limit, max), used)| (spec, limit, used, max))
-        };
-        limited(topology).map(Placement::spec).flat_map(of_keyspace).filter(|(.., max)| *max > 0)
+    /// Each quota of a keyspace with what one copy uses of it, and with its maximum.
+    fn uses<'a>(&self, spec: &'a KeyspaceSpec) -> impl Iterator<Item = (&'a KeyspaceSpec, Limit, u64, u64)> {
+        let quotas = spec.quotas().into_iter().zip(self.reports[Counted::All as usize].size(spec.id).likely);
+        quotas.map(move |((limit, max), used)| (spec, limit, used, max)).filter(|(.., max)| *max > 0)
     }
 
-    /// The entries of the node's status.
-    pub(crate) fn figures(&self, topology: &Topology) -> Vec<(String, u64)> {
-        let entries = self.uses(topology).flat_map(|(spec, limit, used, max)| {
-            let label = format!("{limit}:{}", spec.name);
-            [LabelledFigure::QuotaUsed.entry(&label, used), LabelledFigure::QuotaMax.entry(&label, max)]
-        });
-        entries.collect()
+    /// Adds the quotas of a keyspace to its `status`.
+    pub(crate) fn report(&self, spec: &KeyspaceSpec, status: &mut KeyspaceStatus) {
+        for (_, limit, used, max) in self.uses(spec) {
+            status.quota_used.insert(limit.name().to_owned(), used);
+            status.quota_max.insert(limit.name().to_owned(), max);
+        }
     }
 }
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 use quorate_coordinator::{Liveness as _, RunnerTicket};
 use quorate_serial::{Access, Caller, OwnStore, Runner, RunnerCounters, RunnerEffect, Sender, SenderEffect};
 use quorate_types::{BucketId, Limit, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark, mutant};
-use quorate_wire::{Batch, BatchReply, KeyEvents, Notifications, SerialMessage, WorkResult};
+use quorate_wire::{
+    Batch, BatchReply, KeyEvents, KeyspaceSpec, KeyspaceStatus, Notifications, SerialMessage, WorkResult,
+};
 
-use super::SerialReport;
 use super::activity::Activity;
 use super::clients::limit_of;
 use super::lent_store::LentStore;
@@ -130,16 +131,14 @@ impl Hosted {
             if has_news { cx.now.mono } else { self.sender.next_timer().map_or(timer, |at| at.min(timer)) };
     }
 
-    pub(super) fn report(&self, now: Mono) -> SerialReport {
-        let [memory_refusals, time_refusals] = self.activity.recent_refusals(now);
-        SerialReport {
-            keyspace: self.id.keyspace,
-            runner: self.ranking.first(),
-            memory_refusals,
-            time_refusals,
-            lacks_pages: self.activity.lacks_pages(now),
-            evicted_keys: self.evicted_keys,
-            has_nothing_to_evict: self.runner.has_too_little_to_evict(),
+    pub(super) fn report(&self, now: Mono, spec: &KeyspaceSpec, status: &mut KeyspaceStatus) {
+        let limits = [Limit::SerialWorkBytes, Limit::SerialTime].map(|limit| limit.name().to_owned());
+        status.serial_refusals = limits.into_iter().zip(self.activity.recent_refusals(now)).collect();
+        status.runner = self.ranking.first();
+        status.lacks_pages = self.activity.lacks_pages(now);
+        if spec.evicts_at_quota() {
+            status.evicted_keys = Some(self.evicted_keys);
+            status.has_nothing_to_evict = Some(self.runner.has_too_little_to_evict());
         }
     }
 

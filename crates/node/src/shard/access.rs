@@ -1,12 +1,13 @@
 //! What a driver can read and set between ticks.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_membership::Placement;
 use quorate_store::disk::DiskRoom;
-use quorate_store::{Changes, LostValue, MemoryLimits, Store};
+use quorate_store::{Changes, LostValue, MemoryLimits, Store, Totals};
 use quorate_types::{Hits, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp};
-use quorate_wire::CacheFigures;
-use quorate_wire::{GossipRow, PeerMessage, RepairView};
+use quorate_wire::{CacheFigures, GossipRow, KeyspaceStatus, PeerMessage, RepairView};
 
 use super::{Shard, Shared};
 use crate::background::evictions::SAMPLE_RECORDS;
@@ -100,23 +101,10 @@ impl Shard {
         });
         let (store, topology) = (self.replica.store(), self.shared.topology.current());
         let is_of_stand_in = |id: KeyspaceId| topology.keyspace(id.for_stand_ins()).is_some();
-        let is_dropped =
-            |id: KeyspaceId| [id, id.for_stand_ins()].iter().any(|id| topology.dropped().contains(id));
-        let is_shown = |id| {
-            !is_of_stand_in(id) && !is_dropped(id) && self.shared.topology.keyspace_of_votes(id).is_none()
-        };
-        let is_serial = |id| topology.keyspace(id).is_some_and(|keyspace| keyspace.spec().is_serial());
         let of_stand_in = store.stats().filter(|(id, _)| is_of_stand_in(*id));
-        let caches = topology.keyspaces().filter(|keyspace| keyspace.spec().is_cache());
         ShardStatus {
-            keyspaces: store.stats().filter(|(id, _)| is_shown(*id)).collect(),
-            expiring: store.expiring().filter(|(id, _)| is_shown(*id)).collect(),
-            expired: store.expired(now.wall_ms).filter(|(id, _)| is_shown(*id)).collect(),
+            keyspaces: self.keyspace_statuses(now),
             values_expired: store.values_expired(),
-            reserved: store.reserved().filter(|(id, _)| is_serial(*id)).collect(),
-            caches: caches.map(|cache| (cache.id(), self.cache_figures(now, cache.id()))).collect(),
-            quotas: self.jobs.quotas.figures(topology),
-            serial: self.serial.keyspaces(now.mono).collect(),
             stand_in_records: of_stand_in.map(|(_, totals)| totals.keys + totals.tombstones).sum(),
             surplus_buckets: self.jobs.surplus_buckets.len() as u64,
             peers: peers.collect(),
@@ -140,14 +128,35 @@ impl Shard {
         }
     }
 
+    fn keyspace_statuses(&self, now: Now) -> BTreeMap<KeyspaceId, KeyspaceStatus> {
+        let store = self.replica.store();
+        let counts: [BTreeMap<_, _>; 3] =
+            [store.expiring().collect(), store.expired(now.wall_ms).collect(), store.reserved().collect()];
+        let mut statuses = BTreeMap::new();
+        for spec in self.shared.topology.current().keyspaces().map(Placement::spec) {
+            let Totals { keys, tombstones, bytes, .. } = store.totals(spec.id);
+            let [expiring, expired, reserved] = counts.each_ref().map(|it| *it.get(&spec.id).unwrap_or(&0));
+            let mut status =
+                KeyspaceStatus { keys, tombstones, bytes, expiring, expired, ..Default::default() };
+            status.reserved = if spec.is_serial() { reserved } else { 0 };
+            if let Some(bytes_max) = spec.options.cache_bytes_max {
+                status.cache = Some(CacheFigures { bytes_max, ..self.cache_figures(now, spec.id) });
+                status.evicted_keys = Some(store.cache_usage(spec.id).evicted_keys);
+            }
+            self.jobs.quotas.report(spec, &mut status);
+            self.serial.report(now.mono, spec, &mut status);
+            statuses.insert(spec.id, status);
+        }
+        statuses
+    }
+
     fn cache_figures(&self, now: Now, cache: KeyspaceId) -> CacheFigures {
-        let (store, mut figures) = (self.replica.store(), self.requests.coordinator().cache_reads(cache));
-        let oldest = store.sample(cache, SAMPLE_RECORDS).into_iter().min();
-        figures.oldest_age_ms =
-            oldest.map_or(0, |record| now.wall_ms.saturating_sub(record.written.wall_ms()));
-        let usage = store.cache_usage(cache);
-        (figures.evicted_keys, figures.expired_bytes) = (usage.evicted_keys, usage.expired_bytes);
-        figures
+        let oldest = self.replica.store().sample(cache, SAMPLE_RECORDS).into_iter().min();
+        CacheFigures {
+            oldest_age_ms: oldest.map_or(0, |record| now.wall_ms.saturating_sub(record.written.wall_ms())),
+            expired_bytes: self.replica.store().cache_usage(cache).expired_bytes,
+            ..self.requests.coordinator().cache_reads(cache)
+        }
     }
 
     /// For each other data centre with copies, how far it is behind the writes that this shard has coordinated.

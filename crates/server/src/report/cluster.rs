@@ -19,15 +19,16 @@ const SHARDS_TIMEOUT: Duration = Duration::from_secs(1);
 /// report on their links.
 pub(crate) async fn status(state: &NodeState, peers: &PeerReports) -> ClusterStatus {
     let (own, others) = tokio::join!(of_shards(state), peers.gather(state));
-    let (mut own, repair) = own.unzip();
-    if let Some(own) = &mut own {
+    let (own, repair) = own.unzip();
+    let has_own = own.is_some();
+    let mut cluster = with_own(state, own);
+    if has_own {
         let has_answered = |node| others.iter().any(|(status, _)| status.node == node);
         for peer in state.info.topology().members().iter().filter(|peer| !has_answered(peer.node)) {
             let reasons = state.peer_health.reasons(state.clock.mono(), peer.node);
-            own.counters.extend(reasons.iter().map(|reason| reason.reported_by(&peer.name)));
+            cluster.peer_reasons.extend(reasons.iter().map(|reason| (peer.name.clone(), reason.name)));
         }
     }
-    let mut cluster = with_own(state, own);
     cluster.repairs.extend(repair.map(|repair| (state.identity.node, repair)));
     for (status, repair) in others {
         if let Some(at) = cluster.view.nodes.iter().position(|member| member.node == status.node) {
@@ -59,6 +60,7 @@ pub(super) fn with_own(state: &NodeState, mut own: Option<NodeStatus>) -> Cluste
         seen_by: Some(node),
         repairs: BTreeMap::new(),
         faults: state.fault().map(|fault| (state.identity.name.clone(), fault)).into_iter().collect(),
+        peer_reasons: Vec::new(),
     }
 }
 

@@ -1,13 +1,14 @@
 //! The metrics that are not one plain counter.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::iter::repeat;
+use std::time::Duration;
 
 use quorate_node::ShardStatus;
 use quorate_status::Reason;
 use quorate_types::Limit;
-use quorate_wire::{
-    CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, LabelledFigure, MemberState, Traffic as OfClient,
-};
+use quorate_wire::{CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, MemberState, Traffic as OfClient};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
 use super::table::Source::{Counter, Found, Of};
@@ -48,23 +49,24 @@ fn traffic(snapshot: &Snapshot, value: fn(&Traffic) -> u64) -> Vec<Sample> {
 }
 
 fn per_cache<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(CacheFigures) -> V) -> Vec<Sample> {
-    CacheFigures::all(&snapshot.status).map(|(name, cache)| Sample::of(name, value(cache))).collect()
+    where_known(snapshot, |keyspace| keyspace.cache.map(&value))
 }
 
-fn per_label(snapshot: &Snapshot, figure: LabelledFigure) -> Vec<Sample> {
-    figure.all(&snapshot.status).map(|(label, value)| Sample::of(label, value)).collect()
+/// One sample for each keyspace that has a value.
+fn where_known<V: Into<Value>>(
+    snapshot: &Snapshot,
+    value: impl Fn(&KeyspaceStatus) -> Option<V>,
+) -> Vec<Sample> {
+    snapshot.status.keyspaces.iter().filter_map(|it| Some(Sample::of(&it.name, value(it)?))).collect()
 }
 
 fn per_user(snapshot: &Snapshot, what: OfClient) -> Vec<Sample> {
     snapshot.users.iter().map(|(user, counts)| Sample::of(user, counts[what as usize])).collect()
 }
 
-fn per_setting(snapshot: &Snapshot, figure: LabelledFigure) -> Vec<Sample> {
-    let sample = |(label, value): (&str, u64)| {
-        let (setting, keyspace) = label.split_once(':')?;
-        Some(Sample { labels: vec![keyspace.to_owned(), setting.to_owned()], value: value.into() })
-    };
-    figure.all(&snapshot.status).filter_map(sample).collect()
+fn per_setting(snapshot: &Snapshot, values: fn(&KeyspaceStatus) -> &BTreeMap<String, u64>) -> Vec<Sample> {
+    let all = snapshot.status.keyspaces.iter().flat_map(|it| repeat(&it.name).zip(values(it)));
+    all.map(|(keyspace, (setting, value))| Sample::of_two([keyspace, setting], *value)).collect()
 }
 
 /// One sample for each keyspace that has more than one replica.
@@ -90,16 +92,10 @@ fn per_target<V: Into<Value>>(
 }
 
 fn slow_nodes(snapshot: &Snapshot) -> Vec<Sample> {
-    let of_cause = |(cause, figure): (&'static str, LabelledFigure)| {
-        figure.all(&snapshot.status).map(move |(peer, ms)| Sample {
-            labels: [peer, cause].map(str::to_owned).into(),
-            value: (ms as f64 / 1e3).into(),
-        })
-    };
-    [("ping", LabelledFigure::SlowPingMs), ("disk", LabelledFigure::SlowSyncMs)]
-        .into_iter()
-        .flat_map(of_cause)
-        .collect()
+    let conditions = &snapshot.status.conditions;
+    let all =
+        repeat("ping").zip(&conditions.slow_ping_ms).chain(repeat("disk").zip(&conditions.slow_sync_ms));
+    all.map(|(cause, (peer, ms))| Sample::of_two([peer, cause], *ms as f64 / 1e3)).collect()
 }
 
 fn reasons(snapshot: &Snapshot) -> Vec<Sample> {
@@ -136,11 +132,8 @@ fn oldest_hints(snapshot: &Snapshot) -> Vec<Sample> {
 }
 
 fn replication_lag(snapshot: &Snapshot) -> Vec<Sample> {
-    snapshot
-        .status
-        .replication_lag()
-        .map(|(datacenter, lag)| Sample::of(datacenter, lag.as_secs_f64()))
-        .collect()
+    let lags = snapshot.status.replication_lag_ms.iter();
+    lags.map(|(datacenter, ms)| Sample::of(datacenter, Duration::from_millis(*ms).as_secs_f64())).collect()
 }
 
 fn node(snapshot: &Snapshot) -> Vec<Sample> {
@@ -283,11 +276,12 @@ metrics! {
         "Deletions in this node's copies.";
     Store Gauge "quorate_store_bytes" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.bytes)),
         "Bytes of keys and values in this node's copies.";
-    Replica Gauge "quorate_serial_recent_refusals" ["keyspace", "setting"] = Found(|s| per_setting(s, LabelledFigure::SerialRefusals)),
+    Replica Gauge "quorate_serial_recent_refusals" ["keyspace", "setting"] =
+        Found(|s| per_setting(s, |it| &it.serial_refusals)),
         "Requests of this node's clients that exceeded this limit of a serial keyspace. It returns to 0 after 15 minutes without one.";
-    Store Gauge "quorate_quota_max" ["keyspace", "setting"] = Found(|s| per_setting(s, LabelledFigure::QuotaMax)),
+    Store Gauge "quorate_quota_max" ["keyspace", "setting"] = Found(|s| per_setting(s, |it| &it.quota_max)),
         "The quota of a keyspace: its `bytes_max` or `keys_max`.";
-    Store Gauge "quorate_quota_used" ["keyspace", "setting"] = Found(|s| per_setting(s, LabelledFigure::QuotaUsed)),
+    Store Gauge "quorate_quota_used" ["keyspace", "setting"] = Found(|s| per_setting(s, |it| &it.quota_used)),
         "The bytes or keys that count for that quota. Each node reports those of the whole cluster.";
     Store Gauge "quorate_cache_max_bytes" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.bytes_max)),
         "The size of one copy of a keyspace that evicts: its `cache_bytes_max`.";
@@ -295,9 +289,10 @@ metrics! {
         "Reads of such a keyspace that this node has coordinated, and that found a value.";
     Store Counter "quorate_cache_misses" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.misses)),
         "Reads of such a keyspace that this node has coordinated, and that found no value.";
-    Store Counter "quorate_cache_evicted_keys" ["keyspace"] = Found(|s| per_label(s, LabelledFigure::EvictedKeys)),
+    Store Counter "quorate_cache_evicted_keys" ["keyspace"] = Found(|s| where_known(s, |it| it.evicted_keys)),
         "Keys that were evicted from this node's copies of such a keyspace, or by this node as the runner of one with `evict`.";
-    Store Gauge "quorate_serial_nothing_to_evict" ["keyspace"] = Found(|s| per_label(s, LabelledFigure::NothingToEvict)),
+    Store Gauge "quorate_serial_nothing_to_evict" ["keyspace"] =
+        Found(|s| where_known(s, |it| it.has_nothing_to_evict.map(u64::from))),
         "1 if this node, as the runner of a keyspace with `evict`, may evict too little to keep it below 90 % of its limits.";
     Store Gauge "quorate_cache_oldest_key_age_seconds" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.oldest_age_ms as f64 / 1e3)),
         "Time since the oldest key of such a keyspace was written, estimated from a sample.";

@@ -44,6 +44,11 @@ impl Sample {
     pub(crate) fn of(label: &str, value: impl Into<Value>) -> Sample {
         Sample { labels: vec![label.to_owned()], value: value.into() }
     }
+
+    /// A sample with two labels.
+    pub(crate) fn of_two(labels: [&str; 2], value: impl Into<Value>) -> Sample {
+        Sample { labels: labels.map(str::to_owned).into(), value: value.into() }
+    }
 }
 
 impl From<u64> for Value {

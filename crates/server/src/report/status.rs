@@ -4,11 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_node::{PeerView, ShardStatus};
 use quorate_status::Requests;
-use quorate_types::{KeyspaceId, Limit, Mono};
-use quorate_wire::{
-    CacheFigures, HintStatus, KeyspaceStatus, LabelledFigure, NodeStatus, PeerStatus, ShownIn,
-    SnapshotSummary,
-};
+use quorate_types::Mono;
+use quorate_wire::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, RingKeyspace, ShownIn};
 
 use crate::report::conditions;
 use crate::report::figures::Readings;
@@ -22,17 +19,10 @@ pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests
     }
     let parts: Vec<ShardStatus> = parts.into_iter().map(|(status, _)| status).collect();
     let mut status = merged(state, &parts);
-    status.counters.extend(requests.counters());
-    status.counters.push(LabelledFigure::Version.entry(env!("CARGO_PKG_VERSION"), 1));
+    requests.report(&mut status);
     status.counters.extend(Readings::take(state, &parts).entries(ShownIn::Details));
-    for SnapshotSummary { name, bytes, created_ms, damage, .. } in &*state.storage.snapshots.borrow() {
-        if damage.is_some() {
-            status.counters.push(LabelledFigure::SnapshotDamaged.entry(name, 1));
-        } else {
-            status.counters.push(LabelledFigure::SnapshotBytes.entry(name, *bytes));
-            status.counters.push(LabelledFigure::SnapshotCreatedMs.entry(name, *created_ms));
-        }
-    }
+    status.version = Some(env!("CARGO_PKG_VERSION").to_owned());
+    status.snapshots.clone_from(&state.storage.snapshots.borrow());
     status
 }
 
@@ -40,6 +30,9 @@ pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
     let now = state.clock.mono();
     let mut wal = state.info.wal(&state.settings.current());
     wal.failed = wal.failed.or_else(|| state.shutdown.failure().borrow().clone());
+    let resp = &state.settings.at_start().resp;
+    // `SELECT` refuses a database whose keyspace belongs to an earlier one, so the earliest is inserted last.
+    let databases = resp.databases.all(&resp.keyspace).into_iter().enumerate().rev();
     NodeStatus {
         node: state.identity.node,
         name: state.identity.name.clone(),
@@ -53,6 +46,10 @@ pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
         hints: hints(state, parts),
         wal,
         counters: counters(state, parts),
+        databases: databases.map(|(number, name)| (name, number as u64)).collect(),
+        replication_lag_ms: replication_lag_ms(parts),
+        conditions: conditions::of(state),
+        ..NodeStatus::default()
     }
 }
 
@@ -84,17 +81,38 @@ fn both(a: &PeerView, b: &PeerView) -> PeerView {
 }
 
 fn keyspaces(state: &NodeState, parts: &[ShardStatus]) -> Vec<KeyspaceStatus> {
-    let of = |id: KeyspaceId| {
-        let totals =
-            parts.iter().flat_map(|part| &part.keyspaces).filter(move |(keyspace, _)| *keyspace == id);
-        totals.fold((0, 0, 0), |sum, (_, t)| (sum.0 + t.keys, sum.1 + t.tombstones, sum.2 + t.bytes))
+    let topology = state.info.topology();
+    let large = state.large_collections.report(state.clock.mono(), &topology).largest;
+    let status = |RingKeyspace { id, name, n, .. }| {
+        let of_shards = parts.iter().filter_map(|part| part.keyspaces.get(&id).cloned());
+        let large_collection_bytes =
+            large.iter().find(|key| key.name.keyspace == id).map_or(0, |key| key.bytes);
+        KeyspaceStatus { id, name, n, large_collection_bytes, ..of_shards.reduce(sum).unwrap_or_default() }
     };
-    let status = |keyspace: &quorate_wire::RingKeyspace| {
-        let (keys, tombstones, bytes) = of(keyspace.id);
-        let (id, name, n) = (keyspace.id, keyspace.name.clone(), keyspace.n);
-        KeyspaceStatus { id, name, n, keys, tombstones, bytes }
-    };
-    state.keyspaces(&state.info.topology()).iter().map(status).collect()
+    state.keyspaces(&topology).into_iter().map(status).collect()
+}
+
+/// What two shards have of a keyspace. Each estimates the quotas for the whole cluster, so those of `a` are kept.
+fn sum(mut a: KeyspaceStatus, b: KeyspaceStatus) -> KeyspaceStatus {
+    a.keys += b.keys;
+    a.tombstones += b.tombstones;
+    a.bytes += b.bytes;
+    a.expiring += b.expiring;
+    a.expired += b.expired;
+    a.reserved += b.reserved;
+    a.evicted_keys = a.evicted_keys.into_iter().chain(b.evicted_keys).reduce(u64::saturating_add);
+    if let Some((a, b)) = a.cache.as_mut().zip(b.cache) {
+        a.hits += b.hits;
+        a.misses += b.misses;
+        a.expired_bytes += b.expired_bytes;
+        a.oldest_age_ms = a.oldest_age_ms.max(b.oldest_age_ms);
+    }
+    // Only the shard that hosts a serial keyspace reports these.
+    a.runner = a.runner.or(b.runner);
+    a.serial_refusals.extend(b.serial_refusals);
+    a.lacks_pages |= b.lacks_pages;
+    a.has_nothing_to_evict = a.has_nothing_to_evict.or(b.has_nothing_to_evict);
+    a
 }
 
 /// Every shard has the backlogs of all targets: the first part is enough.
@@ -114,67 +132,18 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     let own = state.counters.entries().chain(state.counters.hits.entries());
     let mut sums: BTreeMap<String, u64> = own.map(|(name, count)| (name.to_owned(), count)).collect();
     sums.extend(Readings::take(state, parts).entries(ShownIn::Status));
-    sums.extend(conditions::figures(state));
-    let needs_restart = state.security.needs_restart.lock().clone();
-    sums.extend(needs_restart.iter().map(|path| LabelledFigure::NeedsRestart.entry(path, 1)));
-    let resp = &state.settings.at_start().resp;
-    for (name, number) in resp.databases.all(&resp.keyspace).iter().zip(0..) {
-        // `SELECT` refuses a database whose keyspace belongs to an earlier one.
-        let (name, number) = LabelledFigure::Database.entry(name, number);
-        sums.entry(name).or_insert(number);
-    }
-    for keyspace in state.keyspaces(&state.info.topology()) {
-        let sum = |counts: fn(&ShardStatus) -> &[(quorate_types::KeyspaceId, u64)]| {
-            parts.iter().flat_map(counts).filter(|(id, _)| *id == keyspace.id).map(|(_, count)| count).sum()
-        };
-        sums.extend([
-            LabelledFigure::KeysExpiring.entry(&keyspace.name, sum(|part| &part.expiring)),
-            LabelledFigure::KeysExpired.entry(&keyspace.name, sum(|part| &part.expired)),
-            LabelledFigure::KeysReserved.entry(&keyspace.name, sum(|part| &part.reserved)),
-        ]);
-    }
-    for cache in state.info.topology().keyspaces().filter(|keyspace| keyspace.spec().is_cache()) {
-        let mut figures = CacheFigures::default();
-        let of_it = parts.iter().flat_map(|part| &part.caches).filter(|(id, _)| *id == cache.id());
-        of_it.for_each(|(_, of_shard)| figures.add(*of_shard));
-        figures.bytes_max = cache.spec().options.cache_bytes_max.unwrap_or_default();
-        sums.extend(figures.counters(&cache.spec().name));
-    }
-    // Every shard estimates the use of the whole cluster.
-    sums.extend(parts.iter().take(1).flat_map(|part| part.quotas.iter().cloned()));
-    sums.extend(serial(state, parts));
-    for part in parts {
-        for (name, value) in &part.counters {
-            *sums.entry((*name).to_owned()).or_default() += value;
-        }
-        for (datacenter, lag) in &part.replication_lag {
-            let (name, lag_ms) = LabelledFigure::ReplicationLagMs.entry(datacenter, lag.as_millis() as u64);
-            let longest = sums.entry(name).or_default();
-            *longest = lag_ms.max(*longest);
-        }
+    for (name, value) in parts.iter().flat_map(|part| &part.counters) {
+        *sums.entry((*name).to_owned()).or_default() += value;
     }
     sums.into_iter().collect()
 }
 
-/// The runner of each serial keyspace, and its recent failures. One shard reports each keyspace.
-fn serial(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
-    let (topology, mut figures) = (state.info.topology(), Vec::new());
-    for report in parts.iter().flat_map(|part| &part.serial) {
-        let Some(keyspace) = topology.keyspace(report.keyspace) else { continue };
-        let name = &keyspace.spec().name;
-        figures.extend(report.runner.map(|runner| LabelledFigure::SerialRunner.entry(name, runner.0.into())));
-        figures.extend(report.lacks_pages.then(|| LabelledFigure::PagesMissing.entry(name, 1)));
-        if keyspace.spec().evicts_at_quota() {
-            figures.push(LabelledFigure::EvictedKeys.entry(name, report.evicted_keys));
-            figures.push(LabelledFigure::NothingToEvict.entry(name, report.has_nothing_to_evict.into()));
-        }
-        let refusals =
-            [(Limit::SerialWorkBytes, report.memory_refusals), (Limit::SerialTime, report.time_refusals)];
-        for (limit, refusals) in refusals {
-            figures.push(
-                LabelledFigure::SerialRefusals.entry(format_args!("{}:{name}", limit.name()), refusals),
-            );
-        }
+/// The longest lag that a shard reports of each data centre.
+fn replication_lag_ms(parts: &[ShardStatus]) -> BTreeMap<String, u64> {
+    let mut lags = BTreeMap::new();
+    for (datacenter, lag) in parts.iter().flat_map(|part| &part.replication_lag) {
+        let longest = lags.entry(datacenter.clone()).or_default();
+        *longest = (lag.as_millis() as u64).max(*longest);
     }
-    figures
+    lags
 }

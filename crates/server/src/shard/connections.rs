@@ -17,8 +17,8 @@ use quorate_transport::{FrameSink, SendError};
 use quorate_types::limits::{FRAME_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use quorate_types::{Limit, NodeId, ReadOutcome, Record, Refusal};
 use quorate_wire::{
-    AdminReply, Encode, Executed, FrameWriter, LabelledFigure, NodeStatus, Output, PageOutcome, PeerMessage,
-    Reply, Response, ResponseBody, Traffic, WireError,
+    AdminReply, Encode, Executed, FrameWriter, NodeStatus, Output, PageOutcome, PeerMessage, Reply, Response,
+    ResponseBody, Traffic, WireError,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
@@ -68,12 +68,12 @@ fn value_bytes(body: &ResponseBody) -> usize {
     }
 }
 
-/// Names the keyspaces in which `user` may not write, so that `kvctl dashboard` can hide its buttons for writes.
+/// Marks the keyspaces in which `user` may not write, so that `kvctl dashboard` can hide its buttons for writes.
 #[cold]
-fn add_read_only_keyspaces(status: &mut NodeStatus, user: &Principal) {
-    let is_read_only = |id| !user.is_node() && !user.rights(Some(id)).contains(Rights::WRITE);
-    let keyspaces = status.keyspaces.iter().filter(|keyspace| is_read_only(keyspace.id));
-    status.counters.extend(keyspaces.map(|keyspace| LabelledFigure::ReadOnly.entry(&keyspace.name, 1)));
+fn mark_read_only_keyspaces(status: &mut NodeStatus, user: &Principal) {
+    for keyspace in &mut status.keyspaces {
+        keyspace.is_read_only = !user.is_node() && !user.rights(Some(keyspace.id)).contains(Rights::WRITE);
+    }
 }
 
 /// What is at the other end.
@@ -329,7 +329,7 @@ impl ConnectionTable {
         if let (ResponseBody::Status(status), ConnectionKind::Client(_, client, _)) =
             (&mut response.body, &open.kind)
         {
-            add_read_only_keyspaces(status, &client.user);
+            mark_read_only_keyspaces(status, &client.user);
         }
         if let Err(WireError::MessageTooLarge { .. }) =
             open.push(id.0, &response, &mut self.dirty, &self.counters)

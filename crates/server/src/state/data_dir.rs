@@ -8,7 +8,6 @@ use quorate_node::Topology;
 use quorate_store::disk::{Identity, publish_topology, snapshot};
 use quorate_store::{DiskError, SmallFile, replaced_dirs};
 use quorate_wal::Io;
-use quorate_wire::LabelledFigure;
 use tracing::{error, warn};
 
 use crate::error::JoinError;
@@ -84,9 +83,9 @@ impl DataDir {
         self.has_gone_back.load(Ordering::Acquire).then(|| JoinError::WentBack { dir: self.path.clone() })
     }
 
-    /// The figures that say which old data this node keeps.
-    pub(crate) fn replaced_figures(&self) -> Vec<(String, u64)> {
-        self.replaced.lock().iter().map(|name| LabelledFigure::ReplacedData.entry(name, 1)).collect()
+    /// The directories in which this node keeps old data.
+    pub(crate) fn replaced(&self) -> Vec<String> {
+        self.replaced.lock().clone()
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate_types::NodeId;
-use quorate_wire::{GossipRow, LabelledFigure, MemberState};
+use quorate_wire::{GossipRow, MemberState};
 use tracing::{info, warn};
 
 use crate::state::NodeState;
@@ -78,10 +78,9 @@ impl NodeState {
         sources.filter(|node| *node != own && topology.is_still_awaited(*node)).collect()
     }
 
-    /// A figure for each member that `replace_after` waits for.
-    pub(crate) fn not_replaced_figures(&self) -> Vec<(String, u64)> {
-        let figure = |node: &NodeId| LabelledFigure::NotReplaced.entry(self.info.name_of(*node), 1);
-        self.gossip.borrow().not_replaced.iter().map(figure).collect()
+    /// The names of the members that `replace_after` waits for.
+    pub(crate) fn not_replaced(&self) -> BTreeSet<String> {
+        self.gossip.borrow().not_replaced.iter().map(|node| self.info.name_of(*node)).collect()
     }
 
     /// What to do if this node reaches members, and none reaches it.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_membership::{LineageGuard, Topology, TopologyInvalid};
 use quorate_types::{NodeId, is_name};
-use quorate_wire::{HandshakeRefusal, LabelledFigure, Lineage, PROTOCOL_MAX, PROTOCOL_MIN, release_of};
+use quorate_wire::{Conditions, HandshakeRefusal, Lineage, PROTOCOL_MAX, PROTOCOL_MIN, release_of};
 use tracing::error;
 
 use crate::mutex::Mutex;
@@ -23,7 +23,13 @@ struct Refused {
     /// Its protocol, if that is below the floor. Otherwise it is of another lineage.
     protocol: Option<u16>,
     /// Which side has gone back to older disks, if that has separated the two.
-    fork: Option<LabelledFigure>,
+    fork: Option<Fork>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fork {
+    PeerWentBack,
+    PeerKeptNewer,
 }
 
 /// This node's lineage, and the running nodes that it refuses.
@@ -31,7 +37,7 @@ pub(crate) struct Lineages {
     guard: Mutex<LineageGuard>,
     others: Mutex<BTreeMap<NodeId, Refused>>,
     /// The last topology that was refused for a further voter, with the epoch that this node kept.
-    unconfirmed: Mutex<Option<(u64, String)>>,
+    unconfirmed: Mutex<Option<(u64, (String, String))>>,
 }
 
 impl Lineages {
@@ -67,8 +73,8 @@ impl Lineages {
             self.note_other(peer, theirs.map_or("", |theirs| &theirs.node_name));
             if let Some(refused) = self.recent().get_mut(&peer) {
                 refused.fork = match theirs.and_then(|theirs| theirs.id) {
-                    Some(id) if topology.has_left(id) => Some(LabelledFigure::PeerWentBack),
-                    Some(id) if topology.was_left_by(id) => Some(LabelledFigure::PeerKeptNewer),
+                    Some(id) if topology.has_left(id) => Some(Fork::PeerWentBack),
+                    Some(id) if topology.was_left_by(id) => Some(Fork::PeerKeptNewer),
                     _ => None,
                 };
             }
@@ -121,29 +127,29 @@ impl Lineages {
         self.recent().values().filter(|it| it.protocol.is_none()).map(|it| it.name.clone()).collect()
     }
 
-    /// A figure for each of those nodes of which it is known which side has gone back.
-    pub(crate) fn forks(&self) -> Vec<(String, u64)> {
-        self.recent().values().filter_map(|it| Some(it.fork?.entry(&it.name, 1))).collect()
-    }
-
-    /// A figure for each node below the floor that was seen in the last seconds.
-    pub(crate) fn older(&self) -> Vec<(String, u64)> {
-        let figure =
-            |it: &Refused| Some(LabelledFigure::RefusedProtocol.entry(&it.name, it.protocol?.into()));
-        self.recent().values().filter_map(figure).collect()
-    }
-
     /// Records why this node keeps `topology`.
     pub(crate) fn note_refusal(&self, topology: &Topology, why: &TopologyInvalid) {
         if let TopologyInvalid::UnconfirmedVoter { voter, peer } = why {
-            *self.unconfirmed.lock() = Some((topology.epoch(), format!("{voter}:{peer}")));
+            *self.unconfirmed.lock() = Some((topology.epoch(), (voter.clone(), peer.clone())));
         }
     }
 
-    /// The voter because of which this node still has `topology`, and the peer that has named it, with a colon between them.
-    pub(crate) fn unconfirmed_voter(&self, topology: &Topology) -> Option<String> {
-        let (epoch, names) = self.unconfirmed.lock().clone()?;
-        (epoch == topology.epoch()).then_some(names)
+    /// The nodes that were refused in the last seconds, and the voter because of which this node still has `topology`.
+    pub(crate) fn conditions(&self, topology: &Topology) -> Conditions {
+        let unconfirmed = self.unconfirmed.lock().clone().filter(|(epoch, _)| *epoch == topology.epoch());
+        let other_lineages = self.others().into_iter().collect();
+        let recent = self.recent();
+        let side =
+            |fork| recent.values().filter(|it| it.fork == Some(fork)).map(|it| it.name.clone()).collect();
+        let older = recent.values().filter_map(|it| Some((it.name.clone(), it.protocol?.into())));
+        Conditions {
+            other_lineages,
+            peers_gone_back: side(Fork::PeerWentBack),
+            peers_kept_newer: side(Fork::PeerKeptNewer),
+            refused_protocols: older.collect(),
+            unconfirmed_voter: unconfirmed.map(|(_, names)| names),
+            ..Conditions::default()
+        }
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<NodeId, Refused>> {

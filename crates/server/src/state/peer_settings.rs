@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_types::{Mono, NodeId};
-use quorate_wire::{LabelledFigure, SettingValue, Settings};
+use quorate_wire::{DifferingSetting, SettingValue, Settings, ShownValue};
 
 use crate::mutex::Mutex;
 use crate::state::NodeState;
@@ -29,28 +29,27 @@ impl NodeState {
         self.peer_settings.lock().values().any(|(_, settings)| settings.values.contains_key(name))
     }
 
-    /// The settings in which a peer differs from this node, each with a figure for every node that has it.
-    pub(crate) fn differing_settings(&self) -> BTreeMap<String, Vec<(String, u64)>> {
-        let (own, mut differing, mut peers) =
-            (self.own_settings(), BTreeMap::new(), self.peer_settings.lock());
+    /// The settings in which a peer differs from this node, each with an entry for every node that has it.
+    pub(crate) fn differing_settings(&self) -> Vec<DifferingSetting> {
+        let (own, mut differing, mut peers) = (self.own_settings(), Vec::new(), self.peer_settings.lock());
         peers.retain(|_, (arrived, _)| self.clock.mono().since(*arrived) < REPORT_VALID_FOR);
         for (name, own_value) in &own.values {
             let reports = peers.iter().map(|(node, (_, it))| (*node, it)).chain([(self.identity.node, &own)]);
             let all = reports.filter_map(|(node, it)| Some((node, it.values.get(name)?, it.age_seconds)));
-            let figure = |(node, value, age_seconds): (NodeId, &SettingValue, u64)| {
-                let shown = match value {
-                    SettingValue::Text(text) => text.clone(),
+            let entry = |(node, value, age_seconds): (NodeId, &SettingValue, u64)| {
+                let value = match value {
+                    SettingValue::Text(text) => ShownValue::Text(text.clone()),
                     SettingValue::Hash(_) => {
-                        format!("#{}", all.clone().take_while(|it| it.1 != value).count())
+                        ShownValue::Secret(all.clone().take_while(|it| it.1 != value).count())
                     }
                 };
-                LabelledFigure::DifferingSetting
-                    .entry(format!("{name}:{}:{shown}", self.info.name_of(node)), age_seconds)
+                DifferingSetting { setting: name.clone(), node: self.info.name_of(node), value, age_seconds }
             };
             if all.clone().any(|(_, value, _)| value != own_value) {
-                differing.insert(name.clone(), all.clone().map(figure).collect());
+                differing.extend(all.clone().map(entry));
             }
         }
+        differing.sort_by(|a, b| a.node.cmp(&b.node));
         differing
     }
 }

@@ -42,8 +42,9 @@ impl NodeState {
     ) -> Result<(), ChangeRefused> {
         let (policy, name) = (self.security.policy(), &change.name);
         let (mut sources, differing) = (policy.sources.clone(), self.differing_settings());
+        let differs = |setting| differing.iter().any(|it| it.setting == setting);
         // A node without the setting would go on serving a removed user.
-        if !policy.config.shares_users() || differing.contains_key("auth.shared") {
+        if !policy.config.shares_users() || differs("auth.shared") {
             let advice =
                 "set shared = true in [auth] on all nodes and reload them, or edit the file with --file";
             return Err(Conflict.because("not all nodes have auth.shared", advice));
@@ -51,7 +52,7 @@ impl NodeState {
         // A peer may have applied a concurrent change before this node. Its users then differ although its file does not.
         let is_first = sources.cluster.as_ref().is_none_or(UserRecords::is_empty)
             && !self.does_any_peer_report(CLUSTER_HAS_USERS);
-        if is_first && differing.contains_key("users") {
+        if is_first && differs("users") {
             let advice = "give all nodes the same users file and reload them; `kvctl status` names them";
             return Err(Unavailable
                 .because("the first change copies the users file, which differs between nodes", advice));

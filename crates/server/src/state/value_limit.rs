@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use quorate_types::limits::{VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use quorate_types::{Limit, Mono, NodeId};
-use quorate_wire::LabelledFigure;
 use tracing::info;
 
 use super::NodeState;
@@ -74,13 +73,14 @@ impl ValueLimit {
         self.bytes.load(Relaxed)
     }
 
-    /// The figure that names the peer or the setting from which the limit comes, if it could be higher.
-    pub(crate) fn origin_figure(&self) -> Option<(String, u64)> {
-        if let Some(peer) = &*self.limiting_peer.lock() {
-            return Some(LabelledFigure::ValueLimitOfPeer.entry(peer, 1));
-        }
-        let is_lowered = self.own.bytes < VALUE_BYTES_MAX as u32;
-        is_lowered.then(|| LabelledFigure::ValueLimitOfSetting.entry(self.own.setting, 1))
+    /// The peer that allows less than this node, if there is one.
+    pub(crate) fn limiting_peer(&self) -> Option<String> {
+        self.limiting_peer.lock().clone()
+    }
+
+    /// The setting from which this node's own limit comes, if that could be higher.
+    pub(crate) fn limiting_setting(&self) -> Option<String> {
+        (self.own.bytes < VALUE_BYTES_MAX as u32).then(|| self.own.setting.to_owned())
     }
 
     /// Sets the total size of the large values that `node` holds, and returns the previous one.

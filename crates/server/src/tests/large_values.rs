@@ -74,7 +74,7 @@ fn the_member_that_allows_least_sets_the_limit_and_a_refusal_is_a_warning_that_n
     );
     poll("the refusal is counted", || metrics().contains("quorate_values_too_large_total 1\n"));
     assert!(metrics().contains("quorate_health_reason{reason=\"values-refused\"} 1"));
-    assert_eq!(client.counter("value_limit_of_peer:n2"), 1);
+    assert_eq!(client.status().conditions.value_limit_peer.as_deref(), Some("n2"));
 
     let mut small = cluster.config();
     small.limits.value_bytes_max = ByteSize(1_500_000);

@@ -413,8 +413,8 @@ impl Cluster {
         self.replicas[k]
             .shards()
             .iter()
-            .flat_map(|shard| shard.status(self.now()).serial)
-            .find_map(|report| report.runner)
+            .flat_map(|shard| shard.status(self.now()).keyspaces.into_values())
+            .find_map(|keyspace| keyspace.runner)
     }
 
     /// The sums of the counters of all shards of replica `k` since its start.

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use quorate_node::PeerView;
 use quorate_status::{ClusterHealth, ClusterStatus, NodeHealth};
-use quorate_types::{ClusterId, Generation, KeyspaceId, Mono};
+use quorate_types::{ClusterId, KeyspaceId, Mono};
 use quorate_wire::{
-    Figure, LabelledFigure, NodeStatus, Output, PeerStatus, RequestBody, ResponseBody, RingKeyspace,
+    Figure, KeyspaceStatus, NodeStatus, Output, PeerStatus, RequestBody, ResponseBody, RingKeyspace,
     RingNode, RingView, WalStatus,
 };
 
@@ -224,31 +224,29 @@ fn status(cluster: &Cluster, by: usize) -> ClusterStatus {
 
 fn node_status(cluster: &Cluster, k: usize) -> NodeStatus {
     let (active, mut peers) = (cluster.active_topology(k), BTreeMap::new());
-    let mut counters = vec![
+    let mut keyspaces = Vec::new();
+    let counters = vec![
         Figure::PartitionsBehind.entry(active.behind.len() as u64),
         Figure::LostValues.entry(cluster.replica(k).lost_values().len() as u64),
         Figure::Damaged.entry(cluster.has_damage(k).into()),
     ];
     for shard in cluster.replica(k).shards().iter().map(|shard| shard.status(cluster.now_at(k))) {
         for PeerView { node, alive, rtt_us, .. } in shard.peers {
-            let peer = PeerStatus { node, alive, since_ms: 0, rtt_us, in_flight: 0, why_down: None };
+            let peer = PeerStatus { node, alive, rtt_us, ..PeerStatus::default() };
             peers.entry(node).or_insert(peer).alive &= alive;
         }
-        let broken = shard.serial.iter().filter(|report| report.lacks_pages);
-        counters.extend(broken.map(|report| LabelledFigure::PagesMissing.entry(report.keyspace.0, 1)));
+        let broken = shard.keyspaces.into_iter().filter(|(_, keyspace)| keyspace.lacks_pages);
+        keyspaces.extend(broken.map(|(id, keyspace)| KeyspaceStatus { name: id.0.to_string(), ..keyspace }));
     }
     NodeStatus {
         node: node_id(k),
         name: format!("n{k}"),
-        cluster: ClusterId(0),
-        generation: Generation(0),
-        uptime_ms: 0,
         shards: cluster.shards(k) as u16,
         ring_hash: active.topology.ring_hash(),
         peers: peers.into_values().collect(),
-        keyspaces: Vec::new(),
-        hints: Vec::new(),
+        keyspaces,
         wal: WalStatus { failed: cluster.refuses_writes(k).then(String::new), ..WalStatus::default() },
         counters,
+        ..NodeStatus::default()
     }
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_membership::Placement;
 use quorate_types::{PARTITIONS, PartitionId};
-use quorate_wire::{Figure, LabelledFigure, NodeStatus, PeerStatus, RingKeyspace};
+use quorate_wire::{Figure, NodeStatus, PeerStatus, RingKeyspace};
 
-use super::{Alert, Check, Reason, Severity, nonzero};
+use super::{Alert, Check, Reason, Severity, listed, nonzero};
 use crate::cluster::{ClusterStatus, NodeHealth, NodeSummary};
 use crate::coverage::Coverage;
 use crate::removals::accepting_loss;
@@ -197,7 +197,7 @@ pub(super) const REASONS: &[Reason] = &[
 ];
 
 fn keyspace_missing(node: &NodeStatus) -> Option<String> {
-    let (name, _) = LabelledFigure::ListenerKeyspaceMissing.all(node).next()?;
+    let name = node.conditions.missing_keyspaces.first()?;
     Some(format!(
         "{} serves clients from keyspace {name}, which does not exist; run `kvctl keyspace create {name}`, or correct \
          resp.keyspace or http.keyspace",
@@ -239,15 +239,15 @@ fn nodes_down(cluster: &ClusterStatus) -> Vec<String> {
 /// All nodes report the verdict, and a node may have two causes while they learn of a change.
 fn slow_nodes(cluster: &ClusterStatus) -> Vec<String> {
     let mut cases = BTreeMap::new();
-    for status in cluster.statuses.iter().flatten() {
-        for (name, ms) in LabelledFigure::SlowSyncMs.all(status) {
+    for conditions in cluster.conditions() {
+        for (name, &ms) in &conditions.slow_sync_ms {
             let why = format!(
                 "writes have waited {} ms for its disk: check the disk and its other users",
                 count(ms)
             );
             cases.entry(name).or_insert(why);
         }
-        for (name, ms) in LabelledFigure::SlowPingMs.all(status) {
+        for (name, &ms) in &conditions.slow_ping_ms {
             cases.insert(
                 name,
                 format!("it has answered pings after {} ms: check its network and its processor", count(ms)),
@@ -258,14 +258,14 @@ fn slow_nodes(cluster: &ClusterStatus) -> Vec<String> {
 }
 
 fn overloaded_nodes(cluster: &ClusterStatus) -> Vec<String> {
-    let figures = cluster.statuses.iter().flatten().flat_map(|it| LabelledFigure::OverloadedNode.all(it));
+    let names: BTreeSet<_> = cluster.conditions().flat_map(|it| &it.overloaded_nodes).collect();
     let describe = |name| {
         format!(
             "the cluster is overloaded: {name} is slow whenever it has the clients, and so were others, so it is not avoided: \
              give the nodes more processor time, spread the clients over them, or reduce the load"
         )
     };
-    figures.map(|(name, _)| name).collect::<BTreeSet<_>>().into_iter().map(describe).collect()
+    names.into_iter().map(describe).collect()
 }
 
 /// Emptied nodes can't tell that their cluster had data, so only the operator can.
@@ -342,8 +342,8 @@ fn nodes_lost(cluster: &ClusterStatus) -> Vec<String> {
 }
 
 fn replacement_waits(cluster: &ClusterStatus) -> Vec<String> {
-    let reported = cluster.connected().flat_map(|node| LabelledFigure::NotReplaced.all(node));
-    let names = Vec::from_iter(reported.map(|(name, _)| name.to_owned()).collect::<BTreeSet<_>>());
+    let reported = cluster.connected().flat_map(|node| &node.conditions.not_replaced);
+    let names = Vec::from_iter(reported.cloned().collect::<BTreeSet<_>>());
     let Some(topology) = cluster.topology.as_ref().filter(|_| !names.is_empty()) else { return Vec::new() };
     vec![format!(
         "replace_after waits for {}, which may have the only copies of acknowledged writes; start {them}, or stop {them} for good \
@@ -356,10 +356,9 @@ fn replacement_waits(cluster: &ClusterStatus) -> Vec<String> {
 
 /// Every node reports the losses in its topology, and each is named once.
 fn last_copies_lost(cluster: &ClusterStatus) -> Vec<String> {
-    let figures = cluster.statuses.iter().flatten().flat_map(|node| LabelledFigure::LastCopyLost.all(node));
     let mut losses: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (member, keyspace) in figures.filter_map(|(label, _)| label.split_once(':')) {
-        losses.entry(member).or_default().insert(keyspace);
+    for (member, keyspaces) in cluster.conditions().flat_map(|it| &it.lost_copies) {
+        losses.entry(member).or_default().extend(keyspaces.iter().map(String::as_str));
     }
     let describe = |(member, keyspaces): (&str, BTreeSet<&str>)| {
         format!(
@@ -392,18 +391,15 @@ fn rings_differ(cluster: &ClusterStatus) -> Vec<String> {
 }
 
 fn other_lineage(node: &NodeStatus) -> Option<String> {
-    let peers = |figure: LabelledFigure| {
-        let names: Vec<&str> = figure.all(node).map(|(peer, _)| peer).collect();
-        (!names.is_empty()).then(|| names.join(", "))
-    };
-    let (name, others) = (&node.name, peers(LabelledFigure::OtherLineage)?);
+    let name = &node.name;
+    let others = listed(&node.conditions.other_lineages)?;
     let fork = |older: &str, newer: &str| {
         format!(
             "the side of {older} went back to older disks, and lacks acknowledged writes that are only on {newer}; it has also \
              taken writes since, so back up both sides first; then"
         )
     };
-    let cause = match (peers(LabelledFigure::PeerKeptNewer), peers(LabelledFigure::PeerWentBack)) {
+    let cause = match (listed(&node.conditions.peers_kept_newer), listed(&node.conditions.peers_gone_back)) {
         (Some(newer), _) => fork(name, &newer),
         (None, Some(older)) => fork(&older, name),
         (None, None) => "one side was founded separately, or restored without the other;".to_owned(),
@@ -415,7 +411,7 @@ fn other_lineage(node: &NodeStatus) -> Option<String> {
 }
 
 fn restore_blocked(node: &NodeStatus) -> Option<String> {
-    let (voter, peer) = LabelledFigure::UnconfirmedVoter.all(node).next()?.0.split_once(':')?;
+    let (voter, peer) = node.conditions.unconfirmed_voter.as_ref()?;
     Some(format!(
         "{0} was restored and waits, because {peer} has linked to {voter}, which joined after the backup; to go back to the \
          backup, stop {voter}, and start {peer} again with an empty data directory; to keep the data of {voter}, start {0} with an \
@@ -446,12 +442,11 @@ fn shutting_down(node: &NodeStatus) -> Option<String> {
 }
 
 fn not_reached(node: &NodeStatus) -> Option<String> {
-    let awaited: Vec<&str> = LabelledFigure::AwaitedPeer.all(node).map(|(peer, _)| peer).collect();
-    let problem = if awaited.is_empty() {
+    let problem = if let Some(awaited) = listed(&node.conditions.awaited_peers) {
+        format!("{} has started, and waits for {awaited} to connect to it", node.name)
+    } else {
         nonzero(node, Figure::Unreached)?;
         format!("no member can connect to {}", node.name)
-    } else {
-        format!("{} has started, and waits for {} to connect to it", node.name, awaited.join(", "))
     };
     Some(format!("{problem}; if this lasts, check its addr, the name server and the firewall"))
 }

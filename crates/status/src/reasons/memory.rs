@@ -1,6 +1,8 @@
 //! Reasons that concern the room of a node or keyspace: memory, quotas, and what can't be copied.
 
-use quorate_wire::{Figure, LabelledFigure, NodeStatus};
+use std::collections::BTreeMap;
+
+use quorate_wire::{Figure, NodeStatus};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::cluster::ClusterStatus;
@@ -148,14 +150,15 @@ fn quotas(cluster: &ClusterStatus, percents: std::ops::Range<u64>, state: &str) 
 }
 
 fn serial_requests_refused(node: &NodeStatus) -> Option<String> {
-    let describe = |(label, refusals): (&str, u64)| {
-        let (setting, keyspace) = label.split_once(':').filter(|_| refusals >= SERIAL_REFUSALS_WARN)?;
-        Some(format!(
-            "{} in keyspace {keyspace} that exceeded limits.{setting}",
-            counted(refusals, "request")
-        ))
-    };
-    let cases: Vec<String> = LabelledFigure::SerialRefusals.all(node).filter_map(describe).collect();
+    let mut refused = BTreeMap::new();
+    for keyspace in &node.keyspaces {
+        let frequent = keyspace.serial_refusals.iter().filter(|(_, count)| **count >= SERIAL_REFUSALS_WARN);
+        refused
+            .extend(frequent.map(|(setting, count)| ((setting, &keyspace.name), counted(*count, "request"))));
+    }
+    let describe =
+        |((setting, name), requests)| format!("{requests} in keyspace {name} that exceeded limits.{setting}");
+    let cases: Vec<String> = refused.into_iter().map(describe).collect();
     (!cases.is_empty()).then(|| {
         format!(
             "{} has refused {}. A queue may have stopped: raise the limit on all nodes",
@@ -168,12 +171,12 @@ fn serial_requests_refused(node: &NodeStatus) -> Option<String> {
 fn values_refused(node: &NodeStatus) -> Option<String> {
     let values = counted(nonzero(node, Figure::ValuesTooLargeRecently)?, "value");
     let (name, limit) = (&node.name, bytes(nonzero(node, Figure::ValueBytesMax)?));
-    let action = if let Some((peer, _)) = LabelledFigure::ValueLimitOfPeer.all(node).next() {
+    let action = if let Some(peer) = &node.conditions.value_limit_peer {
         format!(
             "{peer} is not known to allow more: start or upgrade it, or raise its value_bytes_max, memory_bytes_max or \
              segment_bytes"
         )
-    } else if let Some((setting, _)) = LabelledFigure::ValueLimitOfSetting.all(node).next() {
+    } else if let Some(setting) = &node.conditions.value_limit_setting {
         format!("Raise its {setting}, or split or compress the values")
     } else {
         "Split or compress the values".to_owned()

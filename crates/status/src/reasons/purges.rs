@@ -2,7 +2,7 @@
 
 use quorate_membership::{Placement, Topology};
 use quorate_types::NodeId;
-use quorate_wire::{Figure, LabelledFigure, MemberState, NodeStatus};
+use quorate_wire::{Figure, MemberState, NodeStatus};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::cluster::{ClusterStatus, NodeSummary};
@@ -103,10 +103,7 @@ fn purges_held_back(cluster: &ClusterStatus) -> Vec<String> {
 
 /// Further sentences about the keyspaces that have the dead keys of `fullest`. `None` if none of them waits for `down`.
 fn remedies(topology: &Topology, fullest: &NodeStatus, down: NodeId) -> Option<String> {
-    let dead = fullest.keyspaces.iter().map(|keyspace| {
-        let expired = LabelledFigure::KeysExpired.of(fullest, &keyspace.name).unwrap_or(0);
-        (keyspace.id, keyspace.tombstones.saturating_add(expired))
-    });
+    let dead = fullest.keyspaces.iter().map(|it| (it.id, it.tombstones.saturating_add(it.expired)));
     let total = dead.clone().map(|(_, keys)| keys).fold(0, u64::saturating_add);
     let large = dead
         .filter(|(_, keys)| keys.saturating_mul(SHARES) >= total)

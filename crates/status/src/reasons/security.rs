@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_wire::{Figure, LabelledFigure, NodeStatus};
+use quorate_wire::{DifferingSetting, Figure, NodeStatus, ShownValue};
 
-use super::{Alert, Check, Reason, Severity, nonzero};
+use super::{Alert, Check, Reason, Severity, listed, nonzero};
 use crate::ClusterStatus;
 use crate::text::{age, count};
 
@@ -129,27 +129,25 @@ fn reload_failing(node: &NodeStatus) -> Option<String> {
 }
 
 fn restart_needed(node: &NodeStatus) -> Option<String> {
-    let settings: Vec<_> = LabelledFigure::NeedsRestart.all(node).map(|(path, _)| path).collect();
-    (!settings.is_empty()).then(|| format!("{} needs a restart to apply {}", node.name, settings.join(", ")))
+    Some(format!("{} needs a restart to apply {}", node.name, listed(&node.conditions.needs_restart)?))
 }
 
 /// Names all sides, because the majority may be the outdated one.
 fn settings_differ(cluster: &ClusterStatus) -> Vec<String> {
     // Each node numbers the hashes in its own way, so the sides are those of the node that knows the most.
-    let best =
-        cluster.statuses.iter().flatten().max_by_key(|it| LabelledFigure::DifferingSetting.all(it).count());
-    let mut settings: BTreeMap<&str, BTreeMap<&str, (Vec<&str>, u64)>> = BTreeMap::new();
-    for (label, seconds) in best.into_iter().flat_map(|node| LabelledFigure::DifferingSetting.all(node)) {
-        let [setting, node, value] = label.splitn(3, ':').collect::<Vec<_>>()[..] else { continue };
+    let best = cluster.conditions().map(|it| &it.differing_settings).max_by_key(|all| all.len());
+    let mut settings: BTreeMap<&str, BTreeMap<&ShownValue, (Vec<&str>, u64)>> = BTreeMap::new();
+    for DifferingSetting { setting, node, value, age_seconds } in best.into_iter().flatten() {
         let (nodes, newest) =
-            settings.entry(setting).or_default().entry(value).or_insert((Vec::new(), seconds));
+            settings.entry(setting).or_default().entry(value).or_insert((Vec::new(), u64::MAX));
         nodes.push(node);
-        *newest = seconds.min(*newest);
+        *newest = *age_seconds.min(newest);
     }
     let sentences = settings.into_iter().map(|(setting, sides)| {
         let sides = sides.into_iter().map(|(value, (nodes, seconds))| {
             let loaded = format!("loaded {} ago", age(seconds.saturating_mul(1000)));
-            format!("{} ({})", nodes.join(", "), if value.starts_with('#') { &loaded } else { value })
+            let shown = if let ShownValue::Text(text) = value { text } else { &loaded };
+            format!("{} ({shown})", nodes.join(", "))
         });
         let mut sides: Vec<String> = sides.collect();
         sides.sort();
@@ -163,15 +161,13 @@ fn settings_differ(cluster: &ClusterStatus) -> Vec<String> {
 }
 
 fn users_file_differs(node: &NodeStatus) -> Option<String> {
-    let names =
-        |figure: LabelledFigure| figure.all(node).map(|(user, _)| user).collect::<Vec<_>>().join(", ");
     let name = &node.name;
-    match (&*names(LabelledFigure::UserEditIgnored), &*names(LabelledFigure::UserOutdated)) {
-        ("", "") => None,
-        ("", users) => Some(format!(
+    match (listed(&node.conditions.ignored_user_edits), listed(&node.conditions.outdated_users)) {
+        (None, None) => None,
+        (None, Some(users)) => Some(format!(
             "{name} takes users from its file that the cluster has removed or changed ({users}): set auth.shared, or remove or rename them there"
         )),
-        (users, _) => Some(format!(
+        (Some(users), _) => Some(format!(
             "{name} ignores the edit of {users} in its users file: use `kvctl user set`, `rotate` or `remove` without --file, or take the edit back"
         )),
     }

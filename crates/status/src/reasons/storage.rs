@@ -1,8 +1,8 @@
 //! Reasons that concern the disk of a node and the data on it.
 
-use quorate_wire::{Figure, LabelledFigure, NodeStatus};
+use quorate_wire::{Figure, NodeStatus};
 
-use super::{Alert, Check, Reason, Severity, nonzero};
+use super::{Alert, Check, Reason, Severity, listed, nonzero};
 use crate::text::{age, bytes, count, counted};
 
 /// The data may take this share of the space that it can use without a warning.
@@ -138,7 +138,9 @@ fn checkpoints_fail(node: &NodeStatus) -> Option<String> {
 }
 
 fn pages_missing(node: &NodeStatus) -> Option<String> {
-    let keyspaces: Vec<&str> = LabelledFigure::PagesMissing.all(node).map(|(name, _)| name).collect();
+    let mut keyspaces: Vec<_> =
+        node.keyspaces.iter().filter(|it| it.lacks_pages).map(|it| &*it.name).collect();
+    keyspaces.sort_unstable();
     (!keyspaces.is_empty()).then(|| {
         format!(
             "{} can't read a collection in keyspace {}, because a page is missing or invalid: delete the key that the \
@@ -155,14 +157,11 @@ fn indexing(node: &NodeStatus) -> Option<String> {
 }
 
 fn replaced_data(node: &NodeStatus) -> Option<String> {
-    let names: Vec<_> = LabelledFigure::ReplacedData.all(node).map(|(name, _)| name).collect();
-    (!names.is_empty()).then(|| {
-        format!(
-            "{} keeps its data from before a refill or a restore in {}: remove that from its data directory when you don't need it",
-            node.name,
-            names.join(", ")
-        )
-    })
+    Some(format!(
+        "{} keeps its data from before a refill or a restore in {}: remove that from its data directory when you don't need it",
+        node.name,
+        listed(&node.conditions.replaced_data)?
+    ))
 }
 
 fn log_stopped(node: &NodeStatus) -> Option<String> {
@@ -201,7 +200,7 @@ fn disk_stalled(node: &NodeStatus) -> Option<String> {
 
 fn shard_stalled(node: &NodeStatus) -> Option<String> {
     let (shard, seconds) =
-        LabelledFigure::ShardStalledSeconds.all(node).max_by_key(|(_, seconds)| *seconds)?;
+        node.conditions.shard_stalled_seconds.iter().max_by_key(|(_, seconds)| *seconds)?;
     Some(format!(
         "on {}, shard {shard} has done nothing for {seconds} s: requests for its keys wait",
         node.name

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_wire::{Figure, LabelledFigure, release_of};
+use quorate_wire::{Figure, release_of};
 
 use super::{Alert, Check, Reason, Severity};
 use crate::cluster::{ClusterStatus, NodeSummary};
@@ -50,23 +50,13 @@ impl ClusterStatus {
 
     /// The release that a member reports, or else that of the oldest protocol with which a peer has last seen it.
     pub fn release<'a>(&self, member: &NodeSummary<'a>) -> Option<&'a str> {
-        let seen = self
-            .statuses
-            .iter()
-            .flatten()
-            .filter_map(|node| LabelledFigure::ProtocolOfPeer.of(node, &member.node.name));
-        let own = member.status.and_then(|status| Some(LabelledFigure::Version.all(status).next()?.0));
-        own.or(seen.min().map(release_of))
+        let seen = self.conditions().filter_map(|it| it.peer_protocols.get(&member.node.name)).min();
+        member.status.and_then(|status| status.version.as_deref()).or(seen.copied().map(release_of))
     }
 }
 
 fn refused(cluster: &ClusterStatus) -> Vec<String> {
-    let refused: BTreeMap<_, _> = cluster
-        .statuses
-        .iter()
-        .flatten()
-        .flat_map(|node| LabelledFigure::RefusedProtocol.all(node))
-        .collect();
+    let refused: BTreeMap<_, _> = cluster.conditions().flat_map(|it| it.refused_protocols.clone()).collect();
     let needed = release_of(cluster.floor().unwrap_or_default());
     let describe = |(name, protocol)| {
         format!(

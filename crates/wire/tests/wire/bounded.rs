@@ -107,6 +107,20 @@ fn a_change_of_very_many_commands_is_refused_before_it_is_decoded() {
     assert!(matches!(decode(frame).next(), Some(Err(WireError::Body { .. }))));
 }
 
+/// An element of three bytes may decode to 256 at most. If this fails after a field was added, box that field.
+#[test]
+fn a_status_with_lists_of_empty_objects_costs_at_most_its_weight() {
+    for list in ["peers", "keyspaces", "hints", "snapshots"] {
+        for count in [1, 4_097] {
+            let json = format!(r#"{{"{list}":[{}]}}"#, vec!["{}"; count].join(","));
+            let input = crate::status::message_of(&json);
+            assert!(decode(framed(&input)).all(|message| message.is_ok()));
+            let peak = peak_of_decoding(&input);
+            assert!(peak <= allowed(&input), "{list}: {peak} bytes for {}", input.len());
+        }
+    }
+}
+
 /// A replica promises the next ballot without a check of its own.
 #[test]
 fn a_next_ballot_is_refused_unless_it_follows_an_accepted_one() {

@@ -7,4 +7,5 @@ mod golden;
 mod laws;
 mod samples;
 mod settle;
+mod status;
 mod traced;

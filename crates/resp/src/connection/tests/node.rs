@@ -527,6 +527,9 @@ impl TestClient {
             keys,
             tombstones: 0,
             bytes: 10,
+            expiring,
+            expired,
+            ..KeyspaceStatus::default()
         };
         NodeStatus {
             node: NodeId(1),
@@ -540,12 +543,8 @@ impl TestClient {
             keyspaces: vec![keyspace],
             hints: Vec::new(),
             wal: WalStatus::default(),
-            counters: vec![
-                ("resp_commands".into(), 9),
-                ("process_resident_bytes".into(), 4_096),
-                ("keys_expiring_default".into(), expiring),
-                ("keys_expired_default".into(), expired),
-            ],
+            counters: vec![("resp_commands".into(), 9), ("process_resident_bytes".into(), 4_096)],
+            ..NodeStatus::default()
         }
     }
 }

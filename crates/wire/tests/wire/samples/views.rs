@@ -31,10 +31,12 @@ pub fn status() -> NodeStatus {
             keys: 1,
             tombstones: 2,
             bytes: 3,
+            ..KeyspaceStatus::default()
         }],
         hints: vec![HintStatus { target: N2, durable: 5, bytes: 6, oldest_wall_ms: Some(7) }],
         wal: wal_status(),
         counters: vec![("hints_taken".to_owned(), 8)],
+        ..NodeStatus::default()
     }
 }
 
