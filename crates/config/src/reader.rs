@@ -1,11 +1,11 @@
 //! Parses a `cluster.toml` into a [`Config`]: every key exists, every value is in its range.
 //!
-//! One pass finds all errors of a file. `check.rs` then checks the values against each other.
+//! One pass finds all errors of a file that is valid TOML. `check.rs` then checks the values against each other.
 
 use std::ops::Range;
 use std::path::Path;
 
-use quorate_types::{TomlFault, line_and_column, toml_faults};
+use quorate_types::line_and_column;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
@@ -33,16 +33,15 @@ impl<'a> Reader<'a> {
 
     /// Fills `config`; what is wrong goes to `problems`.
     pub(super) fn read_into(&mut self, config: &mut Config) {
-        let (document, errors) = DeTable::parse_recoverable(self.text);
-        let faults = errors.iter().map(|error| (error.span().map_or(0, |span| span.start), error.message()));
-        for TomlFault { line, column, what } in toml_faults(self.text, faults, &LISTS) {
-            let (file, wrong) = (self.file.map(Path::to_owned), ProblemKind::Syntax { message: what });
-            self.problems.push(Problem { file, origin: Origin::File { line, column }, wrong });
-        }
-        if errors.is_empty() {
-            for (name, value) in document.get_ref() {
-                self.read_section(name, value.get_ref(), config);
+        let document = match DeTable::parse(self.text) {
+            Ok(document) => document,
+            Err(error) => {
+                let message = error.message().to_owned();
+                return self.problem(&error.span().unwrap_or_default(), ProblemKind::Syntax { message });
             }
+        };
+        for (name, value) in document.get_ref() {
+            self.read_section(name, value.get_ref(), config);
         }
         self.problems.sort_by_key(|problem| match problem.origin {
             Origin::File { line, column } => (line, column),

@@ -44,9 +44,8 @@ mod watches;
 use std::time::Duration;
 
 use quorate_node::Topology;
-use quorate_types::{Level, TomlFault, toml_faults};
+use quorate_types::Level;
 use serde::{Deserialize, Serialize};
-use toml::de::DeTable;
 
 use crate::cluster::{Capacity, ClusterSpec, Datacenters, Membership, REPAIR_INTERVAL_MS, Storage, listed};
 use crate::history::text;
@@ -71,9 +70,6 @@ pub use serial::{SerialClients, SerialExpect, SerialKind};
 pub use sessions::SessionRequest;
 pub use upgrades::OlderNodes;
 pub use watches::{WatchAction, WatchSpec};
-
-/// The names of the arrays of tables in a file.
-const LISTS: [&str; 3] = ["key", "load", "step"];
 
 /// Clients from this number on send a request only after the answer to their last one, or its timeout.
 pub(crate) const FIRST_RELAY_CLIENT: u64 = 1_000;
@@ -401,7 +397,7 @@ impl Plan {
     pub fn parse(text: &str) -> Result<Plan, PlanInvalid> {
         let (mut plan, older) = legacy::parse(text).map_err(|mut error| {
             error.set_input(Some(text));
-            PlanInvalid::Syntax(syntax_error(text, &error))
+            PlanInvalid::Syntax(error.to_string())
         })?;
         older.apply(&mut plan).map_err(PlanInvalid::Cluster)?;
         plan.check_limits()?;
@@ -492,16 +488,6 @@ impl Plan {
     }
 }
 
-/// What is wrong with `text`, for which the parser returned `error`.
-fn syntax_error(text: &str, error: &toml::de::Error) -> String {
-    let (_, errors) = DeTable::parse_recoverable(text);
-    let errors = errors.iter().map(|error| (error.span().map_or(0, |span| span.start), error.message()));
-    match toml_faults(text, errors, &LISTS).first() {
-        Some(TomlFault { line, column, what }) => format!("line {line}, column {column}: {what}"),
-        None => error.to_string(),
-    }
-}
-
 fn default_page_limit() -> u32 {
     8
 }
@@ -556,16 +542,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_toml_is_refused_with_its_place_and_what_to_write() {
-        for (text, wrong) in [
-            ("seed = 1\nrun_ms = 10 s\n", "line 2, column 10: run_ms = 10 s; write run_ms = \"10 s\""),
-            ("seed: 1\n", "line 1, column 7: seed: 1; write seed = 1"),
-            (
-                "seed = 1\n[step]\nat_ms = 1\n[step]\n",
-                "line 4, column 2: a second [step]; write [[step]], once for each",
-            ),
+    fn what_is_no_toml_or_no_plan_is_refused_with_its_place() {
+        for (text, place, wrong) in [
+            ("seed = 1\nrun_ms = 10 s\n", "line 2, column 10", "must be quoted"),
+            ("seed: 1\n", "line 1, column 7", "expected `=`"),
+            ("seed = 1\n[step]\nat_ms = 1\n[step]\n", "line 4, column 2", "duplicate key"),
+            ("seed = 1\nrun_ms = 1\n[cluster]\nnodse = 3\n", "line 4, column 1", "unknown field `nodse`"),
         ] {
-            assert_eq!(Plan::parse(text).unwrap_err().to_string(), format!("not a plan: {wrong}"));
+            let error = Plan::parse(text).unwrap_err().to_string();
+            assert!(
+                error.starts_with("not a plan: ") && error.contains(place) && error.contains(wrong),
+                "{error}"
+            );
         }
     }
 

@@ -49,6 +49,14 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     }
 }
 
+/// The text of a TOML file, without what TOML does not accept: a lone carriage return becomes a newline, and the
+/// byte-order marks of files that were joined are left out.
+pub fn toml_text(bytes: &[u8]) -> Result<String, NotText> {
+    let text = decode_text(bytes)?.replace("\n\u{feff}", "\n");
+    let has_lone_return = text.replace("\r\n", "").contains('\r');
+    Ok(if has_lone_return { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
+}
+
 /// An environment variable's value without a byte-order mark, carriage return, or the quotes that `docker --env-file`
 /// keeps.
 pub fn bare_value(value: &str) -> &str {

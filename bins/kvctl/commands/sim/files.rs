@@ -2,7 +2,6 @@
 //!
 //! Invariants: existing files are never overwritten; either all files are created before the run, or none.
 
-use std::borrow::Cow;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
@@ -56,7 +55,7 @@ pub fn plan_text(name: &str) -> Result<String, Refusal> {
         )
     };
     let bytes = PLAN_LIMIT.read_file(name).map_err(|error| unread(&error))?;
-    toml_text(&bytes).map(Cow::into_owned).map_err(|error| unread(&error))
+    toml_text(&bytes).map_err(|error| unread(&error))
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ fn the_same_file_in_every_marked_encoding_and_with_every_line_end_is_the_same() 
     for bytes in [
         text.clone().into_bytes(),
         format!("\u{feff}{text}").into_bytes(),
+        format!("\u{feff}# The first part\r\n\u{feff}{text}").into_bytes(),
         utf16(u16::to_le_bytes),
         utf16(u16::to_be_bytes),
         text.replace('\n', "\r\n").into_bytes(),
@@ -36,36 +37,22 @@ fn the_same_file_in_every_marked_encoding_and_with_every_line_end_is_the_same() 
 }
 
 #[test]
-fn common_toml_mistakes_are_refused_with_a_correction() {
+fn a_syntax_error_is_refused_with_its_position_and_the_message_of_the_parser() {
     let node = "[[node]]\nid = \"n1\"\naddr = \"h:1\"\n";
     let cases = [
-        ("[[node]]\nid = n2\n".to_owned(), "2", "id = n2; write id = \"n2\""),
-        ("[resp]\ncluster = yes\n".to_owned(), "2", "cluster = yes; write cluster = true"),
-        ("[resp]\ncluster = True # all\n".to_owned(), "2", "cluster = True; write cluster = true"),
-        ("[limits]\nrequest_deadline = 10 s\n".to_owned(), "2", "write request_deadline = \"10 s\""),
-        (format!("{node}capacity = 1,5\n"), "4", "capacity = 1,5; write capacity = 1.5"),
-        ("[[node]]\nid: \"n1\"\n".to_owned(), "2", "id: \"n1\"; write id = \"n1\""),
-        ("[[node]]\nid = “n1”\n".to_owned(), "2", "there is a typographic quote (U+201C)"),
-        ("[[node]]\nid = \"n1”\n".to_owned(), "2", "there is a typographic quote (U+201D)"),
-        ("[[node]]\nid =\u{a0}\"n1\"\n".to_owned(), "2", "there is a no-break space (U+00A0)"),
-        ("[[node]]\nid = \"n1\n".to_owned(), "2", "write id = \"n1\""),
-        (
-            "[[node]]\ndata_dir = \"C:\\data\"\n".to_owned(),
-            "2",
-            "data_dir = \"C:\\data\"; write data_dir = 'C:\\data'",
-        ),
-        (
-            "[node]\nid = \"n1\"\n[node]\nid = \"n2\"\n".to_owned(),
-            "3",
-            "a second [node]; write [[node]], once for each",
-        ),
-        ("[wal]\n[log]\n[wal]\n".to_owned(), "3", "[wal] appears twice"),
-        (format!("{node}id = \"n2\"\n"), "4", "id appears twice; remove one, or begin a new"),
+        ("[[node]]\nid = db2\n".to_owned(), "2:6", "must be quoted"),
+        ("[resp]\ncluster = yes\n".to_owned(), "2:11", "must be quoted"),
+        ("[[node]]\nid = “n1”\n".to_owned(), "2:6", "must be quoted"),
+        ("[[node]]\nid: \"n1\"\n".to_owned(), "2:5", "expected `=`"),
+        ("[[node]]\nid = \"n1\n".to_owned(), "2:9", "invalid basic string"),
+        ("[[node]]\ndata_dir = \"C:\\data\"\n".to_owned(), "2:16", "escaped value"),
+        ("[node]\nid = \"n1\"\n[node]\nid = \"n2\"\n".to_owned(), "3:2", "duplicate key"),
+        (format!("{node}id = \"n2\"\n"), "4:1", "duplicate key"),
     ];
-    for (text, line, wrong) in cases {
+    for (text, at, wrong) in cases {
         let error = refused(&text);
         assert!(
-            error.starts_with(&format!("cluster.toml:{line}:")) && error.contains(wrong),
+            error.starts_with(&format!("cluster.toml:{at}: not TOML: ")) && error.contains(wrong),
             "{text}{error}"
         );
         assert_eq!(error.lines().count(), 1, "{error}");
@@ -158,7 +145,10 @@ fn a_variable_in_other_letters_counts_and_one_with_single_underscores_is_refused
 fn after_a_syntax_error_variables_are_not_reported() {
     let over = overlay(&[("KV__NODE__N1__ADDR", "h:2")]);
     let error = Config::parse_with(&format!("{ONE_NODE}read = one\n"), Path::new(""), &over).unwrap_err();
-    assert_eq!(error.to_string(), "cluster.toml:6:8: not TOML: read = one; write read = \"one\"");
+    assert_eq!(
+        error.to_string(),
+        "cluster.toml:6:8: not TOML: string values must be quoted, expected literal string"
+    );
 }
 
 #[test]
