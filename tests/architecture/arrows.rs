@@ -15,6 +15,7 @@ const PURE_PACKAGES: &[&str] = &[
     "crc",
     "crc32fast",
     "encoding_rs",
+    "encoding_rs_io",
     "hashbrown",
     "lzf",
     "memchr",

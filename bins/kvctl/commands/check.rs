@@ -80,7 +80,7 @@ fn advice(error: &HistoryError) -> &'static str {
         HistoryError::NotAHistory(_) => {
             "`kvctl bench --history FILE` records one; docs/internals/formats.md describes it"
         }
-        HistoryError::Utf16 => "a copy in UTF-8: iconv -f UTF-16 -t UTF-8 FILE > COPY",
+        HistoryError::NotText(_) => "a copy in UTF-8: iconv -f ENCODING -t UTF-8 FILE > COPY",
         HistoryError::VersionUnknown { .. } => "the kvctl of the version that recorded it",
         _ => "record it again; docs/internals/formats.md describes the lines",
     }

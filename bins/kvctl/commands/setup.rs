@@ -185,7 +185,9 @@ fn read_text(path: &Path) -> Result<String, Answer> {
 
 /// The text in any encoding, with the line ends of Unix.
 fn text_of(bytes: &[u8]) -> io::Result<String> {
-    Ok(toml_text(bytes).map_err(|_| io::Error::other("it is not text"))?.replace("\r\n", "\n"))
+    Ok(toml_text(bytes)
+        .map_err(|why| io::Error::other(format!("it is not text: {why}")))?
+        .replace("\r\n", "\n"))
 }
 
 /// The variables of an environment file of systemd.

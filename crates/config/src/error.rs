@@ -379,12 +379,8 @@ pub enum ConfigError {
 
 impl ConfigError {
     pub(super) fn of_bytes(path: &Path, not_text: NotText) -> ConfigError {
-        let (line, column, why) = match not_text {
-            NotText::NotUtf8 { line, column, byte } => {
-                (line, column, format!("the byte 0x{byte:02X} is not UTF-8"))
-            }
-            NotText::BrokenUtf16 { line } => (line, 1, "the UTF-16 text is cut off or damaged".to_owned()),
-        };
+        let NotText { line, column, fault } = not_text;
+        let why = fault.to_string();
         let origin = Origin::File { line, column };
         let problem = Problem { file: Some(path.to_owned()), origin, wrong: ProblemKind::NotText { why } };
         ConfigError::Invalid { problems: vec![problem] }

@@ -1,11 +1,11 @@
-//! JSON objects in request bodies: in UTF-8 or UTF-16, with or without a byte-order mark, with member names in any letter case
+//! JSON objects in request bodies: in UTF-8, or in UTF-16 with a byte-order mark, with member names in any letter case
 //! (many languages write `Key`), and with `null` for absent members.
 
 use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_types::{NotText, decode_text, lookalike};
+use quorate_types::{NotText, TextFault, decode_text, lookalike};
 use quorate_wire::ExpiryRequest;
 use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -172,7 +172,7 @@ fn hint(text: &str, error: &serde_json::Error) -> String {
 pub(crate) fn lines(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
     match decode_text(bytes) {
         Ok(Cow::Owned(text)) => Ok(Cow::Owned(text.into_bytes())),
-        Err(broken @ NotText::BrokenUtf16 { .. }) => Err(broken),
+        Err(broken @ NotText { fault: TextFault::BrokenUtf16, .. }) => Err(broken),
         // Invalid UTF-8 affects only its own line.
         Ok(Cow::Borrowed(_)) | Err(_) => Ok(Cow::Borrowed(bytes)),
     }

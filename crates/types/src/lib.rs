@@ -90,7 +90,7 @@ pub use record::{Expiry, KeyedRecord, Merge, Record, RecordRef, value_hash};
 pub use record_kind::RecordKind;
 pub use siblings::{Sibling, Siblings};
 pub use suspicion::Suspicion;
-pub use text::{NotText, bare_value, decode_text, line_and_column, lookalike, toml_text};
+pub use text::{NotText, TextFault, bare_value, decode_text, line_and_column, lookalike, toml_text};
 pub use time::{Mono, Now};
 pub use token::{PARTITIONS, PartitionId, Token};
 pub use token_range::{AsOf, BucketId, ListedKey, RangeCount};

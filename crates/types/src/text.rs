@@ -2,50 +2,64 @@
 
 use std::borrow::Cow;
 
+use encoding_rs::{Encoding, UTF_8};
 use thiserror::Error;
 
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
-
-/// An encoding error. Lines and columns count from 1.
+/// An encoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum NotText {
-    /// Neither UTF-8 nor marked as anything else.
-    #[error("line {line}, column {column}: the byte 0x{byte:02X} is not UTF-8: save the text as UTF-8")]
-    NotUtf8 {
-        /// Where it is.
-        line: usize,
-        /// Where in the line, in characters.
-        column: usize,
-        /// The first invalid byte.
-        byte: u8,
-    },
+#[error("line {line}, column {column}: {fault}: save the text as UTF-8")]
+pub struct NotText {
+    /// Where it is, from 1.
+    pub line: usize,
+    /// Where in the line, in characters from 1.
+    pub column: usize,
+    /// What is there.
+    pub fault: TextFault,
+}
+
+/// Why bytes are not text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum TextFault {
+    /// This byte is not UTF-8, and no byte-order mark names another encoding.
+    #[error("the byte 0x{0:02X} is not UTF-8")]
+    NotUtf8(u8),
     /// Truncated or invalid UTF-16.
-    #[error("line {line}: the UTF-16 text is cut off or damaged: save it as UTF-8")]
-    BrokenUtf16 {
-        /// Where it breaks.
-        line: usize,
-    },
+    #[error("the UTF-16 text is cut off or damaged")]
+    BrokenUtf16,
+    /// The character U+0000.
+    #[error("there is a zero byte, as in UTF-16 without a byte-order mark, or in UTF-32")]
+    Zero,
 }
 
 impl NotText {
+    fn after(before: &str, fault: TextFault) -> NotText {
+        let (line, column) = line_and_column(before, before.len());
+        NotText { line, column, fault }
+    }
+
     /// The same in a text whose first line is number `first`.
     #[must_use]
-    pub fn at_line(mut self, first: usize) -> NotText {
-        let (NotText::NotUtf8 { line, .. } | NotText::BrokenUtf16 { line }) = &mut self;
-        *line += first - 1;
-        self
+    pub fn at_line(self, first: usize) -> NotText {
+        NotText { line: self.line + first - 1, ..self }
     }
 }
 
-/// The text of `bytes`, without a byte-order mark. For formats whose first character is ASCII, such as JSON and TOML: that
-/// tells UTF-16 without a mark from UTF-8.
+/// The text of `bytes`, which are UTF-8 unless a byte-order mark says that they are UTF-16. The mark is left out.
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
-    match *bytes {
-        [0xff, 0xfe, ref rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, ref rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [1..=0xff, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0, 1..=0xff, ..] => utf16(bytes, u16::from_be_bytes),
-        _ => utf8(bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes)),
+    let (encoding, mark_bytes) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let bytes = &bytes[mark_bytes..];
+    let Some(text) = encoding.decode_without_bom_handling_and_without_replacement(bytes) else {
+        let lossy = encoding.decode_without_bom_handling(bytes).0;
+        return Err(match bytes.utf8_chunks().next().filter(|_| encoding == UTF_8) {
+            Some(chunk) => NotText::after(chunk.valid(), TextFault::NotUtf8(chunk.invalid()[0])),
+            None => {
+                NotText::after(lossy.split('\u{fffd}').next().unwrap_or_default(), TextFault::BrokenUtf16)
+            }
+        });
+    };
+    match text.split_once('\0') {
+        Some((before, _)) => Err(NotText::after(before, TextFault::Zero)),
+        None => Ok(text),
     }
 }
 
@@ -72,25 +86,6 @@ pub fn line_and_column(text: &str, at: usize) -> (usize, usize) {
     (before.matches('\n').count() + 1, before[line_start..].chars().count() + 1)
 }
 
-fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
-    std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
-        let (valid, rest) = bytes.split_at(error.valid_up_to());
-        let before = String::from_utf8_lossy(valid);
-        let (line, column) = line_and_column(&before, before.len());
-        NotText::NotUtf8 { line, column, byte: rest.first().copied().unwrap_or_default() }
-    })
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'static, str>, NotText> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(pairs.len());
-    let broken = |text: &str| NotText::BrokenUtf16 { line: text.matches('\n').count() + 1 };
-    for decoded in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        text.push(decoded.map_err(|_| broken(&text))?);
-    }
-    if rest.is_empty() { Ok(Cow::Owned(text)) } else { Err(broken(&text)) }
-}
-
 /// The name of `c` for error messages, if it is invisible or easily mistaken for an ASCII character.
 pub fn lookalike(c: char) -> Option<&'static str> {
     Some(match c {
@@ -114,6 +109,8 @@ pub fn lookalike(c: char) -> Option<&'static str> {
 mod tests {
     use super::*;
 
+    const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+
     #[test]
     fn text_is_the_same_however_windows_saved_it() {
         let text = "{\"k\": \"ä€𝄞\"}\r\n";
@@ -125,11 +122,13 @@ mod tests {
             [UTF8_MARK, text.as_bytes()].concat(),
             [b"\xff\xfe", &little[..]].concat(),
             [b"\xfe\xff", &big[..]].concat(),
-            little,
-            big,
         ];
         for bytes in saved {
             assert_eq!(decode_text(&bytes).unwrap(), text, "{bytes:02x?}");
+        }
+        let utf32: Vec<u8> = "\u{feff}k".chars().flat_map(|c| u32::from(c).to_le_bytes()).collect();
+        for bytes in [&little[..8], &big[..8], &utf32] {
+            assert_eq!(decode_text(bytes).unwrap_err().fault, TextFault::Zero, "{bytes:02x?}");
         }
         for empty in [&b""[..], UTF8_MARK, b"\xff\xfe"] {
             assert_eq!(decode_text(empty).unwrap(), "");
@@ -139,11 +138,15 @@ mod tests {
     #[test]
     fn an_encoding_error_is_reported_with_its_position() {
         let latin1 = decode_text(b"a = 1\nb = \"\xe4\"").unwrap_err();
-        assert_eq!(latin1, NotText::NotUtf8 { line: 2, column: 6, byte: 0xe4 });
+        assert_eq!(latin1, NotText { line: 2, column: 6, fault: TextFault::NotUtf8(0xe4) });
         assert!(latin1.to_string().starts_with("line 2, column 6: the byte 0xE4 is not UTF-8"));
-        assert_eq!(latin1.at_line(7), NotText::NotUtf8 { line: 8, column: 6, byte: 0xe4 });
+        assert_eq!(latin1.at_line(7), NotText { line: 8, column: 6, fault: TextFault::NotUtf8(0xe4) });
         for broken in [&b"\xff\xfea\0\n\0b"[..], b"\xff\xfe\n\0\x00\xd8"] {
-            assert_eq!(decode_text(broken), Err(NotText::BrokenUtf16 { line: 2 }), "{broken:02x?}");
+            assert_eq!(
+                decode_text(broken),
+                Err(NotText { line: 2, column: 1, fault: TextFault::BrokenUtf16 }),
+                "{broken:02x?}"
+            );
         }
     }
 

@@ -160,6 +160,6 @@ mod tests {
         assert_eq!(text_of(b"\xef\xbb\xbfput a 1\r\n", 1).unwrap(), "put a 1\r\n");
         let refused = |line: &[u8], number| text_of(line, number).unwrap_err().to_string();
         assert!(refused(b"put gr\xfcn 1\n", 3).starts_with("line 3, column 7: the byte 0xFC is not UTF-8"));
-        assert!(refused(b"\xff\xfep\0u\0t\0\n", 1).starts_with("line 1: the UTF-16 text is "));
+        assert!(refused(b"\xff\xfep\0u\0t\0\n", 1).starts_with("line 1, column 4: the UTF-16 text is "));
     }
 }

@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use super::FORMAT_VERSION;
 
+use quorate_types::NotText;
 use quorate_types::limits::COPIES_MAX;
 
 use super::memory::DATACENTERS_MAX;
@@ -25,9 +26,9 @@ pub enum HistoryError {
     /// The first line is no header.
     #[error("line 1 is not the header of a history, which begins with {{\"history\": …}}: {0}")]
     NotAHistory(LineError),
-    /// Text in UTF-16, as PowerShell's `>` writes it.
-    #[error("the text is UTF-16; save it as UTF-8")]
-    Utf16,
+    /// The first line is not text.
+    #[error("{0}")]
+    NotText(NotText),
     /// Another version of the format.
     #[error("the history has format version {found}; this program reads version {FORMAT_VERSION}")]
     VersionUnknown {

@@ -1,14 +1,13 @@
 //! Reads a history line by line.
 
-use std::io::{BufRead, Read};
+use std::io::{BufRead, BufReader, Read};
 
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
+use quorate_types::decode_text;
 use quorate_types::limits::COPIES_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::{Event, FORMAT_VERSION, Header, History, HistoryError};
-
-/// The byte order mark with which some Windows programs begin a text.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Limits for reading a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,24 +36,21 @@ pub(super) struct FirstLine<H> {
 /// Reads a history event by event. Memory: one line.
 #[derive(Debug)]
 pub struct Reader<R> {
-    lines: Lines<R>,
+    lines: Lines<BufReader<DecodeReaderBytes<R, Vec<u8>>>>,
     header: Header,
     torn: bool,
 }
 
 impl<R: BufRead> Reader<R> {
-    /// Reads the header.
+    /// Reads the header. The text is UTF-8, unless a byte-order mark says that it is UTF-16.
     pub fn new(from: R, limits: Limits) -> Result<Reader<R>, HistoryError> {
+        let from = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(from);
+        let from = BufReader::new(from);
         let mut lines = Lines { from, line: 0, buffer: Vec::new(), bytes_max: limits.line_bytes_max };
         lines.next()?;
-        if matches!(*lines.buffer, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..]) {
-            return Err(HistoryError::Utf16);
-        }
-        if lines.buffer.starts_with(BYTE_ORDER_MARK) {
-            lines.buffer.drain(..BYTE_ORDER_MARK.len());
-        }
+        let text = decode_text(&lines.buffer).map_err(HistoryError::NotText)?;
         let first: FirstLine<serde_json::Value> =
-            serde_json::from_slice(&lines.buffer).map_err(|error| HistoryError::NotAHistory(error.into()))?;
+            serde_json::from_str(&text).map_err(|error| HistoryError::NotAHistory(error.into()))?;
         // Check the version first, because another version may have other fields.
         let version = first.history.get("version").and_then(serde_json::Value::as_u64);
         if let Some(other) = version.filter(|version| *version != u64::from(FORMAT_VERSION)) {

@@ -303,15 +303,18 @@ fn bad_files_are_refused_with_the_line_and_what_is_wrong_with_it() {
 }
 
 #[test]
-fn a_history_is_read_with_a_byte_order_mark_and_lines_of_windows_and_refused_by_name_in_utf_16() {
+fn a_history_is_read_with_a_byte_order_mark_and_lines_of_windows_and_utf_16_needs_its_mark() {
     let windows = format!("\u{feff}{}", GOLDEN.replace('\n', "\r\n"));
     assert_eq!(read_back(&windows), read_back(GOLDEN));
     let units: Vec<u16> = "\u{feff}".encode_utf16().chain(GOLDEN.encode_utf16()).collect();
     let little: Vec<u8> = units.iter().flat_map(|unit| unit.to_le_bytes()).collect();
     let big: Vec<u8> = units.iter().flat_map(|unit| unit.to_be_bytes()).collect();
-    for bytes in [&little[..], &little[2..], &big, &big[2..]] {
-        let said = read(bytes, Limits::default()).unwrap_err().to_string();
-        assert_eq!(said, "the text is UTF-16; save it as UTF-8");
+    let operations =
+        |bytes: &[u8]| read(bytes, Limits::default()).map(|history| format!("{:?}", history.ops()));
+    for bytes in [little, big] {
+        assert_eq!(operations(&bytes).unwrap(), operations(GOLDEN.as_bytes()).unwrap());
+        let said = operations(&bytes[2..]).unwrap_err().to_string();
+        assert!(said.contains("UTF-16 without a byte-order mark"), "{said}");
     }
     let latin1 = [GOLDEN.as_bytes(), b"{\"sometimes\":{\"name\":\"\xe4\"}}\n"].concat();
     let said = read(&latin1[..], Limits::default()).unwrap_err().to_string();

@@ -18,7 +18,6 @@ fn saved(text: &str) -> Vec<Vec<u8>> {
         marked(b"\xef\xbb\xbf", text.as_bytes()),
         marked(b"\xff\xfe", &little),
         marked(b"\xfe\xff", &big),
-        little,
     ]
 }
 

@@ -10,7 +10,7 @@ use std::time::Instant;
 use nix::unistd::{Uid, User};
 use quorate_auth::{SecretHash, Users};
 use quorate_transport::tls::{Authority, ClientTls, TlsFileError, TlsPeer};
-use quorate_types::{decode_text, toml_text};
+use quorate_types::{NotText, TextFault, decode_text, toml_text};
 use quorate_wire::{HandshakeRefusal, SettingValue, UserRecords};
 
 use super::tls::{Tls, Trust};
@@ -264,7 +264,7 @@ fn read_users(path: &Path) -> Result<Users, StartError> {
     let bytes = InputLimit::USERS
         .read_file(path)
         .map_err(|error| invalid(denial(path).unwrap_or_else(|| error.to_string())))?;
-    let text = toml_text(&bytes).map_err(|_| invalid("it is not text; save it as UTF-8".to_owned()))?;
+    let text = toml_text(&bytes).map_err(|why| invalid(why.to_string()))?;
     Users::parse(&text).map_err(|error| invalid(error.to_string()))
 }
 
@@ -276,8 +276,12 @@ fn read_password(path: &Path) -> Result<SecretHash, StartError> {
 /// The secret in the first line of the file at `path`, without white space at its end.
 pub fn read_secret(path: &Path) -> io::Result<Vec<u8>> {
     let bytes = InputLimit::SECRET.read_file(path)?;
-    // A byte order mark shows the encoding; other bytes are taken as they are.
-    let text = decode_text(&bytes).map_or_else(|_| bytes.clone(), |text| text.into_owned().into_bytes());
+    let text = match decode_text(&bytes) {
+        Ok(text) => text.into_owned().into_bytes(),
+        // A secret need not be text.
+        Err(NotText { fault: TextFault::NotUtf8(_), .. }) => bytes,
+        Err(why) => return Err(io::Error::new(io::ErrorKind::InvalidData, why)),
+    };
     match text.split(|byte| matches!(byte, b'\n' | b'\r')).next().map(<[u8]>::trim_ascii_end) {
         Some(line @ [_, ..]) => Ok(line.to_vec()),
         _ => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "its first line is empty")),
@@ -320,5 +324,6 @@ mod tests {
         assert_eq!(read(b"\xff\xfea\0b\0\r\0\n\0").as_deref(), Some(&b"ab"[..]));
         assert_eq!(read(b"\xe4\xff\n").as_deref(), Some(&b"\xe4\xff"[..]));
         assert_eq!(read(b"\r\nsecret"), None);
+        assert_eq!([read(b"a\0b\0\r\0\n\0"), read(b"\xff\xfea\0b")], [None, None]);
     }
 }
