@@ -12,6 +12,7 @@ use crate::{CRATES, Crate, Kind, folders, read, root, toml_of};
 const PURE_PACKAGES: &[&str] = &[
     "base64",
     "bytes",
+    "chardetng",
     "crc",
     "crc32fast",
     "encoding_rs",

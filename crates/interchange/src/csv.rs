@@ -14,14 +14,11 @@ pub use self::export::{write, write_header};
 use self::rows::{Row, Rows, Syntax};
 use crate::entry::{Event, Sink, invalid};
 use crate::kinds;
-use crate::text::{Charset, Decoded, TextOptions, decode, quoted};
-
-/// The header must be within so many bytes.
-const SAMPLE_BYTES: usize = 256 << 10;
+use crate::text::{Charset, Decoded, SAMPLE_BYTES, TextOptions, decode, quoted};
 
 /// Reads all rows of `input`.
 pub fn read(input: &mut dyn BufRead, options: &TextOptions, sink: Sink<'_>) -> io::Result<()> {
-    let Decoded { mut input, charset, start } = decode(input, options.encoding)?;
+    let Decoded { mut input, mut charset, start } = decode(input, options.encoding)?;
     let is_declared = options.delimiter.is_some() || start.starts_with("sep=");
     if !is_declared {
         kinds::check_opening(&start)?;
@@ -29,8 +26,7 @@ pub fn read(input: &mut dyn BufRead, options: &TextOptions, sink: Sink<'_>) -> i
     if let Some(kind) = kinds::resemblance(&start).filter(|_| !is_declared) {
         return Err(invalid(format!("it looks like {kind}. If it is a table, pass --delimiter")));
     }
-    let mut sample = Vec::new();
-    input.by_ref().take(SAMPLE_BYTES as u64).read_to_end(&mut sample)?;
+    let sample = charset.sample(&mut input, sink)?;
     let mut table = Table::new(&sample, charset, options)?;
     table.notes().try_for_each(|note| sink(table.header.line, Event::Note(note)))?;
     let mut rows = Rows::new(sample.chain(input), table.syntax);
@@ -65,7 +61,7 @@ struct Table<'a> {
 
 impl<'a> Table<'a> {
     fn new(sample: &[u8], charset: Charset, options: &'a TextOptions) -> io::Result<Table<'a>> {
-        let (syntax, header) = header::find(sample, options)
+        let (syntax, header) = header::find(sample, charset, options)
             .ok_or_else(|| invalid("it is empty, or does not begin with a table"))?;
         if options.key.is_empty() && is_reply_of_redis(sample) && !export::is_header(&header) {
             return Err(invalid(
@@ -79,6 +75,9 @@ impl<'a> Table<'a> {
         let may_be_other = options.dialect.is_none() && !export::is_header(&header);
         if let Some((row, why)) = rows.iter().find_map(conflict).filter(|_| may_be_other) {
             return Err(invalid(format!("in line {}, {why}", row.line)));
+        }
+        if !options.has_no_header && charset == Charset::Utf8 && str::from_utf8(&header.text).is_err() {
+            return Err(invalid("its header is not UTF-8; name the encoding with --encoding"));
         }
         if !header.is_well_quoted {
             return Err(invalid(format!("in line {}, {}", header.line, dialect::OPEN_QUOTE)));

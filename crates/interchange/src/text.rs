@@ -1,19 +1,24 @@
 //! Text files as people save them: their encodings and line endings.
 //!
-//! A byte-order mark, zero bytes or an option decide the encoding of the whole stream ([`decode`]). Without any of these, the
-//! first record that is not ASCII decides between UTF-8 and Windows-1252 ([`Charset`]), however late in the file it comes.
+//! A byte-order mark or an option decides the encoding of the whole stream ([`decode`]). Without either, the first line
+//! that is not ASCII decides ([`Charset`]), however late in the file it comes. If that is not UTF-8, `chardetng`
+//! guesses, and only Windows-1252 is accepted.
 
 use std::borrow::Cow;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
+use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 pub use encoding_rs::Encoding;
-use encoding_rs::{Decoder, DecoderResult, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Decoder, DecoderResult, UTF_8, WINDOWS_1252};
 
 use crate::csv::Dialect;
 use crate::entry::{Event, Sink, invalid};
 use crate::expiry::Expiry;
 use crate::json::Shape;
 use crate::kinds::{self, START_BYTES};
+
+/// The encoding is guessed from so many bytes, and the header of a table must be within them.
+pub(crate) const SAMPLE_BYTES: usize = 256 << 10;
 
 /// How to read CSV and JSON. Whatever is not set is found out from the file.
 #[derive(Clone, Debug, Default)]
@@ -54,18 +59,14 @@ pub(crate) fn decode<'a>(
     let mut bytes = Vec::new();
     input.take(START_BYTES as u64).read_to_end(&mut bytes)?;
     kinds::check_signature(&bytes)?;
-    let guessed = match bytes[..] {
-        [0, 0, ..] | [_, _, 0, 0, ..] => {
-            return Err(invalid(
-                "it is binary data such as BSON, or UTF-32; convert it to CSV or JSON in UTF-8",
-            ));
-        }
-        [_, 0, _, 0, ..] => Some(UTF_16LE),
-        [0, _, 0, _, ..] => Some(UTF_16BE),
-        _ => None,
-    };
     let (marked, mark_bytes) = Encoding::for_bom(&bytes).unzip();
-    let (encoding, bytes) = (marked.or(named).or(guessed), bytes.split_off(mark_bytes.unwrap_or(0)));
+    let (encoding, bytes) = (marked.or(named), bytes.split_off(mark_bytes.unwrap_or(0)));
+    if encoding.is_none() && bytes.contains(&0) {
+        return Err(invalid(
+            "it has zero bytes, as binary data such as BSON does; convert it to CSV or JSON. \
+             If it is UTF-16 without a byte-order mark, pass --encoding utf-16le or utf-16be",
+        ));
+    }
     let start = encoding.unwrap_or(UTF_8).decode_without_bom_handling(&bytes).0.into_owned();
     let input = Cursor::new(bytes).chain(input);
     let input: Box<dyn BufRead> = match encoding.filter(|encoding| *encoding != UTF_8) {
@@ -116,29 +117,68 @@ pub(crate) enum Charset {
 }
 
 impl Charset {
+    /// Reads up to [`SAMPLE_BYTES`] from the start of a file, and decides the encoding by them if it is still open.
+    pub(crate) fn sample(&mut self, input: &mut dyn BufRead, sink: Sink<'_>) -> io::Result<Vec<u8>> {
+        let mut sample = Vec::new();
+        input.take(SAMPLE_BYTES as u64).read_to_end(&mut sample)?;
+        // The end of the sample may have cut a character.
+        let end = sample.iter().rposition(u8::is_ascii).filter(|_| sample.len() == SAMPLE_BYTES);
+        self.decide(1, &sample[..end.unwrap_or(sample.len())], sink)?;
+        Ok(sample)
+    }
+
+    /// Decides the encoding, if that is still open, by the first of `lines` that is not ASCII. The others help to guess
+    /// it. `first` is the number of the first line.
+    fn decide(&mut self, first: u64, lines: &[u8], sink: Sink<'_>) -> io::Result<()> {
+        if *self != Charset::Undecided {
+            return Ok(());
+        }
+        let Some(at) = lines.iter().position(|byte| !byte.is_ascii()) else { return Ok(()) };
+        let end = memchr::memchr2(b'\n', b'\r', &lines[at..]).map_or(lines.len(), |end| at + end);
+        *self = Charset::of(&lines[at..end]);
+        if *self == Charset::Utf8 {
+            return Ok(());
+        }
+        let mut before = LineCounter::default();
+        before.advance(&lines[..at]);
+        let line = first + before.ended;
+        let word =
+            lines[..at].iter().rposition(|byte| !byte.is_ascii_alphanumeric()).map_or(0, |gap| gap + 1);
+        let read_as =
+            |encoding: &'static Encoding| quoted(&encoding.decode_without_bom_handling(&lines[word..end]).0);
+        let western = read_as(WINDOWS_1252);
+        let guessed = guess(lines);
+        if guessed != WINDOWS_1252 {
+            return Err(invalid(format!(
+                "line {line} is not UTF-8; name the encoding. It has {} with --encoding {}, \
+                 and {western} with --encoding windows-1252",
+                read_as(guessed),
+                guessed.name()
+            )));
+        }
+        // The detector falls back on Windows-1252 if nothing fits, as with the code pages of DOS.
+        if self.text(lines).contains(|c| ('\u{80}'..='\u{9f}').contains(&c)) {
+            return Err(invalid(format!(
+                "line {line} is not UTF-8, and the text is not Windows-1252; save it as UTF-8, or pass --encoding"
+            )));
+        }
+        let note = format!(
+            "line {line} is not UTF-8, so the file is read as Windows-1252: {western}; --encoding names another"
+        );
+        sink(line, Event::Note(note))
+    }
+
+    fn of(bytes: &[u8]) -> Charset {
+        if str::from_utf8(bytes).is_ok() { Charset::Utf8 } else { Charset::Windows1252 }
+    }
+
     /// Whether `record` is in the encoding of the file. If it is not, it is reported as rejected.
     pub(crate) fn admit(&mut self, line: u64, record: &[u8], sink: Sink<'_>) -> io::Result<bool> {
         if record.is_ascii() {
             return Ok(true);
         }
-        let found = if str::from_utf8(record).is_ok() { Charset::Utf8 } else { Charset::Windows1252 };
-        if *self == Charset::Undecided {
-            if found == Charset::Windows1252 {
-                // Western languages do not have that many accented letters in a row, but other scripts do.
-                if record.split(u8::is_ascii).any(|letters| letters.len() > 3) {
-                    return Err(invalid(format!(
-                        "line {line} is not UTF-8; name the encoding, as in --encoding windows-1251"
-                    )));
-                }
-                sink(
-                    line,
-                    Event::Note(format!(
-                        "line {line} is not UTF-8, so the file is read as Windows-1252; --encoding names another"
-                    )),
-                )?;
-            }
-            *self = found;
-        }
+        self.decide(line, record, sink)?;
+        let found = Charset::of(record);
         if found != *self {
             let reason =
                 "its encoding differs from that of earlier lines; name the right one with --encoding";
@@ -149,11 +189,21 @@ impl Charset {
 
     /// The text of a record or of a part of it.
     pub(crate) fn text(self, bytes: &[u8]) -> Cow<'_, str> {
-        match str::from_utf8(bytes) {
-            Ok(text) if self != Charset::Windows1252 => text.into(),
-            _ => WINDOWS_1252.decode_without_bom_handling(bytes).0,
+        match self {
+            Charset::Windows1252 => WINDOWS_1252.decode_without_bom_handling(bytes).0,
+            Charset::Undecided | Charset::Utf8 => String::from_utf8_lossy(bytes),
         }
     }
+}
+
+/// The likely encoding of `bytes`, which are not UTF-8.
+fn guess(bytes: &[u8]) -> &'static Encoding {
+    let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
+    // The detector takes a lone pound sign for a Polish letter, and would refuse every British price list.
+    let words = bytes.split_inclusive(|byte| byte.is_ascii() && !byte.is_ascii_alphabetic());
+    words.filter(|word| !matches!(word, [0xa3, _])).for_each(|word| _ = detector.feed(word, false));
+    detector.feed(b"\n", true);
+    detector.guess(None, Utf8Detection::Deny)
 }
 
 /// Counts lines that end with LF, CR LF or CR.

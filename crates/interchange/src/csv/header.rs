@@ -25,7 +25,7 @@ struct Rank {
 }
 
 /// The syntax and the header of a file that begins with `sample`; `None` if it has no rows.
-pub(super) fn find(sample: &[u8], options: &TextOptions) -> Option<(Syntax, Row)> {
+pub(super) fn find(sample: &[u8], charset: Charset, options: &TextOptions) -> Option<(Syntax, Row)> {
     // Excel's way to name the delimiter.
     let declared = sample.strip_prefix(b"sep=").and_then(|rest| rest.first().copied());
     let named = options.delimiter.or(declared);
@@ -33,7 +33,7 @@ pub(super) fn find(sample: &[u8], options: &TextOptions) -> Option<(Syntax, Row)
     let candidates = delimiters.iter().filter_map(|&delimiter| {
         let syntax = Syntax { delimiter, dialect: options.dialect.unwrap_or_default(), is_spaced: false };
         let rows = Rows::new(sample, syntax).all().skip(declared.iter().len());
-        let (rank, header) = best_header(&outside_of_cells(rows, syntax), syntax, options)?;
+        let (rank, header) = best_header(&outside_of_cells(rows, syntax), syntax, charset, options)?;
         Some((rank, syntax, header))
     });
     let (_, mut syntax, header) = candidates.max_by_key(|(rank, ..)| *rank)?;
@@ -63,7 +63,7 @@ fn has_lone_quote(text: &[u8], syntax: Syntax) -> bool {
         && memchr::memchr_iter(b'"', text).filter(|at| !is_escaped(at)).count() % 2 == 1
 }
 
-fn best_header(rows: &[Row], syntax: Syntax, options: &TextOptions) -> Option<(Rank, Row)> {
+fn best_header(rows: &[Row], syntax: Syntax, charset: Charset, options: &TextOptions) -> Option<(Rank, Row)> {
     // A lone quote in a cell means that the delimiter has split a quoted cell.
     let is_whole = |row: &Row| {
         row.is_well_quoted && row.cells().all(|cell| cell.is_quoted || !has_lone_quote(cell.text, syntax))
@@ -72,9 +72,7 @@ fn best_header(rows: &[Row], syntax: Syntax, options: &TextOptions) -> Option<(R
     let like = |header: &Row| widths.iter().filter(|width| **width == Some(header.width())).count();
     let has_key = |row: &Row| match options.key.first() {
         _ if options.has_no_header => false,
-        Some(key) => row
-            .cells()
-            .any(|cell| is_called(Charset::Undecided.text(cell.text).trim_matches([' ', '"']), key)),
+        Some(key) => row.cells().any(|cell| is_called(charset.text(cell.text).trim_matches([' ', '"']), key)),
         None => row.line == 1 && export::is_header(row),
     };
     // A header has at least two names. A row that is the only one of its width is a title, unless a quote spoils the next.

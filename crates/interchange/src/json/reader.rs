@@ -31,7 +31,7 @@ const CURSORS: [&str; 5] = ["next", "cursor", "more", "LastEvaluatedKey", "NextT
 
 /// Reads all objects of `input`.
 pub fn read(input: &mut dyn BufRead, options: &TextOptions, sink: Sink<'_>) -> io::Result<()> {
-    let Decoded { input, mut charset, start } = decode(input, options.encoding)?;
+    let Decoded { mut input, mut charset, start } = decode(input, options.encoding)?;
     kinds::check_opening(&start)?;
     let compact: String = start.split_whitespace().collect();
     if !compact.contains('{') && !["", "[]"].contains(&&*compact) {
@@ -40,6 +40,10 @@ pub fn read(input: &mut dyn BufRead, options: &TextOptions, sink: Sink<'_>) -> i
         return Err(invalid(format!("it does not begin with a JSON object, and looks like {kind}")));
     }
     let shape = options.shape.unwrap_or_else(|| shape_of(&compact, options));
+    // One record has too few letters for a guess. UTF-8 needs none, so a slow pipe of it is not held up.
+    let is_utf8 = !start.trim_end_matches('\u{fffd}').contains('\u{fffd}');
+    let sample = if is_utf8 { Vec::new() } else { charset.sample(&mut input, sink)? };
+    let input = io::Read::chain(&sample[..], input);
     let mut records = match shape {
         Shape::Object => Records::in_envelopes(input, None),
         Shape::Etcd => Records::in_envelopes(input, Some("kvs")),

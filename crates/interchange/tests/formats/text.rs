@@ -10,11 +10,12 @@ use crate::{Reader, columns, entry, read, refusal};
 fn saved_forms(text: &str) -> Vec<Vec<u8>> {
     let endings =
         [text.to_owned(), text.trim_end().to_owned(), text.replace('\n', "\r\n"), text.replace('\n', "\r")];
-    let marked = endings.iter().flat_map(|text| [text.clone(), format!("\u{feff}{text}")]);
+    let marked = endings.iter().map(|text| format!("\u{feff}{text}"));
     let unicode = marked.flat_map(|text| {
         let wide = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
         [wide(u16::to_le_bytes), wide(u16::to_be_bytes), text.into_bytes()]
     });
+    let unicode = unicode.chain(endings.iter().map(|text| text.clone().into_bytes()));
     unicode.chain(endings.iter().map(|text| encoding_rs::WINDOWS_1252.encode(text).0.into_owned())).collect()
 }
 
@@ -34,6 +35,7 @@ fn every_saved_form_of_a_table_gives_the_same_keys() {
         "id; price\n007; 1,50 €\nZoë; 1e3\n",
         "\"id\", \"price\"\n\"007\", \"1,50 €\"\nZoë, 1e3\n",
         "sep=^\nid^price\n007^1,50 €\nZoë^1e3\n",
+        "#TYPE Selected.Item\n\"id\",\"price\"\n\"007\",\"1,50 €\"\n\"Zoë\",\"1e3\"\n",
         "Prices, May\n\n ID ;Price\n007;1,50 €\n;\n\nZoë;1e3\n",
         "Prices;;;\n;;;\n;\"id\";\"price\";\n;\"007\";\"1,50 €\";\n;Zoë;1e3;\n",
     ] {
@@ -90,11 +92,12 @@ fn a_bad_record_is_rejected_with_its_line_and_text_and_the_next_is_read() {
 fn what_is_assumed_is_noted_and_what_is_ambiguous_is_refused() {
     let mut options = columns("", "");
     let notes = read(csv::read, b"a,1\nb,\xe4\n", &options).unwrap().notes;
-    assert!(notes[0].contains("--no-header") && notes[1].contains("Windows-1252"), "{notes:?}");
+    assert!(notes[0].contains("Windows-1252") && notes[1].contains("--no-header"), "{notes:?}");
     for (reader, file, cause) in [
         (csv::read as Reader, &b"a,b,c\n1,2,3\n"[..], "--key"),
         (csv::read, b"a,a\n1,2\n", "two columns"),
         (csv::read, b"a,b\n1,\xcc\xee\xf1\xea\n", "--encoding"),
+        (csv::read, b"a,b\n1,M\x81ller Gr\x94\xe1e\n", "--encoding"),
         (csv::read, b"PK\x03\x04", "workbook"),
         (csv::read, b"\xff\xfea\0\0\xd8", "UTF-16LE"),
         (json::read, br#"{"id":1}"#, "--key"),
@@ -105,6 +108,61 @@ fn what_is_assumed_is_noted_and_what_is_ambiguous_is_refused() {
     }
     (options.has_no_header, options.encoding) = (true, Encoding::for_label(b"cp1251"));
     assert_eq!(read(csv::read, b"1,\xcc\xee\xf1\xea\n", &options).unwrap().entries, [entry("1", "Моск")]);
+}
+
+#[test]
+fn western_text_is_read_without_an_option_and_other_encodings_only_with_it() {
+    let saved = |label: &str, text: &str| {
+        let encoding = Encoding::for_label(label.as_bytes()).unwrap();
+        (encoding, encoding.encode(text).0.into_owned())
+    };
+    for value in ["£12.50", "Price (£)", "it’s “so” – yes", "SãO PAULO", "Jyväskylä", "crème brûlée"]
+    {
+        let (_, file) = saved("windows-1252", &format!("key,value\r\nk,{value}\r\n"));
+        assert_eq!(read(csv::read, file, &columns("", "")).unwrap().entries, [entry("k", value)]);
+    }
+    for (label, value) in [
+        ("windows-1250", "Łódź"),
+        ("windows-1250", "Dvořák"),
+        ("windows-1251", "Москва"),
+        ("windows-1254", "Çağrı"),
+        ("shift_jis", "東京"),
+        ("gbk", "北京"),
+    ] {
+        let object = format!(r#"{{"key":"k","{value}":"1"}}"#);
+        // Only a name is not ASCII.
+        for (reader, text) in
+            [(csv::read as Reader, format!("key,{value}\nk,1\n")), (json::read, object.clone())]
+        {
+            let (encoding, file) = saved(label, &text);
+            let mut options = columns("key", "");
+            assert!(refusal(reader, &file, &options).contains("--encoding"), "{text}");
+            options.encoding = Some(encoding);
+            assert_eq!(read(reader, file, &options).unwrap().entries, [entry("k", &object)]);
+        }
+    }
+}
+
+#[test]
+fn a_guess_counts_more_than_the_first_record() {
+    let names = ["Иван", "Мария Петрова", "Сергей Кузнецов"];
+    let file = names.map(|name| format!("{{\"key\":\"k\",\"value\":\"{name}\"}}\n")).concat();
+    let file = encoding_rs::WINDOWS_1251.encode(&file).0;
+    assert!(refusal(json::read, &*file, &columns("", "")).contains("--encoding windows-1251"));
+}
+
+#[test]
+fn utf_16_without_its_mark_is_read_only_with_an_option() {
+    for (label, order) in
+        [("utf-16le", u16::to_le_bytes as fn(u16) -> [u8; 2]), ("utf-16be", u16::to_be_bytes)]
+    {
+        let file: Vec<u8> = "\nkey,value\nk,ä\n".encode_utf16().flat_map(order).collect();
+        let mut options = columns("", "");
+        options.delimiter = Some(b',');
+        assert!(refusal(csv::read, &file, &options).contains("--encoding utf-16le or utf-16be"));
+        options.encoding = Encoding::for_label(label.as_bytes());
+        assert_eq!(read(csv::read, file, &options).unwrap().entries, [entry("k", "ä")]);
+    }
 }
 
 #[test]
