@@ -6,6 +6,7 @@ use anyhow::anyhow;
 use quorate_config::{Config, ConfigError, NodeConfig, NodeUnknown, Origin};
 use quorate_server::logs::LogError;
 use quorate_server::{JoinError, StartError};
+use quorate_types::host_and_port;
 
 /// Why the process ends, in the words that the operator reads.
 #[derive(Debug)]
@@ -79,8 +80,8 @@ impl Failure {
             return Failure::start(error);
         };
         // The host may be that of `listen_host`.
-        let same_port =
-            node.addresses().into_iter().filter(|(_, own)| own.rsplit(':').next() == addr.rsplit(':').next());
+        let port = |addr: &str| host_and_port(addr).map(|(_, port)| port);
+        let same_port = node.addresses().into_iter().filter(|(_, own)| port(own) == port(addr));
         let (key, own) = same_port.max_by_key(|(_, own)| own == addr).unwrap_or(("addr", addr));
         let is_of_host = matches!(error, StartError::Listen { .. }) && own != addr;
         let path =

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_client::{Credentials, TlsFileError};
 use quorate_config::{Config, Origin, RespListeners, TlsMode, default_file};
 use quorate_server::read_secret;
-use quorate_types::{ClusterId, NodeId};
+use quorate_types::{ClusterId, NodeId, host_and_port};
 
 use crate::cli::Global;
 use crate::cli::security::CredentialArgs;
@@ -136,15 +136,13 @@ pub fn config_file(global: &Global, here: &Path) -> Option<PathBuf> {
 }
 
 fn with_port(addr: &str) -> String {
+    let split = host_and_port(addr);
     // A last group of four digits is taken as the port: `::1:7391`.
-    let is_bare = addr.rsplit_once(':').is_some_and(|(host, last)| {
-        last.len() < 4 || last.parse::<u16>().is_err() || host.parse::<Ipv6Addr>().is_err()
-    });
-    if is_bare && addr.parse::<Ipv6Addr>().is_ok() {
+    let ends_with_port = split.is_some_and(|(host, port)| port >= 1_000 && host.parse::<Ipv6Addr>().is_ok());
+    if !ends_with_port && addr.parse::<Ipv6Addr>().is_ok() {
         return format!("[{addr}]:7381");
     }
-    let has_port = addr.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    if has_port { addr.to_owned() } else { format!("{addr}:7381") }
+    if split.is_some() { addr.to_owned() } else { format!("{addr}:7381") }
 }
 
 #[cfg(test)]
@@ -203,7 +201,7 @@ mod tests {
 
     #[test]
     fn an_ipv6_address_without_a_port_gets_the_default_one() {
-        for bare in ["::1", "fd00::1:2", "fd00::1234", "fd00::1:abcd"] {
+        for bare in ["::1", "fd00::1:2", "fd00::1234", "fd00::1:abcd", "fd00:0:0:0:0:0:1:8001"] {
             assert_eq!(with_port(bare), format!("[{bare}]:7381"));
         }
         assert_eq!(["[::1]", "[::1]:9", "::1:7391"].map(with_port), ["[::1]:7381", "[::1]:9", "::1:7391"]);

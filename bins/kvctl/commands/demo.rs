@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_status::EventKind;
+use quorate_types::host_and_port;
 use tokio::task::JoinSet;
 
 use crate::cli::security::CredentialArgs;
@@ -135,8 +136,7 @@ fn print_banner(
     let met = screen.wrapped(met, 2);
     write!(screen.out, "{met}")?;
     let first = &cluster.config.nodes[0];
-    if let Some((host, port)) = first.resp_addr.0.first().and_then(|listener| listener.addr.rsplit_once(':'))
-    {
+    if let Some((host, port)) = first.resp_addr.0.first().and_then(|listener| host_and_port(&listener.addr)) {
         writeln!(screen.out, "Redis clients   redis-cli -h {host} -p {port}")?;
     }
     let config = &cluster.config;

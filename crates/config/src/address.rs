@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use quorate_types::host_and_port;
+
 /// The host of an address, normalized: `[::ffff:10.0.0.1]` is `10.0.0.1`, `DB1.` is `db1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Host {
@@ -95,8 +97,7 @@ impl Address {
             return (at.port() != 0)
                 .then(|| Address { host: Host::Ip(at.ip().to_canonical()), port: at.port() });
         }
-        let (host, port) = text.rsplit_once(':')?;
-        let port = port.parse().ok().filter(|port| *port != 0)?;
+        let (host, port) = host_and_port(text).filter(|(_, port)| *port != 0)?;
         // An IPv6 address needs brackets here: else its last group could be the port.
         let host = Host::of(host).filter(|_| !host.contains(':'))?;
         Some(Address { host, port })

@@ -1,8 +1,8 @@
 //! The nodes of a change, from the lists that `kvctl` and HTTP take.
 
 use std::net::SocketAddr;
-use std::num::NonZeroU16;
 
+use quorate_types::host_and_port;
 use quorate_wire::NodeSettings;
 
 /// The settings of the nodes `names`. There is an address for each or none; a zone for each, one for all, or none.
@@ -34,11 +34,10 @@ pub fn node_settings(
 }
 
 fn is_address(addr: &str) -> bool {
-    let Some((host, port)) = addr.rsplit_once(':') else { return false };
+    let Some((host, port)) = host_and_port(addr) else { return false };
     let is_name = host.contains(char::is_alphabetic)
         && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));
-    port.parse::<NonZeroU16>().is_ok()
-        && addr.parse::<SocketAddr>().map_or(is_name, |addr| !addr.ip().is_unspecified())
+    port != 0 && addr.parse::<SocketAddr>().map_or(is_name, |addr| !addr.ip().is_unspecified())
 }
 
 #[cfg(test)]

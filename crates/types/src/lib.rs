@@ -27,6 +27,7 @@
 
 #![deny(unsafe_code)]
 
+mod address;
 mod causal;
 mod cause;
 mod clock;
@@ -64,6 +65,7 @@ mod units;
 mod version;
 mod vote;
 
+pub use address::host_and_port;
 pub use causal::{Actor, CausalContext, ContextInvalid, Dot, DotRange};
 pub use cause::texts::{DISK_SPACE, NOT_ONE_VALUE};
 pub use cause::{Cause, Scope};

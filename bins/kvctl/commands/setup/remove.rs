@@ -1,6 +1,7 @@
 //! `setup remove`: takes a machine out of the cluster, and then out of the directory.
 
 use quorate_config::Config;
+use quorate_types::host_and_port;
 use quorate_wire::{MemberState, TopologyMember};
 use serde_json::json;
 
@@ -27,7 +28,7 @@ pub(super) fn run(args: &Remove, cli: &Cli, screen: &mut Screen<'_>) -> Result<A
     members::save(dir, &text, Some(node))?;
 
     let backs_up = (at == 0 && dir.join(BACKUP_ENV).exists()).then_some(&second.id);
-    let host = second.addr.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
+    let host = host_and_port(&second.addr).map_or("", |(host, _)| host);
     let install = backs_up.map(|id| {
         format!("  kvctl setup bundle {} {id} | ssh {host} sudo kvctl setup install\n", quoted(dir))
     });

@@ -17,7 +17,7 @@ use quorate_http::LoginRefused;
 use quorate_http::{Permit, Quota};
 use quorate_node::{Direction, LinkPeer};
 use quorate_transport::{Connection, TransportError, handshake};
-use quorate_types::{Limit, NodeId, SessionId};
+use quorate_types::{Limit, NodeId, SessionId, host_and_port};
 use quorate_wire::{HandshakeRefusal, Hello, Host, Lineage, Login, PROTOCOL_OF_JOINS, Role, Welcome};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -159,7 +159,7 @@ impl NativeListener {
     }
 
     fn is_new_refusal(&self, peer_addr: &str, refusal: &HandshakeRefusal) -> bool {
-        let host = peer_addr.rsplit_once(':').map_or(peer_addr, |(host, _)| host);
+        let host = host_and_port(peer_addr).map_or(peer_addr, |(host, _)| host);
         let mut last = self.last_refusals.lock();
         if last.len() >= LAST_REFUSALS_MAX {
             last.clear();

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use quorate_resp::{ClusterEndpoint, ClusterMap, Settings};
 use quorate_store::disk::{Identity, RunOptions};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_types::{KeyspaceId, NodeId};
+use quorate_types::{KeyspaceId, NodeId, host_and_port};
 use quorate_wal as wal;
 
 use crate::listen::bound::Bound;
@@ -96,7 +96,7 @@ fn cluster_map(config: &Config, identity: &NodeIdentity, listener: &RespListener
 /// The host names that HTTP clients may use: all of the configuration.
 fn hosts(config: &Config, bound: &Bound) -> quorate_http::Hosts {
     let addresses = config.nodes.iter().flat_map(NodeConfig::addresses);
-    let named = addresses.filter_map(|(_, addr)| addr.rsplit_once(':')).map(|(host, _)| host);
+    let named = addresses.filter_map(|(_, addr)| host_and_port(addr)).map(|(host, _)| host);
     let added = config.http.hosts.0.iter().map(String::as_str);
     quorate_http::Hosts::new(bound.local_addr.ip(), named.chain(added))
 }

@@ -15,6 +15,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType, getaddrinfo};
+use quorate_types::host_and_port;
 use tokio::sync::oneshot;
 
 /// How long the first lookup of a name may take. The resolver of glibc waits 5 s for each of up to three name servers.
@@ -50,10 +51,11 @@ pub(super) async fn look_up(addr: &str) -> io::Result<Vec<SocketAddr>> {
 /// As `ToSocketAddrs`, whose errors don't tell a failure from a name that does not exist. Here a failure is
 /// `TimedOut`, like silence, and such a name is `NotFound`.
 fn ask_system(addr: &str) -> io::Result<Vec<SocketAddr>> {
-    let parts = addr.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
-    let (host, port) = parts.ok_or(io::ErrorKind::InvalidInput)?;
+    let (host, port) = host_and_port(addr).ok_or(io::ErrorKind::InvalidInput)?;
     let hints = AddrInfoHints { socktype: SockType::Stream.into(), ..AddrInfoHints::default() };
-    let found = getaddrinfo(Some(host), Some(port), Some(hints)).map_err(|error| match error.kind() {
+    let found = getaddrinfo(Some(host), Some(&port.to_string()), Some(hints)).map_err(|error| match error
+        .kind()
+    {
         LookupErrorKind::NoName | LookupErrorKind::NoData => io::Error::new(io::ErrorKind::NotFound, error),
         _ => io::Error::new(io::ErrorKind::TimedOut, error),
     })?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_types::host_and_port;
 use rustls::CertificateError;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -90,9 +91,8 @@ pub(super) fn described(error: rustls::Error) -> String {
 
 /// The host of `addr`, which is `host:port`.
 pub(super) fn server_name(addr: &str) -> Option<ServerName<'static>> {
-    let host = addr.rsplit_once(':')?.0.trim_start_matches('[');
     // The zone of an IPv6 address, and the final dot of a name, are not in certificates.
-    let host = host.split(['%', ']']).next()?.trim_end_matches('.');
+    let host = host_and_port(addr)?.0.split('%').next()?.trim_end_matches('.');
     ServerName::try_from(host.to_owned()).ok()
 }
 
