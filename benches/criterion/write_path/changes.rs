@@ -3,7 +3,7 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, Throughput};
-use quorate_wire::{Chain, Command, MadeChange, Request, RequestBody, SENT_ONCE};
+use quorate_wire::{Chain, ChangeId, Command, MadeChange, Request, RequestBody};
 
 use super::cluster::{Cluster, Log};
 use super::samples::{MEASURED_FOR, keyspace, version};
@@ -25,7 +25,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
     for (n, joined) in [(1, 1), (3, 1), (3, 64)] {
         let increment = |key| {
             let commands = vec![Command::Increment(1); joined];
-            let body = RequestBody::Change { keyspace: keyspace(), key, commands, id: Some(SENT_ONCE) };
+            let body = RequestBody::Change { keyspace: keyspace(), key, commands, id: ChangeId::SentOnce };
             Request { number: 0, time_left_ms: 2_000, want_receipt: false, body }
         };
         let mut cluster = Cluster::sending((0..n).map(|_| Log::Instant).collect(), increment);

@@ -53,7 +53,7 @@ async fn set(
     condition: Condition,
 ) -> Result<Answer, Answer> {
     let Entry { key, value, ttl, request } = &args.entry;
-    let expiry = ttl.map_or(ExpiryRequest::UNSPECIFIED, |ttl| expiry_after(ttl.0));
+    let expiry = ttl.map_or(ExpiryRequest::KeyspaceDefault, |ttl| expiry_after(ttl.0));
     let command = Command::Set { value: value_of(verb, value)?.into(), expiry, condition };
     Change { verb, key, command, id: args.id }.run(session, request).await
 }

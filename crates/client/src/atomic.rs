@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use quorate_types::{Key, Version};
 use quorate_wire::{
-    Changed, Command, CommandError, CommandResult, Condition, ExpiryRequest, RequestBody, ResponseBody,
+    ChangeId, Changed, Command, CommandError, CommandResult, Condition, ExpiryRequest, RequestBody,
+    ResponseBody,
 };
 
 use crate::client::keyspace;
@@ -77,7 +78,7 @@ impl Client {
         };
         let create = |expiry| Command::Set { value: "0".into(), expiry, condition: Condition::Absent };
         let commands = match options.expiry() {
-            ExpiryRequest::UNSPECIFIED => vec![Command::Increment(by)],
+            ExpiryRequest::KeyspaceDefault => vec![Command::Increment(by)],
             ttl @ (ExpiryRequest::Never | ExpiryRequest::TtlMs(1..)) => {
                 vec![create(ttl), Command::Increment(by)]
             }
@@ -108,7 +109,7 @@ impl Client {
         value: impl FnOnce(Changed) -> Option<T>,
     ) -> Result<Reply<T>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
-        let body = RequestBody::Change { keyspace, key, commands, id: options.version };
+        let body = RequestBody::Change { keyspace, key, commands, id: ChangeId::after(options.version) };
         let value = |body| if let ResponseBody::Changed(changed) = body { value(*changed) } else { None };
         self.call(body, options, value).await
     }

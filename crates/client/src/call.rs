@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_types::{NodeId, Refusal, Version};
-use quorate_wire::{ChangeRefusedKind, Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{ChangeId, ChangeRefusedKind, Request, RequestBody, Response, ResponseBody};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Reply;
@@ -323,7 +323,8 @@ impl<'a> Call<'a> {
             };
         }
         // The caller repeats a change: a refusal says nothing about its first attempt.
-        if let RequestBody::Change { id: version @ Some(_), .. } = self.request.body {
+        if let RequestBody::Change { id: ChangeId::Retry(id), .. } = self.request.body {
+            let version = Some(id);
             return ClientError::Indeterminate { acked: 0, required: 0, version, expires_at_ms: None, trail };
         }
         let sent = |attempt: &&Attempt| {

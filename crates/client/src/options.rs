@@ -136,7 +136,7 @@ impl Options {
     }
 
     pub(crate) fn expiry(&self) -> ExpiryRequest {
-        self.expiry.unwrap_or(ExpiryRequest::UNSPECIFIED)
+        self.expiry.unwrap_or(ExpiryRequest::KeyspaceDefault)
     }
 
     /// For writes: repeats the write that got this version. Set the absolute expiry of that reply, too.

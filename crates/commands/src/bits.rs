@@ -168,7 +168,7 @@ fn combine(args: &Args<'_>, _: Context) -> Parsed {
         let destination = database.key(args.at(2))?;
         destination.check_size(len)?;
         if len > 0 || destination.value.is_some() {
-            destination.write((len > 0).then(|| result.into()), ExpiryRequest::UNSPECIFIED);
+            destination.write((len > 0).then(|| result.into()), ExpiryRequest::KeyspaceDefault);
         }
         Ok(Reply::count(len))
     })

@@ -130,7 +130,7 @@ fn store(key: &mut KeyState, result: Encoded) -> Outcome {
         Encoded::Empty => (0, None),
     };
     if value.is_some() || key.value.is_some() {
-        key.write(value, ExpiryRequest::UNSPECIFIED);
+        key.write(value, ExpiryRequest::KeyspaceDefault);
     }
     Ok(Reply::count(len))
 }

@@ -96,7 +96,7 @@ impl KeyState {
         match expiry {
             ExpiryRequest::Never => None,
             ExpiryRequest::Keep if self.value.is_some() => self.expires_at_ms,
-            ExpiryRequest::Keep | ExpiryRequest::UNSPECIFIED => self.default_ttl.after(self.wall_ms),
+            ExpiryRequest::Keep | ExpiryRequest::KeyspaceDefault => self.default_ttl.after(self.wall_ms),
             ExpiryRequest::TtlMs(ttl) => Some(self.wall_ms.saturating_add(ttl)),
             ExpiryRequest::AtMs(at) => Some(at),
         }

@@ -189,7 +189,7 @@ impl Statement {
                 let value = key.value.clone().filter(|value| !has_mark(value));
                 Ok(Reply::Array(vec![value.into(); keys]))
             }
-            Statement::PutEach(value) => Statement::Put(value, ExpiryRequest::UNSPECIFIED).run(key),
+            Statement::PutEach(value) => Statement::Put(value, ExpiryRequest::KeyspaceDefault).run(key),
             Statement::CountExisting(keys) => Ok(Reply::count(if key.value.is_some() { keys } else { 0 })),
             Statement::Delete | Statement::Unlink => {
                 reply_to(key, &[Command::Delete(Condition::Exists)], count)

@@ -78,7 +78,7 @@ pub fn string_argument(args: &Args<'_>, at: usize) -> Result<Bytes, Error> {
 
 fn set(args: &Args<'_>, context: Context) -> Parsed {
     if args.len() == 3 {
-        return Ok(Statement::Put(string_argument(args, 2)?, ExpiryRequest::UNSPECIFIED));
+        return Ok(Statement::Put(string_argument(args, 2)?, ExpiryRequest::KeyspaceDefault));
     }
     set_with_options(args, context)
 }
@@ -106,7 +106,7 @@ fn set_with_options(args: &Args<'_>, context: Context) -> Parsed {
     let rest = rest.as_ref().map_or(*args, |rest| args.with(rest));
     let (value, expiry) = (
         string_argument(args, 2)?,
-        expiry_option(&rest, 3, context.wall_ms)?.unwrap_or(ExpiryRequest::UNSPECIFIED),
+        expiry_option(&rest, 3, context.wall_ms)?.unwrap_or(ExpiryRequest::KeyspaceDefault),
     );
     if condition == Condition::Always && !returns_old {
         return Ok(Statement::Put(value, expiry));
@@ -144,7 +144,7 @@ fn get_set(args: &Args<'_>, _: Context) -> Parsed {
 }
 
 fn set_if(args: &Args<'_>, condition: Condition) -> Result<Command, Error> {
-    Ok(Command::Set { value: string_argument(args, 2)?, expiry: ExpiryRequest::UNSPECIFIED, condition })
+    Ok(Command::Set { value: string_argument(args, 2)?, expiry: ExpiryRequest::KeyspaceDefault, condition })
 }
 
 fn mset(args: &Args<'_>, _: Context) -> Parsed {
@@ -161,7 +161,7 @@ fn mset_nx(args: &Args<'_>, _: Context) -> Parsed {
     if args.len().is_multiple_of(2) {
         return Err(wrong_arity("msetnx"));
     }
-    set_all_if(args, 1..args.len(), Condition::Absent, ExpiryRequest::UNSPECIFIED)
+    set_all_if(args, 1..args.len(), Condition::Absent, ExpiryRequest::KeyspaceDefault)
 }
 
 fn mset_ex(args: &Args<'_>, context: Context) -> Parsed {
@@ -182,7 +182,7 @@ fn mset_ex(args: &Args<'_>, context: Context) -> Parsed {
         at += 1 + usize::from(EXPIRIES.iter().any(|word| args.is(at, word)));
     }
     let expiry = expiry_option(&args.with(&args.spans_except(&taken)), end, context.wall_ms)?;
-    set_all_if(args, 2..end, condition, expiry.unwrap_or(ExpiryRequest::UNSPECIFIED))
+    set_all_if(args, 2..end, condition, expiry.unwrap_or(ExpiryRequest::KeyspaceDefault))
 }
 
 /// Writes the keys and values at `pairs` if all keys meet `condition`.

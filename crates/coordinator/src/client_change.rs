@@ -2,7 +2,7 @@
 
 use quorate_commands::{is_unconditional, time};
 use quorate_types::{Level, Mono, Record, Refusal, Timestamp, TruncationMark, Version};
-use quorate_wire::{Command, Condition, ExpiryRequest, Program, SENT_ONCE};
+use quorate_wire::{ChangeId, Command, Condition, ExpiryRequest, Program};
 
 use crate::answer::Findings;
 use crate::head::{Head, KeyId, Owner};
@@ -76,16 +76,20 @@ pub(crate) fn later_by(base: Version, us: u64) -> Version {
 }
 
 impl ClientChange {
-    /// A client's commands. `id` is that of an earlier attempt, or [`SENT_ONCE`].
+    /// A client's commands.
     #[inline]
-    pub fn of_commands(mut head: Head, commands: Vec<Command>, id: Option<Version>) -> ClientChange {
+    pub fn of_commands(mut head: Head, commands: Vec<Command>, id: ChangeId) -> ClientChange {
         // Any other owner may get the record with its answer.
         if let ([Command::Delete(Condition::Always | Condition::Exists)], Owner::Client(_)) =
             (&commands[..], head.owner)
         {
             head.needs_value = false;
         }
-        let kind = if id == Some(SENT_ONCE) { ChangeKind::SentOnce } else { ChangeKind::Change(id) };
+        let kind = match id {
+            ChangeId::New => ChangeKind::Change(None),
+            ChangeId::Retry(id) => ChangeKind::Change(Some(id)),
+            ChangeId::SentOnce => ChangeKind::SentOnce,
+        };
         let work = if commands.is_empty() { Work::Nothing } else { Work::Commands(commands) };
         ClientChange::new(head, work, kind)
     }

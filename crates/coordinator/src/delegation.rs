@@ -22,12 +22,12 @@ use std::time::Duration;
 use quorate_membership::Placement;
 use quorate_types::{Level, Mono, NodeId, Record, Refusal, WriteOutcome, mutant};
 use quorate_wire::{
-    ChainedRecord, Decision, Delegation, FullIf, Purpose, ReadResult, ResponseBody, SENT_ONCE,
+    ChainedRecord, ChangeId, Decision, Delegation, FullIf, IfBehind, Purpose, ReadResult, ResponseBody,
 };
 
 use crate::client_change::{ChangeKind, ClientChange};
 use crate::context::Context;
-use crate::effect::{Effect, IfBehind, RoundAsk};
+use crate::effect::{Effect, RoundAsk};
 use crate::handover::Handover;
 use crate::head::{Head, Owner};
 use crate::load::Charge;
@@ -267,7 +267,11 @@ impl Task {
         mutant!(datacenters::LocalWriteNotSent => delegation.local = None);
         (delegation.commands, delegation.program) =
             (change.commands().to_vec(), change.program().cloned().map(Box::new));
-        delegation.id = if change.kind == ChangeKind::SentOnce { Some(SENT_ONCE) } else { change.kind.id() };
+        delegation.id = if change.kind == ChangeKind::SentOnce {
+            ChangeId::SentOnce
+        } else {
+            ChangeId::after(change.kind.id())
+        };
         (delegation.wants_record, delegation.want_receipt) =
             (!self.tracker.asked.is_empty(), change.head.want_receipt);
         // The home ends early enough for its answer to arrive in time, so that a failure there is reported as such.

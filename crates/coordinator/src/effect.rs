@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Receipt, Token, Version};
 use quorate_wire::{
-    CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, RangeAsk, Response, ResponseBody,
-    ScanScope,
+    CombinedProposal, Decision, Delegation, FullIf, IfBehind, Proposal, Purpose, RangeAsk, Response,
+    ResponseBody, ScanScope,
 };
 
 use crate::answer::{ReadEnd, WatchReadResult};
@@ -12,20 +12,6 @@ use crate::client_change::ClientChange;
 use crate::head::{Delegator, Head, Origin, RunnerTicket};
 use crate::request::{PageHandle, ReadHandle, StampHandle, WriteHandle};
 use crate::slow::SlowRequest;
-
-/// What a replica does if its partition is *behind*: incomplete, because its disk replaced a lost one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum IfBehind {
-    /// It refuses with [`CatchingUp`](quorate_types::Refusal::CatchingUp).
-    #[default]
-    Refuse,
-    /// It answers: all replicas of the key are asked, so what one lacks, another has.
-    Answer,
-    /// It answers if it has pulled from all other replicas of its data centre, because the level counts only those.
-    AnswerLocally,
-    /// It answers even if it is set aside, and so may have deleted keys. The sender repairs its own copy, and leaves those out.
-    AnswerOutdated,
-}
 
 /// An action for the node. `to` may be the node itself.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,10 +6,12 @@
 //! - nothing is repaired, no value is fetched (except empty ones and siblings), and expiry is not judged.
 
 use quorate_types::{NodeId, Siblings, Version};
-use quorate_wire::{CopyView, Explanation, FullIf, ReadDigest, ReadResult, ReplicaView, ResponseBody};
+use quorate_wire::{
+    CopyView, Explanation, FullIf, IfBehind, ReadDigest, ReadResult, ReplicaView, ResponseBody,
+};
 
 use crate::context::Context;
-use crate::effect::{Effect, IfBehind};
+use crate::effect::Effect;
 use crate::head::Head;
 use crate::load::Charge;
 use crate::plan::plan_explain;

@@ -158,7 +158,7 @@ pub use client_change::ClientChange;
 pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::InFlight;
 pub use counters::Counters;
-pub use effect::{IfBehind, PageAsk, RangeRead, RoundAsk};
+pub use effect::{PageAsk, RangeRead, RoundAsk};
 pub use handoff::{Location, Missed, keeps_hint};
 pub use head::{Delegator, Head, KeyId, Origin, Owner, RunnerTicket};
 pub use keyless::KeylessProgram;

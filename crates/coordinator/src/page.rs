@@ -11,13 +11,13 @@
 //! Source: CASSANDRA-8933 (short reads).
 
 use quorate_types::{BucketId, KeyspaceId, Level, Mono, NodeId, Refusal, mutant};
-use quorate_wire::{Entries, PageOutcome, PageResult, ResponseBody, ScanContent};
+use quorate_wire::{Entries, IfBehind, PageOutcome, PageResult, ResponseBody, ScanContent};
 
 use self::further::Further;
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
 use crate::answer::{NotServed, PlanError};
 use crate::context::Context;
-use crate::effect::{Effect, IfBehind, PageAsk};
+use crate::effect::{Effect, PageAsk};
 use crate::head::Owner;
 use crate::latency::SILENT_AFTER_MIN;
 use crate::load::Charge;

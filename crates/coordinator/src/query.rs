@@ -24,10 +24,10 @@
 //! Shvartsman (FTCS 1997) for several writers.
 
 use quorate_types::{BucketId, NodeId, Record, Refusal, Version, WriteOutcome, crash_point, mutant, rarely};
-use quorate_wire::{FullIf, ReadResult, ResponseBody};
+use quorate_wire::{FullIf, IfBehind, ReadResult, ResponseBody};
 
 use crate::context::Context;
-use crate::effect::{Effect, IfBehind};
+use crate::effect::Effect;
 use crate::load::Charge;
 use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::ReplicaMask;

@@ -178,7 +178,7 @@ fn to_request(operation: JsonRequest, options: &BatchOptions) -> Result<(Op, Byt
         (Op::Delete, None, None) => RequestBody::Delete { keyspace, key, level, version: None },
         (Op::Put, Some(value), ttl_ms) if ttl_ms != Some(ExpiryRequest::TtlMs(0)) => {
             let value = encoding.unwrap_or_default().decoded(value)?;
-            let expiry = ttl_ms.unwrap_or(ExpiryRequest::UNSPECIFIED);
+            let expiry = ttl_ms.unwrap_or(ExpiryRequest::KeyspaceDefault);
             RequestBody::Put { keyspace, key, value, level, expiry, version: None }
         }
         (Op::Put, Some(_), _) => return invalid("ttl_ms must be above 0; omit it, or delete the key"),

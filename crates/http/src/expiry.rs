@@ -15,7 +15,7 @@ use crate::{body, outcome, reply};
 pub(crate) async fn set(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     let params = Params::parse(request.uri().query(), params::SET_EXPIRY)?;
     match params.expiry()? {
-        ExpiryRequest::UNSPECIFIED => {
+        ExpiryRequest::KeyspaceDefault => {
             Err(params::bad("ttl", "send ttl or expires-at-ms, or use DELETE to remove the expiry"))
         }
         expiry => change(&frontend, request, &params, expiry).await,

@@ -4,7 +4,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use quorate_wire::{
-    Command, CommandError, CommandResult, Condition, ExpiryRequest, RequestBody, ResponseBody,
+    ChangeId, Command, CommandError, CommandResult, Condition, ExpiryRequest, RequestBody, ResponseBody,
 };
 use serde_json::json;
 
@@ -21,7 +21,8 @@ pub(crate) async fn increment(State(frontend): Shared, request: Request) -> Resu
     refuse_conditions(request.headers())?;
     body::refuse(request)?;
     let (keyspace, key) = (params.keyspace(&frontend)?, params.required_key()?);
-    let change = RequestBody::Change { keyspace, key: key.clone(), commands: commands(&params)?, id: None };
+    let change =
+        RequestBody::Change { keyspace, key: key.clone(), commands: commands(&params)?, id: ChangeId::New };
     let attempt = params.with_version(change)?;
     let failed = |problem| outcome::keep_unknown(&attempt, problem);
     let options = RequestOptions::without_receipt(params.deadline_ms()?);
@@ -47,7 +48,7 @@ fn commands(params: &Params) -> Result<Vec<Command>, Problem> {
     let increment = Command::Increment(params.parsed("by")?.unwrap_or(1));
     let create = |expiry| Command::Set { value: "0".into(), expiry, condition: Condition::Absent };
     Ok(match params.expiry()? {
-        ExpiryRequest::UNSPECIFIED => vec![increment],
+        ExpiryRequest::KeyspaceDefault => vec![increment],
         // A time in the past leaves no value, and the increment would then begin a counter that never expires.
         at @ ExpiryRequest::AtMs(_) => vec![create(at), create(ExpiryRequest::TtlMs(1)), increment],
         ttl => vec![create(ttl), increment],

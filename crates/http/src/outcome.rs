@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use quorate_types::{Cause, Limit, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
-use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, PageOutcome, RequestBody, ResponseBody};
 
 use crate::problem::Problem;
 use crate::retry::Retry;
@@ -113,7 +113,7 @@ pub(crate) fn unwritten(attempt: &RequestBody, body: &ResponseBody) -> Problem {
 
 /// `problem`, unless `attempt` repeats an atomic write: a failure then says nothing about the first attempt.
 pub(crate) fn keep_unknown(attempt: &RequestBody, problem: Problem) -> Problem {
-    let RequestBody::Change { id: Some(id), .. } = attempt else { return problem };
+    let RequestBody::Change { id: ChangeId::Retry(id), .. } = attempt else { return problem };
     let detail = format!(
         "the first attempt may be applied: repeat it, or read the key. This attempt: {}",
         problem.detail()

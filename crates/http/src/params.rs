@@ -159,7 +159,7 @@ impl Params {
             _ => self.duration_ms("ttl")?.map(ExpiryRequest::TtlMs),
         };
         match (ttl, self.number("expires-at-ms")?, self.flag("keep-ttl")?) {
-            (None, None, false) => Ok(ExpiryRequest::UNSPECIFIED),
+            (None, None, false) => Ok(ExpiryRequest::KeyspaceDefault),
             (Some(ttl), None, false) => Ok(ttl),
             (None, Some(at), false) => Ok(ExpiryRequest::AtMs(at)),
             (None, None, true) => Ok(ExpiryRequest::Keep),

@@ -59,9 +59,7 @@ impl Retry {
                           answer); nothing was written. Repeat exactly the same write, or omit version";
             return Err(Problem::bad("retry-differs", detail).with("parameter", "version"));
         }
-        if let Some(version) = write.version_mut() {
-            *version = Some(self.version);
-        }
+        write.set_version(Some(self.version));
         Ok(write)
     }
 }

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode, request};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::{CausalContext, KeyspaceId, Version};
-use quorate_wire::{Command, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Command, RequestBody, ResponseBody};
 
 use crate::accept::Format;
 use crate::body::{self, BufferedBody, Media};
@@ -207,7 +207,7 @@ fn write_request(
     };
     let commands: Vec<_> = condition::of_write(parts, params)?.into_iter().map(command).collect();
     Ok(match (value, context) {
-        _ if !commands.is_empty() => RequestBody::Change { keyspace, key, commands, id: None },
+        _ if !commands.is_empty() => RequestBody::Change { keyspace, key, commands, id: ChangeId::New },
         (value, Some(context)) => RequestBody::CausalWrite {
             keyspace,
             key,

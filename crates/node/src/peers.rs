@@ -18,10 +18,10 @@ pub(crate) mod rooms;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_coordinator::{IfBehind, Liveness};
+use quorate_coordinator::Liveness;
 use quorate_membership::Topology;
 use quorate_types::{BucketId, Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point, mutant};
-use quorate_wire::{Health, LOCAL_READ_MARK, OUTDATED_READ_MARK, PeerMessage, Room, Traced};
+use quorate_wire::{Health, IfBehind, PeerMessage, Room, Traced};
 
 use self::inbound::Inbound;
 use self::links::Links;
@@ -373,13 +373,7 @@ impl Peers {
         let RemoteRead { to, partition, if_behind, sent, trace } = read;
         let Some((link, outbound)) = self.links.to(to, partition) else { return false };
         let protocol = outbound.protocol;
-        // The tag also says when an incomplete replica answers.
-        let tag = match if_behind {
-            IfBehind::Answer => !outbound.tag(),
-            IfBehind::AnswerLocally => outbound.tag() ^ LOCAL_READ_MARK,
-            IfBehind::AnswerOutdated => outbound.tag() ^ OUTDATED_READ_MARK,
-            IfBehind::Refuse => outbound.tag(),
-        };
+        let tag = if_behind.encode(outbound.tag());
         let Some(request) = protocol.adapt(message(outbound.next_read_id(), tag)) else { return false };
         outbound.on_read_sent(self.detector.now(), sent);
         let traces = trace.map_or_else(Vec::new, |trace| vec![(0, trace)]);

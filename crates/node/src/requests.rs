@@ -125,7 +125,7 @@ impl PendingWrite {
     fn started(self, cx: &Context, version: Option<Version>) -> ClientWrite {
         let now = cx.now;
         let expires_at_ms = match self.expiry {
-            ExpiryRequest::UNSPECIFIED => {
+            ExpiryRequest::KeyspaceDefault => {
                 let from_ms =
                     version.map_or(now.wall_ms, |version| version.timestamp.wall_ms().min(now.wall_ms));
                 cx.topology.default_ttl(self.write.head.keyspace).after(from_ms)

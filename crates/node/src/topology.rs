@@ -15,7 +15,6 @@ pub(crate) mod inventories;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_coordinator::IfBehind;
 use quorate_membership::{PartitionSet, Placement, ReplicaSets, Topology};
 use quorate_ring::Ring;
 use quorate_serial::is_journal_key;
@@ -23,7 +22,7 @@ use quorate_store::LostValue;
 use quorate_types::{
     BucketId, KeyspaceId, NodeId, PARTITIONS, PartitionId, Refusal, Timestamp, Token, mutant,
 };
-use quorate_wire::{Conversion, LOCAL_READ_MARK, OUTDATED_READ_MARK, RequestBody, Target};
+use quorate_wire::{Conversion, IfBehind, RequestBody, Target};
 
 use self::inventories::Inventories;
 use crate::checks::{check_key, wrong_shard};
@@ -195,19 +194,13 @@ impl ShardTopology {
         &self.active.topology
     }
 
-    /// The topology tag of a request, and whether an incomplete partition answers it: the sender marks that by
-    /// inverting all bits of the tag, or one.
+    /// The topology tag of a request, and whether an incomplete partition answers it.
     pub(crate) fn decode_tag(&self, tag: u64) -> (u64, IfBehind) {
-        let (current, plain) = (self.current(), (tag, IfBehind::Refuse));
+        let current = self.current();
         if tag == current.tag() {
-            return plain;
+            return (tag, IfBehind::Refuse);
         }
-        let marked = [
-            (tag ^ LOCAL_READ_MARK, IfBehind::AnswerLocally),
-            (!tag, IfBehind::Answer),
-            (tag ^ OUTDATED_READ_MARK, IfBehind::AnswerOutdated),
-        ];
-        marked.into_iter().find(|(tag, _)| current.epoch_of(*tag).is_some()).unwrap_or(plain)
+        IfBehind::decode(tag, |tag| current.epoch_of(tag).is_some())
     }
 
     /// Whether this node is a replica of a bucket whose records up to a time are nowhere but on its replicas.

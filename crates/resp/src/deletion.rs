@@ -17,7 +17,7 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Scope, Version, WriteOutcome};
-use quorate_wire::{Command, Condition, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Command, Condition, RequestBody, ResponseBody};
 
 use crate::outcome;
 use crate::request_options::RequestOptions;
@@ -197,5 +197,5 @@ impl Deletion {
 
 fn change(key: Bytes, options: RequestOptions, id: Option<Version>) -> RequestBody {
     let commands = vec![Command::Delete(Condition::Exists)];
-    RequestBody::Change { keyspace: options.keyspace, key, commands, id }
+    RequestBody::Change { keyspace: options.keyspace, key, commands, id: ChangeId::after(id) }
 }

@@ -61,7 +61,7 @@ impl ForEach {
                 let (deletion, request) = Deletion::begin(plan, key, options);
                 (Operation::Del(Box::new(deletion)), request)
             }
-            ForEach::Set => (Operation::Set, options.put(key, value(), ExpiryRequest::UNSPECIFIED)),
+            ForEach::Set => (Operation::Set, options.put(key, value(), ExpiryRequest::KeyspaceDefault)),
             ForEach::CountReplicas(_) => (Operation::CountReplicas { read: false }, options.get(key)),
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{CausalContext, KeyspaceId, KeyspacePolicy, Level, Version};
-use quorate_wire::{Command, ExpiryRequest, Program, RequestBody, SENT_ONCE};
+use quorate_wire::{ChangeId, Command, ExpiryRequest, Program, RequestBody};
 
 use crate::settings::Settings;
 
@@ -85,7 +85,7 @@ impl RequestOptions {
     }
 
     pub(crate) fn change(self, key: Bytes, commands: Vec<Command>) -> RequestBody {
-        RequestBody::Change { keyspace: self.keyspace, key, commands, id: Some(SENT_ONCE) }
+        RequestBody::Change { keyspace: self.keyspace, key, commands, id: ChangeId::SentOnce }
     }
 
     pub(crate) fn program(self, key: Option<Bytes>, program: Program) -> RequestBody {

@@ -1,15 +1,37 @@
 //! Changes: commands that read and write one key in one atomic step.
 
 use bytes::Bytes;
+use quorate_types::Version;
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::{NodeId, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::ExpiryRequest;
 
-/// The id of a change that its sender will never send again, so that no chain needs to list it. No node issues this version.
-pub const SENT_ONCE: Version = Version { timestamp: Timestamp(0), node: NodeId(u32::MAX) };
+/// Whether a change was sent before, or may be sent again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Option<Version>", into = "Option<Version>")]
+pub enum ChangeId {
+    /// It is a first attempt. Its coordinator gives it an id, with which it can be repeated.
+    New,
+    /// It repeats the attempt that got this id.
+    Retry(Version),
+    /// Its sender will never send it again, so no chain needs to list it.
+    SentOnce,
+}
+
+impl ChangeId {
+    /// The id of an attempt that follows the one with the id `first`, if there was one.
+    pub fn after(first: Option<Version>) -> ChangeId {
+        first.map_or(ChangeId::New, ChangeId::Retry)
+    }
+
+    /// The id of the attempt that it repeats.
+    #[inline]
+    pub fn of_first_attempt(self) -> Option<Version> {
+        if let ChangeId::Retry(id) = self { Some(id) } else { None }
+    }
+}
 
 /// What must hold for a command to write. An expired value counts as absent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

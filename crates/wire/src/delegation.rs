@@ -1,10 +1,10 @@
 //! A change that a node outside the home sends to a replica in the home, which coordinates its round, and the outcome.
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Receipt, Record, Version};
+use quorate_types::{KeyspaceId, Receipt, Record};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{Command, Executed, Program, ResponseBody};
+use crate::{ChangeId, Command, Executed, Program, ResponseBody};
 
 /// A change or a program of a client of the sender.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,8 +18,8 @@ pub struct Delegation {
     pub commands: Vec<Command>,
     /// The program that runs in place of commands.
     pub program: Option<Box<Program>>,
-    /// The id of a retry, or [`SENT_ONCE`](crate::SENT_ONCE).
-    pub id: Option<Version>,
+    /// Whether it is a retry.
+    pub id: ChangeId,
     /// A write that the replicas in the sender's data centre have, and that the home may still lack.
     pub local: Option<Record>,
     /// Whether the decision includes the record.
@@ -41,7 +41,7 @@ impl Delegation {
             key,
             commands: Vec::new(),
             program: None,
-            id: None,
+            id: ChangeId::New,
             local: None,
             wants_record: false,
             want_receipt: false,

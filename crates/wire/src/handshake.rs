@@ -27,8 +27,6 @@ pub const PROTOCOL_MAX: u16 = 12;
 pub const PROTOCOL_STORED: u16 = 11;
 /// The first protocol in which nodes report the size of the keys that expire, and their senders let writes wait for evictions.
 pub const PROTOCOL_KNOWN_SIZES: u16 = 12;
-/// The bit of its topology tag that a read inverts whose level counts only the replica's data centre.
-pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
 pub const IS_FOUNDED: u16 = 1 << 14;
 

@@ -11,7 +11,7 @@ mod options;
 
 use quorate_types::{DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy, Level, Limit, Refusal, Timestamp};
 
-pub use self::aside::{Aside, OUTDATED_READ_MARK};
+pub use self::aside::Aside;
 pub use self::conversion::{Conversion, ConversionReport};
 pub use self::copies::Copies;
 pub use self::edit::NO_HOME;

@@ -4,6 +4,7 @@
 //! decoder needs to know nothing about its connection. A [`FrameWriter`](crate::FrameWriter) is told its protocol.
 
 mod admin;
+pub(crate) mod numbers;
 mod status;
 
 use crate::decode::Body;

@@ -75,6 +75,7 @@ mod frame;
 mod gossip;
 mod handshake;
 mod hot_keys;
+mod if_behind;
 mod keyspace;
 mod legacy;
 mod lineage;
@@ -114,7 +115,7 @@ pub use admin_reply::{
 };
 pub use broadcast::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest, KeyCounts};
 pub use change::{
-    BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow, SENT_ONCE,
+    BitField, ChangeId, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow,
 };
 pub use changed_keys::{
     ChangedKey, ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, Coverage, NextPage, Position, Since,
@@ -139,14 +140,14 @@ pub use frame::{
 };
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
-    HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, LOCAL_READ_MARK, MAGIC,
-    PROTOCOL_KNOWN_SIZES, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_OF_JOINS, PROTOCOL_STORED, Role, Welcome,
-    release_of,
+    HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_KNOWN_SIZES,
+    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_OF_JOINS, PROTOCOL_STORED, Role, Welcome, release_of,
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
+pub use if_behind::IfBehind;
 pub use keyspace::{
     Aside, Conversion, ConversionReport, Copies, DefaultTtl, Evict, KeyEvent, KeyEvents, KeyspaceEdit,
-    KeyspaceOptions, KeyspaceSpec, NO_HOME, Notifications, OUTDATED_READ_MARK,
+    KeyspaceOptions, KeyspaceSpec, NO_HOME, Notifications,
 };
 pub use lineage::Lineage;
 pub use login::Login;

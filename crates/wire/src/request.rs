@@ -13,11 +13,13 @@ use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, CausalContext, KeyspaceId, Level, PageStart, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
+use crate::legacy::numbers::EncodedExpiry;
 use crate::range::RangeRequest;
-use crate::{Admin, Command, Outline, Program, ScanScope, WatchRequest};
+use crate::{Admin, ChangeId, Command, Outline, Program, ScanScope, WatchRequest};
 
 /// The requested expiry of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(from = "EncodedExpiry", into = "EncodedExpiry")]
 pub enum ExpiryRequest {
     /// Never, even in a keyspace with a default time to live.
     #[default]
@@ -30,13 +32,8 @@ pub enum ExpiryRequest {
     /// Keep the current expiry: the coordinator reads it first, at the keyspace's level, and the write
     /// carries the stamp of that expiry, so that a racing change of it is not lost.
     Keep,
-}
-
-impl ExpiryRequest {
     /// The default time to live of the keyspace, or never if it has none.
-    ///
-    /// The released variants can't grow, so this is a time that nobody asks for. A `match` must name it before `TtlMs`.
-    pub const UNSPECIFIED: ExpiryRequest = ExpiryRequest::TtlMs(u64::MAX - 1);
+    KeyspaceDefault,
 }
 
 /// One request.
@@ -166,8 +163,8 @@ pub enum RequestBody<B = Bytes> {
         key: B,
         /// The commands, in order.
         commands: Vec<Command>,
-        /// The version in the indeterminate answer to an earlier attempt, if this is a retry.
-        id: Option<Version>,
+        /// Whether it is a retry.
+        id: ChangeId,
     },
     /// A get that returns nothing older than `context`, and all siblings.
     CausalGet {

@@ -6,8 +6,9 @@ use quorate_test_support::cluster::Cluster;
 use quorate_test_support::connection::{Connection, basic};
 use quorate_types::{AsOf, BucketId, KeyspaceId, PageStart, PartitionId, RangeCount, Refusal};
 use quorate_wire::{
-    Admin, Change, Command, ExpiryRequest, Login, Message, Outline, Request, RequestBody, ResponseBody, Role,
-    StorageFailureKind, StorageReply, StorageRequest, WatchFilter, WatchQuery, WatchStart, Watcher,
+    Admin, Change, ChangeId, Command, ExpiryRequest, Login, Message, Outline, Request, RequestBody,
+    ResponseBody, Role, StorageFailureKind, StorageReply, StorageRequest, WatchFilter, WatchQuery,
+    WatchStart, Watcher,
 };
 use serde_json::Value;
 
@@ -173,7 +174,7 @@ fn requests() -> Vec<(RequestBody, &'static str)> {
         keyspace,
         key: key(),
         commands: vec![Command::Get, command],
-        id: None,
+        id: ChangeId::New,
     };
     let write = |value| RequestBody::CausalWrite {
         keyspace,

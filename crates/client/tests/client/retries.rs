@@ -147,6 +147,6 @@ async fn an_indeterminate_increment_goes_again_with_its_id_and_a_refusal_leaves_
     let error = client.increment("k", 1, &Options::default()).await.unwrap_err();
     assert!(matches!(error, ClientError::Indeterminate { version: id, .. } if id == version), "{error:?}");
     assert!(
-        matches!(fakes.replica("k", 1).requests()[0].body, RequestBody::Change { id, .. } if id == version)
+        matches!(fakes.replica("k", 1).requests()[0].body, RequestBody::Change { id, .. } if id.of_first_attempt() == version)
     );
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant};
-use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal, ReadDigest};
+use quorate_wire::{ChainedRecord, FullIf, IfBehind, Promise, Proposal, ReadDigest};
 
 pub(super) use self::deferral::Deferral;
 use self::prepared::Prepared;
@@ -23,7 +23,7 @@ use super::waiter::Waiter;
 use crate::answer::NotServed;
 use crate::client_change::{ChangeKind, later_by};
 use crate::context::Context;
-use crate::effect::{Effect, IfBehind, RoundAsk};
+use crate::effect::{Effect, RoundAsk};
 use crate::handoff::{Missed, emit_hints};
 use crate::limits::no_time_for_programs;
 use crate::load::{Charge, Load};

@@ -14,12 +14,12 @@
 use std::collections::BTreeMap;
 
 use quorate_types::{BucketId, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, mutant};
-use quorate_wire::Entries;
+use quorate_wire::{Entries, IfBehind};
 
 use super::distance;
 use super::merge::{Bounds, ReplicaPage, entry_bytes, merge};
 use crate::context::Context;
-use crate::effect::{IfBehind, PageAsk};
+use crate::effect::PageAsk;
 use crate::latency::SILENT_AFTER_MIN;
 use crate::quorum::Quorum;
 use crate::replicas::{PerReplica, ReplicaMask, Replicas};

@@ -15,9 +15,9 @@
 
 use quorate_membership::ReplicaSets;
 use quorate_types::{Level, NodeId, mutant};
+use quorate_wire::IfBehind;
 
 use super::{Quorum, required_of};
-use crate::effect::IfBehind;
 use crate::replicas::{MEMBERS_MAX, ReplicaMask, Replicas};
 
 /// The data centres of a request's replicas, and the conditions that one number for each set can't express.

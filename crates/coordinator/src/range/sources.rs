@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_types::{Mono, NodeId, NodeTiming, ReadRepair, Receipt, Refusal, mutant};
-use quorate_wire::{Completeness, RangePage};
+use quorate_wire::{Completeness, IfBehind, RangePage};
 
 use super::cover::Cover;
 use crate::context::Context;
-use crate::effect::IfBehind;
 use crate::latency::SILENT_AFTER_MIN;
 use crate::page::distance;
 use crate::purged::ConfirmedKeys;

@@ -34,13 +34,13 @@
 //! Tests: `tests/coordinator/repair.rs` of this crate. Sources: Dynamo (SOSP 2007) §5; CASSANDRA-10726 and -14740.
 
 use quorate_types::{Limit, NodeId, ReadRepairPolicy, Record, Refusal, Timestamp, crash_point, mutant};
-use quorate_wire::{FullIf, Purpose};
+use quorate_wire::{FullIf, IfBehind, Purpose};
 
 use super::progress::Repairs;
 use super::task::{Phase, ReadTask};
 use crate::client_change::ClientChange;
 use crate::context::Context;
-use crate::effect::{Effect, IfBehind};
+use crate::effect::Effect;
 use crate::handover::Handover;
 use crate::head::KeyId;
 use crate::plan::Plan;

@@ -6,13 +6,13 @@ use quorate_types::{
     CausalContext, Mono, NodeId, ReadOutcome, ReadRepairPolicy, Record, RecordKind, Refusal, Version,
     crash_point, mutant, rarely,
 };
-use quorate_wire::{ChainedRecord, FullIf, ReadResult};
+use quorate_wire::{ChainedRecord, FullIf, IfBehind, ReadResult};
 
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
 use crate::answer::{Findings, ReadEnd};
 use crate::context::Context;
-use crate::effect::{Effect, IfBehind};
+use crate::effect::Effect;
 use crate::head::Head;
 use crate::load::Charge;
 use crate::plan::Plan;

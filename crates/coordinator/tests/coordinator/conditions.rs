@@ -2,7 +2,7 @@
 
 use quorate_coordinator::{ClientChange, KeyspacePolicy};
 use quorate_types::Level;
-use quorate_wire::{Command, Condition};
+use quorate_wire::{ChangeId, Command, Condition};
 
 use crate::harness::{Harness, at, put};
 
@@ -10,8 +10,11 @@ const NOTHING: [&str; 0] = [];
 const ALL_WHOLE: [&str; 3] = ["read r0 whole", "read r1 whole", "read r2 whole"];
 
 fn delete_if(harness: &mut Harness, condition: Condition) -> Vec<String> {
-    let change =
-        ClientChange::of_commands(harness.head(Level::Linearizable), vec![Command::Delete(condition)], None);
+    let change = ClientChange::of_commands(
+        harness.head(Level::Linearizable),
+        vec![Command::Delete(condition)],
+        ChangeId::New,
+    );
     let mut out = Vec::new();
     harness.coordinator.start_change(harness.now, &harness.live, change, &mut out);
     harness.describe(out)

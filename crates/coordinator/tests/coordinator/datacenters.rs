@@ -9,7 +9,7 @@ use quorate_membership::{Founder, Step, Topology};
 use quorate_ring::Member;
 use quorate_types::Level::{self, All, EachQuorum, Exactly, Linearizable, LocalOne, LocalQuorum, Quorum};
 use quorate_types::{DiskId, KeyspacePolicy, NodeId, ReadRepairPolicy, Refusal};
-use quorate_wire::{KeyspaceSpec, ReadResult};
+use quorate_wire::{ChangeId, KeyspaceSpec, ReadResult};
 
 use crate::harness::{Harness, KEY, KEYSPACE, put};
 
@@ -72,7 +72,7 @@ fn shortage(harness: &Harness) -> String {
 
 fn start_round(harness: &mut Harness, level: Level) -> Vec<String> {
     harness.want_receipt = false;
-    let change = ClientChange::of_commands(harness.head(level), Vec::new(), None);
+    let change = ClientChange::of_commands(harness.head(level), Vec::new(), ChangeId::New);
     let mut out = Vec::new();
     harness.coordinator.start_change(harness.now, &harness.live, change, &mut out);
     harness.describe(out)

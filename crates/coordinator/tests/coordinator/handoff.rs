@@ -5,7 +5,7 @@
 
 use quorate_coordinator::{ClientChange, KeyspacePolicy, WriteVersion};
 use quorate_types::Level::{Linearizable, Quorum};
-use quorate_wire::{Command, Condition, ExpiryRequest, Promise};
+use quorate_wire::{ChangeId, Command, Condition, ExpiryRequest, Promise};
 
 use crate::datacenters::{harness_with, targets};
 use crate::harness::{Harness, at};
@@ -45,7 +45,7 @@ fn round(harness: &mut Harness, change: ClientChange) -> Vec<String> {
 fn change(harness: &mut Harness, bytes: usize) -> Vec<String> {
     let value = "v".repeat(bytes).into();
     let set = Command::Set { value, expiry: ExpiryRequest::Never, condition: Condition::Always };
-    let change = ClientChange::of_commands(harness.head(Linearizable), vec![set], None);
+    let change = ClientChange::of_commands(harness.head(Linearizable), vec![set], ChangeId::New);
     round(harness, change)
 }
 

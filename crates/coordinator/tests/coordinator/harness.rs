@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
 use quorate_coordinator::{
-    ClientPage, CoordinatorConfig, Head, IfBehind, KeyspacePolicy, Liveness, Origin, Owner, PageHandle,
-    PageReply, ProposeReply, ReadHandle, ReadReply, RecordPart, RequestTarget, SlowRequest, StampHandle, Tag,
+    ClientPage, CoordinatorConfig, Head, KeyspacePolicy, Liveness, Origin, Owner, PageHandle, PageReply,
+    ProposeReply, ReadHandle, ReadReply, RecordPart, RequestTarget, SlowRequest, StampHandle, Tag,
     WriteHandle, WriteReply, WriteResult, WriteVersion,
 };
 use quorate_membership::Topology;
@@ -21,7 +21,8 @@ use quorate_types::{
     SessionId, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
-    FullIf, PageOutcome, PageResult, Promise, Purpose, ReadDigest, ReadResult, Response, ResponseBody,
+    FullIf, IfBehind, PageOutcome, PageResult, Promise, Purpose, ReadDigest, ReadResult, Response,
+    ResponseBody,
 };
 
 pub const KEYSPACE: KeyspaceId = KeyspaceId(7);

@@ -32,7 +32,7 @@ async fn an_increment_is_repeated_under_its_first_id_and_only_with_the_same_amou
     let changed = Changed { results, is_written: true, is_repeated: true, ..Changed::default() };
     server.node.respond_with(ResponseBody::Changed(Box::new(changed)));
     assert_eq!(server.send(&repeat, "", "").await.text(), r#"{"message":"incremented","value":-2}"#);
-    assert_eq!(server.node.last().body.version_mut(), Some(&mut Some(FIRST)));
+    assert_eq!(server.node.last().body.first_attempt().map(|(version, _)| version), Some(FIRST));
 }
 
 #[tokio::test(start_paused = true)]
@@ -42,7 +42,7 @@ async fn a_change_of_expiry_is_repeated_with_the_time_of_its_first_answer() {
     let repeat = |at_ms| format!("PUT /api/v1/expiry?key=k&expires-at-ms={at_ms}&version={version}");
     assert_eq!(server.send(&repeat(8), "", "").await.problem().0, "retry-differs");
     assert_eq!(unknown(&server, &repeat(9), Some(9)).await, version);
-    assert_eq!(server.node.last().body.version_mut(), Some(&mut Some(FIRST)));
+    assert_eq!(server.node.last().body.first_attempt().map(|(version, _)| version), Some(FIRST));
 }
 
 #[tokio::test(start_paused = true)]

@@ -117,7 +117,9 @@ impl FakeNode {
             | RequestBody::CausalWrite { keyspace, key, value: Some(_), expiry, .. } => {
                 let value = request.body.value().unwrap().clone();
                 let at = match expiry {
-                    ExpiryRequest::TtlMs(ms) if expiry != ExpiryRequest::UNSPECIFIED => Some(WALL_MS + ms),
+                    ExpiryRequest::TtlMs(ms) if expiry != ExpiryRequest::KeyspaceDefault => {
+                        Some(WALL_MS + ms)
+                    }
                     ExpiryRequest::AtMs(at) => Some(at),
                     _ => None,
                 };

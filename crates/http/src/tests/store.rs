@@ -286,7 +286,9 @@ async fn a_repeated_conditional_write_has_its_id_and_stays_unknown_if_it_is_refu
     let again = format!("{line}&version={}", first["version"].as_str().unwrap());
     server.node.respond_with(ResponseBody::Refused(Refusal::ShuttingDown));
     assert_eq!(server.send(&again, "", "v").await.problem().1, "unknown");
-    assert!(matches!(server.node.last().body, RequestBody::Change { id, .. } if id == version));
+    assert!(
+        matches!(server.node.last().body, RequestBody::Change { id, .. } if id.of_first_attempt() == version)
+    );
     assert_eq!(server.send(&again, "", "w").await.problem().0, "retry-differs");
     let plain = again.replace("create=true&ttl=9s&", "");
     assert_eq!(server.send(&plain, "", "v").await.problem().0, "retry-differs");

@@ -17,12 +17,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_antientropy::{Answer, AntiEntropy, Applied, Effect, PurgedSiblings, Replica, Request, Source};
-use quorate_coordinator::{IfBehind, WriteResult};
+use quorate_coordinator::WriteResult;
 use quorate_store::log::PartitionMark;
 use quorate_store::{Access, Ticket};
 use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp};
 use quorate_wire::{
-    Compare, CompareSum, Difference, DifferenceKind, Inventory, OutlineRequest, Outlined, PeerMessage, Stage,
+    Compare, CompareSum, Difference, DifferenceKind, IfBehind, Inventory, OutlineRequest, Outlined,
+    PeerMessage, Stage,
 };
 
 use self::requests::{ANSWER_WAIT, ENTRIES_MAX, message};

@@ -3,10 +3,10 @@
 //! A further partition is returned whole or not at all, and the replica stops at the first one that it can't return at once.
 //! The scan later asks for that one as a first partition, which may wait for the disk, be cut into pages, or be refused.
 
-use quorate_coordinator::{IfBehind, PageAsk};
+use quorate_coordinator::PageAsk;
 use quorate_store::{Access, Bounds, ListedValues, LostValue, Page, ScanBudget, Store};
 use quorate_types::{BucketId, KeyspaceId, PartitionId, mutant};
-use quorate_wire::{PageResult, ScanContent};
+use quorate_wire::{IfBehind, PageResult, ScanContent};
 
 use crate::context::Context;
 

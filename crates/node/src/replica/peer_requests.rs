@@ -6,15 +6,15 @@
 //! - hints and repairs are never refused for their timestamp and never advance the clock;
 //! - work for other coordinators has its own limits, so that neither side starves the other.
 
-use quorate_coordinator::{IfBehind, PageAsk};
+use quorate_coordinator::PageAsk;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Limit, Mono, NodeId, PartitionId, RecordKind, Refusal, Timestamp,
     Token, TruncationMark, Version, crash_point, mutant,
 };
 use quorate_wire::{
-    CombinedProposal, ConfirmReads, FullIf, MarkArrival, PageResult, PeerMessage, Purpose, RangeAsk,
-    ReadResult, WriteBatch,
+    CombinedProposal, ConfirmReads, FullIf, IfBehind, MarkArrival, PageResult, PeerMessage, Purpose,
+    RangeAsk, ReadResult, WriteBatch,
 };
 
 use super::log_queue::value_bytes;

@@ -8,10 +8,12 @@ pub(crate) mod range;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
+use quorate_coordinator::{PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
 use quorate_store::{Access, Store, Ticket};
 use quorate_types::{BucketId, KeyVote, KeyspaceId, Limit, Record, Refusal, Token, crash_point, mutant};
-use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, RangeAsk, ReadDigest, ReadResult};
+use quorate_wire::{
+    ChainedRecord, FullIf, IfBehind, PageResult, PeerMessage, RangeAsk, ReadDigest, ReadResult,
+};
 
 use self::range::RangeAsker;
 use super::READ_AHEAD;

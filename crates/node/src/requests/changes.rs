@@ -4,8 +4,8 @@ use quorate_coordinator::{
     BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeyId, KeylessProgram, LargeWrite, OnlyCopy, Owner,
 };
 use quorate_store::disk::SpaceLevel;
-use quorate_types::{Limit, Refusal, Version};
-use quorate_wire::{Command, Program, SENT_ONCE, Writes};
+use quorate_types::{Limit, Refusal};
+use quorate_wire::{ChangeId, Command, Program, Writes};
 
 use super::writes::{check_new_value, write_level};
 use super::{Arrival, PendingWrite, Requests};
@@ -28,7 +28,7 @@ impl Requests {
         replica: &LocalReplica,
         head: Head,
         commands: Vec<Command>,
-        id: Option<Version>,
+        id: ChangeId,
     ) -> Result<Option<ClientChange>, Refusal> {
         if commands.len() > Command::PER_CHANGE_MAX {
             let what =
@@ -40,7 +40,7 @@ impl Requests {
                 check_new_value(cx, head.keyspace, value)?;
             }
         }
-        let retry = id.filter(|id| *id != SENT_ONCE);
+        let retry = id.of_first_attempt();
         if let Owner::Client(origin) = head.owner
             && !self.sessions.deduplicate(cx, origin, retry)
         {

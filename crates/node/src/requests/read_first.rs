@@ -144,7 +144,7 @@ impl Requests {
                     pending.expiry = record.expiry.at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
                 }
                 Some(record) => pending.write.part = RecordPart::Value { expiry: record.expiry },
-                None => pending.expiry = ExpiryRequest::UNSPECIFIED,
+                None => pending.expiry = ExpiryRequest::KeyspaceDefault,
             }
             self.try_write(cx, replica, pending)
         } else {

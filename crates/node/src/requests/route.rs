@@ -2,12 +2,12 @@
 
 use quorate_coordinator::machine::Effect;
 use quorate_coordinator::{
-    IfBehind, Origin, Owner, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteHandle,
-    WriteReply, WriteResult,
+    Origin, Owner, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteHandle, WriteReply,
+    WriteResult,
 };
 use quorate_types::{KeyspaceId, Limit, NodeId, Now, ReadOutcome, Refusal, Token, mutant};
 use quorate_wire::{
-    PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response, ResponseBody,
+    IfBehind, PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response, ResponseBody,
 };
 
 use super::Requests;

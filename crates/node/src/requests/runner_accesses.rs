@@ -13,7 +13,7 @@ use quorate_serial::{Access, journal_key};
 use quorate_types::{
     BucketId, KeyspaceId, Level, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant,
 };
-use quorate_wire::{Command, Condition, ExpiryRequest, RequestBody, SENT_ONCE};
+use quorate_wire::{ChangeId, Command, Condition, ExpiryRequest, RequestBody};
 
 use self::with_room::PeersWithRoom;
 use super::Requests;
@@ -65,7 +65,7 @@ impl Requests {
                 // If the journal's version is ahead of the clock, replicas would refuse a ballot from the clock, and each commit would back off.
                 let mut after = replaces.map_or(flushed, |version| flushed.max(version.timestamp));
                 mutant!(serial::NextUsedTwice => after = flushed);
-                let change = ClientChange::of_commands(head, commands, Some(SENT_ONCE)).after(after);
+                let change = ClientChange::of_commands(head, commands, ChangeId::SentOnce).after(after);
                 self.start_commit(cx, replica, if prepares_next { change.preparing_next() } else { change });
             }
             Access::Put(_, state) => {

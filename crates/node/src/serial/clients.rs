@@ -8,7 +8,7 @@ use quorate_types::{
 };
 use quorate_wire::{
     Changed, Command, CommandResult, Condition, Executed, Instruction, Output, PageOutcome, Program, Reply,
-    Request, RequestBody, ResponseBody, SENT_ONCE, Work, WorkResult,
+    Request, RequestBody, ResponseBody, Work, WorkResult,
 };
 
 use crate::checks::check_key;
@@ -26,7 +26,7 @@ pub(super) fn work_of(
     request: Request,
 ) -> Result<(Box<Ticket>, Work, Route), Refusal> {
     let keyspace = request.body.keyspace().ok_or(Refusal::UnknownKeyspace)?;
-    if request.body.first_attempt().is_some_and(|(version, _)| version != SENT_ONCE) {
+    if request.body.first_attempt().is_some() {
         let what = "repeating a write with its version in a serial keyspace, which assigns all versions; read the key to find \
                     out whether the first attempt was applied";
         return Err(Refusal::Unsupported { what: what.to_owned() });

@@ -94,7 +94,7 @@ pub(super) fn del(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 
 fn write(call: &mut Call<'_>, key: Bytes, value: Option<Bytes>, given: Options) -> Handled {
     let (mut options, expiry) =
-        (call.context.request_options(), given.expiry.unwrap_or(ExpiryRequest::UNSPECIFIED));
+        (call.context.request_options(), given.expiry.unwrap_or(ExpiryRequest::KeyspaceDefault));
     (options.write, options.version) = (given.level.or(options.write), given.version);
     let operation = if given.meta { Operation::PutMeta } else { Operation::Set };
     let context = context_of(call, given);

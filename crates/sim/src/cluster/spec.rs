@@ -232,7 +232,7 @@ impl KeyspaceSpec {
 
     /// What a put asks for if its client names no expiry.
     pub(crate) fn plain_expiry(&self) -> ExpiryRequest {
-        if self.default_ttl { ExpiryRequest::UNSPECIFIED } else { ExpiryRequest::Never }
+        if self.default_ttl { ExpiryRequest::KeyspaceDefault } else { ExpiryRequest::Never }
     }
 
     pub(super) fn policy(&self) -> KeyspacePolicy {

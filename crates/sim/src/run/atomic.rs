@@ -22,7 +22,7 @@ use quorate_types::{
     Level, Mono, ReadOutcome, ReadRepairPolicy, Receipt, TruncationMark, Version, WriteOutcome,
 };
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody, SENT_ONCE,
+    ChangeId, Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody,
 };
 
 use super::context::{Context, Sender};
@@ -98,7 +98,7 @@ impl AtomicKeys {
         let (number, level, expiry) = (value_of(request.id), Some(request.level), ExpiryRequest::Never);
         let (value, index) = (Bytes::from(number.to_string()), known.requests.len());
         // Every third change is sent as that of a Redis client.
-        let id = request.id.is_multiple_of(3).then_some(SENT_ONCE);
+        let id = if request.id.is_multiple_of(3) { ChangeId::SentOnce } else { ChangeId::New };
         let change =
             |command| RequestBody::Change { keyspace, key: key.clone(), commands: vec![command], id };
         let set = |condition| change(Command::Set { value: value.clone(), expiry, condition });
@@ -412,12 +412,7 @@ impl Recorded {
             _ => (Expect::Rejected, None),
         };
         self.failure.get_or_insert(failure);
-        if let RequestBody::Change { id, .. }
-        | RequestBody::Put { version: id, .. }
-        | RequestBody::Delete { version: id, .. } = &mut self.body
-        {
-            *id = first;
-        }
+        self.body.set_version(first);
         first.and(self.request.retry_by.take())
     }
 

@@ -120,7 +120,7 @@ fn a_promise_that_is_not_in_the_store_survives_a_checkpoint_and_a_restart() {
 #[all_tests::only("long")]
 #[test]
 fn only_a_change_that_is_sent_once_gets_more_time_if_its_outcome_is_open() {
-    // The simulator sends a change as `SENT_ONCE` if its id is a multiple of three.
+    // The simulator sends a change as `SentOnce` if its id is a multiple of three.
     let late = |id, key, expect| {
         (500, ask(id, 1, key, &format!("{INCREMENT}, time_left_ms = 100, expect = '{expect}'")))
     };

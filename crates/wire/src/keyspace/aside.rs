@@ -3,9 +3,6 @@
 use quorate_types::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// The bit of its topology tag that a pull inverts if a member that is set aside must answer it.
-pub const OUTDATED_READ_MARK: u64 = 1 << 62;
-
 /// A member that is set aside in a keyspace. Its copies may have keys whose deletions the others have purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -150,7 +150,9 @@ macro_rules! write_fields {
     ($body:expr) => {
         match $body {
             Put { version, expiry, .. } | CausalWrite { version, expiry, .. } | Expire { version, expiry, .. } => Some((version, Some(expiry))),
-            Delete { version, .. } | Truncate { version, .. } | Change { id: version, .. } => Some((version, None)),
+            Delete { version, .. } | Truncate { version, .. }  => Some((version, None)),
+            // Its id has a type of its own.
+            Change { .. } => None,
             Get { .. } | Exists { .. } | CausalGet { .. } | Page { .. } | Scan { .. } | Explain { .. } | Outline { .. } => None,
             Range(_) | Watch(_) | Unwatch { .. } => None,
             // These are never sent again.
@@ -165,7 +167,7 @@ impl<B> RequestBody<B> {
     /// Whether it may write records or hold writes back.
     #[inline]
     pub fn is_write(&self) -> bool {
-        write_fields!(self).is_some() || matches!(self, Program { .. } | Settle { .. })
+        write_fields!(self).is_some() || matches!(self, Change { .. } | Program { .. } | Settle { .. })
     }
 
     /// Whether it may be sent again after its answer was lost. A write without a version may not: the second attempt would get
@@ -176,20 +178,26 @@ impl<B> RequestBody<B> {
 
     /// For the retry of a write, the version of the first attempt and its expiry in wall milliseconds.
     pub fn first_attempt(&self) -> Option<(Version, Option<u64>)> {
+        if let Change { id, .. } = self {
+            return Some((id.of_first_attempt()?, None));
+        }
         let (version, expiry) = write_fields!(self)?;
         Some(((*version)?, if let Some(&ExpiryRequest::AtMs(at_ms)) = expiry { Some(at_ms) } else { None }))
     }
 
-    /// The field in which a write carries the version of its first attempt.
-    pub fn version_mut(&mut self) -> Option<&mut Option<Version>> {
-        Some(write_fields!(self)?.0)
+    /// Gives a write the version of its first attempt, or none. Other requests stay as they are.
+    pub fn set_version(&mut self, first: Option<Version>) {
+        if let Change { id, .. } = self {
+            *id = crate::ChangeId::after(first);
+        } else if let Some((version, _)) = write_fields!(self) {
+            *version = first;
+        }
     }
 
     /// Turns a write into the retry of an attempt that got this version and expiry. Other requests stay as they are.
     pub fn set_first_attempt(&mut self, first: Version, expires_at_ms: Option<u64>) {
-        let Some((version, expiry)) = write_fields!(self) else { return };
-        *version = Some(first);
-        if let Some(expiry) = expiry {
+        self.set_version(Some(first));
+        if let Some((_, Some(expiry))) = write_fields!(self) {
             *expiry = expires_at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
         }
     }

@@ -7,8 +7,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_types::KeyspaceId;
 use quorate_wire::{
-    Admin, ChainedRecord, Change, Command, FrameWriter, Kind, PROTOCOL_MAX, PROTOCOL_MIN, PeerMessage,
-    Proposal, Request, RequestBody, WireError, decode, frame_of,
+    Admin, ChainedRecord, Change, ChangeId, Command, FrameWriter, Kind, PROTOCOL_MAX, PROTOCOL_MIN,
+    PeerMessage, Proposal, Request, RequestBody, WireError, decode, frame_of,
 };
 
 use crate::frames::{framed, message};
@@ -101,7 +101,7 @@ fn an_admin_request_of_a_million_names_is_refused_before_it_is_decoded() {
 #[test]
 fn a_change_of_very_many_commands_is_refused_before_it_is_decoded() {
     let commands = vec![Command::Get; 200_000];
-    let body = RequestBody::Change { keyspace: KeyspaceId(1), key: "k".into(), commands, id: None };
+    let body = RequestBody::Change { keyspace: KeyspaceId(1), key: "k".into(), commands, id: ChangeId::New };
     let frame = frame_of(&Request { number: 1, time_left_ms: 1, want_receipt: false, body }).unwrap();
     assert!(peak_of_decoding(&frame[9..]) < 1_000);
     assert!(matches!(decode(frame).next(), Some(Err(WireError::Body { .. }))));

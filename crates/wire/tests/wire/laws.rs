@@ -117,9 +117,9 @@ fn a_write_may_be_repeated_only_with_the_version_of_its_first_attempt() {
     let (first, mut writes) = (samples::version(7), std::collections::BTreeSet::new());
     for (name, message) in samples::all() {
         let Message::Request(Request { mut body, .. }) = message else { continue };
-        if let Some(version) = body.version_mut() {
-            *version = None;
-            assert!(body.is_write() && !body.is_repeatable(), "{name}");
+        if body.is_write() && !name.starts_with("commands") {
+            body.set_version(None);
+            assert!(!body.is_repeatable(), "{name}");
             body.set_first_attempt(first, None);
             assert_eq!(body.first_attempt(), Some((first, None)), "{name}");
             writes.insert(Verb::WORDS[body.verb_and_level(|| None).0 as usize]);

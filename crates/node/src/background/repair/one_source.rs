@@ -11,11 +11,10 @@
 use std::time::Duration;
 
 use quorate_antientropy::{Pulled, Request};
-use quorate_coordinator::IfBehind;
 use quorate_membership::ReplicaSets;
 use quorate_store::log::PartitionMark;
 use quorate_types::{AsOf, BucketId, Mono, NodeId, RangeCount, Timestamp, mutant};
-use quorate_wire::{Aside, Outline, Outlined};
+use quorate_wire::{Aside, IfBehind, Outline, Outlined};
 
 use super::requests::{ANSWER_WAIT, message};
 use crate::context::Context;

@@ -3,12 +3,12 @@
 //! The coordinator counts the answer for every partition that this shard holds in the coordinator's topology. So the shard refuses
 //! unless it can answer for all of them, and it checks that again after each wait.
 
-use quorate_coordinator::{IfBehind, PageHandle, PageReply};
+use quorate_coordinator::{PageHandle, PageReply};
 use quorate_membership::Placement;
 use quorate_store::{Access, ListedValues, RangeBounds};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{BucketId, Limit, PARTITIONS, Refusal, rarely};
-use quorate_wire::{Completeness, PageResult, PeerMessage, RangeAsk, RangePage, RangeValues};
+use quorate_wire::{Completeness, IfBehind, PageResult, PeerMessage, RangeAsk, RangePage, RangeValues};
 
 use super::{DelayedRead, Reader, Waiting, unreadable};
 use crate::context::Context;

@@ -3,7 +3,7 @@
 use quorate_types::{
     ConflictPolicy, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Record, Refusal, Version, WriteOutcome,
 };
-use quorate_wire::{Changed, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Changed, RequestBody, ResponseBody};
 
 use super::node::TestClient;
 
@@ -47,7 +47,7 @@ fn describe(request: &RequestBody) -> String {
         RequestBody::Exists { level: None, .. } => "get".to_owned(),
         RequestBody::Exists { level: Some(level), .. } => format!("get {level}"),
         RequestBody::CausalGet { level: Some(level), .. } => format!("session get {level}"),
-        RequestBody::Change { id: None, .. } => "change".to_owned(),
+        RequestBody::Change { id: ChangeId::New, .. } => "change".to_owned(),
         RequestBody::Change { .. } => "same change".to_owned(),
         RequestBody::Delete { .. } => "delete".to_owned(),
         RequestBody::CausalWrite { value: None, .. } => "session delete".to_owned(),

@@ -555,7 +555,7 @@ fn peer() -> Peer {
 
 fn at_ms(expiry: ExpiryRequest) -> Option<u64> {
     match expiry {
-        ExpiryRequest::Never | ExpiryRequest::Keep | ExpiryRequest::UNSPECIFIED => None,
+        ExpiryRequest::Never | ExpiryRequest::Keep | ExpiryRequest::KeyspaceDefault => None,
         ExpiryRequest::TtlMs(ttl) => Some(WALL_MS + ttl),
         ExpiryRequest::AtMs(at) => Some(at),
     }

@@ -13,8 +13,7 @@ use quorate_types::{
     Version, WriteOutcome,
 };
 use quorate_wire::{
-    LOCAL_READ_MARK, PageResult, PeerMessage, Purpose, ReadResult, Request, RequestBody, Response,
-    ResponseBody,
+    IfBehind, PageResult, PeerMessage, Purpose, ReadResult, Request, RequestBody, Response, ResponseBody,
 };
 
 use super::logged::Logged;
@@ -186,7 +185,7 @@ impl Requests {
         }
         let (ours, bucket) = (cx.replicas.topology_of(at), BucketId { keyspace, partition });
         // A request that asks every replica has the complement of its tag.
-        let local = ours.epoch_of(tag ^ LOCAL_READ_MARK);
+        let local = ours.epoch_of(IfBehind::AnswerLocally.encode(tag));
         let Some(theirs) = ours.epoch_of(tag).or(local).and_then(|epoch| cx.topologies.get(&epoch)) else {
             return;
         };

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_node::StartQueue;
 use quorate_serial::journal_key;
 use quorate_types::Mono;
-use quorate_wire::{Command, Request, RequestBody, SENT_ONCE};
+use quorate_wire::{ChangeId, Command, Request, RequestBody};
 
 use super::BURST_KEYS;
 use crate::cluster::responses::ClientResponse;
@@ -302,9 +302,12 @@ fn request(cx: &Context<'_>, burst: &Burst, key: String) -> RequestBody {
     match burst.what {
         BurstKind::Get => RequestBody::Get { keyspace, key, level: Some(burst.level) },
         BurstKind::Put => put_body(keyspace, key, vec![b'.'; burst.bytes].into(), burst.level),
-        BurstKind::Increment => {
-            RequestBody::Change { keyspace, key, commands: vec![Command::Increment(1)], id: Some(SENT_ONCE) }
-        }
+        BurstKind::Increment => RequestBody::Change {
+            keyspace,
+            key,
+            commands: vec![Command::Increment(1)],
+            id: ChangeId::SentOnce,
+        },
         BurstKind::Script => {
             RequestBody::Program { keyspace, key: Some(key), program: Box::new(push_script()) }
         }

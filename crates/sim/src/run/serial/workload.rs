@@ -5,7 +5,7 @@ use quorate_commands::OwnedArgs;
 use quorate_resp::{Proto, Writer};
 use quorate_serial::journal_key;
 use quorate_types::{Limit, PageStart};
-use quorate_wire::{Command, ExpiryRequest, RequestBody, Writes};
+use quorate_wire::{ChangeId, Command, ExpiryRequest, RequestBody, Writes};
 
 use crate::cluster::Cluster;
 use crate::interpreter::{
@@ -186,9 +186,12 @@ impl Program {
                 version,
             },
             (_, "DELETE") => RequestBody::Delete { keyspace, key, level, version },
-            (_, "APPEND") => {
-                RequestBody::Change { keyspace, key, commands: vec![Command::Append(value())], id: None }
-            }
+            (_, "APPEND") => RequestBody::Change {
+                keyspace,
+                key,
+                commands: vec![Command::Append(value())],
+                id: ChangeId::New,
+            },
             _ => RequestBody::Truncate { keyspace, level, version, force: false },
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_sim::cluster::{Cluster, ClusterSpec};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::{Level, WriteOutcome};
-use quorate_wire::{Command, ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Command, ExpiryRequest, RequestBody, ResponseBody};
 
 /// n1 has a newer value of each key than the others, and they have a newer expiry, which their hints carry with the older value.
 #[test]
@@ -31,7 +31,8 @@ fn a_hint_with_an_outdated_value_changes_no_expiry_below_a_promise() {
     cluster.heal_all();
     for key in keys() {
         let commands = vec![Command::Append("0".into())];
-        let request = cluster.request(RequestBody::Change { keyspace, key: key.into(), commands, id: None });
+        let request =
+            cluster.request(RequestBody::Change { keyspace, key: key.into(), commands, id: ChangeId::New });
         cluster.send(1, request);
         cluster.run_for(Duration::from_millis(100));
     }

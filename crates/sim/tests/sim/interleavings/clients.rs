@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use quorate_checker::atomic::{Action, Answer, Operation, is_linearizable};
 use quorate_types::{Level, ReadOutcome, Version, WriteOutcome};
-use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody};
+use quorate_wire::{
+    ChangeId, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody,
+};
 
 use super::world::{Faults, KEYSPACE, NODES, World};
 
@@ -85,7 +87,7 @@ impl Clients {
             keyspace,
             key: key.clone(),
             commands: vec![command],
-            id: version,
+            id: ChangeId::after(version),
         };
         let body = match operation.action {
             Action::Increment(by) => change(Command::Increment(by)),

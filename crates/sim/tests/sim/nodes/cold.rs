@@ -6,7 +6,7 @@ use quorate_sim::cluster::Storage;
 use quorate_types::{
     CausalContext, ConflictPolicy, KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Refusal,
 };
-use quorate_wire::{Command, Condition, ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Command, Condition, ExpiryRequest, RequestBody, ResponseBody};
 
 use super::harness::{Cluster, Plan, SECOND, expiring_put_body, is_written, keyspace, version_of};
 use super::siblings::{causal_put_body, get, put, values};
@@ -58,7 +58,7 @@ fn exists(cluster: &mut Cluster, node: usize) -> ReadOutcome {
 /// Whether the deletion has found the key.
 fn delete_if_exists(cluster: &mut Cluster, node: usize) -> bool {
     let commands = vec![Command::Delete(Condition::Exists)];
-    let body = RequestBody::Change { keyspace: keyspace(), key: "k".into(), commands, id: None };
+    let body = RequestBody::Change { keyspace: keyspace(), key: "k".into(), commands, id: ChangeId::New };
     let ResponseBody::Changed(changed) = cluster.call(node, body) else { panic!("the change has failed") };
     changed.is_written
 }

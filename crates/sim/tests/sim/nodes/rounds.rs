@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_types::{Level, Version};
+use quorate_types::Level;
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, ResponseBody, SENT_ONCE,
+    ChangeId, Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, ResponseBody,
 };
 
 use super::harness::{Asked, Cluster, MS, Plan, SECOND, get_body, keyspace};
@@ -22,7 +22,7 @@ fn cluster(shards: usize) -> (Cluster, Vec<usize>) {
     (cluster, replicas)
 }
 
-fn body(key: &str, command: Command, id: Option<Version>) -> RequestBody {
+fn body(key: &str, command: Command, id: ChangeId) -> RequestBody {
     RequestBody::Change { keyspace: keyspace(), key: key.to_owned().into(), commands: vec![command], id }
 }
 
@@ -34,7 +34,7 @@ fn changed(cluster: &mut Cluster, asked: Asked) -> Changed {
 }
 
 fn change(cluster: &mut Cluster, node: usize, command: Command) -> Changed {
-    let asked = cluster.ask(node, body("k", command, None));
+    let asked = cluster.ask(node, body("k", command, ChangeId::New));
     changed(cluster, asked)
 }
 
@@ -47,7 +47,7 @@ fn syncs(cluster: &mut Cluster, node: usize, body: RequestBody) -> u128 {
 }
 
 fn increment(key: &str) -> RequestBody {
-    body(key, Command::Increment(1), None)
+    body(key, Command::Increment(1), ChangeId::New)
 }
 
 fn lock(owner: &'static str) -> Command {
@@ -66,9 +66,12 @@ fn burst(cluster: &mut Cluster, node: usize, count: usize, body: &RequestBody) -
 #[test]
 fn a_round_takes_256_changes_but_only_16_that_the_chain_lists() {
     // The first request has a round of its own.
-    for (id, count, rounds) in
-        [(Some(SENT_ONCE), 257, 2), (Some(SENT_ONCE), 258, 3), (None, 33, 3), (None, 34, 4)]
-    {
+    for (id, count, rounds) in [
+        (ChangeId::SentOnce, 257, 2),
+        (ChangeId::SentOnce, 258, 3),
+        (ChangeId::New, 33, 3),
+        (ChangeId::New, 34, 4),
+    ] {
         let (mut cluster, replicas) = cluster(1);
         let (answers, took) = burst(&mut cluster, replicas[0], count, &body("k", Command::Increment(1), id));
         assert_eq!(took, rounds, "{count} changes");
@@ -88,7 +91,7 @@ fn a_round_takes_256_changes_but_only_16_that_the_chain_lists() {
 fn a_round_takes_fewer_changes_of_a_large_value() {
     let mut cluster = Cluster::new(Plan { segment_bytes: 8 << 20, ..Plan::new(1) });
     let node = cluster.replicas("k")[0];
-    let write = body("k", Command::SetRange((256 << 10) - 1, "v".into()), Some(SENT_ONCE));
+    let write = body("k", Command::SetRange((256 << 10) - 1, "v".into()), ChangeId::SentOnce);
     assert_eq!([65, 66].map(|count| burst(&mut cluster, node, count, &write).1), [2, 3]);
 }
 
@@ -191,7 +194,7 @@ fn a_free_lock_takes_no_read_and_a_held_one_no_round() {
     }
     assert_eq!(cluster.all_counters("peer_reads"), 0);
     for node in 0..4 {
-        let (answers, rounds) = burst(&mut cluster, node, 1, &body("k", lock("second"), None));
+        let (answers, rounds) = burst(&mut cluster, node, 1, &body("k", lock("second"), ChangeId::New));
         assert_eq!((&answers[0].results[..], rounds), (&[CommandResult::Unmet][..], 0), "node {node}");
     }
 }
@@ -199,6 +202,6 @@ fn a_free_lock_takes_no_read_and_a_held_one_no_round() {
 #[test]
 fn clients_that_lose_the_race_for_a_free_lock_take_no_round() {
     let (mut cluster, replicas) = cluster(1);
-    let (answers, rounds) = burst(&mut cluster, replicas[0], 10, &body("k", lock("me"), None));
+    let (answers, rounds) = burst(&mut cluster, replicas[0], 10, &body("k", lock("me"), ChangeId::New));
     assert_eq!((answers.iter().filter(|answer| answer.is_written).count(), rounds), (1, 1));
 }

@@ -7,7 +7,7 @@ use quorate_types::{
     CausalContext, ConflictPolicy, KeyspacePolicy, Level, NodeId, ReadOutcome, Refusal, Siblings, Timestamp,
     Version, WriteOutcome,
 };
-use quorate_wire::{Command, ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Command, ExpiryRequest, RequestBody, ResponseBody};
 
 use super::harness::{
     Cluster, Plan, WALL_START_MS, expire_body, id, is_written, keep_body, keyspace, put_body, version_of,
@@ -150,7 +150,7 @@ fn what_siblings_do_not_support_is_refused_and_writes_nothing() {
             keyspace: keyspace(),
             key: "k".into(),
             commands: vec![Command::Increment(1)],
-            id: None,
+            id: ChangeId::New,
         },
     ] {
         match cluster.call(0, body) {

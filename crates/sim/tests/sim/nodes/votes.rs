@@ -2,7 +2,7 @@
 
 use quorate_store::Store;
 use quorate_types::Level;
-use quorate_wire::{Command, CommandResult, RequestBody, ResponseBody, SENT_ONCE};
+use quorate_wire::{ChangeId, Command, CommandResult, RequestBody, ResponseBody};
 
 use super::harness::{Cluster, Plan, SECOND, keyspace};
 
@@ -10,7 +10,7 @@ const KEY: &str = "cnt:000000000001";
 
 fn increment(cluster: &mut Cluster, node: usize, key: &str, expected: i64) {
     let (key, commands) = (key.to_owned().into(), vec![Command::Increment(1)]);
-    let body = RequestBody::Change { keyspace: keyspace(), key, commands, id: Some(SENT_ONCE) };
+    let body = RequestBody::Change { keyspace: keyspace(), key, commands, id: ChangeId::SentOnce };
     let ResponseBody::Changed(changed) = cluster.call(node, body) else { panic!("the change has failed") };
     assert_eq!(changed.results, [CommandResult::Integer(expected)]);
     cluster.run(SECOND);

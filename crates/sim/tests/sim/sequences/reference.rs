@@ -8,7 +8,7 @@ use quorate_checker::atomic::{Action, Answer, Operation, is_linearizable};
 use quorate_types::{
     CausalContext, ConflictPolicy, KeyspaceId, Mono, Now, ReadOutcome, Record, Siblings, WriteOutcome,
 };
-use quorate_wire::{Command, CommandResult, ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Command, CommandResult, ExpiryRequest, RequestBody, ResponseBody};
 
 use super::world::Kind;
 
@@ -74,9 +74,12 @@ impl History {
             (_, Kind::Expire) => {
                 RequestBody::Expire { keyspace, key, expiry, read: level, write: level, version }
             }
-            (_, Kind::Update) => {
-                RequestBody::Change { keyspace, key, commands: vec![Command::Increment(1)], id: None }
-            }
+            (_, Kind::Update) => RequestBody::Change {
+                keyspace,
+                key,
+                commands: vec![Command::Increment(1)],
+                id: ChangeId::New,
+            },
         };
         (place, body)
     }

@@ -2,7 +2,7 @@
 
 use quorate_types::{Refusal, Timestamp};
 use quorate_wire::{
-    Base, Bases, BitField, Chain, ChainedRecord, Changed, CombinedProposal, Command, CommandError,
+    Base, Bases, BitField, Chain, ChainedRecord, ChangeId, Changed, CombinedProposal, Command, CommandError,
     CommandResult, Condition, ExpiryCondition, ExpiryRequest, MadeChange, Message, Outlined, Overflow,
     PageResult, PeerMessage, Promise, Proposal, ReadResult, RequestBody, ResponseBody,
 };
@@ -63,7 +63,7 @@ pub fn of_clients() -> Vec<Message> {
             keyspace: KS,
             key: "k".into(),
             commands: commands(),
-            id: Some(version(8)),
+            id: ChangeId::Retry(version(8)),
         }),
         response(ResponseBody::Changed(Box::new(changed))),
     ]

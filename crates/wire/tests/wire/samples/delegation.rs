@@ -2,8 +2,8 @@
 
 use quorate_types::Refusal;
 use quorate_wire::{
-    Command, Decision, Delegation, Executed, Instruction, Message, Output, PeerMessage, Program, Publication,
-    Reply, ResponseBody, SENT_ONCE, Script, Watch, Writes,
+    ChangeId, Command, Decision, Delegation, Executed, Instruction, Message, Output, PeerMessage, Program,
+    Publication, Reply, ResponseBody, Script, Watch, Writes,
 };
 
 use super::{KS, record, version};
@@ -11,7 +11,7 @@ use super::{KS, record, version};
 pub fn all() -> Vec<Message> {
     let mut change = Delegation::new(KS, "k".into());
     (change.commands, change.id, change.local) =
-        (vec![Command::Increment(2)], Some(SENT_ONCE), Some(record()));
+        (vec![Command::Increment(2)], ChangeId::SentOnce, Some(record()));
     (change.wants_record, change.time_left_ms) = (true, 1_800);
     let mut of_program = Delegation::new(KS, "k".into());
     of_program.program = Some(Box::new(program()));
