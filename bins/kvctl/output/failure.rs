@@ -409,6 +409,9 @@ fn fields(request: RequestInfo<'_>, error: &ClientError, names: &Names) -> Value
 }
 
 #[cfg(test)]
+mod causes_tests;
+
+#[cfg(test)]
 mod tests {
     use quorate_types::{Timestamp, Version};
 
