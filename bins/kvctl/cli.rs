@@ -7,6 +7,7 @@ mod demo;
 mod help;
 pub mod interchange;
 pub mod key;
+mod keyspace_flags;
 pub mod security;
 pub mod setup;
 mod sim;

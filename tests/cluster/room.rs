@@ -109,7 +109,7 @@ fn the_command_that_status_names_lets_two_nodes_purge_and_no_deleted_key_returns
     cluster
         .await_that("n3 is read again", || cluster.get(3, "kept", Level::All).is_ok_and(|it| it.is_some()));
     cluster.await_that("n3 is taken back", || {
-        cluster.report(3).is_some_and(|it| it.topology.keyspaces[0].spec.options.aside.is_none())
+        cluster.report(3).is_some_and(|it| it.topology.keyspaces[0].spec.aside.is_none())
     });
     assert_eq!(cluster.get(3, "deleted", Level::All).unwrap(), None);
     assert_eq!(cluster.status(3).unwrap().keyspaces[0].keys, 1);

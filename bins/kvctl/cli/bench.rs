@@ -4,9 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use quorate_config::ByteSize;
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::{Level, ReadRepairPolicy};
+use quorate_types::{ByteSize, Level, ReadRepairPolicy};
 
 use super::{RequestArgs, duration, read_repair};
 

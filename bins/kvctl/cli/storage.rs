@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use quorate_config::ByteSize;
-use quorate_types::is_name;
+use quorate_types::{ByteSize, is_name};
 
 use super::key::Key;
 

@@ -1,10 +1,8 @@
 //! The arguments of `topology`, `keyspace`, `upgrade` and `gossip`.
 
 use clap::{Args, Subcommand};
-use quorate_types::{Compression, ConflictPolicy, KeyspaceSettings, Level, ReadRepairPolicy};
-use quorate_wire::{Copies, KeyspaceEdit};
 
-use super::read_repair;
+use super::keyspace_flags::KeyspaceFlags;
 
 /// `topology`
 #[derive(Args, Debug)]
@@ -224,110 +222,8 @@ pub struct KeyspaceChange {
     /// The keyspace
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// Replicas of each key
-    #[arg(short, long = "replicas", alias = "n")]
-    pub n: Option<usize>,
-    /// Copies in each data centre, such as eu=3,us=3; those that are not named keep theirs, and 0 removes them
-    #[arg(long, conflicts_with = "n", value_name = "DATACENTER=N")]
-    pub copies: Option<Copies>,
-    /// The data centre whose copies count for compare-and-set and levels such as QUORUM; with `none`, all count
-    #[arg(long, value_name = "DATACENTER")]
-    pub home: Option<String>,
-    /// Level of reads that name none
-    #[arg(short, long, value_name = "LEVEL")]
-    pub read: Option<Level>,
-    /// Level of writes that name none
-    #[arg(short, long, value_name = "LEVEL")]
-    pub write: Option<Level>,
-    /// How reads repair stale replicas
-    #[arg(long, value_parser = read_repair(), ignore_case = true, value_name = "POLICY")]
-    pub read_repair: Option<ReadRepairPolicy>,
-    /// Keep the writes that a replica misses, and deliver them later
-    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
-    pub hinted_handoff: Option<bool>,
-    /// Let other nodes stand in for replicas that are down; reads may then miss writes
-    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
-    pub sloppy: Option<bool>,
-    /// Refuse truncate and drop without --force
-    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
-    pub protect: Option<bool>,
-    /// Concurrent writes: lww keeps the last one, siblings keeps all; fixed at creation [default: lww]
-    #[arg(long, value_name = "POLICY")]
-    pub conflict: Option<ConflictPolicy>,
-    /// Compression of values in memory: none or lz4 [default: none]
-    #[arg(long, value_name = "METHOD")]
-    pub memory_compression: Option<Compression>,
-    /// Evict the oldest keys above this size of one copy, such as 256MiB; only a new keyspace can become a cache
-    #[arg(long, value_parser = KeyspaceEdit::parse_size, value_name = "SIZE")]
-    pub cache_bytes_max: Option<u64>,
-    /// Refuse writes that add data once one copy has this size, such as 10GiB; 0 removes the quota
-    #[arg(long, value_parser = KeyspaceEdit::parse_size, value_name = "SIZE")]
-    pub bytes_max: Option<u64>,
-    /// Refuse writes that add data once it has this many keys; 0 removes the quota
-    #[arg(long, value_name = "N")]
-    pub keys_max: Option<u64>,
-    /// In a serial keyspace, evict the oldest keys from 90 % of a quota on: all, expiring (only those with an expiry) or none
-    #[arg(long, value_name = "POLICY")]
-    pub evict: Option<quorate_wire::Evict>,
-    /// Time to live of the keys that are written without one, such as 7d; 0 removes it. Existing keys don't change
-    #[arg(long, value_name = "TIME")]
-    pub default_ttl: Option<quorate_wire::DefaultTtl>,
-    /// Run all requests one after another, for job queues, streams and commands on any keys; `alter` can turn this on, but not off
-    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
-    pub serial: Option<bool>,
-    /// Keep the keys in order, for ranges and fast scans by prefix; takes about 21 bytes of memory for each key
-    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
-    pub ordered: Option<bool>,
-    /// Go on purging deleted keys while one replica is down; writes that only it has, such as those at ONE, may be lost
-    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
-    pub purge_by_majority: Option<bool>,
-    /// Events that a serial keyspace announces to Redis subscribers, such as Egx, or none
-    #[arg(long, value_name = "FLAGS")]
-    pub notify_keyspace_events: Option<quorate_wire::Notifications>,
+    #[command(flatten)]
+    pub settings: KeyspaceFlags,
     #[command(flatten)]
     pub how: ChangeArgs,
-}
-
-impl KeyspaceChange {
-    /// The options that were given.
-    pub fn edit(&self) -> KeyspaceEdit {
-        let KeyspaceChange { n, read_repair, hinted_handoff, protect, sloppy, conflict, .. } = *self;
-        let mut edit = KeyspaceEdit::from(KeyspaceSettings {
-            n,
-            read_repair,
-            hinted_handoff,
-            protect,
-            sloppy,
-            conflict,
-            ..KeyspaceSettings::default()
-        });
-        (edit.read_level, edit.write_level) = (self.read, self.write);
-        (edit.copies, edit.home) = (self.copies.clone().unwrap_or_default(), self.home.clone());
-        (edit.memory_compression, edit.cache_bytes_max) = (self.memory_compression, self.cache_bytes_max);
-        (edit.serial, edit.purge_by_majority) = (self.serial, self.purge_by_majority);
-        (edit.ordered, edit.notify_keyspace_events) = (self.ordered, self.notify_keyspace_events);
-        (edit.bytes_max, edit.keys_max) = (self.bytes_max, self.keys_max);
-        (edit.evict, edit.default_ttl) = (self.evict, self.default_ttl);
-        edit
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::FromArgMatches;
-
-    use super::*;
-
-    #[test]
-    fn each_setting_of_a_keyspace_has_a_flag_that_reaches_the_edit() {
-        for key in KeyspaceEdit::keys() {
-            let mut expected = KeyspaceEdit::default();
-            let mut values = ["true", "1", "1MiB", "eu=1", "off", "lww", "g", "all", "1h"].into_iter();
-            let value = values.find(|text| expected.set(key, text).is_ok()).expect("a value that fits");
-            let words = ["alter", "k", &format!("--{}={value}", key.replace('_', "-"))];
-            let grammar = KeyspaceChange::augment_args(clap::Command::new("alter"));
-            let change = KeyspaceChange::from_arg_matches(&grammar.try_get_matches_from(words).unwrap());
-            assert_eq!(change.unwrap().edit(), expected, "{key}");
-        }
-    }
 }

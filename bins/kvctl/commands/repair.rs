@@ -223,8 +223,7 @@ fn purges_without(copies: &RepairStatus, keyspace: &RingKeyspace, node: NodeId) 
             "and no partition is purged, because it may hold writes as a stand-in"
         }
         Some((topology, keyspace))
-            if keyspace.spec().options.aside == Some(Aside::Away(node))
-                && topology.may_set_aside(keyspace, node) =>
+            if keyspace.spec().aside == Some(Aside::Away(node)) && topology.may_set_aside(keyspace, node) =>
         {
             "and are purged without it, because it is set aside"
         }

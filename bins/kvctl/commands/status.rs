@@ -175,7 +175,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
         }
         let copies = covered.spec.map_or_else(
             || format!("n={}", keyspace.n),
-            |spec| format!("{} home={}", spec.copies(), spec.options.home.as_deref().unwrap_or("none")),
+            |spec| format!("{} home={}", spec.copies(), spec.home().unwrap_or("none")),
         );
         let fewer = match covered.reduced {
             0 if cluster.is_single() && keyspace.n > 1 => "; one copy until more nodes join".to_owned(),

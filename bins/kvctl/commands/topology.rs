@@ -96,10 +96,10 @@ pub async fn keyspace(session: &Session, args: &Keyspace, screen: &mut Screen<'_
     let (change, how) = match args.verb.as_ref().unwrap_or(&KeyspaceVerb::List) {
         KeyspaceVerb::List => return Ok(screen.show(&tables::keyspaces(&admin.newest().await?.topology))?),
         KeyspaceVerb::Create(args) => {
-            (Change::CreateKeyspace { name: args.name.clone(), edit: args.edit() }, args.how)
+            (Change::CreateKeyspace { name: args.name.clone(), edit: args.settings.0.clone() }, args.how)
         }
         KeyspaceVerb::Alter(args) => {
-            (Change::AlterKeyspace { name: args.name.clone(), edit: args.edit() }, args.how)
+            (Change::AlterKeyspace { name: args.name.clone(), edit: args.settings.0.clone() }, args.how)
         }
         KeyspaceVerb::Drop { name, how } => {
             (Change::DropKeyspace { name: name.clone(), is_forced: how.force }, *how)

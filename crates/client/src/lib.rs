@@ -137,14 +137,14 @@ pub use options::{Options, Receipts, Retries};
 pub use quorate_transport::TransportError;
 pub use quorate_transport::tls::TlsFileError;
 pub use quorate_types::{
-    CausalContext, ClusterId, Compression, ConflictPolicy, KeyInvalid, Level, NodeId, PartitionId,
-    ReadRepairPolicy, Receipt, Record, Refusal, Version,
+    ByteSize, CausalContext, ClusterId, Compression, ConflictPolicy, Copies, Home, KeyInvalid, Level, NodeId,
+    PartitionId, ReadRepairPolicy, Receipt, Record, Refusal, Version,
 };
 pub use quorate_wire::{
     BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterReport, Command,
-    CommandError, CommandResult, Condition, Copies, DatacenterView, Datacenters, ExpiryCondition,
-    ExpiryRequest, Explanation, KeyspaceEdit, KeyspaceSettings, MemberState, NodeSettings, NodeStatus,
-    Overflow, ResetReason, RingView, WireError,
+    CommandError, CommandResult, Condition, DatacenterView, Datacenters, ExpiryCondition, ExpiryRequest,
+    Explanation, KeyspaceEdit, MemberState, NodeSettings, NodeStatus, Overflow, ResetReason, RingView,
+    WireError,
 };
 pub use range::{Range, RangeOptions};
 pub use repair::{CopyOutline, Round};

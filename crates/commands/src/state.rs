@@ -4,8 +4,8 @@ use std::cell::{Cell, OnceCell};
 
 use bytes::{Bytes, BytesMut};
 use quorate_types::collection::{Collection, Kind, MARK, has_mark};
-use quorate_types::{Limit, NOT_ONE_VALUE, Version};
-use quorate_wire::{CommandError, CommandResult, Condition, DefaultTtl, ExpiryRequest};
+use quorate_types::{DefaultTtl, Limit, NOT_ONE_VALUE, Version};
+use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
 
 use crate::args::needs_serial;
 use crate::chunks::{Chunks, Flat};

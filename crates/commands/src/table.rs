@@ -155,7 +155,8 @@ pub(crate) fn run_statement(
 
 #[cfg(test)]
 mod tests {
-    use quorate_wire::{Notifications, PROTOCOL_MAX, PROTOCOL_MIN};
+    use quorate_types::Notifications;
+    use quorate_wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 
     use super::*;
     use crate::builtins::BUILTINS;

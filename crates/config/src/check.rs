@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_ring::MEMBERS_MAX;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_DEFAULT};
-use quorate_types::{ConflictPolicy, Level, is_name};
+use quorate_types::{ByteSize, ConflictPolicy, Level, is_name};
 use quorate_wire::KeyspaceSpec;
 
 use super::address::{Address, Host};
 use super::error::{Origin, Problem, ProblemKind};
-use super::setting::{ByteSize, Setting};
+use super::setting::Setting;
 use super::{Config, KeyspaceConfig, NodeConfig, datacenters, log_filter, sentinel};
 
 /// The most bytes of a log record beside its key and value.
@@ -257,7 +257,7 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, 
     }
     // A keyspace without copies in its home is reported above.
     let n = spec.counted_copies().max(1);
-    for (key, level) in [("read", keyspace.read), ("write", keyspace.write)] {
+    for (key, level) in [("read", keyspace.read_level), ("write", keyspace.write_level)] {
         if let (Level::Linearizable, conflict @ ConflictPolicy::Siblings) = (level, keyspace.conflict) {
             let (other_value, rule) = (conflict.to_toml(), "concurrent values have no order");
             found.push((

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_types::limits::COPIES_MAX;
-use quorate_types::{DEFAULT_DATACENTER, DatacenterId, KeyspacePolicy, is_name};
-use quorate_wire::{Copies, KeyspaceSpec, NO_HOME};
+use quorate_types::{Copies, DEFAULT_DATACENTER, DatacenterId, KeyspacePolicy, NO_HOME, is_name};
+use quorate_wire::KeyspaceSpec;
 
 use super::check::Located;
 use super::error::ProblemKind;
@@ -86,7 +86,7 @@ pub(super) fn check_copies(
         let problem = format!("keyspace {keyspace:?} has n = {n}, but its copies add up to {total}");
         return Some(("n", misfit(problem, "remove `n`")));
     }
-    if let Some(home) = spec.options.home.as_ref().filter(|_| spec.counted_copies() == 0) {
+    if let Some(home) = spec.home().filter(|_| spec.counted_copies() == 0) {
         let problem = format!("keyspace {keyspace:?} has no copies in its home, {home:?}");
         return Some(("home", misfit(problem, "name a data centre of `copies`, or remove `home`")));
     }

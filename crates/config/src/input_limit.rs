@@ -1,10 +1,10 @@
 //! Reads a file that a user has named. By mistake it may be a huge one, or a pipe that never ends.
 
+use quorate_types::ByteSize;
+
 use std::fs::File;
 use std::io::{self, BufRead, Read};
 use std::path::Path;
-
-use super::ByteSize;
 
 /// The largest size of some input. At most one more byte is read before it is refused with [`io::ErrorKind::FileTooLarge`].
 #[derive(Clone, Copy, Debug)]

@@ -31,6 +31,7 @@ mod discovery;
 mod error;
 mod hosts;
 mod input_limit;
+mod keyspace;
 mod listeners;
 mod log_filter;
 mod overlay;
@@ -53,6 +54,7 @@ pub use discovery::{NodeUnknown, SYSTEM_DATA_DIR, default_file};
 pub use error::{ConfigError, Origin, Problem, ProblemKind};
 pub use hosts::HostNames;
 pub use input_limit::InputLimit;
+pub use keyspace::KeyspaceConfig;
 pub use listeners::{RespListener, RespListeners};
 pub use log_filter::{LogError, parse_log_filter};
 pub use overlay::{Flag, Overlay};
@@ -61,12 +63,12 @@ pub use reload::{ReloadPlan, Started};
 pub use render::{EffectiveValue, reference, render_default};
 pub use section::{KeyInfo, Section};
 pub use security::{Exposed, path_for_node};
-pub use setting::{ByteSize, Setting, Written, duration_from_text, duration_to_text};
+pub use setting::{Setting, Written, duration_from_text, duration_to_text};
 pub use table::{
     AdminConfig, AuditConfig, AuthConfig, CheckpointConfig, ClockConfig, ClusterConfig, Compression,
-    HintsConfig, HttpConfig, KeyspaceConfig, LimitsConfig, LivenessConfig, LogConfig, LogFormat, NodeConfig,
-    ReadsConfig, RepairConfig, RespConfig, SecurityConfig, ServerConfig, SplitPolicy, SyncPolicy, TlsConfig,
-    TlsMode, WalConfig,
+    HintsConfig, HttpConfig, LimitsConfig, LivenessConfig, LogConfig, LogFormat, NodeConfig, ReadsConfig,
+    RepairConfig, RespConfig, SecurityConfig, ServerConfig, SplitPolicy, SyncPolicy, TlsConfig, TlsMode,
+    WalConfig,
 };
 pub use value_limit::{OwnValueLimit, RECORD_SLACK_BYTES, REQUEST_SLACK_BYTES};
 

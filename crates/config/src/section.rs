@@ -119,6 +119,9 @@ pub(super) type Reloadable = (&'static str, fn(&mut Config, &Config));
 
 /// Declares a section; `table.rs` explains the rows.
 macro_rules! section {
+    // The name of a key in a file.
+    (@name $key:ident) => { stringify!($key) };
+    (@name $key:ident $name:literal) => { $name };
     // The entry of a row in `RELOADABLE`.
     (@copy $section:ident.$key:ident) => { None };
     (@copy $section:ident.$key:ident reloadable) => {
@@ -131,7 +134,10 @@ macro_rules! section {
     (
         $(#[doc = $head:literal])*
         pub struct $Name:ident = $section:ident {
-            $($(#[doc = $doc:literal])+ $key:ident: $ty:ty = $default:expr $(, $min:expr => $max:expr)?; $([$mark:ident])?)*
+            $(
+                $(#[doc = $doc:literal])+
+                $key:ident $(as $name:literal)?: $ty:ty = $default:expr $(, $min:expr => $max:expr)?; $([$mark:ident])?
+            )*
         }
     ) => {
         $(#[doc = $head])*
@@ -161,7 +167,7 @@ macro_rules! section {
                 use $crate::setting::Setting;
                 let defaults = Self::default();
                 vec![$($crate::section::KeyInfo {
-                    name: stringify!($key),
+                    name: section!(@name $key $($name)?),
                     doc: &[$($doc),*],
                     expected: <$ty as Setting>::EXPECTED,
                     range: None$(.or(Some((<$ty as Setting>::to_toml(&$min), <$ty as Setting>::to_toml(&$max)))))?,
@@ -175,7 +181,7 @@ macro_rules! section {
                 found: &$crate::section::Found<'_>,
             ) -> Result<(), $crate::section::InvalidValue> {
                 match key {
-                    $(stringify!($key) => {
+                    $(section!(@name $key $($name)?) => {
                         let value: $ty = $crate::section::typed(found)?;
                         $(let value = $crate::section::within(value, &$min, &$max)?;)?
                         self.$key = value;
@@ -188,7 +194,7 @@ macro_rules! section {
             fn shown(&self, key: &str) -> Option<String> {
                 use $crate::setting::Setting;
                 match key {
-                    $(stringify!($key) => Some(self.$key.to_toml()),)*
+                    $(section!(@name $key $($name)?) => Some(self.$key.to_toml()),)*
                     _ => None,
                 }
             }

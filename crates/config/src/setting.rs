@@ -9,7 +9,8 @@ use std::time::Duration;
 
 pub use quorate_status::text::{duration_from_text, duration_to_text};
 use quorate_types::{
-    Compression, ConflictPolicy, Level, ReadRepairPolicy, SIZE_EXPECTED, size_from_text, size_to_text,
+    ByteSize, Compression, ConflictPolicy, DefaultTtl, Evict, Home, Level, Notifications, ReadRepairPolicy,
+    SIZE_EXPECTED,
 };
 
 /// Which TOML types a setting may be written as.
@@ -38,23 +39,6 @@ pub trait Setting: Clone + PartialEq {
     fn from_text(text: &str) -> Option<Self>;
     /// The value as TOML.
     fn to_toml(&self) -> String;
-}
-
-/// A number of bytes, written with a binary unit: `"4KiB"`, `"256MiB"`, `"1GiB"`, `"100B"`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ByteSize(pub u64);
-
-impl ByteSize {
-    /// Parses a size: a number and one of B, KiB, MiB, GiB, TiB. `None`: it is invalid.
-    pub fn from_text(text: &str) -> Option<ByteSize> {
-        size_from_text(text).map(ByteSize)
-    }
-}
-
-impl std::fmt::Display for ByteSize {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&size_to_text(self.0))
-    }
 }
 
 /// Implements [`Setting`] from rows of: type, TOML type, description; parser; formatter.
@@ -96,12 +80,18 @@ settings! {
     ConflictPolicy: Text "\"lww\" or \"siblings\"",
         |text| text.to_ascii_lowercase().parse().ok(),
         |policy| format!("\"{policy}\"");
-    quorate_wire::Notifications: Text "flags of Redis' notify-keyspace-events, like \"Egx\"",
+    Notifications: Text "flags of Redis' notify-keyspace-events, like \"Egx\"",
         |text| text.parse().ok(),
         |flags| format!("\"{flags}\"");
-    quorate_wire::Evict: Text "\"none\", \"expiring\" or \"all\"",
+    Evict: Text "\"none\", \"expiring\" or \"all\"",
         |text| text.parse().ok(),
         |policy| format!("\"{policy}\"");
+    DefaultTtl: Text Duration::EXPECTED,
+        |text| duration_from_text(text).map(DefaultTtl::of),
+        |ttl| Duration::from_millis(ttl.ms().unwrap_or(0)).to_toml();
+    Home: Text String::EXPECTED,
+        |text| Some(if text.is_empty() { Home(None) } else { Home::named(text) }),
+        |home| quoted(&home.to_string());
     bool: Boolean "true or false",
         |text| match text.to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Some(true),

@@ -1,4 +1,4 @@
-//! All configuration keys with their types, defaults, ranges and documentation.
+//! The configuration keys with their types, defaults, ranges and documentation. `keyspace.rs` has `[[keyspace]]`.
 //!
 //! `docs/configs/all-settings.toml` and `kvctl config show` are rendered from this table.
 //!
@@ -8,9 +8,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_MAX};
-use quorate_types::{ConflictPolicy, DEFAULT_DATACENTER, KeyspaceId, Level, NodeId, ReadRepairPolicy};
-use quorate_wire::{Copies, NO_HOME, PROTOCOL_MAX};
+use quorate_types::limits::{SHARDS_MAX, VALUE_BYTES_MAX};
+use quorate_types::{ByteSize, DEFAULT_DATACENTER, NodeId};
+use quorate_wire::PROTOCOL_MAX;
 
 use super::databases::Databases;
 use super::hosts::HostNames;
@@ -18,7 +18,7 @@ use super::listeners::RespListeners;
 use super::section::section;
 use super::seeds::Seeds;
 use super::sentinel::SentinelNames;
-use super::setting::{ByteSize, word_setting};
+use super::setting::word_setting;
 
 /// The defaults of the Redis front end.
 fn redis() -> quorate_resp::Limits {
@@ -155,65 +155,6 @@ section! {
         /// Address for clients that are set up for Redis Sentinel, host:port, usually with port 26379; empty: none. They are sent
         /// to the first `resp_addr` of a ready node.
         sentinel_addr: String = String::new();
-    }
-}
-
-section! {
-    /// A set of keys with its own replication. Requests without a keyspace use `default`. A new or edited entry changes
-    /// the cluster at the next start of any node; only `kvctl keyspace drop` deletes a keyspace.
-    pub struct KeyspaceConfig = keyspace {
-        /// Name of the keyspace.
-        name: String = "default".to_owned();
-        /// Replication factor; at most the number of nodes, or 3 on a single node. With several data centres, set `copies` instead.
-        n: usize = 3, 1 => REPLICAS_MAX;
-        /// How a read updates stale replicas. Reads at LINEARIZABLE always use "blocking".
-        read_repair: ReadRepairPolicy = ReadRepairPolicy::Blocking;
-        /// Whether a coordinator stores writes that a replica missed, and delivers them when it is back.
-        hinted_handoff: bool = true;
-        /// Whether truncating it (FLUSHALL, FLUSHDB, kvctl truncate, HTTP) needs force.
-        protect: bool = false;
-        /// Default consistency level of reads. Scans at LINEARIZABLE are read at QUORUM.
-        read: Level = Level::Quorum;
-        /// Default consistency level of writes.
-        write: Level = Level::Quorum;
-        /// Number of copies in each data centre, in place of `n`; at most 15 together. Only `kvctl` removes all copies from a
-        /// data centre.
-        copies: Copies = Copies::default();
-        /// The data centre whose copies count for compare-and-set and for levels such as QUORUM. With "none", all copies count.
-        home: String = NO_HOME.to_owned();
-        /// Whether other nodes stand in for replicas that are down (sloppy quorum). More writes succeed, but a read may miss an
-        /// acknowledged write until it is handed over. ALL and LINEARIZABLE never use stand-ins.
-        sloppy: bool = false;
-        /// What becomes of concurrent writes of a key: the newest wins, or all are kept until a client resolves them. Fixed when
-        /// the keyspace is created. Siblings exclude LINEARIZABLE, conditional writes and increments.
-        conflict: ConflictPolicy = ConflictPolicy::Lww;
-        /// How this node compresses its values on disk, from its next start on. Blocks that would not shrink stay as they are.
-        compression: Compression = Compression::Lz4;
-        /// How all nodes compress its values in memory. More values fit, and reading them takes more processor time.
-        memory_compression: quorate_types::Compression = quorate_types::Compression::None;
-        /// Makes the keyspace a cache, which evicts the keys that were written longest ago when one copy of its keys and values
-        /// is larger than this. With "0B" it keeps every key. Only a new keyspace can become a cache, and it stays one.
-        cache_bytes_max: ByteSize = ByteSize(0);
-        /// Its quota: writes that add data are refused once one copy of its keys and values has this size. "0B" is no quota.
-        bytes_max: ByteSize = ByteSize(0);
-        /// The same for the number of its keys.
-        keys_max: u64 = 0;
-        /// The keys that a serial keyspace evicts from 90 % of a quota on, in place of refusing writes. Those that were written longest
-        /// ago go first. With "expiring", a key without an expiry is never evicted.
-        evict: quorate_wire::Evict = quorate_wire::Evict::None;
-        /// The time to live of the keys that are written without one. With "0s" they never expire. A serial keyspace can't have it.
-        default_ttl: Duration = Duration::ZERO, Duration::ZERO => secs(36_500 * 86_400);
-        /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
-        /// keys, and blocking commands, streams and large collections work. For an existing keyspace, run `kvctl keyspace alter`.
-        serial: bool = false;
-        /// Keeps the keys in order, so that they can be listed by range, and a scan by prefix reads no others. This takes about 21 bytes
-        /// of memory for each key. It can be turned on and off while the keyspace has data.
-        ordered: bool = false;
-        /// Lets a majority purge deleted and expired keys while one replica is down for long. Writes that only this replica has,
-        /// such as those at ONE, may then be lost. Serial keyspaces and caches always do this.
-        purge_by_majority: bool = false;
-        /// The events that a serial keyspace announces to Redis subscribers. `CONFIG SET` changes it too.
-        notify_keyspace_events: quorate_wire::Notifications = quorate_wire::Notifications::default();
     }
 }
 
@@ -591,12 +532,5 @@ impl NodeConfig {
         ];
         let all = std::iter::once(("addr", self.addr.as_str())).chain(resp).chain(others);
         all.filter(|(_, addr)| !addr.is_empty()).collect()
-    }
-}
-
-impl KeyspaceConfig {
-    /// The keyspace's number: a hash of its name.
-    pub fn number(&self) -> KeyspaceId {
-        KeyspaceId::of_name(&self.name)
     }
 }

@@ -34,7 +34,7 @@ fn missing_keys_have_their_default() {
     assert_eq!(config.node("n1").unwrap().data_dir, Path::new("/base/data/n1"));
     let keyspace = config.keyspace("default").unwrap();
     assert_eq!(
-        (keyspace.n, keyspace.read, keyspace.write),
+        (keyspace.n, keyspace.read_level, keyspace.write_level),
         (1, quorate_types::Level::Quorum, quorate_types::Level::Quorum)
     );
     assert_eq!(config.origin("limits.request_deadline"), Origin::Default);
@@ -257,7 +257,7 @@ fn flags_win_over_the_environment_and_that_over_the_file_and_origins_say_so() {
     .with_flag("--listen", "node.n1.addr", "h:10");
     let config = Config::parse_with(&text, Path::new("/base"), &over).unwrap();
     assert_eq!((config.limits.requests_max, config.nodes[0].addr.as_str()), (8, "h:10"));
-    assert_eq!(config.keyspaces[0].read, quorate_types::Level::One);
+    assert_eq!(config.keyspaces[0].read_level, quorate_types::Level::One);
     let shown = config.shown();
     let line = |path: &str| {
         let shown = shown.iter().find(|shown| shown.path == path).unwrap();
@@ -299,7 +299,7 @@ fn the_shipped_files_are_valid_and_the_reference_is_rendered_from_the_table() {
     let classic = load("docs/configs/classic-four.toml");
     assert_eq!((classic.nodes.len(), classic.keyspaces[0].n), (4, 4));
     assert_eq!(
-        (classic.keyspaces[0].read, classic.keyspaces[0].write),
+        (classic.keyspaces[0].read_level, classic.keyspaces[0].write_level),
         (quorate_types::Level::Two, quorate_types::Level::Two)
     );
     let single = load("docs/configs/single.toml");

@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use quorate_membership::{Founder, Topology, TopologyInvalid};
 use quorate_ring::{Member, Ring};
-use quorate_types::KeyspacePolicy;
-use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceEdit, KeyspaceSpec, NO_HOME, PROTOCOL_MAX, PROTOCOL_MIN};
+use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceSpec, PROTOCOL_MAX, PROTOCOL_MIN};
 
-use super::section::Section;
 use super::{Config, KeyspaceConfig, NodeConfig, Origin};
 
 impl Config {
@@ -129,37 +127,6 @@ impl Config {
 
     fn keyspace_specs(&self) -> Vec<KeyspaceSpec> {
         self.keyspaces.iter().map(KeyspaceConfig::spec).collect()
-    }
-}
-
-impl KeyspaceConfig {
-    /// The settings on which the cluster agrees.
-    fn spec(&self) -> KeyspaceSpec {
-        let KeyspaceConfig { n, read_repair, hinted_handoff, protect, sloppy, conflict, .. } = *self;
-        let policy = KeyspacePolicy {
-            n,
-            read_repair,
-            hinted_handoff,
-            protect,
-            sloppy,
-            conflict,
-            ..KeyspacePolicy::default()
-        };
-        // Each option comes from the key of the same name, so that a new one needs no line here.
-        let mut edit = KeyspaceEdit::default();
-        for key in quorate_wire::KeyspaceOptions::KEYS {
-            let value = self.shown(key).expect("each option of a keyspace has a row in config/table.rs");
-            edit.set(key, value.trim_matches('"')).expect("that row has the type of the option");
-        }
-        // In a configuration, the size 0 means that it is no cache.
-        edit.cache_bytes_max.take_if(|bytes| *bytes == 0);
-        let mut spec = KeyspaceSpec { policy, ..edit.new_keyspace(&self.name) };
-        spec.set_levels(self.read, self.write);
-        if !self.copies.0.is_empty() {
-            spec.set_copies(self.copies.clone());
-        }
-        spec.options.home = Some(self.home.clone()).filter(|home| !home.is_empty() && home != NO_HOME);
-        spec
     }
 }
 

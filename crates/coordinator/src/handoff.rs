@@ -70,18 +70,32 @@ pub enum Location {
     Remote,
 }
 
-/// Whether a replica at `location` gets a hint for what it has `missed` in a keyspace with this `policy`.
+/// The setting `hinted_handoff` of a keyspace. A write keeps the one of its first plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Handoff {
+    is_on: bool,
+}
+
+impl Handoff {
+    /// That of a keyspace with this `policy`.
+    #[inline]
+    pub fn of(policy: &KeyspacePolicy) -> Handoff {
+        Handoff { is_on: policy.hinted_handoff }
+    }
+}
+
+/// Whether a replica at `location` gets a hint for what it has `missed` in a keyspace with this `handoff`.
 ///
 /// Either answer is safe, because no level counts on a hint. It only decides how soon the replica catches up, and at what cost.
-pub fn keeps_hint(policy: &KeyspacePolicy, missed: Missed, location: Location) -> bool {
+pub fn keeps_hint(handoff: Handoff, missed: Missed, location: Location) -> bool {
     match (location, missed) {
         // Between data centres, hints are part of replication: the lag is computed from them, and would hide a write without one.
         (Location::Remote, _) => true,
-        (Location::Near, Missed::Write | Missed::Forward) => policy.hinted_handoff,
+        (Location::Near, Missed::Write | Missed::Forward) => handoff.is_on,
         // A serial keyspace rewrites a busy page with each commit, and hints would keep every version of it.
         (Location::Near, Missed::CommittedWrite) => false,
         // A short command may change a large value, and each hint would hold all of it.
-        (Location::Near, Missed::Change(bytes)) => policy.hinted_handoff && bytes <= CHANGE_BYTES_MAX,
+        (Location::Near, Missed::Change(bytes)) => handoff.is_on && bytes <= CHANGE_BYTES_MAX,
     }
 }
 
@@ -91,7 +105,7 @@ pub fn keeps_hint(policy: &KeyspacePolicy, missed: Missed, location: Location) -
 pub(crate) fn emit_hints(
     context: &mut Context,
     tracker: &mut Tracker,
-    policy: &KeyspacePolicy,
+    handoff: Handoff,
     members: ReplicaMask,
     missed: Missed,
     write: impl Fn() -> KeyedRecord,
@@ -100,7 +114,7 @@ pub(crate) fn emit_hints(
         // A stand-in may have taken the write, but the hint is for the replica that it stands in for.
         let target = tracker.owner(member);
         let location = if context.shared.is_remote(target) { Location::Remote } else { Location::Near };
-        if keeps_hint(policy, missed, location) {
+        if keeps_hint(handoff, missed, location) {
             // The tracker asserts that the replica has neither the write nor a hint, and names it in the receipt.
             tracker.on_hint(member);
             context.counters().hints_taken += 1;

@@ -159,7 +159,7 @@ pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::InFlight;
 pub use counters::Counters;
 pub use effect::{PageAsk, RangeRead, RoundAsk};
-pub use handoff::{Location, Missed, keeps_hint};
+pub use handoff::{Handoff, Location, Missed, keeps_hint};
 pub use head::{Delegator, Head, KeyId, Origin, Owner, RunnerTicket};
 pub use keyless::KeylessProgram;
 pub use limits::{DiskTakes, LargeWrite};

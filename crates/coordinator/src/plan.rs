@@ -2,11 +2,12 @@
 
 use quorate_membership::Placement;
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{BucketId, KeyspacePolicy, Level, Mono, NodeId, Refusal, mutant};
+use quorate_types::{BucketId, Level, Mono, NodeId, ReadRepairPolicy, Refusal, mutant};
 use quorate_wire::KeyspaceSpec;
 
 use crate::answer::{NotServed, PlanError};
 use crate::context::Context;
+use crate::handoff::Handoff;
 use crate::head::Head;
 use crate::quorum::Quorum;
 use crate::replicas::ReplicaMask;
@@ -51,7 +52,9 @@ impl PlanRequest {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
     pub(crate) bucket: BucketId,
-    pub(crate) policy: KeyspacePolicy,
+    pub(crate) handoff: Handoff,
+    /// How a read at this level repairs.
+    pub(crate) read_repair: ReadRepairPolicy,
     pub(crate) level: Level,
     pub(crate) quorum: Quorum,
     /// The live replicas among those that count.
@@ -130,9 +133,11 @@ impl Checked<'_> {
                 context.shared.config.node,
             )
         };
+        let policy = keyspace.policy();
         let mut plan = Plan {
             bucket,
-            policy: keyspace.policy(),
+            handoff: Handoff::of(policy),
+            read_repair: policy.read_repair_at(level),
             level,
             quorum: quorum_at(level),
             alive: ReplicaMask::NONE,
@@ -142,7 +147,7 @@ impl Checked<'_> {
             mutant!(datacenters::RoundAtLocalLevel => plan.quorum = quorum_at(Level::LocalQuorum));
         }
         plan.alive = context.shared.alive(live, &plan.quorum.replicas).and(plan.quorum.counted());
-        if plan.policy.is_sloppy_at(level) {
+        if policy.is_sloppy_at(level) {
             add_stand_ins(context, live, &mut plan, operation);
         }
         plan
@@ -153,10 +158,10 @@ impl Checked<'_> {
 #[inline]
 pub(crate) fn check_level(spec: &KeyspaceSpec, level: Level) -> Result<(), Refusal> {
     let required = level.required(spec.policy.n)?;
-    match (&spec.options.home, level) {
+    match (spec.home(), level) {
         (Some(home), Level::Two | Level::Three | Level::Exactly(_)) => {
             let Some(copies) =
-                spec.options.copies.0.get(home).filter(|copies| usize::from(**copies) < required)
+                spec.policy.copies.0.get(home).filter(|copies| usize::from(**copies) < required)
             else {
                 return Ok(());
             };

@@ -9,8 +9,8 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate_status::{Topology, admin_json, moves, node_settings};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefused, ChangeRefusedKind, ClusterReport, KeyspaceEdit, RequestBody,
-    ResponseBody,
+    Admin, AdminReply, Change, ChangeRefused, ChangeRefusedKind, ClusterReport, KeyspaceEdit,
+    KeyspaceSetting, RequestBody, ResponseBody,
 };
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -93,13 +93,14 @@ pub(crate) async fn change_members(State(frontend): Shared, request: Request) ->
 
 /// `POST /api/v1/admin/keyspace?do=ACTION&name=NAME`.
 pub(crate) async fn change_keyspace(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
-    let options: Vec<String> = KeyspaceEdit::keys().map(|key| key.replace('_', "-")).collect();
+    let keys = || KeyspaceSetting::ALL.iter().map(|setting| setting.key);
+    let options: Vec<String> = keys().map(|key| key.replace('_', "-")).collect();
     let known: Vec<&str> = std::iter::once("name").chain(options.iter().map(String::as_str)).collect();
     let (action, params) =
         parse(&request, &[("create", &known), ("alter", &known), ("drop", &["name", "confirm"])])?;
     let name = params.required("name")?.to_owned();
     let mut edit = KeyspaceEdit::default();
-    for (key, option) in KeyspaceEdit::keys().zip(&options) {
+    for (key, option) in keys().zip(&options) {
         if let Some(text) = params.text(option)? {
             edit.set(key, text).map_err(|why| bad(option, &why))?;
         }

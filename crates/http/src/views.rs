@@ -138,13 +138,13 @@ fn keyspaces_of(ring: &RingView, names: &Names) -> Vec<Value> {
     let keyspace = |keyspace: &quorate_wire::RingKeyspace| {
         // The ring has only the levels that released clients know.
         let spec = names.specs.get(&keyspace.id);
-        let default_ttl = spec.map(|spec| spec.options.default_ttl).filter(|ttl| ttl.ms().is_some());
+        let default_ttl = spec.map(|spec| spec.policy.default_ttl).filter(|ttl| ttl.ms().is_some());
         json!({
             "name": keyspace.name,
             "n": keyspace.n,
             "read": spec.map_or(keyspace.read, KeyspaceSpec::read_level).to_string(),
             "write": spec.map_or(keyspace.write, KeyspaceSpec::write_level).to_string(),
-            "evict": spec.map(|spec| spec.options.evict).unwrap_or_default().to_string(),
+            "evict": spec.map(|spec| spec.policy.evict).unwrap_or_default().to_string(),
             "default_ttl": default_ttl.map(|ttl| ttl.to_string()),
         })
     };

@@ -38,8 +38,8 @@ impl<'a> Placement<'a> {
 
     /// Its settings.
     #[inline]
-    pub fn policy(self) -> KeyspacePolicy {
-        self.entry.spec.policy
+    pub fn policy(self) -> &'a KeyspacePolicy {
+        &self.entry.spec.policy
     }
 
     /// The replica sets in which a request must reach its level.
@@ -51,7 +51,7 @@ impl<'a> Placement<'a> {
     /// The homes of the old and of the new replica set; the same twice if there is only one set.
     ///
     /// A home always has a replica in its set. `None` means that all replicas of the set count. While copies move, these may differ
-    /// from the home in the keyspace's options.
+    /// from the home in the keyspace's settings.
     #[inline]
     pub fn homes(self, partition: PartitionId) -> [Option<DatacenterId>; 2] {
         match self.layout.places.get(&partition) {
@@ -87,7 +87,7 @@ impl<'a> Placement<'a> {
 
     /// Whether `node` is set aside in this keyspace, and has not yet been taken back.
     pub fn is_set_aside(self, node: NodeId) -> bool {
-        self.entry.spec.options.aside.is_some_and(|aside| aside.node() == node)
+        self.entry.spec.aside.is_some_and(|aside| aside.node() == node)
     }
 
     /// The partitions that are not where they belong.

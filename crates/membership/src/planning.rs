@@ -129,8 +129,9 @@ impl Planner<'_> {
                 .find(|old| old.id == spec.id && Replication::of(old) != Replication::of(spec))
             {
                 spec.set_copies(old.copies());
-                spec.set_levels(old.read_level(), old.write_level());
-                spec.options.home.clone_from(&old.options.home);
+                spec.policy.read_level = old.read_level();
+                spec.policy.write_level = old.write_level();
+                spec.policy.home.clone_from(&old.policy.home);
             }
         }
         self.check_nodes_left()?;

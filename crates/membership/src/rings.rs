@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use quorate_ring::{Member, Ring, RingError};
 use quorate_types::limits::{COPIES_MAX, REPLICAS_MAX};
-use quorate_types::{DEFAULT_DATACENTER, DatacenterId, NodeId, PartitionId};
-use quorate_wire::{Copies, KeyspaceSpec, MemberState, TopologyMember, TopologyView};
+use quorate_types::{Copies, DEFAULT_DATACENTER, DatacenterId, NodeId, PartitionId};
+use quorate_wire::{KeyspaceSpec, MemberState, TopologyMember, TopologyView};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::TopologyInvalid;
@@ -24,7 +24,7 @@ pub(crate) struct Replication {
 
 impl Replication {
     pub(crate) fn of(spec: &KeyspaceSpec) -> Replication {
-        Replication { copies: spec.copies(), home: spec.options.home.clone() }
+        Replication { copies: spec.copies(), home: spec.policy.home.0.clone() }
     }
 }
 
@@ -181,7 +181,7 @@ fn combined_hash(
     if let [(DEFAULT_DATACENTER, hash)] = hashes[..] {
         return hash;
     }
-    let homes: Vec<_> = keyspaces.iter().map(|spec| &spec.options.home).collect();
+    let homes: Vec<_> = keyspaces.iter().map(|spec| &spec.policy.home.0).collect();
     xxh3_64(&postcard::to_stdvec(&(hashes, homes)).expect("memory suffices for some names"))
 }
 

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId};
-use quorate_wire::{Contact, DiskMark, KeyspaceOptions, PROTOCOL_MAX, TopologyEntries, TopologyView};
+use quorate_wire::{
+    Contact, DiskMark, KeyspaceSpec, PROTOCOL_MAX, StoredBasics, StoredOptions, TopologyEntries, TopologyView,
+};
 
 use crate::agreement::Acceptor;
 use crate::{PartitionSet, Topology, TopologyInvalid};
@@ -27,7 +29,7 @@ pub struct Saved {
     /// The active topology.
     pub topology: Arc<Topology>,
     /// The `[[keyspace]]` entries of this node's configuration when they were last applied: only edits change the cluster.
-    pub configured: BTreeMap<KeyspaceId, (KeyspacePolicy, KeyspaceOptions)>,
+    pub configured: BTreeMap<KeyspaceId, KeyspacePolicy>,
     /// What the node has promised and accepted for the next epoch.
     pub(crate) acceptor: Acceptor,
     /// The partitions that are incomplete on this disk.
@@ -113,16 +115,18 @@ impl Saved {
             self.contacts.values().map(|known| (&known.contact, known.has_moved)).collect();
         let mut payload = postcard::to_stdvec(&(self.disk, FORMAT))?;
         payload.extend_from_slice(self.topology.encoded());
-        let policies: Vec<_> = self.configured.iter().map(|(id, (policy, _))| (id, policy)).collect();
-        let rest = (promised, accepted, self.behind.to_bytes(), &self.marks, contacts, policies);
+        let basics: Vec<_> =
+            self.configured.iter().map(|(id, policy)| (id, StoredBasics::from(policy))).collect();
+        let rest = (promised, accepted, self.behind.to_bytes(), &self.marks, contacts, basics);
         payload = postcard::to_extend(&rest, payload)?;
-        let mut options: Vec<_> = self.configured.values().map(|(_, options)| options.clone()).collect();
-        // Until the upgrade is finished, an older release must be able to read this.
-        let waiting = self.topology.protocol_min() + 1..=PROTOCOL_MAX;
-        for options in &mut options {
-            waiting.clone().for_each(|protocol| options.remove_all_of(protocol));
-        }
-        if options.iter().any(|options| *options != KeyspaceOptions::default()) {
+        let options_of = |policy: &KeyspacePolicy| {
+            let mut spec = KeyspaceSpec::new("", policy.clone());
+            // Until the upgrade is finished, an older release must be able to read this.
+            spec.restrict_to(self.topology.protocol_min());
+            StoredOptions::from(&spec.policy)
+        };
+        let options: Vec<_> = self.configured.values().map(options_of).collect();
+        if options.iter().any(|options| *options != StoredOptions::default()) {
             payload = postcard::to_extend(&(OPTIONS_FOLLOW, options), payload)?;
         }
         if !self.topology.entries().is_empty() {
@@ -145,9 +149,11 @@ impl Saved {
             return Ok(Saved::first(disk, Arc::clone(initial.ok_or(TopologyInvalid::NotListed)?)));
         }
         let (view, rest): (TopologyView, _) = postcard::take_from_bytes(rest)?;
-        let ((promised, accepted, behind, marks, contacts, policies), rest) =
-            postcard::take_from_bytes::<(_, _, &[u8], _, Vec<(Contact, bool)>, Vec<_>)>(rest)?;
-        let (mut options, rest): (Vec<KeyspaceOptions>, _) = match rest {
+        let ((promised, accepted, behind, marks, contacts, basics), rest) =
+            postcard::take_from_bytes::<(_, _, &[u8], _, Vec<(Contact, bool)>, Vec<(_, StoredBasics)>)>(
+                rest,
+            )?;
+        let (mut options, rest): (Vec<StoredOptions>, _) = match rest {
             [OPTIONS_FOLLOW, rest @ ..] => postcard::take_from_bytes(rest)?,
             _ => (Vec::new(), rest),
         };
@@ -155,9 +161,9 @@ impl Saved {
             [ENTRIES_FOLLOW, rest @ ..] => postcard::take_from_bytes(rest)?,
             _ => (TopologyEntries::default(), rest),
         };
-        options.resize_with(policies.len(), KeyspaceOptions::default);
+        options.resize_with(basics.len(), StoredOptions::default);
         let configured =
-            policies.into_iter().zip(options).map(|((id, policy), options)| (id, (policy, options)));
+            basics.into_iter().zip(options).map(|((id, basics), options)| Ok((id, basics.with(options)?)));
         if !rest.is_empty() {
             return Err(TopologyInvalid::TrailingBytes { bytes: rest.len() });
         }
@@ -170,7 +176,7 @@ impl Saved {
                 Some(initial) => initial.with_view(view)?.with_entries(entries),
                 None => Topology::of_view(view, None)?.with_entries(entries),
             }),
-            configured: configured.collect(),
+            configured: configured.collect::<postcard::Result<_>>()?,
             acceptor: Acceptor { promised, accepted },
             behind: Arc::new(
                 PartitionSet::of_bytes(behind).ok_or(TopologyInvalid::Partitions { bytes: behind.len() })?,

@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_coordinator::{Location, Missed, WriteResult, keeps_hint};
+use quorate_coordinator::{Handoff, Location, Missed, WriteResult, keeps_hint};
 use quorate_membership::ReplicaSets;
 use quorate_types::{KeyedRecord, Limit, NodeId, mutant};
 use quorate_wire::Purpose;
@@ -174,7 +174,9 @@ impl Forwarder<'_> {
         mutant!(datacenters::ForwarderKeepsNoHint if !cx.topology.is_remote(to) => return);
         let keyspace = cx.topology.current().keyspace(write.keyspace);
         let location = if cx.topology.is_remote(to) { Location::Remote } else { Location::Near };
-        if keyspace.is_some_and(|keyspace| keeps_hint(&keyspace.policy(), Missed::Forward, location)) {
+        if keyspace
+            .is_some_and(|keyspace| keeps_hint(Handoff::of(keyspace.policy()), Missed::Forward, location))
+        {
             cx.counters.forwards_hinted += 1;
             self.hints.keep(cx, self.replica, to, write);
         }

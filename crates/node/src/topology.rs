@@ -367,8 +367,8 @@ impl ShardTopology {
         self.current().keyspace(keyspace).is_some_and(|it| it.spec().converted_at().is_some())
     }
 
-    pub(crate) fn default_ttl(&self, keyspace: KeyspaceId) -> quorate_wire::DefaultTtl {
-        self.current().keyspace(keyspace).map(|it| it.spec().options.default_ttl).unwrap_or_default()
+    pub(crate) fn default_ttl(&self, keyspace: KeyspaceId) -> quorate_types::DefaultTtl {
+        self.current().keyspace(keyspace).map(|it| it.policy().default_ttl).unwrap_or_default()
     }
 
     pub(crate) fn is_cache(&self, keyspace: KeyspaceId) -> bool {

@@ -36,7 +36,7 @@ pub(crate) struct AtomicPlan {
 impl AtomicPlan {
     /// `None` if a `DEL` at `level` is a read and a delete.
     pub(crate) fn of(
-        policy: KeyspacePolicy,
+        policy: &KeyspacePolicy,
         datacenters: Option<&DatacenterSettings>,
         level: Option<Level>,
     ) -> Option<AtomicPlan> {

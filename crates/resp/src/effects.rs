@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use quorate_auth::{Principal, Rights, Subject};
 use quorate_commands::ReadCache;
-use quorate_types::{KeyspaceId, Limit, NodeId};
-use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Notifications, Request};
+use quorate_types::{KeyspaceId, Limit, NodeId, Notifications};
+use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Request};
 
 use crate::client_info::{ClientInfo, ClientType};
 use crate::command_stats::CommandStats;

@@ -82,7 +82,7 @@ impl KeyRequest {
 
     /// Whether its only request may be [joined](crate::join) with others. In a keyspace with siblings, no put replaces another.
     /// A put that is too large must be refused, and not just overwritten.
-    pub(crate) fn may_join(&self, settings: &Settings, policy: Option<KeyspacePolicy>) -> bool {
+    pub(crate) fn may_join(&self, settings: &Settings, policy: Option<&KeyspacePolicy>) -> bool {
         let is_joinable = match self.operation {
             Operation::Set | Operation::Change(_) | Operation::Program => true,
             Operation::Expire => policy.is_some_and(|policy| self.options.is_met_by_round(settings, policy)),

@@ -475,7 +475,11 @@ impl Pipeline {
 
 /// Tells whether the request with a given number may be joined with others.
 fn may_join(pending: &mut Pending, context: &Context) -> impl FnMut(u64) -> bool {
-    |number| pending.key_request(number).is_some_and(|one| one.may_join(&context.settings, context.policy))
+    |number| {
+        pending
+            .key_request(number)
+            .is_some_and(|one| one.may_join(&context.settings, context.policy.as_ref()))
+    }
 }
 
 /// The reply of a program, if it has one that is no error, and publishes nothing.

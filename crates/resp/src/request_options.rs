@@ -20,7 +20,7 @@ pub(crate) struct RequestOptions {
 
 impl RequestOptions {
     /// Whether the majority that decides a round also meets its levels. It does not meet `ALL`, and may be in another data centre.
-    pub(crate) fn is_met_by_round(self, settings: &Settings, policy: KeyspacePolicy) -> bool {
+    pub(crate) fn is_met_by_round(self, settings: &Settings, policy: &KeyspacePolicy) -> bool {
         let datacenters = settings.about.datacenters.as_ref();
         let (write, voters) =
             datacenters.map_or((policy.write_level, policy.n), |it| (it.write_level, it.home_replicas));
@@ -28,7 +28,8 @@ impl RequestOptions {
             (datacenters.is_none() || level != Level::All && !level.uses_datacenters())
                 && level.required(voters).is_ok_and(|required| required <= voters / 2 + 1)
         };
-        is_met(self.write.unwrap_or(write)) && is_met(self.read.unwrap_or(policy.read_level))
+        is_met(self.write.unwrap_or(write))
+            && is_met(self.read.unwrap_or(policy.read_level.in_one_datacenter()))
     }
 
     pub(crate) fn get(self, key: Bytes) -> RequestBody {

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{KeyspaceId, Level, NodeId};
-use quorate_wire::{Evict, Notifications};
+use quorate_types::{Evict, KeyspaceId, Level, NodeId, Notifications};
 
 use crate::Limits;
 use crate::cluster::ClusterMap;

@@ -2,8 +2,8 @@
 
 use quorate_types::NodeId;
 use quorate_wire::{
-    ChangeReport, ClusterReport, KeyspaceRepair, KeyspaceSettings, KeyspaceSpec, MemberMoves, Moves,
-    PastChange, TopologyView,
+    ChangeReport, ClusterReport, KeyspaceEdit, KeyspaceRepair, KeyspaceSpec, MemberMoves, Moves, PastChange,
+    SettingForm, TopologyView,
 };
 use serde_json::{Value, json};
 
@@ -78,20 +78,25 @@ pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
     let mut specs: Vec<&KeyspaceSpec> = topology.keyspaces.iter().map(|entry| &entry.spec).collect();
     specs.sort_by_key(|spec| &spec.name);
     let keyspace = |spec: &KeyspaceSpec| {
-        // Numbers and flags keep their JSON types.
-        let typed = |(key, text): (&'static str, String)| (key, text.parse().unwrap_or(Value::String(text)));
-        let mut fields: Value = KeyspaceSettings::between(None, spec.policy).given().map(typed).collect();
+        let settings = KeyspaceEdit::differences(None, &spec.policy);
+        let mut fields: Value =
+            settings.values().map(|(setting, text)| (setting.key, typed(setting.form, text))).collect();
         fields["name"] = json!(spec.name);
-        fields["read"] = json!(spec.read_level().to_string());
-        fields["write"] = json!(spec.write_level().to_string());
         fields["copies"] = json!(spec.copies().0);
-        fields["home"] = json!(spec.options.home);
-        for (key, value) in spec.options.values().map(typed) {
-            fields[key] = if value == 0 { Value::Null } else { value };
-        }
+        fields["home"] = json!(spec.home());
         fields
     };
     specs.into_iter().map(keyspace).collect()
+}
+
+/// The value of a keyspace's setting. A size is in bytes, and 0, which turns an option off, is null.
+fn typed(form: SettingForm, text: String) -> Value {
+    match form {
+        _ if matches!(text.as_str(), "0" | "0B") => Value::Null,
+        SettingForm::Switch | SettingForm::Number => text.parse().unwrap_or_default(),
+        SettingForm::Size => json!(quorate_types::size_from_text(&text)),
+        SettingForm::Text(_) => Value::String(text),
+    }
 }
 
 /// The heartbeat table.

@@ -28,7 +28,7 @@ pub struct CacheSummary {
 impl ClusterStatus {
     /// `None` if the keyspace is no cache.
     pub fn cache(&self, keyspace: &RingKeyspace) -> Option<CacheSummary> {
-        let bytes_max = self.placement(keyspace)?.spec().options.cache_bytes_max?;
+        let bytes_max = self.placement(keyspace)?.spec().cache_bytes_max()?;
         let figures: Vec<_> = self.reports_of(keyspace.id).filter_map(|it| it.cache).collect();
         let bytes: u64 = self.reports_of(keyspace.id).map(|it| it.bytes).sum();
         let copies = CopiesReported::of(self, keyspace);

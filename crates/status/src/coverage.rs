@@ -147,7 +147,7 @@ impl ClusterStatus {
     /// The member that is set aside in `keyspace`. Its status does not say which partitions have caught up, so none counts.
     fn outdated(&self, keyspace: &RingKeyspace) -> Option<NodeId> {
         mutant!(aside::OutdatedCounts => return None);
-        self.placement(keyspace)?.spec().options.aside.map(Aside::node)
+        self.placement(keyspace)?.spec().aside.map(Aside::node)
     }
 
     /// Whether two keyspaces have the same replicas and need as many of them, so that one count serves both.
@@ -243,7 +243,7 @@ mod tests {
     use std::sync::Arc;
 
     use quorate_types::{DiskId, KeyspacePolicy, Timestamp};
-    use quorate_wire::{Change, KeyspaceSettings, KeyspaceSpec, Step};
+    use quorate_wire::{Change, KeyspaceEdit, KeyspaceSpec, Step};
 
     use super::*;
     use crate::{ClusterHealth, Topology, sample};
@@ -299,8 +299,9 @@ mod tests {
 
     #[test]
     fn stand_ins_keep_a_sloppy_keyspace_available_while_enough_nodes_are_up() {
-        let settings = KeyspaceSettings { sloppy: Some(true), ..KeyspaceSettings::default() };
-        let sloppy = Change::AlterKeyspace { name: "default".into(), edit: settings.into() };
+        let mut edit = KeyspaceEdit::default();
+        edit.sloppy = Some(true);
+        let sloppy = Change::AlterKeyspace { name: "default".into(), edit };
         assert_eq!(after(&sloppy, &[3, 4, 5]).health(), ClusterHealth::Degraded);
         assert_eq!(after(&sloppy, &[2, 3, 4, 5]).health(), ClusterHealth::Impaired);
     }

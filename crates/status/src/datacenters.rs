@@ -117,7 +117,7 @@ fn stopped_requests(topology: &Topology, keyspace: Placement<'_>, lost: Datacent
     if survivors().next().is_none() {
         return Some("all requests".to_owned());
     }
-    let home = spec.options.home.as_deref().map(DatacenterId::of_name);
+    let home = spec.home().map(DatacenterId::of_name);
     let fails = |level: Level| survivors().any(|(local, _)| !level.is_met(&replicas, *local, home));
     let kinds = [
         fails(spec.read_level()).then_some("reads"),

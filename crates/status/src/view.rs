@@ -189,7 +189,7 @@ fn keyspace(covered: &Coverage<'_>) -> Keyspace {
         name: covered.keyspace.name.clone(),
         n: covered.keyspace.n,
         copies: covered.spec.map(|spec| spec.copies().0),
-        home: covered.spec.and_then(|spec| spec.options.home.clone()),
+        home: covered.spec.and_then(|spec| spec.policy.home.0.clone()),
         read: covered.read.to_string(),
         write: covered.write.to_string(),
         partitions_lacking: covered.lacking,

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
-use quorate_client::{Client, ClientConfig, ClientError, Credentials, NodeId};
-use quorate_config::{ByteSize, Config, NodeConfig, Origin};
+use quorate_client::{ByteSize, Client, ClientConfig, ClientError, Credentials, NodeId};
+use quorate_config::{Config, NodeConfig, Origin};
 use quorate_server::{Replica, StartOptions, raise_descriptor_limit};
 use tempfile::TempDir;
 

@@ -81,7 +81,9 @@ pub use ident::{
 pub use key::{Key, KeyInvalid};
 pub use key_range::{Direction, KeyRange};
 pub use key_text::{key_from_text, key_to_text};
-pub use keyspace_policy::{ConflictPolicy, KeyspacePolicy, KeyspaceSettings};
+pub use keyspace_policy::{
+    ConflictPolicy, Copies, DefaultTtl, Evict, Home, KeyspacePolicy, NO_HOME, Notifications,
+};
 pub use level::{Level, LevelInvalid, LevelUnmeetable};
 pub use limit::{CountedBy, Hits, Limit};
 pub use outcome::{NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
@@ -98,6 +100,6 @@ pub use token::{PARTITIONS, PartitionId, Token};
 pub use token_range::{AsOf, BucketId, ListedKey, RangeCount};
 pub use trace::{HexId, SpanId, Trace, TraceId};
 pub use truncation::TruncationMark;
-pub use units::{SIZE_EXPECTED, number_with_unit, size_from_text, size_to_text};
+pub use units::{ByteSize, SIZE_EXPECTED, number_with_unit, size_from_text, size_to_text};
 pub use version::{Timestamp, Version, VersionInvalid};
 pub use vote::{EncodedChain, KeyVote};

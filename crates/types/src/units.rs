@@ -1,5 +1,10 @@
 //! Numbers that are written with a unit, as in configurations and requests.
 
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
 /// `text` = decimal number and unit, without a space, in the smallest unit; `None` when it is not, or too large. `units`:
 /// each name with its factor.
 pub fn number_with_unit(text: &str, units: &[(&str, u64)]) -> Option<u64> {
@@ -25,6 +30,33 @@ pub fn size_from_text(text: &str) -> Option<u64> {
 pub fn size_to_text(bytes: u64) -> String {
     let unit = SIZE_UNITS.iter().find(|(_, factor)| bytes != 0 && bytes.is_multiple_of(*factor));
     unit.map_or_else(|| "0B".to_owned(), |(unit, factor)| format!("{}{unit}", bytes / factor))
+}
+
+/// A number of bytes, written with a binary unit: `"4KiB"`, `"256MiB"`, `"1GiB"`, `"100B"`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ByteSize(pub u64);
+
+impl ByteSize {
+    /// Parses a size: a number and one of B, KiB, MiB, GiB, TiB. `None`: it is invalid.
+    pub fn from_text(text: &str) -> Option<ByteSize> {
+        size_from_text(text).map(ByteSize)
+    }
+}
+
+impl fmt::Display for ByteSize {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&size_to_text(self.0))
+    }
+}
+
+/// As a flag or a parameter has it, where 0 needs no unit.
+impl FromStr for ByteSize {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<ByteSize, String> {
+        let size = ByteSize::from_text(text).or((text == "0").then_some(ByteSize(0)));
+        size.ok_or_else(|| format!("it must be {SIZE_EXPECTED}"))
+    }
 }
 
 #[cfg(test)]

@@ -64,7 +64,7 @@ impl Admin {
     pub(crate) fn protocol_min(&self) -> u16 {
         match self.change() {
             Some(Change::CreateKeyspace { edit, .. } | Change::AlterKeyspace { edit, .. }) => {
-                edit.options_protocol().unwrap_or(0).max(PROTOCOL_MIN)
+                edit.protocol_min()
             }
             Some(Change::AcceptLoss) => PROTOCOL_LOSSES,
             _ => PROTOCOL_MIN,

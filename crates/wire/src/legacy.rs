@@ -4,9 +4,12 @@
 //! decoder needs to know nothing about its connection. A [`FrameWriter`](crate::FrameWriter) is told its protocol.
 
 mod admin;
+mod edit;
+mod keyspace;
 pub(crate) mod numbers;
 mod status;
 
+pub use self::keyspace::{StoredBasics, StoredOptions};
 use crate::decode::Body;
 use crate::encode::BoundedBuffer;
 use crate::{Kind, Message, Request, RequestBody, Response, ResponseBody, WireError};

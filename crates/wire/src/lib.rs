@@ -146,9 +146,10 @@ pub use handshake::{
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
 pub use if_behind::IfBehind;
 pub use keyspace::{
-    Aside, Conversion, ConversionReport, Copies, DefaultTtl, Evict, KeyEvent, KeyEvents, KeyspaceEdit,
-    KeyspaceOptions, KeyspaceSpec, NO_HOME, Notifications,
+    Aside, CACHE_TOO_SMALL, Conversion, ConversionReport, KeyEvent, KeyEvents, KeyspaceEdit, KeyspaceSetting,
+    KeyspaceSpec, SettingForm,
 };
+pub use legacy::{StoredBasics, StoredOptions};
 pub use lineage::Lineage;
 pub use login::Login;
 pub use message::{Kind, Message};
@@ -157,7 +158,6 @@ pub use program::{Executed, Instruction, Output, Program, Publication, Script, W
 pub use proposal::{
     Base, Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, CombinedProposal, MadeChange, Promise, Proposal,
 };
-pub use quorate_types::KeyspaceSettings;
 pub use range::{Completeness, RangeAsk, RangePage, RangeRequest, RangeValues};
 pub use readiness::Readiness;
 pub use reading::{Entries, FullIf, PageResult, ReadDigest, ReadResult};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_types::{DatacenterId, DiskId, KeyspaceId, NodeId, PartitionId, TruncationMark};
 use serde::{Deserialize, Serialize};
 
-use crate::{Capacity, KeyspaceSpec, PROTOCOL_MAX, PROTOCOL_MIN};
+use crate::{Capacity, KeyspaceSpec, PROTOCOL_MIN};
 
 /// The whole agreed topology.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub struct TopologyView {
 impl TopologyView {
     /// The oldest protocol in which a peer can decode it.
     pub fn protocol_min(&self) -> u16 {
-        self.specs().map(|spec| spec.options.protocol_min()).fold(PROTOCOL_MIN, u16::max)
+        self.specs().map(KeyspaceSpec::protocol_min).fold(PROTOCOL_MIN, u16::max)
     }
 
     /// Removes the options that a client of this `protocol` can't decode. The rest stays valid, so that the client still finds the
@@ -50,7 +50,7 @@ impl TopologyView {
         if self.protocol_min() > protocol {
             self.undo = None;
             for entry in &mut self.keyspaces {
-                (protocol + 1..=PROTOCOL_MAX).for_each(|newer| entry.spec.options.remove_all_of(newer));
+                entry.spec.restrict_to(protocol);
             }
         }
     }

@@ -44,7 +44,7 @@ impl Placements {
     pub async fn poll(&mut self) -> Option<KeyspacePolicy> {
         let topology = self.client.topology(&Options::default()).await.ok()?.value.topology;
         let entry = topology.keyspaces.iter().find(|entry| entry.spec.name == self.keyspace)?;
-        let (policy, places) = (entry.spec.policy, &topology.layouts.get(usize::from(entry.layout))?.places);
+        let (policy, places) = (&entry.spec.policy, &topology.layouts.get(usize::from(entry.layout))?.places);
         let now = (topology.history.last().map(|change| change.epoch), topology.copies_moved);
         self.has_datacenters |= topology.members.windows(2).any(|two| two[0].datacenter != two[1].datacenter);
         if self.last != Some(now) {
@@ -62,10 +62,11 @@ impl Placements {
         if self.last.replace(now).map_or(policy.sloppy || !places.is_empty(), |last| last != now) {
             let other_n =
                 places.values().map(|place| place.replicas.len()).max_by_key(|n| n.abs_diff(policy.n));
-            self.pending.extend(other_n.filter(|n| *n != policy.n).map(|n| KeyspacePolicy { n, ..policy }));
-            self.pending.push(policy);
+            self.pending
+                .extend(other_n.filter(|n| *n != policy.n).map(|n| KeyspacePolicy { n, ..policy.clone() }));
+            self.pending.push(policy.clone());
         }
-        Some(policy)
+        Some(policy.clone())
     }
 
     /// Records in the background until the result is dropped or awaited, and once more then.
@@ -76,7 +77,7 @@ impl Placements {
             while !is_last {
                 is_last = tokio::time::timeout(POLL_INTERVAL, &mut stopped).await.is_ok();
                 self.poll().await;
-                self.pending.drain(..).for_each(|policy| recorder.placement(policy));
+                self.pending.drain(..).for_each(|policy| recorder.placement(&policy));
                 if self.has_datacenters {
                     self.layouts.drain(..).for_each(|layout| recorder.datacenters(layout));
                 }
@@ -92,6 +93,6 @@ impl Placements {
 fn layout(members: &[TopologyMember], spec: &KeyspaceSpec) -> DatacentersEvent {
     let locate =
         |member: &TopologyMember| NodeLocation { node: member.node, datacenter: member.datacenter.clone() };
-    let (members, home) = (members.iter().map(locate).collect(), spec.options.home.clone());
+    let (members, home) = (members.iter().map(locate).collect(), spec.policy.home.0.clone());
     DatacentersEvent { at_ns: 0, keyspace: None, members, copies: spec.copies().0, home }
 }

@@ -108,7 +108,7 @@ impl Recorder {
     }
 
     /// Copies of the keyspace move, or it has other settings.
-    pub fn placement(&self, policy: KeyspacePolicy) {
+    pub fn placement(&self, policy: &KeyspacePolicy) {
         let mut state = self.state();
         let (at_ns, n, sloppy) = (self.now(), policy.n as u8, policy.sloppy);
         state.write(&Event::Placement(PlacementEvent { at_ns, keyspace: None, n, sloppy }));

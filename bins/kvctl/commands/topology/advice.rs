@@ -25,7 +25,7 @@ fn parse(command: &str) -> Change {
             change_of(&verb).ok().flatten().expect(command).0
         }
         Verb::Request(Request::Keyspace(Keyspace { verb: Some(KeyspaceVerb::Alter(args)), .. })) => {
-            Change::AlterKeyspace { name: args.name.clone(), edit: args.edit() }
+            Change::AlterKeyspace { name: args.name.clone(), edit: args.settings.0.clone() }
         }
         _ => panic!("{command} is no change"),
     }
@@ -98,7 +98,7 @@ fn a_change_that_waits_for_a_home_that_is_down_ends_with_the_advised_removal() {
     let is_settled =
         |cluster: &Cluster| cluster.topology().is_balanced() && cluster.topology().members().len() == 3;
     state.0.run_until("the home has moved", Duration::from_mins(1), is_settled).unwrap();
-    assert_eq!(state.0.topology().keyspaces().next().unwrap().spec().options.home.as_deref(), Some("us"));
+    assert_eq!(state.0.topology().keyspaces().next().unwrap().spec().home(), Some("us"));
 }
 
 #[test]

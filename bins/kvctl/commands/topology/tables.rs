@@ -1,9 +1,11 @@
 //! The tables of `topology`, `keyspace list` and `gossip`.
 
+use std::collections::BTreeSet;
+
 use quorate_status::admin_json;
 use quorate_status::moves::{self, MemberReport};
 use quorate_types::{DEFAULT_DATACENTER, size_to_text};
-use quorate_wire::{ClusterReport, KeyspaceOptions, KeyspaceSettings, TopologyView};
+use quorate_wire::{ClusterReport, KeyspaceEdit, KeyspaceEntry, KeyspaceSetting, SettingForm, TopologyView};
 use serde_json::{Value, json};
 
 use crate::output::answer::Answer;
@@ -67,32 +69,33 @@ pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: O
     Answer::new(Exit::Ok, text, fields)
 }
 
-/// The keys of the options that any keyspace has, in the released order of their columns.
-fn options_in_use(topology: &TopologyView) -> Vec<&'static str> {
-    let specs = || topology.keyspaces.iter().map(|entry| &entry.spec);
-    let mut used: Vec<_> = specs().flat_map(|spec| spec.options.rows_in_use()).map(|row| row.0).collect();
-    // Either quota brings both columns.
-    used.extend(specs().filter(|spec| spec.has_quota()).flat_map(|_| ["bytes_max", "keys_max"]));
-    let mut keys = KeyspaceOptions::KEYS.to_vec();
-    // `ordered` stands before `purge_by_majority`.
-    keys[3..6].rotate_right(1);
-    keys.retain(|key| used.contains(key));
-    keys
+/// The settings that have a column: those of all keyspaces, and then the options in use, the oldest first.
+fn shown_settings(topology: &TopologyView) -> Vec<&'static KeyspaceSetting> {
+    let mut used = BTreeSet::new();
+    for KeyspaceEntry { spec, .. } in &topology.keyspaces {
+        used.extend(KeyspaceEdit::beyond_defaults(&spec.policy).given().map(|(key, _)| key));
+        // Either quota brings both columns.
+        if spec.has_quota() {
+            used.extend(["bytes_max", "keys_max"]);
+        }
+    }
+    let is_shown = |setting: &&KeyspaceSetting| match setting.key {
+        "copies" | "home" => has_named_datacenters(topology),
+        key => setting.protocol.is_none() || used.contains(key),
+    };
+    let mut settings: Vec<_> = KeyspaceSetting::ALL.iter().filter(is_shown).collect();
+    settings.sort_by_key(|setting| setting.protocol);
+    settings
 }
 
 pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
-    let mut keys = [&["name"], KeyspaceSettings::KEYS].concat();
-    // The released order of the columns has `sloppy` before `protect`.
-    keys.swap(6, 7);
-    if has_named_datacenters(topology) {
-        keys.splice(2..2, ["copies", "home"]);
-    }
-    keys.extend(options_in_use(topology));
-    let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
+    let settings = shown_settings(topology);
+    let keys = std::iter::once("name").chain(settings.iter().map(|setting| setting.key));
+    let titles: Vec<String> = keys.map(str::to_uppercase).collect();
     let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
     let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));
-    let cell = |key: &str, value: &Value| match value {
-        Value::Number(size) if key.ends_with("bytes_max") => size_to_text(size.as_u64().unwrap_or_default()),
+    let cell = |form, value: &Value| match value {
+        Value::Number(size) if form == SettingForm::Size => size_to_text(size.as_u64().unwrap_or_default()),
         Value::Null => "-".to_owned(),
         Value::String(text) => text.clone(),
         Value::Object(copies) => {
@@ -101,7 +104,8 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
         other => other.to_string(),
     };
     for row in &rows {
-        table.row(keys.iter().map(|key| cell(key, &row[key])));
+        let values = settings.iter().map(|setting| cell(setting.form, &row[setting.key]));
+        table.row(std::iter::once(row["name"].as_str().unwrap_or_default().to_owned()).chain(values));
     }
     Answer::new(Exit::Ok, table.render(), json!({ "verb": "keyspace", "keyspaces": rows })).with_rows(rows)
 }

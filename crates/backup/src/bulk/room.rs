@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use quorate_client::ScanOptions;
 use quorate_status::text::{bytes, counted};
-use quorate_types::{Head, Token};
-use quorate_wire::{Evict, KeyspaceSpec};
+use quorate_types::{Evict, Head, Token};
+use quorate_wire::KeyspaceSpec;
 
 use super::Destination;
 
@@ -64,11 +64,11 @@ impl Room {
 
     /// Why keys would be evicted, if they would.
     pub fn shortage(&self) -> Option<String> {
-        let KeyspaceSpec { name, options, .. } = &self.spec;
+        let KeyspaceSpec { name, policy, .. } = &self.spec;
         // Evictions begin at nine tenths of a quota, if there is a key that they may take.
-        let may_evict = options.evict == Evict::All || self.has_expiries;
+        let may_evict = policy.evict == Evict::All || self.has_expiries;
         let of_quotas = self.spec.quotas().map(|(_, max)| if may_evict { max - max / 10 } else { max });
-        let limits = options.cache_bytes_max.map_or(of_quotas, |max| [max, 0]);
+        let limits = self.spec.cache_bytes_max().map_or(of_quotas, |max| [max, 0]);
         let size = |at: usize| self.reported[at].max(self.stored[at]).saturating_add_signed(self.growth[at]);
         let at = (0..2).find(|at| self.growth[*at] > 0 && (1..size(*at)).contains(&limits[*at]))?;
         let [size, limit] =

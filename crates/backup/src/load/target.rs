@@ -8,7 +8,7 @@ use quorate_commands::{due_key, instruction, is_absent_token};
 use quorate_membership::Topology;
 use quorate_status::ClusterStatus;
 use quorate_types::{ConflictPolicy, KeyspaceId, Refusal};
-use quorate_wire::{Change, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyView};
+use quorate_wire::{Change, KeyspaceEdit, KeyspaceSpec, TopologyView};
 
 use super::overlap::Present;
 use super::serial::tokens;
@@ -183,9 +183,9 @@ async fn creation(
         let is_in_use = |copies| topology.keyspaces.iter().any(|other| other.spec.policy.n == copies);
         let possible =
             |(_, copies): (_, usize)| if is_in_use(copies) { copies } else { copies.min(members.len()) };
-        edit.settings.n = spec.copies().iter().map(possible).max();
-        (edit.copies, edit.home) = (Copies::default(), None);
-        spec.policy.n = edit.settings.n.unwrap_or(spec.policy.n);
+        edit.n = spec.copies().iter().map(possible).max();
+        (edit.copies, edit.home) = (None, None);
+        spec.policy.n = edit.n.unwrap_or(spec.policy.n);
     }
     let change = Change::CreateKeyspace { name: spec.name.clone(), edit: edit.clone() };
     client
@@ -220,7 +220,7 @@ async fn has_keys(client: &Client, keyspace: &str, args: &LoadOptions) -> Result
 
 /// Asks for a keyspace without a name, which needs the permission to operate and is always refused.
 async fn check_may_create(client: &Client, args: &LoadOptions) -> Result<(), Error> {
-    let probe = Change::CreateKeyspace { name: String::new(), edit: KeyspaceSettings::default().into() };
+    let probe = Change::CreateKeyspace { name: String::new(), edit: KeyspaceEdit::default() };
     check_allowed(client.change(probe, &options(args).without_retries()).await)
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::{
     Change, ChangeRefusedKind, ChangeReport, ClientError, ClusterId, DataState, Options, Refusal,
 };
-use quorate_wire::{AdminReply, Change, Moves, PROTOCOL_MIN, RequestBody, ResponseBody};
+use quorate_wire::{AdminReply, Moves, PROTOCOL_MIN, RequestBody, ResponseBody};
 use tokio::time::sleep;
 
 use crate::fake::{Act, Fake, Fakes, view_of};

@@ -4,8 +4,8 @@
 //! gives its [`Event`]. The event `expired` has no command, and comes from [`expiries`](super::expiries).
 
 use bytes::Bytes;
-use quorate_types::Timestamp;
-use quorate_wire::{Command, KeyEvent, Notifications};
+use quorate_types::{Notifications, Timestamp};
+use quorate_wire::{Command, KeyEvent};
 
 use super::Database;
 use crate::spec::{Called, Event};

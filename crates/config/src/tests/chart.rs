@@ -4,12 +4,11 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_types::{Compression, Level};
-use quorate_wire::{Copies, Notifications};
+use quorate_types::{ByteSize, Compression, Copies, Level, Notifications};
 
 use crate::databases::Databases;
 use crate::sentinel::SentinelNames;
-use crate::{ByteSize, HostNames, KeyInfo, Setting, reference};
+use crate::{HostNames, KeyInfo, Setting, reference};
 
 /// The sections that only the chart writes.
 const RESERVED: [&str; 2] = ["cluster", "node"];

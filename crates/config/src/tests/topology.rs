@@ -60,7 +60,7 @@ fn copies_and_levels_reach_the_topology() {
     };
     assert_eq!(
         settings(&config),
-        "read = LOCAL_ONE, copies default=0,eu=1,us=1, home = eu, memory_compression = lz4"
+        "copies default=0,eu=1,us=1, home = eu, read = LOCAL_ONE, memory_compression = lz4"
     );
     assert_eq!(config.keyspaces[0].n, 2);
     assert_eq!(settings(&with_datacenters("eu", "n = 2").unwrap()), "copies default=0,eu=2");
@@ -71,12 +71,12 @@ fn each_option_of_an_entry_reaches_the_topology() {
     for keys in [
         "cache_bytes_max = \"65537B\"",
         "serial = true\nnotify_keyspace_events = \"g$E\"",
-        "purge_by_majority = true\nordered = true\nbytes_max = \"3GiB\"\nkeys_max = 7",
+        "bytes_max = \"3GiB\"\nkeys_max = 7\nordered = true\npurge_by_majority = true",
     ] {
         let topology = with_datacenters("eu", keys).unwrap().listed_topology();
         let edit = KeyspaceEdit::creating(&topology.goal().keyspaces[0]).to_string();
         let expected = keys.replace('"', "").replace('\n', ", ");
-        assert!(edit.ends_with(&format!("copies eu=3, {expected}")), "{edit}");
+        assert!(edit.starts_with("copies eu=3, ") && edit.ends_with(&format!("lww, {expected}")), "{edit}");
     }
 }
 

@@ -87,7 +87,7 @@ impl Draft {
         let mut state = key_state(record, value, &chain, wall_ms);
         (state.value_bytes_max, state.seed) = (config.value_bytes_max, seed);
         let keyspace = batch.first().and_then(|it| context.shared.topology.keyspace(it.change.head.keyspace));
-        state.default_ttl = keyspace.map(|it| it.spec().options.default_ttl).unwrap_or_default();
+        state.default_ttl = keyspace.map(|it| it.policy().default_ttl).unwrap_or_default();
         state.time_us = first_us(context, batch, base, ballot);
         let has_other_expiry = record.is_some_and(|record| record.expiry.version > record.version);
         let disk_takes = context.shared.disk_takes;

@@ -541,7 +541,7 @@ impl Rounds {
             let decided = || KeyedRecord { keyspace, token, key: self.key.clone(), record: record.clone() };
             self.tracker.forward(step.context, decided);
             // A majority has accepted the record, so it is final, and a replica may take it without a vote.
-            emit_hints(step.context, &mut self.tracker, &self.plan.policy, down, missed, decided);
+            emit_hints(step.context, &mut self.tracker, self.plan.handoff, down, missed, decided);
             self.tracker.forward_unanswered(step.context, decided);
         }
         self.keep_prepared(step, proposed, next);

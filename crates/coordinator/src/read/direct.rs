@@ -89,10 +89,10 @@ impl DirectReader<'_> {
 
     #[inline(never)]
     fn find_route(&self, read: &Head) -> Option<ReadRoute> {
-        let Plan { policy, level, quorum, alive, .. } = &self.plan(read)?;
+        let Plan { read_repair, quorum, alive, .. } = &self.plan(read)?;
         let this = self.context.shared.config.node;
         let own = ReplicaMask::one(quorum.replicas.member(this).filter(|own| alive.contains(*own))?);
-        let compares_all = policy.read_repair_at(*level) == ReadRepairPolicy::Background;
+        let compares_all = *read_repair == ReadRepairPolicy::Background;
         if compares_all && own != quorum.replicas.all() || distance(&self.context, self.live, this) > 0 {
             return None;
         }

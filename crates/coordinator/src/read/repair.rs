@@ -57,7 +57,7 @@ impl ReadTask {
     /// The policy of a client's read.
     pub(super) fn policy_of(plan: &Plan) -> ReadRepairPolicy {
         let has_stand_ins = !plan.quorum.stand_ins.is_empty();
-        if has_stand_ins { ReadRepairPolicy::Off } else { plan.policy.read_repair_at(plan.level) }
+        if has_stand_ins { ReadRepairPolicy::Off } else { plan.read_repair }
     }
 
     /// The policy of a watch's read. A value is on a majority before a watcher gets it, so that no other node later gives an older one.
@@ -258,7 +258,7 @@ impl ReadTask {
             mutant!(RepairRestamps => write.record.version.timestamp = Timestamp::from_parts(context.now.wall_ms, 0));
             mutant!(forgetting::RepairRenewsExpiry if write.record.expiry.at_ms.is_some() => {
                 let keyspace = context.shared.topology.keyspace(write.keyspace);
-                write.record.expiry.at_ms = keyspace.and_then(|it| it.spec().options.default_ttl.after(context.now.wall_ms)).or(write.record.expiry.at_ms);
+                write.record.expiry.at_ms = keyspace.and_then(|it| it.policy().default_ttl.after(context.now.wall_ms)).or(write.record.expiry.at_ms);
             });
             context.out.push(Effect::Write { to, handle, write, purpose: Purpose::Repair, time_left_ms });
             context.counters().repair_writes += 1;

@@ -3,8 +3,7 @@
 mod planted;
 
 use quorate_types::{
-    KeyedRecord, KeyspacePolicy, Level, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version,
-    WriteOutcome, mutant,
+    KeyedRecord, Level, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version, WriteOutcome, mutant,
 };
 use quorate_wire::{Purpose, ResponseBody};
 
@@ -12,7 +11,7 @@ use super::conflict::{Attempted, Conflict, Next, Stamp, reported};
 use crate::client_change::{ClientChange, SentPut};
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::handoff::{Location, Missed, emit_hints, keeps_hint};
+use crate::handoff::{Handoff, Location, Missed, emit_hints, keeps_hint};
 use crate::head::Head;
 use crate::load::Charge;
 use crate::plan::{Operation, Plan, choose_replicas};
@@ -50,7 +49,7 @@ pub(crate) struct WriteTask {
     stamp: Version,
     record: Record,
     /// That of its first plan.
-    policy: KeyspacePolicy,
+    handoff: Handoff,
     phase: Phase,
     chosen: Stamp,
     /// Only once a replica has refused the version as too low.
@@ -86,7 +85,7 @@ impl WriteTask {
             charge: Charge::default(),
             tracker,
             stamp: version.get(),
-            policy: plan.policy,
+            handoff: plan.handoff,
             phase: Phase::Open,
             chosen,
             conflict: None,
@@ -132,7 +131,7 @@ impl WriteTask {
             refusals.iter().any(|(node, why)| *node == self.tracker.node(member) && is_unhinted(why))
         };
         let others = quorum.counted().without(answered.or(*hinted));
-        let leaves_hints = || keeps_hint(&self.policy, self.kind(), Location::Near) && self.may_exist();
+        let leaves_hints = || keeps_hint(self.handoff, self.kind(), Location::Near) && self.may_exist();
         assert!(
             others.is_empty() || !leaves_hints() || others.iter().all(has_refused),
             "a replica has neither a write that may exist nor a hint for it"
@@ -421,7 +420,7 @@ impl WriteTask {
         assert!(self.may_exist(), "a write that exists nowhere leaves hints");
         let (members, missed) = (self.missed.without(self.tracker.hinted), self.kind());
         let write = || self.head.keyed(self.record.clone());
-        emit_hints(context, &mut self.tracker, &self.policy, members, missed, write);
+        emit_hints(context, &mut self.tracker, self.handoff, members, missed, write);
     }
 
     /// Answers once enough replicas have acknowledged, or no longer can. From then on it emits hints.

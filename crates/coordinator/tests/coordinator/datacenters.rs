@@ -24,7 +24,7 @@ fn topology(home: Option<&str>, policy: KeyspacePolicy) -> Topology {
     };
     let mut spec = KeyspaceSpec { id: KEYSPACE, ..KeyspaceSpec::new("default", policy) };
     spec.set_copies("eu=3,us=3".parse().expect("valid copies"));
-    spec.options.home = home.map(str::to_owned);
+    spec.policy.home.0 = home.map(str::to_owned);
     let first = Topology::founding_of(7, &(1..=8).map(founder).collect::<Vec<_>>(), vec![spec])
         .expect("enough nodes");
     let mut goal = first.goal();
@@ -33,7 +33,7 @@ fn topology(home: Option<&str>, policy: KeyspacePolicy) -> Topology {
 }
 
 pub fn harness_with(home: Option<&str>, policy: KeyspacePolicy) -> Harness {
-    let (mut harness, topology) = (Harness::new(policy), topology(home, policy));
+    let (mut harness, topology) = (Harness::new(policy.clone()), topology(home, policy));
     harness.replicas = topology
         .keyspace(KEYSPACE)
         .expect("it exists")

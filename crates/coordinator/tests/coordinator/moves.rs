@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use quorate_membership::{Step, Topology};
 use quorate_types::{DiskId, KeyspacePolicy, Level, Refusal, Timestamp};
-use quorate_wire::{Change, KeyspaceSettings, PageResult, PlaceId, ReadResult};
+use quorate_wire::{Change, KeyspaceEdit, PageResult, PlaceId, ReadResult};
 
 use crate::harness::{Harness, KEYSPACE, Seat, put};
 
 impl Harness {
     /// A founded cluster; the node that is no replica is called r3.
     pub fn founded(policy: KeyspacePolicy) -> (Harness, Topology) {
-        let mut harness = Harness::new(policy).measured();
+        let mut harness = Harness::new(policy.clone()).measured();
         harness.replicas.push(harness.coordinator.config().node);
         let first = Topology::unnamed(Arc::clone(&harness.ring), &[(KEYSPACE, policy)].into());
         let mut goal = first.goal();
@@ -148,10 +148,8 @@ fn a_linearizable_write_asks_again_or_takes_its_version_to_the_new_replicas() {
 fn requests_for_a_keyspace_that_is_dropped_meanwhile_are_answered() {
     let (mut harness, founded) =
         Harness::founded(KeyspacePolicy { hinted_handoff: false, ..KeyspacePolicy::default() });
-    let two = changed(
-        &founded,
-        &Change::CreateKeyspace { name: "a".to_owned(), edit: KeyspaceSettings::default().into() },
-    );
+    let two =
+        changed(&founded, &Change::CreateKeyspace { name: "a".to_owned(), edit: KeyspaceEdit::default() });
     let dropped = changed(&two, &Change::DropKeyspace { name: KEYSPACE.to_string(), is_forced: false });
     harness.put(Level::All);
     harness.is_elsewhere(0);

@@ -91,7 +91,7 @@ fn each_setting_of_a_keyspace_is_described_as_a_parameter_and_as_a_field() {
     let parameters = document["paths"]["/api/v1/admin/keyspace"]["post"]["parameters"].as_array().unwrap();
     let fields =
         &document["components"]["schemas"]["Topology"]["properties"]["keyspaces"]["items"]["properties"];
-    for key in quorate_wire::KeyspaceEdit::keys() {
+    for key in quorate_wire::KeyspaceSetting::ALL.iter().map(|setting| setting.key) {
         assert!(parameters.iter().any(|it| it["name"] == key.replace('_', "-")), "no parameter {key}");
         assert!(fields[key].is_object(), "no field {key}");
     }

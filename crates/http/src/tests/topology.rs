@@ -1,10 +1,10 @@
 //! Changes of members and keyspaces.
 
 use axum::http::HeaderMap;
-use quorate_types::{Level, NodeId, NodeTiming};
+use quorate_types::{Copies, Home, Level, NodeId, NodeTiming};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefusedKind, ChangeReport, Copies, KeyspaceEdit, KeyspaceSettings,
-    Moves, NodeSettings, RequestBody, ResponseBody,
+    Admin, AdminReply, Change, ChangeRefusedKind, ChangeReport, KeyspaceEdit, Moves, NodeSettings,
+    RequestBody, ResponseBody,
 };
 
 use super::{Reply, TestServer, admin, node};
@@ -27,8 +27,9 @@ async fn post(query: &str, reply: AdminReply) -> (Reply, Admin) {
 async fn each_action_is_its_change_and_a_dry_run_needs_no_confirmation() {
     let (name, names) = (|| "a".to_owned(), || vec!["a".to_owned(), "b".to_owned()]);
     let in_zone = |name| NodeSettings { zone: Some("z".into()), ..NodeSettings::named(name) };
-    let settings =
-        KeyspaceSettings { n: Some(2), write_level: Some(Level::All), ..KeyspaceSettings::default() };
+    let mut edit = KeyspaceEdit::default();
+    edit.n = Some(2);
+    edit.write_level = Some(Level::All);
     for (query, change) in [
         ("topology?do=add&node=a,b&zone=z", Change::add(vec![in_zone("a"), in_zone("b")], None)),
         ("topology?do=set&node=a&zone=z", Change::Set(vec![in_zone("a")])),
@@ -41,11 +42,11 @@ async fn each_action_is_its_change_and_a_dry_run_needs_no_confirmation() {
         ("topology?do=undo", Change::Undo),
         (
             "keyspace?do=create&name=a&n=2&write=all",
-            Change::CreateKeyspace { name: name(), edit: settings.into() },
+            Change::CreateKeyspace { name: name(), edit: edit.clone() },
         ),
         (
             "keyspace?do=alter&name=a&n=2&write=all",
-            Change::AlterKeyspace { name: name(), edit: settings.into() },
+            Change::AlterKeyspace { name: name(), edit: edit.clone() },
         ),
         ("keyspace?do=drop&name=a&force=true", Change::DropKeyspace { name: name(), is_forced: true }),
     ] {
@@ -58,7 +59,7 @@ async fn each_action_is_its_change_and_a_dry_run_needs_no_confirmation() {
 #[tokio::test(start_paused = true)]
 async fn data_centres_and_copies_have_their_parameters() {
     let (name, mut edit) = (|| "us".to_owned(), KeyspaceEdit::default());
-    (edit.copies, edit.home) = (Copies::only_in("us", 3), Some("eu".to_owned()));
+    (edit.copies, edit.home) = (Some(Copies::only_in("us", 3)), Some(Home::named("eu")));
     for (query, change) in [
         ("topology?do=add&node=a&datacenter=us", Change::add(vec![NodeSettings::named("a")], Some("us"))),
         (

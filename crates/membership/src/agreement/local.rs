@@ -32,13 +32,13 @@ impl Agreement {
 
     /// What the `[[keyspace]]` entry `spec` of this node's configuration was when it was last applied.
     pub fn configured(&self, spec: &KeyspaceSpec) -> Option<KeyspaceSpec> {
-        let (policy, options) = self.state.configured.get(&spec.id)?.clone();
-        Some(KeyspaceSpec { policy, options, ..spec.clone() })
+        let policy = self.state.configured.get(&spec.id)?.clone();
+        Some(KeyspaceSpec { policy, ..spec.clone() })
     }
 
     /// A new or edited `[[keyspace]]` entry is applied.
     pub fn on_configured(&mut self, spec: &KeyspaceSpec, out: &mut Vec<Effect>) {
-        self.state.configured.insert(spec.id, (spec.policy, spec.options.clone()));
+        self.state.configured.insert(spec.id, spec.policy.clone());
         self.save(out);
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_types::KeyspacePolicy;
 use quorate_types::limits::{COPIES_MAX, REPLICAS_MAX};
+use quorate_types::{Copies, KeyspacePolicy, NO_HOME};
 use quorate_wire::ChangeRefusedKind::{Conflict, Invalid};
-use quorate_wire::{ChangeRefused, Copies, KeyspaceEdit, KeyspaceSpec, NO_HOME};
+use quorate_wire::{ChangeRefused, KeyspaceEdit, KeyspaceSpec};
 
 use super::Planner;
 use crate::Topology;
@@ -33,7 +33,7 @@ impl Planner<'_> {
         old: &Copies,
     ) -> Result<(), ChangeRefused> {
         check_numbers(edit, spec, old)?;
-        let named = edit.copies.0.keys().chain(&spec.options.home);
+        let named = edit.copies.iter().flat_map(|copies| copies.0.keys()).chain(&spec.policy.home.0);
         named.filter(|name| old.of(name) == 0).try_for_each(|name| self.check_datacenter(name))?;
         let is_in_use =
             old.0.is_empty() && self.goal.keyspaces.iter().any(|other| other.copies() == spec.copies());
@@ -41,8 +41,7 @@ impl Planner<'_> {
             let nodes = self.active_in(name);
             let is_growing = self.topology.is_single() && n <= KeyspacePolicy::default().n;
             if n > nodes.max(old.of(name)) && !is_in_use && !is_growing {
-                let wanted =
-                    if edit.copies.0.is_empty() { format!("n = {n}") } else { format!("{name}={n}") };
+                let wanted = if edit.copies.is_none() { format!("n = {n}") } else { format!("{name}={n}") };
                 let there =
                     if self.topology.has_datacenters() { format!(" in {name}") } else { String::new() };
                 return Err(Conflict.because(
@@ -90,8 +89,8 @@ impl Planner<'_> {
 
 fn check_numbers(edit: &KeyspaceEdit, spec: &KeyspaceSpec, old: &Copies) -> Result<(), ChangeRefused> {
     let (name, total) = (&spec.name, spec.policy.n);
-    let (problem, advice) = match edit.settings.n {
-        Some(_) if !edit.copies.0.is_empty() => {
+    let (problem, advice) = match edit.n {
+        Some(_) if edit.copies.is_some() => {
             ("both n and copies are given".to_owned(), "give only the copies; n is their sum".to_owned())
         }
         Some(_) if old.0.len() > 1 => (
@@ -105,12 +104,16 @@ fn check_numbers(edit: &KeyspaceEdit, spec: &KeyspaceSpec, old: &Copies) -> Resu
             format!("keyspace {name} would have no copies"),
             "give it copies in at least one data centre".to_owned(),
         ),
-        _ if total > COPIES_MAX || edit.copies.iter().any(|(_, n)| n > REPLICAS_MAX) => (
-            format!("keyspace {name} would have {total} copies"),
-            format!(
-                "use at most {REPLICAS_MAX} in one data centre, and copies_max = {COPIES_MAX} in all together"
-            ),
-        ),
+        _ if total > COPIES_MAX
+            || edit.copies.iter().flat_map(Copies::iter).any(|(_, n)| n > REPLICAS_MAX) =>
+        {
+            (
+                format!("keyspace {name} would have {total} copies"),
+                format!(
+                    "use at most {REPLICAS_MAX} in one data centre, and copies_max = {COPIES_MAX} in all together"
+                ),
+            )
+        }
         _ => return Ok(()),
     };
     Err(Invalid.because(problem, advice))
@@ -118,7 +121,7 @@ fn check_numbers(edit: &KeyspaceEdit, spec: &KeyspaceSpec, old: &Copies) -> Resu
 
 fn check_home(edit: &KeyspaceEdit, spec: &KeyspaceSpec, old: &Copies) -> Result<(), ChangeRefused> {
     let name = &spec.name;
-    match (&spec.options.home, old.only_datacenter()) {
+    match (spec.home(), old.only_datacenter()) {
         (Some(home), _) if spec.counted_copies() == 0 => Err(Conflict.because(
             format!("keyspace {name} would have no copies in its home, {home}"),
             format!("give --home a data centre with copies, or use --home {NO_HOME}"),

@@ -1,9 +1,9 @@
 //! Plans changes of whole data centres.
 
-use quorate_types::DatacenterId;
 use quorate_types::limits::REPLICAS_MAX;
+use quorate_types::{Copies, DatacenterId, NO_HOME};
 use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound};
-use quorate_wire::{ChangeRefused, Copies, KeyspaceSpec, MemberState, NO_HOME};
+use quorate_wire::{ChangeRefused, KeyspaceSpec, MemberState};
 
 use super::keyspaces::check_levels;
 use super::members::remark;
@@ -23,7 +23,7 @@ impl Planner<'_> {
             copies.0.insert(to.to_owned(), count);
             spec.set_copies(copies);
         }
-        let homes = self.goal.keyspaces.iter_mut().filter_map(|spec| spec.options.home.as_mut());
+        let homes = self.goal.keyspaces.iter_mut().filter_map(|spec| spec.policy.home.0.as_mut());
         let names = self.goal.members.iter_mut().map(|member| &mut member.datacenter).chain(homes);
         names.filter(|old| *old == name).for_each(|old| to.clone_into(old));
         Ok(format!("rename data centre {name} to {to}"))
@@ -144,5 +144,5 @@ fn remove_copies(spec: &mut KeyspaceSpec, datacenter: &str) {
     let mut copies = spec.copies();
     copies.0.remove(datacenter);
     spec.set_copies(copies);
-    spec.options.home.take_if(|home| home == datacenter);
+    spec.policy.home.0.take_if(|home| home == datacenter);
 }

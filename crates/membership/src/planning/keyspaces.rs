@@ -1,8 +1,8 @@
 //! Plans changes of keyspaces.
 
-use quorate_types::{KeyspaceId, Level};
+use quorate_types::{Copies, KeyspaceId, Level};
 use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound, Unavailable};
-use quorate_wire::{ChangeRefused, Conversion, Copies, KeyspaceEdit, KeyspaceSpec};
+use quorate_wire::{CACHE_TOO_SMALL, ChangeRefused, Conversion, KeyspaceEdit, KeyspaceSpec};
 
 use super::{Planner, check_name, listed};
 
@@ -30,16 +30,12 @@ impl Planner<'_> {
             );
         }
         let mut spec = edit.new_keyspace(name);
-        let copies = if edit.copies.0.is_empty() {
+        let copies = if edit.copies.is_none() {
             let datacenter = self.datacenter_with_all_copies()?;
             // A cluster that is still growing to the usual copies gives them to a new keyspace too.
             let usual = spec.policy.n;
             let is_in_use = self.goal.keyspaces.iter().any(|other| other.policy.n == usual);
-            let n = edit.settings.n.unwrap_or(if is_in_use {
-                usual
-            } else {
-                usual.min(self.active_in(&datacenter))
-            });
+            let n = edit.n.unwrap_or(if is_in_use { usual } else { usual.min(self.active_in(&datacenter)) });
             spec.set_copies(Copies::only_in(&datacenter, n));
             format!("n = {n}")
         } else {
@@ -47,7 +43,7 @@ impl Planner<'_> {
         };
         self.check_copies(edit, &spec, &Copies::default())?;
         check_levels(&spec)?;
-        check_options(&spec)?;
+        check_options(edit, &spec)?;
         self.goal.keyspaces.push(spec);
         self.goal.keyspaces.sort_by_key(|spec| spec.id);
         Ok(format!("create keyspace {name} with {copies}"))
@@ -80,23 +76,23 @@ impl Planner<'_> {
                 "create another keyspace, and copy the data with `kvctl export` and `import`",
             ));
         }
-        check_options(&spec)?;
+        check_options(edit, &spec)?;
         // With one data centre left, there is no other home to choose.
         if edit.home.is_none() && spec.counted_copies() == 0 && spec.copies().only_datacenter().is_some() {
-            spec.options.home = None;
+            spec.policy.home.0 = None;
         }
         self.check_copies(edit, &spec, &old.copies())?;
         check_levels(&spec)?;
         let places = self.topology.keyspace(old.id).into_iter().flat_map(crate::Placement::misplaced);
         let counted = places.map(|(_, place)| self.topology.within(place.home, &place.replicas).count());
         let fewest = counted.fold(old.counted_copies(), usize::min);
-        let mut levels = edit.levels().into_iter().flatten();
+        let mut levels = [edit.read_level, edit.write_level].into_iter().flatten();
         if let Some(level) = levels.find(|level| level.required(fewest).is_err()) {
             let problem =
                 format!("{level} would fail while partitions of {name} have only {fewest} replicas");
             return Err(Conflict.because(problem, "raise n first, and the level when the copies are made"));
         }
-        if edit.settings.n == Some(1) && spec.options.home == old.options.home {
+        if edit.n == Some(1) && spec.home() == old.home() {
             self.confirm_one_copy(at);
         }
         self.goal.keyspaces[at] = spec;
@@ -117,7 +113,7 @@ impl Planner<'_> {
         }
         self.topology
             .check_convertible(self.topology.keyspace(spec.id).expect("the goal has no new keyspace"))?;
-        spec.options.conversion = Some(Conversion::Draining { request: self.request });
+        spec.conversion = Some(Conversion::Draining { request: self.request });
         Ok(format!("make keyspace {} serial", spec.name))
     }
 
@@ -151,8 +147,11 @@ impl Planner<'_> {
     }
 }
 
-fn check_options(spec: &KeyspaceSpec) -> Result<(), ChangeRefused> {
-    spec.conflicting_setting().map_or(Ok(()), |(key, why)| Err(Invalid.because(why, format!("change {key}"))))
+fn check_options(edit: &KeyspaceEdit, spec: &KeyspaceSpec) -> Result<(), ChangeRefused> {
+    // A size of 0 would turn a cache into a keyspace that has lost keys.
+    let is_emptied = edit.cache_bytes_max.is_some() && !spec.is_cache();
+    let conflict = if is_emptied { Some(CACHE_TOO_SMALL) } else { spec.conflicting_setting() };
+    conflict.map_or(Ok(()), |(key, why)| Err(Invalid.because(why, format!("change {key}"))))
 }
 
 /// Refuses default levels that the keyspace can never meet.
@@ -162,6 +161,6 @@ pub(super) fn check_levels(spec: &KeyspaceSpec) -> Result<(), ChangeRefused> {
         return Err(Invalid.because("a keyspace with siblings can't be LINEARIZABLE", "use QUORUM"));
     }
     let Some(level) = levels.into_iter().find(|level| level.required(n).is_err()) else { return Ok(()) };
-    let home = spec.options.home.as_ref().map(|home| format!(" in the home, {home}")).unwrap_or_default();
+    let home = spec.home().map(|home| format!(" in the home, {home}")).unwrap_or_default();
     Err(Invalid.because(format!("level {level} can't be met with n = {n}{home}"), "change the level too"))
 }

@@ -1,7 +1,7 @@
 //! The steps by which a keyspace becomes serial.
 
-use quorate_types::{PartitionId, Timestamp};
-use quorate_wire::{ChangeRefusedKind, Conversion};
+use quorate_types::{KeyspacePolicy, PartitionId, Timestamp};
+use quorate_wire::{ChangeRefusedKind, Conversion, KeyspaceSpec};
 
 use super::{bucket, change, cluster, node};
 use crate::Topology;
@@ -46,6 +46,10 @@ fn one_keyspace_is_converted_at_a_time_and_a_cancelled_one_is_as_before() {
         (last.id, &*last.description),
         (!7, "keyspace default has not become serial, because n2 is down")
     );
-    assert!(cancelled.keyspaces().all(|it| !it.spec().has_options()));
+    assert!(
+        cancelled
+            .keyspaces()
+            .all(|it| *it.spec() == KeyspaceSpec::new(&it.spec().name, KeyspacePolicy::default()))
+    );
     assert!(cancelled.plan(8, &change("alter other serial=true"), Timestamp(0)).is_ok());
 }

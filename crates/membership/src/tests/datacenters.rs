@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use quorate_ring::Member;
-use quorate_types::{DatacenterId, NodeId, PartitionId, Timestamp};
-use quorate_wire::{KeyspaceEdit, KeyspaceOptions};
+use quorate_types::{DatacenterId, KeyspacePolicy, NodeId, PartitionId, Timestamp};
+use quorate_wire::KeyspaceEdit;
 
 use super::{change, cluster, disk, founding, keyspace_edit, node};
 use crate::{Founder, Placement, Saved, Step, Topology};
@@ -218,8 +218,10 @@ fn homes_and_the_options_of_configured_keyspaces_come_back_from_the_file() {
     let moving = regions("copies=eu=1,us=1 home=eu").then("alter default home=us; step");
     let spec = keyspace(&moving).spec().clone();
     let mut saved = Saved::first(disk(node(1)), Arc::new(moving));
-    saved.configured.insert(spec.id.for_votes(), (spec.policy, KeyspaceOptions::default()));
-    saved.configured.insert(spec.id, (spec.policy, spec.options));
+    saved
+        .configured
+        .insert(spec.id.for_votes(), KeyspacePolicy { n: spec.policy.n, ..KeyspacePolicy::default() });
+    saved.configured.insert(spec.id, spec.policy);
     assert_eq!(Saved::decode(&saved.encode().unwrap(), None), Ok(saved));
 }
 

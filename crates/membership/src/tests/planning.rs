@@ -100,6 +100,8 @@ fn a_change_of_keyspaces_is_refused_with_its_reason() {
         ("", "alter default cache_bytes_max=1GiB", Conflict, "is no cache, and can't become one"),
         ("create a cache_bytes_max=1GiB", "alter a keys_max=5", Invalid, "can't have bytes_max or keys_max"),
         ("", "create a cache_bytes_max=256B", Invalid, "at least 64KiB"),
+        ("", "create a cache_bytes_max=0", Invalid, "at least 64KiB"),
+        ("create a cache_bytes_max=1MiB", "alter a cache_bytes_max=0", Invalid, "at least 64KiB"),
         ("", "create a cache_bytes_max=1GiB conflict=siblings", Invalid, "can't have siblings"),
         ("create a cache_bytes_max=1GiB", "alter a sloppy=true", Invalid, "can't be sloppy"),
         ("", "alter default serial=true protect=true", Invalid, "together with other settings"),

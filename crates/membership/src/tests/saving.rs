@@ -7,7 +7,7 @@ use quorate_ring::{Member, Ring};
 use quorate_store::disk::{publish_topology, read_topology, topology_path};
 use quorate_types::{DiskId, Generation, KeyspaceId, KeyspacePolicy, NodeId, PartitionId};
 use quorate_wal::StdIo;
-use quorate_wire::{Ballot, Contact, DiskMark, Endpoints, KeyspaceOptions};
+use quorate_wire::{Ballot, Contact, DiskMark, Endpoints};
 
 use crate::agreement::Acceptor;
 use crate::{KnownContact, PartitionSet, Saved, Step, Topology, TopologyInvalid};
@@ -45,10 +45,7 @@ fn saved() -> Saved {
         behind: Arc::new(behind),
         marks,
         contacts,
-        configured: keyspaces()
-            .into_iter()
-            .map(|(id, policy)| (id, (policy, KeyspaceOptions::default())))
-            .collect(),
+        configured: keyspaces(),
     }
 }
 

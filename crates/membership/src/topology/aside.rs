@@ -13,7 +13,7 @@
 //! - at most one member is set aside, and it has the same state in all keyspaces that name it.
 
 use quorate_types::{BucketId, KeyspaceId, NodeId, PartitionId, mutant};
-use quorate_wire::{Aside, GoalChange, KeyspaceOptions, KeyspaceSpec, MemberState, Step, Tags, TopologyView};
+use quorate_wire::{Aside, GoalChange, KeyspaceSpec, MemberState, Step, Tags, TopologyView};
 
 use super::{Topology, moves};
 use crate::rings::Rings;
@@ -28,7 +28,7 @@ impl Topology {
     /// Whether the other replicas of `bucket` may purge it without `node` now.
     pub fn may_purge_without(&self, bucket: BucketId, node: NodeId) -> bool {
         self.keyspace(bucket.keyspace).is_some_and(|keyspace| {
-            keyspace.spec().options.aside == Some(Aside::Away(node))
+            keyspace.spec().aside == Some(Aside::Away(node))
                 && keyspace.spec().purges_by_majority()
                 && self.do_others_suffice(keyspace, bucket.partition, node)
         })
@@ -85,7 +85,7 @@ impl Topology {
 
     /// Whether the same member is set aside in the same keyspaces, and has the same state.
     pub fn has_same_aside_as(&self, other: &Topology) -> bool {
-        let state = |keyspace: Placement<'_>| Some((keyspace.id(), keyspace.spec().options.aside?));
+        let state = |keyspace: Placement<'_>| Some((keyspace.id(), keyspace.spec().aside?));
         self.keyspaces().filter_map(state).eq(other.keyspaces().filter_map(state))
     }
 
@@ -99,9 +99,9 @@ impl Topology {
             "{:?} is set aside, and not {node}",
             self.aside()
         );
-        let is_listed = |spec: &KeyspaceSpec| spec.options.aside.is_some() || keyspaces.contains(&spec.id);
-        self.step_editing(&format!("set {} aside", self.name_of(node)), is_listed, |options| {
-            options.aside = Some(Aside::Away(node));
+        let is_listed = |spec: &KeyspaceSpec| spec.aside.is_some() || keyspaces.contains(&spec.id);
+        self.step_editing(&format!("set {} aside", self.name_of(node)), is_listed, |spec| {
+            spec.aside = Some(Aside::Away(node));
         })
     }
 
@@ -110,7 +110,7 @@ impl Topology {
         let (name, next) =
             (self.name_of(aside.node()), aside.is_away().then_some(Aside::Returning(aside.node())));
         let what = if aside.is_away() { format!("let {name} catch up") } else { format!("take {name} back") };
-        self.step_editing(&what, |spec| spec.options.aside.is_some(), |options| options.aside = next)
+        self.step_editing(&what, |spec| spec.aside.is_some(), |spec| spec.aside = next)
     }
 
     /// The step after which the purges of `keyspaces`, which were sloppy, don't wait for stand-ins.
@@ -118,7 +118,7 @@ impl Topology {
         self.step_editing(
             "end stand-ins",
             |spec| keyspaces.contains(&spec.id),
-            |options| options.is_handed_over = true,
+            |spec| spec.is_handed_over = true,
         )
     }
 
@@ -130,11 +130,11 @@ impl Topology {
         &self,
         what: &str,
         is_edited: impl Fn(&KeyspaceSpec) -> bool,
-        edit: impl Fn(&mut KeyspaceOptions),
+        edit: impl Fn(&mut KeyspaceSpec),
     ) -> Step {
         let (mut goal, mut names) = (self.goal(), Vec::new());
         for spec in goal.keyspaces.iter_mut().filter(|spec| is_edited(spec)) {
-            edit(&mut spec.options);
+            edit(spec);
             names.push(spec.name.clone());
         }
         let description = match &names[..] {
@@ -146,19 +146,17 @@ impl Topology {
 
     /// Whether `change` comes from one of the steps above, and not from an operator.
     pub(super) fn is_about_purges(&self, change: &GoalChange) -> bool {
-        let is_edited =
-            |spec: &KeyspaceSpec| spec.options.is_handed_over || spec.options.aside != self.aside_in(spec.id);
+        let is_edited = |spec: &KeyspaceSpec| spec.is_handed_over || spec.aside != self.aside_in(spec.id);
         change.goal.keyspaces.iter().any(is_edited)
     }
 
     fn aside_in(&self, keyspace: KeyspaceId) -> Option<Aside> {
-        self.keyspace(keyspace)?.spec().options.aside
+        self.keyspace(keyspace)?.spec().aside
     }
 
     /// Ends the requests of earlier epochs, if `next` sets a member aside or lets it return.
     pub(super) fn fence_aside(&self, next: &mut TopologyView, rings: &Rings) {
-        let new_state =
-            |spec: &KeyspaceSpec| spec.options.aside.filter(|new| Some(*new) != self.aside_in(spec.id));
+        let new_state = |spec: &KeyspaceSpec| spec.aside.filter(|new| Some(*new) != self.aside_in(spec.id));
         let Some(aside) = next.keyspaces.iter().find_map(|entry| new_state(&entry.spec)) else { return };
         mutant!(aside::NoFence if aside.is_away() => return);
         // The replicas of a proof, and those of a transfer, must all know this state.
@@ -181,7 +179,7 @@ pub(super) fn forget_if_replaced(view: &mut TopologyView) {
     };
     let is_replaced = states(view).next().is_some_and(|aside| !is_replica(aside));
     if is_replaced {
-        view.keyspaces.iter_mut().for_each(|entry| entry.spec.options.aside = None);
+        view.keyspaces.iter_mut().for_each(|entry| entry.spec.aside = None);
     }
 }
 
@@ -192,5 +190,5 @@ pub(super) fn is_consistent(view: &TopologyView) -> bool {
 }
 
 fn states(view: &TopologyView) -> impl Iterator<Item = Aside> {
-    view.keyspaces.iter().filter_map(|entry| entry.spec.options.aside)
+    view.keyspaces.iter().filter_map(|entry| entry.spec.aside)
 }

@@ -23,13 +23,13 @@ impl Topology {
     /// The keyspace that is becoming serial, with its state. O(keyspaces).
     pub fn conversion(&self) -> Option<(Placement<'_>, Conversion)> {
         let mut ordinary = self.keyspaces().filter(|keyspace| !keyspace.spec().is_serial());
-        ordinary.find_map(|keyspace| Some((keyspace, keyspace.spec().options.conversion?)))
+        ordinary.find_map(|keyspace| Some((keyspace, keyspace.spec().conversion?)))
     }
 
     /// Refuses to make `keyspace` serial if its settings forbid that, or if comparing its replicas would not cover all its records.
     pub fn check_convertible(&self, keyspace: Placement<'_>) -> Result<(), ChangeRefused> {
         let mut spec = keyspace.spec().clone();
-        spec.options.serial = true;
+        spec.policy.serial = true;
         let unstarted = self.members().iter().find(|one| one.disk.is_none() && !one.state.is_lost());
         let (problem, advice) = match (spec.conflicting_setting(), unstarted, self.aside()) {
             (Some((key @ ("sloppy" | "home" | "default_ttl"), why)), ..) => {
@@ -83,8 +83,8 @@ impl Topology {
         let mut goal = self.goal();
         for spec in goal.keyspaces.iter_mut().filter(|spec| spec.id == keyspace) {
             assert!(!spec.is_serial(), "the serial keyspace {} goes to {next:?}", spec.name);
-            spec.options.conversion = next;
-            spec.options.serial = spec.converted_at().is_some();
+            spec.conversion = next;
+            spec.policy.serial = spec.converted_at().is_some();
         }
         self.step_to(goal, id, description)
     }

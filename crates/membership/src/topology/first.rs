@@ -77,7 +77,7 @@ impl Topology {
     pub fn unnamed(ring: Arc<Ring>, keyspaces: &BTreeMap<KeyspaceId, KeyspacePolicy>) -> Topology {
         let specs = keyspaces
             .iter()
-            .map(|(&id, &policy)| KeyspaceSpec { id, ..KeyspaceSpec::new(&id.to_string(), policy) });
+            .map(|(&id, policy)| KeyspaceSpec { id, ..KeyspaceSpec::new(&id.to_string(), policy.clone()) });
         Topology::listed(ring, specs.collect(), |node| (node.to_string(), String::new()))
     }
 

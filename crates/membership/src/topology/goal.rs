@@ -74,7 +74,7 @@ impl Topology {
                 index_of(&mut layouts, (old.map(|old| usize::from(old.layout)).or_else(alike), replication));
             let recreated = next.dropped.remove(&spec.id).then_some(TruncationMark(change.time));
             let mut spec = spec.clone();
-            let is_handed_over = std::mem::take(&mut spec.options.is_handed_over);
+            let is_handed_over = std::mem::take(&mut spec.is_handed_over);
             next.keyspaces.push(KeyspaceEntry {
                 layout,
                 cleared: old.map_or(recreated, |old| old.cleared),
@@ -153,9 +153,7 @@ impl Topology {
         }
         if let Some((_, goal)) = &mut next.undo {
             goal.keyspaces.retain(|spec| !next.dropped.contains(&spec.id));
-            goal.keyspaces
-                .iter_mut()
-                .for_each(|spec| (spec.options.aside, spec.options.conversion) = (None, None));
+            goal.keyspaces.iter_mut().for_each(|spec| (spec.aside, spec.conversion) = (None, None));
         }
         next.history.push(PastChange { id: change.id, epoch: next.epoch, description });
         next.history.drain(..next.history.len().saturating_sub(HISTORY_MAX));

@@ -136,7 +136,7 @@ impl Evictions {
 
 /// The caches with their sizes.
 fn caches(topology: &ShardTopology) -> impl Iterator<Item = (Placement<'_>, u64)> {
-    topology.current().keyspaces().filter_map(|it| Some((it, it.spec().options.cache_bytes_max?)))
+    topology.current().keyspaces().filter_map(|it| Some((it, it.spec().cache_bytes_max()?)))
 }
 
 impl CachePart {

@@ -16,8 +16,8 @@ use std::time::Duration;
 use quorate_membership::{Placement, Topology};
 use quorate_serial::{Fullness, journal_key};
 use quorate_store::{Held, Store};
-use quorate_types::{KeyspaceId, Limit, Mono, NodeId, PARTITIONS, Refusal};
-use quorate_wire::{Evict, KeyspaceSpec, KeyspaceStatus, PeerMessage, QuotaPart};
+use quorate_types::{Evict, KeyspaceId, Limit, Mono, NodeId, PARTITIONS, Refusal};
+use quorate_wire::{KeyspaceSpec, KeyspaceStatus, PeerMessage, QuotaPart};
 
 use self::sizes::CopySize;
 use super::Job;
@@ -107,7 +107,7 @@ impl Quotas {
         let is_complete = !store.is_loading() && cx.topology.active().behind.is_empty();
         let own: Vec<_> =
             limited(topology).filter(|_| is_complete).map(|it| self.measure(cx, store, it)).collect();
-        let policy = |part: &QuotaPart| topology.keyspace(part.keyspace).map(|it| it.spec().options.evict);
+        let policy = |part: &QuotaPart| topology.keyspace(part.keyspace).map(|it| it.policy().evict);
         let limits = index_limits(cx, store);
         let fitting: Vec<_> =
             own.iter().filter_map(|part| keys_that_fit(part, limits.get(&part.keyspace)?)).collect();
@@ -146,7 +146,7 @@ impl Quotas {
         let sizes = self.reports.each_ref().map(|it| it.size(spec.id));
         let mut older = cx.peers.links().peers_without(Feature::WaitsForRoom);
         Fullness {
-            policy: spec.options.evict,
+            policy: spec.policy.evict,
             least: sizes.map(|it| signed(it.least)),
             likely: sizes.map(|it| signed(it.likely)),
             limit: signed([bytes_max, keys_max]),

@@ -289,7 +289,7 @@ pub(super) fn plan(
     id: u64,
     change: &Change,
 ) -> Result<(GoalChange, Topology), ChangeRefused> {
-    if matches!(change, Change::CreateKeyspace { edit, .. } if edit.settings.conflict == Some(ConflictPolicy::Siblings))
+    if matches!(change, Change::CreateKeyspace { edit, .. } if edit.conflict == Some(ConflictPolicy::Siblings))
     {
         cx.peers
             .check_founded(cx.topology.current(), "siblings")

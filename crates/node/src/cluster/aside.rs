@@ -35,7 +35,7 @@ impl AgreementDriver {
         candidates.find_map(|node| {
             let keyspaces = self.keyspaces_held_back(cx, replica, node)?;
             let is_new = |id: &KeyspaceId| {
-                topology.keyspace(*id).is_some_and(|it| it.spec().options.aside != Some(Aside::Away(node)))
+                topology.keyspace(*id).is_some_and(|it| it.spec().aside != Some(Aside::Away(node)))
             };
             keyspaces.iter().any(is_new).then(|| topology.step_setting_aside(node, &keyspaces))
         })

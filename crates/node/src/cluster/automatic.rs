@@ -60,10 +60,9 @@ impl AgreementDriver {
         let actual = keyspace.spec();
         let [before, edited] =
             [before, spec.clone()].map(|entry| entry.located_in(actual.copies().only_datacenter()));
-        let mut edit =
-            KeyspaceEdit::between(&before, &edited).except(&KeyspaceEdit::between(&before, actual));
+        let edit = KeyspaceEdit::between(&before, &edited).except(&KeyspaceEdit::between(&before, actual));
         // Only an operator's command removes a data centre's copies. An entry may omit them by mistake (scylladb#20282).
-        edit.copies.0.retain(|_, copies| *copies > 0);
+        let edit = edit.with_copies(|_, copies| copies > 0);
         let change = (edit != KeyspaceEdit::default()).then_some(Change::AlterKeyspace { name, edit });
         // It can't be undone, so only an operator's command does it.
         if change.as_ref().is_some_and(|change| converts(&self.active, change)) {
@@ -135,7 +134,7 @@ impl AgreementDriver {
             return Some(step);
         }
         let floor = self.active.protocol_min();
-        let must_wait = |spec: &KeyspaceSpec| spec.options.protocol_min() > floor;
+        let must_wait = |spec: &KeyspaceSpec| spec.protocol_min() > floor;
         self.automatic.edits.extend(self.automatic.after_upgrade.extract_if(.., |spec| !must_wait(spec)));
         while let Some(spec) = self.automatic.edits.last().cloned() {
             match self.change_for(&spec) {

@@ -32,7 +32,7 @@ impl FormerCopies {
             let before = old.keyspace(keyspace.id());
             let took_ordinary_writes = |before: Placement<'_>| {
                 !before.spec().is_serial()
-                    && !matches!(before.spec().options.conversion, Some(Conversion::Sealed { .. }))
+                    && !matches!(before.spec().conversion, Some(Conversion::Sealed { .. }))
             };
             // Without a conversion, it was ordinary only in this node's configuration. A founder may have acknowledged puts of a
             // runner before it learned of the founding, so it keeps its copy. A new disk pulls everything anyway.

@@ -7,7 +7,7 @@ use quorate_membership::{LineageGuard, Saved, Topology, TopologyInvalid};
 use quorate_store::LogEnds;
 use quorate_store::disk::FirstTopology;
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, mutant};
-use quorate_wire::{DiskMark, KeyspaceOptions, KeyspaceSpec, SeedReport};
+use quorate_wire::{DiskMark, KeyspaceSpec, SeedReport};
 
 use crate::peers::protocol::Protocol;
 
@@ -101,12 +101,12 @@ impl AgreementStart {
     #[must_use]
     pub fn keeping_copies(mut self, is_open: impl Fn(&KeyspaceSpec) -> bool) -> AgreementStart {
         self.edits.retain_mut(|spec| {
-            let Some((policy, options)) = self.saved.configured.get(&spec.id) else { return true };
+            let Some(policy) = self.saved.configured.get(&spec.id) else { return true };
             if is_open(spec) {
                 spec.policy.n = policy.n;
-                spec.options.copies.clone_from(&options.copies);
+                spec.policy.copies.clone_from(&policy.copies);
             }
-            (&spec.policy, &spec.options) != (policy, options)
+            spec.policy != *policy
         });
         self
     }
@@ -133,6 +133,6 @@ impl AgreementStart {
     }
 }
 
-fn settings(keyspaces: &[KeyspaceSpec]) -> BTreeMap<KeyspaceId, (KeyspacePolicy, KeyspaceOptions)> {
-    keyspaces.iter().map(|spec| (spec.id, (spec.policy, spec.options.clone()))).collect()
+fn settings(keyspaces: &[KeyspaceSpec]) -> BTreeMap<KeyspaceId, KeyspacePolicy> {
+    keyspaces.iter().map(|spec| (spec.id, spec.policy.clone())).collect()
 }

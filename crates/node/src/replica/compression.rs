@@ -27,7 +27,7 @@ impl MemoryCompression {
     pub(super) fn convert(&mut self, topology: &Topology, store: &mut Store) -> bool {
         if !self.is_converted {
             let compressed = topology.keyspaces().filter_map(|keyspace| {
-                let is_on = keyspace.spec().options.memory_compression == Compression::Lz4;
+                let is_on = keyspace.policy().memory_compression == Compression::Lz4;
                 (is_on != self.is_inverted).then_some(keyspace.id())
             });
             store.set_compressed(&compressed.collect::<Vec<_>>());

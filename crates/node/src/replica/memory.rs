@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use quorate_membership::Placement;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Changes, Store, Ticket};
-use quorate_types::{BucketId, KeyspaceId, Mono};
-use quorate_wire::{Evict, Health, PeerMessage};
+use quorate_types::{BucketId, Evict, KeyspaceId, Mono};
+use quorate_wire::{Health, PeerMessage};
 
 use super::compression::MemoryCompression;
 use super::headroom::Headroom;
@@ -167,8 +167,8 @@ pub(crate) fn index_limits(cx: &Context, store: &Store) -> BTreeMap<KeyspaceId, 
     for (id, live_bytes) in store.live_index_bytes(cx.now.wall_ms) {
         let Some(spec) = cx.topology.current().keyspace(id).map(Placement::spec) else { continue };
         let all_bytes = store.cache_usage(id).index_bytes as f64;
-        let (bytes, evictable_share) = match spec.options.evict {
-            _ if spec.options.cache_bytes_max.is_some() => (all_bytes, 1.0),
+        let (bytes, evictable_share) = match spec.policy.evict {
+            _ if spec.is_cache() => (all_bytes, 1.0),
             _ if !spec.evicts_at_quota() => continue,
             Evict::Expiring => (
                 live_bytes as f64,

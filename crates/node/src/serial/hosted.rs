@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use quorate_coordinator::{Liveness as _, RunnerTicket};
 use quorate_serial::{Access, Caller, OwnStore, Runner, RunnerCounters, RunnerEffect, Sender, SenderEffect};
-use quorate_types::{BucketId, Limit, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark, mutant};
-use quorate_wire::{
-    Batch, BatchReply, KeyEvents, KeyspaceSpec, KeyspaceStatus, Notifications, SerialMessage, WorkResult,
+use quorate_types::{
+    BucketId, Limit, Mono, NodeId, Notifications, PartitionId, Refusal, Timestamp, TruncationMark, mutant,
 };
+use quorate_wire::{Batch, BatchReply, KeyEvents, KeyspaceSpec, KeyspaceStatus, SerialMessage, WorkResult};
 
 use super::activity::Activity;
 use super::clients::limit_of;
@@ -365,7 +365,7 @@ impl Hosted {
 
     fn notifications(&self, cx: &Context) -> Notifications {
         let keyspace = cx.topology.current().keyspace(self.id.keyspace);
-        keyspace.map(|it| it.spec().options.notify_keyspace_events).unwrap_or_default()
+        keyspace.map(|it| it.policy().notify_keyspace_events).unwrap_or_default()
     }
 
     fn truncate(&self, cx: &mut Context, replica: &mut LocalReplica, flushed: Timestamp) {

@@ -139,7 +139,7 @@ impl Shard {
             let mut status =
                 KeyspaceStatus { keys, tombstones, bytes, expiring, expired, ..Default::default() };
             status.reserved = if spec.is_serial() { reserved } else { 0 };
-            if let Some(bytes_max) = spec.options.cache_bytes_max {
+            if let Some(bytes_max) = spec.cache_bytes_max() {
                 status.cache = Some(CacheFigures { bytes_max, ..self.cache_figures(now, spec.id) });
                 status.evicted_keys = Some(store.cache_usage(spec.id).evicted_keys);
             }

@@ -2,7 +2,7 @@
 
 use quorate_auth::Rights;
 use quorate_commands::{Args, Error, err, needs_serial};
-use quorate_wire::Notifications;
+use quorate_types::Notifications;
 
 use super::database::NO_DATABASE;
 use crate::call::Call;

@@ -83,13 +83,21 @@ pub(super) fn command(call: &mut Call<'_>, statement: Statement, args: &Args<'_>
 
 /// `None` if the keyspace or the write level must keep working without a majority.
 fn atomic_plan(call: &Call<'_>, options: RequestOptions) -> Option<AtomicPlan> {
-    AtomicPlan::of(call.context.policy?, call.context.settings.about.datacenters.as_ref(), options.write)
+    AtomicPlan::of(
+        call.context.policy.as_ref()?,
+        call.context.settings.about.datacenters.as_ref(),
+        options.write,
+    )
 }
 
 /// Whether the majority of a change is what the client's levels ask for, neither more nor less.
 fn takes_changes(call: &Call<'_>, options: RequestOptions) -> bool {
     atomic_plan(call, options).is_some_and(|plan| !plan.needs_more(options))
-        && call.context.policy.is_some_and(|policy| options.is_met_by_round(&call.context.settings, policy))
+        && call
+            .context
+            .policy
+            .as_ref()
+            .is_some_and(|policy| options.is_met_by_round(&call.context.settings, policy))
 }
 
 /// Starts a write of only the value or only the expiry as a change. It reveals no more than its command does, so it needs no

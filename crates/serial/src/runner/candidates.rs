@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{PARTITIONS, Version, mutant};
-use quorate_wire::Evict;
+use quorate_types::{Evict, PARTITIONS, Version, mutant};
 
 use super::host::Tickets;
 use super::key_scan::Survey;

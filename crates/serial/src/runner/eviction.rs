@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use quorate_commands::{Offer, Size, Sizes};
-use quorate_types::{Mono, Refusal};
-use quorate_wire::{Evict, WorkResult};
+use quorate_types::{Evict, Mono, Refusal};
+use quorate_wire::WorkResult;
 
 use super::candidates::Candidates;
 use super::host::Tickets;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::Environment;
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp, Version};
-use quorate_wire::{BatchId, BatchReply, JournalState, KeyEvent, Notifications, WorkResult};
+use quorate_types::{KeyspaceId, Mono, NodeId, Notifications, Now, Refusal, Timestamp, Version};
+use quorate_wire::{BatchId, BatchReply, JournalState, KeyEvent, WorkResult};
 
 use super::own_store::OwnStore;
 use super::step::Execution;

@@ -13,8 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{Size, Sizes};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{Mono, PARTITIONS, Timestamp, mutant};
-use quorate_wire::Evict;
+use quorate_types::{Evict, Mono, PARTITIONS, Timestamp, mutant};
 
 use super::eviction::Fullness;
 use super::host::Tickets;

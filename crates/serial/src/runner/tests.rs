@@ -101,7 +101,7 @@ struct Host {
     has_loan: bool,
     value_bytes_max: u32,
     page_bytes: usize,
-    notifications: quorate_wire::Notifications,
+    notifications: quorate_types::Notifications,
     events: Vec<String>,
     fullness: Option<Fullness>,
 }
@@ -121,7 +121,7 @@ impl Host {
             has_loan: false,
             value_bytes_max: 4_096,
             page_bytes: 1_024,
-            notifications: quorate_wire::Notifications::default(),
+            notifications: quorate_types::Notifications::default(),
             events: Vec::new(),
             fullness: None,
         }

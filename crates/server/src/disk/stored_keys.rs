@@ -8,9 +8,8 @@ use quorate_membership::Saved;
 use quorate_store::disk::{Manifest, for_each_record, read_topology, wal_dir};
 use quorate_store::log::{LogEntry, decode};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{KeyspaceId, RecordRef};
+use quorate_types::{Evict, KeyspaceId, RecordRef};
 use quorate_wal::{Io, StdIo, inspect};
-use quorate_wire::Evict;
 
 use quorate_config::Config;
 
@@ -33,7 +32,7 @@ pub fn other_kind(config: &Config, dir: &Path) -> Option<OtherKind> {
     let wanted = config.configured_keyspaces().into_iter().next()?;
     let actual = saved.topology.keyspace(wanted.id)?.spec();
     // `evict` can be altered, so it is compared with the configuration of the last start.
-    let (_, last) = saved.configured.get(&wanted.id)?;
+    let last = saved.configured.get(&wanted.id)?;
     let has_evicted = last.evict != Evict::None;
     if actual.is_cache() && !wanted.is_cache() {
         return Some(OtherKind::Cache);

@@ -2,12 +2,13 @@
 
 use quorate_coordinator::CoordinatorConfig;
 use quorate_node::{ShardConfig, ValueRoom};
+use quorate_types::ByteSize;
 use quorate_types::limits::SMALL_VALUE_BYTES_MAX;
 
 use crate::state::NodeIdentity;
 use crate::state::memory_budget::MemoryBudget;
 use quorate_config::OwnValueLimit;
-use quorate_config::{ByteSize, Config, NodeConfig, SplitPolicy, SyncPolicy};
+use quorate_config::{Config, NodeConfig, SplitPolicy, SyncPolicy};
 
 /// What one link may have unacknowledged however small the budget is: twice the writes that a Redis client has in progress.
 const LINK_OUTSTANDING_BYTES_MIN: usize = 16 << 20;

@@ -114,8 +114,8 @@ fn of_keyspace(config: &Config, spec: KeyspaceSpec, topology: &Topology) -> Opti
         spec.set_copies(keyspace.spec().copies());
     }
     // The entry of a keyspace that has become serial may stay as it was.
-    spec.options.conversion = keyspace.spec().options.conversion;
-    spec.options.serial |= spec.converted_at().is_some();
+    spec.conversion = keyspace.spec().conversion;
+    spec.policy.serial |= spec.converted_at().is_some();
     if spec.is_serial() && !keyspace.spec().is_serial() {
         return Some((
             format!("keyspace {name} is not serial"),
@@ -128,7 +128,7 @@ fn of_keyspace(config: &Config, spec: KeyspaceSpec, topology: &Topology) -> Opti
         return Some((format!("keyspace {name} {what}"), command));
     }
     // `conflict` can't be altered.
-    let verb = if actual.settings.conflict.is_some() {
+    let verb = if actual.conflict.is_some() {
         format!("create NEW --conflict {}", spec.policy.conflict)
     } else {
         format!("alter {name} {}", flags(&KeyspaceEdit::between(keyspace.spec(), &spec)))

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
+use quorate_types::{ByteSize, Level, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wal::Io;
 use quorate_wire::ResponseBody;
 
@@ -11,7 +11,7 @@ use super::disk_fault::Faulty;
 use super::http::send;
 use super::resp::Client;
 use crate::{Replica, StartOptions};
-use quorate_config::{ByteSize, WalConfig};
+use quorate_config::WalConfig;
 
 const MIB: usize = 1 << 20;
 const SETTINGS: &str =

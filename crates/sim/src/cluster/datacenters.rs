@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use quorate_node::{Founder, Topology};
 use quorate_ring::Member;
-use quorate_types::DEFAULT_DATACENTER;
-use quorate_wire::{Copies, KeyspaceSpec};
+use quorate_types::{ByteSize, Copies, DEFAULT_DATACENTER};
+use quorate_wire::KeyspaceSpec;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterSpec, node_id};
@@ -84,20 +84,22 @@ impl Datacenters {
         let keyspaces = founders.keyspaces.iter().map(|space| {
             let kind = space.kind;
             let mut spec = KeyspaceSpec::new(&space.name, space.policy());
-            spec.options.cache_bytes_max = kind.is_cache().then_some(super::CACHE_BYTES_MAX);
-            spec.options.serial = kind.is_serial();
-            spec.options.ordered = space.ordered;
-            spec.options.default_ttl = space.ttl();
+            if kind.is_cache() {
+                spec.policy.cache_bytes_max = ByteSize(super::CACHE_BYTES_MAX);
+            }
+            spec.policy.serial = kind.is_serial();
+            spec.policy.ordered = space.ordered;
+            spec.policy.default_ttl = space.ttl();
             if let Some(keys_max) = space.keys_max {
-                spec.options.evict = quorate_wire::Evict::Expiring;
-                spec.options.keys_max = keys_max;
+                spec.policy.evict = quorate_types::Evict::Expiring;
+                spec.policy.keys_max = keys_max;
             }
             if kind.is_notifying() {
-                spec.options.notify_keyspace_events = "EA".parse().expect("the flags are valid");
+                spec.policy.notify_keyspace_events = "EA".parse().expect("the flags are valid");
             }
             if !self.is_default() {
                 spec.set_copies(Copies(self.copies.clone()));
-                spec.options.home.clone_from(&self.home);
+                spec.policy.home.0.clone_from(&self.home);
             }
             spec
         });

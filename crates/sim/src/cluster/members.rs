@@ -70,7 +70,7 @@ pub(crate) fn listed(
 
 /// The member that is set aside in a keyspace, or is returning.
 pub(crate) fn aside_in(topology: &Topology, keyspace: KeyspaceId) -> Option<Aside> {
-    topology.keyspace(keyspace)?.spec().options.aside
+    topology.keyspace(keyspace)?.spec().aside
 }
 
 /// The replica of a bucket that is set aside, and has not begun its return.

@@ -16,7 +16,7 @@ use super::tasks::Task;
 use super::{Cluster, ClusterSpec, Datacenters, Membership, node_id};
 
 /// Settings that a [`ClusterSpec`] can't express. Shards have the defaults of a real node, not those of the tuning.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Setup {
     /// The seed of the ring.
     pub hash_seed: u64,
@@ -75,7 +75,7 @@ impl Cluster {
     /// [`Cluster::start`] with `setup` instead of the keyspaces of `spec` and its settings of shards.
     pub fn start_probed(seed: u64, mut spec: ClusterSpec, setup: Setup) -> Cluster {
         let members: Vec<Member> = (1..=spec.nodes).map(|k| Member::new(node_id(k), 1.0, None)).collect();
-        let keyspace = KeyspaceSpec::new("default", setup.policy);
+        let keyspace = KeyspaceSpec::new("default", setup.policy.clone());
         let ring = Ring::build(setup.hash_seed, &members, &[(keyspace.id, setup.policy.n)]);
         let ring = Arc::new(ring.expect("there are enough nodes"));
         let entries = (1..=spec.nodes).map(|k| (k, vec![keyspace.clone()])).collect();

@@ -8,8 +8,8 @@ use std::time::Duration;
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
 use quorate_node::ShardConfig;
 use quorate_store::hints::HintOptions;
-use quorate_types::{ConflictPolicy, Generation, KeyspaceId, Level, NodeId, ReadRepairPolicy};
-use quorate_wire::{DefaultTtl, ExpiryRequest, PROTOCOL_MAX};
+use quorate_types::{ConflictPolicy, DefaultTtl, Generation, KeyspaceId, Level, NodeId, ReadRepairPolicy};
+use quorate_wire::{ExpiryRequest, PROTOCOL_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::KeyspaceKind;

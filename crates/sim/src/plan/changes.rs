@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_node::Topology;
-use quorate_types::Level;
-use quorate_wire::{Capacity, Change as Requested, Copies, KeyspaceEdit, KeyspaceSettings, NodeSettings};
+use quorate_types::{Copies, Home, Level};
+use quorate_wire::{Capacity, Change as Requested, KeyspaceEdit, NodeSettings};
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Fault, Plan, Restart, ReusedKind, Step};
@@ -144,20 +144,18 @@ impl Change {
             Change::FinishUpgrade => Requested::FinishUpgrade,
             Change::Undo => Requested::Undo,
             Change::Force { ref lost } => Requested::Force(lost.iter().copied().map(name).collect()),
-            Change::Alter { space, n, sloppy } => {
-                let settings = KeyspaceSettings { n, sloppy, ..KeyspaceSettings::default() };
-                Requested::AlterKeyspace {
-                    name: plan.cluster.keyspaces[space].name.clone(),
-                    edit: settings.into(),
-                }
-            }
+            Change::Alter { space, n, sloppy } => alter(space, &|edit| {
+                edit.n = n;
+                edit.sloppy = sloppy;
+            }),
             Change::PurgeByMajority { space } => alter(space, &|edit| edit.purge_by_majority = Some(true)),
             Change::Serial { space } => alter(space, &|edit| edit.serial = Some(true)),
             Change::Order { space, ordered } => alter(space, &|edit| edit.ordered = Some(ordered)),
             Change::Quota { space, keys_max } => alter(space, &|edit| edit.keys_max = Some(keys_max)),
             Change::Place { space, ref copies, ref home } => alter(space, &|edit| {
-                edit.copies = Copies(copies.iter().map(|(name, count)| (present(name), *count)).collect());
-                edit.home = home.as_deref().map(present);
+                let named = copies.iter().map(|(name, count)| (present(name), *count));
+                edit.copies = (!copies.is_empty()).then(|| Copies(named.collect()));
+                edit.home = home.as_deref().map(|name| Home::named(&present(name)));
             }),
             Change::Create { kind } => {
                 Requested::CreateKeyspace { name: REUSED_KEYSPACE.to_owned(), edit: kind.edit() }

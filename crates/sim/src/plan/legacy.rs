@@ -118,11 +118,8 @@ mod tests {
             let plan = parse(name, rest).unwrap();
             assert_eq!(plan.cluster.keyspaces[0].kind, kind, "{name} {rest}");
             let topology = plan.first_topology().unwrap();
-            let options = &topology.keyspaces().next().unwrap().entry.spec.options;
-            assert_eq!(
-                (options.cache_bytes_max.is_some(), options.serial),
-                (kind.is_cache(), kind.is_serial())
-            );
+            let spec = topology.keyspaces().next().unwrap().spec();
+            assert_eq!((spec.is_cache(), spec.is_serial()), (kind.is_cache(), kind.is_serial()));
             assert_eq!(Plan::parse(&plan.to_toml()).unwrap(), plan);
         }
     }

@@ -1,6 +1,6 @@
 //! A keyspace whose name is used again for other kinds, and the random plans in which that happens.
 
-use quorate_types::ConflictPolicy;
+use quorate_types::{ByteSize, ConflictPolicy};
 use quorate_wire::KeyspaceEdit;
 use serde::{Deserialize, Serialize};
 
@@ -47,8 +47,8 @@ impl ReusedKind {
         let mut edit = KeyspaceEdit::default();
         match self {
             ReusedKind::Ordinary => {}
-            ReusedKind::Cache => edit.cache_bytes_max = Some(CACHE_BYTES_MAX),
-            ReusedKind::Siblings => edit.settings.conflict = Some(ConflictPolicy::Siblings),
+            ReusedKind::Cache => edit.cache_bytes_max = Some(ByteSize(CACHE_BYTES_MAX)),
+            ReusedKind::Siblings => edit.conflict = Some(ConflictPolicy::Siblings),
             ReusedKind::Serial => edit.serial = Some(true),
         }
         edit

@@ -35,7 +35,7 @@ fn convert(cx: &mut Context<'_>, space: usize) -> Result<(), String> {
         let change = match spec {
             _ if spec.is_serial() => return Ok(()),
             _ if spec.policy.sloppy => Change::Alter { space, n: None, sloppy: Some(false) },
-            _ if spec.options.home.is_some() => {
+            _ if spec.home().is_some() => {
                 Change::Place { space, copies: [].into(), home: Some("none".to_owned()) }
             }
             _ => Change::Serial { space },

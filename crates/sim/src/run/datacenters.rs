@@ -38,7 +38,7 @@ pub(super) fn record_layout(cx: &mut Context<'_>, topology: &Topology) {
     for keyspace in topology.keyspaces().filter(|_| !datacenters.is_default()) {
         let (spec, members) = (keyspace.spec(), cx.nodes().map(locate).collect());
         let copies = names().map(|(first, now)| (first, spec.copies().of(now) as u8)).collect();
-        let home = names().find(|(_, now)| spec.options.home.as_deref() == Some(now)).map(|(first, _)| first);
+        let home = names().find(|(_, now)| spec.home() == Some(now)).map(|(first, _)| first);
         let keyspace = Some(spec.name.clone());
         cx.recorder.record(cx.now(), |at_ns| {
             Event::Datacenters(DatacentersEvent { at_ns, keyspace, members, copies, home })

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, ReadOutcome};
 use quorate_wal::testkit::SplitMix;
-use quorate_wire::{Admin, Change, KeyspaceSettings, RequestBody, ResponseBody};
+use quorate_wire::{Admin, Change, KeyspaceEdit, RequestBody, ResponseBody};
 
 use super::retry::{self, is_applied, is_written};
 use crate::cluster::{Cluster, RESERVE_BYTES, Remedy, files, node_id, put_body};
@@ -47,11 +47,12 @@ impl Client<'_> {
     }
 
     pub(super) fn create_keyspaces(&mut self) -> Result<(), String> {
-        let settings = KeyspaceSettings { n: Some(self.members.len().min(3)), ..KeyspaceSettings::default() };
+        let mut edit = KeyspaceEdit::default();
+        edit.n = Some(self.members.len().min(3));
         for name in [FILLER, KEPT] {
             self.change(
                 self.members[0],
-                Change::CreateKeyspace { name: name.to_owned(), edit: settings.into() },
+                Change::CreateKeyspace { name: name.to_owned(), edit: edit.clone() },
             )?;
         }
         self.write("a write before the nodes fill", self.members[0], &put(KEPT, 0))

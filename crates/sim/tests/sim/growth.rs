@@ -93,7 +93,7 @@ fn put_alone(cluster: &mut Cluster, by: usize) -> bool {
 fn set_copies(cluster: &mut Cluster, by: usize, copies: usize) {
     for name in ["default", "serial"] {
         let mut edit = KeyspaceEdit::default();
-        edit.settings.n = Some(copies);
+        edit.n = Some(copies);
         apply(cluster, by, Change::AlterKeyspace { name: name.to_owned(), edit });
     }
 }
@@ -242,7 +242,7 @@ impl Case {
         let node = self.node;
         let change = |cluster: &mut Cluster| {
             let mut edit = KeyspaceEdit::default();
-            edit.settings.n = Some(1);
+            edit.n = Some(1);
             let name = format!("k{}", cluster.active_topology(node).topology.epoch());
             apply(cluster, node, Change::CreateKeyspace { name: name.clone(), edit });
             apply(cluster, node, Change::DropKeyspace { name, is_forced: true });

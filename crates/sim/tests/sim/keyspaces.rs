@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec};
 use quorate_types::{Level, ReadOutcome, Refusal};
-use quorate_wire::{Admin, AdminReply, Change, ChangeRefusedKind, KeyspaceSettings};
+use quorate_wire::{Admin, AdminReply, Change, ChangeRefusedKind, KeyspaceEdit};
 
 pub const KEYS: usize = 40;
 
 pub fn create(name: &str) -> Change {
-    Change::CreateKeyspace { name: name.to_owned(), edit: KeyspaceSettings::default().into() }
+    Change::CreateKeyspace { name: name.to_owned(), edit: KeyspaceEdit::default() }
 }
 
 fn drop_default() -> Change {

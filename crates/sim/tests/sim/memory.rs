@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy, Storage, WriteResult};
-use quorate_types::{KeyspaceId, Level, Refusal};
+use quorate_types::{ByteSize, KeyspaceId, Level, Refusal};
 use quorate_wire::{Admin, AdminReply, Change, ExpiryRequest, KeyspaceEdit, RequestBody};
 
 use crate::keyspaces::apply;
@@ -106,7 +106,7 @@ fn write_pages(cluster: &mut Cluster, numbers: std::ops::Range<u32>, ttl_ms: u64
 /// A cache with a few live values, and with twice its size in expired ones that wait for a dead node. None is evicted yet.
 fn cache_with_expired_values() -> Cluster {
     let (mut cluster, mut edit) = (Cluster::start(1, ClusterSpec::default()), KeyspaceEdit::default());
-    edit.cache_bytes_max = Some(64 << 10);
+    edit.cache_bytes_max = Some(ByteSize(64 << 10));
     let create = Change::CreateKeyspace { name: "pages".to_owned(), edit };
     assert!(matches!(cluster.admin(1, Admin::apply(1, create)), AdminReply::Applied(_)));
     cluster.run_for(Duration::from_secs(1));

@@ -25,18 +25,3 @@ impl Aside {
         matches!(self, Aside::Away(_))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::KeyspaceOptions;
-
-    #[test]
-    fn the_options_of_protocol_8_have_these_bytes() {
-        let (aside, bytes) =
-            (Some(Aside::Returning(NodeId(3))), [0, 0, 0, 0, 4, 1, 0, 0, 0, 1, 1, 1, 1, 3, 0]);
-        let options = KeyspaceOptions { purge_by_majority: true, aside, ..KeyspaceOptions::default() };
-        assert_eq!(postcard::to_stdvec(&options).unwrap(), bytes);
-        assert_eq!(postcard::from_bytes::<KeyspaceOptions>(&bytes).unwrap(), options);
-    }
-}

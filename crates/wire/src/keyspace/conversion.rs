@@ -48,23 +48,3 @@ impl ConversionReport {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::KeyspaceOptions;
-
-    #[test]
-    fn the_states_of_a_conversion_have_these_bytes() {
-        for (conversion, state) in [
-            (Conversion::Draining { request: 7 }, &[0, 7][..]),
-            (Conversion::Sealed { request: 7, dead_by: Timestamp(8) }, &[1, 7, 8]),
-            (Conversion::Done { top: Timestamp(9) }, &[2, 9]),
-        ] {
-            let options = KeyspaceOptions { conversion: Some(conversion), ..KeyspaceOptions::default() };
-            let bytes = [&[0, 0, 0, 0, 6, 1, 0, 0, 0, 0, 0, 0, 0], state].concat();
-            assert_eq!(postcard::to_stdvec(&options).unwrap(), bytes);
-            assert_eq!(postcard::from_bytes::<KeyspaceOptions>(&bytes).unwrap(), options);
-        }
-    }
-}

@@ -1,159 +1,121 @@
 //! Some settings of a keyspace, as an operator gives them to create or alter it.
+//!
+//! An edit travels as the list of the given keys and their values, so a new setting needs no new encoding.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use quorate_types::{KeyspacePolicy, KeyspaceSettings, Level, SIZE_EXPECTED, size_from_text};
+use quorate_types::{ByteSize, Copies, KeyspacePolicy};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::options::parse;
-use super::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec};
-
-/// The value of `home` for a keyspace without one. No data centre can have this name.
-pub const NO_HOME: &str = "none";
+use super::{KeyspaceEdit, KeyspaceSetting, KeyspaceSpec};
+use crate::PROTOCOL_MIN;
 
 impl KeyspaceEdit {
-    /// The configuration keys of all settings.
-    pub fn keys() -> impl Iterator<Item = &'static str> {
-        KeyspaceSettings::KEYS.iter().chain(&["copies", "home"]).chain(KeyspaceOptions::KEYS).copied()
-    }
-
     /// Sets the setting with the configuration key `key`. The error says what is wrong with `text`.
     pub fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
-        match key {
-            "copies" => self.copies = parse(text)?,
-            "home" => self.home = Some(text.to_owned()),
-            "read" => self.read_level = Some(parse(text)?),
-            "write" => self.write_level = Some(parse(text)?),
-            _ => self.set_option(key, text)?,
-        }
-        Ok(())
+        let setting = KeyspaceSetting::ALL.iter().find(|setting| setting.key == key);
+        (setting.ok_or_else(|| format!("a keyspace has no option {key}"))?.set)(self, text)
     }
 
-    /// The bytes of a size such as `10GiB`. Only 0 needs no unit.
-    #[doc(hidden)]
-    pub fn parse_size(text: &str) -> Result<u64, String> {
-        let bytes = size_from_text(text).or((text == "0").then_some(0));
-        bytes.ok_or_else(|| format!("it must be {SIZE_EXPECTED}"))
+    /// Each setting that is given, with its value.
+    pub fn values(&self) -> impl Iterator<Item = (&'static KeyspaceSetting, String)> {
+        KeyspaceSetting::ALL.iter().filter_map(|setting| Some((setting, (setting.text)(self)?)))
     }
 
-    /// The configuration key and the value of each setting that is given.
+    /// The configuration key and the value of each setting that is given, with `none` for an empty value.
     pub fn given(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let [read, write] = self.levels();
-        KeyspaceEdit::keys().filter_map(move |key| {
-            let value = match key {
-                "copies" => (!self.copies.0.is_empty()).then_some(&self.copies)?.to_string(),
-                "home" => self.home.clone()?,
-                "read" => read?.to_string(),
-                "write" => write?.to_string(),
-                _ => self.option_text(key)?,
-            };
-            Some((key, value))
-        })
+        self.values()
+            .map(|(setting, text)| (setting.key, if text.is_empty() { "none".to_owned() } else { text }))
     }
 
-    /// The levels of reads and of writes, if they are given.
-    pub fn levels(&self) -> [Option<Level>; 2] {
-        [
-            self.read_level.or(self.settings.read_level.map(Into::into)),
-            self.write_level.or(self.settings.write_level.map(Into::into)),
-        ]
+    /// The settings of `policy` that are not at their default.
+    pub fn beyond_defaults(policy: &KeyspacePolicy) -> KeyspaceEdit {
+        KeyspaceEdit::differences(Some(&KeyspacePolicy::default()), policy)
     }
 
-    /// The settings that create a keyspace like `spec`.
+    /// The oldest protocol in which a peer can decode it.
+    pub(crate) fn protocol_min(&self) -> u16 {
+        let newer = KeyspaceSetting::ALL.iter().filter(|setting| setting.protocol > Some(PROTOCOL_MIN));
+        let given = newer.filter(|setting| (setting.text)(self).is_some());
+        given.filter_map(|setting| setting.protocol).max().unwrap_or(PROTOCOL_MIN)
+    }
+
+    /// Without the settings that `is_removed` selects.
+    pub(crate) fn without(mut self, is_removed: impl Fn(&KeyspaceSetting) -> bool) -> KeyspaceEdit {
+        for setting in KeyspaceSetting::ALL.iter().filter(|setting| is_removed(setting)) {
+            (setting.clear)(&mut self);
+        }
+        self
+    }
+
+    /// The settings that create a keyspace like `spec`. An option is left out if it is at its default.
     pub fn creating(spec: &KeyspaceSpec) -> KeyspaceEdit {
-        let options = spec.options.clone();
-        let n = options.copies.0.is_empty().then_some(spec.policy.n);
-        KeyspaceEdit {
-            settings: KeyspaceSettings { n, ..KeyspaceSettings::between(None, spec.policy) },
-            copies: options.copies,
-            home: options.home,
-            read_level: options.read_level,
-            write_level: options.write_level,
-            ..KeyspaceEdit::between_options(&KeyspaceOptions::default(), &spec.options)
-        }
+        let used = KeyspaceEdit::beyond_defaults(&spec.policy);
+        let all = KeyspaceEdit::differences(None, &spec.policy);
+        let edit = all.without(|setting| setting.protocol.is_some() && (setting.text)(&used).is_none());
+        let n = edit.n.filter(|_| used.copies.is_none());
+        KeyspaceEdit { n, copies: used.copies, home: used.home, ..edit }
     }
 
-    /// The settings that turn `old` into `new`.
+    /// The settings that turn `old` into `new`, except that a cache stays one.
     pub fn between(old: &KeyspaceSpec, new: &KeyspaceSpec) -> KeyspaceEdit {
-        let (before, mut copies) = (old.copies(), new.copies());
-        let mut settings = KeyspaceSettings::between(Some(old.policy), new.policy);
+        let mut edit = KeyspaceEdit::differences(Some(&old.policy), &new.policy);
+        edit.cache_bytes_max.take_if(|bytes| *bytes == ByteSize(0));
+        let before = old.copies();
+        let mut copies = new.copies();
         if copies.only_datacenter().is_some() && copies.only_datacenter() == before.only_datacenter() {
-            copies.0.clear();
-        } else {
-            settings.n = None;
-            for name in before.0.keys() {
-                copies.0.entry(name.clone()).or_default();
-            }
-            copies.0.retain(|name, count| before.0.get(name) != Some(count));
+            return KeyspaceEdit { copies: None, ..edit };
         }
-        let home = changed(&old.options.home, new.options.home.clone());
-        KeyspaceEdit {
-            settings: KeyspaceSettings { read_level: None, write_level: None, ..settings },
-            copies,
-            home: home.map(|home| home.unwrap_or_else(|| NO_HOME.to_owned())),
-            read_level: changed(&old.read_level(), new.read_level()),
-            write_level: changed(&old.write_level(), new.write_level()),
-            ..KeyspaceEdit::between_options(&old.options, &new.options)
+        for name in before.0.keys() {
+            copies.0.entry(name.clone()).or_default();
         }
+        KeyspaceEdit { n: None, copies: Some(copies), ..edit }
+            .with_copies(|name, count| before.0.get(name) != Some(&count))
+    }
+
+    /// With only those of its copies that `is_kept` selects by their data centre and number.
+    #[must_use]
+    pub fn with_copies(mut self, is_kept: impl Fn(&str, u8) -> bool) -> KeyspaceEdit {
+        if let Some(copies) = &mut self.copies {
+            copies.0.retain(|name, count| is_kept(name, *count));
+        }
+        self.copies.take_if(|copies| copies.0.is_empty());
+        self
     }
 
     /// Without the settings that `others` has. Both must come from [`KeyspaceEdit::between`].
     #[must_use]
     pub fn except(mut self, others: &KeyspaceEdit) -> KeyspaceEdit {
-        self.settings.n.take_if(|_| !others.copies.0.is_empty());
-        self.copies.0.retain(|name, _| others.settings.n.is_none() && !others.copies.0.contains_key(name));
-        self.settings = self.settings.except(others.settings);
-        self.home.take_if(|_| others.home.is_some());
-        self.read_level.take_if(|_| others.read_level.is_some());
-        self.write_level.take_if(|_| others.write_level.is_some());
-        self.except_options(others)
+        self.n.take_if(|_| others.copies.is_some());
+        let is_named = |name: &str| others.copies.as_ref().is_some_and(|copies| copies.0.contains_key(name));
+        self.with_copies(|name, _| others.n.is_none() && !is_named(name))
+            .without(|setting| setting.key != "copies" && (setting.text)(others).is_some())
     }
 
-    /// `old` with these settings, which are not validated. `n` applies only if all copies are in one data centre.
+    /// `old` with these settings, which are not validated. `n` applies only if all copies are in one data centre, and
+    /// a data centre that `copies` does not name keeps its own.
     pub fn applied_to(&self, old: &KeyspaceSpec) -> KeyspaceSpec {
-        let mut spec = KeyspaceSpec { policy: self.settings.applied_to(old.policy), ..old.clone() };
+        let mut spec = KeyspaceSpec { policy: self.clone().over(old.policy.clone()), ..old.clone() };
         let mut copies = old.copies();
         if let Some(datacenter) = copies.only_datacenter() {
             copies = Copies::only_in(datacenter, spec.policy.n);
         }
-        copies.0.extend(self.copies.0.clone());
+        copies.0.extend(self.copies.clone().unwrap_or_default().0);
         spec.set_copies(copies);
-        let [read, write] = self.levels();
-        spec.set_levels(read.unwrap_or(old.read_level()), write.unwrap_or(old.write_level()));
-        if let Some(home) = &self.home {
-            spec.options.home = (home != NO_HOME).then(|| home.clone());
-        }
-        spec.options = self.applied_to_options(spec.options);
         spec
     }
 
     /// A keyspace with these settings, and the defaults for the others.
     pub fn new_keyspace(&self, name: &str) -> KeyspaceSpec {
-        let mut spec = self.applied_to(&KeyspaceSpec::new(name, KeyspacePolicy::default()));
-        if !self.copies.0.is_empty() {
-            spec.set_copies(self.copies.clone());
-        }
+        let mut spec = KeyspaceSpec::new(name, self.clone().over(KeyspacePolicy::default()));
+        spec.set_copies(spec.copies());
         spec
     }
-
-    /// The same settings for nodes before protocol 6, if they know all of them.
-    pub(crate) fn as_basic(&self) -> Option<KeyspaceSettings> {
-        let [read_level, write_level] = self.levels().map(|level| level.map(Level::in_one_datacenter));
-        let settings = KeyspaceSettings { read_level, write_level, ..self.settings };
-        settings.given().eq(self.given()).then_some(settings)
-    }
 }
 
-fn changed<T: PartialEq>(old: &T, new: T) -> Option<T> {
-    (*old != new).then_some(new)
-}
-
-impl From<KeyspaceSettings> for KeyspaceEdit {
-    fn from(settings: KeyspaceSettings) -> KeyspaceEdit {
-        KeyspaceEdit { settings, ..KeyspaceEdit::default() }
-    }
-}
-
-/// Such as `write = LOCAL_QUORUM, copies us=3`.
+/// Such as `copies us=3, write = LOCAL_QUORUM`.
 impl fmt::Display for KeyspaceEdit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = |(key, value)| {
@@ -161,5 +123,30 @@ impl fmt::Display for KeyspaceEdit {
         };
         let given: Vec<String> = self.given().map(text).collect();
         f.write_str(&given.join(", "))
+    }
+}
+
+/// Only the settings that are given.
+impl fmt::Debug for KeyspaceEdit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{{ {self} }}")
+    }
+}
+
+/// The list is in the order of its keys, so that its hash does not depend on the order of the table.
+impl Serialize for KeyspaceEdit {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let given: BTreeMap<_, _> = self.values().map(|(setting, text)| (setting.key, text)).collect();
+        given.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for KeyspaceEdit {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<KeyspaceEdit, D::Error> {
+        let mut edit = KeyspaceEdit::default();
+        for (key, text) in BTreeMap::<String, String>::deserialize(deserializer)? {
+            edit.set(&key, &text).map_err(D::Error::custom)?;
+        }
+        Ok(edit)
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! That protocol has two enums of changes. A writer uses [`Basic`] for each change that it can express.
 
-use quorate_types::KeyspaceSettings;
 use serde::{Deserialize, Serialize};
 
+use super::edit::{self, BasicEdit};
 use crate::decode::Body;
 use crate::encode::BoundedBuffer;
 use crate::{Admin, Change, KeyspaceEdit, NodeSettings, UserChange, WireError};
@@ -37,8 +37,8 @@ enum Basic {
     Undo,
     Force(Vec<String>),
     MarkAbsent(String),
-    CreateKeyspace(String, KeyspaceSettings),
-    AlterKeyspace(String, KeyspaceSettings),
+    CreateKeyspace(String, BasicEdit),
+    AlterKeyspace(String, BasicEdit),
     DropKeyspace(String, bool),
 }
 
@@ -48,8 +48,8 @@ enum Extended {
     AddToDatacenter(String, Vec<NodeSettings>),
     RenameDatacenter(String, String),
     RemoveDatacenter(String, bool),
-    CreateKeyspace(String, KeyspaceEdit),
-    AlterKeyspace(String, KeyspaceEdit),
+    CreateKeyspace(String, #[serde(with = "edit")] KeyspaceEdit),
+    AlterKeyspace(String, #[serde(with = "edit")] KeyspaceEdit),
     FinishUpgrade,
     User(Box<UserChange>),
     /// Release 0.8.0 can't decode it, and [`Admin::protocol_min`] keeps it from there.
@@ -95,11 +95,11 @@ impl From<Change> for Extended {
             Change::Undo => Self::Basic(Basic::Undo),
             Change::Force(names) => Self::Basic(Basic::Force(names)),
             Change::MarkAbsent(name) => Self::Basic(Basic::MarkAbsent(name)),
-            Change::CreateKeyspace { name, edit } => match edit.as_basic() {
+            Change::CreateKeyspace { name, edit } => match BasicEdit::of_all(&edit) {
                 Some(basic) => Self::Basic(Basic::CreateKeyspace(name, basic)),
                 None => Self::CreateKeyspace(name, edit),
             },
-            Change::AlterKeyspace { name, edit } => match edit.as_basic() {
+            Change::AlterKeyspace { name, edit } => match BasicEdit::of_all(&edit) {
                 Some(basic) => Self::Basic(Basic::AlterKeyspace(name, basic)),
                 None => Self::AlterKeyspace(name, edit),
             },
@@ -123,8 +123,12 @@ impl From<Basic> for Change {
             Basic::Undo => Change::Undo,
             Basic::Force(names) => Change::Force(names),
             Basic::MarkAbsent(name) => Change::MarkAbsent(name),
-            Basic::CreateKeyspace(name, edit) => Change::CreateKeyspace { name, edit: edit.into() },
-            Basic::AlterKeyspace(name, edit) => Change::AlterKeyspace { name, edit: edit.into() },
+            Basic::CreateKeyspace(name, edit) => {
+                Change::CreateKeyspace { name, edit: edit.with(KeyspaceEdit::default()) }
+            }
+            Basic::AlterKeyspace(name, edit) => {
+                Change::AlterKeyspace { name, edit: edit.with(KeyspaceEdit::default()) }
+            }
             Basic::DropKeyspace(name, is_forced) => Change::DropKeyspace { name, is_forced },
         }
     }

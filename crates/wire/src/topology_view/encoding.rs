@@ -1,17 +1,13 @@
-//! The encodings of members, places and keyspaces.
+//! The encodings of members and places.
 //!
 //! The hash of a topology is that of its bytes, and nodes of all releases must compute the same one. So whatever uses nothing of
-//! protocol 6 keeps its older bytes. Members and places add a third variant to what was an `Option`. A keyspace with options
-//! has an empty string in front of its name.
-
-use std::fmt;
+//! protocol 6 keeps its older bytes. Members and places add a third variant to what was an `Option`.
 
 use quorate_types::{DEFAULT_DATACENTER, DatacenterId, DiskId, NodeId, PartitionId};
-use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Exchange, MemberState, Place, TopologyMember};
-use crate::{Capacity, KeyspaceOptions, KeyspaceSpec};
+use crate::Capacity;
 
 #[derive(Serialize, Deserialize)]
 enum Location<Text> {
@@ -76,44 +72,5 @@ impl<'de> Deserialize<'de> for Place {
             PlaceState::WithHome { home, exchange } => (home, exchange),
         };
         Ok(Place { replicas, home, exchange })
-    }
-}
-
-impl Serialize for KeyspaceSpec {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let KeyspaceSpec { id, name, policy, options } = self;
-        if self.has_options() || name.is_empty() {
-            (id, "", (name, policy, options)).serialize(serializer)
-        } else {
-            (id, name, policy).serialize(serializer)
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for KeyspaceSpec {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<KeyspaceSpec, D::Error> {
-        deserializer.deserialize_tuple(3, KeyspaceVisitor)
-    }
-}
-
-struct KeyspaceVisitor;
-
-impl<'de> Visitor<'de> for KeyspaceVisitor {
-    type Value = KeyspaceSpec;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a keyspace")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<KeyspaceSpec, A::Error> {
-        let missing = || A::Error::custom("a field of the keyspace is missing");
-        let id = fields.next_element()?.ok_or_else(missing)?;
-        let name: String = fields.next_element()?.ok_or_else(missing)?;
-        let (name, policy, options) = if name.is_empty() {
-            fields.next_element()?.ok_or_else(missing)?
-        } else {
-            (name, fields.next_element()?.ok_or_else(missing)?, KeyspaceOptions::default())
-        };
-        Ok(KeyspaceSpec { id, name, policy, options })
     }
 }

@@ -80,7 +80,7 @@ const NOW: Now = Now { mono: Mono(1), wall_ms: 1 };
 /// Three nodes, each with a copy of the one keyspace.
 fn topology(keyspace: &str) -> ActiveTopology {
     let mut spec = KeyspaceSpec::new("k", KeyspacePolicy::default());
-    spec.options.serial = keyspace != "ordinary";
+    spec.policy.serial = keyspace != "ordinary";
     let ring = Ring::build(SEED, &NODES.map(|node| Member::new(node, 1.0, None)), &[(spec.id, 3)]).unwrap();
     let topology = Topology::listed(Arc::new(ring), vec![spec], |node| (node.to_string(), String::new()));
     ActiveTopology::fixed(Arc::new(topology))

@@ -92,15 +92,15 @@ fn at_a_majority_del_is_one_change_that_is_repeated_once_or_replaced_if_it_can_n
 
 #[test]
 fn below_a_majority_in_sloppy_keyspaces_and_with_siblings_del_reads_and_deletes() {
-    let policy = KeyspacePolicy::default();
+    let usual = KeyspacePolicy::default;
     for (policy, setup) in [
-        (policy, "KV.CONSISTENCY WRITE ONE"),
-        (KeyspacePolicy { sloppy: true, ..policy }, "PING"),
-        (KeyspacePolicy { conflict: ConflictPolicy::Siblings, ..policy }, "PING"),
+        (usual(), "KV.CONSISTENCY WRITE ONE"),
+        (KeyspacePolicy { sloppy: true, ..usual() }, "PING"),
+        (KeyspacePolicy { conflict: ConflictPolicy::Siblings, ..usual() }, "PING"),
     ] {
         assert_del(policy, setup, "get: found, delete: written", ":1");
     }
-    assert_del(KeyspacePolicy { n: 1, ..policy }, "KV.CONSISTENCY WRITE ONE", "change: made", ":1");
+    assert_del(KeyspacePolicy { n: 1, ..usual() }, "KV.CONSISTENCY WRITE ONE", "change: made", ":1");
 }
 
 #[test]
@@ -122,11 +122,16 @@ fn at_all_del_looks_at_all_replicas_before_the_change_and_reaches_all_after_it()
 #[test]
 fn in_a_session_del_first_reads_what_was_seen_and_without_blocking_repair_it_ends_with_a_delete() {
     let (policy, session) = (KeyspacePolicy::default(), "KV.SESSION ON");
-    assert_del(policy, session, "session get QUORUM: found, change: made", ":1");
-    assert_del(policy, session, "session get QUORUM: absent", ":0");
+    assert_del(policy.clone(), session, "session get QUORUM: found, change: made", ":1");
+    assert_del(policy.clone(), session, "session get QUORUM: absent", ":0");
     let policy = KeyspacePolicy { read_repair: ReadRepairPolicy::Off, ..policy };
-    assert_del(policy, session, "session get QUORUM: found, change: made, session delete: written", ":1");
-    assert_del(policy, ALL, "get ALL: absent, change: unmet, delete: written", ":0");
+    assert_del(
+        policy.clone(),
+        session,
+        "session get QUORUM: found, change: made, session delete: written",
+        ":1",
+    );
+    assert_del(policy.clone(), ALL, "get ALL: absent, change: unmet, delete: written", ":0");
     assert_del(policy, "PING", "change: made", ":1");
 }
 
@@ -154,21 +159,21 @@ fn unlink_deletes_even_if_it_cannot_count() {
 
 #[test]
 fn a_command_that_reads_and_then_writes_is_a_change_only_where_its_levels_are_a_majority() {
-    let policy = KeyspacePolicy::default();
+    let usual = KeyspacePolicy::default;
     for (policy, setup, is_change) in [
-        (policy, "PING", true),
-        (policy, "KV.CONSISTENCY READ ONE", true),
-        (KeyspacePolicy { n: 1, ..policy }, "KV.CONSISTENCY READ ONE WRITE ONE", true),
-        (policy, "KV.CONSISTENCY READ ONE WRITE ONE", false),
-        (policy, ALL, false),
-        (policy, "KV.SESSION ON", false),
-        (KeyspacePolicy { sloppy: true, ..policy }, "PING", false),
-        (KeyspacePolicy { conflict: ConflictPolicy::Siblings, ..policy }, "PING", false),
+        (usual(), "PING", true),
+        (usual(), "KV.CONSISTENCY READ ONE", true),
+        (KeyspacePolicy { n: 1, ..usual() }, "KV.CONSISTENCY READ ONE WRITE ONE", true),
+        (usual(), "KV.CONSISTENCY READ ONE WRITE ONE", false),
+        (usual(), ALL, false),
+        (usual(), "KV.SESSION ON", false),
+        (KeyspacePolicy { sloppy: true, ..usual() }, "PING", false),
+        (KeyspacePolicy { conflict: ConflictPolicy::Siblings, ..usual() }, "PING", false),
     ] {
         for command in
             ["GETEX k EX 9", "PERSIST k", "EXPIRE k 0", "PEXPIREAT k 1", "SET k v KEEPTTL", "UNLINK k"]
         {
-            let mut client = client(policy, setup);
+            let mut client = client(policy.clone(), setup);
             client.sends(format!("{command}\r\n").into());
             let first = &client.waiting[0].body;
             assert_eq!(matches!(first, RequestBody::Change { .. }), is_change, "{setup}: {first:?}");

@@ -1,6 +1,6 @@
 //! What a runner evicts, what that costs, and who waits for it.
 
-use quorate_wire::Evict;
+use quorate_types::Evict;
 
 use super::*;
 use crate::access::NO_ROOM;

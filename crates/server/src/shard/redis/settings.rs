@@ -32,7 +32,7 @@ impl CurrentSettings {
         let topology = &self.active.topology;
         let keyspace = topology.keyspace(KeyspaceId::of_name(name));
         let policy = keyspace.filter(|keyspace| keyspace.entry.spec.name == name)?.policy();
-        Some(KeyspacePolicy { n: topology.replicas_for(policy.n), ..policy })
+        Some(KeyspacePolicy { n: topology.replicas_for(policy.n), ..policy.clone() })
     }
 
     /// The settings of the clients of `listener` that have selected the keyspace `name`.
@@ -68,11 +68,11 @@ fn derived(
     let local = state.local_datacenter(&active.topology);
     if let Some(keyspace) = active.topology.keyspace(settings.keyspace) {
         settings.about.has_siblings = keyspace.policy().has_siblings();
-        settings.about.cache_bytes_max = keyspace.spec().options.cache_bytes_max;
-        settings.about.evict = (keyspace.spec().options.evict, keyspace.spec().options.bytes_max);
+        settings.about.cache_bytes_max = keyspace.spec().cache_bytes_max();
+        settings.about.evict = (keyspace.policy().evict, keyspace.policy().bytes_max.0);
         settings.about.is_serial = keyspace.spec().is_serial();
         settings.about.is_ordered = keyspace.spec().is_ordered();
-        settings.about.notifications = keyspace.spec().options.notify_keyspace_events;
+        settings.about.notifications = keyspace.policy().notify_keyspace_events;
         settings.about.replicas = keyspace.goal(PartitionId(0)).len();
         settings.about.datacenters = active.topology.has_datacenters().then(|| {
             let spec = keyspace.spec();
@@ -91,7 +91,7 @@ fn derived(
         let database = DatabaseSettings {
             is_serial: keyspace.spec().is_serial(),
             is_protected: keyspace.policy().protect,
-            notifications: keyspace.spec().options.notify_keyspace_events,
+            notifications: keyspace.policy().notify_keyspace_events,
         };
         settings.about.partitions_held.insert(name.to_owned(), held);
         settings.about.existing.insert(name.to_owned(), database);

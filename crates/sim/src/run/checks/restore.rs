@@ -105,7 +105,7 @@ fn purge_without_a_member(
     let keyspace = cx.cluster.topology().keyspace(cx.cluster.keyspace()).expect("plans drop no keyspace");
     // A node that has joined could not start with an empty disk in the restored cluster. In a data centre, a majority may need each replica.
     let is_plain = cx.plan.membership.spares == 0 && cx.plan.datacenters.is_default();
-    let is_set_aside = keyspace.spec().options.purge_by_majority;
+    let is_set_aside = keyspace.policy().purge_by_majority;
     // docs/operations/topology.md: "A sloppy keyspace may never be purged if `purge_delay` is only a few seconds"
     let purges = cx.plan.has_repair() && !keyspace.entry.was_sloppy;
     if !purges || keyspace.policy().n < 3 || !is_plain {

@@ -81,10 +81,10 @@ impl RedisConnection {
             (about.is_serial, about.has_siblings) =
                 (keyspace.spec().is_serial(), keyspace.policy().has_siblings());
             (about.cache_bytes_max, about.replicas) =
-                (keyspace.spec().options.cache_bytes_max, keyspace.policy().n);
+                (keyspace.spec().cache_bytes_max(), keyspace.policy().n);
         }
         self.machine.set_settings(Arc::new(settings));
-        self.machine.set_policy(keyspace.map(Placement::policy));
+        self.machine.set_policy(keyspace.map(Placement::policy).cloned());
     }
 
     pub fn is_open(&self, cx: &Context<'_>) -> bool {

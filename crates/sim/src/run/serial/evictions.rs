@@ -73,7 +73,7 @@ fn check_sizes(cx: &mut Context<'_>) {
         .topologies()
         .by_epoch()
         .values()
-        .filter_map(|it| Some(it.keyspace(keyspace)?.spec().options.keys_max))
+        .filter_map(|it| Some(it.keyspace(keyspace)?.policy().keys_max))
         .collect();
     let journals = cx.cluster.invariants().journals();
     let (mut keys, mut counts) = (BTreeMap::<&Bytes, (Timestamp, Written)>::new(), [0; 2]);

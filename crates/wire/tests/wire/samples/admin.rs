@@ -3,8 +3,8 @@
 use quorate_types::DiskId;
 use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound, Unavailable};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeReport, ClusterReport, GossipRow, KeyspaceSettings, MemberMoves, Moves,
-    NodeSettings, Request, RequestBody, Response, ResponseBody, TopologyView,
+    Admin, AdminReply, Change, ChangeReport, ClusterReport, GossipRow, KeyspaceEdit, KeyspaceSpec,
+    MemberMoves, Moves, NodeSettings, Request, RequestBody, Response, ResponseBody, TopologyView,
 };
 
 use super::N1;
@@ -15,6 +15,8 @@ pub fn requests() -> Vec<Request> {
     let (addr, zone) = (Some("h:1".to_owned()), Some("z1".to_owned()));
     let node = NodeSettings { name: name(), addr, capacity: Some(1.5.into()), zone };
     let [_, protected, sloppy] = policies();
+    let mut created = KeyspaceEdit::creating(&KeyspaceSpec::new("a", protected.clone()));
+    created.conflict = None;
     let changes = [
         Change::add(vec![node.clone()], None),
         Change::Remove { names: vec![name()], is_lost: true },
@@ -23,14 +25,8 @@ pub fn requests() -> Vec<Request> {
         Change::Undo,
         Change::Force(vec![name()]),
         Change::MarkAbsent(name()),
-        Change::CreateKeyspace {
-            name: name(),
-            edit: KeyspaceSettings { conflict: None, ..KeyspaceSettings::between(None, protected) }.into(),
-        },
-        Change::AlterKeyspace {
-            name: name(),
-            edit: KeyspaceSettings::between(Some(protected), sloppy).into(),
-        },
+        Change::CreateKeyspace { name: name(), edit: created },
+        Change::AlterKeyspace { name: name(), edit: KeyspaceEdit::differences(Some(&protected), &sloppy) },
         Change::DropKeyspace { name: name(), is_forced: true },
     ];
     let applied = changes.map(|change| Admin::apply(0x55, change));

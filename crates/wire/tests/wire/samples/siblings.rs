@@ -5,9 +5,8 @@ use quorate_types::{
     WriteOutcome,
 };
 use quorate_wire::{
-    Admin, ChainedRecord, Change, CopyView, DotRequest, ExpiryRequest, FullIf, Goal, IssuedDot,
-    KeyspaceSettings, KeyspaceSpec, Message, PeerMessage, ReadResult, RequestBody, ResponseBody, Step,
-    TopologyMessage,
+    Admin, ChainedRecord, Change, CopyView, DotRequest, ExpiryRequest, FullIf, Goal, IssuedDot, KeyspaceEdit,
+    KeyspaceSpec, Message, PeerMessage, ReadResult, RequestBody, ResponseBody, Step, TopologyMessage,
 };
 
 use super::{KS, N2, explanation, record, request, response, version};
@@ -34,8 +33,10 @@ pub fn messages() -> Vec<Message> {
     let (keyspace, level, version) = (KS, Some(Level::One), version(1001));
     let values = vec![Sibling { version, dot: RANGE.last(), value: "v".into(), expires_at_ms: Some(5000) }];
     let outcome = WriteOutcome::Written { version, expires_at_ms: None, acked: 2, required: 1 };
-    let create =
-        Change::CreateKeyspace { name: "a".into(), edit: KeyspaceSettings::between(None, policy()).into() };
+    let create = Change::CreateKeyspace {
+        name: "a".into(),
+        edit: KeyspaceEdit::creating(&KeyspaceSpec::new("a", policy())),
+    };
     let mut explained = explanation();
     explained.replicas[0].copy =
         CopyView::Siblings { version, values: vec![(version, 1)], clock: context().clock() };

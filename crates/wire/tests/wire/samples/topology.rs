@@ -21,9 +21,9 @@ fn admit() -> Step {
 pub fn policies() -> [KeyspacePolicy; 3] {
     let usual = KeyspacePolicy { read_level: Level::One, ..KeyspacePolicy::default() };
     [
-        KeyspacePolicy { read_repair: ReadRepairPolicy::Blocking, ..usual },
-        KeyspacePolicy { read_repair: ReadRepairPolicy::Background, protect: true, ..usual },
-        KeyspacePolicy { read_repair: ReadRepairPolicy::Off, sloppy: true, ..usual },
+        KeyspacePolicy { read_repair: ReadRepairPolicy::Blocking, ..usual.clone() },
+        KeyspacePolicy { read_repair: ReadRepairPolicy::Background, protect: true, ..usual.clone() },
+        KeyspacePolicy { read_repair: ReadRepairPolicy::Off, sloppy: true, ..usual.clone() },
     ]
 }
 

@@ -4,10 +4,8 @@ use std::hash::{BuildHasher, RandomState};
 
 use quorate_auth::{Action, Principal};
 use quorate_resp::DriverReply;
-use quorate_types::KeyspaceId;
-use quorate_wire::{
-    Admin, AdminReply, Change, KeyspaceEdit, Notifications, Request, RequestBody, Response, ResponseBody,
-};
+use quorate_types::{KeyspaceId, Notifications};
+use quorate_wire::{Admin, AdminReply, Change, KeyspaceEdit, Request, RequestBody, Response, ResponseBody};
 
 use super::{RedisConnections, Requester};
 use crate::connection_id::ConnectionId;
@@ -86,9 +84,8 @@ impl RedisConnections {
             Change::CreateKeyspace { name, .. } if self.switch(id, name) => DriverReply::Selected,
             Change::AlterKeyspace { name, edit } => {
                 let topology = self.state.info.topology();
-                let flags = topology
-                    .keyspace(KeyspaceId::of_name(name))
-                    .map(|it| it.spec().options.notify_keyspace_events);
+                let flags =
+                    topology.keyspace(KeyspaceId::of_name(name)).map(|it| it.policy().notify_keyspace_events);
                 if let Some(flags) = flags.filter(|_| flags == edit.notify_keyspace_events) {
                     let next =
                         self.set_notifications((id, response.number), changing.further, flags, changing.user);

@@ -1,12 +1,17 @@
-//! The number of a keyspace's copies in each data centre.
+//! The number of a keyspace's copies in each data centre, and its home.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fmt;
 use std::str::FromStr;
 
-use quorate_types::is_name;
-use quorate_types::limits::REPLICAS_MAX;
 use serde::{Deserialize, Serialize};
+
+use crate::is_name;
+use crate::limits::REPLICAS_MAX;
+
+/// The value of `home` for a keyspace without one. No data centre can have this name.
+pub const NO_HOME: &str = "none";
 
 /// The number of copies by the name of the data centre. As text: `eu=3,us=3`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -63,6 +68,32 @@ impl FromStr for Copies {
             }
         }
         Ok(copies)
+    }
+}
+
+/// The name of the data centre whose replicas count for compare-and-set and for levels such as QUORUM. Without one,
+/// all count.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Home(pub Option<String>);
+
+impl Home {
+    /// The data centre `name`, or none for [`NO_HOME`].
+    pub fn named(name: &str) -> Home {
+        Home((name != NO_HOME).then(|| name.to_owned()))
+    }
+}
+
+impl fmt::Display for Home {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0.as_deref().unwrap_or(NO_HOME))
+    }
+}
+
+impl FromStr for Home {
+    type Err = Infallible;
+
+    fn from_str(text: &str) -> Result<Home, Infallible> {
+        Ok(Home::named(text))
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use quorate_types::{DURATION_SYNTAX, duration_from_text, duration_to_text};
+use crate::{DURATION_SYNTAX, duration_from_text, duration_to_text};
 
 /// The longest default time to live: a hundred years.
 const TTL_MAX: Duration = Duration::from_hours(24 * 36_500);
@@ -52,10 +52,20 @@ impl fmt::Display for Evict {
 }
 
 /// The time to live of the keys that are written without one. As text, it is a duration such as `7d`, or `0` for none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DefaultTtl(u64);
 
 impl DefaultTtl {
+    /// Keys don't expire by default.
+    pub const NONE: DefaultTtl = DefaultTtl(0);
+    /// The longest that a keyspace may have.
+    pub const MAX: DefaultTtl = DefaultTtl(TTL_MAX.as_secs() * 1_000);
+
+    /// `ttl`, rounded up to milliseconds. The caller compares it with [`DefaultTtl::MAX`].
+    pub fn of(ttl: Duration) -> DefaultTtl {
+        DefaultTtl(ttl.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX))
+    }
+
     /// In milliseconds, unless there is none.
     #[inline]
     pub fn ms(self) -> Option<u64> {
@@ -75,7 +85,7 @@ impl FromStr for DefaultTtl {
     fn from_str(text: &str) -> Result<DefaultTtl, String> {
         let is_none = ["0", "none", "never"].iter().any(|word| word.eq_ignore_ascii_case(text));
         match duration_from_text(text).or(is_none.then_some(Duration::ZERO)) {
-            Some(ttl) if ttl <= TTL_MAX => Ok(DefaultTtl(ttl.as_nanos().div_ceil(1_000_000) as u64)),
+            Some(ttl) if ttl <= TTL_MAX => Ok(DefaultTtl::of(ttl)),
             Some(_) => Err(format!("it must be at most {}, or 0 for none", duration_to_text(TTL_MAX))),
             None => Err(format!("{DURATION_SYNTAX}, or 0 for none")),
         }
