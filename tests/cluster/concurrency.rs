@@ -148,7 +148,7 @@ fn a_session_reads_its_write_at_one_through_a_stale_replica_or_fails() {
     cluster.await_that("the read is refused", || {
         let error =
             cluster.block_on(session.get("k", &at(3).deadline(Duration::from_millis(200)))).unwrap_err();
-        matches!(error, ClientError::Overloaded { reason, .. } if reason == Refusal::behind_session())
+        matches!(error, ClientError::Overloaded { reason, .. } if reason == Refusal::BehindSession)
     });
 }
 

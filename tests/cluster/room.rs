@@ -1,5 +1,6 @@
 //! Nodes without room: for new keys, for the copies of a change, or for one large value.
 
+use quorate_types::Refusal;
 use std::time::Duration;
 
 use quorate_client::{ClientError, Level, Options};
@@ -55,7 +56,7 @@ fn expired_keys_that_a_dead_node_keeps_in_memory_are_reported_early_and_purged_o
     await_output(&cluster, "status", "start n3, or run `kvctl topology replace n3 --with NEW --lost`");
 
     for error in [(150..2_000).find_map(put_expiring), put("refused".to_owned(), &options)] {
-        let is_exact = matches!(&error, Some(ClientError::Overloaded { reason, .. } | ClientError::Rejected { reason, .. }) if reason.is_memory_full());
+        let is_exact = matches!(&error, Some(ClientError::Overloaded { reason, .. } | ClientError::Rejected { reason, .. }) if matches!(reason, Refusal::MemoryFull));
         assert!(is_exact, "{error:?}");
     }
     await_output(&cluster, "status", "the memory of n1 is full");

@@ -124,7 +124,7 @@ fn full_memory_refuses_new_keys_by_name_and_takes_overwrites_and_deletions() {
     let key = |i: usize| format!("{i:030000}");
     let is_refused = |i: &usize| match cluster.put(1, &key(*i), "v", Level::All) {
         Err(ClientError::Rejected { reason, .. } | ClientError::Overloaded { reason, .. }) => {
-            reason == Refusal::memory_full()
+            reason == Refusal::MemoryFull
         }
         // Until both replicas are full.
         _ => false,

@@ -381,8 +381,7 @@ mod tests {
     fn only_a_superseded_write_is_marked() {
         let mut reply = reply(Written { version: version(), expires_at_ms: None, acked: 2, required: 2 });
         assert_eq!(written("put", b"k", &reply, &Names::default(), 1).json.get("superseded"), None);
-        reply.receipt.as_mut().unwrap().refused =
-            vec![(NodeId(1), quorate_types::Refusal::repeat_superseded())];
+        reply.receipt.as_mut().unwrap().refused = vec![(NodeId(1), quorate_types::Refusal::RepeatSuperseded)];
         let answer = written("put", b"k", &reply, &Names::default(), 1);
         assert_eq!(answer.json["superseded"], json!(true));
         assert!(answer.text.contains(")\nsuperseded: "), "{}", answer.text);

@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _};
 use futures_util::stream::{self, FuturesUnordered, LocalBoxStream, StreamExt as _};
 use quorate_backup::bulk::Patience;
 use quorate_client::{ClientError, Options};
-use quorate_types::{Cause, KeyspaceId};
+use quorate_types::{KeyspaceId, Refusal};
 use quorate_wire::{DeletionCounts, DeletionQuery, PrefixDeletion, RequestBody, ResponseBody};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -111,7 +111,7 @@ impl Job<'_> {
                         match failed.error.refusal() {
                             _ if failed.is_unknown => deletion.on_unknown(ticket),
                             // The deletion goes on if only the order of its scan was refused.
-                            Some(reason) => if deletion.on_response(ticket, ResponseBody::Refused(reason.clone())).is_none() {
+                            Some(reason) => if deletion.on_response(ticket, ResponseBody::refused(reason.clone())).is_none() {
                                 continue;
                             },
                             None => deletion.on_refused(ticket),
@@ -155,7 +155,7 @@ impl Job<'_> {
             is_unknown |= matches!(failure::exit(&error), Exit::Unknown | Exit::Bug);
             // Before its first page, a deletion can do without the index.
             let falls_back =
-                is_first_range && error.refusal().is_some_and(|why| why.cause() == Cause::Indexing);
+                is_first_range && error.refusal().is_some_and(|why| matches!(why, Refusal::Indexing));
             let repeats = !falls_back && !is_ending.get() && !self.args.request.no_retry;
             let waited = if repeats { patience.wait(error).await } else { Err(error) };
             waited.map_err(|error| Failure { error, is_unknown, verb })?;

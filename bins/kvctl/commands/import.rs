@@ -346,7 +346,7 @@ impl Importer<'_> {
 
     /// Whether other records may be accepted although one was refused for this `reason`.
     fn is_about_record(&self, reason: &Refusal) -> bool {
-        let scope = reason.cause().scope();
+        let scope = reason.scope();
         // A serial keyspace refuses a record that exceeds one of its own limits as an unsupported request.
         scope == Scope::Key || (scope == Scope::Request && self.serial.is_some())
     }

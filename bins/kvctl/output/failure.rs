@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use quorate_client::{Attempt, ChangeRefusedKind, ClientError, DataState, Failure, Trail};
 use quorate_transport::TransportError;
-use quorate_types::{Cause, Level, NodeId, Receipt, Refusal, Scope};
+use quorate_types::{Level, NodeId, Receipt, Refusal, Scope};
 use quorate_wire::{HandshakeRefusal, WireError};
 use serde_json::{Value, json};
 
@@ -166,7 +166,9 @@ fn write_attempts(trail: &Trail, names: &Names, note: &mut String) {
         }
     }
     for (node, refusal) in &receipt.refused {
-        let _ = if refusal.is_of_needed_replica() || receipt.unavailable_datacenter() == Some(refusal) {
+        let _ = if matches!(refusal, Refusal::NeededReplica(_))
+            || receipt.unavailable_datacenter() == Some(refusal)
+        {
             writeln!(note, "  cause: {refusal}")
         } else {
             writeln!(note, "  refused: {}: {refusal}", names.name(*node))
@@ -242,7 +244,7 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
             "`kvctl status`".to_owned()
         }
         ClientError::Unavailable { .. } => format!("a lower level ({level_flag} one), or `kvctl status`"),
-        ClientError::Overloaded { reason, .. } if reason.cause() == Cause::ValueUnreadable => "`kvctl lost list`".to_owned(),
+        ClientError::Overloaded { reason: Refusal::ValueUnreadable, .. } => "`kvctl lost list`".to_owned(),
         ClientError::Overloaded { .. } => "again in a moment; `kvctl status` shows which limit was hit".to_owned(),
         ClientError::Indeterminate { .. } | ClientError::Unheard { .. } if request.verb == "truncate" => {
             "again; this also deletes later writes".to_owned()
@@ -335,14 +337,14 @@ fn refusal_advice(reason: &Refusal) -> &'static str {
         Refusal::ValueTooLarge { .. } => {
             "a smaller value; `kvctl status` says whether the limit can be raised"
         }
-        _ if reason.cause() == Cause::QuotaReached => {
+        Refusal::QuotaReached { .. } => {
             "`kvctl status` shows the quota, and `kvctl keyspace alter` changes it"
         }
-        _ if reason.cause() == Cause::TooManySiblings => "`kvctl get` to see the siblings",
-        _ if reason.cause() == Cause::NeedsRanges => {
+        Refusal::TooManySiblings { .. } => "`kvctl get` to see the siblings",
+        Refusal::NeedsRanges { .. } => {
             "`kvctl get KEY --limit 100` reads a range, and `kvctl export` all of it"
         }
-        _ if reason.cause().scope() == Scope::Request => {
+        _ if reason.scope() == Scope::Request => {
             "`kvctl keyspace` shows the settings of the keyspace, `kvctl status` the nodes"
         }
         Refusal::Denied { .. } => DENIED_ADVICE,

@@ -391,5 +391,5 @@ impl<'a> Call<'a> {
 
 /// Whether the refusal is temporary.
 fn is_temporary(refusal: &Refusal) -> bool {
-    refusal.cause().is_overload() || matches!(refusal, Refusal::ShuttingDown | Refusal::LogFailed)
+    refusal.is_overload() || matches!(refusal, Refusal::ShuttingDown | Refusal::LogFailed)
 }

@@ -50,7 +50,7 @@ impl Values {
 impl Client {
     /// All values of `key`, not older than what `seen` has seen. The default context has seen nothing.
     ///
-    /// [`ClientError::Overloaded`] with [`Refusal::behind_session`](crate::Refusal::behind_session): no replica that
+    /// [`ClientError::Overloaded`] with [`Refusal::BehindSession`](crate::Refusal::BehindSession): no replica that
     /// answers is that new.
     pub async fn get_all(
         &self,

@@ -257,7 +257,7 @@ mod tests {
     }
 
     fn answer(number: u64) -> Response {
-        Response { number, body: ResponseBody::Refused(Refusal::ShuttingDown), receipt: None }
+        Response { number, body: ResponseBody::refused(Refusal::ShuttingDown), receipt: None }
     }
 
     fn numbers(pipeline: &mut Pipeline) -> Vec<u64> {

@@ -3,8 +3,8 @@
 //! A write is repeated only if it was not sent, or with the version that it already has. A new version would overwrite what
 //! others have written since.
 
-use quorate_types::{Cause, ReadOutcome, Refusal, Version, WriteOutcome};
-use quorate_wire::{AdminReply, ChangeRefusedKind, PageOutcome, ResponseBody};
+use quorate_types::{Refusal, Version, WriteOutcome};
+use quorate_wire::{self as wire, AdminReply, ChangeRefusedKind, FailedIn, ResponseBody};
 
 use crate::error::Failure;
 use crate::pipeline::{Lost, NoAnswer};
@@ -50,9 +50,7 @@ pub(crate) enum RetryMode {
 /// The decision after a response.
 pub(crate) fn after_response(body: &ResponseBody) -> Decision {
     match *body {
-        ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
-        | ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
-        | ResponseBody::Page(PageOutcome::Unavailable { required, alive }) => {
+        ResponseBody::Failed(_, wire::Failure::Unavailable { required, alive }) => {
             Decision::Retry(RetryMode::OtherNodeOnce, Failure::Unavailable { required, alive })
         }
         ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, version, expires_at_ms }) => {
@@ -62,14 +60,10 @@ pub(crate) fn after_response(body: &ResponseBody) -> Decision {
                 None => Decision::Fail(failure),
             }
         }
-        ResponseBody::Read(ReadOutcome::TimedOut { answered, required })
-        | ResponseBody::Page(PageOutcome::TimedOut { answered, required }) => {
+        ResponseBody::Failed(_, wire::Failure::TimedOut { answered, required }) => {
             Decision::Retry(RetryMode::AfterPause, Failure::Partial { answered, required })
         }
-        ResponseBody::Write(WriteOutcome::Rejected { ref reason })
-        | ResponseBody::Read(ReadOutcome::Rejected { ref reason })
-        | ResponseBody::Page(PageOutcome::Rejected { ref reason })
-        | ResponseBody::Refused(ref reason) => after_refusal(reason),
+        ResponseBody::Failed(_, wire::Failure::Refused(ref reason)) => after_refusal(reason),
         ResponseBody::Admin(ref reply) => after_admin(reply),
         _ => Decision::Done,
     }
@@ -90,55 +84,63 @@ fn after_admin(reply: &AdminReply) -> Decision {
 /// A refused request was not applied; another node may accept it, depending on the reason.
 fn after_refusal(refusal: &Refusal) -> Decision {
     let failure = Failure::Refused(refusal.clone());
-    match refusal.cause() {
-        Cause::DiskFull
-        | Cause::DiskStalled
-        | Cause::MemoryFull
-        | Cause::ShuttingDown
-        | Cause::LogFailed
-        | Cause::WrongReplica
-        | Cause::TimestampAhead
-        | Cause::CoordinatorClock => Decision::Retry(RetryMode::OtherNode, failure),
-        Cause::QueueFull { .. }
-        | Cause::Busy
-        | Cause::ValueUnreadable
-        | Cause::BehindSession
-        | Cause::RepeatSuperseded
-        | Cause::DatacenterUnavailable
-        | Cause::NewestUnknown => Decision::Retry(RetryMode::AfterPause, failure),
-        Cause::DeadlinePassed
-        | Cause::Unreachable
-        | Cause::ReplicaState
-        | Cause::NotUpgraded
-        | Cause::PeerTooOld
-        | Cause::Unsupported
-        | Cause::TooLate
-        | Cause::QuotaReached
-        | Cause::TooManySiblings
-        | Cause::NeedsRanges
-        | Cause::NotOrdered
-        | Cause::Indexing
-        | Cause::UnknownKeyspace
-        | Cause::KeyLength
-        | Cause::ValueTooLarge { .. }
-        | Cause::LevelUnmeetable { .. }
-        | Cause::Protected
-        | Cause::Denied
-        | Cause::CursorDamaged
-        | Cause::CursorForeign
-        | Cause::ListingTooSlow => Decision::Fail(failure),
+    match refusal {
+        Refusal::DiskFull
+        | Refusal::DiskStalled
+        | Refusal::MemoryFull
+        | Refusal::ShuttingDown
+        | Refusal::LogFailed
+        | Refusal::RingMismatch { .. }
+        | Refusal::NotReplica
+        | Refusal::ClockSkew { .. }
+        | Refusal::ClockBehind { .. }
+        | Refusal::ClockAhead { .. } => Decision::Retry(RetryMode::OtherNode, failure),
+        Refusal::Overloaded { .. }
+        | Refusal::Exhausted { .. }
+        | Refusal::Incomplete
+        | Refusal::Contended
+        | Refusal::Truncating
+        | Refusal::NewerVersion
+        | Refusal::NeededReplica(_)
+        | Refusal::ValueUnreadable
+        | Refusal::BehindSession
+        | Refusal::RepeatSuperseded
+        | Refusal::DatacenterUnavailable { .. }
+        | Refusal::NewestUnknown { .. } => Decision::Retry(RetryMode::AfterPause, failure),
+        Refusal::DeadlinePassed
+        | Refusal::Unreachable
+        | Refusal::CatchingUp
+        | Refusal::BelowSeal { .. }
+        | Refusal::Promised { .. }
+        | Refusal::Superseded { .. }
+        | Refusal::NotUpgraded { .. }
+        | Refusal::PeerTooOld { .. }
+        | Refusal::Unsupported { .. }
+        | Refusal::Exceeds { .. }
+        | Refusal::TooLate
+        | Refusal::QuotaReached { .. }
+        | Refusal::TooManySiblings { .. }
+        | Refusal::NeedsRanges { .. }
+        | Refusal::NotOrdered { .. }
+        | Refusal::Indexing
+        | Refusal::UnknownKeyspace
+        | Refusal::KeyLength { .. }
+        | Refusal::ValueTooLarge { .. }
+        | Refusal::LevelUnmeetable { .. }
+        | Refusal::Protected
+        | Refusal::Denied { .. }
+        | Refusal::CursorDamaged
+        | Refusal::CursorForeign
+        | Refusal::ListingTooSlow => Decision::Fail(failure),
     }
 }
 
 /// The refusal in `body`, if it is one that fewer concurrent requests would avoid.
 pub(crate) fn overload_of(body: &ResponseBody) -> Option<&Refusal> {
-    let (ResponseBody::Write(WriteOutcome::Rejected { reason })
-    | ResponseBody::Read(ReadOutcome::Rejected { reason })
-    | ResponseBody::Refused(reason)) = body
-    else {
-        return None;
-    };
-    matches!(reason.cause(), Cause::QueueFull { .. }).then_some(reason)
+    match body {
+        ResponseBody::Failed(FailedIn::Scan, _) => None,
+        _ => body.refusal().filter(|why| why.is_queue_full()),
+    }
 }
 
 /// The decision after a lost request.
@@ -159,6 +161,7 @@ fn unanswered(reason: NoAnswer) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use quorate_types::Limit;
     use quorate_types::{NodeId, Timestamp};
 
     use super::*;
@@ -201,15 +204,16 @@ mod tests {
         let too_large = Refusal::ValueTooLarge { bytes: 2, bytes_max: 1 };
         assert!(matches!(after_refusal(&too_large), Decision::Fail(_)));
         assert!(matches!(after_refusal(&Refusal::UnknownKeyspace), Decision::Fail(_)));
-        let full = Refusal::Overloaded { limit: "requests_max".into() };
+        let full = Refusal::overloaded(Limit::Requests);
         assert_eq!(again(&after_refusal(&full)), Some(RetryMode::AfterPause));
         assert_eq!(again(&after_refusal(&Refusal::ShuttingDown)), Some(RetryMode::OtherNode));
         let behind = Refusal::ClockBehind { newest_ms: 9, ours_ms: 1, skew_max_ms: 5 };
         assert_eq!(again(&after_refusal(&behind)), Some(RetryMode::OtherNode), "another clock may be right");
         let unknown = Refusal::NewestUnknown { answered: 1, required: 2 };
-        let rejected = ResponseBody::Write(WriteOutcome::Rejected { reason: unknown });
+        let rejected = ResponseBody::Failed(FailedIn::Write, wire::Failure::Refused(unknown));
         assert_eq!(again(&after_response(&rejected)), Some(RetryMode::AfterPause), "nothing was written");
-        let unavailable = ResponseBody::Write(WriteOutcome::Unavailable { required: 3, alive: 2 });
+        let unavailable =
+            ResponseBody::Failed(FailedIn::Write, wire::Failure::Unavailable { required: 3, alive: 2 });
         assert_eq!(again(&after_response(&unavailable)), Some(RetryMode::OtherNodeOnce));
     }
 }

@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_types::{Cause, PartitionId, Record};
+use quorate_types::{PartitionId, Record, Refusal};
 use quorate_wire::{ResponseBody, ScanContent, ScanOrder, ScanQuery, ScanTicket, Scanner};
 use tokio::task::JoinHandle;
 
@@ -146,9 +146,9 @@ impl Scan {
                 }
                 Ok(Err(error)) => match error.refusal().cloned() {
                     Some(reason) => {
-                        let (cause, refusal) = (reason.cause(), ResponseBody::Refused(reason));
-                        self.has_missed_index |=
-                            cause == Cause::Indexing && self.scanner.falls_back_after(&refusal);
+                        let is_indexing = reason == Refusal::Indexing;
+                        let refusal = ResponseBody::refused(reason);
+                        self.has_missed_index |= is_indexing && self.scanner.falls_back_after(&refusal);
                         self.scanner.on_response(ticket, refusal, |_| error);
                     }
                     None => self.scanner.on_error(ticket, error),

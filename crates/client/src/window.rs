@@ -153,8 +153,8 @@ impl Window {
             }
             _ => Duration::ZERO,
         };
-        let pause =
-            pause.max(reason.limit_and_wait().map_or(Duration::ZERO, |(_, wait)| wait).min(self.pause_max));
+        let wait = if let Refusal::Overloaded { wait, .. } = *reason { wait } else { None };
+        let pause = pause.max(wait.unwrap_or_default().min(self.pause_max));
         state.overload =
             Some(Overload { reason: reason.clone(), at: Instant::now(), pause, accepted_since: 0 });
         self.is_limited.store(true, Ordering::Relaxed);

@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorate_types::{Limit, Refusal};
-use quorate_wire::Reply;
+use quorate_wire::{Output, Reply};
 
 macro_rules! codes {
     ($($(#[$doc:meta])+ $Code:ident $word:literal;)+) => {
@@ -64,6 +64,8 @@ codes! {
 pub enum Reason {
     /// A sentence that is meant only for people.
     Sentence(Cow<'static, str>),
+    /// A sentence about a value that can be read only in ranges.
+    NeedsRanges(String),
     /// A script has used another key than that of its program.
     SecondKey,
     /// A script in a program without a key has used this one.
@@ -89,6 +91,7 @@ impl fmt::Display for Reason {
         let text = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect::<String>();
         match self {
             Reason::Sentence(sentence) => f.write_str(sentence),
+            Reason::NeedsRanges(sentence) => f.write_str(sentence),
             Reason::SecondKey => write!(
                 f,
                 "{}, as each key has its own replicas; nothing was written. Use one script for each key, and in a \
@@ -109,7 +112,7 @@ impl fmt::Display for Reason {
 pub struct Error {
     /// Its first word.
     pub code: Code,
-    /// The limit that was exceeded. The reason must name it, because other nodes get only the text.
+    /// The limit that was exceeded.
     pub limit: Option<Limit>,
     /// Whether it ends its program, which then writes nothing, publishes nothing, and is not run again. A script can't catch
     /// such an error.
@@ -181,11 +184,22 @@ impl From<Error> for Reply {
     }
 }
 
+impl From<Error> for Output {
+    #[cold]
+    fn from(error: Error) -> Output {
+        Output::Aborted { error: error.to_string(), limit: error.limit }
+    }
+}
+
 /// The same error for a client of the native protocol, whose refusal stands for the code `UNSUPPORTED`.
 impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         let what = if error.code == Code::Unsupported { error.reason.to_string() } else { error.to_string() };
-        Refusal::Unsupported { what }
+        match (error.reason, error.limit) {
+            (Reason::NeedsRanges(_), _) => Refusal::NeedsRanges { what },
+            (_, Some(limit)) => Refusal::Exceeds { limit, what },
+            (_, None) => Refusal::Unsupported { what },
+        }
     }
 }
 

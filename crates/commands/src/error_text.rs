@@ -1,13 +1,12 @@
 //! Reads an error back from its text, which is all that messages and journals have of it in every release.
 
-use quorate_types::Limit;
-
 use crate::error::{Code, Error, Reason};
 
 impl Error {
     /// The error that is displayed as `text`, or `None` if the code is unknown, as that of a script's own error may be.
     ///
-    /// The text does not say whether it has aborted its program. The [`Output`](quorate_wire::Output) does.
+    /// The text does not say whether it has aborted its program, or has exceeded a limit.
+    /// The [`Output`](quorate_wire::Output) does.
     pub fn from_text(text: &str) -> Option<Error> {
         let (word, sentence) = text.split_once(' ')?;
         let code = *Code::ALL.iter().find(|code| code.word() == word)?;
@@ -18,13 +17,13 @@ impl Error {
             let words = sentence.strip_prefix(Reason::NEEDS_REPLY)?.split(Reason::BLANK);
             words.map(|word| bytes(word).map(Into::into)).collect()
         };
-        let (reason, limit) = match code {
-            Code::Unsupported if sentence.starts_with(Reason::SECOND_KEY) => (Reason::SecondKey, None),
-            Code::Unsupported if let Some(key) = needed_key() => (Reason::NeedsKey(key), None),
-            Code::Unsupported if let Some(words) = question() => (Reason::NeedsReply(words), None),
-            _ => (Reason::Sentence(sentence.to_owned().into()), Limit::of_error(text)),
+        let reason = match code {
+            Code::Unsupported if sentence.starts_with(Reason::SECOND_KEY) => Reason::SecondKey,
+            Code::Unsupported if let Some(key) = needed_key() => Reason::NeedsKey(key),
+            Code::Unsupported if let Some(words) = question() => Reason::NeedsReply(words),
+            _ => Reason::Sentence(sentence.to_owned().into()),
         };
-        Some(Error { code, limit, aborts: false, reason })
+        Some(Error { code, limit: None, aborts: false, reason })
     }
 }
 
@@ -37,7 +36,7 @@ mod tests {
     use crate::{KeyState, PATTERN_TOO_SLOW, REPLY_TOO_LARGE, needs_serial, wrong_arity};
 
     #[test]
-    fn the_text_of_an_error_gives_its_code_its_limit_and_its_reason() {
+    fn the_text_of_an_error_gives_its_code_and_its_reason_but_never_a_limit() {
         let codes = Code::ALL.iter().filter(|code| **code != Code::WrongArity);
         let keys = [(0..=u8::MAX).collect(), b"value_bytes_max".to_vec(), Vec::new()];
         let others = [
@@ -52,7 +51,10 @@ mod tests {
         ];
         let keys = keys.map(|key| Error::of_key(Reason::NeedsKey(key.into())));
         for error in codes.map(|code| Error::fixed(*code, "two words")).chain(keys).chain(others) {
-            assert_eq!(Error::from_text(&error.to_string()), Some(Error { aborts: false, ..error }));
+            assert_eq!(
+                Error::from_text(&error.to_string()),
+                Some(Error { aborts: false, limit: None, ..error })
+            );
         }
         assert_eq!(Error::from_text(&wrong_arity("get").to_string()).unwrap().code, Code::Err);
         assert_eq!(["MINE own error", "ERR", ""].map(Error::from_text), [None, None, None]);

@@ -120,16 +120,13 @@ mod tests {
         let mut run =
             |lines| run_program(&program(lines), Some(b"k"), &mut state, &mut Environment::default());
         run("KV.EXPECT k none TYPE; RPUSH k a b");
-        assert_eq!(run("LPOP k; KV.EXPECT k a LINDEX 0; DEL k"), Output::Aborted(UNEXPECTED.to_string()));
-        assert!(matches!(run("KV.EXPECT k 0 HLEN; DEL k"), Output::Aborted(_)));
+        assert_eq!(run("LPOP k; KV.EXPECT k a LINDEX 0; DEL k"), Output::aborted(UNEXPECTED.to_string()));
+        assert!(matches!(run("KV.EXPECT k 0 HLEN; DEL k"), Output::Aborted { .. }));
         assert_eq!(
             run("KV.EXPECT k 2 LLEN; LSET k 9 c; DEL k"),
-            Output::Aborted("ERR index out of range".into())
+            Output::aborted("ERR index out of range".into())
         );
         let replies = vec![Reply::OK, Reply::Integer(2)];
-        assert_eq!(
-            run("KV.EXPECT k a LINDEX 0; LLEN k"),
-            Output::Finished { replies, publications: Vec::new() }
-        );
+        assert_eq!(run("KV.EXPECT k a LINDEX 0; LLEN k"), Output::of(replies));
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_types::{Mono, mutant};
+use quorate_types::{Limit, Mono, mutant};
 use quorate_wire::{CommandError, Instruction, Output, PROTOCOL_MIN, Program, Reply};
 
 use crate::args::Args;
@@ -138,46 +138,53 @@ pub fn run_program(
         environment.charge(host.time_used);
     }
     let output = match replies {
-        Ok(replies) => Output::Finished { replies, publications: host.into_publications() },
+        Ok((replies, limits)) => Output::Finished { replies, limits, publications: host.into_publications() },
         Err(error) => {
             if let Some(before) = before {
                 *state = before;
             }
-            Output::Aborted(error.to_string())
+            error.into()
         }
     };
     state.end_sequence();
     output
 }
 
+/// The reply to each instruction, and the limits that they have exceeded.
 fn run_instructions(
     instructions: &[Instruction],
     host: &mut Host<'_>,
     environment: &mut Environment,
-) -> Result<Vec<Reply>, Error> {
-    let omitted = || Reply::from(Error::from(CommandError::ResultsTooLarge));
+) -> Result<(Vec<Reply>, Vec<Limit>), Error> {
+    let omitted = || Error::from(CommandError::ResultsTooLarge);
+    let mut limits = Vec::new();
     let (mut replies, mut returned) = (Vec::with_capacity(instructions.len()), 0);
     host.receivers = environment.interpreter.as_ref().and_then(|it| it.receivers());
     // Even one command of a large run is timed, because its attempts share one limit.
     let is_timed = instructions.len() > 1 || host.allowance().is_some();
     for instruction in instructions {
-        let reply = match instruction {
-            Instruction::Reply(reply) => reply.clone(),
+        let result = match instruction {
+            Instruction::Reply(reply) => Ok(reply.clone()),
             Instruction::Command(buffer, spans) => {
                 let args = Args::new(buffer, 0, spans);
                 let only_reads = || find(args.at(0)).is_some_and(|command| command.access == Access::Read);
                 match &mut environment.interpreter {
-                    _ if returned > RESULT_BYTES_MAX && !host.has_all_keys() && only_reads() => omitted(),
-                    // Any command may be slow, by its value or by its arguments, and a transaction has a thousand.
-                    Some(interpreter) if is_timed => {
-                        interpreter.run_timed(&args, host).or_else(Error::catch)?
+                    _ if returned > RESULT_BYTES_MAX && !host.has_all_keys() && only_reads() => {
+                        Err(omitted())
                     }
-                    _ => host.run_command(&args).or_else(Error::catch)?,
+                    // Any command may be slow, by its value or by its arguments, and a transaction has a thousand.
+                    Some(interpreter) if is_timed => interpreter.run_timed(&args, host),
+                    _ => host.run_command(&args),
                 }
             }
-            Instruction::Script(script) => host
-                .run_script(script, environment.interpreter.as_deref_mut().ok_or(NO_INTERPRETER)?)
-                .or_else(Error::catch)?,
+            Instruction::Script(script) => {
+                host.run_script(script, environment.interpreter.as_deref_mut().ok_or(NO_INTERPRETER)?)
+            }
+        };
+        let reply = match result {
+            Ok(reply) => reply,
+            Err(error) if error.aborts || host.aborts_on_error => return Err(error.aborting()),
+            Err(error) => caught(error, &mut limits),
         };
         if host.aborts_on_error
             && let Reply::Error(text) = reply
@@ -196,9 +203,19 @@ fn run_instructions(
         // The reply to a single write is bounded by its value. Omitting that of a pop would lose the elements.
         let is_large = bytes > SMALL_REPLY_BYTES && !is_one_write(instructions);
         returned += if is_large { bytes } else { 0 };
-        replies.push(if is_large && returned > RESULT_BYTES_MAX { omitted() } else { reply });
+        replies.push(if is_large && returned > RESULT_BYTES_MAX {
+            caught(omitted(), &mut limits)
+        } else {
+            reply
+        });
     }
-    Ok(replies)
+    Ok((replies, limits))
+}
+
+#[cold]
+fn caught(error: Error, limits: &mut Vec<Limit>) -> Reply {
+    limits.extend(error.limit);
+    error.into()
 }
 
 impl Database {
@@ -223,10 +240,10 @@ impl Database {
             self.unblock();
         }
         match self.check_failure().and(replies) {
-            Ok(replies) => Output::Finished { replies, publications },
+            Ok((replies, limits)) => Output::Finished { replies, publications, limits },
             Err(error) => {
                 self.discard_writes();
-                Output::Aborted(error.to_string())
+                error.into()
             }
         }
     }
@@ -287,7 +304,7 @@ mod tests {
         for lines in [["SETBIT k 8000000 1", "BITCOUNT k", "BITPOS k 1"], ["SADD k a", "SSCAN k 0", "DEL k"]]
         {
             let mut state = KeyState { value_bytes_max: 1 << 20, ..KeyState::default() };
-            assert_eq!(run(&mut state, &lines), Output::Aborted("ERR slow".into()));
+            assert_eq!(run(&mut state, &lines), Output::aborted("ERR slow".into()));
             assert!(state.value.is_none() && !state.is_written);
         }
     }

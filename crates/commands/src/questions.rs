@@ -27,7 +27,7 @@ pub struct Question(pub Box<[Bytes]>);
 impl Question {
     /// The question at which a program has stopped. A script can imitate that error, so the command is checked again.
     pub fn of(output: &Output) -> Option<Question> {
-        let Output::Aborted(text) = output else { return None };
+        let Output::Aborted { error: text, .. } = output else { return None };
         let Reason::NeedsReply(words) = Error::from_text(text)?.reason else { return None };
         let question = Question(words);
         (is_question(question.0.first()?) || question.channel().is_some()).then_some(question)
@@ -140,7 +140,7 @@ mod tests {
         let error = ask(&program, &words.args()).unwrap_err();
         program
             .instructions
-            .push(Question::of(&Output::Aborted(error.to_string())).unwrap().answer(Reply::Integer(7)));
+            .push(Question::of(&Output::aborted(error.to_string())).unwrap().answer(Reply::Integer(7)));
         assert_eq!(ask(&program, &words.args()), Ok(Reply::Integer(7)));
         assert!(ask(&program, &words.args().upto(2)).unwrap_err().aborts);
     }
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_script_cannot_have_its_connection_run_another_command() {
         let error = Error::of_key(Reason::NeedsReply(["AUTH".into(), "secret".into()].into()));
-        assert_eq!(Question::of(&Output::Aborted(error.to_string())), None);
+        assert_eq!(Question::of(&Output::aborted(error.to_string())), None);
     }
 
     #[test]

@@ -4,12 +4,12 @@ use std::cell::{Cell, OnceCell};
 
 use bytes::{Bytes, BytesMut};
 use quorate_types::collection::{Collection, Kind, MARK, has_mark};
-use quorate_types::{DefaultTtl, Limit, NOT_ONE_VALUE, Version};
+use quorate_types::{DefaultTtl, Limit, Version};
 use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
 
 use crate::args::needs_serial;
 use crate::chunks::{Chunks, Flat};
-use crate::error::{Code, Error};
+use crate::error::{Code, Error, Reason};
 use crate::spec::Access;
 use crate::tree::{Blank, Large, SortedMap};
 
@@ -153,16 +153,19 @@ impl KeyState {
     /// The value as an ordinary keyspace would store it, after [`KeyState::end_sequence`].
     pub(crate) fn whole_value(&self) -> Result<Option<Bytes>, Error> {
         let Some(large) = self.large() else { return Ok(self.value.clone()) };
+        let needs_ranges = |sentence| Error {
+            code: Code::Unsupported,
+            limit: None,
+            aborts: false,
+            reason: Reason::NeedsRanges(sentence),
+        };
         if large.kind.is_none() {
-            return Err(Error::new(
-                Code::Unsupported,
-                format!("a stream cannot {NOT_ONE_VALUE}. Use XRANGE"),
-            ));
+            return Err(needs_ranges("a stream cannot be read as one value. Use XRANGE".to_owned()));
         }
         large.flatten(self.bytes_max(self.value_bytes_max as usize)).map(Some).ok_or_else(|| {
             self.note_too_large();
-            Error::new(Code::Unsupported, format!(
-                "the collection is too large to {NOT_ONE_VALUE} (value_bytes_max = {}). Read it in ranges, \
+            needs_ranges(format!(
+                "the collection is too large to be read as one value (value_bytes_max = {}). Read it in ranges, \
                  with LRANGE, ZRANGE, SSCAN or KV.RANGE",
                 self.value_bytes_max
             ))

@@ -72,7 +72,7 @@ pub fn take_report(output: &mut Output) -> Option<Vec<(Bytes, Access)>> {
     let report = match output {
         Output::Finished { replies, .. } => replies.pop()?,
         Output::WatchFailed => return Some(Vec::new()),
-        Output::Aborted(_) => return None,
+        Output::Aborted { .. } => return None,
     };
     let Reply::Array(lists) = report else { return None };
     let mut keys = Vec::new();

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{NodeId, ReadOutcome, Receipt, Record, Refusal, Siblings, Version};
-use quorate_wire::ResponseBody;
+use quorate_wire::{FailedIn, Failure, ResponseBody};
 
 /// Why a request was not accepted. Nothing was sent.
 #[derive(Debug, PartialEq, Eq)]
@@ -10,20 +10,12 @@ pub(crate) enum PlanError {
     /// Overload, or the deadline has passed.
     Refused(Refusal),
     /// Answered in the form that fits the request. The receipt names the data centre that lacks replicas.
-    NotServed(NotServed, Option<Box<Receipt>>),
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum NotServed {
-    /// Invalid: unknown keyspace, or a level above `n`.
-    Rejected(Refusal),
-    /// Too few replicas are alive.
-    Unavailable { required: u8, alive: u8 },
+    NotServed(Failure, Option<Box<Receipt>>),
 }
 
 impl PlanError {
     pub(crate) fn rejected(reason: Refusal) -> PlanError {
-        PlanError::NotServed(NotServed::Rejected(reason), None)
+        PlanError::NotServed(Failure::Refused(reason), None)
     }
 
     pub(crate) fn unsupported(what: &str) -> PlanError {
@@ -34,12 +26,24 @@ impl PlanError {
 /// The end of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadEnd {
-    /// What it found, or why it failed.
+    /// What it found.
     Outcome(ReadOutcome),
     /// The siblings that a read with a context found.
     Siblings(Box<Siblings>),
+    /// Why it failed.
+    Failed(FailedIn, Failure),
+}
+
+impl ReadEnd {
     /// It was not accepted, or the replicas stayed behind its context.
-    Refused(Refusal),
+    pub(crate) fn refused(why: Refusal) -> ReadEnd {
+        ReadEnd::Failed(FailedIn::Admission, Failure::Refused(why))
+    }
+
+    /// The replicas could not serve it.
+    pub(crate) fn failed(failure: Failure) -> ReadEnd {
+        ReadEnd::Failed(FailedIn::Read, failure)
+    }
 }
 
 impl From<ReadEnd> for ResponseBody {
@@ -48,7 +52,7 @@ impl From<ReadEnd> for ResponseBody {
         match end {
             ReadEnd::Outcome(outcome) => ResponseBody::Read(outcome),
             ReadEnd::Siblings(siblings) => ResponseBody::Siblings(siblings),
-            ReadEnd::Refused(why) => ResponseBody::Refused(why),
+            ReadEnd::Failed(step, failure) => ResponseBody::Failed(step, failure),
         }
     }
 }

@@ -47,12 +47,11 @@ use std::time::Duration;
 
 use hashbrown::HashTable;
 use quorate_types::{BucketId, KeyspaceId, NodeId, Now, Refusal, Token, Version};
-use quorate_wire::{Promise, ReadDigest};
+use quorate_wire::{Failure, Promise, ReadDigest};
 
 use self::direct::{DirectChanges, has_only_copy};
 use self::round::{Deferral, Phases, Rounds, Step};
 use self::waiter::Waiter;
-use crate::answer::NotServed;
 use crate::client_change::{ChangeKind, ClientChange};
 use crate::context::{Context, Shared};
 use crate::head::Head;
@@ -130,7 +129,7 @@ impl Changes {
             }
             Err(why) => {
                 let nobody = Quorum::new(quorate_membership::ReplicaSets::Settled(&[]), level);
-                waiter.fail(context, &Tracker::new(context, nobody), &NotServed::Rejected(why));
+                waiter.fail(context, &Tracker::new(context, nobody), &Failure::Refused(why));
             }
         }
     }

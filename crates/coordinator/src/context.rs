@@ -9,9 +9,9 @@ use quorate_membership::Topology;
 use quorate_types::{
     KeyspaceId, Limit, Mono, NodeId, Now, ReadOutcome, Receipt, Record, Refusal, TruncationMark, mutant,
 };
-use quorate_wire::{Decision, Response, ResponseBody};
+use quorate_wire::{Decision, Failure, Response, ResponseBody};
 
-use crate::answer::{Findings, NotServed, PlanError, ReadEnd, WatchReadResult};
+use crate::answer::{Findings, PlanError, ReadEnd, WatchReadResult};
 use crate::caches::Caches;
 use crate::config::CoordinatorConfig;
 use crate::counters::Counters;
@@ -192,7 +192,7 @@ impl Context<'_> {
         &mut self,
         owner: Owner,
         why: PlanError,
-    ) -> Option<(NotServed, Option<Box<Receipt>>)> {
+    ) -> Option<(Failure, Option<Box<Receipt>>)> {
         let (declined, receipt) = match why {
             PlanError::Refused(reason) => {
                 self.refuse(owner, reason);
@@ -201,8 +201,8 @@ impl Context<'_> {
             PlanError::NotServed(declined, receipt) => (declined, receipt),
         };
         match &declined {
-            NotServed::Rejected(_) => self.counters().requests_rejected += 1,
-            NotServed::Unavailable { .. } => self.counters().unavailable += 1,
+            Failure::Refused(_) => self.counters().requests_rejected += 1,
+            Failure::Unavailable { .. } | Failure::TimedOut { .. } => self.counters().unavailable += 1,
         }
         Some((declined, receipt))
     }
@@ -214,7 +214,7 @@ impl Context<'_> {
         if let Some(limit @ (Limit::Requests | Limit::RequestBytes)) = reason.limit() {
             counters.hits.add(limit);
         }
-        self.end_read(owner, ReadEnd::Refused(reason), None, None);
+        self.end_read(owner, ReadEnd::refused(reason), None, None);
     }
 
     /// Whether the request of `owner` is reported as slow if it is answered now.

@@ -10,12 +10,11 @@ use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::{
-    BucketId, CausalContext, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark,
-    Version, WriteOutcome, mutant,
+    BucketId, CausalContext, KeyspaceId, Level, Mono, NodeId, Now, Refusal, TruncationMark, Version, mutant,
 };
-use quorate_wire::{CacheFigures, ChainedRecord, Promise, ReadResult, ResponseBody};
+use quorate_wire::{CacheFigures, ChainedRecord, FailedIn, Promise, ReadResult, ResponseBody};
 
-use crate::answer::{NotServed, PlanError, ReadEnd};
+use crate::answer::{PlanError, ReadEnd};
 use crate::caches::Caches;
 use crate::change::Changes;
 use crate::config::CoordinatorConfig;
@@ -171,7 +170,7 @@ impl Coordinator {
     /// Starts a write: sends it to all live replicas. The others get hints with the answer.
     ///
     /// Answered at once, with nothing sent: `Unavailable`; `Rejected` (unknown keyspace, a level above `n`);
-    /// [`ResponseBody::Refused`] (a limit is reached, the deadline has passed). For a retry this only means that
+    /// [`FailedIn::Admission`] (a limit is reached, the deadline has passed). For a retry this only means that
     /// nothing was sent this time; the first attempt may still have been applied.
     pub fn start_write(
         &mut self,
@@ -316,13 +315,7 @@ impl Coordinator {
             Ok(plan) => self.reads.start(&mut context, live, read, seen, &plan),
             Err(why) => {
                 let Some((declined, receipt)) = context.decline(read.owner, why) else { return };
-                let outcome = match declined {
-                    NotServed::Rejected(reason) => ReadOutcome::Rejected { reason },
-                    NotServed::Unavailable { required, alive } => {
-                        ReadOutcome::Unavailable { required, alive }
-                    }
-                };
-                context.end_read(read.owner, ReadEnd::Outcome(outcome), receipt, None);
+                context.end_read(read.owner, ReadEnd::failed(declined), receipt, None);
             }
         }
     }
@@ -563,9 +556,5 @@ impl Coordinator {
 
 fn decline_write(context: &mut Context, write: &ClientWrite, why: PlanError) {
     let Some((declined, receipt)) = context.decline(write.head.owner, why) else { return };
-    let outcome = match declined {
-        NotServed::Rejected(reason) => WriteOutcome::Rejected { reason },
-        NotServed::Unavailable { required, alive } => WriteOutcome::Unavailable { required, alive },
-    };
-    context.answer(write.head.owner, ResponseBody::Write(outcome), receipt);
+    context.answer(write.head.owner, ResponseBody::Failed(FailedIn::Write, declined), receipt);
 }

@@ -22,7 +22,8 @@ use std::time::Duration;
 use quorate_membership::Placement;
 use quorate_types::{Level, Mono, NodeId, Record, Refusal, WriteOutcome, mutant};
 use quorate_wire::{
-    ChainedRecord, ChangeId, Decision, Delegation, FullIf, IfBehind, Purpose, ReadResult, ResponseBody,
+    ChainedRecord, ChangeId, Decision, Delegation, FailedIn, FullIf, IfBehind, Purpose, ReadResult,
+    ResponseBody,
 };
 
 use crate::client_change::{ChangeKind, ClientChange};
@@ -303,7 +304,7 @@ impl Task {
         if let Err(why) = admit(context, self.change.head.deadline, 0) {
             return self.answer(
                 context,
-                failure.map_or_else(|| Decision::new(ResponseBody::Refused(why), None, None), |it| *it),
+                failure.map_or_else(|| Decision::new(ResponseBody::refused(why), None, None), |it| *it),
             );
         }
         context.load().withdraw(&mut self.charge);
@@ -389,9 +390,5 @@ fn local_plan(context: &Context, live: &dyn Liveness, change: &ClientChange) -> 
 }
 
 fn is_not_applied(body: &ResponseBody) -> bool {
-    matches!(
-        body,
-        ResponseBody::Refused(_)
-            | ResponseBody::Write(WriteOutcome::Rejected { .. } | WriteOutcome::Unavailable { .. })
-    )
+    matches!(body, ResponseBody::Failed(FailedIn::Admission | FailedIn::Write, _))
 }

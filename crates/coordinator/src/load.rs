@@ -46,7 +46,7 @@ impl Load {
         let what = format!(
             "a request of {bytes} bytes, since a shard holds at most {max}; nothing was done. Split it, or raise limits.{limit}"
         );
-        Err(Refusal::Unsupported { what })
+        Err(Refusal::Exceeds { limit, what })
     }
 
     /// Counts a new request that holds `bytes`.
@@ -126,7 +126,7 @@ mod tests {
         let load = Load { bytes: 1, ..Load::default() };
         assert_eq!(load.admits(&config, 99), Ok(()));
         assert!(matches!(load.admits(&config, 100), Err(Refusal::Overloaded { .. })));
-        assert!(matches!(load.admits(&config, 101), Err(Refusal::Unsupported { .. })));
+        assert!(matches!(load.admits(&config, 101), Err(Refusal::Exceeds { .. })));
         for bytes in [100, 101] {
             assert_eq!(load.admits(&config, bytes).unwrap_err().limit(), Some(Limit::RequestBytes));
         }

@@ -11,11 +11,13 @@
 //! Source: CASSANDRA-8933 (short reads).
 
 use quorate_types::{BucketId, KeyspaceId, Level, Mono, NodeId, Refusal, mutant};
-use quorate_wire::{Entries, IfBehind, PageOutcome, PageResult, ResponseBody, ScanContent};
+use quorate_wire::{
+    Entries, FailedIn, Failure, IfBehind, PageOutcome, PageResult, ResponseBody, ScanContent,
+};
 
 use self::further::Further;
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
-use crate::answer::{NotServed, PlanError};
+use crate::answer::PlanError;
 use crate::context::Context;
 use crate::effect::{Effect, PageAsk};
 use crate::head::Owner;
@@ -113,7 +115,7 @@ impl Pages {
             task.replace_silent(context, live, slot);
             return self.proceed(context, live, slot);
         }
-        let outcome = if task.tracker.is_met() { task.merged(context) } else { task.timed_out() };
+        let outcome = if task.tracker.is_met() { task.merged(context) } else { Err(task.timed_out()) };
         self.answer(context, slot, outcome);
     }
 
@@ -159,23 +161,22 @@ impl Pages {
             }
         } else if !task.tracker.can_be_met() && !task.ask_again(context, live, slot) {
             let failed = task.failed();
-            self.answer(context, slot, failed);
+            self.answer(context, slot, Err(failed));
         }
     }
 
-    fn answer(&mut self, context: &mut Context, slot: Slot, outcome: PageOutcome) {
+    fn answer(&mut self, context: &mut Context, slot: Slot, end: Result<PageOutcome, Failure>) {
         let Some(mut task) = self.remove(slot) else { return };
         context.load().on_answer(&mut task.charge);
         context.load().end(&mut task.charge);
-        count_outcome(context, &outcome);
-        let names_cause =
-            matches!(outcome, PageOutcome::Rejected { .. }) && task.tracker.needed_refusal().is_some();
+        let body = counted(context, end);
+        let names_cause = body.refusal().is_some() && task.tracker.needed_refusal().is_some();
         if !task.tracker.is_met() && !names_cause {
             task.tracker.on_failure(context);
         }
         let receipt =
             task.tracker.finish_with(|tracker| report_if_slow(context, tracker, task.owner, &task.ask));
-        context.answer(task.owner, ResponseBody::Page(outcome), receipt);
+        context.answer(task.owner, body, receipt);
     }
 }
 
@@ -195,22 +196,18 @@ pub(crate) fn plan_page(
 
 pub(crate) fn decline_page(context: &mut Context, owner: Owner, why: PlanError) {
     let Some((declined, receipt)) = context.decline(owner, why) else { return };
-    let outcome = match declined {
-        NotServed::Rejected(reason) => PageOutcome::Rejected { reason },
-        NotServed::Unavailable { required, alive } => PageOutcome::Unavailable { required, alive },
-    };
-    context.answer(owner, ResponseBody::Page(outcome), receipt);
+    context.answer(owner, ResponseBody::Failed(FailedIn::Scan, declined), receipt);
 }
 
-pub(crate) fn count_outcome(context: &mut Context, outcome: &PageOutcome) {
-    match outcome {
-        PageOutcome::Page { .. } | PageOutcome::WithFurther { .. } => {
-            context.counters().pages_answered += 1;
-        }
-        PageOutcome::Rejected { .. } => context.counters().reads_rejected += 1,
-        PageOutcome::Unavailable { .. } => context.counters().unavailable += 1,
-        PageOutcome::TimedOut { .. } => context.counters().reads_timed_out += 1,
+/// Counts the end of a page, and returns its answer.
+pub(crate) fn counted(context: &mut Context, end: Result<PageOutcome, Failure>) -> ResponseBody {
+    match end {
+        Ok(_) => context.counters().pages_answered += 1,
+        Err(Failure::Refused(_)) => context.counters().reads_rejected += 1,
+        Err(Failure::Unavailable { .. }) => context.counters().unavailable += 1,
+        Err(Failure::TimedOut { .. }) => context.counters().reads_timed_out += 1,
     }
+    end.map_or_else(|failure| ResponseBody::Failed(FailedIn::Scan, failure), ResponseBody::Page)
 }
 
 fn report_if_slow(context: &mut Context, tracker: &Tracker, owner: Owner, ask: &PageAsk) {
@@ -388,7 +385,7 @@ impl PageTask {
         self.further.on_answer(from, std::iter::once(entries).chain(further));
     }
 
-    fn merged(&mut self, context: &Context) -> PageOutcome {
+    fn merged(&mut self, context: &Context) -> Result<PageOutcome, Failure> {
         let bounds = Bounds {
             entries_max: self.ask.limit as usize,
             bytes_max: u64::from(self.ask.bytes_max),
@@ -410,33 +407,37 @@ impl PageTask {
         keep_matching(&mut entries);
         if confirmed.is_some_and(|confirmed| !confirmed.doubtful(context, &entries).is_empty()) {
             self.tracker.discard_incomplete();
-            return self.failed();
+            return Err(self.failed());
         }
         if next.is_some() || self.further.offered().is_empty() {
-            return PageOutcome::Page { entries, next };
+            return Ok(PageOutcome::Page { entries, next });
         }
         let mut further = self.further.merged(context, &bounds, &entries);
         further.iter_mut().for_each(|(_, entries)| keep_matching(entries));
-        PageOutcome::WithFurther { entries, is_cut: further.len() < self.further.offered().len(), further }
+        Ok(PageOutcome::WithFurther {
+            entries,
+            is_cut: further.len() < self.further.offered().len(),
+            further,
+        })
     }
 
-    fn timed_out(&self) -> PageOutcome {
-        PageOutcome::TimedOut { answered: self.tracker.count(), required: self.tracker.quorum.required }
+    fn timed_out(&self) -> Failure {
+        Failure::TimedOut { answered: self.tracker.count(), required: self.tracker.quorum.required }
     }
 
-    /// `Unavailable` if some replicas are incomplete, as if they were down; `Rejected` if all that were asked refused, or
+    /// `Unavailable` if some replicas are incomplete, as if they were down; `Refused` if all that were asked refused, or
     /// a needed one lacks data.
-    fn failed(&self) -> PageOutcome {
+    fn failed(&self) -> Failure {
         let Tracker { quorum, answered, waiting, behind, .. } = self.tracker;
         if !behind.is_empty() {
-            return PageOutcome::Unavailable {
+            return Failure::Unavailable {
                 required: quorum.required,
                 alive: quorum.count(answered.or(waiting)),
             };
         }
         let unanimous = self.tracker.unanimous_refusals().last().map(|(_, reason)| reason.clone());
         match unanimous.or_else(|| self.tracker.needed_refusal()) {
-            Some(reason) => PageOutcome::Rejected { reason },
+            Some(reason) => Failure::Refused(reason),
             None => self.timed_out(),
         }
     }

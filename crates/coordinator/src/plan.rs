@@ -3,9 +3,9 @@
 use quorate_membership::Placement;
 use quorate_types::limits::REPLICAS_MAX;
 use quorate_types::{BucketId, Level, Mono, NodeId, ReadRepairPolicy, Refusal, mutant};
-use quorate_wire::KeyspaceSpec;
+use quorate_wire::{Failure, KeyspaceSpec};
 
-use crate::answer::{NotServed, PlanError};
+use crate::answer::PlanError;
 use crate::context::Context;
 use crate::handoff::Handoff;
 use crate::head::Head;
@@ -73,7 +73,7 @@ pub(crate) fn plan(context: &Context, live: &dyn Liveness, request: &PlanRequest
     }
     let (required, alive) = (plan.quorum.required, plan.quorum.count(plan.alive));
     let receipt = shortage(&context.shared.topology, context.shared.config.node, &plan.quorum, plan.alive);
-    Err(PlanError::NotServed(NotServed::Unavailable { required, alive }, receipt))
+    Err(PlanError::NotServed(Failure::Unavailable { required, alive }, receipt))
 }
 
 /// The plan by the active topology, whether enough replicas are alive or not.

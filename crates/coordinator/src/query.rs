@@ -23,8 +23,8 @@
 //! Sources: Attiya, Bar-Noy, Dolev, Sharing Memory Robustly in Message-Passing Systems (JACM 1995); Lynch and
 //! Shvartsman (FTCS 1997) for several writers.
 
-use quorate_types::{BucketId, NodeId, Record, Refusal, Version, WriteOutcome, crash_point, mutant, rarely};
-use quorate_wire::{FullIf, IfBehind, ReadResult, ResponseBody};
+use quorate_types::{BucketId, NodeId, Record, Refusal, Version, crash_point, mutant, rarely};
+use quorate_wire::{FailedIn, Failure, FullIf, IfBehind, ReadResult, ResponseBody};
 
 use crate::context::Context;
 use crate::effect::Effect;
@@ -186,7 +186,7 @@ impl Queries {
         let receipt = task.tracker.finish(context, &task.write.head);
         context.answer(
             task.write.head.owner,
-            ResponseBody::Write(WriteOutcome::Rejected { reason }),
+            ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason)),
             receipt,
         );
     }

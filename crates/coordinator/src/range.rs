@@ -18,8 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{BucketId, Cause, Limit, Mono, NodeId, PARTITIONS, Receipt, Refusal};
-use quorate_wire::{PageOutcome, PageResult, RangeAsk, RangeRequest, RangeValues, ResponseBody, ScanContent};
+use quorate_types::{BucketId, Limit, Mono, NodeId, PARTITIONS, Receipt, Refusal};
+use quorate_wire::{
+    FailedIn, Failure, PageOutcome, PageResult, RangeAsk, RangeRequest, RangeValues, ResponseBody,
+    ScanContent,
+};
 
 use self::cover::Covers;
 use self::merge::{MissingValue, merge};
@@ -31,7 +34,7 @@ use crate::head::Owner;
 use crate::latency::SILENT_AFTER_MIN;
 use crate::load::Charge;
 use crate::page::merge::{Bounds, entry_bytes};
-use crate::page::{count_outcome, decline_page, expiry_time_ms, is_serial, plan_page};
+use crate::page::{counted, decline_page, expiry_time_ms, is_serial, plan_page};
 use crate::plan::{Operation, Plan, PlanRequest};
 use crate::quorum::Quorum;
 use crate::request::{Liveness, PageReply};
@@ -131,8 +134,8 @@ impl Ranges {
         };
         if !keyspace.spec().is_ordered() {
             // Each scan of a prefix tries a range first, so this is not counted as a rejected request.
-            let outcome = PageOutcome::Rejected { reason: Refusal::not_ordered(&keyspace.spec().name) };
-            return context.answer(request.owner, ResponseBody::Page(outcome), None);
+            let failure = Failure::Refused(Refusal::NotOrdered { keyspace: keyspace.spec().name.clone() });
+            return context.answer(request.owner, ResponseBody::Failed(FailedIn::Scan, failure), None);
         }
         // The level and the limits are checked as for the page of any one partition.
         let bucket = BucketId { keyspace: page.keyspace, partition: page.routing_partition() };
@@ -182,7 +185,7 @@ impl Ranges {
                 Ok(*page)
             }
             PageResult::Refused(why) => {
-                if matches!(why.cause(), Cause::Indexing | Cause::ReplicaState) {
+                if matches!(why, Refusal::Indexing | Refusal::CatchingUp) {
                     context.shared.ask_last(context.now.mono, from);
                 }
                 Err(why)
@@ -211,10 +214,9 @@ impl Ranges {
         if now >= deadline {
             let Some(quorum) = attempt.sources.unmet() else { return self.finish(context, live, slot) };
             let answered = attempt.sources.counted(&quorum);
-            let outcome =
-                PageOutcome::TimedOut { answered: quorum.count(answered), required: quorum.required };
+            let outcome = Failure::TimedOut { answered: quorum.count(answered), required: quorum.required };
             let receipt = shortage(&context.shared.topology, context.shared.config.node, &quorum, answered);
-            self.answer(context, slot, outcome, receipt);
+            self.answer(context, slot, Err(outcome), receipt);
         } else if now >= attempt.check_at && attempt.is_paused {
             self.restart(context, live, slot);
         } else if now >= attempt.check_at {
@@ -261,7 +263,7 @@ impl Ranges {
             }
             Progress::Short(quorum) => {
                 let (outcome, receipt) = attempt.failure(context, live, &quorum);
-                self.answer(context, slot, outcome, receipt);
+                self.answer(context, slot, Err(outcome), receipt);
             }
         }
     }
@@ -297,16 +299,16 @@ impl Ranges {
                     let replicas =
                         topology.keyspace(page.keyspace)?.replicas(topology.ring().token(key).partition());
                     let (required, alive) = (replicas.len() as u8, sources.complete_among(replicas) as u8);
-                    (alive > 0).then_some(PageOutcome::Unavailable { required, alive })
+                    (alive > 0).then_some(Failure::Unavailable { required, alive })
                 });
                 if let Some(outcome) = shortage {
-                    return self.answer(context, slot, outcome, None);
+                    return self.answer(context, slot, Err(outcome), None);
                 }
                 if let Stage::LargeValue(last) = &request.stage {
                     next.get_or_insert_with(|| last.clone());
                 }
                 context.counters().ranges_answered += 1;
-                self.answer(context, slot, PageOutcome::Page { entries, next }, None);
+                self.answer(context, slot, Ok(PageOutcome::Page { entries, next }), None);
             }
             Err(MissingValue(key)) => {
                 context.counters().range_rereads += 1;
@@ -321,16 +323,16 @@ impl Ranges {
         &mut self,
         context: &mut Context,
         slot: Slot,
-        outcome: PageOutcome,
+        end: Result<PageOutcome, Failure>,
         receipt: Option<Box<Receipt>>,
     ) {
         let Some(mut attempt) = self.attempts.remove(slot) else { return };
         context.load().on_answer(&mut attempt.charge);
         context.load().end(&mut attempt.charge);
-        count_outcome(context, &outcome);
+        let body = counted(context, end);
         let report = attempt.report_if_slow(context);
         context.out.extend(report);
-        context.answer(attempt.request.owner, ResponseBody::Page(outcome), receipt);
+        context.answer(attempt.request.owner, body, receipt);
     }
 }
 
@@ -374,8 +376,8 @@ impl Attempt {
     /// Whether a replica that `quorum` lacks has refused for a reason that usually passes within moments.
     fn may_succeed_soon(&self, now: Mono, quorum: &Quorum) -> bool {
         self.sources.refusals(quorum.replicas.as_slice()).any(|(_, why)| {
-            why.cause() == Cause::WrongReplica
-                || (why.cause() == Cause::Indexing && now < self.request.indexing_due)
+            matches!(why, Refusal::RingMismatch { .. } | Refusal::NotReplica)
+                || (matches!(why, Refusal::Indexing) && now < self.request.indexing_due)
         })
     }
 
@@ -385,19 +387,19 @@ impl Attempt {
         context: &mut Context,
         live: &dyn Liveness,
         quorum: &Quorum,
-    ) -> (PageOutcome, Option<Box<Receipt>>) {
+    ) -> (Failure, Option<Box<Receipt>>) {
         let mut refusals = self.sources.refusals(quorum.replicas.as_slice()).map(|(_, why)| why);
         let is_passed_on = |why: &&Refusal| {
-            matches!(why.cause(), Cause::Indexing | Cause::ValueUnreadable | Cause::QueueFull { .. })
+            matches!(why, Refusal::Indexing | Refusal::ValueUnreadable) || why.is_queue_full()
         };
         if let Some(reason) = refusals.find(is_passed_on).cloned() {
-            if reason.cause() == Cause::Indexing {
+            if matches!(reason, Refusal::Indexing) {
                 context.counters().hits.add(Limit::Indexing);
             }
-            return (PageOutcome::Rejected { reason }, None);
+            return (Failure::Refused(reason), None);
         }
         let usable = self.sources.usable(context, live, quorum);
-        let outcome = PageOutcome::Unavailable { required: quorum.required, alive: quorum.count(usable) };
+        let outcome = Failure::Unavailable { required: quorum.required, alive: quorum.count(usable) };
         (outcome, shortage(&context.shared.topology, context.shared.config.node, quorum, usable))
     }
 }

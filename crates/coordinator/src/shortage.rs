@@ -22,10 +22,8 @@ pub(crate) fn shortage(
 ) -> Option<Box<Receipt>> {
     let missing = topology.member(quorum.missing_replica(members)?)?;
     let is_local = topology.datacenter_of(missing.node) == topology.datacenter_of(coordinator);
-    let why = Refusal::datacenter_unavailable(
-        &missing.datacenter,
-        if is_local { LOCAL_ADVICE } else { FAR_ADVICE },
-    );
+    let advice = if is_local { LOCAL_ADVICE } else { FAR_ADVICE };
+    let why = Refusal::DatacenterUnavailable { name: missing.datacenter.clone(), advice: advice.to_owned() };
     Some(Box::new(Receipt {
         coordinator,
         replicas: quorum.replicas.as_slice().to_vec(),

@@ -101,7 +101,7 @@ impl Tracker {
     /// Marks the answer to a repeated write as [superseded](Receipt::is_superseded).
     pub(crate) fn mark_superseded(&mut self, context: &mut Context) {
         context.counters().writes_superseded += 1;
-        self.name_refusal(context, Some(Refusal::repeat_superseded()));
+        self.name_refusal(context, Some(Refusal::RepeatSuperseded));
     }
 
     /// The request fails. If that is for lack of answers, its receipt names the data centre and the refusal.

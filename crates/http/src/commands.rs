@@ -39,7 +39,7 @@ pub(crate) async fn commands(State(frontend): Shared, request: Request) -> Resul
     }
     let executed =
         execute(&frontend, &params, RequestBody::Program { keyspace, key: Some(key), program }).await?;
-    if let Output::Aborted(text) = &executed.output {
+    if let Output::Aborted { error: text, .. } = &executed.output {
         return Err(match Error::from_text(text).map(|error| error.code) {
             Some(Code::ExecAbort) => {
                 Problem::rejected(StatusCode::PRECONDITION_FAILED, "unexpected-content", text)

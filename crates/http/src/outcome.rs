@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use quorate_types::{Cause, Limit, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
-use quorate_wire::{ChangeId, PageOutcome, RequestBody, ResponseBody};
+use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
+use quorate_wire::{ChangeId, Failure, RequestBody, ResponseBody};
 
 use crate::problem::Problem;
 use crate::retry::Retry;
@@ -144,21 +144,11 @@ pub(crate) fn read(body: ResponseBody) -> Result<Read, Problem> {
 /// The error for a response without a result.
 pub(crate) fn failure(body: &ResponseBody) -> Problem {
     match body {
-        ResponseBody::Write(WriteOutcome::Unavailable { required, alive }) => {
-            unavailable("write", *required, *alive)
+        ResponseBody::Failed(step, Failure::Unavailable { required, alive }) => {
+            unavailable(step.word(), *required, *alive)
         }
-        ResponseBody::Read(ReadOutcome::Unavailable { required, alive }) => {
-            unavailable("read", *required, *alive)
-        }
-        ResponseBody::Page(PageOutcome::Unavailable { required, alive }) => {
-            unavailable("scan", *required, *alive)
-        }
-        ResponseBody::Read(ReadOutcome::TimedOut { answered, required })
-        | ResponseBody::Page(PageOutcome::TimedOut { answered, required }) => timed_out(*answered, *required),
-        ResponseBody::Write(WriteOutcome::Rejected { reason })
-        | ResponseBody::Read(ReadOutcome::Rejected { reason })
-        | ResponseBody::Page(PageOutcome::Rejected { reason })
-        | ResponseBody::Refused(reason) => refused(reason),
+        ResponseBody::Failed(_, Failure::TimedOut { answered, required }) => timed_out(*answered, *required),
+        ResponseBody::Failed(_, Failure::Refused(reason)) => refused(reason),
         // Unreachable without a bug: responses have the type of their request.
         _ => write_lost(),
     }
@@ -204,51 +194,67 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
     let full = |kind| Problem::failed(StatusCode::INSUFFICIENT_STORAGE, kind, detail.clone()).retry_soon();
     let overloaded = |wait| {
         Problem::failed(StatusCode::TOO_MANY_REQUESTS, "overloaded", detail.clone())
-            .with("limit", refusal.limit_name())
+            .with("limit", refusal.overload_name())
             .retry_after(wait)
     };
-    match refusal.cause() {
-        Cause::DiskFull => full("disk-full"),
-        Cause::MemoryFull => full("memory-full"),
-        Cause::QuotaReached => Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "quota-reached", detail)
-            .with("limit", refusal.limit().map(Limit::name)),
-        Cause::QueueFull { wait } => overloaded(wait),
-        Cause::Busy
-        | Cause::DiskStalled
-        | Cause::ValueUnreadable
-        | Cause::BehindSession
-        | Cause::RepeatSuperseded
-        | Cause::DatacenterUnavailable => overloaded(Duration::ZERO),
-        Cause::DeadlinePassed => failed("deadline-passed"),
-        Cause::ShuttingDown => failed("shutting-down"),
-        Cause::LogFailed => failed("log-failed"),
-        Cause::KeyLength => rejected(StatusCode::BAD_REQUEST, "key-length"),
-        Cause::ValueTooLarge { bytes_max } => {
+    match *refusal {
+        Refusal::DiskFull => full("disk-full"),
+        Refusal::MemoryFull => full("memory-full"),
+        Refusal::QuotaReached { limit, .. } => {
+            Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "quota-reached", detail)
+                .with("limit", limit.name())
+        }
+        Refusal::Overloaded { wait, .. } => overloaded(wait.unwrap_or_default()),
+        Refusal::Exhausted { .. }
+        | Refusal::Incomplete
+        | Refusal::Contended
+        | Refusal::Truncating
+        | Refusal::NewerVersion
+        | Refusal::NeededReplica(_)
+        | Refusal::DiskStalled
+        | Refusal::ValueUnreadable
+        | Refusal::BehindSession
+        | Refusal::RepeatSuperseded
+        | Refusal::DatacenterUnavailable { .. } => overloaded(Duration::ZERO),
+        Refusal::DeadlinePassed => failed("deadline-passed"),
+        Refusal::ShuttingDown => failed("shutting-down"),
+        Refusal::LogFailed => failed("log-failed"),
+        Refusal::KeyLength { .. } => rejected(StatusCode::BAD_REQUEST, "key-length"),
+        Refusal::ValueTooLarge { bytes_max, .. } => {
             rejected(StatusCode::PAYLOAD_TOO_LARGE, "value-too-large").with("bytes_max", bytes_max)
         }
-        Cause::LevelUnmeetable { required, n } => {
+        Refusal::LevelUnmeetable { required, n } => {
             rejected(StatusCode::BAD_REQUEST, "level-unmeetable").with("needed", required).with("n", n)
         }
-        Cause::UnknownKeyspace => rejected(StatusCode::BAD_REQUEST, "unknown-keyspace"),
-        Cause::TooManySiblings => {
+        Refusal::UnknownKeyspace => rejected(StatusCode::BAD_REQUEST, "unknown-keyspace"),
+        Refusal::TooManySiblings { .. } => {
             Problem::rejected(StatusCode::CONFLICT, "too-many-siblings", refusal.to_string())
         }
-        Cause::Unsupported | Cause::TooLate | Cause::NotUpgraded | Cause::NeedsRanges => {
-            rejected(StatusCode::NOT_IMPLEMENTED, "unsupported")
-        }
-        Cause::NotOrdered => rejected(StatusCode::BAD_REQUEST, "not-ordered"),
-        Cause::Indexing => failed("indexing"),
-        Cause::Denied => rejected(StatusCode::FORBIDDEN, "forbidden"),
-        Cause::CursorDamaged => Problem::bad("bad-cursor", refusal.to_string()),
-        Cause::CursorForeign => Problem::bad("foreign-cursor", refusal.to_string()),
-        Cause::ListingTooSlow => {
+        Refusal::Unsupported { .. }
+        | Refusal::Exceeds { .. }
+        | Refusal::TooLate
+        | Refusal::NotUpgraded { .. }
+        | Refusal::NeedsRanges { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "unsupported"),
+        Refusal::NotOrdered { .. } => rejected(StatusCode::BAD_REQUEST, "not-ordered"),
+        Refusal::Indexing => failed("indexing"),
+        Refusal::Denied { .. } => rejected(StatusCode::FORBIDDEN, "forbidden"),
+        Refusal::CursorDamaged => Problem::bad("bad-cursor", refusal.to_string()),
+        Refusal::CursorForeign => Problem::bad("foreign-cursor", refusal.to_string()),
+        Refusal::ListingTooSlow => {
             Problem::rejected(StatusCode::CONFLICT, "listing-too-slow", refusal.to_string())
         }
-        Cause::Protected => rejected(StatusCode::FORBIDDEN, "protected"),
-        Cause::PeerTooOld => rejected(StatusCode::NOT_IMPLEMENTED, "peer-too-old"),
-        Cause::TimestampAhead | Cause::CoordinatorClock => failed("clock-skew"),
-        Cause::Unreachable | Cause::WrongReplica | Cause::ReplicaState | Cause::NewestUnknown => {
-            failed("refused")
+        Refusal::Protected => rejected(StatusCode::FORBIDDEN, "protected"),
+        Refusal::PeerTooOld { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "peer-too-old"),
+        Refusal::ClockSkew { .. } | Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => {
+            failed("clock-skew")
         }
+        Refusal::Unreachable
+        | Refusal::RingMismatch { .. }
+        | Refusal::NotReplica
+        | Refusal::CatchingUp
+        | Refusal::BelowSeal { .. }
+        | Refusal::Promised { .. }
+        | Refusal::Superseded { .. }
+        | Refusal::NewestUnknown { .. } => failed("refused"),
     }
 }

@@ -4,8 +4,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::collection::{has_mark, type_name};
-use quorate_types::{CausalContext, Cause, KeyspaceId, Level, ReadOutcome, Receipt, Record};
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_types::{CausalContext, KeyspaceId, Level, Receipt, Record, Refusal};
+use quorate_wire::{Failure, RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
 use crate::context::Seen;
@@ -66,12 +66,10 @@ impl KeyRead {
             ResponseBody::Siblings(found) => {
                 siblings::response(&found, self.format, &names, reply.receipt.as_deref())
             }
-            ResponseBody::Refused(why) if why.cause() == Cause::BehindSession => {
+            ResponseBody::Failed(_, Failure::Refused(Refusal::BehindSession)) => {
                 return Err(stale(frontend, self).await);
             }
-            ResponseBody::Refused(why) | ResponseBody::Read(ReadOutcome::Rejected { reason: why })
-                if why.cause() == Cause::NeedsRanges =>
-            {
+            ResponseBody::Failed(_, Failure::Refused(why @ Refusal::NeedsRanges { .. })) => {
                 let problem = outcome::refused(&why).with("needs_range", true);
                 return Err(problem.with_advice("Over HTTP, GET /api/v1/range reads a range"));
             }

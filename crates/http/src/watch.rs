@@ -17,7 +17,9 @@ use std::time::Duration;
 
 use quorate_auth::Principal;
 use quorate_types::Refusal;
-use quorate_wire::{Request, RequestBody, ResponseBody, WatchEvent, WatchQuery, WatchStart, Watcher};
+use quorate_wire::{
+    FailedIn, Failure, Request, RequestBody, ResponseBody, WatchEvent, WatchQuery, WatchStart, Watcher,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::access::{self, USER};
@@ -59,7 +61,9 @@ impl OpenWatch {
         loop {
             match self.ask(wait).await? {
                 ResponseBody::Watched(watched) => return Ok(self.watcher.on_response(*watched)),
-                ResponseBody::Refused(Refusal::CatchingUp) if began.elapsed() < WAIT_MAX => {
+                ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::CatchingUp))
+                    if began.elapsed() < WAIT_MAX =>
+                {
                     sleep(START_PAUSE).await;
                 }
                 other => return Err(outcome::failure(&other)),

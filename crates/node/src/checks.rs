@@ -19,7 +19,7 @@ pub(crate) fn check_value(bytes: usize, bytes_max: u32) -> Result<(), Refusal> {
 
 /// The refusal for lack of `what`, which is not the name of a limit that the node counts.
 pub(crate) fn exhausted(what: &str) -> Refusal {
-    Refusal::Overloaded { limit: what.to_owned() }
+    Refusal::Exhausted { what: what.to_owned() }
 }
 
 /// The request was sent to the wrong shard. Not `NotReplica`: that would discard a hint.

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 use quorate_coordinator::{Handoff, Location, Missed, WriteResult, keeps_hint};
 use quorate_membership::ReplicaSets;
-use quorate_types::{KeyedRecord, Limit, NodeId, mutant};
+use quorate_types::{KeyedRecord, Limit, NodeId, Refusal, mutant};
 use quorate_wire::Purpose;
 
 use crate::background::hints::Hints;
@@ -165,7 +165,7 @@ impl Forwarder<'_> {
         match result {
             WriteResult::Acked => {}
             // It would refuse the hint too, which would hold up those behind it.
-            WriteResult::Refused(why) if why.is_memory_full() && !cx.topology.is_remote(to) => {}
+            WriteResult::Refused(Refusal::MemoryFull) if !cx.topology.is_remote(to) => {}
             WriteResult::Refused(_) | WriteResult::Lost => self.keep_hint(cx, to, write),
         }
     }

@@ -219,7 +219,7 @@ impl Peers {
     pub(crate) fn check_founded(&self, topology: &Topology, what: &str) -> Result<(), Refusal> {
         let unseen = || topology.members().iter().find(|member| !self.detector.is_alive(member.node));
         let Some(member) = (!topology.is_founded()).then(unseen).flatten() else { return Ok(()) };
-        Err(Refusal::not_upgraded(what, &member.name))
+        Err(Refusal::NotUpgraded { what: what.to_owned(), member: member.name.clone() })
     }
 
     /// When [`Peers::flush`] has something to send if nothing else happens.

@@ -188,7 +188,7 @@ impl Serial {
         {
             self.waiting.push(partition, ticket, access);
         } else if let Err(why) = requests.start_access(cx, replica, ticket, access) {
-            self.on_accessed(replica, ticket, ResponseBody::Refused(why));
+            self.on_accessed(replica, ticket, ResponseBody::refused(why));
         }
     }
 
@@ -314,9 +314,12 @@ impl Serial {
                 }
             }
             SerialMessage::Piece(keyspace, id, piece) => {
-                if let Some((confirmation, reply)) =
-                    self.steps.transfers.on_piece(cx.now.mono, (link, keyspace), &piece)
-                {
+                if let Some((confirmation, reply)) = self.steps.transfers.on_piece(
+                    cx.now.mono,
+                    (link, keyspace),
+                    &piece,
+                    steps::protocol_of(cx, link),
+                ) {
                     self.steps.send(cx, link, confirmation);
                     self.on_message(cx, replica, link, peer, SerialMessage::Reply(keyspace, id, reply));
                 }

@@ -78,7 +78,7 @@ impl Refused {
 
     /// The refusal that its client gets.
     pub fn refusal(&self) -> Refusal {
-        Refusal::overloaded_for(Limit::StartedWork.name(), self.wait)
+        Refusal::Overloaded { limit: Limit::StartedWork, wait: Some(self.wait) }
     }
 }
 

@@ -260,7 +260,7 @@ impl ShardTopology {
         match if_behind {
             // Asking all replicas makes up for missing records, but not for missing deletions. This refusal is final, whereas
             // the coordinator would answer `CatchingUp` by asking all again.
-            IfBehind::Answer if is_outdated => Err(Refusal::CatchingUp.for_older()),
+            IfBehind::Answer if is_outdated => Err(Refusal::Incomplete),
             IfBehind::Answer | IfBehind::AnswerOutdated => Ok(()),
             _ if is_outdated || self.active.behind.contains(bucket.partition) => Err(Refusal::CatchingUp),
             _ => Ok(()),

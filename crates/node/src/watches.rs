@@ -175,7 +175,7 @@ impl Watches {
         };
         let number = match number {
             Ok(number) => number,
-            Err(why) => return respond(cx, origin, ResponseBody::Refused(why)),
+            Err(why) => return respond(cx, origin, ResponseBody::refused(why)),
         };
         let served = self.served.get_mut(&number).expect("it was found or added above");
         self.by_session.remove(&(served.session(), number));

@@ -4,7 +4,7 @@
 
 use quorate_commands::{Atomic, Format, failure};
 use quorate_types::{Refusal, WriteOutcome};
-use quorate_wire::{Command, CommandResult, ResponseBody};
+use quorate_wire::{Command, CommandResult, FailedIn, Failure, ResponseBody};
 
 use crate::encode::Writer;
 use crate::outcome;
@@ -46,9 +46,10 @@ pub(crate) fn undecided(body: &ResponseBody) -> Option<String> {
             "WRITETIMEOUT needed={required}: too few replicas acknowledged in time; the command may be applied, at most \
                  once: read the key before repeating it"
         )),
-        ResponseBody::Write(WriteOutcome::Rejected {
-            reason: Refusal::NewestUnknown { answered, required },
-        }) => {
+        ResponseBody::Failed(
+            FailedIn::Write,
+            Failure::Refused(Refusal::NewestUnknown { answered, required }),
+        ) => {
             Some(format!("TRYAGAIN {answered} of {required} replicas answered in time: nothing was written"))
         }
         other => outcome::error(other),

@@ -16,8 +16,10 @@
 //! - once the change may have written, every failure is an unknown outcome.
 
 use bytes::Bytes;
-use quorate_types::{KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Scope, Version, WriteOutcome};
-use quorate_wire::{ChangeId, Command, Condition, RequestBody, ResponseBody};
+use quorate_types::{
+    KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Refusal, Scope, Version, WriteOutcome,
+};
+use quorate_wire::{ChangeId, Command, Condition, FailedIn, Failure, RequestBody, ResponseBody};
 
 use crate::outcome;
 use crate::request_options::RequestOptions;
@@ -132,10 +134,13 @@ impl Deletion {
             }
             Step::Reading(mut plan) => {
                 // A replica with full memory refuses the repair, but takes a delete.
-                let lacks_replicas = match body {
-                    ResponseBody::Read(ReadOutcome::Rejected { reason }) => reason.is_of_needed_replica(),
-                    _ => matches!(body, ResponseBody::Read(ReadOutcome::TimedOut { .. })),
-                };
+                let lacks_replicas = matches!(
+                    body,
+                    ResponseBody::Failed(
+                        FailedIn::Read,
+                        Failure::Refused(Refusal::NeededReplica(_)) | Failure::TimedOut { .. }
+                    )
+                );
                 plan.is_repaired &= !lacks_replicas;
                 self.step = Step::Changing(plan, None);
                 (is_found || lacks_replicas || !(has_failed || plan.is_repaired))
@@ -184,8 +189,8 @@ impl Deletion {
                 self.step = Step::Changing(plan, Some(Box::new(body.clone())));
                 Some(change(key, options, *id))
             }
-            ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason })
-                if reason.is_memory_full() || reason.cause().scope() == Scope::Request =>
+            ResponseBody::Failed(_, Failure::Refused(reason))
+                if *reason == Refusal::MemoryFull || reason.scope() == Scope::Request =>
             {
                 self.step = Step::Counting;
                 Some(options.exists(key))

@@ -103,7 +103,7 @@ mod tests {
             required: 1,
         }));
         assert_eq!(next(&mut flush), Some(KeyspaceId::of_name("db1")));
-        flush.on_response(&ResponseBody::Refused(Refusal::Unreachable));
+        flush.on_response(&ResponseBody::refused(Refusal::Unreachable));
         assert_eq!(next(&mut flush), None);
         assert!(
             flush

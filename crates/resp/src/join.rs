@@ -15,8 +15,8 @@ use quorate_commands::{Args, Flag, find, instruction};
 use quorate_types::collection::has_mark;
 use quorate_types::{Refusal, WriteOutcome};
 use quorate_wire::{
-    Changed, Command, CommandError, CommandResult, Executed, ExpiryCondition, ExpiryRequest, Instruction,
-    Output, Reply, RequestBody, ResponseBody, Writes,
+    Changed, Command, CommandError, CommandResult, Executed, ExpiryCondition, ExpiryRequest, FailedIn,
+    Failure, Instruction, Output, Reply, RequestBody, ResponseBody, Writes,
 };
 
 /// The most bytes of commands in a joined change or program.
@@ -129,7 +129,7 @@ pub(crate) fn split<'a>(
             Some(responses)
         }
         // The first part has used up its time, whereas that of the others begins only after it.
-        ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::NewestUnknown { .. } }) => {
+        ResponseBody::Failed(FailedIn::Write, Failure::Refused(Refusal::NewestUnknown { .. })) => {
             Some(vec![response])
         }
         ResponseBody::Changed(mut changed) if !has_failed_entirely(&changed) => {
@@ -157,7 +157,7 @@ pub(crate) fn split<'a>(
                         ..Changed::default()
                     }));
                 }
-                let output = Output::Finished { replies: vec![reply], publications: Vec::new() };
+                let output = Output::of(vec![reply]);
                 ResponseBody::Executed(Box::new(Executed { output, is_written, version }))
             };
             Some(replies.into_iter().zip(parts).map(response_with).collect())

@@ -7,7 +7,7 @@ use quorate_commands::{Part, Read, Reply};
 use quorate_types::collection::has_mark;
 use quorate_types::{KeyspaceId, KeyspacePolicy, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::{
-    Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Output, RequestBody,
+    Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, FailedIn, Output, RequestBody,
     ResponseBody, Watch,
 };
 
@@ -134,7 +134,7 @@ impl KeyRequest {
 
     /// The state of the key that it has read.
     pub(crate) fn watch(&self) -> Option<Watch> {
-        if let Some(ResponseBody::Read(outcome)) = &self.answer { Watch::of(outcome) } else { None }
+        if let Some(ResponseBody::Read(outcome)) = &self.answer { Some(Watch::of(outcome)) } else { None }
     }
 
     /// The token of each key that it has watched in a serial keyspace, or none if it has failed.
@@ -203,15 +203,14 @@ impl KeyRequest {
         {
             return next;
         }
+        if let Operation::CountReplicas { read: read @ false } = &mut self.operation
+            && matches!(body, ResponseBody::Read(_) | ResponseBody::Failed(FailedIn::Read, _))
+        {
+            *read = true;
+            return Some(RequestBody::Explain { keyspace: self.options.keyspace, key: self.key.clone() });
+        }
         if let ResponseBody::Read(outcome) = &body {
             match (&mut self.operation, outcome) {
-                (Operation::CountReplicas { read: read @ false }, _) => {
-                    *read = true;
-                    return Some(RequestBody::Explain {
-                        keyspace: self.options.keyspace,
-                        key: self.key.clone(),
-                    });
-                }
                 (Operation::GetEx { expiry, found: found @ None }, ReadOutcome::Found { record })
                     if !record.value.as_deref().is_some_and(has_mark) =>
                 {
@@ -263,11 +262,9 @@ impl KeyRequest {
     pub(crate) fn hit(&self) -> Option<bool> {
         match (&self.answer, self.mode) {
             (Some(ResponseBody::Siblings(siblings)), _) => Some(!siblings.values.is_empty()),
-            (Some(ResponseBody::Read(outcome)), Mode::Read) => match outcome {
-                ReadOutcome::Found { .. } => Some(true),
-                ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. } => Some(false),
-                _ => None,
-            },
+            (Some(ResponseBody::Read(outcome)), Mode::Read) => {
+                Some(matches!(outcome, ReadOutcome::Found { .. }))
+            }
             _ => None,
         }
     }

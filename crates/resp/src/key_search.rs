@@ -151,7 +151,8 @@ impl KeySearch {
     }
 
     pub(crate) fn on_output(&mut self, output: &Output, later: LaterCommands, scripts: &ScriptCache) -> Next {
-        let error = if let Output::Aborted(text) = output { Error::from_text(text) } else { None };
+        let error =
+            if let Output::Aborted { error: text, .. } = output { Error::from_text(text) } else { None };
         let reason = error.map(|error| error.reason);
         if !self.is_running_without_key && reason == Some(Reason::SecondKey) {
             self.is_running_without_key = true;

@@ -12,20 +12,17 @@
 //! | `UNSUPPORTED` | the same command will be refused again; nothing was changed |
 
 use quorate_commands::{Code, Error};
-use quorate_types::{Cause, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{PageOutcome, ResponseBody};
+use quorate_types::{Refusal, WriteOutcome};
+use quorate_wire::{Failure, ResponseBody};
 
 /// The error for `body`, if it is a failure.
 pub(crate) fn error(body: &ResponseBody) -> Option<String> {
     Some(match body {
-        ResponseBody::Write(WriteOutcome::Unavailable { required, alive }) => {
-            unavailable("write", *required, *alive)
-        }
-        ResponseBody::Read(ReadOutcome::Unavailable { required, alive }) => {
-            unavailable("read", *required, *alive)
-        }
-        ResponseBody::Page(PageOutcome::Unavailable { required, alive }) => {
-            unavailable("scan", *required, *alive)
+        ResponseBody::Failed(step, Failure::Unavailable { required, alive }) => {
+            format!(
+                "NOREPLICAS replicas needed for the {}: {required}, alive: {alive}; nothing was sent",
+                step.word()
+            )
         }
         ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, version, expires_at_ms }) => {
             let expires = expires_at_ms.map_or_else(String::new, |at| format!(" expires_at_ms={at}"));
@@ -40,14 +37,10 @@ pub(crate) fn error(body: &ResponseBody) -> Option<String> {
                  time; the write may be applied: read the key before writing it again{repeat}"
             )
         }
-        ResponseBody::Read(ReadOutcome::TimedOut { answered, required })
-        | ResponseBody::Page(PageOutcome::TimedOut { answered, required }) => {
+        ResponseBody::Failed(_, Failure::TimedOut { answered, required }) => {
             format!("READTIMEOUT answers={answered} needed={required}: too few replicas answered in time")
         }
-        ResponseBody::Write(WriteOutcome::Rejected { reason })
-        | ResponseBody::Read(ReadOutcome::Rejected { reason })
-        | ResponseBody::Page(PageOutcome::Rejected { reason })
-        | ResponseBody::Refused(reason) => refused(reason),
+        ResponseBody::Failed(_, Failure::Refused(reason)) => refused(reason),
         _ => return None,
     })
 }
@@ -57,53 +50,61 @@ pub(crate) fn of_failed_page(body: &ResponseBody) -> String {
     error(body).unwrap_or_else(|| "ERR unexpected response type".to_owned())
 }
 
-fn unavailable(what: &str, required: u8, alive: u8) -> String {
-    format!("NOREPLICAS replicas needed for the {what}: {required}, alive: {alive}; nothing was sent")
-}
-
 fn refused(refusal: &Refusal) -> String {
-    match refusal.cause() {
-        Cause::DiskFull => format!("MISCONF {refusal}: nothing was written"),
-        Cause::MemoryFull | Cause::QuotaReached => format!("OOM {refusal}: nothing was written"),
-        Cause::BehindSession => format!("READTIMEOUT {refusal}"),
-        Cause::TooManySiblings => {
+    match refusal {
+        Refusal::DiskFull => format!("MISCONF {refusal}: nothing was written"),
+        Refusal::MemoryFull | Refusal::QuotaReached { .. } => format!("OOM {refusal}: nothing was written"),
+        Refusal::BehindSession => format!("READTIMEOUT {refusal}"),
+        Refusal::TooManySiblings { .. } => {
             format!("UNSUPPORTED {refusal}. KV.GET key META returns the context, KV.PUT takes it as CONTEXT")
         }
-        Cause::QueueFull { .. }
-        | Cause::Busy
-        | Cause::DiskStalled
-        | Cause::ValueUnreadable
-        | Cause::RepeatSuperseded
-        | Cause::DatacenterUnavailable
-        | Cause::DeadlinePassed
-        | Cause::ShuttingDown
-        | Cause::Unreachable => format!("TRYAGAIN {refusal}: nothing was sent"),
-        Cause::LogFailed => format!("MISCONF {refusal}"),
-        Cause::ValueTooLarge { bytes_max } => {
+        Refusal::Overloaded { .. }
+        | Refusal::Exhausted { .. }
+        | Refusal::Incomplete
+        | Refusal::Contended
+        | Refusal::Truncating
+        | Refusal::NewerVersion
+        | Refusal::NeededReplica(_)
+        | Refusal::DiskStalled
+        | Refusal::ValueUnreadable
+        | Refusal::RepeatSuperseded
+        | Refusal::DatacenterUnavailable { .. }
+        | Refusal::DeadlinePassed
+        | Refusal::ShuttingDown
+        | Refusal::Unreachable => format!("TRYAGAIN {refusal}: nothing was sent"),
+        Refusal::LogFailed => format!("MISCONF {refusal}"),
+        Refusal::ValueTooLarge { bytes_max, .. } => {
             format!("UNSUPPORTED value is too large (limit {bytes_max}): {refusal}")
         }
-        Cause::Denied => format!("NOPERM {refusal}"),
-        Cause::UnknownKeyspace
-        | Cause::KeyLength
-        | Cause::LevelUnmeetable { .. }
-        | Cause::Unsupported
-        | Cause::TooLate
-        | Cause::NeedsRanges
-        | Cause::NotOrdered => format!("UNSUPPORTED {refusal}: nothing was changed"),
-        Cause::Protected => {
+        Refusal::Denied { .. } => format!("NOPERM {refusal}"),
+        Refusal::UnknownKeyspace
+        | Refusal::KeyLength { .. }
+        | Refusal::LevelUnmeetable { .. }
+        | Refusal::Unsupported { .. }
+        | Refusal::Exceeds { .. }
+        | Refusal::TooLate
+        | Refusal::NeedsRanges { .. }
+        | Refusal::NotOrdered { .. } => format!("UNSUPPORTED {refusal}: nothing was changed"),
+        Refusal::Protected => {
             format!("UNSUPPORTED {refusal} (`kvctl truncate NAME --force`): nothing was changed")
         }
         // Their texts end with the state of the data.
-        Cause::NewestUnknown | Cause::CoordinatorClock => format!("TRYAGAIN {refusal}"),
-        Cause::NotUpgraded
-        | Cause::PeerTooOld
-        | Cause::WrongReplica
-        | Cause::ReplicaState
-        | Cause::TimestampAhead
-        | Cause::Indexing
-        | Cause::CursorDamaged
-        | Cause::CursorForeign
-        | Cause::ListingTooSlow => format!("TRYAGAIN {refusal}: nothing was changed"),
+        Refusal::NewestUnknown { .. } | Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => {
+            format!("TRYAGAIN {refusal}")
+        }
+        Refusal::NotUpgraded { .. }
+        | Refusal::PeerTooOld { .. }
+        | Refusal::RingMismatch { .. }
+        | Refusal::NotReplica
+        | Refusal::CatchingUp
+        | Refusal::BelowSeal { .. }
+        | Refusal::Promised { .. }
+        | Refusal::Superseded { .. }
+        | Refusal::ClockSkew { .. }
+        | Refusal::Indexing
+        | Refusal::CursorDamaged
+        | Refusal::CursorForeign
+        | Refusal::ListingTooSlow => format!("TRYAGAIN {refusal}: nothing was changed"),
     }
 }
 
@@ -131,7 +132,9 @@ fn value_too_large(max: usize, result: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use quorate_types::Limit;
     use quorate_types::{NodeId, Timestamp, Version};
+    use quorate_wire::FailedIn;
 
     use super::*;
 
@@ -141,7 +144,7 @@ mod tests {
         let upgrade = "compare-and-set until all nodes have run this release together; start or upgrade n2";
         let passing = vec![
             Refusal::DeadlinePassed,
-            Refusal::Overloaded { limit: text("requests_max") },
+            Refusal::overloaded(Limit::Requests),
             Refusal::RingMismatch { theirs: 1, ours: 2 },
             Refusal::NotReplica,
             Refusal::ClockSkew { ahead_ms: 2, skew_max_ms: 1 },
@@ -153,13 +156,13 @@ mod tests {
             Refusal::ClockAhead { ahead_ms: 2, skew_max_ms: 1 },
             Refusal::PeerTooOld { node: text("n2") },
             Refusal::CatchingUp,
-            Refusal::CatchingUp.for_older(),
+            Refusal::Incomplete,
             Refusal::BelowSeal { sealed_ms: 1 },
             Refusal::Promised { version },
             Refusal::Superseded { version },
-            Refusal::Superseded { version }.for_older(),
-            Refusal::value_unreadable(),
-            Refusal::contended(),
+            Refusal::Superseded { version }.for_client(),
+            Refusal::ValueUnreadable,
+            Refusal::Contended,
         ];
         let lasting = vec![
             Refusal::UnknownKeyspace,
@@ -168,14 +171,14 @@ mod tests {
             Refusal::LevelUnmeetable { required: 2, n: 1 },
             Refusal::Unsupported { what: text("the context of another key") },
             Refusal::Protected,
-            Refusal::too_late(),
-            Refusal::too_many_siblings("siblings_max", 64),
+            Refusal::TooLate,
+            Refusal::TooManySiblings { limit: Limit::Siblings, max: 64 },
         ];
         for (code, refusals) in [
             ("TRYAGAIN", passing),
-            ("READTIMEOUT", vec![Refusal::behind_session()]),
-            ("MISCONF", vec![Refusal::LogFailed, Refusal::disk_full()]),
-            ("OOM", vec![Refusal::memory_full()]),
+            ("READTIMEOUT", vec![Refusal::BehindSession]),
+            ("MISCONF", vec![Refusal::LogFailed, Refusal::DiskFull]),
+            ("OOM", vec![Refusal::MemoryFull]),
             ("NOPERM", vec![Refusal::Denied { user: text("app"), missing: text("write") }]),
             ("UNSUPPORTED", lasting),
         ] {
@@ -191,14 +194,14 @@ mod tests {
             WriteOutcome::Indeterminate { acked: 1, required: 2, version: None, expires_at_ms: None };
         let text = error(&ResponseBody::Write(unknown)).unwrap();
         assert!(text.starts_with("WRITETIMEOUT acks=1 needed=2 version=unknown"), "{text}");
-        let unsent = WriteOutcome::Unavailable { required: 2, alive: 1 };
-        let text = error(&ResponseBody::Write(unsent)).unwrap();
+        let unsent = Failure::Unavailable { required: 2, alive: 1 };
+        let text = error(&ResponseBody::Failed(FailedIn::Write, unsent)).unwrap();
         assert!(text.starts_with("NOREPLICAS"), "{text}");
-        let full = Refusal::Overloaded { limit: "requests_max".to_owned() };
-        let text = error(&ResponseBody::Refused(full)).unwrap();
+        let full = Refusal::overloaded(Limit::Requests);
+        let text = error(&ResponseBody::refused(full)).unwrap();
         assert_eq!(text, "TRYAGAIN overloaded: requests_max is exhausted: nothing was sent");
-        for reason in [Refusal::LogFailed, Refusal::disk_full()] {
-            let failed = ResponseBody::Write(WriteOutcome::Rejected { reason });
+        for reason in [Refusal::LogFailed, Refusal::DiskFull] {
+            let failed = ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason));
             assert!(error(&failed).unwrap().starts_with("MISCONF the node's "));
         }
     }

@@ -330,7 +330,6 @@ impl Pipeline {
                         Some(record.value.as_deref().filter(|value| !has_mark(value))?)
                     }
                     ReadOutcome::NotFound { .. } | ReadOutcome::Deleted { .. } => None,
-                    _ => return None,
                 };
                 Writer::new(&mut self.output, *proto).bulk_or_null(value);
                 effects.counts.hits += u64::from(value.is_some());
@@ -484,7 +483,7 @@ fn may_join(pending: &mut Pending, context: &Context) -> impl FnMut(u64) -> bool
 
 /// The reply of a program, if it has one that is no error, and publishes nothing.
 fn only_reply(output: &Output) -> Option<&Reply> {
-    let Output::Finished { replies, publications } = output else { return None };
+    let Output::Finished { replies, publications, .. } = output else { return None };
     let ([reply], []) = (&replies[..], &publications[..]) else { return None };
     (!matches!(reply, Reply::Error(_))).then_some(reply)
 }

@@ -52,7 +52,8 @@ pub(crate) fn too_deep() -> Error {
 /// rewritten the text, so an error of its own with that code counts too.
 pub(crate) fn refusal_within(error: &str) -> Option<commands::Error> {
     let refusal = REFUSAL.take().filter(|refusal| error.contains(&format!("{} ", refusal.code.word())))?;
-    Some(commands::Error::from_text(error).filter(|own| own.code == refusal.code).unwrap_or(refusal))
+    let own = commands::Error::from_text(error).filter(|own| own.code == refusal.code);
+    Some(own.map(|own| commands::Error { limit: refusal.limit, ..own }).unwrap_or(refusal))
 }
 
 /// `error` as a script catches it. As in Redis 7, the error of a command is a table with the field `err`.

@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use quorate_commands::Stored;
-use quorate_types::{Limit, ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
-use quorate_wire::{Executed, Output, PageOutcome, Reply, RequestBody, ResponseBody, WorkResult};
+use quorate_types::{Limit, ReadOutcome, Refusal, Timestamp, Version};
+use quorate_wire::{Executed, Failure, Output, Reply, RequestBody, ResponseBody, WorkResult};
 
 /// The result of a request that must wait for evictions. Its sender queues it again, so no client gets this.
 pub(crate) static NO_ROOM: LazyLock<WorkResult> =
@@ -48,12 +48,7 @@ pub struct Accessed {
 impl Accessed {
     /// Whether it is a read or a page of a scan that has succeeded.
     pub(crate) fn has_found(&self) -> bool {
-        matches!(
-            self.body,
-            ResponseBody::Read(
-                ReadOutcome::Found { .. } | ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }
-            ) | ResponseBody::Page(PageOutcome::Page { .. } | PageOutcome::WithFurther { .. })
-        )
+        matches!(self.body, ResponseBody::Read(_) | ResponseBody::Page(_))
     }
 }
 
@@ -78,7 +73,7 @@ pub(crate) fn stored(body: ResponseBody) -> Result<Stored, WorkResult> {
 
 /// The result of a command that has written nothing.
 pub(crate) fn replied(reply: Reply) -> WorkResult {
-    let output = Output::Finished { replies: vec![reply], publications: Vec::new() };
+    let output = Output::of(vec![reply]);
     WorkResult::Executed(Box::new(Executed { output, is_written: false, version: None }))
 }
 
@@ -91,19 +86,13 @@ pub(crate) fn error_of_blocked(result: &WorkResult) -> Option<WorkResult> {
 /// What the requests get that depended on an access which has failed with `body`.
 pub(crate) fn failure(body: ResponseBody) -> WorkResult {
     match body {
-        ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
-        | ResponseBody::Page(PageOutcome::Unavailable { required, alive })
-        | ResponseBody::Write(WriteOutcome::Unavailable { required, alive }) => {
+        ResponseBody::Failed(_, Failure::Unavailable { required, alive }) => {
             WorkResult::Unavailable { required, alive }
         }
-        ResponseBody::Read(ReadOutcome::TimedOut { answered, required })
-        | ResponseBody::Page(PageOutcome::TimedOut { answered, required }) => {
+        ResponseBody::Failed(_, Failure::TimedOut { answered, required }) => {
             WorkResult::Refused(Refusal::NewestUnknown { answered, required })
         }
-        ResponseBody::Read(ReadOutcome::Rejected { reason })
-        | ResponseBody::Write(WriteOutcome::Rejected { reason })
-        | ResponseBody::Page(PageOutcome::Rejected { reason })
-        | ResponseBody::Refused(reason) => WorkResult::Refused(reason),
+        ResponseBody::Failed(_, Failure::Refused(reason)) => WorkResult::Refused(reason),
         _ => WorkResult::Unknown,
     }
 }

@@ -157,7 +157,10 @@ impl Journal {
     /// The journal in `value`, or `None` if this release can't read it.
     pub fn decode(value: &[u8]) -> Option<Journal> {
         let (Header { times, time_ms, parts, .. }, rest) = Header::decode(value)?;
-        let (batches, writes): (_, Vec<EncodedWrite<Bytes>>) = postcard::from_bytes(rest).ok()?;
+        let (mut batches, writes): (Batches, Vec<EncodedWrite<Bytes>>) = postcard::from_bytes(rest).ok()?;
+        for batch in batches.values_mut() {
+            batch.results = batch.results.drain(..).map(WorkResult::loaded).collect();
+        }
         let writes = writes
             .into_iter()
             .map(|(key, value, expires_at_ms, version)| (key, Stored { value, expires_at_ms, version }));

@@ -143,7 +143,7 @@ impl<Ticket> Sender<Ticket> {
         let what = format!(
             "a request of more than {bytes_max} bytes ({limit}); split it, or raise that setting in [limits]"
         );
-        Err(Refusal::Unsupported { what })
+        Err(Refusal::Exceeds { limit, what })
     }
 
     fn push_all(&mut self, requests: Vec<Request<Ticket>>) {

@@ -24,6 +24,7 @@
 //! assert_eq!(cluster.get("n2", "cart", Level::One), Ok(None));
 //! ```
 
+use quorate_wire::Failure;
 use std::time::Duration;
 
 pub use quorate_types::{Level, ReadOutcome, WriteOutcome};
@@ -61,15 +62,13 @@ impl Cluster {
         self.0.delete(self.coordinator(node), key, level)
     }
 
-    /// The value that a read through `node` returns; `None` if the key is absent or deleted. The error is the outcome of a
-    /// read that failed.
-    pub fn get(&mut self, node: &str, key: &str, level: Level) -> Result<Option<String>, ReadOutcome> {
-        match self.0.get(self.coordinator(node), key, level) {
+    /// The value that a read through `node` returns; `None` if the key is absent or deleted.
+    pub fn get(&mut self, node: &str, key: &str, level: Level) -> Result<Option<String>, Failure> {
+        match self.0.get(self.coordinator(node), key, level)? {
             ReadOutcome::Found { record } => {
                 Ok(record.value.map(|value| String::from_utf8_lossy(&value).into()))
             }
             ReadOutcome::NotFound { .. } | ReadOutcome::Deleted { .. } => Ok(None),
-            failed => Err(failed),
         }
     }
 

@@ -29,7 +29,6 @@
 
 mod address;
 mod causal;
-mod cause;
 mod clock;
 pub mod collection;
 mod compression;
@@ -67,8 +66,6 @@ mod vote;
 
 pub use address::host_and_port;
 pub use causal::{Actor, CausalContext, ContextInvalid, Dot, DotRange};
-pub use cause::texts::{DISK_SPACE, NOT_ONE_VALUE};
-pub use cause::{Cause, Scope};
 pub use clock::{ClockSkew, FutureStamps, Hlc, HlcExhausted};
 pub use collection::head::Head;
 pub use compression::Compression;
@@ -86,12 +83,13 @@ pub use keyspace_policy::{
 };
 pub use level::{Level, LevelInvalid, LevelUnmeetable};
 pub use limit::{CountedBy, Hits, Limit};
-pub use outcome::{NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
+pub use outcome::{NodeTiming, ReadOutcome, ReadRepair, Receipt, WriteOutcome};
 pub use page_start::PageStart;
 pub use prefetch::{prefetch, prefetch_after};
 pub use read_repair::ReadRepairPolicy;
 pub use record::{Expiry, KeyedRecord, Merge, Record, RecordRef, value_hash};
 pub use record_kind::RecordKind;
+pub use refusal::{Refusal, ReplicaFault, Scope};
 pub use siblings::{Sibling, Siblings};
 pub use suspicion::Suspicion;
 pub use text::{NotText, TextFault, bare_value, decode_text, line_and_column, lookalike, toml_text};

@@ -2,12 +2,11 @@
 //!
 //! A row has the name of the limit, which is the key in the configuration if it is a `setting`, then who counts its hits, and the
 //! name of that counter in a status. Both names are released. The order of the rows is that of the metrics.
-//!
-//! A client slows down if it is refused by a limit whose name ends in `_max`, unless [`Refusal::cause`](crate::Refusal::cause)
-//! makes an exception.
 
 use std::fmt;
 use std::ops::Index;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Who counts the hits of a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +38,8 @@ macro_rules! limits {
                 match self { $(Limit::$Limit => $name,)+ }
             }
 
-            pub(crate) fn from_name(name: &str) -> Option<Limit> {
+            /// The limit with this name.
+            pub fn from_name(name: &str) -> Option<Limit> {
                 match name { $($name => Some(Limit::$Limit),)+ _ => None }
             }
 
@@ -279,6 +279,20 @@ limits! {
 impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
+    }
+}
+
+/// A limit is sent by its name, because rows may be added anywhere in the table.
+impl Serialize for Limit {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
+impl<'de> Deserialize<'de> for Limit {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Limit, D::Error> {
+        Limit::from_name(<&str>::deserialize(deserializer)?)
+            .ok_or_else(|| serde::de::Error::custom("unknown limit"))
     }
 }
 

@@ -16,8 +16,8 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, PARTITIONS, WriteOutcome};
 
 use crate::{
-    ALL_PARTITIONS, PageOutcome, RequestBody, ResponseBody, ScanContent, ScanOrder, ScanPosition, ScanQuery,
-    ScanTicket, Scanner,
+    ALL_PARTITIONS, RequestBody, ResponseBody, ScanContent, ScanOrder, ScanPosition, ScanQuery, ScanTicket,
+    Scanner,
 };
 
 /// The records of one page.
@@ -178,10 +178,7 @@ impl PrefixDeletion {
         };
         let is_written = matches!(outcome, Some(WriteOutcome::Written { .. }));
         let is_unknown = matches!(outcome, Some(WriteOutcome::Indeterminate { .. }));
-        let is_page = matches!(
-            response,
-            ResponseBody::Page(PageOutcome::Page { .. } | PageOutcome::WithFurther { .. })
-        );
+        let is_page = matches!(response, ResponseBody::Page(_));
         match ticket.0 {
             Some(scan) if is_page || self.scanner.falls_back_after(&response) => {
                 self.scanner.on_response(scan, response, drop);
@@ -261,7 +258,7 @@ mod tests {
         let keys = (0..50).map(|i| format!("a{i:02}")).chain(["b".to_owned()]);
         let entries = keys.map(|key| (key.into(), Record::put(version(), "v", None))).collect();
         let (ticket, _) = deletion.next_request(Duration::ZERO).unwrap();
-        let page = ResponseBody::Page(PageOutcome::Page { entries, next: None });
+        let page = ResponseBody::Page(crate::PageOutcome::Page { entries, next: None });
         assert_eq!(deletion.on_response(ticket, page), None);
         deletion
     }
@@ -309,13 +306,16 @@ mod tests {
         let mut deletion =
             listed(DeletionQuery { in_flight_max: 3, rate: NonZeroU32::new(1_000), ..query() });
         assert_eq!(deleted(&mut deletion, 5).len(), 5);
-        let unknown =
-            WriteOutcome::Indeterminate { acked: 1, required: 2, version: None, expires_at_ms: None };
-        let refused = WriteOutcome::Rejected { reason: Refusal::ShuttingDown };
+        let unknown = ResponseBody::Write(WriteOutcome::Indeterminate {
+            acked: 1,
+            required: 2,
+            version: None,
+            expires_at_ms: None,
+        });
+        let refused = ResponseBody::refused(Refusal::ShuttingDown);
         let in_flight = sent(&mut deletion, 20);
         assert_eq!(deletion.counts(), DeletionCounts { keys: 5, unknown: 3 });
-        for ((ticket, _), outcome) in in_flight.into_iter().zip([refused.clone(), unknown, refused]) {
-            let response = ResponseBody::Write(outcome);
+        for ((ticket, _), response) in in_flight.into_iter().zip([refused.clone(), unknown, refused]) {
             assert_eq!(deletion.on_response(ticket, response.clone()), Some(response));
             assert!(sent(&mut deletion, 100).is_empty() && deletion.next_timer().is_none());
         }

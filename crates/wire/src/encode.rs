@@ -120,8 +120,8 @@ impl sealed::Body for Response {
 
     fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
         match &self.body {
-            ResponseBody::Executed(executed) => out.put(&(self.number, executed)),
             _ if out.is_legacy => legacy::write_response(self, out),
+            ResponseBody::Executed(executed) => out.put(&(self.number, executed)),
             _ => out.put(self),
         }
     }
@@ -135,6 +135,7 @@ impl sealed::Body for PeerMessage {
     #[expect(clippy::too_many_lines, reason = "a table with one arm for each message")]
     fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
         match self {
+            _ if out.is_legacy => legacy::write_peer(self, out),
             Self::Ping { number, wall_ms } | Self::Pong { number, wall_ms } => out.put(&(number, wall_ms)),
             Self::Writes(batch) => out.put(batch),
             Self::Acks(acks) => out.put(acks),

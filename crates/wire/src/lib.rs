@@ -171,7 +171,7 @@ pub use reply::Reply;
 pub use request::description::{Target, Verb};
 pub use request::settle::settle_bytes;
 pub use request::{ExpiryRequest, Request, RequestBody};
-pub use response::{PageOutcome, Response, ResponseBody};
+pub use response::{FailedIn, Failure, PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use room::{Health, QuotaPart, Room};
 pub use scanner::order::{

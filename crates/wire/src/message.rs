@@ -124,11 +124,9 @@ impl Kind {
     /// The version of its body that this build writes and reads.
     pub fn version(self) -> u8 {
         match self {
-            // 2: the level LINEARIZABLE, its refusals, and the queried in a receipt.
-            Kind::Commands | Kind::Replies => 2,
-            // 3: protocol 12.
-            Kind::Request | Kind::Response => 3,
-            _ => 1,
+            Kind::Commands => 2,
+            // Protocol 12 has raised the version of these by one.
+            _ => crate::legacy::version_of(self).map_or(1, |older| older + 1),
         }
     }
 }

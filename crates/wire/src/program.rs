@@ -4,8 +4,10 @@
 //! it to another node. A native client can send only the commands of a program, and its node checks them. So a shard can trust the
 //! permissions in a program.
 
+mod encoding;
+
 use bytes::Bytes;
-use quorate_types::{ReadOutcome, Version};
+use quorate_types::{Limit, ReadOutcome, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::Reply;
@@ -107,15 +109,14 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// The state that a read found, or `None` if the read failed.
-    pub fn of(outcome: &ReadOutcome) -> Option<Watch> {
+    /// The state that a read found.
+    pub fn of(outcome: &ReadOutcome) -> Watch {
         let (version, exists, expires_at_ms) = match outcome {
             ReadOutcome::Found { record } => (Some(record.version), true, record.expiry.at_ms),
             ReadOutcome::Deleted { version } => (Some(*version), false, None),
             ReadOutcome::NotFound { expired } => (*expired, false, None),
-            _ => return None,
         };
-        Some(Watch { version, exists, expires_at_ms })
+        Watch { version, exists, expires_at_ms }
     }
 }
 
@@ -129,7 +130,7 @@ pub struct Publication {
 }
 
 /// The result of one run of a program.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// It ran to its end.
     Finished {
@@ -137,17 +138,43 @@ pub enum Output {
         replies: Vec<Reply>,
         /// Its messages, in order.
         publications: Vec<Publication>,
+        /// The limits that single instructions have exceeded.
+        limits: Vec<Limit>,
     },
     /// It did not run, because the watched key has changed.
     WatchFailed,
-    /// It ended with this error, and wrote nothing.
-    Aborted(String),
+    /// It wrote nothing.
+    Aborted {
+        /// The error that has ended it.
+        error: String,
+        /// The limit that it has exceeded.
+        limit: Option<Limit>,
+    },
 }
 
 impl Output {
+    /// The result of a run that has only these replies.
+    pub fn of(replies: Vec<Reply>) -> Output {
+        Output::Finished { replies, publications: Vec::new(), limits: Vec::new() }
+    }
+
+    /// The result of a run that has ended with `error`, and not for a limit.
+    pub fn aborted(error: String) -> Output {
+        Output::Aborted { error, limit: None }
+    }
+
+    /// The limits that it has really exceeded. The text of an error says nothing about that: a script can choose it.
+    pub fn limits(&self) -> &[Limit] {
+        match self {
+            Output::Finished { limits, .. } => limits,
+            Output::WatchFailed => &[],
+            Output::Aborted { limit, .. } => limit.as_slice(),
+        }
+    }
+
     /// The memory that its replies and messages take.
     pub fn bytes(&self) -> usize {
-        let Output::Finished { replies, publications } = self else { return 0 };
+        let Output::Finished { replies, publications, .. } = self else { return 0 };
         let published = publications.iter().map(|one| one.channel.len() + one.message.len());
         replies.iter().map(Reply::bytes).chain(published).sum()
     }
@@ -177,7 +204,7 @@ impl Executed {
 
     /// The error that aborted the program, or else those of its instructions.
     pub fn errors(&self) -> impl Iterator<Item = &String> {
-        let aborted = if let Output::Aborted(error) = &self.output { Some(error) } else { None };
+        let aborted = if let Output::Aborted { error, .. } = &self.output { Some(error) } else { None };
         let failed = self
             .replies()
             .iter()

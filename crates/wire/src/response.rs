@@ -37,8 +37,8 @@ pub enum ResponseBody {
     Status(#[serde(with = "crate::status::as_json")] Box<NodeStatus>),
     /// The ring of the node's data centre.
     Ring(Box<RingView>),
-    /// Refused before execution: nothing was sent to any replica, nothing has changed.
-    Refused(Refusal),
+    /// The request has changed nothing, and has no result.
+    Failed(FailedIn, Failure),
     /// The state of the node's anti-entropy.
     Repair(Box<RepairView>),
     /// Range digests or keys of one bucket.
@@ -74,6 +74,66 @@ pub enum ResponseBody {
     Executed(Box<Executed>),
 }
 
+impl ResponseBody {
+    /// The answer to a request that was not admitted.
+    pub fn refused(why: Refusal) -> ResponseBody {
+        ResponseBody::Failed(FailedIn::Admission, Failure::Refused(why))
+    }
+
+    /// Why the request was refused, if it was.
+    #[inline]
+    pub fn refusal(&self) -> Option<&Refusal> {
+        if let ResponseBody::Failed(_, Failure::Refused(why)) = self { Some(why) } else { None }
+    }
+}
+
+/// Why a request of any kind has no result. It has changed nothing, unlike a write that is
+/// [indeterminate](WriteOutcome::Indeterminate).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Failure {
+    /// It can't be served now, or not as it is.
+    Refused(Refusal),
+    /// Fewer replicas than the level needs are alive and, for a read, have all of their data.
+    Unavailable {
+        /// Replicas that the level needs.
+        required: u8,
+        /// Replicas believed alive.
+        alive: u8,
+    },
+    /// Fewer replicas than the level needs answered a read, or took its blocking repair, before the deadline.
+    TimedOut {
+        /// Replicas that answered.
+        answered: u8,
+        /// Replicas that the level needs.
+        required: u8,
+    },
+}
+
+/// The step of a request that has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailedIn {
+    /// It did not begin. This says nothing about an earlier attempt of the same write.
+    Admission,
+    /// A write, which was not applied anywhere and never will be.
+    Write,
+    /// The read of a key.
+    Read,
+    /// The read of a page.
+    Scan,
+}
+
+impl FailedIn {
+    /// Its name in an error.
+    pub fn word(self) -> &'static str {
+        match self {
+            FailedIn::Admission => "request",
+            FailedIn::Write => "write",
+            FailedIn::Read => "read",
+            FailedIn::Scan => "scan",
+        }
+    }
+}
+
 /// The outcome of a page read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PageOutcome {
@@ -84,25 +144,6 @@ pub enum PageOutcome {
         entries: Vec<(Bytes, Record)>,
         /// Continue after this key; `None`: the partition or the range ends here.
         next: Option<Bytes>,
-    },
-    /// Fewer replicas than the level needs are alive and have all of their data.
-    Unavailable {
-        /// Replicas that the level needs.
-        required: u8,
-        /// Replicas believed alive and complete.
-        alive: u8,
-    },
-    /// Fewer replicas than the level needs answered before the deadline.
-    TimedOut {
-        /// Replicas that answered.
-        answered: u8,
-        /// Replicas that the level needs.
-        required: u8,
-    },
-    /// The request can't be served as it is.
-    Rejected {
-        /// Why.
-        reason: Refusal,
     },
     /// To a scan: a page that ends its partition, and some of the further partitions.
     WithFurther {

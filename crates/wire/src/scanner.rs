@@ -30,7 +30,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_types::{Cause, KeyRange, KeyspaceId, Level, PARTITIONS, PageStart, PartitionId};
+use quorate_types::{KeyRange, KeyspaceId, Level, PARTITIONS, PageStart, PartitionId, Refusal};
 
 use self::order::{ALL_PARTITIONS, ScanOrder, ScanPosition};
 use crate::{
@@ -200,12 +200,8 @@ impl<E> Scanner<E> {
 
     /// Whether `response` refuses an order that the scan can do without, and so is no failure.
     pub fn falls_back_after(&self, response: &ResponseBody) -> bool {
-        let (ResponseBody::Refused(reason) | ResponseBody::Page(PageOutcome::Rejected { reason })) = response
-        else {
-            return false;
-        };
         self.order == ScanOrder::KeysIfOrdered
-            && matches!(reason.cause(), Cause::NotOrdered | Cause::Indexing)
+            && matches!(response.refusal(), Some(Refusal::NotOrdered { .. } | Refusal::Indexing))
     }
 
     fn may_read_ahead(&self) -> bool {

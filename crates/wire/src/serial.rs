@@ -8,7 +8,7 @@ use quorate_types::{Generation, KeyspaceId, ReadOutcome, Refusal, Timestamp, Ver
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::decode::is_valid;
-use crate::{Changed, Command, Executed, Instruction, Program, Reply};
+use crate::{Changed, Command, Executed, Instruction, PROTOCOL_MAX, Program, Reply, legacy};
 
 /// What one request does in a serial keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -333,17 +333,20 @@ impl BatchReply {
         self.results().iter().map(WorkResult::bytes).sum()
     }
 
-    /// Its bytes, which are the same as in a message.
-    pub fn encode(&self) -> Bytes {
+    /// Its bytes, which are the same as in a message of this `protocol`.
+    pub fn encode(&self, protocol: u16) -> Bytes {
         let buffer = Vec::<u8>::with_capacity(self.bytes());
-        postcard::to_io(self, buffer).expect("a vector takes any number of bytes").into()
+        let older = (protocol < PROTOCOL_MAX).then(|| legacy::lower_reply(self.clone()));
+        postcard::to_io(older.as_ref().unwrap_or(self), buffer)
+            .expect("a vector takes any number of bytes")
+            .into()
     }
 
     /// The reply that [`BatchReply::encode`] has written, or `None` if `encoded` is invalid.
-    pub fn decode(encoded: &[u8]) -> Option<BatchReply> {
+    pub fn decode(encoded: &[u8], protocol: u16) -> Option<BatchReply> {
         let (reply, rest) = postcard::take_from_bytes::<BatchReply>(encoded).ok()?;
         let is_whole = rest.is_empty() && reply.instructions().all(is_valid);
-        is_whole.then_some(reply)
+        is_whole.then(|| if protocol < PROTOCOL_MAX { legacy::raise_reply(reply) } else { reply })
     }
 
     fn results(&self) -> &[WorkResult] {
@@ -384,10 +387,11 @@ mod tests {
             let blocked = Blocked { retry, ..Blocked::pop(Vec::new(), 0, Reply::Null) };
             BatchReply::Ran(vec![WorkResult::Blocked(Box::new(blocked))])
         };
-        let encoded = blocked(4).encode();
-        assert_eq!(BatchReply::decode(&encoded), Some(blocked(4)));
-        assert_eq!(BatchReply::decode(&encoded[..encoded.len() - 1]), None);
-        assert_eq!(BatchReply::decode(&[&encoded[..], &[0]].concat()), None);
-        assert_eq!(BatchReply::decode(&blocked(5).encode()), None);
+        let decode = |bytes: &[u8]| BatchReply::decode(bytes, PROTOCOL_MAX);
+        let encoded = blocked(4).encode(PROTOCOL_MAX);
+        assert_eq!(decode(&encoded), Some(blocked(4)));
+        assert_eq!(decode(&encoded[..encoded.len() - 1]), None);
+        assert_eq!(decode(&[&encoded[..], &[0]].concat()), None);
+        assert_eq!(decode(&blocked(5).encode(PROTOCOL_MAX)), None);
     }
 }

@@ -3,7 +3,9 @@
 use quorate_test_support::cluster::node_id;
 use quorate_test_support::connection::Connection;
 use quorate_types::Generation;
-use quorate_wire::{Admin, Change, Message, NodeSettings, Request, RequestBody, ResponseBody, Role};
+use quorate_wire::{
+    Admin, Change, FailedIn, Failure, Message, NodeSettings, Request, RequestBody, ResponseBody, Role,
+};
 use rcgen::ExtendedKeyUsagePurpose::ClientAuth;
 
 use super::other_tool::Draft;
@@ -92,7 +94,11 @@ fn the_certificate_of_a_node_lets_it_add_itself_and_nothing_else() {
         let Message::Response(response) = n2.call(&request).expect("an answer") else {
             panic!("no response")
         };
-        assert_eq!(matches!(response.body, ResponseBody::Refused(_)), is_denied, "{request:?}: {response:?}");
+        assert_eq!(
+            matches!(response.body, ResponseBody::Failed(FailedIn::Admission, Failure::Refused(_))),
+            is_denied,
+            "{request:?}: {response:?}"
+        );
     }
     let client = connect(&cluster, Some("client.admin")).hello(Role::Client {}, None).expect("an answer");
     assert_eq!(client, "the node requires a user and a secret");

@@ -6,9 +6,9 @@ use quorate_test_support::cluster::Cluster;
 use quorate_test_support::connection::{Connection, basic};
 use quorate_types::{AsOf, BucketId, KeyspaceId, PageStart, PartitionId, RangeCount, Refusal};
 use quorate_wire::{
-    Admin, Change, ChangeId, Command, ExpiryRequest, Login, Message, Outline, Request, RequestBody,
-    ResponseBody, Role, StorageFailureKind, StorageReply, StorageRequest, WatchFilter, WatchQuery,
-    WatchStart, Watcher,
+    Admin, Change, ChangeId, Command, ExpiryRequest, FailedIn, Failure, Login, Message, Outline, Request,
+    RequestBody, ResponseBody, Role, StorageFailureKind, StorageReply, StorageRequest, WatchFilter,
+    WatchQuery, WatchStart, Watcher,
 };
 use serde_json::Value;
 
@@ -238,9 +238,10 @@ fn every_message_needs_its_right() {
     for (body, expected) in requests() {
         let request = Request { number: 1, time_left_ms: 0, want_receipt: false, body };
         let found = allowed(|user| match connect(Role::Client {}, user).call(&request).expect("an answer") {
-            Message::Response(response) => {
-                !matches!(response.body, ResponseBody::Refused(Refusal::Denied { .. }))
-            }
+            Message::Response(response) => !matches!(
+                response.body,
+                ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::Denied { .. }))
+            ),
             other => panic!("{other:?}"),
         });
         assert_eq!(found, expected, "{request:?}");

@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_client::{Client, ClientError, DataState, Options};
 use quorate_http::{BoxFuture, ClusterHotKeys, Feed, Frontend, Names, Node, ServerInfo};
 use quorate_status::{ClusterStatus, NodeHealth};
-use quorate_types::{NodeId, ReadOutcome, Trace, WriteOutcome};
-use quorate_wire::{CopyView, Explanation, Request, RequestBody, Response, ResponseBody};
+use quorate_types::{NodeId, Trace, WriteOutcome};
+use quorate_wire::{CopyView, Explanation, FailedIn, Failure, Request, RequestBody, Response, ResponseBody};
 use tokio::sync::{oneshot, watch};
 
 use crate::cluster::cluster_status::{NODE_TIMEOUT, refresh};
@@ -183,21 +183,16 @@ async fn add_isolated_copies(
 
 /// The response with the meaning of `error`.
 fn outcome(request: &RequestBody, error: ClientError) -> Option<ResponseBody> {
-    let unavailable = |required, alive| {
-        if request.is_write() {
-            ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
-        } else {
-            ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
-        }
-    };
+    let step = if request.is_write() { FailedIn::Write } else { FailedIn::Read };
+    let unavailable = |required, alive| ResponseBody::Failed(step, Failure::Unavailable { required, alive });
     Some(match error {
         ClientError::NotConnected { .. } => unavailable(1, 0),
         ClientError::Unavailable { required, alive, .. } => unavailable(required, alive),
         ClientError::Overloaded { reason, .. } | ClientError::Rejected { reason, .. } => {
-            ResponseBody::Refused(reason)
+            ResponseBody::refused(reason)
         }
         ClientError::ReadTimedOut { answered, required, .. } => {
-            ResponseBody::Read(ReadOutcome::TimedOut { answered, required })
+            ResponseBody::Failed(FailedIn::Read, Failure::TimedOut { answered, required })
         }
         ClientError::Indeterminate { acked, required, version, expires_at_ms, .. } => {
             ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, version, expires_at_ms })

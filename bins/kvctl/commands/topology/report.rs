@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Options, RangeOptions};
 use quorate_status::{admin_json, moves};
-use quorate_types::{Cause, NodeId};
+use quorate_types::{NodeId, Refusal};
 use quorate_wire::ClusterReport;
 use serde_json::json;
 
@@ -87,8 +87,8 @@ impl<'a> AdminSession<'a> {
             // A range of one key needs the whole index, but finds its end at once.
             let probe = RangeOptions::default().from("0").to("0").keys_only();
             let first = self.session.client.range(probe, &options).next().await;
-            let cause = first.and_then(|first| Some(first.err()?.refusal()?.cause()));
-            if cause != Some(Cause::Indexing) {
+            let refusal = first.and_then(|first| first.err()?.refusal().cloned());
+            if refusal != Some(Refusal::Indexing) {
                 return true;
             }
             if self.session.wait_max.is_some_and(|max| started.elapsed() >= max) {

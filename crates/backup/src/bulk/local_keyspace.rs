@@ -120,7 +120,7 @@ impl LocalKeyspace {
         if let Some(why) =
             refusal.or(check_write(sizes.sum(), self.conditions.value_bytes_max as usize).err())
         {
-            return Ok(Output::Aborted(why));
+            return Ok(Output::aborted(why));
         }
         for (key, stored) in finished.writes {
             match stored.value {

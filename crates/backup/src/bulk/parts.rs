@@ -159,7 +159,7 @@ impl<'a, E, W: AsyncFnMut(Value) -> Result<(), E>> Parts<'a, W> {
                 .await
                 .map_err(|error| Stopped::Read(of_read(error).into()))?
             {
-                Output::Aborted(_) if self.limit > 1 => self.limit /= 2,
+                Output::Aborted { .. } if self.limit > 1 => self.limit /= 2,
                 output => break output,
             }
         };

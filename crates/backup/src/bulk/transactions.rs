@@ -73,9 +73,7 @@ impl Transactions {
     /// Whether the keyspace is serial. Unlike reading the topology, this needs no permission.
     pub async fn is_serial(&self) -> Result<bool, ClientError> {
         match self.run(&[]).await {
-            Err(ClientError::Rejected { reason, .. }) if reason.cause().scope() == Scope::Request => {
-                Ok(false)
-            }
+            Err(ClientError::Rejected { reason, .. }) if reason.scope() == Scope::Request => Ok(false),
             ran => ran.map(|_| true),
         }
     }
@@ -103,7 +101,7 @@ impl Transactions {
             Transactions::Cluster { client, keyspace, options } => (client, *keyspace, options),
             Transactions::Local(local) => {
                 let failed = |error| {
-                    Output::Aborted(format!("a temporary file of kvctl has failed, so check TMPDIR: {error}"))
+                    Output::aborted(format!("a temporary file of kvctl has failed, so check TMPDIR: {error}"))
                 };
                 return Ok(local
                     .lock()
@@ -164,7 +162,7 @@ pub fn replies(output: Output) -> Result<Vec<Reply>, String> {
             replies.iter().find_map(error).map_or(Ok(replies), Err)
         }
         Output::WatchFailed => Err("a watched key has changed".to_owned()),
-        Output::Aborted(why) => Err(why),
+        Output::Aborted { error: why, .. } => Err(why),
     }
 }
 

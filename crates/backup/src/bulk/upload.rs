@@ -105,7 +105,7 @@ impl Upload {
                 self.sent_ms.to_string().as_bytes(),
             ]));
             match self.apply(&commands, self.sent_ms).await? {
-                Some(Output::Aborted(_)) if step.len() > 1 => self.step_elements = step.len() / 2,
+                Some(Output::Aborted { .. }) if step.len() > 1 => self.step_elements = step.len() / 2,
                 output => {
                     output.map(replies).transpose().map_err(Failure::Rejected)?;
                     (self.applied_ms, elements) = (self.sent_ms, rest);

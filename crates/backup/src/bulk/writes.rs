@@ -69,7 +69,7 @@ fn may_pass(error: &ClientError) -> bool {
 /// Whether the cluster has refused a write for its key or value, so that others may succeed.
 pub(crate) fn is_about_one_key(error: &ClientError) -> bool {
     matches!(error, ClientError::Rejected { reason, .. }
-        if matches!(reason.cause().scope(), Scope::Key | Scope::Request))
+        if matches!(reason.scope(), Scope::Key | Scope::Request))
 }
 
 /// The keyspace into which keys are written, and how.

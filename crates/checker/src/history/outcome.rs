@@ -1,7 +1,7 @@
 //! The outcome of an operation: like the types of `quorate_types`, with values as a history stores them.
 
 use quorate_types::{Key, ReadOutcome, Receipt, Record, Version, WriteOutcome};
-use quorate_wire::PageOutcome;
+use quorate_wire::{Failure, PageOutcome};
 use serde::{Deserialize, Serialize};
 
 use super::{Value, blob, text};
@@ -174,17 +174,25 @@ impl Outcome {
     }
 }
 
+impl From<&Failure> for Outcome {
+    fn from(failure: &Failure) -> Outcome {
+        match *failure {
+            Failure::Refused(ref reason) => Outcome::Rejected { reason: reason.to_string() },
+            Failure::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
+            Failure::TimedOut { answered, required } => Outcome::TimedOut { answered, required },
+        }
+    }
+}
+
 impl From<&WriteOutcome> for Outcome {
     fn from(outcome: &WriteOutcome) -> Outcome {
         match *outcome {
             WriteOutcome::Written { version, expires_at_ms, acked, required } => {
                 Outcome::Written { version, expires_at_ms, acked, required }
             }
-            WriteOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
             WriteOutcome::Indeterminate { acked, required, version, .. } => {
                 Outcome::Indeterminate { acked, required, version }
             }
-            WriteOutcome::Rejected { ref reason } => Outcome::Rejected { reason: reason.to_string() },
         }
     }
 }
@@ -206,9 +214,6 @@ impl From<&PageOutcome> for Outcome {
                 let pages = std::iter::once(entries).chain(further.iter().map(|(_, entries)| entries));
                 Outcome::Scanned { entries: pages.flat_map(listed).collect(), absent: Vec::new() }
             }
-            PageOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
-            PageOutcome::TimedOut { answered, required } => Outcome::TimedOut { answered, required },
-            PageOutcome::Rejected { ref reason } => Outcome::Rejected { reason: reason.to_string() },
         }
     }
 }
@@ -219,9 +224,6 @@ impl From<&ReadOutcome> for Outcome {
             ReadOutcome::Found { ref record } => Outcome::Found(record.into()),
             ReadOutcome::Deleted { version } => Outcome::Deleted { version },
             ReadOutcome::NotFound { expired } => Outcome::NotFound { expired },
-            ReadOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
-            ReadOutcome::TimedOut { answered, required } => Outcome::TimedOut { answered, required },
-            ReadOutcome::Rejected { ref reason } => Outcome::Rejected { reason: reason.to_string() },
         }
     }
 }

@@ -127,9 +127,9 @@ impl Failover {
     fn is_refusal(&self, error: &ClientError) -> bool {
         match error {
             ClientError::NotConnected { trail } => trail.attempts.iter().any(wants_other_credentials),
-            ClientError::Overloaded { reason, .. } => reason.cause().is_overload() && !self.has_begun,
+            ClientError::Overloaded { reason, .. } => reason.is_overload() && !self.has_begun,
             // A node with an empty disk says this too, until it has heard from its cluster.
-            ClientError::Rejected { reason, .. } => reason.cause().scope() == Scope::Request,
+            ClientError::Rejected { reason, .. } => reason.scope() == Scope::Request,
             _ => false,
         }
     }

@@ -53,9 +53,9 @@ struct Task {
 impl Task {
     fn new(client: &Client, watch: WatchOptions, options: &Options) -> Result<Task, ClientError> {
         if client.inner.watches.receiver_count() > WATCHES_MAX {
-            let limit = format!("the limit of {WATCHES_MAX} watches for one client");
+            let what = format!("the limit of {WATCHES_MAX} watches for one client");
             return Err(ClientError::Overloaded {
-                reason: Refusal::Overloaded { limit },
+                reason: Refusal::Exhausted { what },
                 trail: Box::default(),
             });
         }

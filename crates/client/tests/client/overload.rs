@@ -4,8 +4,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use quorate_client::{Client, ClientError, DataState, Options};
-use quorate_types::Refusal;
-use quorate_wire::ResponseBody;
+use quorate_types::{Limit, Refusal};
+use quorate_wire::{FailedIn, Failure, ResponseBody};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -15,8 +15,8 @@ const DELAY: Duration = Duration::from_millis(2);
 /// A timer fires in the millisecond after its time.
 const ROUND_TRIP: Duration = Duration::from_millis(3);
 
-fn refusal(limit: &str) -> Act {
-    Act::Answer(ResponseBody::Refused(Refusal::Overloaded { limit: limit.into() }))
+fn refusal(why: Refusal) -> Act {
+    Act::Answer(ResponseBody::refused(why))
 }
 
 /// Makes `node` accept `capacity` requests in each round trip, and refuse the others.
@@ -28,7 +28,11 @@ fn limit(node: &Fake, capacity: usize) {
             (*start, *count) = (Instant::now(), 0);
         }
         *count += 1;
-        if *count <= capacity { Act::Answer(written()) } else { refusal("requests_max") }
+        if *count <= capacity {
+            Act::Answer(written())
+        } else {
+            refusal(Refusal::overloaded(Limit::Requests))
+        }
     });
 }
 
@@ -99,21 +103,25 @@ async fn other_nodes_take_the_requests_while_one_accepts_none() {
 
 #[tokio::test(start_paused = true)]
 async fn only_load_shrinks_the_window_and_only_for_five_seconds() {
-    for (limit, is_load) in [("shard_queue_max", true), ("contention", false), ("memory_bytes_max", false)] {
+    let full = Refusal::overloaded(Limit::ShardQueue);
+    for (why, is_load) in [(full, true), (Refusal::Contended, false), (Refusal::MemoryFull, false)] {
         let (fakes, client) = one_node().await;
-        fakes.nodes[0].says(move |_| refusal(limit));
+        let answer = why.clone();
+        fakes.nodes[0].says(move |_| refusal(answer.clone()));
         client.put("k", "v", &Options::default().without_retries()).await.unwrap_err();
-        assert_eq!(sent_at_once(&fakes.nodes[0], &client).await < 20, is_load, "{limit}");
+        assert_eq!(sent_at_once(&fakes.nodes[0], &client).await < 20, is_load, "{why}");
         sleep(Duration::from_secs(5)).await;
-        assert_eq!(sent_at_once(&fakes.nodes[0], &client).await, 100, "{limit}");
+        assert_eq!(sent_at_once(&fakes.nodes[0], &client).await, 100, "{why}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn nothing_is_sent_for_the_time_that_a_refusal_asks_for() {
     let (fakes, client) = one_node().await;
-    let busy = Refusal::overloaded_for("started_work_max", Duration::from_millis(200));
-    fakes.nodes[0].says(move |_| Act::Answer(ResponseBody::Refused(busy.clone())));
+    let busy = Refusal::Overloaded { limit: Limit::StartedWork, wait: Some(Duration::from_millis(200)) };
+    fakes.nodes[0].says(move |_| {
+        Act::Answer(ResponseBody::Failed(FailedIn::Admission, Failure::Refused(busy.clone())))
+    });
     client.put("k", "v", &Options::default().without_retries()).await.unwrap_err();
     fakes.nodes[0].says(|_| Act::Answer(written()));
     let refused_at = Instant::now();

@@ -1,13 +1,13 @@
 //! Retries.
 
 use quorate_client::{ClientError, DataState, Options};
-use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
+use quorate_types::{Limit, Refusal, WriteOutcome};
+use quorate_wire::{ExpiryRequest, FailedIn, Failure, RequestBody, ResponseBody};
 
 use crate::fake::{Act, Fakes, stamp};
 
 fn unavailable() -> Act {
-    Act::Answer(ResponseBody::Write(WriteOutcome::Unavailable { required: 3, alive: 2 }))
+    Act::Answer(ResponseBody::Failed(FailedIn::Write, Failure::Unavailable { required: 3, alive: 2 }))
 }
 
 #[tokio::test(start_paused = true)]
@@ -110,13 +110,13 @@ async fn a_read_goes_elsewhere_when_its_coordinator_dies() {
 async fn an_overload_is_retried_and_an_invalid_request_is_not() {
     let fakes = Fakes::new(2).await;
     let client = fakes.client().await;
-    let refuse = |refusal: Refusal| move |_: &_| Act::Answer(ResponseBody::Refused(refusal.clone()));
+    let refuse = |refusal: Refusal| move |_: &_| Act::Answer(ResponseBody::refused(refusal.clone()));
     fakes.nodes.iter().for_each(|node| node.says(refuse(Refusal::UnknownKeyspace)));
     let error = client.get("k", &Options::default()).await.unwrap_err();
     assert!(matches!(error, ClientError::Rejected { reason: Refusal::UnknownKeyspace, .. }), "{error:?}");
     assert_eq!(fakes.total_requests(), 1);
 
-    let full = Refusal::Overloaded { limit: "requests_max".into() };
+    let full = Refusal::overloaded(Limit::Requests);
     fakes.nodes.iter().for_each(|node| node.says(refuse(full.clone())));
     let error = client.put("k", "v", &Options::default()).await.unwrap_err();
     assert!(matches!(error, ClientError::Overloaded { .. }), "{error:?}");
@@ -127,7 +127,7 @@ async fn an_overload_is_retried_and_an_invalid_request_is_not() {
 async fn a_read_with_too_few_answers_says_that_nothing_has_changed() {
     let fakes = Fakes::new(2).await;
     let client = fakes.client().await;
-    let outcome = ResponseBody::Read(ReadOutcome::TimedOut { answered: 1, required: 2 });
+    let outcome = ResponseBody::Failed(FailedIn::Read, Failure::TimedOut { answered: 1, required: 2 });
     for node in &fakes.nodes {
         let outcome = outcome.clone();
         node.says(move |_| Act::Answer(outcome.clone()));
@@ -143,7 +143,9 @@ async fn an_indeterminate_increment_goes_again_with_its_id_and_a_refusal_leaves_
     let (client, version) = (fakes.client().await, Some(stamp(70)));
     let unknown = WriteOutcome::Indeterminate { acked: 0, required: 2, version, expires_at_ms: None };
     fakes.primary("k").says(move |_| Act::Answer(ResponseBody::Write(unknown.clone())));
-    fakes.replica("k", 1).says(|_| Act::Answer(ResponseBody::Refused(Refusal::UnknownKeyspace)));
+    fakes.replica("k", 1).says(|_| {
+        Act::Answer(ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::UnknownKeyspace)))
+    });
     let error = client.increment("k", 1, &Options::default()).await.unwrap_err();
     assert!(matches!(error, ClientError::Indeterminate { version: id, .. } if id == version), "{error:?}");
     assert!(

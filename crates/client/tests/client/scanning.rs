@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_client::{Client, Cursor, Options, ScanOptions};
 use quorate_types::{PARTITIONS, PageStart, PartitionId, Record, Token};
-use quorate_wire::{PageOutcome, Request, RequestBody, ResponseBody};
+use quorate_wire::{FailedIn, Failure, PageOutcome, Request, RequestBody, ResponseBody};
 
 use crate::fake::{Act, Fakes, stamp};
 
@@ -79,7 +79,10 @@ async fn after_an_error_the_same_page_is_asked_for_again() {
         let mut failures = failures.lock().unwrap();
         if matches!(request.body, RequestBody::Scan { partition: PartitionId(3), .. }) && *failures > 0 {
             *failures -= 1;
-            return Act::Answer(ResponseBody::Page(PageOutcome::Unavailable { required: 2, alive: 1 }));
+            return Act::Answer(ResponseBody::Failed(
+                FailedIn::Scan,
+                Failure::Unavailable { required: 2, alive: 1 },
+            ));
         }
         page(&keys, request)
     });

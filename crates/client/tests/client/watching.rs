@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_client::{
     Client, ClientError, MirrorStatus, Options, ResetReason, Watch, WatchEvent, WatchOptions,
 };
-use quorate_types::{Record, Refusal};
+use quorate_types::{Limit, Record, Refusal};
 use quorate_wire::WatchEvent::{Reset, Stalled, Synced};
 use quorate_wire::{RequestBody, ResponseBody, WatchEvent as NodeEvent, WatchStart, Watched};
 use tokio::time::{sleep, timeout};
@@ -67,11 +67,11 @@ fn answer(events: &[NodeEvent], cursor: Option<&str>) -> Act {
 }
 
 fn refuse(refusal: Refusal) -> Act {
-    Act::Answer(ResponseBody::Refused(refusal))
+    Act::Answer(ResponseBody::refused(refusal))
 }
 
 fn full() -> Act {
-    refuse(Refusal::Overloaded { limit: "watch_prefixes_max".into() })
+    refuse(Refusal::overloaded(Limit::WatchPrefixes))
 }
 
 /// Asserts the next events: a put is its key, and a cursor follows `@`. The waiting call is cancelled again and again.

@@ -44,7 +44,7 @@ impl Keyspace {
         let program = Program { instructions: vec![instruction], ..Program::default() };
         let reply = match database.run_program(&program, &mut Environment::default()) {
             Output::Finished { mut replies, .. } => replies.remove(0),
-            Output::Aborted(error) => Reply::Error(error),
+            Output::Aborted { error, .. } => Reply::Error(error),
             Output::WatchFailed => unreachable!("nothing is watched"),
         };
         (reply, database.finish())

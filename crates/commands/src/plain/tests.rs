@@ -72,7 +72,7 @@ fn compare(known: &Arc<Known>, words: &[Bytes], conditions: Conditions) -> bool 
     };
     let (output, mut finished) = run_general(known, &program, conditions);
     let line: Vec<_> = words.iter().map(|word| word.slice(..word.len().min(20))).collect();
-    assert_eq!(output, Output::Finished { replies: vec![plain.reply], publications: Vec::new() }, "{line:?}");
+    assert_eq!(output, Output::of(vec![plain.reply]), "{line:?}");
     assert_eq!(std::mem::take(&mut finished.writes), plain.writes, "{line:?}");
     let mut seen = BTreeSet::new();
     plain.guessed.retain(|guess| seen.insert(guess.key.clone()));

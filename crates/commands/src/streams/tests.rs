@@ -88,7 +88,7 @@ impl Keyspace {
         self.commit(database);
         match output {
             Output::Finished { replies, .. } => show(&replies[0]),
-            Output::Aborted(error) => show(&Reply::Error(error)),
+            Output::Aborted { error, .. } => show(&Reply::Error(error)),
             Output::WatchFailed => panic!("no key is watched"),
         }
     }

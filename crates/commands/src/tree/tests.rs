@@ -83,7 +83,7 @@ impl Keyspace {
         let program = Program { instructions, may_write: true, ..Program::default() };
         match self.commit(|database, environment| database.run_program(&program, environment)) {
             Output::Finished { replies, .. } => replies,
-            Output::Aborted(error) => vec![Reply::Error(error)],
+            Output::Aborted { error, .. } => vec![Reply::Error(error)],
             Output::WatchFailed => unreachable!("no key is watched"),
         }
     }

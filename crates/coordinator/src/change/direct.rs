@@ -10,11 +10,10 @@
 use bytes::Bytes;
 use quorate_membership::ReplicaSets;
 use quorate_types::{BucketId, Level, Refusal, Version, crash_point, mutant};
-use quorate_wire::{ChainedRecord, Promise, Proposal};
+use quorate_wire::{ChainedRecord, Failure, Promise, Proposal};
 
 use super::proposal::Draft;
 use super::waiter::Waiter;
-use crate::answer::NotServed;
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::{Context, Shared};
 use crate::head::Head;
@@ -111,7 +110,7 @@ impl DirectChanges {
         let Some(waiter) = self.waiting.get_mut(slot) else { return };
         if let Err(why) = result {
             waiter.forget_proposal();
-            waiter.fail(context, &new_tracker(context), &NotServed::Rejected(why));
+            waiter.fail(context, &new_tracker(context), &Failure::Refused(why));
         } else {
             crash_point!("change.decided");
             let tracker = self.tracker.get_or_insert_with(|| new_tracker(context));
@@ -135,7 +134,7 @@ impl DirectChanges {
             waiter.fail(
                 context,
                 &tracker,
-                &NotServed::Rejected(Refusal::NewestUnknown { answered: 0, required: 1 }),
+                &Failure::Refused(Refusal::NewestUnknown { answered: 0, required: 1 }),
             );
         }
     }

@@ -265,7 +265,7 @@ impl Draft {
             return Ok(output);
         };
         self.state = before;
-        Err(change.growth_refusal.as_deref().cloned().unwrap_or_else(Refusal::disk_full))
+        Err(change.growth_refusal.as_deref().cloned().unwrap_or(Refusal::DiskFull))
     }
 
     /// Whether a full disk or a keyspace at its quota takes what a program has made of the key.
@@ -279,8 +279,10 @@ impl Draft {
         if let Some(program) = waiter.change.program() {
             let run = || Arc::new(self.run_program(program, &waiter.change, environment));
             waiter.output = Some(waiter.aborted.take().unwrap_or_else(run));
-            waiter.aborted =
-                waiter.output.clone().filter(|output| matches!(**output, Ok(Output::Aborted(_)) | Err(_)));
+            waiter.aborted = waiter
+                .output
+                .clone()
+                .filter(|output| matches!(**output, Ok(Output::Aborted { .. }) | Err(_)));
         }
         let state = &mut self.state;
         let results = state.run_all(waiter.change.commands());

@@ -13,14 +13,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant};
-use quorate_wire::{ChainedRecord, FullIf, IfBehind, Promise, Proposal, ReadDigest};
+use quorate_wire::{ChainedRecord, Failure, FullIf, IfBehind, Promise, Proposal, ReadDigest};
 
 pub(super) use self::deferral::Deferral;
 use self::prepared::Prepared;
 use super::direct::{BUSY_VALUE_BYTES_MAX, has_only_copy};
 use super::proposal::{Draft, merge, time_readings_max};
 use super::waiter::Waiter;
-use crate::answer::NotServed;
 use crate::client_change::{ChangeKind, later_by};
 use crate::context::Context;
 use crate::effect::{Effect, RoundAsk};
@@ -222,11 +221,10 @@ impl Rounds {
     }
 
     /// Plans the next phase for the first request, and adds the requests that the same replicas can decide.
-    fn choose_replicas(&mut self, step: &Step) -> Result<(), NotServed> {
+    fn choose_replicas(&mut self, step: &Step) -> Result<(), Failure> {
         self.batch.extend(self.queue.pop_front_if(|_| self.batch.is_empty()));
         let level = self.batch[0].change.level();
-        self.plan =
-            plan_round(step.context, step.live, self.plan.bucket, level).map_err(NotServed::Rejected)?;
+        self.plan = plan_round(step.context, step.live, self.plan.bucket, level).map_err(Failure::Refused)?;
         self.fill_batch();
         self.omits_value = self.batch.iter().all(|waiter| !waiter.change.head.needs_value);
         let (required, alive) = (self.plan.quorum.required, self.plan.quorum.count(self.plan.alive));
@@ -235,7 +233,7 @@ impl Rounds {
         }
         self.tracker = Tracker::new(step.context, self.plan.quorum);
         self.tracker.name_datacenter(step.context, self.plan.alive);
-        Err(NotServed::Unavailable { required, alive })
+        Err(Failure::Unavailable { required, alive })
     }
 
     fn end_phase(&mut self, step: &mut Step) {
@@ -311,7 +309,7 @@ impl Rounds {
                 }
             }
             Err(why) => {
-                self.fail(step.context, &NotServed::Rejected(why));
+                self.fail(step.context, &Failure::Refused(why));
                 self.begin(step);
             }
         }
@@ -575,7 +573,7 @@ impl Rounds {
             && self.queue.iter().all(can_run)
     }
 
-    fn fail(&mut self, context: &mut Context, why: &NotServed) {
+    fn fail(&mut self, context: &mut Context, why: &Failure) {
         self.batch.drain(..).for_each(|mut waiter| waiter.fail(context, &self.tracker, why));
     }
 }

@@ -8,11 +8,11 @@ use quorate_commands::Environment;
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant, prefetch};
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, Executed, ExpiryRequest, KeyName, LargeKey, Output,
-    ResponseBody, Writes,
+    Changed, Command, CommandResult, Condition, Executed, ExpiryRequest, FailedIn, Failure, KeyName,
+    LargeKey, Output, ResponseBody, Writes,
 };
 
-use crate::answer::{NotServed, ReadEnd};
+use crate::answer::ReadEnd;
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::Context;
 use crate::handover::{Handover, RoundEnd};
@@ -200,14 +200,14 @@ impl Waiter {
                 return context.hand_over(Handover::FromRound(write, RoundEnd::Undecided));
             }
             context.counters().changes_forgotten += 1;
-            return self.fail(context, tracker, &NotServed::Rejected(Refusal::too_late()));
+            return self.fail(context, tracker, &Failure::Refused(Refusal::TooLate));
         };
         // They were computed before the sync, and are read when the reply is written.
         changed.results.first().into_iter().for_each(prefetch);
         context.counters().changes_written += u64::from(changed.is_written);
         let body =
             match (self.change.kind, changed.version.filter(|_| changed.is_written), self.take_output()) {
-                (.., Some(Err(reason))) => ResponseBody::Write(WriteOutcome::Rejected { reason }),
+                (.., Some(Err(reason))) => ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason)),
                 (.., Some(Ok(output))) => {
                     context.counters().changes_unmet += u64::from(output == Output::WatchFailed);
                     let (is_written, version) = (changed.is_written, changed.version.or(changed.based_on));
@@ -220,7 +220,7 @@ impl Waiter {
                 }
                 (ChangeKind::Read, ..) => {
                     let outcome = context.read_outcome(&self.change.head, record.cloned());
-                    return self.end_read(context, tracker, outcome);
+                    return self.end_read(context, tracker, ReadEnd::Outcome(outcome));
                 }
                 (_, None, _) => ResponseBody::Read(ReadOutcome::NotFound { expired: None }),
                 (_, Some(version), _) => {
@@ -253,20 +253,17 @@ impl Waiter {
         Some(Arc::unwrap_or_clone(output))
     }
 
-    pub(super) fn fail(&mut self, context: &mut Context, tracker: &Tracker, why: &NotServed) {
+    pub(super) fn fail(&mut self, context: &mut Context, tracker: &Tracker, why: &Failure) {
         let required = self.required(tracker);
         context.counters().changes_failed += 1;
         let body = match (self.change.kind, self.id, why) {
-            (ChangeKind::Read, _, &NotServed::Unavailable { required, alive }) => {
-                return self.end_read(context, tracker, ReadOutcome::Unavailable { required, alive });
+            (ChangeKind::Read, _, Failure::Refused(why)) => {
+                let failure = why
+                    .of_needed_replica()
+                    .map_or(Failure::TimedOut { answered: 0, required }, Failure::Refused);
+                return self.end_read(context, tracker, ReadEnd::failed(failure));
             }
-            (ChangeKind::Read, _, NotServed::Rejected(why)) => {
-                let outcome = match why.of_needed_replica() {
-                    Some(reason) => ReadOutcome::Rejected { reason },
-                    None => ReadOutcome::TimedOut { answered: 0, required },
-                };
-                return self.end_read(context, tracker, outcome);
-            }
+            (ChangeKind::Read, ..) => return self.end_read(context, tracker, ReadEnd::failed(why.clone())),
             (kind, id @ Some(_), _) => {
                 // No chain lists the id of such a change, so a retry with it would be applied again.
                 let version = id.filter(|_| kind != ChangeKind::SentOnce);
@@ -278,12 +275,10 @@ impl Waiter {
                     expires_at_ms: self.expires_at_ms(),
                 })
             }
-            (.., NotServed::Rejected(reason)) => {
-                ResponseBody::Write(WriteOutcome::Rejected { reason: reason.clone().for_older() })
+            (.., Failure::Refused(reason)) => {
+                ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason.clone().for_client()))
             }
-            (.., &NotServed::Unavailable { required, alive }) => {
-                ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
-            }
+            _ => ResponseBody::Failed(FailedIn::Write, why.clone()),
         };
         self.answer(context, tracker, body, None);
     }
@@ -327,14 +322,14 @@ impl Waiter {
         context.answer_with_record(self.change.head.owner, body, receipt, record);
     }
 
-    fn end_read(&mut self, context: &mut Context, round: &Tracker, outcome: ReadOutcome) {
+    fn end_read(&mut self, context: &mut Context, round: &Tracker, end: ReadEnd) {
         let receipt = self.finish(context, round, None);
         let findings = if let Work::Confirm(findings) = &mut self.change.work {
             Some(std::mem::take(&mut **findings))
         } else {
             None
         };
-        context.end_read(self.change.head.owner, ReadEnd::Outcome(outcome), receipt, findings);
+        context.end_read(self.change.head.owner, end, receipt, findings);
     }
 
     /// Releases the request, and reports it if it is slow. Returns the receipt for its answer, which is `body` unless it is a read.

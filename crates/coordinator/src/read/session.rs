@@ -72,7 +72,7 @@ impl ReadTask {
 
     pub(super) fn fail_session(&mut self, context: &mut Context) {
         context.counters().session_reads_failed += 1;
-        self.respond_with(context, ReadEnd::Refused(Refusal::behind_session()));
+        self.respond_with(context, ReadEnd::refused(Refusal::BehindSession));
         self.phase = Phase::Over;
     }
 

@@ -6,7 +6,7 @@ use quorate_types::{
     CausalContext, Mono, NodeId, ReadOutcome, ReadRepairPolicy, Record, RecordKind, Refusal, Version,
     crash_point, mutant, rarely,
 };
-use quorate_wire::{ChainedRecord, FullIf, IfBehind, ReadResult};
+use quorate_wire::{ChainedRecord, Failure, FullIf, IfBehind, ReadResult};
 
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
@@ -142,7 +142,7 @@ impl ReadTask {
                 return Some((self.head, self.session.map(|session| Box::new(session.seen))));
             }
             // A watch repeats its read itself.
-            self.respond_with(context, ReadEnd::Refused(Refusal::Unreachable));
+            self.respond_with(context, ReadEnd::refused(Refusal::Unreachable));
         }
         context.load().end(&mut self.charge);
         None
@@ -335,7 +335,10 @@ impl ReadTask {
             let alive = self.tracker.quorum.count(self.tracker.answered.or(self.tracker.waiting));
             context.counters().unavailable += 1;
             self.tracker.on_failure(context);
-            self.respond(context, ReadOutcome::Unavailable { required: self.tracker.quorum.required, alive });
+            self.respond_with(
+                context,
+                ReadEnd::failed(Failure::Unavailable { required: self.tracker.quorum.required, alive }),
+            );
             return self.phase = Phase::Over;
         }
         match self.tracker.unanimous_refusals().first() {
@@ -354,7 +357,7 @@ impl ReadTask {
 
     fn reject(&mut self, context: &mut Context, reason: Refusal) {
         context.counters().reads_rejected += 1;
-        self.respond(context, ReadOutcome::Rejected { reason });
+        self.respond_with(context, ReadEnd::failed(Failure::Refused(reason)));
         self.phase = Phase::Over;
     }
 
@@ -362,7 +365,10 @@ impl ReadTask {
         let answered = self.tracker.quorum.count(answered);
         context.counters().reads_timed_out += 1;
         self.tracker.on_failure(context);
-        self.respond(context, ReadOutcome::TimedOut { answered, required: self.tracker.quorum.required });
+        self.respond_with(
+            context,
+            ReadEnd::failed(Failure::TimedOut { answered, required: self.tracker.quorum.required }),
+        );
         self.phase = Phase::Over;
     }
 

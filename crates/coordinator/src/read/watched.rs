@@ -51,7 +51,7 @@ impl Reads {
             Head { owner, keyspace, key, token, level, deadline, want_receipt: false, needs_value: true };
         let planned = plan(context, live, &PlanRequest::of(&read, Operation::Watch));
         let Some(plan) = planned.ok().filter(|_| context.shared.topology.epoch() >= epoch) else {
-            return context.end_read(owner, ReadEnd::Refused(Refusal::Unreachable), None, None);
+            return context.end_read(owner, ReadEnd::refused(Refusal::Unreachable), None, None);
         };
         let slot = self.insert(ReadTask::new(context, live, read, &plan));
         if let Some(task) = self.get_mut(slot) {

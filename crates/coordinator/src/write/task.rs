@@ -5,7 +5,7 @@ mod planted;
 use quorate_types::{
     KeyedRecord, Level, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version, WriteOutcome, mutant,
 };
-use quorate_wire::{Purpose, ResponseBody};
+use quorate_wire::{FailedIn, Failure, Purpose, ResponseBody};
 
 use super::conflict::{Attempted, Conflict, Next, Stamp, reported};
 use crate::client_change::{ClientChange, SentPut};
@@ -276,7 +276,7 @@ impl WriteTask {
                 *part = stamp;
             }
         }
-        self.tracker.refusals.retain(|(_, reason)| !reason.is_too_late());
+        self.tracker.refusals.retain(|(_, reason)| *reason != Refusal::TooLate);
         WriteTask { stamp, chosen: Stamp::Restamped, ..self }
     }
 
@@ -374,12 +374,13 @@ impl WriteTask {
             conflict.on_refusal(member, &reason, version);
         }
         match reason {
-            Refusal::BelowSeal { .. } => reason = Refusal::too_late(),
+            Refusal::BelowSeal { .. } => reason = Refusal::TooLate,
             // A hint would not help: it has something newer.
             Refusal::Superseded { .. } => {}
             // A full replica in another data centre gets a hint, as for a forwarded write, so that the lag shows what it lacks.
             _ if is_final(&reason)
-                && !(reason.is_memory_full() && context.shared.is_remote(self.tracker.owner(member))) => {}
+                && !(reason == Refusal::MemoryFull
+                    && context.shared.is_remote(self.tracker.owner(member))) => {}
             _ => {
                 self.missed.insert(member);
                 mutant!(NoHintForRefused => self.missed.remove(member));
@@ -442,24 +443,25 @@ impl WriteTask {
         self.phase = Phase::Answered;
         let outcome = self.outcome();
         match outcome {
-            WriteOutcome::Written { .. } => context.counters().writes_written += 1,
-            WriteOutcome::Rejected { .. } => {
+            Ok(WriteOutcome::Written { .. }) => context.counters().writes_written += 1,
+            Err(_) => {
                 assert!(
                     self.tracker.answered.or(self.tracker.hinted).is_empty(),
                     "a rejected write was acknowledged or hinted"
                 );
                 context.counters().writes_rejected += 1;
             }
-            _ => {
+            Ok(WriteOutcome::Indeterminate { .. }) => {
                 context.counters().writes_indeterminate += 1;
                 self.tracker.on_failure(context);
             }
         }
         context.load().on_answer(&mut self.charge);
         let receipt = self.tracker.finish(context, &self.head);
-        let body = match self.record.kind() {
-            RecordKind::Siblings => self.sibling_answer(outcome),
-            _ => ResponseBody::Write(outcome),
+        let body = match outcome {
+            Ok(outcome) if self.record.kind() == RecordKind::Siblings => self.sibling_answer(outcome),
+            Ok(outcome) => ResponseBody::Write(outcome),
+            Err(reason) => ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason)),
         };
         context.answer(self.head.owner, body, receipt);
     }
@@ -469,11 +471,9 @@ impl WriteTask {
         let mut written = Siblings::of(self.record.view());
         written.prune();
         let Siblings { values, mut context } = written;
-        if let WriteOutcome::Written { expires_at_ms, .. }
-        | WriteOutcome::Indeterminate { expires_at_ms, .. } = &mut outcome
-        {
-            *expires_at_ms = values.first().and_then(|sibling| sibling.expires_at_ms);
-        }
+        let (WriteOutcome::Written { expires_at_ms, .. } | WriteOutcome::Indeterminate { expires_at_ms, .. }) =
+            &mut outcome;
+        *expires_at_ms = values.first().and_then(|sibling| sibling.expires_at_ms);
         if !(self.wants_context && self.tracker.is_met()) {
             return ResponseBody::Write(outcome);
         }
@@ -484,7 +484,8 @@ impl WriteTask {
     /// Whether exactly this many replicas answered, all with a [final](is_final) refusal, and no hint or earlier attempt can
     /// bring the write back.
     fn is_refused_by(&self, replicas: usize) -> bool {
-        let is_for_good = |reason: &Refusal| reason.is_too_late() || (is_final(reason) && !self.doubtful);
+        let is_for_good =
+            |reason: &Refusal| *reason == Refusal::TooLate || (is_final(reason) && !self.doubtful);
         replicas > 0
             && !self.is_resent
             && self.tracker.refusals.len() == replicas
@@ -492,11 +493,11 @@ impl WriteTask {
             && self.tracker.refusals.iter().all(|(_, reason)| is_for_good(reason))
     }
 
-    fn outcome(&self) -> WriteOutcome {
+    fn outcome(&self) -> Result<WriteOutcome, Refusal> {
         let (acked, required, version) = (self.tracker.count(), self.tracker.quorum.required, self.stamp);
         let expires_at_ms = self.record.expiry.at_ms;
         if self.tracker.is_met() {
-            return WriteOutcome::Written { version, expires_at_ms, acked, required };
+            return Ok(WriteOutcome::Written { version, expires_at_ms, acked, required });
         }
         let replicas = self.tracker.quorum.replicas.all().len();
         let nowhere = self.is_refused_by(usize::from(replicas))
@@ -504,8 +505,10 @@ impl WriteTask {
         // That a replica has a newer version is not why the write failed, if another one has a different reason.
         let refusals = self.tracker.refusals.iter().map(|(_, reason)| reason);
         match refusals.min_by_key(|reason| reported(reason).is_some()).filter(|_| nowhere) {
-            Some(reason) => WriteOutcome::Rejected { reason: reason.clone().for_older() },
-            None => WriteOutcome::Indeterminate { acked, required, version: Some(version), expires_at_ms },
+            Some(reason) => Err(reason.clone().for_client()),
+            None => {
+                Ok(WriteOutcome::Indeterminate { acked, required, version: Some(version), expires_at_ms })
+            }
         }
     }
 }
@@ -517,5 +520,5 @@ fn is_unhinted(refusal: &Refusal) -> bool {
 
 /// Whether a hint would be refused too, and would hold up those behind it. A replica that has room again gets the key by repair.
 fn is_final(refusal: &Refusal) -> bool {
-    refusal.is_too_late() || refusal.is_memory_full()
+    matches!(refusal, Refusal::TooLate | Refusal::MemoryFull)
 }

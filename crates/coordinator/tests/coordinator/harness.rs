@@ -21,8 +21,8 @@ use quorate_types::{
     SessionId, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
-    FullIf, IfBehind, PageOutcome, PageResult, Promise, Purpose, ReadDigest, ReadResult, Response,
-    ResponseBody,
+    FailedIn, Failure, FullIf, IfBehind, PageOutcome, PageResult, Promise, Purpose, ReadDigest, ReadResult,
+    Response, ResponseBody,
 };
 
 pub const KEYSPACE: KeyspaceId = KeyspaceId(7);
@@ -256,7 +256,7 @@ impl Harness {
 
     /// The replica has purged around the key since the write was stamped.
     pub fn has_purged(&mut self, replica: usize) -> Vec<String> {
-        self.refuse_as(replica, Refusal::too_late())
+        self.refuse_as(replica, Refusal::TooLate)
     }
 
     /// The replica has a newer record of this time.
@@ -440,7 +440,16 @@ impl Harness {
             ResponseBody::Write(outcome) => write_words(outcome),
             ResponseBody::Read(outcome) => read_words(outcome),
             ResponseBody::Page(outcome) => page_words(outcome),
-            ResponseBody::Refused(reason) => format!("refused: {reason}"),
+            ResponseBody::Failed(FailedIn::Admission, Failure::Refused(reason)) => {
+                format!("refused: {reason}")
+            }
+            ResponseBody::Failed(_, Failure::Refused(reason)) => format!("rejected: {reason}"),
+            ResponseBody::Failed(_, Failure::Unavailable { required, alive }) => {
+                format!("unavailable: {alive} of {required} alive")
+            }
+            ResponseBody::Failed(_, Failure::TimedOut { answered, required }) => {
+                format!("timed out: {answered} of {required}")
+            }
             ResponseBody::Changed(changed) => format!("{:?}", changed.results),
             ResponseBody::Explain(_) => "explained".to_owned(),
             other => panic!("the coordinator does not answer {other:?}"),
@@ -453,12 +462,10 @@ fn write_words(outcome: WriteOutcome) -> String {
         WriteOutcome::Written { version, acked, required, .. } => {
             format!("written {acked} of {required} as {}", version.timestamp.wall_ms())
         }
-        WriteOutcome::Unavailable { required, alive } => format!("unavailable: {alive} of {required} alive"),
         WriteOutcome::Indeterminate { acked, required, version, .. } => {
             let version = version.map(|v| v.timestamp.wall_ms());
             format!("indeterminate {acked} of {required} as {version:?}")
         }
-        WriteOutcome::Rejected { reason } => format!("rejected: {reason}"),
     }
 }
 
@@ -469,9 +476,6 @@ fn read_words(outcome: ReadOutcome) -> String {
         ReadOutcome::NotFound { expired } => {
             format!("not found, expired {:?}", expired.map(|v| v.timestamp.wall_ms()))
         }
-        ReadOutcome::Unavailable { required, alive } => format!("unavailable: {alive} of {required} alive"),
-        ReadOutcome::TimedOut { answered, required } => format!("timed out: {answered} of {required}"),
-        ReadOutcome::Rejected { reason } => format!("rejected: {reason}"),
     }
 }
 
@@ -481,10 +485,7 @@ fn page_words(outcome: PageOutcome) -> String {
             let values: Vec<_> = entries.iter().map(|(_, record)| text(record)).collect();
             format!("page [{}] next {}", values.join(", "), next.is_some())
         }
-        PageOutcome::Unavailable { required, alive } => format!("unavailable: {alive} of {required} alive"),
         PageOutcome::WithFurther { .. } => panic!("no further partition was asked for"),
-        PageOutcome::TimedOut { answered, required } => format!("timed out: {answered} of {required}"),
-        PageOutcome::Rejected { reason } => format!("rejected: {reason}"),
     }
 }
 

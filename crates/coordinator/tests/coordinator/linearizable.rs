@@ -1,8 +1,8 @@
 //! LINEARIZABLE: writes in two phases, reads that repair before they answer.
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
-use quorate_types::{Expiry, KeyspaceId, Level, ReadRepair, Record, Refusal, WriteOutcome};
-use quorate_wire::ResponseBody;
+use quorate_types::{Expiry, KeyspaceId, Level, ReadRepair, Record, Refusal};
+use quorate_wire::{FailedIn, Failure, ResponseBody};
 
 use crate::harness::{Harness, KEYSPACE, Seat, at, put};
 
@@ -118,7 +118,7 @@ mod what_fails_in_the_first_phase {
     use super::*;
 
     fn is_rejected(harness: &Harness) -> bool {
-        matches!(harness.last_answer, Some(ResponseBody::Write(WriteOutcome::Rejected { .. })))
+        matches!(harness.last_answer, Some(ResponseBody::Failed(FailedIn::Write, Failure::Refused(_))))
     }
 
     #[test]

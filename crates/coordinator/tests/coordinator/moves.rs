@@ -102,7 +102,7 @@ fn an_unanswered_write_is_sent_again_when_its_partition_changes_and_earlier_acks
 
 #[test]
 fn a_write_that_was_planned_again_is_not_rejected_as_its_first_attempt_may_exist() {
-    for reason in [Refusal::LogFailed, Refusal::too_late()] {
+    for reason in [Refusal::LogFailed, Refusal::TooLate] {
         let (mut harness, [_, joint, _]) = moving();
         harness.put(Level::Quorum);
         harness.ack(0);

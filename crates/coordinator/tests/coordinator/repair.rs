@@ -100,9 +100,9 @@ fn a_stale_replica_that_can_not_be_repaired_is_replaced_by_one_that_was_not_aske
 #[test]
 fn a_read_whose_repair_is_refused_by_the_last_replica_names_the_refusal_at_once() {
     for (refusal, text) in [
-        (Refusal::disk_full(), "has a full disk"),
-        (Refusal::memory_full(), "has no memory for new keys"),
-        (Refusal::CatchingUp.for_older(), "has an incomplete copy"),
+        (Refusal::DiskFull, "has a full disk"),
+        (Refusal::MemoryFull, "has no memory for new keys"),
+        (Refusal::Incomplete, "has an incomplete copy"),
     ] {
         let mut harness = blocking().down(2);
         harness.get(Level::Quorum);

@@ -289,7 +289,7 @@ fn a_write_that_a_needed_replica_refuses_stays_indeterminate_and_its_receipt_nam
     let mut harness = no_handoff().down(0);
     harness.put(Level::Quorum);
     harness.ack(1);
-    assert_eq!(harness.refuse_as(2, Refusal::disk_full()), ["indeterminate 1 of 2 as Some(5)"]);
+    assert_eq!(harness.refuse_as(2, Refusal::DiskFull), ["indeterminate 1 of 2 as Some(5)"]);
     let cause = harness.receipt.unwrap().cause_of_failure().unwrap().to_string();
     assert!(cause.starts_with("a replica that the request needs has a full disk;"), "{cause}");
 }

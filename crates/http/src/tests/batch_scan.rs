@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{NodeId, PARTITIONS, PageStart, Record, Timestamp, Version};
-use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
+use quorate_wire::{FailedIn, Failure, PageOutcome, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
 use super::TestServer;
@@ -151,7 +151,9 @@ async fn a_scan_of_keys_asks_for_no_values_and_shows_none() {
 #[tokio::test(start_paused = true)]
 async fn a_scan_that_can_not_be_answered_says_why() {
     let server = TestServer::new();
-    server.node.respond_with(ResponseBody::Page(PageOutcome::Unavailable { required: 2, alive: 1 }));
+    server
+        .node
+        .respond_with(ResponseBody::Failed(FailedIn::Scan, Failure::Unavailable { required: 2, alive: 1 }));
     let reply = server.send("GET /api/v1/scan", "", "").await;
     assert_eq!((reply.status, reply.problem()), (503, ("unavailable".into(), "failed".into())));
     for bad in ["limit=0", "limit=10001", "limit=x", "cursor=*", "cursor=EAA"] {

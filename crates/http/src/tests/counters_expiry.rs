@@ -1,7 +1,7 @@
 //! Increments and changes of expiry whose outcome is unknown, and mistakes in their requests.
 
 use quorate_types::{Timestamp, Version, WriteOutcome};
-use quorate_wire::{Changed, CommandResult, ResponseBody};
+use quorate_wire::{Changed, CommandResult, FailedIn, Failure, ResponseBody};
 use serde_json::Value;
 
 use super::TestServer;
@@ -26,7 +26,9 @@ async fn an_increment_is_repeated_under_its_first_id_and_only_with_the_same_amou
     assert_eq!(other.problem().0, "retry-differs");
 
     let repeat = format!("POST /api/v1/increment?key=n&by=-2&ttl=1m&version={version}");
-    server.node.respond_with(ResponseBody::Write(WriteOutcome::Unavailable { required: 2, alive: 1 }));
+    server
+        .node
+        .respond_with(ResponseBody::Failed(FailedIn::Write, Failure::Unavailable { required: 2, alive: 1 }));
     assert_eq!(server.send(&repeat, "", "").await.problem().1, "unknown", "the first attempt may be applied");
     let results = vec![CommandResult::Integer(-2)];
     let changed = Changed { results, is_written: true, is_repeated: true, ..Changed::default() };

@@ -1,7 +1,7 @@
 //! Errors and refusals.
 
-use quorate_types::{NodeId, ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
-use quorate_wire::ResponseBody;
+use quorate_types::{Limit, NodeId, Refusal, Timestamp, Version, WriteOutcome};
+use quorate_wire::{FailedIn, Failure, ResponseBody};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{Reply, TestServer};
@@ -13,10 +13,10 @@ const JSON: &str = "content-type: application/json";
 async fn every_outcome_has_its_status_and_the_state_of_the_data() {
     let server = TestServer::new();
     let version = Version::new(Timestamp::from_parts(5, 1), NodeId(9));
-    let rejected = |reason| ResponseBody::Write(WriteOutcome::Rejected { reason });
+    let rejected = |reason| ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason));
     for (said, status, kind, outcome) in [
         (
-            ResponseBody::Write(WriteOutcome::Unavailable { required: 2, alive: 1 }),
+            ResponseBody::Failed(FailedIn::Write, Failure::Unavailable { required: 2, alive: 1 }),
             503,
             "unavailable",
             "failed",
@@ -24,26 +24,24 @@ async fn every_outcome_has_its_status_and_the_state_of_the_data() {
         (rejected(Refusal::ValueTooLarge { bytes: 9, bytes_max: 8 }), 413, "value-too-large", "rejected"),
         (rejected(Refusal::LevelUnmeetable { required: 4, n: 3 }), 400, "level-unmeetable", "rejected"),
         (rejected(Refusal::LogFailed), 503, "log-failed", "failed"),
-        (rejected(Refusal::disk_full()), 507, "disk-full", "failed"),
-        (rejected(Refusal::memory_full()), 507, "memory-full", "failed"),
+        (rejected(Refusal::DiskFull), 507, "disk-full", "failed"),
+        (rejected(Refusal::MemoryFull), 507, "memory-full", "failed"),
         (rejected(Refusal::ClockSkew { ahead_ms: 9, skew_max_ms: 5 }), 503, "clock-skew", "failed"),
-        (
-            ResponseBody::Refused(Refusal::Overloaded { limit: "requests_max".into() }),
-            429,
-            "overloaded",
-            "failed",
-        ),
-        (ResponseBody::Refused(Refusal::ShuttingDown), 503, "shutting-down", "failed"),
-        (ResponseBody::Refused(Refusal::DeadlinePassed), 503, "deadline-passed", "failed"),
-        (ResponseBody::Refused(Refusal::Unsupported { what: "x".into() }), 501, "unsupported", "rejected"),
+        (ResponseBody::refused(Refusal::overloaded(Limit::Requests)), 429, "overloaded", "failed"),
+        (ResponseBody::refused(Refusal::ShuttingDown), 503, "shutting-down", "failed"),
+        (ResponseBody::refused(Refusal::DeadlinePassed), 503, "deadline-passed", "failed"),
+        (ResponseBody::refused(Refusal::Unsupported { what: "x".into() }), 501, "unsupported", "rejected"),
     ] {
         server.node.respond_with(said);
         let reply = server.send("PUT /api/v1/store/k", "", "v").await;
         assert_eq!((reply.status, reply.problem()), (status, (kind.to_owned(), outcome.to_owned())));
         assert_eq!(reply.header("retry-after").is_some(), matches!(status, 429 | 503 | 507), "{kind}");
     }
-    let busy = Refusal::overloaded_for("started_work_max", std::time::Duration::from_millis(2_500));
-    server.node.respond_with(ResponseBody::Refused(busy));
+    let busy = Refusal::Overloaded {
+        limit: Limit::StartedWork,
+        wait: Some(std::time::Duration::from_millis(2_500)),
+    };
+    server.node.respond_with(ResponseBody::refused(busy));
     let reply = server.send("PUT /api/v1/store/k", "", "v").await;
     let document: serde_json::Value = serde_json::from_slice(&reply.body).unwrap();
     assert_eq!((reply.status, reply.header("retry-after")), (429, Some("3")));
@@ -58,7 +56,9 @@ async fn every_outcome_has_its_status_and_the_state_of_the_data() {
     assert_eq!([&document["acks"], &document["needed"], &document["expires_at_ms"]], [1, 2, 7]);
     assert_eq!(reply.header("retry-after"), None, "it must not be retried automatically");
 
-    server.node.respond_with(ResponseBody::Read(ReadOutcome::TimedOut { answered: 1, required: 2 }));
+    server
+        .node
+        .respond_with(ResponseBody::Failed(FailedIn::Read, Failure::TimedOut { answered: 1, required: 2 }));
     let reply = server.send("GET /api/v1/store/k", "", "").await;
     assert_eq!((reply.status, reply.problem()), (504, ("read-timeout".into(), "failed".into())));
     server.node.ends();

@@ -251,7 +251,7 @@ impl Node for FakeNode {
         let mut receipt = request.want_receipt.then(|| Box::new(receipt()));
         if matches!(&request.body, RequestBody::Put { key, version: Some(_), .. } if key == "superseded") {
             receipt.get_or_insert_with(|| Box::new(self::receipt())).refused =
-                vec![(NodeId(1), quorate_types::Refusal::repeat_superseded())];
+                vec![(NodeId(1), quorate_types::Refusal::RepeatSuperseded)];
         }
         let _ = answer.send(Response { number: request.number, body, receipt });
         answered

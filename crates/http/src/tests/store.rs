@@ -187,7 +187,7 @@ async fn a_read_older_than_its_context_is_no_answer_and_a_write_waits_until_it_i
         let version = Version::new(Timestamp::from_parts(WALL_MS + ahead_ms, 0), NodeId(7));
         format!("x-kv-context: {}", Context::new(keyspace, key, version).to_text())
     };
-    server.node.respond_with(ResponseBody::Refused(Refusal::behind_session()));
+    server.node.respond_with(ResponseBody::refused(Refusal::BehindSession));
     let stale = server.send("GET /api/v1/store/k", &seen(b"k", 40), "").await;
     assert_eq!((stale.status, stale.problem()), (503, ("stale-read".into(), "failed".into())));
     assert!(stale.text().contains(r#""held":""#), "{}", stale.text());
@@ -284,7 +284,7 @@ async fn a_repeated_conditional_write_has_its_id_and_stays_unknown_if_it_is_refu
     let line = "POST /api/v1/store/k?create=true&ttl=9s";
     let first: serde_json::Value = serde_json::from_slice(&server.send(line, "", "v").await.body).unwrap();
     let again = format!("{line}&version={}", first["version"].as_str().unwrap());
-    server.node.respond_with(ResponseBody::Refused(Refusal::ShuttingDown));
+    server.node.respond_with(ResponseBody::refused(Refusal::ShuttingDown));
     assert_eq!(server.send(&again, "", "v").await.problem().1, "unknown");
     assert!(
         matches!(server.node.last().body, RequestBody::Change { id, .. } if id.of_first_attempt() == version)

@@ -1,7 +1,7 @@
 //! `/api/v1/truncate`.
 
 use quorate_types::{KeyspaceId, NodeId, Refusal, Timestamp, Version, WriteOutcome};
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_wire::{FailedIn, Failure, RequestBody, ResponseBody};
 
 use super::TestServer;
 
@@ -24,7 +24,7 @@ async fn a_keyspace_is_emptied_when_it_is_named_and_no_other_is_touched() {
 #[tokio::test(start_paused = true)]
 async fn a_protected_keyspace_is_refused_unless_forced_and_an_unknown_outcome_can_be_sent_again() {
     let server = TestServer::new();
-    server.node.respond_with(ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::Protected }));
+    server.node.respond_with(ResponseBody::Failed(FailedIn::Write, Failure::Refused(Refusal::Protected)));
     let reply = server.send("POST /api/v1/truncate?keyspace=default", "", "").await;
     assert_eq!((reply.status, reply.problem()), (403, ("protected".to_owned(), "rejected".to_owned())));
 

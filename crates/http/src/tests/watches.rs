@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{Level, Limit, ReadOutcome, Record, Refusal, Siblings, Timestamp, Version};
 use quorate_wire::WatchEvent::{self, Delete, Put, Reset, Stalled, Synced};
-use quorate_wire::{RequestBody, ResetReason, ResponseBody, WatchStart, Watched};
+use quorate_wire::{FailedIn, Failure, RequestBody, ResetReason, ResponseBody, WatchStart, Watched};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -52,7 +52,7 @@ async fn a_cursor_comes_with_the_last_event_of_its_batch_and_a_listing_has_the_i
         watched(&[], Some("c2")),
         watched(&[], Some("c3")),
         watched(&[put("e"), Reset(ResetReason::Truncated), put("f"), Synced], Some("c4")),
-        ResponseBody::Refused(Refusal::UnknownKeyspace),
+        ResponseBody::refused(Refusal::UnknownKeyspace),
     ]);
     let text = watch(&server, "", "").await.ends().await;
     let (mut id, mut events) = ("none", Vec::new());
@@ -79,7 +79,7 @@ async fn events_carry_any_key_and_value_and_their_fields_are_in_the_openapi_docu
         Reset(ResetReason::Truncated),
     ];
     let received = async |query| {
-        let server = answering([watched(&events, None), ResponseBody::Refused(Refusal::ShuttingDown)]);
+        let server = answering([watched(&events, None), ResponseBody::refused(Refusal::ShuttingDown)]);
         data(&watch(&server, query, "").await.ends().await)
     };
     let sibling = json!({ "value": "s", "version": at, "expires_at_ms": null });
@@ -122,7 +122,7 @@ async fn the_last_event_id_overrides_the_url_and_is_repeated_before_the_first_he
 
 #[tokio::test(start_paused = true)]
 async fn an_invalid_request_gets_a_status_that_stops_an_event_source() {
-    let server = answering([ResponseBody::Refused(Refusal::CursorForeign)]);
+    let server = answering([ResponseBody::refused(Refusal::CursorForeign)]);
     for (target, kind) in [
         ("watch?cursor=other", "foreign-cursor"),
         ("watch?cursor=a%0Ab", "bad-cursor"),
@@ -140,7 +140,7 @@ async fn an_invalid_request_gets_a_status_that_stops_an_event_source() {
 #[tokio::test(start_paused = true)]
 async fn a_watch_waits_a_few_seconds_for_a_node_that_has_just_started() {
     for (refusals, status) in [(3, "200 OK"), (100, "503 Service")] {
-        let server = answering(vec![ResponseBody::Refused(Refusal::CatchingUp); refusals]);
+        let server = answering(vec![ResponseBody::refused(Refusal::CatchingUp); refusals]);
         let mut client = watch(&server, "", "").await;
         client.reads("\r\n").await;
         assert!(client.text.contains(status), "{}", client.text);
@@ -235,7 +235,7 @@ async fn a_long_poll_notices_a_write_before_its_watch_began_an_expiry_and_a_lost
     assert_eq!(poll(&server, &tag).await, (200, 0, format!("\"{}.json\"", version(2))));
     let server = answering([found(1, Some(WALL_MS + 7_000))]);
     assert_eq!(poll(&server, &tag).await, (404, 7, "\"absent\"".into()));
-    let unavailable = ResponseBody::Read(ReadOutcome::Unavailable { required: 2, alive: 1 });
+    let unavailable = ResponseBody::Failed(FailedIn::Read, Failure::Unavailable { required: 2, alive: 1 });
     let server = answering([found(1, None), watched(&[Stalled], None), unavailable]);
     assert_eq!(poll(&server, &tag).await, (503, 0, String::new()));
 }
@@ -255,7 +255,11 @@ async fn a_long_poll_notices_a_new_sibling_that_is_not_the_newest() {
 
 /// The events of a watch of `k` that asks for its expiry, up to the end of the `responses`.
 async fn with_expiry(query: &str, responses: impl IntoIterator<Item = ResponseBody>) -> Vec<Value> {
-    let server = answering(responses.into_iter().chain([ResponseBody::Refused(Refusal::ShuttingDown)]));
+    let server = answering(
+        responses
+            .into_iter()
+            .chain([ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::ShuttingDown))]),
+    );
     let mut events = data(&watch(&server, &format!("key=k&expiry=true{query}"), "").await.ends().await);
     events.retain(|event| event["event"] == "delete");
     events
@@ -273,7 +277,7 @@ async fn an_expiry_is_reported_once_and_only_after_a_read_has_confirmed_it() {
     assert_eq!(with_expiry("&from=now", [found(1, Some(WALL_MS)), watched(&[], None), gone()]).await, report);
 
     let renewed = found(1, Some(WALL_MS + 9_000));
-    let unavailable = ResponseBody::Read(ReadOutcome::Unavailable { required: 2, alive: 1 });
+    let unavailable = ResponseBody::Failed(FailedIn::Read, Failure::Unavailable { required: 2, alive: 1 });
     for read in [renewed, unavailable, ResponseBody::Read(ReadOutcome::Deleted { version: version(2) })] {
         assert_eq!(with_expiry("", [due(), read]).await, [] as [Value; 0]);
     }

@@ -18,7 +18,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use quorate_store::{Held, LostValue};
-use quorate_types::{Cause, Mono, NodeId, Record, Version};
+use quorate_types::{Mono, NodeId, Record, Refusal, Version};
 use quorate_wire::{ChainedRecord, FullIf, PeerMessage, ReadResult};
 
 use super::Job;
@@ -163,7 +163,7 @@ impl LostValueFetches {
         let answer = match result {
             ReadResult::Record(record) => Some(ChainedRecord { record, chain: None }),
             ReadResult::Chained(chained) => Some(*chained),
-            ReadResult::Refused(why) if why.cause() == Cause::ValueUnreadable => None,
+            ReadResult::Refused(Refusal::ValueUnreadable) => None,
             _ => return self.on_unanswered(number),
         };
         let theirs = answer.as_ref().map(|answer| answer.record.as_ref().map(|record| record.version));

@@ -128,7 +128,11 @@ impl Quotas {
         let reached = uses.filter(|(spec, _, used, max)| used >= max && !spec.evicts_at_quota());
         let reached = reached
             .map(|(spec, limit, ..)| {
-                (spec.id, store.truncation(spec.id), Refusal::quota_reached(limit, &spec.name))
+                (
+                    spec.id,
+                    store.truncation(spec.id),
+                    Refusal::QuotaReached { limit, keyspace: spec.name.clone() },
+                )
             })
             .collect();
         replica.set_reached_quotas(reached);

@@ -414,7 +414,7 @@ impl Reader<'_> {
 /// Counts a read of a value that the disk does not return.
 pub(super) fn unreadable(counters: &mut NodeCounters) -> Refusal {
     counters.values_unreadable += 1;
-    Refusal::value_unreadable()
+    Refusal::ValueUnreadable
 }
 
 /// Sends the result of a read to the peer that asked, or returns it for the coordinator.

@@ -65,7 +65,7 @@ pub(super) fn check_size(
     cx.counters.hits.add(Limit::SegmentBytes);
     memory.headroom_mut().on_oversized(cx.now.mono, bytes as u64);
     Err(if record.kind() == RecordKind::Siblings {
-        Refusal::too_many_siblings("half of segment_bytes", bytes_max)
+        Refusal::TooManySiblings { limit: Limit::SegmentBytes, max: bytes_max }
     } else {
         Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: bytes_max as u64 }
     })
@@ -153,7 +153,7 @@ pub(super) fn check_siblings_stay_small(
         return Ok(());
     }
     cx.counters.hits.add(Limit::MemoryBytes);
-    Err(Refusal::memory_full())
+    Err(Refusal::MemoryFull)
 }
 
 /// Refuses a proposal for which the log or the disk has no room.
@@ -228,7 +228,7 @@ pub(crate) fn check_has_value(
         return Ok(());
     }
     cx.counters.hits.add(Limit::MemoryBytes);
-    Err(Refusal::memory_full())
+    Err(Refusal::MemoryFull)
 }
 
 #[cfg(test)]

@@ -84,7 +84,7 @@ impl Seals {
             Purpose::Write if record.version == record.newest() => {
                 Err(Refusal::BelowSeal { sealed_ms: sealed().wall_ms() })
             }
-            Purpose::Write | Purpose::Repair | Purpose::StandIn => Err(Refusal::too_late()),
+            Purpose::Write | Purpose::Repair | Purpose::StandIn => Err(Refusal::TooLate),
         }
     }
 
@@ -106,10 +106,10 @@ impl Seals {
         }
         let replicas = cx.topology.current().replicas(bucket).len();
         if version.timestamp <= seal_bound_by_clock(cx, replicas) {
-            return Err(Refusal::CatchingUp.for_older());
+            return Err(Refusal::Incomplete);
         }
         self.check_latest(version.timestamp)
-            .map_err(|why| if purpose == Purpose::Write { why } else { Refusal::CatchingUp.for_older() })
+            .map_err(|why| if purpose == Purpose::Write { why } else { Refusal::Incomplete })
     }
 
     /// Refuses a write that may be below a seal which this copy does not have. Its coordinator gives it a new version.

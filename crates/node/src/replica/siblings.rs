@@ -172,11 +172,11 @@ fn check_siblings(cx: &mut Context, lengths: &[usize], n: usize) -> Result<(), R
     let bytes_max = cx.config.limits.record_bytes_max / (n + 1);
     if lengths.len() > SIBLINGS_MAX {
         cx.counters.hits.add(Limit::Siblings);
-        return Err(Refusal::too_many_siblings(Limit::Siblings.name(), SIBLINGS_MAX));
+        return Err(Refusal::TooManySiblings { limit: Limit::Siblings, max: SIBLINGS_MAX });
     }
     if lengths.iter().sum::<usize>() > bytes_max {
         cx.counters.hits.add(Limit::SiblingBytes);
-        return Err(Refusal::too_many_siblings(Limit::SiblingBytes.name(), bytes_max));
+        return Err(Refusal::TooManySiblings { limit: Limit::SiblingBytes, max: bytes_max });
     }
     cx.counters.hits.add_many(Limit::SiblingsWarn, u64::from(lengths.len() >= SIBLINGS_WARN));
     Ok(())

@@ -43,7 +43,7 @@ impl Storage {
     #[inline]
     pub(crate) fn check_disk_below(&self, level: SpaceLevel) -> Result<(), Refusal> {
         self.log.check_running()?;
-        if self.store.disk_room().level < level { Ok(()) } else { Err(Refusal::disk_full()) }
+        if self.store.disk_room().level < level { Ok(()) } else { Err(Refusal::DiskFull) }
     }
 
     /// Refuses a write for which the disk has no room, or is too slow. `has_value` is called only if the disk is full.
@@ -62,9 +62,9 @@ impl Storage {
         if let Err(why) = self.check_disk_below(SpaceLevel::Exhausted) {
             Some(DiskRefusal(why, None))
         } else if self.store.disk_room().level == SpaceLevel::Full && has_value() {
-            Some(DiskRefusal(Refusal::disk_full(), None))
+            Some(DiskRefusal(Refusal::DiskFull, None))
         } else if self.is_stalled() {
-            Some(DiskRefusal(Refusal::disk_stalled(), Some(Limit::DiskStall)))
+            Some(DiskRefusal(Refusal::DiskStalled, Some(Limit::DiskStall)))
         } else if self.store.exceeds_disk_room(self.log.bytes()) {
             Some(DiskRefusal(Refusal::overloaded(Limit::DiskBacklog), Some(Limit::DiskBacklog)))
         } else {
@@ -78,7 +78,7 @@ impl Storage {
         let bytes = value.map_or(0, <[u8]>::len);
         // The limit of the backlog is an eighth of the free space, so this compares four times the size with that space.
         if bytes > VALUE_BYTES_DEFAULT && bytes / 2 > self.store.disk_room().backlog_bytes_max {
-            return Err(Refusal::disk_full());
+            return Err(Refusal::DiskFull);
         }
         Ok(())
     }

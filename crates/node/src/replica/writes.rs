@@ -24,7 +24,7 @@ impl LocalReplica {
     pub(crate) fn write(&mut self, cx: &mut Context, mutation: Mutation) -> Option<WriteResult> {
         // Requests wait for their partition; a hint is sent again.
         if !self.storage.store.load(mutation.write.token.partition()) {
-            return Some(WriteResult::Refused(Refusal::CatchingUp.for_older()));
+            return Some(WriteResult::Refused(Refusal::Incomplete));
         }
         let Mutation { write, purpose, .. } = &mutation;
         // A round that has this replica's promise may not have seen the write, and would overwrite it after its acknowledgement.
@@ -182,7 +182,7 @@ impl LocalReplica {
         room::check_size(cx, &self.storage, &mut self.memory, &write.record)?;
         // This disk may be of another history than the runner's, until the peers have confirmed it.
         if cx.topology.is_withheld(write.keyspace) {
-            return Err(Refusal::CatchingUp.for_older());
+            return Err(Refusal::Incomplete);
         }
         room::check_memory(cx, self.store(), &self.memory, write)?;
         check_mergeable(cx, self.store(), write)?;

@@ -239,7 +239,7 @@ pub(crate) fn check_newer_commands(cx: &Context, program: &Program) -> Result<()
     for (protocol, name) in quorate_serial::newer_commands(program) {
         let older = cx.peers.links().member_without(Feature::Commands(protocol), topology);
         if let Some(member) = older.and_then(|node| topology.member(node)) {
-            return Err(Refusal::not_upgraded(&name.to_uppercase(), &member.name));
+            return Err(Refusal::NotUpgraded { what: name.to_uppercase(), member: member.name.clone() });
         }
     }
     Ok(())

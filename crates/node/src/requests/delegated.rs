@@ -33,7 +33,7 @@ impl Requests {
         match self.admit_delegation(cx, replica, sender, delegation) {
             Ok(change) => self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects),
             Err(why) => {
-                send_decision(cx, sender, Box::new(Decision::new(ResponseBody::Refused(why), None, None)));
+                send_decision(cx, sender, Box::new(Decision::new(ResponseBody::refused(why), None, None)));
             }
         }
     }

@@ -17,10 +17,8 @@
 use std::collections::BTreeMap;
 
 use quorate_coordinator::{Head, Origin, Owner, ReadEnd, ReadReply, RecordPart, SlowRequest};
-use quorate_types::{
-    KeyspaceId, Level, Limit, ReadOutcome, Receipt, Record, Refusal, Trace, WriteOutcome, mutant,
-};
-use quorate_wire::{ExpiryRequest, ReadResult, Response, ResponseBody};
+use quorate_types::{KeyspaceId, Level, Limit, ReadOutcome, Receipt, Record, Refusal, Trace, mutant};
+use quorate_wire::{ExpiryRequest, FailedIn, Failure, ReadResult, Response, ResponseBody};
 
 use super::causal::deleted_by;
 use super::{PendingWrite, Requests};
@@ -113,10 +111,10 @@ impl Requests {
         let (record, siblings) = match end {
             ReadEnd::Outcome(ReadOutcome::Found { record }) => (Some(record), None),
             ReadEnd::Siblings(found) if !keeps_a_part => (None, Some(*found)),
-            ReadEnd::Outcome(outcome) if !is_expire => match outcome {
-                ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. } => (None, None),
-                _ => return self.sessions.respond(cx, origin, failed_put(outcome)),
-            },
+            ReadEnd::Outcome(_) if !is_expire => (None, None),
+            ReadEnd::Failed(FailedIn::Read, failure) if !is_expire => {
+                return self.sessions.respond(cx, origin, failed_put(failure));
+            }
             other => {
                 return self.sessions.send(
                     cx,
@@ -129,7 +127,7 @@ impl Requests {
             // Memory is full, so a put continues only if its key has a value.
             let has_value = record.is_some() || siblings.is_some_and(|found| !found.values.is_empty());
             cx.counters.hits.add_many(Limit::MemoryBytes, u64::from(!has_value));
-            if has_value { self.try_write(cx, replica, pending) } else { Err(Refusal::memory_full()) }
+            if has_value { self.try_write(cx, replica, pending) } else { Err(Refusal::MemoryFull) }
         } else if keeps_a_part {
             pending.above = pending.seen().max(record.as_ref().map(Record::newest));
             let mut is_cache = cx.topology.is_cache(pending.write.head.keyspace);
@@ -166,12 +164,9 @@ impl Requests {
 }
 
 /// The answer to a put whose read failed.
-fn failed_put(outcome: ReadOutcome) -> ResponseBody {
-    match outcome {
-        ReadOutcome::Unavailable { required, alive } => {
-            ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
-        }
-        ReadOutcome::Rejected { reason } => ResponseBody::Write(WriteOutcome::Rejected { reason }),
-        _ => ResponseBody::Refused(Refusal::DeadlinePassed),
+fn failed_put(failure: Failure) -> ResponseBody {
+    match failure {
+        Failure::TimedOut { .. } => ResponseBody::refused(Refusal::DeadlinePassed),
+        Failure::Refused(_) | Failure::Unavailable { .. } => ResponseBody::Failed(FailedIn::Write, failure),
     }
 }

@@ -7,7 +7,8 @@ use quorate_coordinator::{
 };
 use quorate_types::{KeyspaceId, Limit, NodeId, Now, ReadOutcome, Refusal, Token, mutant};
 use quorate_wire::{
-    IfBehind, PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response, ResponseBody,
+    FailedIn, Failure, IfBehind, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response,
+    ResponseBody,
 };
 
 use super::Requests;
@@ -211,7 +212,7 @@ impl Requests {
             ResponseBody::Write(_)
             | ResponseBody::Changed(_)
             | ResponseBody::SiblingWritten { .. }
-            | ResponseBody::Refused(_)
+            | ResponseBody::Failed(FailedIn::Admission | FailedIn::Write, _)
             | ResponseBody::Read(ReadOutcome::NotFound { .. }) => {
                 self.sessions.settle(&mut origin, &response);
             }
@@ -220,8 +221,7 @@ impl Requests {
                     view.hints_here = hints.handoff().backlog(view.node).durable;
                 }
             }
-            ResponseBody::Read(ReadOutcome::Rejected { reason })
-            | ResponseBody::Page(PageOutcome::Rejected { reason }) => for_client(reason),
+            ResponseBody::Failed(_, Failure::Refused(reason)) => for_client(reason),
             _ => {}
         }
         if let Some(receipt) = &mut response.receipt {
@@ -286,7 +286,6 @@ impl Requests {
     }
 }
 
-/// Clients of older releases can't decode every refusal, and the client's release is unknown here.
 fn for_client(reason: &mut Refusal) {
-    *reason = reason.clone().for_older();
+    *reason = reason.clone().for_client();
 }

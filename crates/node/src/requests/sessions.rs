@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use quorate_coordinator::Origin;
 use quorate_types::{Limit, Mono, Receipt, Refusal, SessionId, Version, WriteOutcome, mutant};
-use quorate_wire::{Changed, CommandResult, Response, ResponseBody};
+use quorate_wire::{Changed, CommandResult, FailedIn, Failure, Response, ResponseBody};
 
 use crate::context::Context;
 
@@ -41,7 +41,7 @@ enum Slot {
         /// The connection of the newest duplicate, which gets the answer.
         connection: u64,
     },
-    Done(WriteOutcome, Option<Box<Receipt>>),
+    Done(Result<WriteOutcome, Refusal>, Option<Box<Receipt>>),
     Answered(Box<Response>),
 }
 
@@ -144,8 +144,9 @@ impl Sessions {
         let Slot::InFlight { connection } = *slot else { return };
         origin.connection = connection;
         *slot = match &response.body {
-            ResponseBody::Write(outcome) if is_kept(outcome) => {
-                Slot::Done(outcome.clone(), response.receipt.clone())
+            ResponseBody::Write(outcome) => Slot::Done(Ok(outcome.clone()), response.receipt.clone()),
+            ResponseBody::Failed(FailedIn::Write, Failure::Refused(why)) => {
+                Slot::Done(Err(why.clone()), response.receipt.clone())
             }
             ResponseBody::Changed(changed) => Slot::Answered(Box::new(Response {
                 body: ResponseBody::Changed(Box::new(kept(changed))),
@@ -239,7 +240,7 @@ impl Sessions {
             Refusal::KeyLength { .. } => cx.counters.hits.add(Limit::KeyBytes),
             _ => {}
         }
-        self.respond(cx, origin, ResponseBody::Refused(refusal));
+        self.respond(cx, origin, ResponseBody::refused(refusal));
     }
 
     /// Answers a write or truncation, and remembers the answer for duplicates.
@@ -280,8 +281,14 @@ impl Session {
                 *connection = origin.connection;
                 return Admission::InFlight;
             }
-            Slot::Done(outcome, receipt) if !is_asked_again(outcome, version) => {
-                let body = ResponseBody::Write(outcome.clone());
+            // A retry with a version runs again, unless it was written.
+            Slot::Done(outcome, receipt)
+                if version.is_none() || matches!(outcome, Ok(WriteOutcome::Written { .. })) =>
+            {
+                let body = match outcome.clone() {
+                    Ok(outcome) => ResponseBody::Write(outcome),
+                    Err(why) => ResponseBody::Failed(FailedIn::Write, Failure::Refused(why)),
+                };
                 let response = Response { number: origin.number, body, receipt: receipt.clone() };
                 return Admission::Answered(Box::new(response));
             }
@@ -306,14 +313,6 @@ impl Session {
         self.first = first;
         self.slots.resize_with((number + 1 - first) as usize, Slot::default);
     }
-}
-
-fn is_kept(outcome: &WriteOutcome) -> bool {
-    !matches!(outcome, WriteOutcome::Unavailable { .. })
-}
-
-fn is_asked_again(outcome: &WriteOutcome, version: Option<Version>) -> bool {
-    version.is_some() && !matches!(outcome, WriteOutcome::Written { .. })
 }
 
 #[cfg(test)]
@@ -389,8 +388,9 @@ mod tests {
     fn what_was_refused_before_anything_was_sent_may_be_tried_again() {
         let mut sessions = sessions();
         let refused =
-            Response { number: 1, body: ResponseBody::Refused(Refusal::ShuttingDown), receipt: None };
-        for answer in [refused, answer(1, WriteOutcome::Unavailable { required: 2, alive: 1 })] {
+            Response { number: 1, body: ResponseBody::refused(Refusal::ShuttingDown), receipt: None };
+        let body = ResponseBody::Failed(FailedIn::Write, Failure::Unavailable { required: 2, alive: 1 });
+        for answer in [refused, Response { number: 1, body, receipt: None }] {
             assert_eq!(admit(&mut sessions, 1), Admission::Execute);
             sessions.settle(&mut origin(1, 1), &answer);
         }

@@ -137,7 +137,7 @@ impl Requests {
         answer: Result<IssuedDot, Refusal>,
     ) -> Result<(), Refusal> {
         let issued = match answer {
-            Err(why) if !why.is_too_many_siblings() && !why.is_memory_full() => {
+            Err(why) if !matches!(why, Refusal::TooManySiblings { .. } | Refusal::MemoryFull) => {
                 replica.issuer().issue_at_once(cx, dot_request(&pending))?
             }
             answer => answer?,

@@ -163,7 +163,7 @@ impl Requests {
         self.stamps.parked = waiting;
         for parked in late {
             cx.counters.hits.add(Limit::DiskStall);
-            self.refuse_one(cx, parked, Refusal::disk_stalled());
+            self.refuse_one(cx, parked, Refusal::DiskStalled);
         }
     }
 

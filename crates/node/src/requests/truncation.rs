@@ -20,7 +20,7 @@ use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
     KeyspaceId, Level, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
 };
-use quorate_wire::{MarkArrival, PeerMessage, Response, ResponseBody};
+use quorate_wire::{FailedIn, Failure, MarkArrival, PeerMessage, Response, ResponseBody};
 
 use super::sessions::Sessions;
 use super::stamping::{ParkedWrite, Stamps};
@@ -69,7 +69,9 @@ impl Truncator<'_> {
         }
         match self.try_truncate(cx, replica, request) {
             Ok(()) => {}
-            Err(ResponseBody::Refused(refusal)) => self.sessions.refuse(cx, origin, refusal),
+            Err(ResponseBody::Failed(FailedIn::Admission, Failure::Refused(refusal))) => {
+                self.sessions.refuse(cx, origin, refusal)
+            }
             Err(body) => self.sessions.respond(cx, origin, body),
         }
     }
@@ -80,7 +82,7 @@ impl Truncator<'_> {
         replica: &mut LocalReplica,
         request: &TruncateRequest,
     ) -> Result<(), ResponseBody> {
-        let refused = ResponseBody::Refused;
+        let refused = ResponseBody::refused;
         replica.log().check_running().map_err(refused)?;
         if self.truncations.is_full() {
             return Err(refused(exhausted("truncations_max")));
@@ -93,7 +95,7 @@ impl Truncator<'_> {
         let (required, alive) =
             (replicas.required(), replicas.min_replicas_where(|node| cx.peers.is_alive(node)));
         if alive < required {
-            let body = ResponseBody::Write(WriteOutcome::Unavailable { required, alive });
+            let body = ResponseBody::Failed(FailedIn::Write, Failure::Unavailable { required, alive });
             let receipt = replicas.shortage(cx.topology.current(), |node| cx.peers.is_alive(node));
             self.sessions.send(cx, origin, Response { number: origin.number, body, receipt });
             return Ok(());
@@ -341,5 +343,5 @@ fn own_shard(config: &ShardConfig, shard: usize) -> LinkPeer {
 }
 
 fn rejected(reason: Refusal) -> ResponseBody {
-    ResponseBody::Write(WriteOutcome::Rejected { reason })
+    ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason))
 }

@@ -7,8 +7,8 @@ use quorate_types::{
     CountedBy, KeyspaceId, Limit, ReadOutcome, Refusal, Token, TruncationMark, WriteOutcome,
 };
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, Executed, Instruction, Output, PageOutcome, Program, Reply,
-    Request, RequestBody, ResponseBody, Work, WorkResult,
+    Changed, Command, CommandResult, Condition, Executed, FailedIn, Failure, Instruction, Output, Program,
+    Reply, Request, RequestBody, ResponseBody, Work, WorkResult,
 };
 
 use crate::checks::check_key;
@@ -124,6 +124,11 @@ pub(super) fn body_of(form: &Form, result: WorkResult, majority: u8) -> Response
     let (acked, required) = (majority, majority);
     let executed =
         |output| ResponseBody::Executed(Box::new(Executed { output, is_written: false, version: None }));
+    let step = match form {
+        Form::Read => FailedIn::Read,
+        Form::Page(..) => FailedIn::Scan,
+        _ => FailedIn::Write,
+    };
     match (result, form) {
         (WorkResult::Read(outcome), _) => ResponseBody::Read(*outcome),
         (WorkResult::Executed(executed), _) => ResponseBody::Executed(executed),
@@ -135,21 +140,16 @@ pub(super) fn body_of(form: &Form, result: WorkResult, majority: u8) -> Response
         }
         (WorkResult::Settled { written, .. }, _) => {
             let replies = vec![Reply::Integer(written.0.cast_signed())];
-            executed(Output::Finished { replies, publications: Vec::new() })
+            executed(Output::of(replies))
         }
-        (WorkResult::Refused(why), _) => ResponseBody::Refused(why.for_older()),
-        (WorkResult::Unavailable { required, alive }, Form::Read) => {
-            ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
-        }
-        (WorkResult::Unavailable { required, alive }, Form::Page(..)) => {
-            ResponseBody::Page(PageOutcome::Unavailable { required, alive })
-        }
+        (WorkResult::Refused(why), _) => ResponseBody::refused(why.for_client()),
         (WorkResult::Unavailable { required, alive }, _) => {
-            ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
+            ResponseBody::Failed(step, Failure::Unavailable { required, alive })
         }
-        (_, Form::Read) => ResponseBody::Read(ReadOutcome::TimedOut { answered: 0, required }),
-        (_, Form::Page(..)) => ResponseBody::Page(PageOutcome::TimedOut { answered: 0, required }),
-        (WorkResult::Forgotten, _) => ResponseBody::Refused(Refusal::Unreachable),
+        _ if step != FailedIn::Write => {
+            ResponseBody::Failed(step, Failure::TimedOut { answered: 0, required })
+        }
+        (WorkResult::Forgotten, _) => ResponseBody::refused(Refusal::Unreachable),
         _ => ResponseBody::Write(WriteOutcome::Indeterminate {
             acked: 0,
             required,
@@ -163,7 +163,7 @@ pub(super) fn body_of(form: &Form, result: WorkResult, majority: u8) -> Response
 fn written(changed: &Changed, majority: u8) -> ResponseBody {
     match (&changed.results[..], changed.version.filter(|_| changed.is_written)) {
         ([CommandResult::Failed(error)], _) => {
-            ResponseBody::Refused(Refusal::Unsupported { what: error.to_string() })
+            ResponseBody::refused(Refusal::Unsupported { what: error.to_string() })
         }
         (_, Some(version)) => {
             let expires_at_ms = changed.expires_at_ms;
@@ -182,9 +182,7 @@ fn written(changed: &Changed, majority: u8) -> ResponseBody {
 pub(super) fn limit_of(result: &WorkResult) -> Option<Limit> {
     let limit = match result {
         WorkResult::Refused(refusal) => refusal.limit(),
-        WorkResult::Executed(executed) if let Output::Aborted(error) = &executed.output => {
-            Limit::of_error(error)
-        }
+        WorkResult::Executed(executed) if let Output::Aborted { limit, .. } = executed.output => limit,
         _ => None,
     };
     limit.filter(|limit| limit.counted_by() == CountedBy::SerialSender)

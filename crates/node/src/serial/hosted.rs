@@ -246,7 +246,7 @@ impl Hosted {
         let is_reached =
             |((_, max), used): &((Limit, u64), i64)| (1..=used.max(&0).unsigned_abs()).contains(max);
         let ((limit, _), _) = spec.quotas().into_iter().zip(size).find(is_reached)?;
-        Some(Refusal::quota_reached(limit, &spec.name))
+        Some(Refusal::QuotaReached { limit, keyspace: spec.name.clone() })
     }
 
     /// Returns whether a batch could not be sent.

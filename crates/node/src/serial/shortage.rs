@@ -54,8 +54,8 @@ fn refusal(
     };
     match PartitionId::all().filter_map(room_of_best_majority).max()? {
         NodeRoom::Free | NodeRoom::Down => None,
-        NodeRoom::MemoryFull => Some(Refusal::memory_full()),
-        NodeRoom::DiskFull => Some(Refusal::disk_full()),
+        NodeRoom::MemoryFull => Some(Refusal::MemoryFull),
+        NodeRoom::DiskFull => Some(Refusal::DiskFull),
     }
 }
 
@@ -94,11 +94,11 @@ mod tests {
 
     #[test]
     fn growth_is_refused_if_the_majority_of_any_partition_needs_a_full_node() {
-        assert_eq!(refusal_with(1, &[DiskFull]), Some(Refusal::disk_full()));
-        assert_eq!(refusal_with(2, &[Free, MemoryFull]), Some(Refusal::memory_full()));
-        assert_eq!(refusal_with(3, &[Free, Down, DiskFull]), Some(Refusal::disk_full()));
-        assert_eq!(refusal_with(3, &[Free, DiskFull, MemoryFull]), Some(Refusal::memory_full()));
-        assert_eq!(refusal_with(3, &[DiskFull, DiskFull, Free, Free, Free]), Some(Refusal::disk_full()));
+        assert_eq!(refusal_with(1, &[DiskFull]), Some(Refusal::DiskFull));
+        assert_eq!(refusal_with(2, &[Free, MemoryFull]), Some(Refusal::MemoryFull));
+        assert_eq!(refusal_with(3, &[Free, Down, DiskFull]), Some(Refusal::DiskFull));
+        assert_eq!(refusal_with(3, &[Free, DiskFull, MemoryFull]), Some(Refusal::MemoryFull));
+        assert_eq!(refusal_with(3, &[DiskFull, DiskFull, Free, Free, Free]), Some(Refusal::DiskFull));
     }
 
     #[test]
@@ -114,6 +114,6 @@ mod tests {
             })
         };
         assert_eq!(with_full_shards([0, 1, 2]), None);
-        assert_eq!(with_full_shards([0, 1, 1]), Some(Refusal::memory_full()));
+        assert_eq!(with_full_shards([0, 1, 1]), Some(Refusal::MemoryFull));
     }
 }

@@ -61,7 +61,7 @@ impl Steps {
     pub(super) fn reply(&mut self, cx: &mut Context, channel: Channel, id: BatchId, reply: BatchReply) {
         let (link, keyspace) = channel;
         if needs_pieces(&reply, cx.config.limits.serial_piece_bytes) {
-            self.transfers.start(cx.now.mono, channel, id, &reply);
+            self.transfers.start(cx.now.mono, channel, id, reply.encode(protocol_of(cx, link)));
         } else {
             self.send(cx, link, SerialMessage::Reply(keyspace, id, reply));
         }
@@ -88,4 +88,9 @@ impl Steps {
     pub(super) fn next_timer(&self) -> Option<Mono> {
         if self.by_shard.is_empty() { self.transfers.next_timer() } else { Some(Mono(0)) }
     }
+}
+
+/// The protocol in which the pieces of a reply on `link` are encoded.
+pub(super) fn protocol_of(cx: &Context, link: LinkId) -> u16 {
+    cx.peers.links().protocol_of(link).map_or(quorate_wire::PROTOCOL_MIN, |protocol| protocol.0)
 }

@@ -66,9 +66,9 @@ pub(super) fn needs_pieces(reply: &BatchReply, piece_bytes: usize) -> bool {
 }
 
 impl Transfers {
-    /// Begins to send the reply to the batch `id`. [`Transfers::poll`] sends its pieces.
-    pub(super) fn start(&mut self, now: Mono, channel: Channel, id: BatchId, reply: &BatchReply) {
-        self.insert(now, channel, id, Content::Reply, reply.encode());
+    /// Begins to send the encoded reply to the batch `id`. [`Transfers::poll`] sends its pieces.
+    pub(super) fn start(&mut self, now: Mono, channel: Channel, id: BatchId, reply: Bytes) {
+        self.insert(now, channel, id, Content::Reply, reply);
     }
 
     /// The same for a batch. It replaces no reply, because a node sends batches only on the links that it has dialled.
@@ -115,9 +115,13 @@ impl Transfers {
         now: Mono,
         channel: Channel,
         piece: &Piece,
+        protocol: u16,
     ) -> Option<(SerialMessage, BatchReply)> {
         let (confirmation, whole) = self.add(now, channel, piece)?;
-        Some((confirmation, whole.map_or(Some(BatchReply::Working), |whole| BatchReply::decode(&whole))?))
+        Some((
+            confirmation,
+            whole.map_or(Some(BatchReply::Working), |whole| BatchReply::decode(&whole, protocol))?,
+        ))
     }
 
     /// Adds a piece of a batch or a reply. Returns its confirmation, and after the last piece the whole.
@@ -195,6 +199,7 @@ impl Transfers {
 #[cfg(test)]
 mod tests {
     use quorate_types::Generation;
+    use quorate_wire::PROTOCOL_MAX;
     use quorate_wire::{Executed, Output, Reply, WorkResult};
 
     use super::*;
@@ -205,7 +210,7 @@ mod tests {
 
     fn reply(byte: u8) -> BatchReply {
         let replies = vec![Reply::Bulk(vec![byte; 1_000].into())];
-        let output = Output::Finished { replies, publications: Vec::new() };
+        let output = Output::of(replies);
         let executed = Executed { output, is_written: true, version: None };
         BatchReply::Ran(vec![WorkResult::Executed(Box::new(executed))])
     }
@@ -213,7 +218,7 @@ mod tests {
     fn started() -> Transfers {
         let mut runner = Transfers::default();
         assert!(!runner.keep_allowance(RUNNER));
-        runner.start(NOW, CHANNEL, BatchId::new(Generation(1), 1), &reply(1));
+        runner.start(NOW, CHANNEL, BatchId::new(Generation(1), 1), reply(1).encode(PROTOCOL_MAX));
         assert!(runner.keep_allowance(RUNNER));
         runner
     }
@@ -238,7 +243,7 @@ mod tests {
             assert_eq!((pieces.len(), released), (count, vec![]));
             assert_eq!(poll(&mut runner, NOW), (vec![], vec![]));
             for piece in pieces {
-                let (confirmation, reply) = sender.on_piece(NOW, CHANNEL, &piece).unwrap();
+                let (confirmation, reply) = sender.on_piece(NOW, CHANNEL, &piece, PROTOCOL_MAX).unwrap();
                 let SerialMessage::Received { transfer, end, .. } = confirmation else {
                     panic!("{confirmation:?}")
                 };
@@ -256,7 +261,7 @@ mod tests {
         let (mut runner, mut sender) = (started(), Transfers::default());
         let (pieces, _) = poll(&mut runner, NOW);
         assert_eq!(
-            [0, 2, 3].map(|at| sender.on_piece(NOW, CHANNEL, &pieces[at]).is_some()),
+            [0, 2, 3].map(|at| sender.on_piece(NOW, CHANNEL, &pieces[at], PROTOCOL_MAX).is_some()),
             [true, false, false]
         );
         assert_eq!((runner.next_timer(), sender.incoming.len()), (Some(NOW + STALL_MAX), 0));
@@ -274,11 +279,11 @@ mod tests {
     fn a_second_reply_replaces_the_first_and_is_not_mixed_with_it() {
         let (mut runner, mut sender) = (started(), Transfers::default());
         let (first, _) = poll(&mut runner, NOW);
-        runner.start(NOW, CHANNEL, BatchId::new(Generation(1), 1), &reply(2));
+        runner.start(NOW, CHANNEL, BatchId::new(Generation(1), 1), reply(2).encode(PROTOCOL_MAX));
         let (second, released) = poll(&mut runner, NOW);
         assert_eq!(released, []);
         assert_eq!(
-            [&first[0], &second[1]].map(|it| sender.on_piece(NOW, CHANNEL, it).is_some()),
+            [&first[0], &second[1]].map(|it| sender.on_piece(NOW, CHANNEL, it, PROTOCOL_MAX).is_some()),
             [true, false]
         );
         assert_eq!(poll(&mut runner, NOW + STALL_MAX), (vec![], vec![RUNNER]));

@@ -129,7 +129,7 @@ impl Served {
     /// Refuses the waiting request, if there is one.
     pub(super) fn refuse(&self, cx: &mut Context, why: Refusal) {
         if let Some((origin, _)) = self.waiting {
-            respond(cx, origin, ResponseBody::Refused(why));
+            respond(cx, origin, ResponseBody::refused(why));
         }
     }
 

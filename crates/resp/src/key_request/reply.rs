@@ -38,7 +38,7 @@ impl KeyRequest {
                 ResponseBody::Executed(executed),
             ) => executed.errors().next().cloned(),
             (_, ResponseBody::Executed(executed)) => match &executed.output {
-                Output::Aborted(error) => {
+                Output::Aborted { error, .. } => {
                     Some(format!("EXECABORT Transaction discarded, nothing was written: {error}"))
                 }
                 _ => None,

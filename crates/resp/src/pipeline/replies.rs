@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use quorate_auth::{Principal, Rights};
-use quorate_commands::{Error, Reply, channel_of};
+use quorate_commands::{Reply, channel_of};
 use quorate_types::Limit;
 use quorate_wire::{BroadcastReply, Instruction, KeyCounts, NodeStatus, ResponseBody, Traffic};
 
@@ -263,10 +263,7 @@ impl Counts {
 
     fn of(&mut self, request: &KeyRequest) {
         if let Some(executed) = request.executed() {
-            executed
-                .errors()
-                .filter_map(|text| Error::from_text(text))
-                .for_each(|error| self.add_limit(error.limit));
+            executed.output.limits().iter().for_each(|limit| self.add_limit(Some(*limit)));
         }
         match request.hit() {
             Some(true) => self.hits += 1,

@@ -38,7 +38,7 @@ impl Pipeline {
             Next::Reply => return Some(body),
             Next::Refuse(why) => {
                 effects.counts.refused += 1;
-                executed.output = Output::Aborted(why.to_string());
+                executed.output = Output::aborted(why.to_string());
                 return Some(body);
             }
             Next::RunWithoutKey(body) => context.submit(id, body, effects),

@@ -84,8 +84,11 @@ impl LastJournal {
         let is_replaced =
             |node: &NodeId| run.results().any(|(batch, _)| batch.may_write && batch.caller.node == *node);
         let earlier = self.batches.iter().map(|(node, old)| {
-            let results =
-                if is_replaced(node) { Vec::new() } else { old.results.iter().map(Cow::Borrowed).collect() };
+            let results = if is_replaced(node) {
+                Vec::new()
+            } else {
+                old.results.iter().map(WorkResult::to_stored).collect()
+            };
             (*node, Recorded { id: old.id, committed: old.committed, results })
         });
         let mut batches: Batches<Cow<'_, WorkResult>> = earlier.collect();
@@ -127,7 +130,14 @@ impl LastJournal {
             batches.entry(batch.caller.node).and_modify(|recorded| recorded.results.clear());
         }
         let owned = batches.into_iter().map(|(node, Recorded { id, committed, results })| {
-            (node, Recorded { id, committed, results: results.into_iter().map(Cow::into_owned).collect() })
+            (
+                node,
+                Recorded {
+                    id,
+                    committed,
+                    results: results.into_iter().map(|it| it.into_owned().loaded()).collect(),
+                },
+            )
         });
         self.proposed = (header, owned.collect());
         // A single commit gains nothing by it, and would need a second round trip.
@@ -206,7 +216,7 @@ fn recorded(result: &WorkResult, value_bytes_max: usize) -> Cow<'_, WorkResult> 
         }
         // Format 1 does not know it.
         (WorkResult::Peeked(_), _) => Cow::Owned(WorkResult::Forgotten),
-        (_, bytes) if result.is_written() || bytes <= READ_RESULT_BYTES_MAX => Cow::Borrowed(result),
+        (_, bytes) if result.is_written() || bytes <= READ_RESULT_BYTES_MAX => result.to_stored(),
         _ => Cow::Owned(WorkResult::Forgotten),
     }
 }

@@ -9,8 +9,8 @@ use quorate_commands::{
     Allowance, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, glob, is_keys_command, listed_bytes,
     listed_keys_max,
 };
-use quorate_types::{KeyspaceId, PageStart, Refusal, Timestamp, Token};
-use quorate_wire::{Output, ScanOrder, Scanner, Work, WorkResult};
+use quorate_types::{KeyspaceId, Limit, PageStart, Refusal, Timestamp, Token};
+use quorate_wire::{ScanOrder, Scanner, Work, WorkResult};
 
 use super::RunnerEffect;
 use super::host::Tickets;
@@ -144,13 +144,13 @@ impl Listing {
         match self.room {
             NameRoom::SmallRun => (self.found_bytes > FOUND_BYTES_MAX).then(|| {
                 let what = "listing keys, if they are too large together (serial_read_bytes_max); use SCAN on its own".into();
-                WorkResult::Refused(Refusal::Unsupported { what })
+                WorkResult::Refused(Refusal::Exceeds { limit: Limit::SerialReadBytes, what })
             }),
             NameRoom::LargeRun(allowance) => {
                 (self.found_bytes > allowance.bytes).then(|| WorkResult::Refused(allowance.memory_error().into()))
             }
             NameRoom::KeysReply => (self.found_bytes > KEYS_REPLY_BYTES_MAX)
-                .then(|| executed(Output::Aborted(KEYS_REPLY_TOO_LARGE.to_string()))),
+                .then(|| executed(KEYS_REPLY_TOO_LARGE.into())),
         }
     }
 

@@ -229,7 +229,7 @@ impl Reads {
                 self.ahead_bytes_left = Some(0);
                 return None;
             }
-            Err(WorkResult::Refused(why)) if why.cause().is_overload() && self.retries < RETRIES_MAX => {
+            Err(WorkResult::Refused(why)) if why.is_overload() && self.retries < RETRIES_MAX => {
                 self.retries += u32::from(self.retry_at.replace(now.mono + RETRY_AFTER).is_none());
             }
             // One stall of a disk or a process should not fail a command in the middle of a pipeline.

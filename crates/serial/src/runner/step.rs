@@ -121,7 +121,7 @@ impl Attempt {
         }
         let Plain { reply, writes, guessed } =
             run_plain(program, conditions, &|key, need| view.get_once(key, need))?;
-        let output = Output::Finished { replies: vec![reply], publications: Vec::new() };
+        let output = Output::of(vec![reply]);
         let version = (!writes.is_empty()).then_some(conditions.version);
         let result =
             WorkResult::Executed(Box::new(Executed { output, is_written: version.is_some(), version }));
@@ -234,7 +234,7 @@ pub(super) fn too_many_runs(work: Option<&Work>) -> WorkResult {
 /// An `error` as the result of `work`.
 pub(super) fn aborted(work: Option<&Work>, error: Error) -> WorkResult {
     if let Some(Work::Program(_)) = work {
-        return executed(Output::Aborted(error.to_string()));
+        return executed(error.into());
     }
     WorkResult::Refused(error.into())
 }

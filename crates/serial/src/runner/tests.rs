@@ -222,7 +222,7 @@ impl Host {
 }
 
 fn replied(reply: Reply) -> Output {
-    Output::Finished { replies: vec![reply], publications: Vec::new() }
+    Output::of(vec![reply])
 }
 
 /// Writes 30 keys of 150 bytes, which is twice what the journal takes.

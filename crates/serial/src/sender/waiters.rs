@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Cause, Mono, mutant};
+use quorate_types::{Mono, Refusal, mutant};
 use quorate_wire::{Blocked, Reply, Work, WorkResult};
 
 use super::SenderEffect;
@@ -120,7 +120,10 @@ impl<Ticket> Waiters<Ticket> {
             }
             WorkResult::Refused(why)
                 if !request.reports_failure(now)
-                    && !matches!(why.cause(), Cause::DiskFull | Cause::MemoryFull | Cause::QuotaReached) =>
+                    && !matches!(
+                        why,
+                        Refusal::DiskFull | Refusal::MemoryFull | Refusal::QuotaReached { .. }
+                    ) =>
             {
                 false
             }

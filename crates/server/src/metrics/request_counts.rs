@@ -203,6 +203,7 @@ impl Meter {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use quorate_types::Limit;
     use quorate_types::{KeyspacePolicy, Level, Refusal, SessionId};
 
     use super::*;
@@ -243,7 +244,7 @@ mod tests {
     #[test]
     fn the_counts_of_shards_add_up() {
         let mut shards = [meter(), meter()];
-        let refused = ResponseBody::Refused(Refusal::Overloaded { limit: "requests_max".into() });
+        let refused = ResponseBody::refused(Refusal::overloaded(Limit::Requests));
         let connections = [ConnectionId::new(1, 0), ConnectionId::redis(2, 0), ConnectionId::http(0)];
         for (at, protocol) in connections.into_iter().enumerate() {
             for shard in &mut shards {
@@ -285,7 +286,7 @@ mod tests {
         let tag = meter.tag(Mono(77), &RequestBody::Get { keyspace, key: "key".into(), level: None });
         meter.tag(Mono(77), &RequestBody::Status);
         meter.set_keyspaces(&[entry("b"), entry("c")]);
-        let refused = ResponseBody::Refused(Refusal::ShuttingDown);
+        let refused = ResponseBody::refused(Refusal::ShuttingDown);
         meter.answered(Mono(99), &origin(ConnectionId::http(0), tag), &refused);
         let of_b = Traffic { requests: 1, errors: 1, request_bytes: 3, response_bytes: 0 };
         assert_eq!(meter.traffic(), [(KeyspaceId::of_name("c"), Traffic::default()), (keyspace, of_b)]);

@@ -1,7 +1,7 @@
 //! The labels of requests in metrics and log lines.
 
-use quorate_types::{Cause, ReadOutcome, Refusal, WriteOutcome, labels};
-use quorate_wire::{PageOutcome, ResponseBody, Verb};
+use quorate_types::{ReadOutcome, Refusal, WriteOutcome, labels};
+use quorate_wire::{FailedIn, Failure, PageOutcome, ResponseBody, Verb};
 
 use crate::connection_id::ConnectionId;
 
@@ -58,22 +58,15 @@ impl Outcome {
             ResponseBody::Read(ReadOutcome::Found { .. }) | ResponseBody::Siblings(_) => Outcome::Found,
             ResponseBody::Read(ReadOutcome::Deleted { .. }) => Outcome::Deleted,
             ResponseBody::Read(ReadOutcome::NotFound { .. }) => Outcome::NotFound,
-            ResponseBody::Write(WriteOutcome::Unavailable { .. })
-            | ResponseBody::Read(ReadOutcome::Unavailable { .. })
-            | ResponseBody::Page(PageOutcome::Unavailable { .. }) => Outcome::Unavailable,
-            ResponseBody::Read(ReadOutcome::TimedOut { .. })
-            | ResponseBody::Page(PageOutcome::TimedOut { .. }) => Outcome::TimedOut,
-            // This is how each scan of a prefix learns that its keyspace has no order, so it is no error.
-            ResponseBody::Page(PageOutcome::Rejected { reason }) if reason.cause() == Cause::NotOrdered => {
-                Outcome::Answered
-            }
-            ResponseBody::Write(WriteOutcome::Rejected { reason })
-            | ResponseBody::Read(ReadOutcome::Rejected { reason })
-            | ResponseBody::Page(PageOutcome::Rejected { reason }) => {
-                Outcome::declined(reason, Outcome::Rejected)
-            }
-            ResponseBody::Refused(reason) if reason.cause() == Cause::BehindSession => Outcome::TimedOut,
-            ResponseBody::Refused(reason) => Outcome::declined(reason, Outcome::Refused),
+            ResponseBody::Failed(step, failure) => match (step, failure) {
+                (_, Failure::Unavailable { .. }) => Outcome::Unavailable,
+                (_, Failure::TimedOut { .. } | Failure::Refused(Refusal::BehindSession)) => Outcome::TimedOut,
+                // This is how each scan of a prefix learns that its keyspace has no order, so it is no error.
+                (FailedIn::Scan, Failure::Refused(Refusal::NotOrdered { .. })) => Outcome::Answered,
+                (_, Failure::Refused(reason)) if reason.is_overload() => Outcome::Overloaded,
+                (FailedIn::Admission, Failure::Refused(_)) => Outcome::Refused,
+                (_, Failure::Refused(_)) => Outcome::Rejected,
+            },
             ResponseBody::Page(PageOutcome::Page { .. } | PageOutcome::WithFurther { .. })
             | ResponseBody::Explain(_)
             | ResponseBody::Status(_)
@@ -91,10 +84,6 @@ impl Outcome {
     pub(crate) fn is_error(self) -> bool {
         use Outcome::{Answered, Deleted, Duplicate, Found, NotFound, Unchanged, Written};
         !matches!(self, Found | Deleted | NotFound | Written | Unchanged | Answered | Duplicate)
-    }
-
-    fn declined(reason: &Refusal, otherwise: Outcome) -> Outcome {
-        if reason.cause().is_overload() { Outcome::Overloaded } else { otherwise }
     }
 
     /// The outcomes of `verb` that are exported even while their count is 0.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use quorate_transport::{Connection, Transport, TransportError, handshake};
 use quorate_types::Refusal;
 use quorate_wire::{
-    Admin, AdminReply, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_MIN,
-    PROTOCOL_OF_JOINS, RepairView, Request, RequestBody, Response, ResponseBody, Role, SeedReport,
-    TopologyEntries, WireError, decode,
+    Admin, AdminReply, FailedIn, Failure, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX,
+    PROTOCOL_MIN, PROTOCOL_OF_JOINS, RepairView, Request, RequestBody, Response, ResponseBody, Role,
+    SeedReport, TopologyEntries, WireError, decode,
 };
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -126,7 +126,7 @@ impl NodeClient {
         timeout(2 * TIMEOUT, self.connection.source.recv(&mut frames)).await??;
         let message = frames.into_iter().flat_map(decode).next().ok_or(CallError::Unexpected)??;
         match Response::try_from(message)?.body {
-            ResponseBody::Refused(why) => Err(CallError::Refused(why)),
+            ResponseBody::Failed(FailedIn::Admission, Failure::Refused(why)) => Err(CallError::Refused(why)),
             body => Ok(body),
         }
     }

@@ -105,9 +105,10 @@ pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &Request
 #[inline(never)]
 pub(crate) fn count_limits(body: &ResponseBody, counters: &Counters) {
     if let ResponseBody::Executed(executed) = body {
-        for limit in executed.errors().flat_map(|error| Limit::all_of_error(error)) {
+        for &limit in executed.output.limits() {
             match limit {
-                Limit::ValueBytes => counters.changes_too_large.increment(),
+                // The second follows from the first.
+                Limit::ValueBytes | Limit::SerialWriteBytes => counters.changes_too_large.increment(),
                 Limit::ChangeResultBytes => counters.hits.add(limit),
                 // The connection or the shard counts the others.
                 _ => {}

@@ -50,9 +50,9 @@ pub(crate) fn drop_replies(executed: &mut Executed, bytes_max: usize) {
     executed.output = if executed.is_written {
         // An abort would mean that nothing was written.
         let error = Reply::Error(format!("NORESULT the request has written, but {too_large}; {remedy}"));
-        Output::Finished { replies: vec![error], publications: Vec::new() }
+        Output::of(vec![error])
     } else {
-        Output::Aborted(format!("UNSUPPORTED {too_large}, and nothing was written; {remedy}"))
+        Output::aborted(format!("UNSUPPORTED {too_large}, and nothing was written; {remedy}"))
     };
 }
 
@@ -316,7 +316,7 @@ impl ConnectionTable {
         {
             // Its client then sends fewer requests at a time, and repeats this one.
             self.counters.hits.add(Limit::LinkQueueBytes);
-            response.body = ResponseBody::Refused(Refusal::overloaded(Limit::LinkQueueBytes));
+            response.body = ResponseBody::refused(Refusal::overloaded(Limit::LinkQueueBytes));
         }
         open.count(Traffic::Requests, 1);
         open.count(Traffic::Errors, Outcome::of(&response.body).is_error().into());
@@ -337,7 +337,7 @@ impl ConnectionTable {
             match &mut response.body {
                 ResponseBody::Executed(executed) => drop_replies(executed, FRAME_BYTES_MAX),
                 // Impossible with the limits of pages and values. If it happens all the same, the client must not wait for ever.
-                body => *body = ResponseBody::Refused(Refusal::frame_too_large()),
+                body => *body = ResponseBody::refused(Refusal::Exhausted { what: "frame_bytes_max".into() }),
             }
             let _ = open.push(id.0, &response, &mut self.dirty, &self.counters);
         }

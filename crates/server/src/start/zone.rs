@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use quorate_node::Topology;
 use quorate_wire::{
-    Admin, AdminReply, Change, MemberState, NodeSettings, Request, RequestBody, ResponseBody,
+    Admin, AdminReply, Change, FailedIn, Failure, MemberState, NodeSettings, Request, RequestBody,
+    ResponseBody,
 };
 use tokio::sync::oneshot;
 use tracing::{Span, info, warn};
@@ -51,7 +52,7 @@ async fn ask(state: &NodeState, zone: &str) -> Result<(), String> {
     match &received.await.map(|response| response.body) {
         Ok(ResponseBody::Admin(reply)) if matches!(**reply, AdminReply::Applied(_)) => Ok(()),
         Ok(ResponseBody::Admin(reply)) if let AdminReply::Refused(why) = &**reply => Err(why.to_string()),
-        Ok(ResponseBody::Refused(why)) => Err(why.to_string()),
+        Ok(ResponseBody::Failed(FailedIn::Admission, Failure::Refused(why))) => Err(why.to_string()),
         _ => Err("the members did not agree in time".to_owned()),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_store::disk::RESERVE_BYTES;
 use quorate_types::{Level, NodeId, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wal::Io;
-use quorate_wire::ResponseBody;
+use quorate_wire::{FailedIn, Failure, ResponseBody};
 
 use super::cluster::{Cluster, Raw, get, poll, put, put_at};
 use super::disk_fault::Faulty;
@@ -32,7 +32,7 @@ fn fill(client: &mut Raw) -> usize {
         match client.call(put(&format!("k{taken}"), &"v".repeat(VALUE_BYTES))) {
             ResponseBody::Write(WriteOutcome::Written { .. }) => assert!(taken < 10_000, "never full"),
             refused => {
-                assert_eq!(refused, ResponseBody::Refused(Refusal::disk_full()));
+                assert_eq!(refused, ResponseBody::refused(Refusal::DiskFull));
                 return taken;
             }
         }
@@ -101,7 +101,7 @@ fn a_node_starts_on_a_full_disk_again_and_again_and_serves_reads() {
         let mut client = cluster.client("n1");
         all_are_read(&mut client, taken);
         poll("writes are refused", || {
-            client.call(put("k0", "w")) == ResponseBody::Refused(Refusal::disk_full())
+            client.call(put("k0", "w")) == ResponseBody::refused(Refusal::DiskFull)
         });
         replica.kill();
     }
@@ -170,7 +170,8 @@ fn a_lack_of_inodes_is_announced_and_a_node_without_one_starts_and_serves_reads(
         let mut client = cluster.client("n1");
         all_are_read(&mut client, 1);
         poll("writes are refused", || {
-            client.call(put("k0", "w")) == ResponseBody::Refused(Refusal::disk_full())
+            client.call(put("k0", "w"))
+                == ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::DiskFull))
         });
         replica.kill();
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_types::{ByteSize, Level, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wal::Io;
-use quorate_wire::ResponseBody;
+use quorate_wire::{FailedIn, Failure, ResponseBody};
 
 use super::cluster::{Cluster, Raw, get, poll, put, put_at};
 use super::disk_fault::Faulty;
@@ -69,7 +69,7 @@ fn the_member_that_allows_least_sets_the_limit_and_a_refusal_is_a_warning_that_n
     let refused = Refusal::ValueTooLarge { bytes: MIB as u64 + 1, bytes_max: MIB as u64 };
     assert_eq!(
         client.call(put("k", &"v".repeat(MIB + 1))),
-        ResponseBody::Refused(refused),
+        ResponseBody::Failed(FailedIn::Admission, Failure::Refused(refused)),
         "n2 was never seen"
     );
     poll("the refusal is counted", || metrics().contains("quorate_values_too_large_total 1\n"));
@@ -96,6 +96,9 @@ fn a_disk_with_room_for_small_values_refuses_a_large_one() {
     disk.report_free(20 << 20);
     let _n1 = Replica::start_on(&config, "n1", &StartOptions::default(), &io).unwrap();
     let mut client = cluster.client("n1");
-    assert_eq!(client.call(put("k", &"v".repeat(8 * MIB))), ResponseBody::Refused(Refusal::disk_full()));
+    assert_eq!(
+        client.call(put("k", &"v".repeat(8 * MIB))),
+        ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::DiskFull))
+    );
     assert!(is_written(&client.call(put("k", &"v".repeat(2 * MIB)))));
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
 use quorate_wal::Io;
-use quorate_wire::ResponseBody;
+use quorate_wire::{FailedIn, Failure, ResponseBody};
 
 use super::cluster::{Cluster, get, poll, put};
 use super::disk_fault::Faulty;
@@ -27,9 +27,8 @@ fn a_failed_log_refuses_writes_by_name_serves_reads_and_says_so() {
         let during = client.call(put("during", "v"));
         assert!(!matches!(during, ResponseBody::Write(WriteOutcome::Written { .. })), "{during:?}");
         poll("writes are refused by name", || match client.call(put("after", "v")) {
-            ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason }) => {
-                reason == Refusal::LogFailed
-            }
+            ResponseBody::Failed(FailedIn::Admission, Failure::Refused(reason))
+            | ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason)) => reason == Refusal::LogFailed,
             other => panic!("{other:?}"),
         });
         let read = client.call(get("before"));

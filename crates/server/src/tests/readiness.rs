@@ -106,7 +106,7 @@ fn a_node_whose_disk_hangs_answers_every_request_and_is_not_ready_and_then_not_a
             status == 503 && said.contains(why)
         });
     }
-    assert_eq!(client.call(put("k", "v")), ResponseBody::Refused(Refusal::disk_stalled()));
+    assert_eq!(client.call(put("k", "v")), ResponseBody::refused(Refusal::DiskStalled));
     assert_eq!(send(n1, "GET /api/v1/store/old", "").0, 200);
     assert_eq!(send(n1, "GET /health/serving", "").0, 200, "no other node could answer that read");
     let metrics = send(n1, "GET /metrics", "").1;

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, Raw, get, keyspace, poll, put, put_at};
 use crate::{DiskError, Replica, ShutDown, StartError, StartOptions};
 use quorate_types::{ClusterId, Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{CopyView, HandshakeRefusal, RequestBody, ResponseBody};
+use quorate_wire::{CopyView, FailedIn, Failure, HandshakeRefusal, RequestBody, ResponseBody};
 
 fn found(body: &ResponseBody) -> Option<&[u8]> {
     match body {
@@ -91,9 +91,8 @@ fn writes_continue_without_a_killed_node_and_it_gets_them_when_it_is_back() {
     assert!(
         matches!(
             all,
-            ResponseBody::Write(
-                WriteOutcome::Unavailable { required: 3, alive: 2 } | WriteOutcome::Written { .. }
-            )
+            ResponseBody::Failed(FailedIn::Write, Failure::Unavailable { required: 3, alive: 2 })
+                | ResponseBody::Write(WriteOutcome::Written { .. })
         ),
         "{all:?}"
     );
@@ -126,7 +125,7 @@ fn a_paused_node_counts_as_down_and_serves_again_when_resumed() {
     poll("n1 sees n3 down", || n1.status().peers.iter().any(|peer| !peer.alive));
     assert!(matches!(
         n1.call(put_at("k", "v", Level::All)),
-        ResponseBody::Write(WriteOutcome::Unavailable { required: 3, alive: 2 })
+        ResponseBody::Failed(FailedIn::Write, Failure::Unavailable { required: 3, alive: 2 })
     ));
     assert!(written(&n1.call(put_at("k", "v", Level::Quorum))));
     cluster.replica("n3").resume();
@@ -245,7 +244,8 @@ fn the_ring_and_a_key_that_is_too_large_are_answered_by_any_shard() {
     for i in 0..8 {
         let refused = client.call(put(&format!("k{i}"), &"v".repeat(1025)));
         let reason = match &refused {
-            ResponseBody::Write(WriteOutcome::Rejected { reason }) | ResponseBody::Refused(reason) => reason,
+            ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason))
+            | ResponseBody::Failed(FailedIn::Admission, Failure::Refused(reason)) => reason,
             other => panic!("{other:?}"),
         };
         assert_eq!(*reason, Refusal::ValueTooLarge { bytes: 1025, bytes_max: 1024 });

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, Version, WriteOutcome};
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_wire::{ExpiryRequest, Failure, RequestBody};
 
 pub use super::responses::ClientResponse;
 
@@ -11,8 +11,8 @@ pub use super::responses::ClientResponse;
 pub enum WriteResult {
     /// Its outcome.
     Outcome(WriteOutcome),
-    /// It was refused, and nothing was done.
-    Refused(quorate_types::Refusal),
+    /// It has failed, and nothing was done.
+    Failed(Failure),
 }
 
 impl WriteResult {

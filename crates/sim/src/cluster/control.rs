@@ -10,7 +10,9 @@ use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::failpoints::{Kind, Point};
 use quorate_types::{Level, ReadOutcome, SessionId, Trace};
 use quorate_wal::testkit::SplitMix;
-use quorate_wire::{Admin, AdminReply, Explanation, Request, RequestBody, Response, ResponseBody, Target};
+use quorate_wire::{
+    Admin, AdminReply, Explanation, FailedIn, Failure, Request, RequestBody, Response, ResponseBody, Target,
+};
 
 use super::client::put_body;
 use super::disks::{DiskImage, SECTOR_BYTES, files, flip_bit, hint_segments, is_run, sector_of};
@@ -49,16 +51,17 @@ impl Cluster {
     fn write(&mut self, k: usize, body: RequestBody) -> WriteResult {
         match self.call(k, body) {
             ResponseBody::Write(outcome) => WriteResult::Outcome(outcome),
-            ResponseBody::Refused(refusal) => WriteResult::Refused(refusal),
+            ResponseBody::Failed(_, failure) => WriteResult::Failed(failure),
             other => panic!("{other:?} answers a write"),
         }
     }
 
     /// Reads through replica `k`, and waits for the response.
-    pub fn get(&mut self, k: usize, key: &str, level: Level) -> ReadOutcome {
+    pub fn get(&mut self, k: usize, key: &str, level: Level) -> Result<ReadOutcome, Failure> {
         let key = Bytes::copy_from_slice(key.as_bytes());
         match self.call(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level) }) {
-            ResponseBody::Read(outcome) => outcome,
+            ResponseBody::Read(outcome) => Ok(outcome),
+            ResponseBody::Failed(FailedIn::Read, failure) => Err(failure),
             other => panic!("{other:?} answers a get"),
         }
     }
@@ -66,7 +69,7 @@ impl Cluster {
     /// The value that a read through replica `k` returns.
     pub fn value(&mut self, k: usize, key: &str, level: Level) -> Option<String> {
         match self.get(k, key, level) {
-            ReadOutcome::Found { record } => {
+            Ok(ReadOutcome::Found { record }) => {
                 Some(String::from_utf8(record.value.expect("found has a value").to_vec()).expect("text"))
             }
             _ => None,

@@ -131,7 +131,7 @@ impl StartQueues {
     /// The responses to the requests that were refused since the last call.
     pub fn take_refusals(&mut self) -> impl Iterator<Item = (Origin, Response)> {
         self.refused.drain(..).map(|refused| {
-            let (origin, body) = (refused.origin, ResponseBody::Refused(refused.refusal()));
+            let (origin, body) = (refused.origin, ResponseBody::refused(refused.refusal()));
             (origin, Response { number: origin.number, body, receipt: None })
         })
     }

@@ -22,7 +22,8 @@ use quorate_types::{
     Level, Mono, ReadOutcome, ReadRepairPolicy, Receipt, TruncationMark, Version, WriteOutcome,
 };
 use quorate_wire::{
-    ChangeId, Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody,
+    ChangeId, Changed, Command, CommandResult, Condition, ExpiryRequest, Failure, RequestBody, Response,
+    ResponseBody,
 };
 
 use super::context::{Context, Sender};
@@ -407,8 +408,7 @@ impl Recorded {
             ResponseBody::Write(WriteOutcome::Indeterminate { version, .. }) => {
                 (Expect::Indeterminate, *version)
             }
-            ResponseBody::Write(WriteOutcome::Unavailable { .. })
-            | ResponseBody::Read(ReadOutcome::Unavailable { .. }) => (Expect::Unavailable, None),
+            ResponseBody::Failed(_, Failure::Unavailable { .. }) => (Expect::Unavailable, None),
             _ => (Expect::Rejected, None),
         };
         self.failure.get_or_insert(failure);

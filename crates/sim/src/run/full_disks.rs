@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Level, ReadOutcome};
+use quorate_types::{KeyspaceId, Level, ReadOutcome, Refusal};
 use quorate_wal::testkit::SplitMix;
-use quorate_wire::{Admin, Change, KeyspaceEdit, RequestBody, ResponseBody};
+use quorate_wire::{Admin, Change, FailedIn, Failure, KeyspaceEdit, RequestBody, ResponseBody};
 
 use super::retry::{self, is_applied, is_written};
 use crate::cluster::{Cluster, RESERVE_BYTES, Remedy, files, node_id, put_body};
@@ -100,7 +100,8 @@ impl Client<'_> {
         for number in 0..keys_max {
             let k = self.members[number % self.members.len()];
             let reply = self.cluster.call(k, put(FILLER, number));
-            if matches!(reply, ResponseBody::Refused(why) if why.is_disk_full()) {
+            if matches!(reply, ResponseBody::Failed(FailedIn::Admission, Failure::Refused(why)) if matches!(why, Refusal::DiskFull))
+            {
                 return Ok((k, number));
             }
         }

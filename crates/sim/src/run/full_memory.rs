@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_types::{KeyspaceId, Level, ReadOutcome, Refusal, WriteOutcome};
+use quorate_wire::{Failure, RequestBody, ResponseBody};
 
 use super::full_disks::{Client, FILLER};
 use crate::cluster::{Cluster, Remedy, put_body};
@@ -64,9 +64,7 @@ fn fill(client: &mut Client<'_>, running: &[usize]) -> Result<(Vec<Bytes>, Vec<B
         let request = client.cluster.request(put);
         let response = client.cluster.ask(k, request);
         match response.body {
-            ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason })
-                if reason.is_memory_full() =>
-            {
+            ResponseBody::Failed(_, Failure::Refused(Refusal::MemoryFull)) => {
                 refused.push(key);
             }
             // Rare branches close links, and that makes a write indeterminate too.
@@ -76,7 +74,7 @@ fn fill(client: &mut Client<'_>, running: &[usize]) -> Result<(Vec<Bytes>, Vec<B
                         .receipt
                         .iter()
                         .flat_map(|it| &it.refused)
-                        .any(|(_, why)| why.is_memory_full()) =>
+                        .any(|(_, why)| matches!(why, Refusal::MemoryFull)) =>
             {
                 return Err(format!(
                     "a new key through n{k} is neither written nor refused: {:?}",

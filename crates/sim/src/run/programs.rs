@@ -88,7 +88,7 @@ impl Programs {
             }
             Some(ResponseBody::Read(outcome)) if cx.takes_requests(sent.request.by) => {
                 if let Some(watched) = elements(outcome) {
-                    let body = sent.program(cx, Watch::of(outcome));
+                    let body = sent.program(cx, Some(Watch::of(outcome)));
                     self.send(cx, Sent { watched, ..sent }, body);
                 }
             }
@@ -104,7 +104,7 @@ impl Programs {
             (Push, _, [Reply::Integer(1..), _]) => pushed = Some(id.to_string()),
             (ListProgram::Script, _, [Reply::Bulk(element)]) => pushed = Some(text(element)),
             (Pop, _, [Reply::Bulk(element)]) => list.taken.push((text(element), sent.begun)),
-            (Pop, _, [Reply::Null]) | (AbortedScript, Output::Aborted(_), _) => {}
+            (Pop, _, [Reply::Null]) | (AbortedScript, Output::Aborted { .. }, _) => {}
             (Drain, Output::WatchFailed, _) => cx.count("watched list changed"),
             (Drain, _, [Reply::Array(found), _]) => {
                 if !found.iter().cloned().eq(sent.watched.iter().map(|one| Reply::Bulk(one.clone().into()))) {
@@ -240,7 +240,7 @@ fn read(cx: &Context<'_>, key: &Key) -> RequestBody {
     RequestBody::Get { keyspace, key: Bytes::from(key.name.clone()), level: Some(Level::Linearizable) }
 }
 
-/// The elements that a read found, or `None` if it failed.
+/// The elements that a read found, or `None` if its value is no collection.
 fn elements(outcome: &ReadOutcome) -> Option<Vec<String>> {
     match outcome {
         ReadOutcome::Found { record } => {
@@ -248,7 +248,6 @@ fn elements(outcome: &ReadOutcome) -> Option<Vec<String>> {
             Some(list.iter().map(|element| text(element.member)).collect())
         }
         ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. } => Some(Vec::new()),
-        _ => None,
     }
 }
 

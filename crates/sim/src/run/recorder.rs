@@ -349,7 +349,7 @@ fn outcome(response: &Response) -> Outcome {
         ResponseBody::Write(outcome) => Outcome::from(outcome).with_receipt(response.receipt.as_deref()),
         ResponseBody::Read(outcome) => outcome.into(),
         ResponseBody::Page(outcome) => outcome.into(),
-        ResponseBody::Refused(refusal) => Outcome::Rejected { reason: refusal.to_string() },
+        ResponseBody::Failed(_, failure) => failure.into(),
         other => panic!("{other:?} answers a read or write"),
     }
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_node::Topology;
 use quorate_types::{Level, PageStart, PartitionId, ReadOutcome, Version};
-use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, RequestBody, ResponseBody, ScanScope};
+use quorate_wire::{
+    ExpiryRequest, FURTHER_PARTITIONS_MAX, FailedIn, Failure, RequestBody, ResponseBody, ScanScope,
+};
 
 use super::atomic::AtomicKeys;
 use super::context::{Context, Sender, Sent};
@@ -360,7 +362,7 @@ fn check_explanation(cx: &mut Context<'_>, key: &Key, answer: &ClientResponse) {
                 cx.fail_key(key, format!("explained by {named:?}, which never were its replicas"));
             }
         }
-        ResponseBody::Refused(_) => {}
+        ResponseBody::Failed(FailedIn::Admission, Failure::Refused(_)) => {}
         other => cx.fail_key(key, format!("{other:?} answers an explain request")),
     }
 }

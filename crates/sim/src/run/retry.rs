@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::{ReadOutcome, WriteOutcome};
+use quorate_types::WriteOutcome;
 use quorate_wire::{AdminReply, RequestBody, ResponseBody};
 
 use crate::cluster::Cluster;
@@ -34,8 +34,7 @@ pub(super) fn is_written(body: &ResponseBody) -> bool {
 }
 
 pub(super) fn is_read(body: &ResponseBody) -> bool {
-    let ResponseBody::Read(outcome) = body else { return false };
-    matches!(outcome, ReadOutcome::Found { .. } | ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. })
+    matches!(body, ResponseBody::Read(_))
 }
 
 pub(super) fn is_applied(body: &ResponseBody) -> bool {

@@ -375,7 +375,7 @@ fn outcome(program: &Program, body: &ResponseBody) -> Result<Outcome, &'static s
     Ok(match body {
         ResponseBody::Executed(executed) => match &executed.output {
             Output::Finished { .. } if program.is_aborted() => return Err("is not aborted"),
-            Output::Finished { replies, publications } => {
+            Output::Finished { replies, publications, .. } => {
                 let messages = program.commands.iter().filter_map(|it| it.strip_prefix("PUBLISH channel "));
                 if !messages.eq(publications.iter().map(|it| String::from_utf8_lossy(&it.message))) {
                     return Err("publishes other messages than its own");

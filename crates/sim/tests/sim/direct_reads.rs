@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec};
 use quorate_types::{Level, ReadOutcome};
-use quorate_wire::{Kind, Request, RequestBody, ResponseBody};
+use quorate_wire::{FailedIn, Failure, Kind, Request, RequestBody, ResponseBody};
 
 use crate::keyspaces::put_all;
 
@@ -79,7 +79,10 @@ fn an_empty_disk_does_not_confirm_that_a_key_is_absent() {
         cluster.kill(1);
         cluster.run_for(Duration::from_secs(3));
     });
-    assert!(matches!(answers[0], ResponseBody::Read(ReadOutcome::Unavailable { .. })), "{answers:?}");
+    assert!(
+        matches!(answers[0], ResponseBody::Failed(FailedIn::Read, Failure::Unavailable { .. })),
+        "{answers:?}"
+    );
 }
 
 #[cfg(feature = "mutants")]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec};
 use quorate_types::{Level, ReadOutcome, Refusal};
-use quorate_wire::{Admin, AdminReply, Change, ChangeRefusedKind, KeyspaceEdit};
+use quorate_wire::{Admin, AdminReply, Change, ChangeRefusedKind, Failure, KeyspaceEdit};
 
 pub const KEYS: usize = 40;
 
@@ -32,8 +32,7 @@ pub fn put_all(cluster: &mut Cluster, prefix: &str) {
 
 fn count(cluster: &mut Cluster, k: usize, prefix: &str) -> usize {
     let is_found = |i: &usize| match cluster.get(k, &format!("{prefix}{i}"), Level::All) {
-        ReadOutcome::Found { .. } => true,
-        ReadOutcome::NotFound { .. } | ReadOutcome::Deleted { .. } => false,
+        Ok(outcome) => matches!(outcome, ReadOutcome::Found { .. }),
         other => panic!("{other:?}"),
     };
     (0..KEYS).filter(is_found).count()
@@ -76,10 +75,7 @@ fn a_dropped_keyspace_is_refused_and_its_records_are_gone_after_a_restart() {
     apply(&mut cluster, 1, 2, drop_default());
     cluster.run_for(Duration::from_secs(2));
     for k in 1..=4 {
-        assert_eq!(
-            cluster.get(k, "k1", Level::One),
-            ReadOutcome::Rejected { reason: Refusal::UnknownKeyspace }
-        );
+        assert_eq!(cluster.get(k, "k1", Level::One), Err(Failure::Refused(Refusal::UnknownKeyspace)));
         let stored = cluster.running_shards(k).iter().flat_map(|shard| shard.store().stats());
         assert_eq!(
             stored.filter(|(id, _)| *id == cluster.keyspace()).count(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy, Storage, WriteResult};
 use quorate_types::{ByteSize, KeyspaceId, Level, Refusal};
-use quorate_wire::{Admin, AdminReply, Change, ExpiryRequest, KeyspaceEdit, RequestBody};
+use quorate_wire::{Admin, AdminReply, Change, ExpiryRequest, Failure, KeyspaceEdit, RequestBody};
 
 use crate::keyspaces::apply;
 
@@ -29,7 +29,7 @@ fn start() -> (Cluster, Vec<String>, [usize; 4]) {
 fn fill(cluster: &mut Cluster, k: usize, keys: &[String], level: Level) -> usize {
     let results = keys.iter().map(|key| cluster.put(k, key, "v", level));
     let (written, result) = results.enumerate().find(|(_, result)| !result.is_written()).unwrap();
-    assert_eq!(result, WriteResult::Refused(Refusal::memory_full()));
+    assert_eq!(result, WriteResult::Failed(Failure::Refused(Refusal::MemoryFull)));
     written
 }
 

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy, Storage};
-use quorate_types::{Cause, KeyspaceId, Level, ReadOutcome, WriteOutcome};
-use quorate_wire::{Admin, AdminReply, Change, ExpiryRequest, KeyspaceEdit, RequestBody, ResponseBody};
+use quorate_types::{KeyspaceId, Level, ReadOutcome, Refusal, WriteOutcome};
+use quorate_wire::{
+    Admin, AdminReply, Change, ExpiryRequest, Failure, KeyspaceEdit, RequestBody, ResponseBody,
+};
 
 use crate::keyspaces::apply;
 
@@ -31,11 +33,7 @@ fn put(cluster: &mut Cluster, number: usize) -> bool {
         RequestBody::Put { keyspace, key, value, level: None, expiry: ExpiryRequest::Never, version: None };
     match cluster.call(1 + number % 3, put) {
         ResponseBody::Write(WriteOutcome::Written { .. }) => true,
-        ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason })
-            if reason.cause() == Cause::QuotaReached =>
-        {
-            false
-        }
+        ResponseBody::Failed(_, Failure::Refused(Refusal::QuotaReached { .. })) => false,
         other => panic!("{other:?}"),
     }
 }

@@ -51,9 +51,8 @@ fn assert_never_stale(cluster: &mut Cluster, round: usize) {
     for k in (1..=4).cycle().take(4 * KEYS) {
         let i = answered % KEYS;
         match cluster.get(k, &format!("k{i}"), Level::Quorum) {
-            ReadOutcome::Unavailable { .. } | ReadOutcome::TimedOut { .. } | ReadOutcome::Rejected { .. } => {
-            }
-            ReadOutcome::Found { record } => {
+            Err(_) => {}
+            Ok(ReadOutcome::Found { record }) => {
                 assert_eq!(record.value.unwrap(), format!("v{round}-{i}"), "k{i} by n{k}");
                 answered += 1;
             }

@@ -57,7 +57,7 @@ impl<'a> Body<'a> {
             Kind::Commands => Message::Request(self.commands()?),
             Kind::Replies => Message::Response(self.replies()?),
             Kind::Request => Message::Request(self.request()?),
-            Kind::Response => Message::Response(self.response()?),
+            Kind::Response => Message::Response(self.response(Body::take)?),
             Kind::StorageRequest => Message::StorageRequest(self.take()?),
             Kind::StorageReply => Message::StorageReply(self.take()?),
             _ => Message::Peer(self.peer_message()?),
@@ -129,7 +129,7 @@ impl<'a> Body<'a> {
             }
             Kind::Resumed => self.take().map(|(id, arrival)| PeerMessage::Resumed { id, arrival }),
             Kind::Delegate => self.delegate(),
-            Kind::Decided => self.decided(),
+            Kind::Decided => self.take().and_then(|decided| self.decided(decided)),
             Kind::ValueSizes => {
                 self.take().map(|(bytes_max, large_bytes)| PeerMessage::ValueSizes { bytes_max, large_bytes })
             }
@@ -163,8 +163,9 @@ impl<'a> Body<'a> {
     }
 
     /// Consumes `prefix`, if the body continues with it.
-    fn skip(&mut self, prefix: [u8; 2]) -> bool {
-        let rest = self.rest.strip_prefix(&prefix);
+    #[inline]
+    pub(crate) fn skip(&mut self, prefix: &[u8]) -> bool {
+        let rest = self.rest.strip_prefix(prefix);
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
     }
@@ -260,7 +261,7 @@ impl<'a> Body<'a> {
     fn read_reply(&mut self) -> Result<PeerMessage, WireError> {
         let id = self.take()?;
         let result =
-            if self.skip(RECORD_SOME) { ReadResult::Record(Some(self.record()?)) } else { self.take()? };
+            if self.skip(&RECORD_SOME) { ReadResult::Record(Some(self.record()?)) } else { self.take()? };
         Ok(PeerMessage::ReadReply { id, result })
     }
 
@@ -428,12 +429,15 @@ impl<'a> Body<'a> {
         })
     }
 
-    fn response(&mut self) -> Result<Response, WireError> {
+    pub(crate) fn response(
+        &mut self,
+        take_body: impl FnOnce(&mut Self) -> Result<ResponseBody, WireError>,
+    ) -> Result<Response, WireError> {
         let number = self.take()?;
-        let body = if self.skip(READ_FOUND) {
+        let body = if self.skip(&READ_FOUND) {
             ResponseBody::Read(ReadOutcome::Found { record: self.record()? })
         } else {
-            self.take()?
+            take_body(self)?
         };
         if let ResponseBody::Page(PageOutcome::Page { entries, .. }) = &body {
             self.check_entries(entries)?;

@@ -20,8 +20,7 @@ impl Body<'_> {
         Ok(PeerMessage::Serial { number, message })
     }
 
-    pub(super) fn decided(&mut self) -> Result<PeerMessage, WireError> {
-        let (id, decision): (u64, Box<Decision>) = self.take()?;
+    pub(crate) fn decided(&self, (id, decision): (u64, Box<Decision>)) -> Result<PeerMessage, WireError> {
         decision
             .record
             .iter()

@@ -1,6 +1,7 @@
 //! The order that a scan chooses, and keeps.
 
-use quorate_types::{Direction, Limit, NodeId, Record, Refusal, Timestamp, Version};
+use crate::{FailedIn, Failure};
+use quorate_types::{Direction, NodeId, Record, Refusal, Timestamp, Version};
 
 use super::order::{SwappedBounds, keys_between};
 use super::*;
@@ -27,7 +28,7 @@ fn page(next: Option<&'static str>) -> ResponseBody {
 }
 
 fn not_ordered() -> ResponseBody {
-    ResponseBody::Page(PageOutcome::Rejected { reason: Refusal::not_ordered("default") })
+    ResponseBody::Failed(FailedIn::Scan, Failure::Refused(Refusal::NotOrdered { keyspace: "default".into() }))
 }
 
 fn prefix() -> KeyRange {
@@ -36,14 +37,14 @@ fn prefix() -> KeyRange {
 
 #[test]
 fn a_scan_falls_back_to_the_ring_only_if_its_first_page_lacks_the_order() {
-    for reason in [Refusal::not_ordered("default"), Refusal::overloaded(Limit::Indexing)] {
+    for reason in [Refusal::NotOrdered { keyspace: "default".into() }, Refusal::Indexing] {
         let mut scan = scanner(ScanOrder::KeysIfOrdered, None);
-        assert_eq!(answer(&mut scan, ResponseBody::Refused(reason)), (Some(prefix()), false));
+        assert_eq!(answer(&mut scan, ResponseBody::refused(reason)), (Some(prefix()), false));
         assert_eq!(scan.position(), Some((PartitionId(0), None)));
         assert_eq!(answer(&mut scan, page(None)), (None, false));
     }
     let mut scan = scanner(ScanOrder::KeysIfOrdered, None);
-    assert_eq!(answer(&mut scan, ResponseBody::Refused(Refusal::ShuttingDown)), (Some(prefix()), true));
+    assert_eq!(answer(&mut scan, ResponseBody::refused(Refusal::ShuttingDown)), (Some(prefix()), true));
     assert_eq!(answer(&mut scan, page(Some("a2"))), (Some(prefix()), false));
     assert_eq!(answer(&mut scan, not_ordered()), (Some(prefix().after(b"a2")), true));
     assert_eq!(answer(&mut scan, page(None)), (Some(prefix().after(b"a2")), false));

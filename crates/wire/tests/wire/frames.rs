@@ -231,7 +231,7 @@ fn what_a_batch_and_a_request_carry_lies_in_the_frame_itself() {
 
 #[test]
 fn a_message_at_the_wrong_place_is_named() {
-    let response = Response { number: 1, body: ResponseBody::Refused(Refusal::ShuttingDown), receipt: None };
+    let response = Response { number: 1, body: ResponseBody::refused(Refusal::ShuttingDown), receipt: None };
     let refused = PeerMessage::try_from(Message::Response(response)).unwrap_err();
     assert_eq!(refused.to_string(), "a Response message where a message between nodes was expected");
     assert_eq!(Request::try_from(Message::Request(get("k"))), Ok(get("k")));

@@ -5,6 +5,7 @@ mod datacenter_view;
 mod frames;
 mod golden;
 mod laws;
+mod refusals;
 mod samples;
 mod settle;
 mod status;

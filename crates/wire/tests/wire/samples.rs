@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    ClusterId, Expiry, Generation, KeyspaceId, Level, NodeId, NodeTiming, PageStart, PartitionId,
+    ClusterId, Expiry, Generation, KeyspaceId, Level, Limit, NodeId, NodeTiming, PageStart, PartitionId,
     ReadOutcome, ReadRepair, Receipt, Record, Refusal, SessionId, SpanId, Timestamp, Token, Trace, TraceId,
     TruncationMark, Version, WriteOutcome,
 };
 use quorate_wire::{
-    Acks, BatchRange, CopyView, ExpiryRequest, Explanation, FullIf, HandshakeRefusal, Hello, HelloReply,
-    LinkEpoch, MarkArrival, Message, PageOutcome, PageResult, PartialBatch, PeerMessage, Purpose, ReadDigest,
-    ReadResult, ReplicaView, ReplicaWrite, Request, RequestBody, Response, ResponseBody, Role, Traced,
-    Welcome, WriteBatch,
+    Acks, BatchRange, CopyView, ExpiryRequest, Explanation, FailedIn, Failure, FullIf, HandshakeRefusal,
+    Hello, HelloReply, LinkEpoch, MarkArrival, Message, PageOutcome, PageResult, PartialBatch, PeerMessage,
+    Purpose, ReadDigest, ReadResult, ReplicaView, ReplicaWrite, Request, RequestBody, Response, ResponseBody,
+    Role, Traced, Welcome, WriteBatch,
 };
 
 mod admin;
@@ -130,7 +130,7 @@ fn commands() -> Vec<Message> {
     let get = Instruction::Command("GETk".into(), [(0, 3), (3, 4)].into());
     let program = Box::new(Program { instructions: vec![get], ..Program::default() });
     let body = RequestBody::Program { keyspace: KS, key: None, program };
-    let output = Output::Finished { replies: vec![Reply::Bulk("v".into())], publications: Vec::new() };
+    let output = Output::of(vec![Reply::Bulk("v".into())]);
     let executed = Box::new(Executed { output, is_written: false, version: None });
     vec![
         Message::Request(Request { number: 7, time_left_ms: 100, want_receipt: false, body }),
@@ -239,7 +239,7 @@ fn stand_in_write() -> WriteBatch {
 fn refusals() -> Vec<Refusal> {
     vec![
         Refusal::DeadlinePassed,
-        Refusal::Overloaded { limit: "requests_max".to_owned() },
+        Refusal::overloaded(Limit::Requests),
         Refusal::RingMismatch { theirs: 1, ours: 2 },
         Refusal::NotReplica,
         Refusal::UnknownKeyspace,
@@ -359,7 +359,7 @@ fn truncate_request() -> Request {
 }
 
 fn truncate_refusals() -> Vec<Response> {
-    let of = |(number, refusal)| Response { number, body: ResponseBody::Refused(refusal), receipt: None };
+    let of = |(number, refusal)| Response { number, body: ResponseBody::refused(refusal), receipt: None };
     [(31, Refusal::Protected), (32, Refusal::PeerTooOld { node: "n2".to_owned() })].map(of).into()
 }
 
@@ -424,17 +424,17 @@ fn requests() -> Vec<Request> {
 fn responses() -> Vec<Response> {
     let bodies = write_outcomes()
         .into_iter()
-        .map(ResponseBody::Write)
-        .chain(read_outcomes().into_iter().map(ResponseBody::Read))
-        .chain(page_outcomes().into_iter().map(ResponseBody::Page))
+        .chain(read_outcomes())
+        .chain(page_outcomes())
         .chain([
             ResponseBody::Explain(Box::new(explanation())),
             ResponseBody::Status(Box::new(views::status())),
             ResponseBody::Ring(Box::new(views::ring())),
-            ResponseBody::Refused(Refusal::ShuttingDown),
+            ResponseBody::refused(Refusal::ShuttingDown),
         ])
         .chain(
-            refusals_of_a_coordinator().map(|reason| ResponseBody::Write(WriteOutcome::Rejected { reason })),
+            refusals_of_a_coordinator()
+                .map(|reason| ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason))),
         );
     let mut responses: Vec<_> =
         bodies.enumerate().map(|(i, body)| Response { number: i as u64, body, receipt: None }).collect();
@@ -443,37 +443,45 @@ fn responses() -> Vec<Response> {
     responses
 }
 
-fn write_outcomes() -> Vec<WriteOutcome> {
+fn write_outcomes() -> Vec<ResponseBody> {
     vec![
-        WriteOutcome::Written { version: version(1000), expires_at_ms: None, acked: 2, required: 2 },
-        WriteOutcome::Unavailable { required: 2, alive: 1 },
-        WriteOutcome::Indeterminate {
+        ResponseBody::Write(WriteOutcome::Written {
+            version: version(1000),
+            expires_at_ms: None,
+            acked: 2,
+            required: 2,
+        }),
+        ResponseBody::Failed(FailedIn::Write, Failure::Unavailable { required: 2, alive: 1 }),
+        ResponseBody::Write(WriteOutcome::Indeterminate {
             acked: 1,
             required: 2,
             version: Some(version(1000)),
             expires_at_ms: Some(5000),
-        },
-        WriteOutcome::Rejected { reason: Refusal::UnknownKeyspace },
+        }),
+        ResponseBody::Failed(FailedIn::Write, Failure::Refused(Refusal::UnknownKeyspace)),
     ]
 }
 
-fn read_outcomes() -> Vec<ReadOutcome> {
+fn read_outcomes() -> Vec<ResponseBody> {
     vec![
-        ReadOutcome::Found { record: record() },
-        ReadOutcome::Deleted { version: version(1) },
-        ReadOutcome::NotFound { expired: Some(version(2)) },
-        ReadOutcome::Unavailable { required: 2, alive: 1 },
-        ReadOutcome::TimedOut { answered: 1, required: 2 },
-        ReadOutcome::Rejected { reason: Refusal::UnknownKeyspace },
+        ResponseBody::Read(ReadOutcome::Found { record: record() }),
+        ResponseBody::Read(ReadOutcome::Deleted { version: version(1) }),
+        ResponseBody::Read(ReadOutcome::NotFound { expired: Some(version(2)) }),
+        ResponseBody::Failed(FailedIn::Read, Failure::Unavailable { required: 2, alive: 1 }),
+        ResponseBody::Failed(FailedIn::Read, Failure::TimedOut { answered: 1, required: 2 }),
+        ResponseBody::Failed(FailedIn::Read, Failure::Refused(Refusal::UnknownKeyspace)),
     ]
 }
 
-fn page_outcomes() -> Vec<PageOutcome> {
+fn page_outcomes() -> Vec<ResponseBody> {
     vec![
-        PageOutcome::Page { entries: vec![("k1".into(), record())], next: Some("k1".into()) },
-        PageOutcome::Unavailable { required: 2, alive: 1 },
-        PageOutcome::TimedOut { answered: 1, required: 2 },
-        PageOutcome::Rejected { reason: Refusal::UnknownKeyspace },
+        ResponseBody::Page(PageOutcome::Page {
+            entries: vec![("k1".into(), record())],
+            next: Some("k1".into()),
+        }),
+        ResponseBody::Failed(FailedIn::Scan, Failure::Unavailable { required: 2, alive: 1 }),
+        ResponseBody::Failed(FailedIn::Scan, Failure::TimedOut { answered: 1, required: 2 }),
+        ResponseBody::Failed(FailedIn::Scan, Failure::Refused(Refusal::UnknownKeyspace)),
     ]
 }
 

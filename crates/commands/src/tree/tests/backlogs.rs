@@ -28,7 +28,7 @@ impl Keyspace {
             database.allow_large_run();
             database.run_program(&program, environment)
         });
-        assert!(matches!(output, Output::Aborted(_)), "{line:.40}");
+        assert!(matches!(output, Output::Aborted { .. }), "{line:.40}");
         assert!(self.last.is_too_large && self.last.writes.is_empty(), "{line:.40}");
         self.call_within(allowance(128 << 20), line)
     }
@@ -114,7 +114,8 @@ fn reads_writes_and_replies_share_one_allowance() {
     assert_eq!(keyspace.call_within(allowance, &format!("EXISTS {names}")), Reply::Integer(10));
     let error = error_of(keyspace.call_within(allowance, &format!("MGET {names}")));
     assert_eq!(error, allowance.memory_error().to_string());
-    assert_eq!([keyspace.refused_by(), Limit::of_error(&error)], [Some(Limit::SerialWorkBytes); 2]);
+    assert_eq!(keyspace.refused_by(), Some(Limit::SerialWorkBytes));
+    assert!(error.contains(Limit::SerialWorkBytes.name()), "{error}");
 
     keyspace.conditions.allowance = Some(allowance);
     let append = |name| OwnedArgs::from_iter(["APPEND", name, "more"]);
@@ -147,7 +148,8 @@ fn no_attempt_starts_after_the_time_is_used_up() {
     let mut keyspace = Keyspace::new(1_024);
     let allowance = Allowance { time_used: Duration::from_secs(10), ..allowance(1 << 20) };
     let error = error_of(keyspace.call_within(allowance, "SET k v"));
-    assert_eq!([keyspace.refused_by(), Limit::of_error(&error)], [Some(Limit::SerialTime); 2]);
+    assert_eq!(keyspace.refused_by(), Some(Limit::SerialTime));
+    assert!(error.contains(Limit::SerialTime.name()), "{error}");
     assert!(keyspace.last.guessed.is_empty() && keyspace.last.writes.is_empty());
 }
 

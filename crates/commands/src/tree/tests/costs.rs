@@ -1,6 +1,6 @@
 //! What requests on large collections read and write.
 
-use quorate_types::{Cause, Limit, Refusal};
+use quorate_types::{Limit, Refusal};
 
 use super::*;
 
@@ -41,12 +41,12 @@ fn a_scan_of_unread_pages_needs_few_runs_and_ends_at_the_limit() {
     let error = error_of(keyspace.call("LPOS k absent"));
     let refusal = keyspace.last.refusal.clone().unwrap();
     assert!(error.contains("serial_read_bytes_max") && refusal.to_string() == error);
-    assert_eq!([refusal.limit, Limit::of_error(&error)], [Some(Limit::SerialReadBytes); 2]);
+    assert_eq!(refusal.limit, Some(Limit::SerialReadBytes));
     assert!(keyspace.runs <= 20, "{}", keyspace.runs);
     let refusal = keyspace.commit(|database, _| database.read(b"k")).unwrap_err();
     assert!(refusal.to_string().contains("Read it in ranges"));
-    assert_eq!([refusal.limit, Limit::of_error(&refusal.to_string())], [None; 2]);
-    assert_eq!(Refusal::from(refusal).cause(), Cause::NeedsRanges);
+    assert_eq!(refusal.limit, None);
+    assert!(matches!(Refusal::from(refusal), Refusal::NeedsRanges { .. }));
     assert!(error_of(keyspace.call("DUMP k")).contains("Read it in ranges"));
     assert!(
         keyspace

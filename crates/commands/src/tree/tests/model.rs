@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_types::collection::Kind;
-use quorate_types::{Cause, Head, Refusal};
+use quorate_types::{Head, Refusal};
 
 use super::*;
 use crate::KeyState;
@@ -169,7 +169,7 @@ fn the_map_of_a_stream_behaves_like_an_ordered_map() {
         assert!(error_of(keyspace.call("HLEN a")).starts_with("WRONGTYPE"));
         let refusal = keyspace.commit(|database, _| database.read(b"a")).unwrap_err();
         assert!(refusal.to_string().contains("XRANGE"));
-        assert_eq!(Refusal::from(refusal).cause(), Cause::NeedsRanges);
+        assert!(matches!(Refusal::from(refusal), Refusal::NeedsRanges { .. }));
         keyspace.commit(|database, _| database.copy_value(b"a", b"b")).unwrap();
         assert_eq!(
             keyspace.commit(|database, _| database.key(b"b").unwrap().stream().unwrap().len()),

@@ -1,9 +1,9 @@
 //! Which of the waiting requests share a round, and which leave at their deadlines.
 
 use quorate_types::{Level, Refusal};
+use quorate_wire::Failure;
 
 use super::{Phase, Rounds, Step};
-use crate::answer::NotServed;
 use crate::change::proposal::LISTED_MAX;
 use crate::change::waiter::Waiter;
 
@@ -45,15 +45,15 @@ impl Rounds {
         for mut waiter in late {
             let why = match (&self.failures.1, waiter.round_trips) {
                 // A ballot waits only for a clock ceiling to reach the disk.
-                _ if is_stamping => Refusal::disk_stalled(),
+                _ if is_stamping => Refusal::DiskStalled,
                 (Some(why), _) => why.clone(),
-                (None, 0) => Refusal::contended(),
+                (None, 0) => Refusal::Contended,
                 (None, _) => Refusal::NewestUnknown {
                     answered: self.tracker.count(),
                     required: self.plan.quorum.required,
                 },
             };
-            waiter.fail(step.context, &self.tracker, &NotServed::Rejected(why));
+            waiter.fail(step.context, &self.tracker, &Failure::Refused(why));
         }
     }
 }

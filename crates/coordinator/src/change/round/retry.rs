@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_types::{Mono, Refusal, Scope, Version};
+use quorate_wire::Failure;
 
 use super::{Phase, Rounds, Step};
-use crate::answer::NotServed;
 use crate::effect::Effect;
 use crate::head::Owner;
 
@@ -55,7 +55,7 @@ impl Rounds {
             }
             Some(why) if is_temporary(why) => self.tracker.topology_delay(step.context),
             Some(why) if self.tracker.silent.is_empty() => {
-                self.fail(step.context, &NotServed::Rejected(why.clone()));
+                self.fail(step.context, &Failure::Refused(why.clone()));
                 Duration::ZERO
             }
             _ => Duration::ZERO,
@@ -74,5 +74,5 @@ impl Rounds {
 fn is_temporary(why: &Refusal) -> bool {
     use Refusal::{CatchingUp, Promised, RingMismatch, Unreachable};
     matches!(why, Promised { .. } | RingMismatch { .. } | CatchingUp | Unreachable)
-        || why.cause().scope() == Scope::Moment
+        || why.scope() == Scope::Moment
 }

@@ -7,7 +7,7 @@ use quorate_coordinator::{PageHandle, PageReply};
 use quorate_membership::Placement;
 use quorate_store::{Access, ListedValues, RangeBounds};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{BucketId, Limit, PARTITIONS, Refusal, rarely};
+use quorate_types::{BucketId, PARTITIONS, Refusal, rarely};
 use quorate_wire::{Completeness, IfBehind, PageResult, PeerMessage, RangeAsk, RangePage, RangeValues};
 
 use super::{DelayedRead, Reader, Waiting, unreadable};
@@ -63,7 +63,7 @@ impl Reader<'_> {
     fn range_page(&mut self, cx: &mut Context, ask: &RangeAsk) -> Result<Access<RangePage>, Refusal> {
         let keyspace = checked_placement(cx.topology, ask)?;
         if !self.store.is_all_indexed(ask.keyspace) {
-            return Err(Refusal::overloaded(Limit::Indexing));
+            return Err(Refusal::Indexing);
         }
         let completeness = self.completeness(cx, keyspace)?;
         self.reads.check_room(cx.counters)?;

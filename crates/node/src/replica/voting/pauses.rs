@@ -48,7 +48,7 @@ impl Pauses {
     #[inline]
     pub(super) fn check(&self, now: Mono, keyspace: KeyspaceId) -> Result<(), Refusal> {
         let is_paused = self.0.iter().any(|pause| pause.keyspace == keyspace && now < pause.until);
-        if is_paused { Err(Refusal::truncating()) } else { Ok(()) }
+        if is_paused { Err(Refusal::Truncating) } else { Ok(()) }
     }
 
     /// Ends a pause. If it has lasted until now, returns a timestamp that no promise of its keyspace exceeds.

@@ -64,8 +64,8 @@ fn a_transaction_that_only_reads_is_split_by_default() {
     assert!(exec(&mut client, "GET a; GETDEL b").starts_with("-EXECABORT "));
     client.call("MULTI\r\nGET a\r\nGET b");
     client.sends("EXEC\r\n".into());
-    let unavailable = quorate_types::WriteOutcome::Unavailable { required: 2, alive: 1 };
-    client.answer_with(quorate_wire::ResponseBody::Write(unavailable));
+    let unavailable = quorate_wire::Failure::Unavailable { required: 2, alive: 1 };
+    client.answer_with(quorate_wire::ResponseBody::Failed(quorate_wire::FailedIn::Write, unavailable));
     client.answer_all();
     assert!(client.output().starts_with("-NOREPLICAS "), "no key was written, so the error is not PARTIAL");
 }
@@ -156,7 +156,7 @@ fn a_transaction_is_refused_if_its_watch_failed_or_is_on_another_key() {
     client.call("WATCH k");
     assert!(exec(&mut client, "SET other v").contains("must all be on one key"));
     client.sends("WATCH k\r\n".into());
-    client.answer_with(ResponseBody::Refused(Refusal::ShuttingDown));
+    client.answer_with(ResponseBody::refused(Refusal::ShuttingDown));
     assert!(exec(&mut client, "SET k v").contains("a WATCH that failed"));
     assert_eq!(client.asked, 2);
 }

@@ -3,7 +3,7 @@
 use quorate_types::{
     ConflictPolicy, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Record, Refusal, Version, WriteOutcome,
 };
-use quorate_wire::{ChangeId, Changed, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Changed, FailedIn, Failure, RequestBody, ResponseBody};
 
 use super::node::TestClient;
 
@@ -18,11 +18,12 @@ fn response(name: &str) -> ResponseBody {
     match name {
         "found" => ResponseBody::Read(ReadOutcome::Found { record: Record::put(version, "v", None) }),
         "absent" => ResponseBody::Read(ReadOutcome::Deleted { version }),
-        "timeout" => ResponseBody::Read(ReadOutcome::TimedOut { answered: 2, required: 3 }),
-        "unrepaired" => ResponseBody::Read(ReadOutcome::Rejected {
-            reason: quorate_types::Refusal::memory_full().of_needed_replica().unwrap(),
-        }),
-        "down" => ResponseBody::Read(ReadOutcome::Unavailable { required: 3, alive: 2 }),
+        "timeout" => ResponseBody::Failed(FailedIn::Read, Failure::TimedOut { answered: 2, required: 3 }),
+        "unrepaired" => ResponseBody::Failed(
+            FailedIn::Read,
+            Failure::Refused(quorate_types::Refusal::MemoryFull.of_needed_replica().unwrap()),
+        ),
+        "down" => ResponseBody::Failed(FailedIn::Read, Failure::Unavailable { required: 3, alive: 2 }),
         "unmet" => ResponseBody::Changed(Box::default()),
         "made" => ResponseBody::Changed(
             Changed { is_written: true, version: Some(version), ..Changed::default() }.into(),
@@ -36,9 +37,9 @@ fn response(name: &str) -> ResponseBody {
             version: Some(version),
             expires_at_ms,
         }),
-        "full" => ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::memory_full() }),
-        "older" => ResponseBody::Refused(Refusal::Unsupported { what: "compare-and-set".to_owned() }),
-        _ => ResponseBody::Refused(Refusal::ShuttingDown),
+        "full" => ResponseBody::Failed(FailedIn::Write, Failure::Refused(Refusal::MemoryFull)),
+        "older" => ResponseBody::refused(Refusal::Unsupported { what: "compare-and-set".to_owned() }),
+        _ => ResponseBody::refused(Refusal::ShuttingDown),
     }
 }
 
@@ -153,7 +154,7 @@ fn unlink_deletes_even_if_it_cannot_count() {
     let mut client = TestClient::new();
     client.call("SET k v");
     client.sends("UNLINK k\r\n".into());
-    client.answer_with(ResponseBody::Read(ReadOutcome::Unavailable { required: 2, alive: 1 }));
+    client.answer_with(ResponseBody::Failed(FailedIn::Read, Failure::Unavailable { required: 2, alive: 1 }));
     assert_eq!(client.call("GET k"), ":1\r\n$-1\r\n");
 }
 

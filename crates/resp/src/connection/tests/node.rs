@@ -11,8 +11,9 @@ use quorate_types::{
     ReadOutcome, Receipt, Record, Refusal, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
-    Changed, CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome,
-    Program, RangeRequest, ReplicaView, Request, RequestBody, Response, ResponseBody, WalStatus,
+    self as wire, Changed, CopyView, Executed, ExpiryRequest, Explanation, FailedIn, KeyspaceStatus,
+    NodeStatus, PageOutcome, Program, RangeRequest, ReplicaView, Request, RequestBody, Response,
+    ResponseBody, WalStatus,
 };
 
 use crate::{
@@ -341,6 +342,9 @@ impl TestClient {
             RequestBody::Scan { partition, start, limit, scope, .. } => {
                 ResponseBody::Page(self.scan(partition, &start, limit, &scope.further))
             }
+            RequestBody::Range(_) if let Some(why) = self.refusal_of_ranges.clone() => {
+                ResponseBody::Failed(FailedIn::Scan, wire::Failure::Refused(why))
+            }
             RequestBody::Range(request) => ResponseBody::Page(self.range(&request)),
             RequestBody::Explain { key, .. } => ResponseBody::Explain(Box::new(self.explained(&key))),
             RequestBody::Status => ResponseBody::Status(Box::new(self.status())),
@@ -384,9 +388,6 @@ impl TestClient {
 
     /// A page that examines at most 100 keys.
     fn range(&self, request: &RangeRequest) -> PageOutcome {
-        if let Some(reason) = self.refusal_of_ranges.clone() {
-            return PageOutcome::Rejected { reason };
-        }
         let mut all: Vec<_> = self.records.iter().filter(|(key, _)| request.range.contains(key)).collect();
         if request.range.direction() == Direction::Descending {
             all.reverse();
@@ -473,6 +474,8 @@ impl TestClient {
 
     fn written(&mut self, key: Bytes, record: Record) -> ResponseBody {
         let version = record.newest();
+        let failed = |failure| ResponseBody::Failed(FailedIn::Write, failure);
+        let unavailable = wire::Failure::Unavailable { required: 2, alive: 1 };
         let outcome = match self.failure {
             Some(Failure::Indeterminate) => WriteOutcome::Indeterminate {
                 acked: 1,
@@ -480,13 +483,11 @@ impl TestClient {
                 version: Some(version),
                 expires_at_ms: None,
             },
-            Some(Failure::TimedOut) => WriteOutcome::Rejected {
-                reason: quorate_types::Refusal::NewestUnknown { answered: 1, required: 2 },
-            },
-            Some(Failure::Unavailable) => WriteOutcome::Unavailable { required: 2, alive: 1 },
-            Some(Failure::UnavailableFor(one)) if key == one => {
-                WriteOutcome::Unavailable { required: 2, alive: 1 }
+            Some(Failure::TimedOut) => {
+                return failed(wire::Failure::Refused(Refusal::NewestUnknown { answered: 1, required: 2 }));
             }
+            Some(Failure::Unavailable) => return failed(unavailable),
+            Some(Failure::UnavailableFor(one)) if key == one => return failed(unavailable),
             _ => {
                 let expires_at_ms = record.expiry.at_ms;
                 self.records.insert(key, record);

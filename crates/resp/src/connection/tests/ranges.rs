@@ -1,6 +1,6 @@
 //! `KV.SCAN`, and `SCAN` and `KEYS` in an ordered keyspace.
 
-use quorate_types::{Limit, NodeId, Refusal};
+use quorate_types::{NodeId, Refusal};
 
 use super::node::TestClient;
 
@@ -88,8 +88,8 @@ fn cluster_clients_get_each_match_from_one_node_and_a_range_from_any() {
 fn without_the_index_a_range_fails_and_a_pattern_uses_the_ring() {
     let mut client = client_with(1);
     for (refusal, error) in [
-        (Refusal::not_ordered("default"), "-UNSUPPORTED "),
-        (Refusal::overloaded(Limit::Indexing), "-TRYAGAIN "),
+        (Refusal::NotOrdered { keyspace: "default".into() }, "-UNSUPPORTED "),
+        (Refusal::Indexing, "-TRYAGAIN "),
     ] {
         client.refusal_of_ranges = Some(refusal.clone());
         let reply = client.call("KV.SCAN a");

@@ -210,7 +210,7 @@ fn a_superseded_repeat_is_marked_in_its_reply_and_its_receipt_and_the_next_write
         queried: Vec::new(),
         answered: Vec::new(),
         hinted: Vec::new(),
-        refused: vec![(NodeId(1), Refusal::repeat_superseded())],
+        refused: vec![(NodeId(1), Refusal::RepeatSuperseded)],
         repair: ReadRepair::None,
     }));
     for (command, length) in [("KV.PUT k v VERSION 1.0@00000001 META", "*10\r\n"), ("KV.RECEIPT", "*14\r\n")]

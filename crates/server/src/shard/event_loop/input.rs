@@ -309,7 +309,7 @@ impl ShardLoop {
                 Err(denied) => {
                     taken += 1;
                     let origin = Origin { tag: self.meter.tag(now.mono, &request.body), ..origin };
-                    self.respond_with(origin, ResponseBody::Refused(denied));
+                    self.respond_with(origin, ResponseBody::refused(denied));
                 }
             }
         }
@@ -343,7 +343,7 @@ impl ShardLoop {
             self.note_client(origin, &request.body);
         }
         if self.is_retried_elsewhere(origin, &request.body) {
-            self.respond_with(origin, ResponseBody::Refused(Refusal::ShuttingDown));
+            self.respond_with(origin, ResponseBody::refused(Refusal::ShuttingDown));
         } else if self.start_queue.try_start(&origin, &request) {
             self.start(now, origin, request, trace);
         } else {

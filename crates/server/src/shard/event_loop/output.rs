@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use quorate_coordinator::Origin;
 use quorate_node::{ActiveTopology, CrossShardMessage, Event, Recipient, Refused, SlowAnswer};
 use quorate_types::{Limit, Refusal};
-use quorate_wire::{Response, ResponseBody};
+use quorate_wire::{Failure, Response, ResponseBody};
 use tracing::{Span, error, warn};
 
 use crate::connection_id::ConnectionId;
@@ -158,11 +158,8 @@ impl ShardLoop {
             ResponseBody::Executed(_) | ResponseBody::Changed(_) => {
                 count_limits(&response.body, &self.state.counters);
             }
-            ResponseBody::Refused(reason)
-            | ResponseBody::Write(quorate_types::WriteOutcome::Rejected { reason }) => {
-                if let Some(quota @ (Limit::QuotaBytes | Limit::QuotaKeys)) = reason.limit() {
-                    self.state.counters.hits.add(quota);
-                }
+            ResponseBody::Failed(_, Failure::Refused(Refusal::QuotaReached { limit, .. })) => {
+                self.state.counters.hits.add(*limit);
             }
             _ => {}
         }
@@ -219,13 +216,13 @@ impl ShardLoop {
     /// Refuses a request of this shard's connections because `limit` is reached.
     pub(super) fn refuse(&mut self, origin: Origin, limit: Limit) {
         self.state.counters.hits.add(limit);
-        self.respond_with(origin, ResponseBody::Refused(Refusal::overloaded(limit)));
+        self.respond_with(origin, ResponseBody::refused(Refusal::overloaded(limit)));
     }
 
     /// Refuses a request that would wait too long for its turn.
     pub(super) fn refuse_to_start(&mut self, refused: &Refused) {
         self.state.counters.hits.add(Limit::StartedWork);
-        self.respond_with(refused.origin, ResponseBody::Refused(refused.refusal()));
+        self.respond_with(refused.origin, ResponseBody::refused(refused.refusal()));
     }
 
     pub(super) fn flush_cross_shard(&mut self) {

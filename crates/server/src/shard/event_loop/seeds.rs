@@ -25,5 +25,5 @@ pub(super) fn answer(state: &NodeState, client: &NativeClient, reply: &AdminRepl
         let (cluster, entries) = ((**report).clone(), topology.entries().clone());
         return Some(ResponseBody::Seed(Box::new(SeedReport { cluster, entries })));
     };
-    Some(ResponseBody::Refused(Refusal::Unsupported { what }))
+    Some(ResponseBody::refused(Refusal::Unsupported { what }))
 }

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use quorate_types::WriteOutcome;
+use quorate_types::{Limit, Refusal, WriteOutcome};
 use quorate_wire::ResponseBody;
 
 use super::{Client, ONE};
@@ -41,7 +41,10 @@ fn a_native_client_waits_too_and_what_is_refused_beyond_the_bytes_that_may_wait_
     let (mut client, value) = (cluster.client("n1"), "v".repeat(10_000));
     (0..300).for_each(|i| _ = client.send(put(&format!("k{i}"), &value)));
     client.flush();
-    let is_refused = |body: &&ResponseBody| matches!(body, ResponseBody::Refused(why) if matches!(why.limit_and_wait(), Some(("started_work_max", wait)) if !wait.is_zero()));
+    let is_refused = |body: &&ResponseBody| {
+        let Some(Refusal::Overloaded { limit, wait: Some(wait) }) = body.refusal() else { return false };
+        *limit == Limit::StartedWork && !wait.is_zero()
+    };
     let answers: Vec<ResponseBody> = (0..300).map(|_| client.recv().body).collect();
     let written =
         answers.iter().filter(|body| matches!(body, ResponseBody::Write(WriteOutcome::Written { .. })));

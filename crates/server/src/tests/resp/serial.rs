@@ -167,12 +167,9 @@ fn a_reply_above_a_frame_reaches_the_redis_clients_of_all_nodes_and_native_ones_
     let (too_large, remedy) =
         ("the reply exceeds 16777216 bytes", "ask for fewer elements, or use a Redis client");
     let unwritten = format!("UNSUPPORTED {too_large}, and nothing was written; {remedy}");
-    assert_eq!(output_of(&["LRANGE l 0 -1"]), Output::Aborted(unwritten));
+    assert_eq!(output_of(&["LRANGE l 0 -1"]), Output::aborted(unwritten));
     let replies = vec![Reply::Error(format!("NORESULT the request has written, but {too_large}; {remedy}"))];
-    assert_eq!(
-        output_of(&["SET k v", "LRANGE l 0 -1"]),
-        Output::Finished { replies, publications: Vec::new() }
-    );
+    assert_eq!(output_of(&["SET k v", "LRANGE l 0 -1"]), Output::of(replies));
 }
 
 #[all_tests::only("long")]

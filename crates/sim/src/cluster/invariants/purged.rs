@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, KeyspaceId, ReadOutcome, RecordRef, Timestamp, Version};
-use quorate_wire::{Request, RequestBody, ResponseBody};
+use quorate_wire::{FailedIn, Failure, Request, RequestBody, ResponseBody};
 
 use super::Context;
 use crate::cluster::members::absent_replica;
@@ -75,7 +75,8 @@ impl Purged {
                     "a read returns {version}, after {purged} has replaced it and was purged (P2)"
                 ));
             }
-            ResponseBody::Read(ReadOutcome::Unavailable { .. }) | ResponseBody::Refused(_) => {}
+            ResponseBody::Failed(FailedIn::Read, Failure::Unavailable { .. })
+            | ResponseBody::Failed(FailedIn::Admission, Failure::Refused(_)) => {}
             _ => self.reads_checked += 1,
         }
     }

@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use quorate_serial::{Journal, journal_key};
-use quorate_types::{Limit, Mono, Refusal};
-use quorate_wire::{Output, PageOutcome, ResponseBody};
+use quorate_types::{Mono, Refusal};
+use quorate_wire::{FailedIn, Failure, Output, PageOutcome, ResponseBody};
 
 use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
 use super::records::Records;
@@ -188,7 +188,7 @@ pub(super) fn check_answer(
             program.watched.is_some()
         }
         // docs/queues.md: "`KEYS` and `SCAN` in a script scan the keyspace while other commands wait."
-        ResponseBody::Refused(Refusal::DeadlinePassed) => {
+        ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::DeadlinePassed)) => {
             all.iter().any(|other| other.program.lists_keys() && other.ended > *sent)
         }
         ResponseBody::Page(PageOutcome::Page { .. }) => true,
@@ -197,7 +197,7 @@ pub(super) fn check_answer(
     // docs/queues.md: "an error such as `WRITETIMEOUT` from a node that was stalled or lacks a majority"
     let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, Span::new(sent.0, ended.0));
     let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().into());
-    let is_paused = *body == ResponseBody::Refused(Refusal::DeadlinePassed)
+    let is_paused = *body == ResponseBody::refused(Refusal::DeadlinePassed)
         && all.iter().any(|other| pause_after(other, sent.0) > deadline / 2);
     // docs/queues.md: "During such a request, scans and requests from HTTP clients, `kvctl` and the Rust client can time out."
     // docs/operations/backup.md: "`kvctl` pauses their writes while the nodes take snapshots"
@@ -207,8 +207,9 @@ pub(super) fn check_answer(
         cx.fail(format!("#{id}, `{command:.100}`, fails without any fault: {body:?}"));
     }
     if let ResponseBody::Executed(executed) = body
-        && let Output::Aborted(error) = &executed.output
-        && program.exceeded_limit().is_some_and(|limit| Limit::of_error(error) == Some(limit))
+        && let Output::Aborted { error, .. } = &executed.output
+// The text also reaches a client through a journal or an older node.
+&& program.exceeded_limit().is_some_and(|limit| error.contains(limit.name()))
     {
         cx.count("oversized request refused");
     }

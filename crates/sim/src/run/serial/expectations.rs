@@ -1,9 +1,10 @@
 //! J8: clients get what their plan expects, also during faults, if a majority of the replicas of the journal and of their key run.
 
+use quorate_types::Refusal;
 use std::time::Duration;
 
 use quorate_serial::journal_key;
-use quorate_wire::ResponseBody;
+use quorate_wire::{FailedIn, Failure, ResponseBody};
 
 use super::history::{Operation, Outcome};
 use crate::plan::SerialExpect;
@@ -36,7 +37,13 @@ pub(super) fn check(cx: &mut Context<'_>, operation: &Operation, body: &Response
         }
         SerialExpect::NoRoom => {
             cx.count("push refused for lack of room");
-            matches!(body, ResponseBody::Refused(why) if why.is_disk_full() || why.is_memory_full())
+            matches!(
+                body,
+                ResponseBody::Failed(
+                    FailedIn::Admission,
+                    Failure::Refused(Refusal::DiskFull | Refusal::MemoryFull)
+                )
+            )
         }
     };
     if !is_met {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use quorate_types::{Mono, Refusal};
 use quorate_wire::{
-    RequestBody, ResetReason, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
+    FailedIn, Failure, RequestBody, ResetReason, ResponseBody, WatchEvent, WatchFilter, WatchQuery,
+    WatchStart, Watcher,
 };
 
 use super::view::View;
@@ -185,7 +186,9 @@ impl Client {
         let ResponseBody::Watched(watched) = body else {
             let text = format!("watcher {} gets {body:?} from n{}", self.number, self.by);
             match body {
-                ResponseBody::Refused(why) if self.may_be_refused(cx, why) => {
+                ResponseBody::Failed(FailedIn::Admission, Failure::Refused(why))
+                    if self.may_be_refused(cx, why) =>
+                {
                     cx.report(RunEvent::Text(&text));
                 }
                 _ => cx.fail(text),
@@ -207,13 +210,12 @@ impl Client {
 
     fn may_be_refused(&self, cx: &Context<'_>, why: &Refusal) -> bool {
         match why {
-            Refusal::CatchingUp
-            | Refusal::DeadlinePassed
-            | Refusal::Overloaded { .. }
-            | Refusal::ShuttingDown
-            | Refusal::Unreachable => true,
+            Refusal::CatchingUp | Refusal::DeadlinePassed | Refusal::ShuttingDown | Refusal::Unreachable => {
+                true
+            }
+            _ if why.is_overload() => true,
             // A node with an empty disk can't know yet that all members support watches.
-            Refusal::Unsupported { .. } => {
+            Refusal::Unsupported { .. } | Refusal::NotUpgraded { .. } => {
                 self.watcher.cursor().is_none() && Losses::of_cluster(cx).includes(node_id(self.by))
             }
             Refusal::ListingTooSlow => self.view.may_lose_cursor(cx, self.by),

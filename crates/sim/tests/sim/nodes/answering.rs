@@ -7,7 +7,8 @@ use quorate_node::{Direction, Event, LinkId, LinkPeer, ShardConfig};
 use quorate_ring::{Member, Ring};
 use quorate_sim::manual::{Driver, EPOCH_MS, Node};
 use quorate_types::{
-    Expiry, Generation, KeyspaceId, Mono, Now, PageStart, PartitionId, Record, Refusal, Timestamp, Version,
+    Expiry, Generation, KeyspaceId, Limit, Mono, Now, PageStart, PartitionId, Record, Refusal, Timestamp,
+    Version,
 };
 use quorate_wire::{
     Acks, BatchRange, FullIf, LinkEpoch, PROTOCOL_MAX, PageResult, PartialBatch, PeerMessage, Purpose,
@@ -272,19 +273,18 @@ fn an_expired_write_among_good_ones_is_never_acknowledged_and_the_others_are() {
 
 #[test]
 fn work_for_other_coordinators_has_a_share_beyond_which_it_is_overloaded() {
-    let overloaded = |limit: &str| Refusal::Overloaded { limit: limit.to_owned() };
     let mut bench = Bench::new(|config| config.limits.peer_requests_max = 2);
     bench.batch(vec![bench.write(), bench.write()]);
-    assert_eq!(bench.refusal(bench.write()), overloaded("peer_requests_max"));
+    assert_eq!(bench.refusal(bench.write()), Refusal::overloaded(Limit::PeerRequests));
     bench.sync();
     assert_eq!(bench.batch(vec![bench.write()]), [], "there is room again");
     let mut bench = Bench::new(|config| config.limits.peer_bytes_max = 150);
     bench.batch(vec![bench.write()]);
     let big = ReplicaWrite { value: Some(Bytes::from(vec![0; 40])), ..bench.write() };
-    assert_eq!(bench.refusal(big.clone()), overloaded("peer_bytes_max"));
+    assert_eq!(bench.refusal(big.clone()), Refusal::overloaded(Limit::PeerBytes));
     bench.sync();
     bench.batch(vec![bench.write()]);
-    assert_eq!(bench.refusal(big), overloaded("peer_bytes_max"), "no more and no less than before");
+    assert_eq!(bench.refusal(big), Refusal::overloaded(Limit::PeerBytes), "no more and no less than before");
     for _ in 0..4 {
         bench.sync();
         assert_eq!(bench.batch(vec![bench.write(), bench.write()]), [], "there is room again");

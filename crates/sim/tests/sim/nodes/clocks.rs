@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{ExpiryRequest, ResponseBody};
+use quorate_wire::{ExpiryRequest, FailedIn, Failure, ResponseBody};
 
 use super::harness::{
     Cluster, Plan, WALL_START_MS, expire_body, is_written, keep_body, put_body, version_of,
@@ -109,7 +109,13 @@ fn a_coordinator_that_writes_above_a_future_version_stays_at_the_time_of_its_clo
     }
     let beyond = quorate_types::Version { timestamp: quorate_types::Timestamp(u64::MAX), ..above };
     let answer = cluster.call(outside, put_body("k", "typo", Level::Quorum, Some(beyond)));
-    assert!(matches!(answer, ResponseBody::Refused(Refusal::ClockSkew { .. })), "{answer:?}");
+    assert!(
+        matches!(
+            answer,
+            ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::ClockSkew { .. }))
+        ),
+        "{answer:?}"
+    );
 }
 
 /// A value that kept an older time to live has two versions, and only one of them lies in the future.
@@ -173,7 +179,7 @@ fn is_written_or_refused(cluster: &mut Cluster, node: usize, key: &str, value: &
     let asked = cluster.start_put(node, key, value, Level::Quorum);
     match cluster.answer(asked).body {
         ResponseBody::Write(outcome) => is_written(&outcome),
-        ResponseBody::Refused(Refusal::ClockAhead { .. }) => false,
+        ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::ClockAhead { .. })) => false,
         other => panic!("{other:?}"),
     }
 }

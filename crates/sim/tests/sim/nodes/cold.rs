@@ -6,9 +6,9 @@ use quorate_sim::cluster::Storage;
 use quorate_types::{
     CausalContext, ConflictPolicy, KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Refusal,
 };
-use quorate_wire::{ChangeId, Command, Condition, ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Command, Condition, ExpiryRequest, Failure, RequestBody, ResponseBody};
 
-use super::harness::{Cluster, Plan, SECOND, expiring_put_body, is_written, keyspace, version_of};
+use super::harness::{Cluster, Plan, SECOND, expiring_put_body, get_body, is_written, keyspace, version_of};
 use super::siblings::{causal_put_body, get, put, values};
 
 const VALUE: &str = "a value that is long enough to be evicted";
@@ -166,7 +166,7 @@ fn siblings_that_no_replica_can_read_stay_lost_until_an_operator_gives_them_up()
     for &node in &replicas {
         damage(&mut cluster, node);
     }
-    assert!(matches!(cluster.get(0, "k", Level::All), ReadOutcome::Rejected { .. }));
+    assert!(matches!(cluster.failure(0, get_body("k", Level::All)), Failure::Refused(_)));
     cluster.run(2 * SECOND);
     assert!(!is_written(&cluster.put(0, "k", "refused", Level::Quorum)));
     for &node in &replicas {
@@ -185,7 +185,7 @@ fn a_full_cluster_refuses_what_adds_to_the_siblings_in_memory_and_takes_what_res
     cluster.run(SECOND);
     evict(&mut cluster);
     assert_eq!(cold_copies(&cluster), 3);
-    let full = ResponseBody::Refused(Refusal::memory_full());
+    let full = ResponseBody::refused(Refusal::MemoryFull);
     for node in [cluster.replicas("k")[0], cluster.outsider("k")] {
         assert_eq!(
             cluster.call(node, causal_put_body("third", CausalContext::default(), ExpiryRequest::Never)),

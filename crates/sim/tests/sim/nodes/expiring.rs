@@ -1,7 +1,7 @@
 //! Changes of the expiry: they read first, keep the value with its version, and lose nothing to a concurrent write.
 
 use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{ExpiryRequest, ResponseBody};
+use quorate_wire::{ExpiryRequest, FailedIn, Failure, ResponseBody};
 
 use super::harness::{
     Cluster, MS, Plan, WALL_START_MS, expire_body, is_written, keep_body, text, version_of,
@@ -118,10 +118,12 @@ fn a_change_that_can_not_read_says_so_and_sends_nothing() {
     cluster.run(50 * MS);
     let node = replicas[0];
     let answer = cluster.call(node, expire_body("k", ExpiryRequest::AtMs(AT)));
-    assert_eq!(answer, ResponseBody::Read(ReadOutcome::Unavailable { required: 2, alive: 1 }));
-    assert_eq!(cluster.write(node, keep_body("k", "w")), WriteOutcome::Unavailable { required: 2, alive: 1 });
+    assert_eq!(answer, ResponseBody::Failed(FailedIn::Read, Failure::Unavailable { required: 2, alive: 1 }));
+    assert_eq!(cluster.failure(node, keep_body("k", "w")), Failure::Unavailable { required: 2, alive: 1 });
     let asked = cluster.ask(node, expire_body("k", ExpiryRequest::Keep));
-    let ResponseBody::Refused(Refusal::Unsupported { .. }) = cluster.answer(asked).body else {
+    let ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::Unsupported { .. })) =
+        cluster.answer(asked).body
+    else {
         panic!("an expiry can't be set to what it is")
     };
     assert_eq!(cluster.copy(node, "k").map(|record| record.expiry.at_ms), Some(None));

@@ -17,7 +17,9 @@ use quorate_transport::memory::{Delay, LinkFaults, Probability};
 use quorate_types::{
     KeyspaceId, Level, NodeId, Now, PageStart, PartitionId, ReadOutcome, Record, Trace, Version, WriteOutcome,
 };
-use quorate_wire::{ExpiryRequest, PageOutcome, Purpose, Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{
+    ExpiryRequest, FailedIn, Failure, PageOutcome, Purpose, Request, RequestBody, Response, ResponseBody,
+};
 
 pub const MS: Duration = Duration::from_millis(1);
 pub const SECOND: Duration = Duration::from_secs(1);
@@ -317,6 +319,14 @@ impl Cluster {
     pub fn write(&mut self, node: usize, body: RequestBody) -> WriteOutcome {
         let asked = self.ask(node, body);
         self.write_answer(asked)
+    }
+
+    /// Sends a request that is admitted and then fails, and waits for its answer.
+    pub fn failure(&mut self, node: usize, body: RequestBody) -> Failure {
+        match self.call(node, body) {
+            ResponseBody::Failed(step, failure) if step != FailedIn::Admission => failure,
+            other => panic!("{other:?}"),
+        }
     }
 
     pub fn start_put(&mut self, node: usize, key: &str, value: &str, level: Level) -> Asked {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{Level, Refusal, WriteOutcome};
-use quorate_wire::ResponseBody;
+use quorate_wire::{FailedIn, Failure, ResponseBody};
 
 use super::harness::{Cluster, MS, Plan, is_written, page_body, put_body, version_of};
 
@@ -83,7 +83,10 @@ fn a_write_that_waits_for_its_ceiling_when_the_log_fails_is_rejected_and_written
     let asked = cluster.start_put(behind, "k", "behind", Level::Linearizable);
     cluster.run(20 * MS);
     cluster.feed(behind, || quorate_node::Event::LogFailed);
-    assert_eq!(cluster.write_answer(asked), WriteOutcome::Rejected { reason: Refusal::LogFailed });
+    assert_eq!(
+        cluster.answer(asked).body,
+        ResponseBody::Failed(FailedIn::Write, Failure::Refused(Refusal::LogFailed))
+    );
     cluster.run(Duration::from_secs(3));
     assert_eq!(cluster.copies("k"), vec![Some("ahead".to_owned()); 3]);
 }
@@ -98,9 +101,9 @@ fn with_too_many_waiting_for_the_ceiling_it_is_rejected_as_overloaded() {
     cluster.stall_log(behind);
     let first = cluster.start_put(behind, "k", "one", Level::Linearizable);
     cluster.run(20 * MS);
-    let second = cluster.put(behind, "k", "two", Level::Linearizable);
-    let overloaded = Refusal::Overloaded { limit: "clock_ceiling".to_owned() };
-    assert_eq!(second, WriteOutcome::Rejected { reason: overloaded });
+    let second = cluster.failure(behind, put_body("k", "two", Level::Linearizable, None));
+    let overloaded = Refusal::Exhausted { what: "clock_ceiling".to_owned() };
+    assert_eq!(second, Failure::Refused(overloaded));
     cluster.unstall_log(behind);
     assert!(is_written(&cluster.write_answer(first)));
 }
@@ -158,9 +161,7 @@ fn a_page_at_linearizable_is_rejected_by_name() {
     let mut cluster = Cluster::new(Plan::new(1));
     let partition = cluster.ring.token(b"k").partition();
     let answer = cluster.call(0, page_body(partition, quorate_types::PageStart::First, Level::Linearizable));
-    let reported = matches!(
-        answer,
-        ResponseBody::Page(quorate_wire::PageOutcome::Rejected { reason: Refusal::Unsupported { .. } })
-    );
+    let reported =
+        matches!(answer, ResponseBody::Failed(FailedIn::Scan, Failure::Refused(Refusal::Unsupported { .. })));
     assert!(reported, "{answer:?}");
 }

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use quorate_commands::OwnedArgs;
 use quorate_store::disk::{DiskRoom, SpaceLevel};
-use quorate_types::{Level, Refusal, WriteOutcome};
-use quorate_wire::{ExpiryRequest, Output, Program, RequestBody, ResponseBody, Watch, Writes};
+use quorate_types::{Level, Refusal};
+use quorate_wire::{
+    ExpiryRequest, FailedIn, Failure, Output, Program, RequestBody, ResponseBody, Watch, Writes,
+};
 
 use super::harness::{Cluster, Plan, expire_body, keyspace};
 
@@ -26,7 +28,7 @@ fn run(cluster: &mut Cluster, program: Program) -> ResponseBody {
 }
 
 fn rejected(reason: Refusal) -> ResponseBody {
-    ResponseBody::Write(WriteOutcome::Rejected { reason })
+    ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason))
 }
 
 #[all_tests::only("long")]
@@ -37,7 +39,7 @@ fn a_program_whose_ballot_waits_for_the_disk_until_its_deadline_names_the_disk()
     let node = cluster.replicas("k")[0];
     cluster.stall_log(node);
     cluster.patience_ms = 700;
-    assert_eq!(run(&mut cluster, program("INCR k")), rejected(Refusal::disk_stalled()));
+    assert_eq!(run(&mut cluster, program("INCR k")), rejected(Refusal::DiskStalled));
 }
 
 /// The cases with an expiry are those of redis/redis#9068 and #9194.
@@ -59,7 +61,7 @@ fn watch_notices_every_change_of_its_key_and_nothing_else() {
     for (case, (before, event, fails)) in cases.into_iter().enumerate() {
         run(&mut cluster, program(before));
         cluster.run(Duration::from_millis(10));
-        let watch = Watch::of(&cluster.get(0, "k", Level::Linearizable));
+        let watch = Some(Watch::of(&cluster.get(0, "k", Level::Linearizable)));
         event(&mut cluster);
         let ResponseBody::Executed(executed) = run(&mut cluster, Program { watch, ..program("SET k new") })
         else {
@@ -102,19 +104,19 @@ fn on_full_disks_a_program_may_read_shrink_or_delete_its_key_and_one_that_grows_
     room.level = SpaceLevel::Full;
     cluster.configure(|shard| shard.set_disk_room(room));
     let rounds = cluster.all_counters("change_rounds");
-    assert_eq!(run(&mut cluster, program("RPUSH k c")), rejected(Refusal::disk_full()));
+    assert_eq!(run(&mut cluster, program("RPUSH k c")), rejected(Refusal::DiskFull));
     assert_eq!(is_written(&run(&mut cluster, program("LLEN k"))), Some(false));
     assert_eq!(cluster.all_counters("change_rounds"), rounds, "neither has written to a log");
     let mut nearly_exhausted = room;
     nearly_exhausted.takes_smaller_values = false;
     cluster.configure(|shard| shard.set_disk_room(nearly_exhausted));
-    assert_eq!(run(&mut cluster, program("LPOP k")), rejected(Refusal::disk_full()));
+    assert_eq!(run(&mut cluster, program("LPOP k")), rejected(Refusal::DiskFull));
     cluster.configure(|shard| shard.set_disk_room(room));
     for line in ["PEXPIRE k 60000", "LPOP k", "LPOP k"] {
         assert_eq!(is_written(&run(&mut cluster, program(line))), Some(true), "{line}");
     }
     assert_eq!(is_written(&run(&mut cluster, program("LPOP k"))), Some(false));
-    assert_eq!(run(&mut cluster, program("RPUSH k c")), rejected(Refusal::disk_full()));
+    assert_eq!(run(&mut cluster, program("RPUSH k c")), rejected(Refusal::DiskFull));
 }
 
 #[test]
@@ -127,5 +129,5 @@ fn with_full_memory_a_program_may_find_its_key_missing_but_not_create_it() {
     });
     cluster.run(Duration::from_secs(1));
     assert_eq!(is_written(&run(&mut cluster, program("LPOP k"))), Some(false));
-    assert_eq!(run(&mut cluster, program("RPUSH k a")), rejected(Refusal::memory_full()));
+    assert_eq!(run(&mut cluster, program("RPUSH k a")), rejected(Refusal::MemoryFull));
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_coordinator::KeyspacePolicy;
-use quorate_types::{Level, ReadOutcome, WriteOutcome};
-use quorate_wire::ExpiryRequest;
+use quorate_types::{Level, ReadOutcome};
+use quorate_wire::{ExpiryRequest, Failure};
 
 use super::harness::{
     Cluster, Plan, SECOND, WALL_START_MS, expiring_put_body, id, is_written, keyspace, put_body, version_of,
@@ -70,10 +70,10 @@ fn a_write_that_is_repeated_after_its_deletion_was_purged_is_refused_and_a_new_o
     cluster.delete(0, "k", Level::One);
     cluster.run(40 * SECOND);
     assert_eq!(cluster.records(), 1);
-    let mut repeat = |key: &str, version| cluster.write(1, put_body(key, "v", Level::One, Some(version)));
-    let refused = repeat("k", written);
-    assert_eq!(refused, WriteOutcome::Rejected { reason: quorate_types::Refusal::too_late() });
-    assert!(is_written(&repeat("kept", kept)), "it is there still");
+    let repeat = |key: &str, version| put_body(key, "v", Level::One, Some(version));
+    let refused = cluster.failure(1, repeat("k", written));
+    assert_eq!(refused, Failure::Refused(quorate_types::Refusal::TooLate));
+    assert!(is_written(&cluster.write(1, repeat("kept", kept))), "it is there still");
     cluster.run(10 * SECOND);
     assert_eq!(cluster.get(0, "k", Level::One), ReadOutcome::NotFound { expired: None }, "nor did its hint");
     assert!(is_written(&cluster.put(0, "k", "new", Level::One)));

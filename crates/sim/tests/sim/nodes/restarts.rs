@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{Level, ReadOutcome};
+use quorate_wire::Failure;
 
 use super::harness::{Asked, Cluster, MS, Plan, get_body, is_written};
 
@@ -140,8 +141,8 @@ fn with_two_of_three_replicas_gone_a_quorum_read_fails_by_name_and_one_still_ans
     cluster.kill(replicas[1]);
     cluster.kill(replicas[2]);
     cluster.run(5 * MS);
-    let got = cluster.get(replicas[0], "k", Level::Quorum);
-    assert_eq!(got, ReadOutcome::Unavailable { required: 2, alive: 1 });
+    let got = cluster.failure(replicas[0], get_body("k", Level::Quorum));
+    assert_eq!(got, Failure::Unavailable { required: 2, alive: 1 });
     assert_eq!(cluster.value(replicas[0], "k", Level::One), "v");
 }
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use quorate_types::limits::{PAST_RANGES_MAX, SIBLINGS_MAX};
 use quorate_types::{
-    CausalContext, ConflictPolicy, KeyspacePolicy, Level, NodeId, ReadOutcome, Refusal, Siblings, Timestamp,
-    Version, WriteOutcome,
+    CausalContext, ConflictPolicy, KeyspacePolicy, Level, Limit, NodeId, ReadOutcome, Refusal, Siblings,
+    Timestamp, Version,
 };
-use quorate_wire::{ChangeId, Command, ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::{ChangeId, Command, ExpiryRequest, FailedIn, Failure, RequestBody, ResponseBody};
 
 use super::harness::{
     Cluster, Plan, WALL_START_MS, expire_body, id, is_written, keep_body, keyspace, put_body, version_of,
@@ -76,7 +76,8 @@ fn a_burst_of_puts_is_refused_beyond_siblings_max_and_the_key_can_still_be_resol
     let mut cluster = cluster();
     let node = cluster.outsider("k");
     let burst: Vec<_> = (0..70).map(|_| cluster.start_put(node, "k", "v", Level::All)).collect();
-    let refused = ResponseBody::Refused(Refusal::too_many_siblings("siblings_max", SIBLINGS_MAX));
+    let refused =
+        ResponseBody::refused(Refusal::TooManySiblings { limit: Limit::Siblings, max: SIBLINGS_MAX });
     assert_eq!(burst.into_iter().filter(|asked| cluster.answer(*asked).body == refused).count(), 6);
     assert_eq!(["limit_siblings", "siblings_warned"].map(|name| cluster.all_counters(name)), [6, 55]);
     let all = get(&mut cluster, 0);
@@ -91,7 +92,10 @@ fn two_of_the_largest_values_fit_beside_each_other_and_a_third_is_refused() {
     let (mut cluster, large) = (cluster(), "v".repeat(1 << 20));
     assert!((0..2).all(|node| is_written(&cluster.put(node, "k", &large, Level::All))));
     let third = cluster.call(2, put_body("k", "v", Level::All, None));
-    assert_eq!(third, ResponseBody::Refused(Refusal::too_many_siblings("sibling_bytes_max", 2 << 20)));
+    assert_eq!(
+        third,
+        ResponseBody::refused(Refusal::TooManySiblings { limit: Limit::SiblingBytes, max: 2 << 20 })
+    );
 }
 
 #[all_tests::only("long")]
@@ -154,8 +158,8 @@ fn what_siblings_do_not_support_is_refused_and_writes_nothing() {
         },
     ] {
         match cluster.call(0, body) {
-            ResponseBody::Refused(Refusal::Unsupported { .. })
-            | ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::Unsupported { .. } }) => {}
+            ResponseBody::Failed(FailedIn::Admission, Failure::Refused(Refusal::Unsupported { .. }))
+            | ResponseBody::Failed(FailedIn::Write, Failure::Refused(Refusal::Unsupported { .. })) => {}
             other => panic!("{other:?}"),
         }
     }
@@ -169,5 +173,5 @@ fn a_write_is_stamped_above_its_context_unless_that_is_far_ahead_and_no_replica_
         [4_000, 3_600_000].map(|ms| Version::new(Timestamp::from_parts(WALL_START_MS + ms, 0), NodeId(1)));
     assert!(version_of(&cluster.write(0, causal_put_body("v", near.into(), ExpiryRequest::Never))) > near);
     let refused = cluster.call(0, causal_put_body("w", far.into(), ExpiryRequest::Never));
-    assert_eq!(refused, ResponseBody::Refused(Refusal::behind_session()));
+    assert_eq!(refused, ResponseBody::refused(Refusal::BehindSession));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_node::{Event, SlowAnswer, WaitedFor};
 use quorate_types::{Level, PageStart, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, FailedIn, Failure, RequestBody, ResponseBody};
 
 use super::harness::{
     Asked, Cluster, MS, Plan, expire_body, explain_body, get_body, is_written, keyspace, page_body, put_body,
@@ -161,7 +161,7 @@ fn a_write_whose_read_failed_is_told_with_the_read() {
     pause_others(&mut cluster);
     let asked = cluster.ask(own, expire_body("k", ExpiryRequest::TtlMs(60_000)));
     let (body, waits) = waits(&mut cluster, asked);
-    assert!(matches!(body, ResponseBody::Read(ReadOutcome::TimedOut { .. })), "{body:?}");
+    assert!(matches!(body, ResponseBody::Failed(FailedIn::Read, Failure::TimedOut { .. })), "{body:?}");
     let [wait] = &waits[..] else { panic!("{waits:?}") };
     assert!(wait.starts_with("1 read first 50"), "{wait}");
 }
@@ -206,7 +206,7 @@ fn a_write_that_waited_for_the_ceiling_until_the_log_failed_is_told_with_its_key
     let (own, asked) = without_ceiling(&mut cluster, Duration::ZERO);
     cluster.feed(own, || Event::LogFailed);
     let (body, waits) = waits(&mut cluster, asked);
-    assert_eq!(body, ResponseBody::Refused(Refusal::LogFailed));
+    assert_eq!(body, ResponseBody::refused(Refusal::LogFailed));
     assert_eq!(waits, ["clock 150"]);
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_wire::{Failure, RequestBody, ResponseBody};
 
 use super::harness::{Cluster, MS, Plan, is_written, keyspace, truncate_body, version_of};
 
@@ -154,7 +154,10 @@ fn too_few_replicas_alive_is_unavailable_and_nothing_is_deleted() {
     cluster.kill(1);
     cluster.kill(2);
     cluster.run(10 * MS);
-    assert_eq!(cluster.truncate(0, Level::Quorum), WriteOutcome::Unavailable { required: 2, alive: 1 });
+    assert_eq!(
+        cluster.failure(0, truncate_body(Level::Quorum)),
+        Failure::Unavailable { required: 2, alive: 1 }
+    );
     cluster.run(Duration::from_secs(1));
     assert!(shown(&cluster, 0) > 0);
     let outcome = cluster.truncate(0, Level::One);
@@ -167,7 +170,7 @@ fn replicas_that_do_not_report_their_newest_version_make_it_fail_before_anything
     let before = shown(&cluster, 0);
     (1..4).for_each(|node| cluster.pause(node));
     let reason = Refusal::NewestUnknown { answered: 0, required: 2 };
-    assert_eq!(cluster.truncate(0, Level::Quorum), WriteOutcome::Rejected { reason });
+    assert_eq!(cluster.failure(0, truncate_body(Level::Quorum)), Failure::Refused(reason));
     assert_eq!(shown(&cluster, 0), before);
 }
 
@@ -205,8 +208,8 @@ fn replicas_that_do_not_sync_make_it_indeterminate_and_its_version_tries_again()
 fn a_protected_keyspace_is_truncated_by_force_alone() {
     let policy = KeyspacePolicy { protect: true, ..KeyspacePolicy::default() };
     let mut cluster = filled(Plan { policy, ..Plan::new(2) });
-    let refused = WriteOutcome::Rejected { reason: Refusal::Protected };
-    assert_eq!(cluster.truncate(0, Level::Quorum), refused);
+    let refused = Failure::Refused(Refusal::Protected);
+    assert_eq!(cluster.failure(0, truncate_body(Level::Quorum)), refused);
     assert!(shown(&cluster, 0) > 0);
     let forced = RequestBody::Truncate { keyspace: keyspace(), level: None, version: None, force: true };
     assert!(matches!(cluster.call(0, forced), ResponseBody::Write(outcome) if is_written(&outcome)));

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use quorate_node::{Drain, Event, Shard, ShardConfig};
-use quorate_types::{ConflictPolicy, KeyspaceId, KeyspacePolicy, Level, Refusal, SessionId};
-use quorate_wire::{ExpiryRequest, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher};
+use quorate_types::{ConflictPolicy, KeyspaceId, KeyspacePolicy, Level, Limit, Refusal, SessionId};
+use quorate_wire::{
+    ExpiryRequest, FailedIn, Failure, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
+};
 
 use super::harness::{Asked, Cluster, Plan, SECOND, WALL_START_MS, expire_body, is_written, keyspace, text};
 
@@ -40,7 +42,7 @@ impl Client {
             ResponseBody::Watched(watched) => {
                 Ok(self.watcher.on_response(*watched).iter().map(describe).collect())
             }
-            ResponseBody::Refused(why) => Err(why),
+            ResponseBody::Failed(FailedIn::Admission, Failure::Refused(why)) => Err(why),
             other => panic!("{other:?}"),
         }
     }
@@ -350,12 +352,9 @@ fn a_refusal_names_its_cause() {
     assert_eq!(unknown.next(cluster), Err(Refusal::UnknownKeyspace));
     Client::synced(cluster, 1);
     for (filter, limit) in [
-        (WatchFilter::Prefix("k".into()), "watch_prefixes_max"),
-        (WatchFilter::Key("k".into()), "watch_keys_max"),
+        (WatchFilter::Prefix("k".into()), Limit::WatchPrefixes),
+        (WatchFilter::Key("k".into()), Limit::WatchKeys),
     ] {
-        assert_eq!(
-            Client::new(3, filter, WatchStart::Now).next(cluster),
-            Err(Refusal::Overloaded { limit: limit.into() })
-        );
+        assert_eq!(Client::new(3, filter, WatchStart::Now).next(cluster), Err(Refusal::overloaded(limit)));
     }
 }

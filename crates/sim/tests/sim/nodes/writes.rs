@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_types::{Level, Refusal, WriteOutcome};
-use quorate_wire::{Purpose, ResponseBody};
+use quorate_types::{Level, Limit, Refusal, WriteOutcome};
+use quorate_wire::{FailedIn, Failure, Purpose, ResponseBody};
 
 use super::harness::{Cluster, MS, Plan, WALL_START_MS, faults, is_written, put_body, version_of};
 
@@ -59,8 +59,8 @@ fn with_too_few_replicas_alive_a_write_is_refused_before_anything_is_sent() {
         cluster.kill(replicas[1]);
         cluster.run(10 * MS);
         let sent = cluster.writes_sent(&[Purpose::Write]);
-        let outcome = cluster.put(replicas[0], "k", "v", Level::All);
-        assert_eq!(outcome, WriteOutcome::Unavailable { required: 3, alive: 2 });
+        let outcome = cluster.failure(replicas[0], put_body("k", "v", Level::All, None));
+        assert_eq!(outcome, Failure::Unavailable { required: 3, alive: 2 });
         assert_eq!(
             (cluster.writes_sent(&[Purpose::Write]), cluster.hints_for(replicas[0], replicas[1])),
             (sent, 0)
@@ -146,7 +146,13 @@ fn a_coordinator_whose_clock_is_far_ahead_of_its_only_peer_is_refused_by_it_and_
     let retry = put_body("k", "future", Level::One, Some(version_of(&outcome)));
     let answer = cluster.call(replicas[1], retry);
     assert!(
-        matches!(answer, ResponseBody::Refused(Refusal::ClockSkew { skew_max_ms: 5_000, .. })),
+        matches!(
+            answer,
+            ResponseBody::Failed(
+                FailedIn::Admission,
+                Failure::Refused(Refusal::ClockSkew { skew_max_ms: 5_000, .. })
+            )
+        ),
         "{answer:?}"
     );
     // A hint is accepted whatever its timestamp.
@@ -197,7 +203,7 @@ fn a_node_whose_log_failed_takes_no_writes_and_goes_on_answering_reads() {
     let lost = cluster.write_answer(waiting);
     assert!(matches!(lost, WriteOutcome::Indeterminate { acked: 2, required: 3, .. }), "{lost:?}");
     let asked = cluster.start_put(replicas[0], "k", "x", Level::One);
-    assert_eq!(cluster.answer(asked).body, ResponseBody::Refused(Refusal::LogFailed));
+    assert_eq!(cluster.answer(asked).body, ResponseBody::refused(Refusal::LogFailed));
     let through_other = cluster.put(replicas[1], "k", "y", Level::All);
     assert!(matches!(through_other, WriteOutcome::Indeterminate { acked: 1..=2, .. }), "{through_other:?}");
     cluster.run(10 * MS);
@@ -213,7 +219,7 @@ fn a_replica_whose_disk_is_full_refuses_writes_by_name_and_gets_them_as_hints_wh
     assert!(is_written(&cluster.put(replicas[0], "k", "v", Level::All)));
     cluster.feed(replicas[0], || quorate_node::Event::DiskFull(true));
     let asked = cluster.start_put(replicas[0], "k", "w", Level::One);
-    assert_eq!(cluster.answer(asked).body, ResponseBody::Refused(Refusal::disk_full()));
+    assert_eq!(cluster.answer(asked).body, ResponseBody::refused(Refusal::DiskFull));
     assert!(is_written(&cluster.put(replicas[1], "k", "x", Level::Quorum)));
     cluster.run(10 * MS);
     assert_eq!(cluster.copies("k"), ["v", "x", "x"].map(|v| Some(v.to_owned())));
@@ -235,7 +241,7 @@ fn a_replica_whose_disk_hangs_refuses_writes_by_name_so_that_no_coordinator_wait
     let own = cluster.start_put(replicas[0], "k", "w", Level::One);
     let other = cluster.start_put(replicas[1], "k", "x", Level::All);
     cluster.run(10 * MS);
-    assert_eq!(cluster.answers[&own][0].body, ResponseBody::Refused(Refusal::disk_stalled()));
+    assert_eq!(cluster.answers[&own][0].body, ResponseBody::refused(Refusal::DiskStalled));
     assert!(matches!(
         cluster.answers[&other][0].body,
         ResponseBody::Write(WriteOutcome::Indeterminate { .. })
@@ -258,7 +264,7 @@ fn a_write_that_waits_for_a_clock_ceiling_is_refused_at_its_deadline_and_never_a
     cluster.run(690 * MS);
     assert!(!cluster.answers.contains_key(&asked));
     cluster.run(20 * MS);
-    assert_eq!(cluster.answers[&asked][0].body, ResponseBody::Refused(Refusal::disk_stalled()));
+    assert_eq!(cluster.answers[&asked][0].body, ResponseBody::refused(Refusal::DiskStalled));
     cluster.unstall_log(0);
     cluster.run(Duration::from_secs(1));
     assert_eq!(cluster.copies("k"), [None, None, None]);
@@ -279,7 +285,7 @@ fn when_too_many_hints_wait_for_the_disk_new_writes_are_overloaded_before_anythi
     let asked: Vec<_> =
         (0..2).map(|i| cluster.start_put(replicas[0], "k", &i.to_string(), Level::Quorum)).collect();
     let answers: Vec<_> = asked.into_iter().map(|asked| cluster.answer(asked).body).collect();
-    let overloaded = ResponseBody::Refused(Refusal::Overloaded { limit: "hints_pending_max".to_owned() });
+    let overloaded = ResponseBody::refused(Refusal::overloaded(Limit::HintsPending));
     assert_eq!(answers.iter().filter(|&body| *body == overloaded).count(), 2, "{answers:?}");
     cluster.run(10 * MS);
     assert!(is_written(&cluster.put(replicas[0], "k", "later", Level::Quorum)), "the disk has caught up");
@@ -308,7 +314,7 @@ fn a_node_that_drains_its_clients_goes_on_as_a_replica() {
     let replicas = cluster.replicas("k");
     cluster.feed(replicas[0], || quorate_node::Event::Drain(quorate_node::Drain::Clients));
     let refused = cluster.start_put(replicas[0], "k", "v", Level::One);
-    assert_eq!(cluster.answer(refused).body, ResponseBody::Refused(Refusal::ShuttingDown));
+    assert_eq!(cluster.answer(refused).body, ResponseBody::refused(Refusal::ShuttingDown));
     assert!(is_written(&cluster.put(replicas[1], "k", "w", Level::All)));
     cluster.run(10 * MS);
     assert_eq!(cluster.copies("k"), vec![Some("w".to_owned()); 3]);
@@ -325,7 +331,7 @@ fn a_draining_node_refuses_new_requests_finishes_what_is_in_flight_and_is_quiesc
     cluster.run(5 * MS);
     cluster.feed(replicas[0], || quorate_node::Event::Drain(quorate_node::Drain::All));
     let late = cluster.start_put(replicas[0], "k", "w", Level::One);
-    assert_eq!(cluster.answer(late).body, ResponseBody::Refused(Refusal::ShuttingDown));
+    assert_eq!(cluster.answer(late).body, ResponseBody::refused(Refusal::ShuttingDown));
     assert!(!cluster.shards(replicas[0]).all(quorate_node::Shard::quiescent));
     cluster.unstall_log(replicas[0]);
     assert!(is_written(&cluster.write_answer(asked)));

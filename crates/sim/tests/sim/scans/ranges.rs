@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Storage};
-use quorate_types::{Cause, Direction, KeyRange, KeyspaceId, Level};
+use quorate_types::{Direction, KeyRange, KeyspaceId, Level, Refusal};
 use quorate_wire::{
-    Admin, AdminReply, Change, Entries, KeyspaceEdit, NodeSettings, PageOutcome, RangeRequest, RequestBody,
-    ResponseBody, ScanContent,
+    Admin, AdminReply, Change, Entries, Failure, KeyspaceEdit, NodeSettings, PageOutcome, RangeRequest,
+    RequestBody, ResponseBody, ScanContent,
 };
 
 use super::{LEVEL, live_keys, peer_reads, start_with_stale_n3, with_stale_n3, written};
@@ -24,9 +24,10 @@ fn request(keyspace: KeyspaceId, limit: u32) -> RangeRequest {
     RangeRequest { keyspace, range: KeyRange::default(), limit, level: LEVEL, content: ScanContent::Records }
 }
 
-fn page(cluster: &mut Cluster, k: usize, request: &RangeRequest) -> PageOutcome {
+fn page(cluster: &mut Cluster, k: usize, request: &RangeRequest) -> Result<PageOutcome, Failure> {
     match cluster.call(k, RequestBody::Range(Box::new(request.clone()))) {
-        ResponseBody::Page(outcome) => outcome,
+        ResponseBody::Page(outcome) => Ok(outcome),
+        ResponseBody::Failed(quorate_wire::FailedIn::Scan, failure) => Err(failure),
         other => panic!("{other:?}"),
     }
 }
@@ -35,7 +36,7 @@ fn pages(cluster: &mut Cluster, k: usize, mut request: RangeRequest) -> Vec<Entr
     let mut pages = Vec::new();
     loop {
         let outcome = page(cluster, k, &request);
-        let PageOutcome::Page { entries, next } = outcome else { panic!("{outcome:?}") };
+        let Ok(PageOutcome::Page { entries, next }) = outcome else { panic!("{outcome:?}") };
         pages.push(entries);
         let Some(next) = next else { return pages };
         request.range = request.range.after(&next);
@@ -52,10 +53,7 @@ fn a_range_is_refused_until_its_keyspace_is_ordered_and_then_asks_each_shard_of_
     put_all(&mut cluster, "k");
     let all = request(cluster.keyspace(), 100);
     let refused = page(&mut cluster, 1, &all);
-    assert!(
-        matches!(&refused, PageOutcome::Rejected { reason } if reason.cause() == Cause::NotOrdered),
-        "{refused:?}"
-    );
+    assert!(matches!(&refused, Err(Failure::Refused(Refusal::NotOrdered { .. }))), "{refused:?}");
     make_ordered(&mut cluster);
     let before = peer_reads(&cluster, 1..=3);
     assert_eq!(keys(&pages(&mut cluster, 1, all.clone())), written("k"));
@@ -64,7 +62,7 @@ fn a_range_is_refused_until_its_keyspace_is_ordered_and_then_asks_each_shard_of_
     cluster.kill(2);
     cluster.kill(3);
     cluster.run_for(Duration::from_secs(1));
-    assert_eq!(page(&mut cluster, 1, &all), PageOutcome::Unavailable { required: 2, alive: 1 });
+    assert_eq!(page(&mut cluster, 1, &all), Err(Failure::Unavailable { required: 2, alive: 1 }));
 }
 
 #[test]

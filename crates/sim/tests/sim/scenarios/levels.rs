@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_types::{Level, WriteOutcome};
+use quorate_types::Level;
+use quorate_wire::Failure;
 
 use super::{each, some};
 use quorate_sim::cluster::WriteResult;
@@ -60,7 +61,7 @@ mod cap_two_nodes {
             cluster.run_for(Duration::from_secs(1));
             let sent = cluster.network_statistics().sent;
             let refused = cluster.put(1, "k", "all", Level::All);
-            assert_eq!(refused, WriteResult::Outcome(WriteOutcome::Unavailable { required: 2, alive: 1 }));
+            assert_eq!(refused, WriteResult::Failed(Failure::Unavailable { required: 2, alive: 1 }));
             assert_eq!(cluster.network_statistics().sent, sent);
             assert!(cluster.put(1, "k", "one", Level::One).is_written());
             cluster.restart(2);

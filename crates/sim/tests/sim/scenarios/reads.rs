@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{Level, ReadOutcome};
+use quorate_wire::Failure;
 
 use super::{NONE, each, some};
 use quorate_sim::cluster::Cluster;
@@ -43,9 +44,9 @@ mod read_two_failed {
             cluster.kill(replicas[1]);
             cluster.kill(replicas[2]);
             let outcome = cluster.get(replicas[0], "k", Level::Quorum);
-            let unavailable = outcome == ReadOutcome::Unavailable { required: 2, alive: 1 };
+            let unavailable = outcome == Err(Failure::Unavailable { required: 2, alive: 1 });
             assert!(
-                unavailable || outcome == ReadOutcome::TimedOut { answered: 1, required: 2 },
+                unavailable || outcome == Err(Failure::TimedOut { answered: 1, required: 2 }),
                 "{outcome:?}"
             );
         });
@@ -78,7 +79,7 @@ mod read_invalid {
             let mut cluster = Cluster::start(seed, spec);
             assert_eq!(
                 cluster.get(1, "nobody wrote this", Level::Quorum),
-                ReadOutcome::NotFound { expired: None }
+                Ok(ReadOutcome::NotFound { expired: None })
             );
             assert_eq!(cluster.value(2, "nobody wrote this", Level::Quorum), NONE);
         });
@@ -102,7 +103,7 @@ mod primary_down_forward {
             assert_eq!(receipt.hinted, [quorate_sim::cluster::node_id(replicas[0])]);
             assert_eq!(cluster.value(replicas[1], "k", Level::Quorum), some("v"));
             assert!(cluster.delete(replicas[2], "k", Level::Quorum).is_written());
-            assert!(matches!(cluster.get(outsider, "k", Level::Quorum), ReadOutcome::Deleted { .. }));
+            assert!(matches!(cluster.get(outsider, "k", Level::Quorum), Ok(ReadOutcome::Deleted { .. })));
         });
     }
 }

@@ -73,7 +73,7 @@ mod snapshot_plus_log {
             cluster.run_for(Duration::from_secs(1));
             assert_eq!(cluster.value(1, "before", Level::One), some("b"));
             assert_eq!(cluster.value(1, "after", Level::One), some("a"));
-            assert!(matches!(cluster.get(1, "deleted later", Level::One), ReadOutcome::Deleted { .. }));
+            assert!(matches!(cluster.get(1, "deleted later", Level::One), Ok(ReadOutcome::Deleted { .. })));
         });
     }
 }

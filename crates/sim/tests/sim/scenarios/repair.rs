@@ -106,10 +106,13 @@ mod tombstone_not_revived {
             cluster.restart(2);
             cluster.run_for(Duration::from_secs(3));
             for k in 1..=4 {
-                assert!(matches!(cluster.get(k, "k", Level::Quorum), ReadOutcome::Deleted { .. }), "by n{k}");
+                assert!(
+                    matches!(cluster.get(k, "k", Level::Quorum), Ok(ReadOutcome::Deleted { .. })),
+                    "by n{k}"
+                );
             }
             cluster.run_until_converged(Duration::from_secs(30)).unwrap();
-            assert!(matches!(cluster.get(2, "k", Level::One), ReadOutcome::Deleted { .. }));
+            assert!(matches!(cluster.get(2, "k", Level::One), Ok(ReadOutcome::Deleted { .. })));
         });
     }
 }

@@ -17,15 +17,15 @@ pub fn all() -> Vec<Message> {
     of_program.program = Some(Box::new(program()));
     let publications = vec![Publication { channel: "c".into(), message: "m".into() }];
     let outputs = [
-        Output::Finished { replies: vec![reply()], publications },
+        Output::Finished { replies: vec![reply()], publications, limits: Vec::new() },
         Output::WatchFailed,
-        Output::Aborted("ERR".into()),
+        Output::aborted("ERR".into()),
     ];
     let executed = outputs.map(|output| {
         let executed = Executed { output, is_written: true, version: Some(version(9)) };
         Decision::new(ResponseBody::Executed(Box::new(executed)), None, Some(record()))
     });
-    let refused = Decision::new(ResponseBody::Refused(Refusal::ShuttingDown), None, None);
+    let refused = Decision::new(ResponseBody::refused(Refusal::ShuttingDown), None, None);
     let requests = [change, of_program].map(|it| PeerMessage::Delegate { id: 5, delegation: Box::new(it) });
     let replies = executed
         .into_iter()

@@ -8,7 +8,7 @@ pub fn all() -> Vec<Message> {
     let refusals =
         [TlsRequired, Certificate { problem: "is missing".to_owned() }, LoginRequired, LoginFailed];
     let denied =
-        ResponseBody::Refused(Refusal::Denied { user: "shop".to_owned(), missing: "operate".to_owned() });
+        ResponseBody::refused(Refusal::Denied { user: "shop".to_owned(), missing: "operate".to_owned() });
     let others = [
         Message::Login(Login::new("shop", "4kq7")),
         Message::Response(Response { number: 34, body: denied, receipt: None }),

@@ -30,9 +30,9 @@ pub fn messages() -> Vec<Message> {
     events.extend([CursorTooOld, Truncated, ClusterChanged, Interrupted].map(WatchEvent::Reset));
     let responses = [
         ResponseBody::Watched(Box::new(Watched { events, cursor: Some("c".into()) })),
-        ResponseBody::Refused(Refusal::CursorDamaged),
-        ResponseBody::Refused(Refusal::CursorForeign),
-        ResponseBody::Refused(Refusal::ListingTooSlow),
+        ResponseBody::refused(Refusal::CursorDamaged),
+        ResponseBody::refused(Refusal::CursorForeign),
+        ResponseBody::refused(Refusal::ListingTooSlow),
     ];
     let request = |body| Message::Request(Request { number: 1, time_left_ms: 2, want_receipt: false, body });
     let response = |body| Message::Response(Response { number: 1, body, receipt: None });

@@ -1,5 +1,5 @@
 use super::*;
-use quorate_types::{KeyspaceId, Record, Timestamp, Version};
+use quorate_types::{KeyspaceId, Limit, Record, Timestamp, Version};
 
 const TARGET: NodeId = NodeId(8);
 
@@ -110,7 +110,7 @@ fn a_page_that_failed_in_the_middle_goes_on_behind_what_came_before_after_a_paus
     let mut handoff = handoff();
     let slots = open(&mut handoff, 50, &[3, 4, 5]);
     handoff.on_result(slots[0], &WriteResult::Acked);
-    let overloaded = WriteResult::Refused(Refusal::Overloaded { limit: "peer_bytes_max".to_owned() });
+    let overloaded = WriteResult::Refused(Refusal::overloaded(Limit::PeerBytes));
     handoff.on_result(slots[1], &overloaded);
     handoff.on_result(slots[2], &WriteResult::Acked);
     assert_eq!(finish(&mut handoff, 100), (Some(in_part(1)), delivered(3)));
@@ -126,10 +126,7 @@ fn a_target_that_takes_a_part_of_each_page_is_not_kept_waiting() {
     for first in (3..60).step_by(2) {
         let slots = open(&mut handoff, ms, &[first, first + 1]);
         handoff.on_result(slots[0], &WriteResult::Acked);
-        handoff.on_result(
-            slots[1],
-            &WriteResult::Refused(Refusal::Overloaded { limit: "peer_requests_max".to_owned() }),
-        );
+        handoff.on_result(slots[1], &WriteResult::Refused(Refusal::overloaded(Limit::PeerRequests)));
         assert_eq!(finish(&mut handoff, ms), (Some(in_part(1)), delivered(first)));
         handoff.on_backlog(at(ms), TARGET, backlog(5));
         assert_eq!(handoff.next_timer(|_| true), Some(at(ms + 250)));

@@ -5,7 +5,9 @@ use std::hash::{BuildHasher, RandomState};
 use quorate_auth::{Action, Principal};
 use quorate_resp::DriverReply;
 use quorate_types::{KeyspaceId, Notifications};
-use quorate_wire::{Admin, AdminReply, Change, KeyspaceEdit, Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{
+    Admin, AdminReply, Change, FailedIn, Failure, KeyspaceEdit, Request, RequestBody, Response, ResponseBody,
+};
 
 use super::{RedisConnections, Requester};
 use crate::connection_id::ConnectionId;
@@ -76,7 +78,7 @@ impl RedisConnections {
     #[cold]
     pub(super) fn on_changed(&mut self, id: ConnectionId, changing: Changing, response: &Response) {
         let failure = match &response.body {
-            ResponseBody::Refused(why) => why.to_string(),
+            ResponseBody::Failed(FailedIn::Admission, Failure::Refused(why)) => why.to_string(),
             ResponseBody::Admin(reply) if let AdminReply::Refused(why) = &**reply => why.to_string(),
             _ => "the members did not agree in time".to_owned(),
         };
