@@ -5,7 +5,7 @@ use quorate_types::WriteOutcome;
 use super::status;
 use crate::decode::Body;
 use crate::encode::BoundedBuffer;
-use crate::{FailedIn, Failure, PageOutcome, ResponseBody, WireError};
+use crate::{FailedIn, Failure, PageOutcome, ResponseBody, RingView, WireError};
 
 /// The numbers of variants: that of the body, and that of its outcome.
 const STATUS: u8 = 4;
@@ -40,13 +40,23 @@ pub(super) fn write(body: &ResponseBody, out: &mut BoundedBuffer<'_>) -> postcar
         ResponseBody::Status(ref status) => out.put(&STATUS).and_then(|()| status::write(status, out)),
         ResponseBody::Ring(ref ring) => {
             let mut ring = ring.clone();
-            for keyspace in &mut ring.keyspaces {
-                keyspace.read = keyspace.read.in_one_datacenter();
-                keyspace.write = keyspace.write.in_one_datacenter();
-            }
+            lower_levels(&mut ring);
             out.put(&(RING, ring))
         }
+        ResponseBody::Datacenters(ref datacenters) => {
+            let mut datacenters = datacenters.clone();
+            lower_levels(&mut datacenters.all);
+            out.put(&ResponseBody::Datacenters(datacenters))
+        }
         _ => out.put(body),
+    }
+}
+
+/// A ring of protocol 11 has no level that refers to data centres.
+fn lower_levels(ring: &mut RingView) {
+    for keyspace in &mut ring.keyspaces {
+        keyspace.read = keyspace.read.in_one_datacenter();
+        keyspace.write = keyspace.write.in_one_datacenter();
     }
 }
 

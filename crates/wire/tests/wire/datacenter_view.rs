@@ -1,9 +1,9 @@
 //! The bytes of the request for the data centres, and of its answer.
 
-use quorate_types::{ClusterId, KeyspaceId, NodeId};
+use quorate_types::{ClusterId, KeyspaceId, Level, NodeId};
 use quorate_wire::{
-    DatacenterView, Datacenters, Message, Request, RequestBody, Response, ResponseBody, RingView, decode,
-    frame_of,
+    DatacenterView, Datacenters, FrameWriter, Message, PROTOCOL_MIN, Request, RequestBody, Response,
+    ResponseBody, RingView, decode, frame_of,
 };
 
 #[test]
@@ -30,4 +30,21 @@ fn the_request_for_the_data_centres_and_its_answer_end_with_these_bytes() {
         assert!(frame.ends_with(bytes), "{frame:?}");
         assert_eq!(decode(frame).collect::<Vec<_>>(), [Ok(message)]);
     }
+}
+
+#[test]
+fn the_previous_release_gets_no_level_of_data_centres_in_a_ring() {
+    let answers = |read, write| {
+        let mut ring = crate::samples::views::ring();
+        ring.keyspaces[0].read = read;
+        ring.keyspaces[0].write = write;
+        let mut writer = FrameWriter::for_protocol(PROTOCOL_MIN);
+        for body in
+            [ResponseBody::Ring(ring.clone().into()), ResponseBody::Datacenters(Box::new(ring.into()))]
+        {
+            writer.push(&Response { number: 1, body, receipt: None }).unwrap();
+        }
+        writer.finish()
+    };
+    assert_eq!(answers(Level::LocalOne, Level::EachQuorum), answers(Level::One, Level::Quorum));
 }

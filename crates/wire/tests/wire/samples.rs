@@ -32,7 +32,7 @@ mod storage;
 mod topology;
 mod undelete;
 mod users;
-mod views;
+pub mod views;
 mod watchers;
 
 const KS: KeyspaceId = KeyspaceId(0x0102_0304);
