@@ -11,7 +11,11 @@ use quorate_wire::{
 
 use crate::samples;
 
+/// The frames of protocol 11.
 const GOLDEN: &str = include_str!("golden.txt");
+/// Those of protocol 12 that have another body.
+const NEWEST: &str = include_str!("golden-12.txt");
+const BODY_AT: usize = quorate_wire::FRAME_HEADER_BYTES + quorate_wire::MESSAGE_HEADER_BYTES;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
@@ -41,6 +45,21 @@ fn every_message_encodes_to_its_frozen_frame_for_the_previous_release() {
         writeln!(encoded, "{name} {}", hex(&writer.finish())).unwrap();
     }
     assert_eq!(encoded, GOLDEN, "a byte moved; if that is meant, the message's version must rise\n{encoded}");
+}
+
+#[test]
+fn a_message_whose_body_is_new_in_this_release_has_these_bytes() {
+    let mut encoded = String::new();
+    let samples = samples::all().into_iter().zip(golden());
+    let changed = samples.filter_map(|((name, message), (_, older))| {
+        (frame_of(&message).unwrap()[BODY_AT..] != unhex(older)[BODY_AT..]).then_some((name, message))
+    });
+    for (name, message) in changed.chain(crate::refusals::samples()) {
+        let frame = frame_of(&message).unwrap();
+        writeln!(encoded, "{name} {}", hex(&frame)).unwrap();
+        assert_eq!(decode(frame).next(), Some(Ok(message)), "{name}");
+    }
+    assert!(encoded == NEWEST, "a byte moved; if that is meant, the message's version must rise\n{encoded}");
 }
 
 #[test]

@@ -85,6 +85,18 @@ fn causes() -> Vec<(Refusal, Refusal)> {
     ]
 }
 
+/// The responses that protocol 11 has only in another form.
+pub fn samples() -> impl Iterator<Item = (String, Message)> {
+    let limit = Limit::ValueBytes;
+    let outputs = [
+        Output::Finished { replies: Vec::new(), publications: Vec::new(), limits: vec![limit] },
+        Output::Aborted { error: "E".into(), limit: Some(limit) },
+    ];
+    let executed = |output| ResponseBody::Executed(Box::new(Executed { output, is_written: false, version: None }));
+    let bodies = causes().into_iter().map(|(cause, _)| ResponseBody::refused(cause)).chain(outputs.map(executed));
+    bodies.enumerate().map(|(index, body)| (format!("failure.{index}"), response(body)))
+}
+
 #[test]
 fn each_cause_has_the_text_that_the_previous_release_knows_and_is_read_back() {
     for (cause, older) in causes() {
