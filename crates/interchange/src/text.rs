@@ -156,8 +156,10 @@ impl Charset {
                 guessed.name()
             )));
         }
-        // The detector falls back on Windows-1252 if nothing fits, as with the code pages of DOS.
-        if self.text(lines).contains(|c| ('\u{80}'..='\u{9f}').contains(&c)) {
+        // The detector also answers Windows-1252 if nothing fits, as with the code pages of DOS or one short word in
+        // Cyrillic. Western text has neither these control characters nor four accented letters in a row.
+        let has_foreign_word = lines[at..end].windows(4).any(|bytes| !bytes.iter().any(u8::is_ascii));
+        if has_foreign_word || self.text(lines).contains(|c| ('\u{80}'..='\u{9f}').contains(&c)) {
             return Err(invalid(format!(
                 "line {line} is not UTF-8, and the text is not Windows-1252; save it as UTF-8, or pass --encoding"
             )));

@@ -124,6 +124,7 @@ fn western_text_is_read_without_an_option_and_other_encodings_only_with_it() {
     for (label, value) in [
         ("windows-1250", "Łódź"),
         ("windows-1250", "Dvořák"),
+        ("windows-1251", "Иван"),
         ("windows-1251", "Москва"),
         ("windows-1254", "Çağrı"),
         ("shift_jis", "東京"),
