@@ -137,8 +137,8 @@ pub use options::{Options, Receipts, Retries};
 pub use quorate_transport::TransportError;
 pub use quorate_transport::tls::TlsFileError;
 pub use quorate_types::{
-    ByteSize, CausalContext, ClusterId, Compression, ConflictPolicy, Copies, Home, KeyInvalid, Level, NodeId,
-    PartitionId, ReadRepairPolicy, Receipt, Record, Refusal, Version,
+    ByteSize, CausalContext, ClusterId, Compression, ConflictPolicy, Copies, Home, KeyInvalid, Level, Limit,
+    NodeId, PartitionId, ReadRepairPolicy, Receipt, Record, Refusal, ReplicaFault, Version,
 };
 pub use quorate_wire::{
     BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterReport, Command,

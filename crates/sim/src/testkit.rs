@@ -24,10 +24,10 @@
 //! assert_eq!(cluster.get("n2", "cart", Level::One), Ok(None));
 //! ```
 
-use quorate_wire::Failure;
 use std::time::Duration;
 
 pub use quorate_types::{Level, ReadOutcome, WriteOutcome};
+pub use quorate_wire::Failure;
 
 use crate::cluster;
 pub use crate::cluster::{ClusterSpec, KeyspaceKind, WriteResult};

@@ -92,8 +92,10 @@ pub fn samples() -> impl Iterator<Item = (String, Message)> {
         Output::Finished { replies: Vec::new(), publications: Vec::new(), limits: vec![limit] },
         Output::Aborted { error: "E".into(), limit: Some(limit) },
     ];
-    let executed = |output| ResponseBody::Executed(Box::new(Executed { output, is_written: false, version: None }));
-    let bodies = causes().into_iter().map(|(cause, _)| ResponseBody::refused(cause)).chain(outputs.map(executed));
+    let executed =
+        |output| ResponseBody::Executed(Box::new(Executed { output, is_written: false, version: None }));
+    let bodies =
+        causes().into_iter().map(|(cause, _)| ResponseBody::refused(cause)).chain(outputs.map(executed));
     bodies.enumerate().map(|(index, body)| (format!("failure.{index}"), response(body)))
 }
 
