@@ -144,7 +144,9 @@ pub(crate) fn split<'a>(
             Some(parts.map(response_to).collect())
         }
         ResponseBody::Executed(executed) => {
-            let Executed { output: Output::Finished { replies, .. }, is_written, version } = *executed else {
+            let Executed { output: Output::Finished { replies, mut limits, .. }, is_written, version } =
+                *executed
+            else {
                 return None;
             };
             let response_with = |(reply, part): (Reply, &RequestBody)| {
@@ -157,7 +159,9 @@ pub(crate) fn split<'a>(
                         ..Changed::default()
                     }));
                 }
-                let output = Output::of(vec![reply]);
+                // The connection counts the limits of each part, so only one gets them.
+                let limits = std::mem::take(&mut limits);
+                let output = Output::Finished { replies: vec![reply], publications: Vec::new(), limits };
                 ResponseBody::Executed(Box::new(Executed { output, is_written, version }))
             };
             Some(replies.into_iter().zip(parts).map(response_with).collect())

@@ -62,6 +62,18 @@ fn assert_replies(cases: &[(&str, &str)]) {
 }
 
 #[test]
+fn only_a_limit_that_a_script_has_reached_is_in_its_result() {
+    let limits = |source| output_of(Limits::new(Duration::from_mins(1), 32 << 20), source).limits().to_vec();
+    assert_eq!(limits("return redis.error_reply('UNSUPPORTED see value_bytes_max')"), []);
+    assert_eq!(limits("error('UNSUPPORTED see serial_time_max')"), []);
+    for call in ["call", "pcall"] {
+        let source = format!("return redis.{call}('SETRANGE', KEYS[1], 2000000, 'a')");
+        let output = output_of(Limits::new(Duration::from_mins(1), 32 << 20), &source);
+        assert_eq!(output.limits(), [quorate_types::Limit::ValueBytes], "{output:?}");
+    }
+}
+
+#[test]
 fn big_numbers_and_verbatim_strings_are_returned_as_in_redis() {
     assert_replies(&[
         ("return {big_number = '1\\r\\n2'}", r#"BigNumber(b"1  2")"#),
