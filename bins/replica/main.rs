@@ -227,7 +227,7 @@ fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
     };
     config.check_exposure().map_err(Failure::config)?;
     if let Ok(node) = node(args, config) {
-        quorate_server::check_files(&config, &node.id).map_err(Failure::start)?;
+        quorate_server::check_files(config, &node.id).map_err(Failure::start)?;
     }
     let nodes =
         if config.nodes.len() == 1 { "1 node".to_owned() } else { format!("{} nodes", config.nodes.len()) };

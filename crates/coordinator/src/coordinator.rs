@@ -169,8 +169,8 @@ impl Coordinator {
 
     /// Starts a write: sends it to all live replicas. The others get hints with the answer.
     ///
-    /// Answered at once, with nothing sent: `Unavailable`; `Rejected` (unknown keyspace, a level above `n`);
-    /// [`FailedIn::Admission`] (a limit is reached, the deadline has passed). For a retry this only means that
+    /// Answered at once, with nothing sent: `Unavailable`, or `Refused` (unknown keyspace, a level above `n`, a limit
+    /// is reached, the deadline has passed). For a retry this only means that
     /// nothing was sent this time; the first attempt may still have been applied.
     pub fn start_write(
         &mut self,
@@ -334,7 +334,7 @@ impl Coordinator {
 
     /// Starts a page read: asks as many replicas as the level needs and merges their answers.
     ///
-    /// Answered at once, with nothing sent: as [`Self::start_write`]; also `Rejected` at LINEARIZABLE, which a page
+    /// Answered at once, with nothing sent: as [`Self::start_write`]; also `Refused` at LINEARIZABLE, which a page
     /// can't provide because it repairs nothing.
     pub fn start_page(&mut self, now: Now, live: &impl Liveness, page: ClientPage, out: &mut Vec<Effect>) {
         let request = PlanRequest {
@@ -351,7 +351,7 @@ impl Coordinator {
         }
     }
 
-    /// Starts the read of a page of a range. It is answered as by [`Self::start_page`], and `Rejected` unless its keyspace is ordered.
+    /// Starts the read of a page of a range. It is answered as by [`Self::start_page`], and `Refused` unless its keyspace is ordered.
     pub fn start_range(&mut self, now: Now, live: &impl Liveness, range: ClientRange, out: &mut Vec<Effect>) {
         self.ranges.start(&mut Context { now, shared: &mut self.shared, out }, live, range);
     }

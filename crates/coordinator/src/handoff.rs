@@ -29,17 +29,18 @@
 //! - That a hint makes a write more durable or more visible. It counts for no level, and no read looks at it.
 //! - That it arrives. The client's answer does not wait for the hint to reach the disk, so a crash can lose it. A node also keeps
 //!   none for itself, beyond `hint_window`, or without room. Read repair (`read/repair.rs`) and anti-entropy make up for these.
-//! - That a failed write stays invisible. An `Indeterminate` one leaves hints too; only a `Rejected` one leaves none.
+//! - That a failed write stays invisible. An `Indeterminate` one leaves hints too; only a refused one leaves none.
 //!
 //! The table is tested in `crates/coordinator/tests/coordinator/handoff.rs`, and its last row, the storage and the delivery in
 //! `crates/sim/tests/sim/nodes/handoff.rs`.
 //!
 //! Source: Dynamo (SOSP 2007) §4.6. As in Cassandra, a hint does not count for the level.
 
-use quorate_types::{KeyedRecord, KeyspacePolicy};
+use quorate_types::KeyedRecord;
 
 use crate::context::Context;
 use crate::effect::Effect;
+use crate::plan::Handoff;
 use crate::replicas::ReplicaMask;
 use crate::tracker::Tracker;
 
@@ -68,20 +69,6 @@ pub enum Location {
     Near,
     /// In another one.
     Remote,
-}
-
-/// The setting `hinted_handoff` of a keyspace. A write keeps the one of its first plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Handoff {
-    is_on: bool,
-}
-
-impl Handoff {
-    /// That of a keyspace with this `policy`.
-    #[inline]
-    pub fn of(policy: &KeyspacePolicy) -> Handoff {
-        Handoff { is_on: policy.hinted_handoff }
-    }
 }
 
 /// Whether a replica at `location` gets a hint for what it has `missed` in a keyspace with this `handoff`.

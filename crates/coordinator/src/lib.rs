@@ -91,7 +91,7 @@
 //!   `next_timer`.
 //! - `Written` and every read answer are confirmed by `required` distinct replicas; duplicate, late and foreign
 //!   answers don't count.
-//! - `Unavailable` and `Refused`: nothing was sent. `Rejected`: no replica has the write and none will get it.
+//! - `Unavailable`: nothing was sent. `Refused`: no replica has the write from this attempt, and none will get it.
 //! - With R + W > n, a read returns a version no older than any write acknowledged before it began.
 //! - A write that begins after another was acknowledged wins if their levels overlap, whatever the clocks show.
 //! - While a partition moves, a request reaches its level in the old and in the new replica set. If the sets change, it
@@ -159,11 +159,12 @@ pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::InFlight;
 pub use counters::Counters;
 pub use effect::{PageAsk, RangeRead, RoundAsk};
-pub use handoff::{Handoff, Location, Missed, keeps_hint};
+pub use handoff::{Location, Missed, keeps_hint};
 pub use head::{Delegator, Head, KeyId, Origin, Owner, RunnerTicket};
 pub use keyless::KeylessProgram;
 pub use limits::{DiskTakes, LargeWrite};
 pub use load::{Charge, Load};
+pub use plan::Handoff;
 pub use quorate_commands::{Environment, Interpreter};
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use range::ClientRange;

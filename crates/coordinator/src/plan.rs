@@ -2,12 +2,12 @@
 
 use quorate_membership::Placement;
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{BucketId, Level, Mono, NodeId, ReadRepairPolicy, Refusal, mutant};
+use quorate_types::{BucketId, KeyspacePolicy, Level, Mono, NodeId, ReadRepairPolicy, Refusal, mutant};
 use quorate_wire::{Failure, KeyspaceSpec};
 
 use crate::answer::PlanError;
 use crate::context::Context;
-use crate::handoff::Handoff;
+
 use crate::head::Head;
 use crate::quorum::Quorum;
 use crate::replicas::ReplicaMask;
@@ -45,6 +45,20 @@ impl PlanRequest {
     pub(crate) fn of(head: &Head, operation: Operation) -> PlanRequest {
         let (bucket, bytes) = (head.bucket(), head.key.len() as u64);
         PlanRequest { bucket, level: head.level, operation, deadline: head.deadline, bytes }
+    }
+}
+
+/// The setting `hinted_handoff` of a keyspace. A write keeps the one of its first plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Handoff {
+    pub(crate) is_on: bool,
+}
+
+impl Handoff {
+    /// That of a keyspace with this `policy`.
+    #[inline]
+    pub fn of(policy: &KeyspacePolicy) -> Handoff {
+        Handoff { is_on: policy.hinted_handoff }
     }
 }
 

@@ -13,7 +13,7 @@
 //! unique. For example, if a node with a fast clock wrote version 900, a node whose clock shows 500 writes 901.
 //!
 //! Invariants:
-//! - before the write has its version, nothing is written, no hint is stored, and every failure is `Rejected`;
+//! - before the write has its version, nothing is written, no hint is stored, and every failure is `Refused`;
 //!   afterwards only if every replica refuses the write;
 //! - the newest version of a replica is the larger one of value and expiry; tombstones and expired values count as well;
 //! - a retry that carries its version has no first phase: the version was issued in the first attempt, after the

@@ -2,7 +2,7 @@
 //!
 //! The nearest replica sends its record. The others send only a digest of a large value, and are asked again if their digest
 //! would win. A slow or silent replica is replaced by another (`hedge`). If nobody is left to ask or the deadline passes, the
-//! answer is `TimedOut`, or `Rejected` if all replicas refused or a needed one lacks room or data.
+//! answer is `TimedOut`, or `Refused` if all replicas refused or a needed one lacks room or data.
 //! Replicas return what they store: only this node's clock decides,
 //! at the moment of the answer, whether a value has expired.
 //!

@@ -101,7 +101,7 @@ pub trait Liveness {
 pub enum WriteVersion {
     /// No replica has seen it.
     New(Version),
-    /// That of an earlier attempt, which may have been applied. The write is never answered `Rejected`, whichever replica
+    /// That of an earlier attempt, which may have been applied. The write is never answered `Refused`, whichever replica
     /// refuses it.
     Repeated(Version),
     /// That with which a serial keyspace has committed the write. It never gets another version or a round, and leaves hints

@@ -8,7 +8,7 @@
 //! Replicas that the level can't count, in other data centres, are not sent the write. It is forwarded to them with the answer.
 //!
 //! A failure must tell the client whether the write may exist. If fewer replicas are alive than the level needs, nothing is sent,
-//! and the answer is `Unavailable`. If every replica that received it refused it, the answer is `Rejected`. Otherwise a replica
+//! and the answer is `Unavailable`. If every replica that received it refused it, the answer is `Refused`. Otherwise a replica
 //! may have applied it, so the answer is `Indeterminate`, as soon as the level is out of reach or at the deadline. Hints are made
 //! no earlier than the answer, for the last version, and only if the write may exist: a hint must never deliver a rejected write.
 //!

@@ -72,7 +72,7 @@ pub(crate) fn read(outcome: &ReadOutcome, w: &mut Writer<'_>) {
             w.field("result", "expired");
             w.field("version", version.to_string());
         }
-        _ => {
+        ReadOutcome::NotFound { .. } => {
             w.map(1);
             w.field("result", "not found");
         }

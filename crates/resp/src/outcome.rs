@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn only_a_refusal_that_needs_another_command_has_the_code_unsupported() {
         let (version, text) = (Version::new(Timestamp(1), NodeId(1)), str::to_owned);
-        let upgrade = "compare-and-set until all nodes have run this release together; start or upgrade n2";
+
         let passing = vec![
             Refusal::DeadlinePassed,
             Refusal::overloaded(Limit::Requests),
@@ -149,7 +149,7 @@ mod tests {
             Refusal::NotReplica,
             Refusal::ClockSkew { ahead_ms: 2, skew_max_ms: 1 },
             Refusal::ShuttingDown,
-            Refusal::Unsupported { what: text(upgrade) },
+            Refusal::NotUpgraded { what: text("compare-and-set"), member: text("n2") },
             Refusal::Unreachable,
             Refusal::NewestUnknown { answered: 1, required: 2 },
             Refusal::ClockBehind { newest_ms: 3, ours_ms: 1, skew_max_ms: 1 },

@@ -33,7 +33,7 @@ impl<'a> Removals<'a> {
             topology.get_or_init(|| Topology::of_view(report.topology.clone(), None).ok()).as_ref()?;
         let mut candidates = candidates(report, member).into_iter();
         let found = candidates.find(|(advice, change)| {
-            let is_planned = || topology.plan(0, &change, Timestamp(0)).is_ok();
+            let is_planned = || topology.plan(0, change, Timestamp(0)).is_ok();
             *accepted.entry(advice.clone()).or_insert_with(is_planned)
         });
         found.map(|(advice, _)| advice)

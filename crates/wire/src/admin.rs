@@ -10,6 +10,7 @@ const PROTOCOL_LOSSES: u16 = 12;
 
 /// A request about the topology. Any node answers it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "a request holds it in a box")]
 pub enum Admin {
     /// The topology, the progress of moves, and the gossip table.
     Show,

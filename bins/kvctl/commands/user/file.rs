@@ -38,7 +38,7 @@ impl UsersFile {
             }
             read => read.map_err(|error| files::unusable("read", &path, &error))?,
         };
-        let text = toml_text(&bytes).map_err(|why| invalid(&path, &why.to_string()))?;
+        let text = toml_text(&bytes).map_err(|why| invalid(&path, why.to_string()))?;
         // The error of `Users` quotes no line of the file.
         let syntax = |_| {
             invalid(

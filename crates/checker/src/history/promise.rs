@@ -68,7 +68,7 @@ impl Promise {
     }
 
     pub(crate) fn is_linearizable_at(&self, level: Level) -> bool {
-        self.linearizable.iter().any(|promised| level == *promised)
+        self.linearizable.contains(&level)
     }
 
     /// The number of replicas that must answer at `level`; `None` if there are too few.

@@ -58,7 +58,7 @@ pub fn atomic(seed: u64, size: Size, level: Level, mut take: impl FnMut(Event)) 
                     client: number,
                     session: Some(number),
                     keyspace: None,
-                    level: level,
+                    level,
                     coordinator: None,
                     retry_of: None,
                     ask: client.ask.clone(),

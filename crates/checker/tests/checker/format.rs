@@ -40,17 +40,7 @@ fn sample_header() -> Header {
 fn invoke(at_ns: u64, ask: Request) -> Event {
     let (client, level) = (3, Level::Quorum);
     let (session, keyspace, coordinator, retry_of) = (None, None, None, None);
-    Event::Invoke(Invoke {
-        at_ns,
-        id: at_ns,
-        client,
-        session,
-        keyspace,
-        level: level,
-        coordinator,
-        retry_of,
-        ask,
-    })
+    Event::Invoke(Invoke { at_ns, id: at_ns, client, session, keyspace, level, coordinator, retry_of, ask })
 }
 
 fn complete(at_ns: u64, id: u64, outcome: Outcome) -> Event {
@@ -86,7 +76,7 @@ fn asked() -> Vec<Event> {
             client: 4,
             session: Some(9),
             keyspace: Some("other".to_owned()),
-            level: Level::Exactly(1).into(),
+            level: Level::Exactly(1),
             coordinator: Some(NODE),
             retry_of: None,
             ask: Request::Scan {},

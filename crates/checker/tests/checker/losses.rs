@@ -30,7 +30,7 @@ fn held(number: u64) -> StoredRecord {
 
 pub fn asked(at_ns: u64, id: u64, level: Level, ask: Request) -> Event {
     let (client, session, keyspace, coordinator, retry_of) = (1, None, None, None, None);
-    Event::Invoke(Invoke { at_ns, id, client, session, keyspace, level: level, coordinator, retry_of, ask })
+    Event::Invoke(Invoke { at_ns, id, client, session, keyspace, level, coordinator, retry_of, ask })
 }
 
 pub fn answered(at_ns: u64, id: u64, outcome: Outcome) -> Event {

@@ -246,7 +246,7 @@ impl Model {
             client,
             session: None,
             keyspace: None,
-            level: level,
+            level,
             coordinator: Some(node(coordinator)),
             retry_of: retry.map(|(first, _)| first),
             ask,

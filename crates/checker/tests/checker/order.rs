@@ -22,8 +22,7 @@ fn version(number: u64) -> Version {
 /// An operation whose id is the time of its beginning.
 fn operation((begun, ended): (u64, u64), level: Level, ask: Request, outcome: Outcome) -> Vec<Event> {
     let (id, client, session, keyspace, coordinator, retry_of) = (begun, 1, None, None, None, None);
-    let invoke =
-        Invoke { at_ns: begun, id, client, session, keyspace, level: level, coordinator, retry_of, ask };
+    let invoke = Invoke { at_ns: begun, id, client, session, keyspace, level, coordinator, retry_of, ask };
     vec![Event::Invoke(invoke), Event::Complete(Complete { at_ns: ended, id, coordinator, outcome })]
 }
 

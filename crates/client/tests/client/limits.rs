@@ -61,7 +61,7 @@ async fn a_request_that_no_node_can_decode_is_not_sent() {
         fails_alone(client, client.page(page(0, Some(zeros(32_769))), options), 32_769, 32_768).await,
         fails_alone(client, client.page(page(0, Some(zeros(0))), options), 0, 32_768).await,
         fails_alone(client, client.page(page(5000, None), options), 5000, 4096).await,
-        fails_alone(client, client.dry_run(removal, options), 200_024, 131_072).await,
+        fails_alone(client, client.dry_run(removal, options), 200_026, 131_072).await,
         fails_alone(client, client.forward(program(4097, 1, 0), options), 4097, 4096).await,
         fails_alone(client, client.forward(program(1, MIB + 1, 0), options), MIB + 1, MIB).await,
         fails_alone(client, client.forward(program(17, 1, MIB), options), 17 * MIB, frame).await,

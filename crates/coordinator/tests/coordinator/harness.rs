@@ -437,7 +437,7 @@ impl Harness {
         self.receipt = response.receipt;
         self.last_answer = Some(response.body.clone());
         match response.body {
-            ResponseBody::Write(outcome) => write_words(outcome),
+            ResponseBody::Write(outcome) => write_words(&outcome),
             ResponseBody::Read(outcome) => read_words(outcome),
             ResponseBody::Page(outcome) => page_words(outcome),
             ResponseBody::Failed(FailedIn::Admission, Failure::Refused(reason)) => {
@@ -457,8 +457,8 @@ impl Harness {
     }
 }
 
-fn write_words(outcome: WriteOutcome) -> String {
-    match outcome {
+fn write_words(outcome: &WriteOutcome) -> String {
+    match *outcome {
         WriteOutcome::Written { version, acked, required, .. } => {
             format!("written {acked} of {required} as {}", version.timestamp.wall_ms())
         }

@@ -70,7 +70,7 @@ impl Truncator<'_> {
         match self.try_truncate(cx, replica, request) {
             Ok(()) => {}
             Err(ResponseBody::Failed(FailedIn::Admission, Failure::Refused(refusal))) => {
-                self.sessions.refuse(cx, origin, refusal)
+                self.sessions.refuse(cx, origin, refusal);
             }
             Err(body) => self.sessions.respond(cx, origin, body),
         }

@@ -21,7 +21,7 @@ use quorate_wire::MarkArrival;
 use self::query::Queries;
 use crate::event::LinkPeer;
 
-/// Truncations that one shard coordinates at a time; beyond it: `Overloaded`.
+/// Truncations that one shard coordinates at a time; beyond it: `Exhausted`.
 pub(crate) const TRUNCATIONS_MAX: usize = 64;
 
 /// A truncation that this shard coordinates.
@@ -158,7 +158,7 @@ impl Task {
         self.first_replicas.on_refused(node);
     }
 
-    /// The outcome, once it is decided or the deadline has passed. Never `Rejected`: some node may have applied it.
+    /// The outcome, once it is decided or the deadline has passed. Never `Refused`: some node may have applied it.
     ///
     /// Always waits for `own`, so that a client sees the truncation on the node that it asked.
     fn outcome(&self, now: Mono, own: NodeId) -> Option<WriteOutcome> {

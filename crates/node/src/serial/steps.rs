@@ -9,6 +9,7 @@ use super::transfers::{Channel, Transfers, needs_pieces};
 use crate::context::Context;
 use crate::cross_shard::{RunnerId, SerialStep};
 use crate::event::LinkId;
+use crate::peers::protocol::Protocol;
 
 /// The shard that lends the node's allowance.
 pub(super) const LENDER_SHARD: usize = 0;
@@ -92,5 +93,5 @@ impl Steps {
 
 /// The protocol in which the pieces of a reply on `link` are encoded.
 pub(super) fn protocol_of(cx: &Context, link: LinkId) -> u16 {
-    cx.peers.links().protocol_of(link).map_or(quorate_wire::PROTOCOL_MIN, |protocol| protocol.0)
+    cx.peers.links().protocol_of(link).unwrap_or(Protocol::OLDEST).0
 }

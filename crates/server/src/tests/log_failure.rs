@@ -27,8 +27,9 @@ fn a_failed_log_refuses_writes_by_name_serves_reads_and_says_so() {
         let during = client.call(put("during", "v"));
         assert!(!matches!(during, ResponseBody::Write(WriteOutcome::Written { .. })), "{during:?}");
         poll("writes are refused by name", || match client.call(put("after", "v")) {
-            ResponseBody::Failed(FailedIn::Admission, Failure::Refused(reason))
-            | ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason)) => reason == Refusal::LogFailed,
+            ResponseBody::Failed(FailedIn::Admission | FailedIn::Write, Failure::Refused(reason)) => {
+                reason == Refusal::LogFailed
+            }
             other => panic!("{other:?}"),
         });
         let read = client.call(get("before"));

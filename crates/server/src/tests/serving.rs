@@ -244,8 +244,7 @@ fn the_ring_and_a_key_that_is_too_large_are_answered_by_any_shard() {
     for i in 0..8 {
         let refused = client.call(put(&format!("k{i}"), &"v".repeat(1025)));
         let reason = match &refused {
-            ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason))
-            | ResponseBody::Failed(FailedIn::Admission, Failure::Refused(reason)) => reason,
+            ResponseBody::Failed(FailedIn::Admission | FailedIn::Write, Failure::Refused(reason)) => reason,
             other => panic!("{other:?}"),
         };
         assert_eq!(*reason, Refusal::ValueTooLarge { bytes: 1025, bytes_max: 1024 });

@@ -58,8 +58,8 @@ impl BasicEdit {
             write_level,
             read_repair,
             hinted_handoff,
-            protect,
             sloppy,
+            protect,
             conflict,
             ..options
         }

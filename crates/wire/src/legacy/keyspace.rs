@@ -218,7 +218,7 @@ impl Last {
                 edit = KeyspaceEdit { notify_keyspace_events, ordered: Some(ordered), ..edit };
             }
             Last::Quotas(_, notify_keyspace_events, _, ordered, bytes_max, keys_max) => {
-                edit = KeyspaceEdit { notify_keyspace_events, ordered, bytes_max, keys_max, ..edit };
+                edit = KeyspaceEdit { bytes_max, keys_max, ordered, notify_keyspace_events, ..edit };
             }
             Last::Named(.., named) => {
                 for (key, text) in named {

@@ -163,8 +163,8 @@ impl Counters {
         let damaged = self.all("snapshot_damaged:", damaged.iter().map(|it| (&it.name, 1)));
         let intact = |((name, bytes), (_, created_ms))| SnapshotSummary {
             name,
-            bytes,
             created_ms,
+            bytes,
             ..Default::default()
         };
         let broken = |(name, _)| SnapshotSummary { name, damage: Some(String::new()), ..Default::default() };

@@ -13,12 +13,12 @@ use crate::samples;
 
 fn frame(message: &Message, protocol: u16) -> Bytes {
     let mut writer = FrameWriter::for_protocol(protocol);
-    writer.push(message).unwrap();
+    writer.push(message).expect("it fits");
     writer.finish()
 }
 
 fn received(message: &Message, protocol: u16) -> Message {
-    decode(frame(message, protocol)).next().unwrap().unwrap()
+    decode(frame(message, protocol)).next().expect("it has a message").expect("it is valid")
 }
 
 fn response(body: ResponseBody) -> Message {

@@ -165,10 +165,10 @@ fn name_of(refusal: Option<Refusal>, counters: &NodeCounters) -> &'static str {
     let hits = Limit::ALL.iter().flat_map(|limit| vec![*limit; counters.hits[*limit] as usize]);
     match (refusal, &hits.collect::<Vec<_>>()[..]) {
         (None, []) => "ok",
-        (Some(why), []) if why == Refusal::DiskFull => "disk",
-        (Some(why), [Limit::DiskStall]) if why == Refusal::DiskStalled => "stall",
+        (Some(Refusal::DiskFull), []) => "disk",
+        (Some(Refusal::DiskStalled), [Limit::DiskStall]) => "stall",
         (Some(why), [Limit::DiskBacklog]) if why == Refusal::overloaded(Limit::DiskBacklog) => "backlog",
-        (Some(why), [Limit::MemoryBytes]) if why == Refusal::MemoryFull => "memory",
+        (Some(Refusal::MemoryFull), [Limit::MemoryBytes]) => "memory",
         (Some(Refusal::ValueTooLarge { .. }), [Limit::SegmentBytes]) => "log",
         (Some(Refusal::ValueTooLarge { .. }), []) => "vote",
         other => panic!("the table has no word for {other:?}"),

@@ -429,7 +429,7 @@ pub fn version_of(outcome: &WriteOutcome) -> Version {
     match outcome {
         WriteOutcome::Written { version, .. }
         | WriteOutcome::Indeterminate { version: Some(version), .. } => *version,
-        other => panic!("{other:?}"),
+        other @ WriteOutcome::Indeterminate { .. } => panic!("{other:?}"),
     }
 }
 

@@ -51,9 +51,9 @@ fn watch_notices_every_change_of_its_key_and_nothing_else() {
         ("SET k v", |cluster| drop(run(cluster, program("SET k w NX"))), false),
         ("SET k v PX 1", |_| (), false),
         ("SET k v PX 500", |cluster| cluster.run(Duration::from_secs(1)), true),
-        ("SET k v", |cluster| drop(cluster.put(1, "k", "v", Level::Quorum)), true),
+        ("SET k v", |cluster| _ = cluster.put(1, "k", "v", Level::Quorum), true),
         ("SET k v", |cluster| drop(ask(cluster, expire_body("k", ExpiryRequest::TtlMs(9_000)))), true),
-        ("SET k v", |cluster| drop(cluster.truncate(0, Level::All)), true),
+        ("SET k v", |cluster| _ = cluster.truncate(0, Level::All), true),
         ("GET k", |_| (), false),
         ("DEL k", |cluster| drop(["SET k v", "DEL k"].map(|line| run(cluster, program(line)))), true),
     ];

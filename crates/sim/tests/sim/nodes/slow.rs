@@ -83,7 +83,7 @@ fn one_that_waited_in_its_shards_queue_is_told_so_and_what_it_asked_for_though_n
         RequestBody::Delete {
             keyspace: keyspace(),
             key: "k".into(),
-            level: Some(Level::Exactly(5).into()),
+            level: Some(Level::Exactly(5)),
             version: None,
         },
         expire_body("k", ExpiryRequest::Keep),
