@@ -121,6 +121,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "session-dot-before-a-truncation", "session-retry-is-truncated", "session-retry-truncated-when-sloppy",
     "siblings-after-a-purge", "siblings-stamped-again-after-a-truncation", "three-islands",
     "truncation-lost-before-a-scan", "truncation-lost-on-a-link", "truncation-missed-by-a-replica",
+    "truncation-without-its-last-replica",
     "voldemort-hints-stuck-after-topology-change", "voldemort-no-hint-for-delete",
     "voldemort-quota-fail-no-hint", "voldemort-version-bump-on-restart", "wiped-node-reuses-its-id",
 );

@@ -95,6 +95,7 @@ const BUGS: &[(&str, &str)] = &[
     ("sloppy-ends-without-a-stand-in", "StandInsEndEarly"),
     ("sloppy-then-permanent", "DroppedWithoutHandover"),
     ("truncation-under-changes", "MarkIgnoresRounds"),
+    ("truncation-without-its-last-replica", "TruncationOneShort"),
     ("voldemort-no-hint-for-delete", "NoHintForDelete"),
     ("voldemort-quota-fail-no-hint", "NoHintForRefused"),
     ("watch-backlog", "PositionBeforeEvents"),
