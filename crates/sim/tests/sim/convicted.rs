@@ -160,10 +160,8 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
         &["PutAsRepair", "RefusedPutNotRewritten", "TakeoverDropsWrites", "PurgeUnsealed"],
     ),
     ("serial-clocks-set-back", &["VersionNotAboveTop"]),
-    (
-        "serial-flush",
-        &["FlushKeepsWrites", "FlushIgnored", "MarkBeforeCommit", "SettledEarly", "WriteUnnoticed"],
-    ),
+    ("serial-flush", &["FlushIgnored", "MarkBeforeCommit", "SettledEarly", "WriteUnnoticed"]),
+    ("serial-flush-without-puts", &["FlushKeepsWrites"]),
     ("ours-snapshot-before-the-flush-is-logged", &["SettledBeforeMark"]),
     ("ours-empty-node-runs-all-commands-on-one-key", &["JournalKeyRunsAsOrdinary"]),
     ("ours-returning-node-writes-past-the-runner", &["GuardOnlyIfConverted"]),
