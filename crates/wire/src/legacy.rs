@@ -1,7 +1,7 @@
 //! The forms that protocol 11 (release 0.8.0) gives to messages, and their conversion from and to today's types.
 //!
 //! Only the codec calls this module. A message in such a form has the version byte that [`version_of`] returns, so a
-//! decoder needs to know nothing about its connection. A [`FrameWriter`](crate::FrameWriter) is told its protocol.
+//! decoder needs to know nothing about its connection. A [`FrameWriter`](crate::FrameWriter) knows its protocol.
 //!
 //! Journals store the results of requests in these forms too, so `refusal` outlives the protocol.
 
