@@ -99,6 +99,7 @@ fn after_refusal(refusal: &Refusal) -> Decision {
         | Refusal::Exhausted { .. }
         | Refusal::Incomplete
         | Refusal::Contended
+        | Refusal::InTransaction
         | Refusal::Truncating
         | Refusal::NewerVersion
         | Refusal::NeededReplica(_)

@@ -57,7 +57,7 @@ impl KeylessPrograms {
             let mut state = KeyState { wall_ms: now.wall_ms, value_bytes_max, seed, ..KeyState::default() };
             state.time_us = environment.wall_us(now.wall_ms);
             let output = run_program(program, None, &mut state, environment);
-            let executed = Executed { output, is_written: false, version: None };
+            let executed = Executed::new(output, false, None);
             context.answer(owner, ResponseBody::Executed(Box::new(executed)), None);
         }
         context.load().on_answer(charge);

@@ -208,6 +208,7 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
         Refusal::Exhausted { .. }
         | Refusal::Incomplete
         | Refusal::Contended
+        | Refusal::InTransaction
         | Refusal::Truncating
         | Refusal::NewerVersion
         | Refusal::NeededReplica(_)

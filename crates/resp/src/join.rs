@@ -144,8 +144,9 @@ pub(crate) fn split<'a>(
             Some(parts.map(response_to).collect())
         }
         ResponseBody::Executed(executed) => {
-            let Executed { output: Output::Finished { replies, mut limits, .. }, is_written, version } =
-                *executed
+            let Executed {
+                output: Output::Finished { replies, mut limits, .. }, is_written, version, ..
+            } = *executed
             else {
                 return None;
             };
@@ -162,7 +163,7 @@ pub(crate) fn split<'a>(
                 // The connection counts the limits of each part, so only one gets them.
                 let limits = std::mem::take(&mut limits);
                 let output = Output::Finished { replies: vec![reply], publications: Vec::new(), limits };
-                ResponseBody::Executed(Box::new(Executed { output, is_written, version }))
+                ResponseBody::Executed(Box::new(Executed::new(output, is_written, version)))
             };
             Some(replies.into_iter().zip(parts).map(response_with).collect())
         }

@@ -62,6 +62,7 @@ fn refused(refusal: &Refusal) -> String {
         | Refusal::Exhausted { .. }
         | Refusal::Incomplete
         | Refusal::Contended
+        | Refusal::InTransaction
         | Refusal::Truncating
         | Refusal::NewerVersion
         | Refusal::NeededReplica(_)

@@ -74,7 +74,7 @@ pub(crate) fn stored(body: ResponseBody) -> Result<Stored, WorkResult> {
 /// The result of a command that has written nothing.
 pub(crate) fn replied(reply: Reply) -> WorkResult {
     let output = Output::of(vec![reply]);
-    WorkResult::Executed(Box::new(Executed { output, is_written: false, version: None }))
+    WorkResult::Executed(Box::new(Executed::new(output, false, None)))
 }
 
 /// If `result` is that of a pop whose key has another type: its result unless it has waited before.

@@ -36,6 +36,7 @@ mod controls;
 mod duration;
 pub mod failpoints;
 mod ident;
+pub mod intent;
 mod key;
 mod key_range;
 mod key_text;

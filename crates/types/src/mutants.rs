@@ -273,6 +273,8 @@ pub mod serial;
 
 pub mod backlog;
 
+pub mod transactions;
+
 /// Bugs in the order that a Redis connection sees.
 pub mod redis {
     mutants! {

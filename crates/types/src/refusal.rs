@@ -301,6 +301,12 @@ pub enum Refusal {
         /// What was asked for, and what to do.
         what: String,
     },
+    /// Until the deadline, the key had the intent of a transaction that was not finished.
+    #[error(
+        "the key is in a transaction that is not finished; try again. If that lasts, start the nodes that are down, or \
+         overwrite the key (see `kvctl explain`)"
+    )]
+    InTransaction,
 }
 
 fn advice_to_wait(wait: Option<Duration>) -> String {
@@ -363,7 +369,9 @@ impl Refusal {
             Self::Overloaded { .. } | Self::Exhausted { .. } | Self::DiskStalled => Scope::Moment,
             Self::Indexing | Self::Incomplete | Self::Contended | Self::Truncating => Scope::Moment,
             Self::BehindSession | Self::RepeatSuperseded | Self::NewerVersion => Scope::Moment,
-            Self::NeededReplica(_) | Self::DatacenterUnavailable { .. } => Scope::Moment,
+            Self::NeededReplica(_) | Self::DatacenterUnavailable { .. } | Self::InTransaction => {
+                Scope::Moment
+            }
             Self::DiskFull | Self::MemoryFull | Self::ValueUnreadable => Scope::Storage,
             Self::ShuttingDown | Self::LogFailed | Self::PeerTooOld { .. } => Scope::Cluster,
             Self::DeadlinePassed | Self::Unreachable | Self::NewestUnknown { .. } => Scope::Cluster,
@@ -408,6 +416,7 @@ impl Refusal {
             Self::Incomplete => "catching_up",
             Self::Contended => "contention",
             Self::Truncating => "truncation",
+            Self::InTransaction => "transaction",
             Self::NewerVersion => "newer_version",
             Self::NeededReplica(ReplicaFault::DiskFull) => "replica_disk_space",
             Self::NeededReplica(ReplicaFault::MemoryFull) => "replica_memory",

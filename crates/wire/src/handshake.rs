@@ -24,7 +24,9 @@ pub const PROTOCOL_OF_JOINS: u16 = 4;
 /// The newest protocol that this build speaks.
 pub const PROTOCOL_MAX: u16 = 12;
 /// The newest protocol whose nodes store something that older ones can't read. Finishing an upgrade raises the floor to it.
-pub const PROTOCOL_STORED: u16 = 11;
+pub const PROTOCOL_STORED: u16 = 12;
+/// The first protocol whose nodes know the records of transactions.
+pub const PROTOCOL_TRANSACTIONS: u16 = 12;
 /// The first protocol in which nodes report the size of the keys that expire, and their senders let writes wait for evictions.
 pub const PROTOCOL_KNOWN_SIZES: u16 = 12;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

@@ -94,6 +94,12 @@ impl KeyspaceSpec {
         self.policy.serial
     }
 
+    /// Whether its requests on several keys can be transactions without a runner. An eviction could take an intent from a cache, and
+    /// siblings have no rounds.
+    pub fn takes_transactions(&self) -> bool {
+        !(self.is_serial() || self.is_cache() || self.policy.has_siblings())
+    }
+
     /// Whether its keys can be listed in order.
     #[inline]
     pub fn is_ordered(&self) -> bool {

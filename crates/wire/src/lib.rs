@@ -141,7 +141,8 @@ pub use frame::{
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_KNOWN_SIZES,
-    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_OF_JOINS, PROTOCOL_STORED, Role, Welcome, release_of,
+    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_OF_JOINS, PROTOCOL_STORED, PROTOCOL_TRANSACTIONS, Role, Welcome,
+    release_of,
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
 pub use if_behind::IfBehind;
@@ -154,7 +155,7 @@ pub use lineage::Lineage;
 pub use login::Login;
 pub use message::{Kind, Message};
 pub use peer::{MarkArrival, PeerMessage};
-pub use program::{Executed, Instruction, Output, Program, Publication, Script, Watch, Writes};
+pub use program::{AnyKeys, Executed, Instruction, Output, Program, Publication, Script, Watch, Writes};
 pub use proposal::{
     Base, Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, CombinedProposal, MadeChange, Promise, Proposal,
 };

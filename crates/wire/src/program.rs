@@ -7,7 +7,7 @@
 mod encoding;
 
 use bytes::Bytes;
-use quorate_types::{Limit, ReadOutcome, Version};
+use quorate_types::{Level, Limit, ReadOutcome, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::Reply;
@@ -27,6 +27,31 @@ pub struct Program {
     pub may_publish: bool,
     /// Unused. It keeps the place of a field that protocol 11 has.
     pub needs_upgrade: bool,
+    /// If it is set, a program without a key is a transaction on any keys of an ordinary keyspace. It then has the form of a program
+    /// of a serial keyspace. It never leaves the node that has received it.
+    #[serde(skip)]
+    pub any_keys: Option<AnyKeys>,
+}
+
+/// How a program runs as a transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AnyKeys {
+    /// The level that its writes reach, besides a majority. `None` is the default of the keyspace.
+    pub level: Option<Level>,
+    /// Whether it only deletes keys, so that its sender can do that key by key instead. It is then refused with
+    /// [`Limit::TransactionSize`] if the values of the keys exceed [`AnyKeys::DELETED_BYTES_MAX`], before any is read from disk.
+    pub is_mere_deletion: bool,
+}
+
+impl AnyKeys {
+    /// The most keys that a transaction writes.
+    pub const WRITTEN_KEYS_MAX: usize = 10_000;
+    /// The most bytes of the keys and values that it writes.
+    pub const WRITTEN_BYTES_MAX: usize = 16 << 20;
+    /// A mere deletion of more keys runs key by key.
+    pub const DELETED_KEYS_MAX: usize = 1_000;
+    /// So does one whose values have more bytes.
+    pub const DELETED_BYTES_MAX: usize = 1 << 20;
 }
 
 impl Program {
@@ -189,9 +214,19 @@ pub struct Executed {
     pub is_written: bool,
     /// The version that it wrote, or else the one that it read.
     pub version: Option<Version>,
+    /// In place of that, the versions that a transaction on [any keys](AnyKeys) has written. A key is missing if another node has
+    /// finished its write.
+    #[serde(skip)]
+    pub key_versions: Vec<(Bytes, Version)>,
 }
 
 impl Executed {
+    /// The result of a program that has at most one version.
+    #[inline]
+    pub fn new(output: Output, is_written: bool, version: Option<Version>) -> Executed {
+        Executed { output, is_written, version, key_versions: Vec::new() }
+    }
+
     /// The reply to each instruction; none unless the program finished.
     pub fn replies(&self) -> &[Reply] {
         if let Output::Finished { replies, .. } = &self.output { replies } else { &[] }

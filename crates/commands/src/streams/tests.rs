@@ -82,6 +82,7 @@ impl Keyspace {
             may_write: true,
             may_publish: false,
             needs_upgrade: false,
+            any_keys: None,
         };
         let mut database = self.begin();
         let output = database.run_program(&program, &mut Environment::default());

@@ -211,7 +211,7 @@ impl Waiter {
                 (.., Some(Ok(output))) => {
                     context.counters().changes_unmet += u64::from(output == Output::WatchFailed);
                     let (is_written, version) = (changed.is_written, changed.version.or(changed.based_on));
-                    ResponseBody::Executed(Box::new(Executed { output, is_written, version }))
+                    ResponseBody::Executed(Box::new(Executed::new(output, is_written, version)))
                 }
                 (ChangeKind::Change(_) | ChangeKind::SentOnce, ..) => {
                     context.counters().changes_unmet +=

@@ -6,7 +6,7 @@
 //! The hash of a topology leaves its entries out, because clients see that hash and could test guessed secrets against it. They
 //! change only with the founding, with a change whose id the hash covers, or with the step that gives up a last copy.
 
-use quorate_wire::{Decree, PROTOCOL_STORED, TopologyEntries, TopologyView};
+use quorate_wire::{Decree, PROTOCOL_STORED, PROTOCOL_TRANSACTIONS, TopologyEntries, TopologyView};
 
 use super::Topology;
 use crate::TopologyInvalid;
@@ -29,6 +29,11 @@ impl Topology {
     /// The protocol of the last finished upgrade, or of the founding. It is 0 if a release before 0.6.0 has founded the cluster.
     pub fn stored_floor(&self) -> u16 {
         self.entries.get(FLOOR).unwrap_or(0)
+    }
+
+    /// Whether ordinary keyspaces may have transactions on several keys. Before the founding they may, if all members are upgraded.
+    pub fn has_transactions(&self) -> bool {
+        self.stored_floor() >= PROTOCOL_TRANSACTIONS || !self.is_founded()
     }
 
     /// The oldest protocol that a node with this topology may speak. O(keyspaces).

@@ -122,8 +122,7 @@ pub(super) fn pause(pause_ms: u32) -> Work {
 /// The answer to a request of this `form`. `majority` is the number of replicas that have a committed write.
 pub(super) fn body_of(form: &Form, result: WorkResult, majority: u8) -> ResponseBody {
     let (acked, required) = (majority, majority);
-    let executed =
-        |output| ResponseBody::Executed(Box::new(Executed { output, is_written: false, version: None }));
+    let executed = |output| ResponseBody::Executed(Box::new(Executed::new(output, false, None)));
     let step = match form {
         Form::Read => FailedIn::Read,
         Form::Page(..) => FailedIn::Scan,

@@ -211,7 +211,7 @@ mod tests {
     fn reply(byte: u8) -> BatchReply {
         let replies = vec![Reply::Bulk(vec![byte; 1_000].into())];
         let output = Output::of(replies);
-        let executed = Executed { output, is_written: true, version: None };
+        let executed = Executed::new(output, true, None);
         BatchReply::Ran(vec![WorkResult::Executed(Box::new(executed))])
     }
 

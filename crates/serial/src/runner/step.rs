@@ -123,8 +123,7 @@ impl Attempt {
             run_plain(program, conditions, &|key, need| view.get_once(key, need))?;
         let output = Output::of(vec![reply]);
         let version = (!writes.is_empty()).then_some(conditions.version);
-        let result =
-            WorkResult::Executed(Box::new(Executed { output, is_written: version.is_some(), version }));
+        let result = WorkResult::Executed(Box::new(Executed::new(output, version.is_some(), version)));
         Some(Attempt::of(result, writes, guessed))
     }
 
@@ -240,5 +239,5 @@ pub(super) fn aborted(work: Option<&Work>, error: Error) -> WorkResult {
 }
 
 pub(super) fn executed(output: Output) -> WorkResult {
-    WorkResult::Executed(Box::new(Executed { output, is_written: false, version: None }))
+    WorkResult::Executed(Box::new(Executed::new(output, false, None)))
 }

@@ -128,7 +128,7 @@ impl Node {
             other => panic!("{other:?}"),
         };
         let finished = database.finish();
-        let executed = Executed { output, is_written: !finished.writes.is_empty(), version: None };
+        let executed = Executed::new(output, !finished.writes.is_empty(), None);
         self.keys.records.extend(finished.writes);
         match finished.blocked {
             Some(blocked) => WorkResult::Blocked(blocked),

@@ -13,7 +13,7 @@ const WAIT_MS: &str = "; wait ms: ";
 const NOT_SUPPORTED: &str = "not supported: ";
 
 /// The overloads without fields.
-const NAMED: [Refusal; 16] = [
+const NAMED: [Refusal; 17] = [
     Refusal::DiskFull,
     Refusal::DiskStalled,
     Refusal::MemoryFull,
@@ -24,6 +24,7 @@ const NAMED: [Refusal; 16] = [
     Refusal::Incomplete,
     Refusal::Contended,
     Refusal::Truncating,
+    Refusal::InTransaction,
     Refusal::NewerVersion,
     Refusal::NeededReplica(ReplicaFault::DiskFull),
     Refusal::NeededReplica(ReplicaFault::MemoryFull),

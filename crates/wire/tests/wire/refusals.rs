@@ -92,8 +92,7 @@ pub fn samples() -> impl Iterator<Item = (String, Message)> {
         Output::Finished { replies: Vec::new(), publications: Vec::new(), limits: vec![limit] },
         Output::Aborted { error: "E".into(), limit: Some(limit) },
     ];
-    let executed =
-        |output| ResponseBody::Executed(Box::new(Executed { output, is_written: false, version: None }));
+    let executed = |output| ResponseBody::Executed(Box::new(Executed::new(output, false, None)));
     let bodies =
         causes().into_iter().map(|(cause, _)| ResponseBody::refused(cause)).chain(outputs.map(executed));
     bodies.enumerate().map(|(index, body)| (format!("failure.{index}"), response(body)))
@@ -153,7 +152,7 @@ fn every_refusal_in_any_message_is_converted() {
 fn the_limits_of_a_program_reach_only_this_release_and_no_journal() {
     let finished = |limits| Output::Finished { replies: Vec::new(), publications: Vec::new(), limits };
     let aborted = |limit| Output::Aborted { error: "UNSUPPORTED".into(), limit };
-    let executed = |output| Box::new(Executed { output, is_written: false, version: None });
+    let executed = |output| Box::new(Executed::new(output, false, None));
     let messages = |output: &Output| {
         let body = ResponseBody::Executed(executed(output.clone()));
         let reply = BatchReply::Ran(vec![WorkResult::Executed(executed(output.clone()))]);

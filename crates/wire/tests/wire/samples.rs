@@ -131,7 +131,7 @@ fn commands() -> Vec<Message> {
     let program = Box::new(Program { instructions: vec![get], ..Program::default() });
     let body = RequestBody::Program { keyspace: KS, key: None, program };
     let output = Output::of(vec![Reply::Bulk("v".into())]);
-    let executed = Box::new(Executed { output, is_written: false, version: None });
+    let executed = Box::new(Executed::new(output, false, None));
     vec![
         Message::Request(Request { number: 7, time_left_ms: 100, want_receipt: false, body }),
         Message::Response(Response { number: 7, body: ResponseBody::Executed(executed), receipt: None }),

@@ -406,7 +406,7 @@ impl TestClient {
         self.change(key.cloned(), |state| {
             let output =
                 run_program(program, key.map(|key| &key[..]), state, &mut super::scripts::environment());
-            ResponseBody::Executed(Box::new(Executed { output, is_written: state.is_written, version: None }))
+            ResponseBody::Executed(Box::new(Executed::new(output, state.is_written, None)))
         })
     }
 

@@ -22,7 +22,7 @@ pub fn all() -> Vec<Message> {
         Output::aborted("ERR".into()),
     ];
     let executed = outputs.map(|output| {
-        let executed = Executed { output, is_written: true, version: Some(version(9)) };
+        let executed = Executed::new(output, true, Some(version(9)));
         Decision::new(ResponseBody::Executed(Box::new(executed)), None, Some(record()))
     });
     let refused = Decision::new(ResponseBody::refused(Refusal::ShuttingDown), None, None);
@@ -55,6 +55,7 @@ fn program() -> Program {
         may_write: true,
         may_publish: false,
         needs_upgrade: true,
+        any_keys: None,
     }
 }
 

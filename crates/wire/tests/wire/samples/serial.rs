@@ -22,6 +22,7 @@ pub fn all() -> Vec<Message> {
     blocked.retry = Some(ping);
     let results = vec![
         WorkResult::Executed(Box::new(Executed {
+            key_versions: Vec::new(),
             output: Output::WatchFailed,
             is_written: false,
             version: None,
