@@ -136,10 +136,10 @@ pub struct Create {
     pub pause: PauseArgs,
 }
 
-/// How snapshots treat serial keyspaces.
+/// How snapshots treat transactions and serial keyspaces.
 #[derive(Args, Debug)]
 pub struct PauseArgs {
-    /// Do not hold back the writes of serial keyspaces; their copies may then have parts of transactions and collections
+    /// Do not hold back transactions and the writes of serial keyspaces; the copies may then have parts of transactions and collections
     #[arg(long)]
     pub no_pause: bool,
 }

@@ -56,6 +56,12 @@ fn render(key: &[u8], explanation: &Explanation, coordinator: &str, names: &Name
         let levels = if datacenter.is_some() { LOCAL_LEVELS } else { LEVELS };
         let _ = writeln!(text, "verdict: {}", verdict(explanation, &group, levels, names));
     }
+    if current(explanation).any(|replica| replica.copy.is_in_transaction()) {
+        text.push_str(
+            "the key is in a transaction: reads at a majority and changes wait for its end. If that lasts, start the nodes \
+             that are down, or overwrite the key\n",
+        );
+    }
     let fields = json!({
         "verb": "explain",
         "key": json_bytes(key),
@@ -147,6 +153,9 @@ fn replica_text(replica: &ReplicaView, explanation: &Explanation, names: &Names)
 /// A replica's copy, as text.
 pub fn copy_text(copy: &CopyView, names: &Names) -> String {
     match copy {
+        CopyView::Present { version, .. } if copy.is_in_transaction() => {
+            format!("in a transaction  {}", names.version(*version))
+        }
         CopyView::Present { version, expiry, value_bytes } => {
             let expires = expiry.at_ms.map_or_else(String::new, |at_ms| format!("  expires {}", time(at_ms)));
             format!("present  {}  {}{expires}", names.version(*version), bytes(u64::from(*value_bytes)))
@@ -220,6 +229,9 @@ fn replica_json(replica: &ReplicaView, role: &str, explanation: &Explanation, na
 /// A replica's copy, as JSON.
 pub fn copy_json(copy: &CopyView, names: &Names) -> Value {
     match copy {
+        CopyView::Present { version, .. } if copy.is_in_transaction() => {
+            json!({ "copy": "in_transaction", "version": names.version_json(*version) })
+        }
         CopyView::Present { version, expiry, value_bytes } => json!({
             "copy": "present",
             "version": names.version_json(*version),
@@ -313,6 +325,22 @@ mod tests {
         assert_eq!(answer.json["replicas"][2]["copy"], json!("silent"));
         assert_eq!(answer.json["replicas"][2]["role"], json!("tertiary"));
         assert_eq!([role(3, 4), role(3, 3)], ["4th", "incoming"]);
+    }
+
+    #[test]
+    fn a_key_in_a_transaction_is_shown_with_a_way_out_and_without_the_reserved_expiry() {
+        let version = Version::new(Timestamp::from_parts(2_000, 0), NodeId(4));
+        let expiry = Expiry { version, at_ms: Some(quorate_types::intent::UNFINISHED_AT_MS) };
+        let replicas = vec![view(4, CopyView::Present { version, expiry, value_bytes: 40 })];
+        let explanation =
+            Explanation { token: Token(1), partition: PartitionId(0), n: 1, replicas, winner: Some(version) };
+        let Answer { text, json, .. } = render(b"k", &explanation, "n4", &Names::default());
+        assert!(
+            text.contains("primary    in a transaction  1970-01-01T00:00:02.000Z/0 00000004  200us\n"),
+            "{text}"
+        );
+        assert!(text.ends_with("start the nodes that are down, or overwrite the key\n"), "{text}");
+        assert_eq!(json["replicas"][0]["copy"], json!("in_transaction"));
     }
 
     /// What a read may return is tried with every set of replicas that it may ask.

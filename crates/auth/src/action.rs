@@ -57,6 +57,7 @@ impl<'a> Action<'a> {
             StorageRequest::Deletions | StorageRequest::AllDeletions => ("undelete", Rights::OBSERVE, None),
             StorageRequest::List => ("snapshot list", Rights::OBSERVE, None),
             StorageRequest::Create { name } => ("snapshot create", Rights::OPERATE, name.as_ref()),
+            StorageRequest::PauseTransactions { .. } => ("snapshot create", Rights::OPERATE, None),
             StorageRequest::Delete { name } => ("snapshot delete", Rights::OPERATE, Some(name)),
             StorageRequest::Verify { name, .. } => ("snapshot verify", Rights::OPERATE, Some(name)),
             StorageRequest::LostKeys { .. } => ("lost list", Rights::OBSERVE.with(Rights::READ), None),

@@ -109,6 +109,7 @@ pub fn back_up(
     let mut warnings =
         Vec::from_iter(lost.if_any().map(|keys| Warning::Partial(Damaged::LostValues { keys })));
     warnings.extend(kept);
+    warnings.extend(pause.and_then(Pause::warning));
     warnings.extend((!coverage.down.is_empty()).then(|| Warning::NodesDown(coverage.down.clone())));
     warnings.extend(next.io.has_skipped_sync().then(|| Warning::NotSynced(next.dir.clone())));
     let is_open = copied.iter().any(|copied| !copied.is_private);

@@ -98,9 +98,10 @@ impl Contents {
         Contents::of_readable(each(links, |link| Source::on_node(link, name, None)), keyspace)
     }
 
-    /// The present state of the keyspaces `names`, in temporary snapshots that end with the `links`. Nodes may be down, provided
+    /// The present state of the serial keyspaces `names`, in temporary snapshots that end with the `links`. Nodes may be down, provided
     /// that the others have every write that was acknowledged at `QUORUM`.
     pub fn of_present(links: &[Arc<Link>], pause: &Pause, names: &[String]) -> Result<Contents, Error> {
+        pause.ignore_transactions();
         let links = Coverage::connect(links, Vec::new(), IfDown::Skip)?.links;
         let open = |created: &[SnapshotSummary]| -> Result<Contents, Error> {
             let named: Vec<_> = links.iter().zip(created).collect();

@@ -44,7 +44,7 @@
 //! # Guaranteed
 //! - A backup is listed only when all its files are durable. A failed or killed attempt leaves the earlier backups intact.
 //! - All snapshots of a backup have one topology, and together they have every partition.
-//! - With a `Pause`, they also have one state of each serial keyspace.
+//! - With a `Pause`, they also have one state of each serial keyspace, and no part of a transaction unless there is a warning.
 //! - A restore replaces no data directory before all are locked and their new files are verified, and it deletes no old data.
 //! - A restore into a cluster makes the checks of a dry run first, and writes nothing unless they pass.
 //! - It deletes no key, and overwrites one only with `Existing::Replace`, even while clients write.
@@ -69,6 +69,7 @@ mod destination;
 mod error;
 mod examples;
 mod index;
+mod intents;
 mod inventory;
 mod link;
 mod load;

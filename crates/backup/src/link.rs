@@ -9,8 +9,8 @@ use quorate_client::Credentials;
 use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::{
-    Figure, HandshakeRefusal, Hello, Lineage, PROTOCOL_MAX, PROTOCOL_MIN, Role, SnapshotSummary,
-    StorageReply, StorageRequest, decode, frame_of,
+    Figure, HandshakeRefusal, Hello, IntentCounts, Lineage, PROTOCOL_MAX, PROTOCOL_MIN,
+    PROTOCOL_TRANSACTIONS, Role, SnapshotSummary, StorageReply, StorageRequest, decode, frame_of,
 };
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
@@ -35,7 +35,13 @@ pub struct Link {
     timeout: Option<Duration>,
     /// The lineage that the node must have.
     lineage: Option<u64>,
-    open: Mutex<Option<Result<(Connection, Runtime), Error>>>,
+    open: Mutex<Option<Result<Open, Error>>>,
+}
+
+struct Open {
+    connection: Connection,
+    runtime: Runtime,
+    protocol: u16,
 }
 
 impl Link {
@@ -59,8 +65,22 @@ impl Link {
 
     /// Connects, unless that was tried before.
     pub(crate) fn open(&self) -> Result<(), Error> {
+        self.protocol().map(drop)
+    }
+
+    fn protocol(&self) -> Result<u16, Error> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.get_or_insert_with(|| self.connect()).as_ref().map(|_| ()).map_err(Error::clone)
+        open.get_or_insert_with(|| self.connect()).as_ref().map(|open| open.protocol).map_err(Error::clone)
+    }
+
+    /// Has the node start no transaction for `pause_ms`. One of an older release has none.
+    pub(crate) fn pause_transactions(&self, pause_ms: u32) -> Result<IntentCounts, Error> {
+        if self.protocol()? < PROTOCOL_TRANSACTIONS {
+            return Ok(IntentCounts::default());
+        }
+        self.call(&StorageRequest::PauseTransactions { pause_ms }, |reply| {
+            if let StorageReply::Intents(counts) = reply { Some(counts) } else { None }
+        })
     }
 
     /// The number of values that the node can't read from its disk; `None` if it does not tell, or has not loaded all keys yet.
@@ -115,13 +135,14 @@ impl Link {
         expected: impl FnOnce(StorageReply) -> Option<T>,
     ) -> Result<T, Error> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let (connection, runtime) =
+        let Open { connection, runtime, .. } =
             open.get_or_insert_with(|| self.connect()).as_mut().map_err(|why| why.clone())?;
         let is_quick = matches!(
             request,
             StorageRequest::Report
                 | StorageRequest::List
                 | StorageRequest::AllDeletions
+                | StorageRequest::PauseTransactions { .. }
                 | StorageRequest::Read { .. }
         );
         let within = self.timeout.unwrap_or(if is_quick { REPLY_TIMEOUT } else { DISK_TIMEOUT });
@@ -150,7 +171,7 @@ impl Link {
     pub fn have_current_data(links: &[Link]) -> Vec<bool> {
         each(links, |link| {
             runtime().is_ok_and(|runtime| match runtime.block_on(link.dial(Role::Client {})) {
-                Ok((_, lineage)) => lineage.is_none_or(|it| it.id.is_some() && it.new_disk.is_none()),
+                Ok((.., lineage)) => lineage.is_none_or(|it| it.id.is_some() && it.new_disk.is_none()),
                 // A node that is drained or has too many clients still serves its peers.
                 Err(error) => matches!(error, TransportError::HandshakeRefused { .. }),
             })
@@ -164,12 +185,12 @@ impl Link {
         })
     }
 
-    fn connect(&self) -> Result<(Connection, Runtime), Error> {
+    fn connect(&self) -> Result<Open, Error> {
         let node = || self.node.clone();
         let runtime =
             runtime().map_err(|cause| Unavailable::Unreachable { node: node(), cause: Arc::new(cause) })?;
         match runtime.block_on(self.dial(Role::Storage {})) {
-            Ok((connection, _)) => Ok((connection, runtime)),
+            Ok((connection, protocol, _)) => Ok(Open { connection, runtime, protocol }),
             Err(TransportError::HandshakeRefused { refusal, .. }) if wants_credentials(&refusal) => {
                 Err(Error::Credentials { node: node(), refusal })
             }
@@ -177,7 +198,7 @@ impl Link {
         }
     }
 
-    async fn dial(&self, role: Role) -> Result<(Connection, Option<Lineage>), TransportError> {
+    async fn dial(&self, role: Role) -> Result<(Connection, u16, Option<Lineage>), TransportError> {
         let hello = Hello {
             protocol_min: PROTOCOL_MIN,
             protocol_max: PROTOCOL_MAX,
@@ -188,7 +209,7 @@ impl Link {
         };
         let mut connection = self.credentials.transport().dial(&self.addr).await?;
         let within = self.timeout.unwrap_or(HANDSHAKE_TIMEOUT);
-        let (_, theirs) =
+        let (welcome, theirs) =
             handshake::initiate_as_client(&mut connection, &hello, self.credentials.login(), within).await?;
         if theirs.as_ref().zip(self.lineage).is_some_and(|(theirs, ours)| !theirs.continues(ours)) {
             return Err(handshake::refused(
@@ -196,7 +217,7 @@ impl Link {
                 HandshakeRefusal::OtherLineage { node: self.node.clone() },
             ));
         }
-        Ok((connection, theirs))
+        Ok((connection, welcome.protocol, theirs))
     }
 }
 

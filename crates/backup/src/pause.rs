@@ -16,7 +16,9 @@ use tokio::runtime::Runtime;
 
 use crate::bulk::{Transactions, execute, replies};
 use crate::error::{Error, Refused, Unavailable};
+use crate::intents::{self, Proof};
 use crate::link::Link;
+use crate::warning::Warning;
 
 /// The replies of all nodes to a `Settle` request in one keyspace.
 type States = Vec<Result<Vec<Reply>, Error>>;
@@ -29,7 +31,7 @@ pub(crate) enum Inexact {
     Unknown(Error),
 }
 
-/// The serial keyspaces of a cluster.
+/// The serial keyspaces of a cluster, and the transactions in its other ones.
 pub struct Pause {
     runtime: Runtime,
     client: Client,
@@ -38,6 +40,8 @@ pub struct Pause {
     /// The epoch in which they were first listed, if the user may know it.
     epoch: Option<u64>,
     snapshots_took: Cell<Duration>,
+    /// Those in the last snapshots. `None` if only the serial keyspaces matter.
+    transactions: Cell<Option<Proof>>,
 }
 
 impl Pause {
@@ -54,7 +58,23 @@ impl Pause {
             keyspaces: keyspaces.into(),
             epoch,
             snapshots_took: Cell::default(),
+            transactions: Cell::new(Some(Proof::Whole)),
         })
+    }
+
+    /// Lets the transactions of ordinary keyspaces go on.
+    pub(crate) fn ignore_transactions(&self) {
+        self.transactions.set(None);
+    }
+
+    /// Whether a longer pause may keep parts of transactions out of the snapshots.
+    pub(crate) fn has_met_transactions(&self) -> bool {
+        self.transactions.get() == Some(Proof::Running)
+    }
+
+    /// Says so if the last snapshots may have a part of a transaction.
+    pub fn warning(&self) -> Option<Warning> {
+        self.transactions.get().filter(|it| *it != Proof::Whole).map(|_| Warning::Transactions)
     }
 
     /// How long the last snapshots took, without the requests that begin and end their pause.
@@ -72,8 +92,23 @@ impl Pause {
     }
 
     /// Runs `work`, which takes snapshots over `links`, while writes are held back for up to `pause_ms`. Returns its result, and
-    /// whether the data stood still.
+    /// whether the serial keyspaces stood still.
     pub(crate) fn during<T>(
+        &self,
+        links: &[Arc<Link>],
+        pause_ms: u32,
+        work: impl FnOnce() -> T,
+    ) -> Result<(T, Result<(), Inexact>), Error> {
+        if self.transactions.get().is_none() {
+            return self.in_serial_keyspaces(links, pause_ms, work);
+        }
+        let (done, found) =
+            intents::during(links, pause_ms, || self.in_serial_keyspaces(links, pause_ms, work));
+        self.transactions.set(Some(found));
+        done
+    }
+
+    fn in_serial_keyspaces<T>(
         &self,
         links: &[Arc<Link>],
         pause_ms: u32,

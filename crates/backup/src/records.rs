@@ -11,6 +11,7 @@ use std::sync::{Arc, mpsc};
 use bytes::Bytes;
 use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{Stored, for_each_selected};
+use quorate_types::intent::is_decision_key;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{
     BucketId, Head, KeyspaceId, Record, Sibling, Token, TruncationMark, Version, key_to_text,
@@ -197,7 +198,12 @@ impl Records {
 
     /// The next key; `None` after the last.
     pub(crate) fn next(&mut self) -> Result<Option<Entry>, Error> {
-        while let Some(entry) = self.merge_next()? {
+        while let Some(mut entry) = self.merge_next()? {
+            // A transaction that is unfinished in the snapshots counts as rolled back.
+            let Some(record) = entry.record.without_intent().filter(|_| !is_decision_key(&entry.key)) else {
+                continue;
+            };
+            entry.record = record;
             if !entry.record.kind().merges_by_version()
                 || Some(entry.record.version) > entry.mark.map(TruncationMark::version)
             {

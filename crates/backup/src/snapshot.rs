@@ -11,8 +11,8 @@ use crate::link::Link;
 use crate::parallel::{all, each, partition};
 use crate::pause::{Inexact, Pause};
 
-/// All snapshots are taken again until they have one topology and one state of each serial keyspace. This is for how long each
-/// attempt may hold back the writes of those.
+/// All snapshots are taken again until they have one topology, one state of each serial keyspace, and no part of a transaction.
+/// This is for how long each attempt may hold back writes for that.
 const PAUSES_MS: [u32; 6] = [0, 1_000, 2_000, 3_000, 5_000, 5_000];
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(300);
 /// How long a node that has just started gets to show that its data is current.
@@ -92,10 +92,12 @@ pub(crate) fn create_on_all(
         let are_complete = problem.is_none()
             && created.iter().all(|one| one.epoch == created[0].epoch)
             && pause.zip(created.first()).is_none_or(|(pause, one)| pause.has_covered(one.epoch));
-        if are_complete && stood_still.is_ok() {
+        // Snapshots with a part of a transaction are better than none, and get a warning.
+        let may_improve = attempt + 1 < PAUSES_MS.len() && pause.is_some_and(Pause::has_met_transactions);
+        if are_complete && stood_still.is_ok() && !may_improve {
             return Ok(created);
         }
-        needs_pause = are_complete && matches!(stood_still, Err(Inexact::Changed(_)));
+        needs_pause = are_complete && !matches!(stood_still, Err(Inexact::Unknown(_)));
         let problem = if needs_pause { check(&created).err() } else { problem };
         let delete = |(link, name): (&Arc<Link>, Option<String>)| {
             Some(Error::SnapshotLeft(Box::new(link.execute(&StorageRequest::Delete { name: name? }).err()?)))

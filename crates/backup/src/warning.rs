@@ -19,6 +19,8 @@ pub enum Warning {
     NotRead(Error),
     /// The members or keyspaces have changed between the snapshots of two nodes.
     DifferentEpochs,
+    /// Transactions were unfinished while the snapshots were taken, so these may have a part of one.
+    Transactions,
     /// The new backup lacks these values, and has all others.
     Partial(Damaged),
     /// The previous backup may have values that the new one lacks, and is kept in this directory.

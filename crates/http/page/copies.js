@@ -53,6 +53,7 @@ function status({ state, version, siblings }, winner) {
   if (state === "refused") return badge("bad", "refused");
   if (state === "absent") return winner ? badge("warn", "missing") : badge("muted", "none");
   if (version !== winner) return badge("warn", "outdated");
+  if (state === "in_transaction") return badge("warn", "in a transaction");
   if (siblings) return badge(siblings.length > 1 ? "warn" : "muted", plural(siblings.length, "sibling"));
   return state === "tombstone" ? badge("muted", "deleted") : badge("good", "newest");
 }

@@ -211,7 +211,7 @@ interface KeyCopies {
 }
 
 interface Copy {
-  state: "present" | "siblings" | "tombstone" | "absent" | "refused" | "silent";
+  state: "present" | "siblings" | "tombstone" | "in_transaction" | "absent" | "refused" | "silent";
   version?: string;
   value?: string;
   value_bytes?: number;

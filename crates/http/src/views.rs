@@ -173,6 +173,9 @@ fn explained(explanation: &Explanation, names: &Names) -> Value {
 
 fn copy(copy: &CopyView, names: &Names) -> Value {
     match copy {
+        CopyView::Present { version, .. } if copy.is_in_transaction() => {
+            json!({ "state": "in_transaction", "version": version.to_string() })
+        }
         CopyView::Present { version, expiry: Expiry { at_ms, .. }, value_bytes } => json!({
             "state": "present",
             "version": version.to_string(),

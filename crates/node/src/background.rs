@@ -14,6 +14,7 @@ mod quotas;
 mod repair;
 mod slowness;
 pub(crate) mod surplus_buckets;
+mod unfinished;
 
 use quorate_types::Mono;
 
@@ -88,6 +89,7 @@ jobs! {
     BeforeReads => promises::Promises,
     AfterReads => hints::Hints,
     AfterReads => quotas::Quotas,
+    WhenLoaded => unfinished::Sweep,
     WhenLoaded => repair::Repair,
     WhenLoaded => surplus_buckets::SurplusBuckets,
     WhenLoaded => purges::Purges,

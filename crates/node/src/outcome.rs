@@ -37,13 +37,17 @@ pub(crate) enum Outcome {
     Truncated(KeyspaceId, TruncationMark),
     /// The promise for this key has been open for so long that this shard must finish its round.
     RoundAbandoned(KeyId),
+    /// This key has had the expiry of an unfinished transaction for so long that this shard must start a finisher.
+    Unfinished(KeyId),
     /// An operator's request arrived, with this deadline.
     Admin(Origin, Box<Admin>, Mono),
     /// The runner must pause, because this request drops its keyspace.
     PauseForDrop(Origin, Box<PlannedDeletion>),
     /// A truncation or a drop waits for snapshots.
     WillDelete(Box<PlannedDeletion>),
-    /// That wait has ended, or none is needed.
+    /// Snapshots will be taken before a deletion in this keyspace, so its transactions must pause.
+    PauseTransactions(KeyspaceId),
+    /// The wait for snapshots has ended, or none is needed.
     MayDelete(Box<Deleter>),
     /// A watcher asks for its next events.
     Watch(Origin, Box<WatchRequest>),

@@ -235,7 +235,7 @@ impl Shard {
             }
             Event::Fetched(fetched) => self.on_fetched(now, *fetched, out),
             Event::Executed(executed) => self.serial.on_executed(*executed),
-            Event::SnapshotEnded(order) => self.undelete.on_snapshot(cx, replica.store(), &order),
+            Event::SnapshotEnded(order) => self.undelete.on_snapshot(cx, &order),
             Event::Runs(runs) => replica.storage.set_runs(*runs),
             Event::Tick => {}
             Event::Drain(drain) => {
@@ -285,7 +285,8 @@ impl Shard {
         self.requests.start_arrived_changes(&mut self.shared.context(now, out), &mut self.replica);
         // Deadlines come after all events, so that an answer which has arrived in this tick still counts.
         self.requests.on_tick(&mut self.shared.context(now, out), &mut self.replica);
-        self.undelete.poll(&mut self.shared.context(now, out));
+        let (cx, store) = (&mut self.shared.context(now, out), self.replica.store());
+        self.undelete.poll(cx, store, |keyspace| self.requests.unfinished_in(store, keyspace));
         self.dispatch_effects(now, out);
         // The answers of this tick are counted by the topology under which they came, so this precedes the next one.
         self.requests.truncator().poll(&mut self.shared.context(now, out), &mut self.replica);
@@ -488,7 +489,7 @@ impl Shard {
                 self.requests.on_page_reply(cx, PageReply { from: cx.config.node, handle, result: *result });
             }
             CrossShardMessage::Undelete(message) => {
-                self.undelete.on_message(cx, replica.store(), (cx.config.node, from as u16), None, *message);
+                self.undelete.on_message(cx, (cx.config.node, from as u16), None, *message);
             }
             CrossShardMessage::Truncation(message) => {
                 self.requests.truncator().on_other_shard(cx, replica, from, message);

@@ -3,6 +3,7 @@
 //! 1. In a serial keyspace, the runner stops committing and stores the writes of its journal (`serial/runner/flush.rs`). For a drop, it
 //!    pauses as for a backup.
 //! 2. The coordinator asks every shard for its count of keys and its last mark. If none has a key, the deletion begins at once.
+//!    A shard first pauses the transactions of the keyspace, and lets those end that have begun.
 //! 3. It asks every node for a snapshot. Each has all writes that its node had acknowledged before the command arrived. A driver
 //!    that takes none, for example of a cache, notes the deletion, so that `kvctl undelete` does not mistake an earlier one for it.
 //! 4. The deletion begins when all have answered, or after half of its time. So a failed or full node can't prevent it.
@@ -11,6 +12,7 @@
 //! then treated like that of a node that was down.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate_coordinator::Origin;
 use quorate_store::Store;
@@ -23,11 +25,26 @@ use crate::deletion::{Deleter, PlannedDeletion};
 use crate::event::{LinkId, SnapshotOrder};
 use crate::outcome::Outcome;
 
+/// For how long transactions pause, unless the mark arrives earlier. It is half of the default deadline, so they still succeed.
+pub(crate) const TRANSACTIONS_PAUSE: Duration = Duration::from_secs(1);
+/// How long a count waits for those that have begun. With the default deadline, it then still arrives within its step.
+const COUNT_DELAY_MAX: Duration = Duration::from_millis(200);
+
 /// The deletions of this shard that wait for snapshots, by their numbers.
 #[derive(Default)]
 pub(crate) struct Undelete {
     waiting: BTreeMap<u64, Waiting>,
     begun: u64,
+    /// The counts that this shard owes to any coordinator.
+    owed: Vec<OwedCount>,
+}
+
+struct OwedCount {
+    number: u64,
+    keyspace: KeyspaceId,
+    to: (NodeId, u16),
+    link: Option<LinkId>,
+    due: Mono,
 }
 
 struct Waiting {
@@ -62,42 +79,37 @@ impl Undelete {
         });
     }
 
-    pub(crate) fn begin(&mut self, cx: &mut Context, store: &Store, plan: PlannedDeletion) {
+    /// [`Undelete::poll`] must follow.
+    pub(crate) fn begin(&mut self, cx: &mut Context, plan: PlannedDeletion) {
         self.begun += 1;
         let question = UndeleteMessage::Count(self.begun, plan.keyspace);
         let mut awaited = ask_peers(cx, &question, u16::MAX);
-        awaited.extend(
-            Recipient::Others
-                .among(cx.config.shards, cx.config.shard)
-                .map(|shard| (cx.config.node, shard as u16)),
-        );
+        awaited.extend((0..cx.config.shards).map(|shard| (cx.config.node, shard as u16)));
+        self.on_message(cx, (cx.config.node, cx.config.shard as u16), None, question.clone());
         cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Undelete(Box::new(question))));
         // A silent node must leave the others time for their snapshots.
         let step_ends = cx.now.mono + plan.until.since(cx.now.mono) / 4;
-        let counts = Some(vec![count(cx, store, plan.keyspace)]);
-        self.waiting.insert(self.begun, Waiting { plan, counts, awaited, step_ends });
-        self.poll(cx);
+        self.waiting.insert(self.begun, Waiting { plan, counts: Some(Vec::new()), awaited, step_ends });
     }
 
     /// Handles a message of the shard `from`, which has come on `link` unless that shard is of this node.
     pub(crate) fn on_message(
         &mut self,
         cx: &mut Context,
-        store: &Store,
         from: (NodeId, u16),
         link: Option<LinkId>,
         message: UndeleteMessage,
     ) {
         match message {
             UndeleteMessage::Count(number, keyspace) => {
-                let answer = Box::new(UndeleteMessage::Counted(number, count(cx, store, keyspace)));
-                match link {
-                    Some(link) => cx.out.sends.push((link, PeerMessage::Undelete(answer))),
-                    None => cx
-                        .out
-                        .cross_shard
-                        .push((Recipient::Shard(from.1.into()), CrossShardMessage::Undelete(answer))),
-                }
+                cx.emit(Outcome::PauseTransactions(keyspace));
+                self.owed.push(OwedCount {
+                    number,
+                    keyspace,
+                    to: from,
+                    link,
+                    due: cx.now.mono + COUNT_DELAY_MAX,
+                });
             }
             UndeleteMessage::Counted(number, count) => {
                 if let Some(Waiting { counts: Some(counts), awaited, .. }) = self.waiting.get_mut(&number) {
@@ -112,18 +124,33 @@ impl Undelete {
     }
 
     /// The driver has taken the snapshot of this node, or takes none.
-    pub(crate) fn on_snapshot(&mut self, cx: &mut Context, store: &Store, order: &SnapshotOrder) {
+    pub(crate) fn on_snapshot(&mut self, cx: &mut Context, order: &SnapshotOrder) {
         let answer = UndeleteMessage::Ended(order.deletion.id.1);
         match order.link {
             Some(link) => cx.peers.links().send(link, PeerMessage::Undelete(Box::new(answer)), cx.out),
-            None => self.on_message(cx, store, (cx.config.node, 0), None, answer),
+            None => self.on_message(cx, (cx.config.node, 0), None, answer),
         }
     }
 
+    /// `unfinished` is the number of transactions and intents that this shard has in a keyspace.
     #[inline]
-    pub(crate) fn poll(&mut self, cx: &mut Context) {
-        if self.waiting.is_empty() {
+    pub(crate) fn poll(&mut self, cx: &mut Context, store: &Store, unfinished: impl Fn(KeyspaceId) -> usize) {
+        if self.waiting.is_empty() && self.owed.is_empty() {
             return;
+        }
+        let is_due = |owed: &mut OwedCount| owed.due <= cx.now.mono || unfinished(owed.keyspace) == 0;
+        for OwedCount { number, keyspace, to, link, .. } in
+            self.owed.extract_if(.., is_due).collect::<Vec<_>>()
+        {
+            let answer = Box::new(UndeleteMessage::Counted(number, count(cx, store, keyspace)));
+            match link {
+                Some(link) => cx.peers.links().send(link, PeerMessage::Undelete(answer), cx.out),
+                None if usize::from(to.1) == cx.config.shard => self.on_message(cx, to, None, *answer),
+                None => cx
+                    .out
+                    .cross_shard
+                    .push((Recipient::Shard(to.1.into()), CrossShardMessage::Undelete(answer))),
+            }
         }
         let ended: Vec<_> =
             self.waiting.extract_if(.., |number, waiting| waiting.advance(cx, *number)).collect();
@@ -134,7 +161,11 @@ impl Undelete {
 
     #[inline]
     pub(crate) fn next_timer(&self) -> Option<Mono> {
-        self.waiting.values().map(|waiting| waiting.step_ends).min()
+        self.waiting
+            .values()
+            .map(|waiting| waiting.step_ends)
+            .chain(self.owed.iter().map(|owed| owed.due))
+            .min()
     }
 }
 

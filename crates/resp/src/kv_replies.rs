@@ -101,6 +101,9 @@ pub(crate) fn explained(explanation: &Explanation, about: &ServerInfo, w: &mut W
 
 fn copy(copy: &CopyView, about: &ServerInfo) -> String {
     match copy {
+        CopyView::Present { version, .. } if copy.is_in_transaction() => {
+            format!("in a transaction {version}")
+        }
         CopyView::Present { version, expiry, value_bytes } => {
             let expires =
                 expiry.at_ms.map_or(String::new(), |at| format!(", expires at {at} ({})", expiry.version));

@@ -17,6 +17,7 @@ mod first_inbound_links;
 mod gossip_watch;
 pub(crate) mod heartbeats;
 pub(crate) mod hot_keys;
+pub(crate) mod intents;
 mod large_collections;
 mod lineages;
 pub(crate) mod log_limiter;

@@ -1,17 +1,19 @@
 //! The numbers of a keyspace's records, kept up to date by every change.
 
 use quorate_types::RecordRef;
+use quorate_types::intent::is_decision_key;
 use quorate_types::limits::{RESERVED_KEY_PREFIX, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_DEFAULT};
 
 use crate::expiries::{Amount, Expiries};
 use crate::held::Held;
+use crate::unfinished::Unfinished;
 
 /// Counts over the records of one keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Records with a value, expired ones included.
     pub keys: u64,
-    /// Records that are tombstones.
+    /// Records that are tombstones, and the commits of transactions, which soon become tombstones.
     pub tombstones: u64,
     /// Bytes of all keys and values.
     pub bytes: u64,
@@ -37,6 +39,8 @@ pub(crate) struct Counts {
     pub reserved: u64,
     /// The times at which the records expire.
     pub expiries: Expiries,
+    /// The values with the reserved expiry. They don't count as expiring.
+    pub unfinished: Unfinished,
 }
 
 impl Counts {
@@ -56,6 +60,9 @@ impl Counts {
         self.saved_bytes += held.saved_bytes();
         self.unevictable_bytes += (key.len() + held.unevictable_bytes()) as u64;
         if expires(record) {
+            if record.expiry.is_unfinished() {
+                return self.add_unfinished(key, held);
+            }
             self.expiring += 1;
             self.expiries.add(record.expiry, amount(key, held));
         }
@@ -63,6 +70,14 @@ impl Counts {
 
     pub fn subtract(&mut self, key: &[u8], held: Held<'_>) {
         let record = held.record;
+        if expires(record) {
+            if record.expiry.is_unfinished() {
+                self.subtract_unfinished(key, held);
+            } else {
+                self.expiring -= 1;
+                self.expiries.subtract(record.expiry, amount(key, held));
+            }
+        }
         *self.count(record) -= 1;
         self.reserved -= u64::from(is_reserved(key, record));
         let value_bytes = held.value_bytes();
@@ -76,9 +91,29 @@ impl Counts {
         }
         self.saved_bytes -= held.saved_bytes();
         self.unevictable_bytes -= (key.len() + held.unevictable_bytes()) as u64;
-        if expires(record) {
-            self.expiring -= 1;
-            self.expiries.subtract(record.expiry, amount(key, held));
+    }
+
+    /// Lists a value that was just counted. A commit then counts as deleted, because no client has written its key.
+    #[cold]
+    fn add_unfinished(&mut self, key: &[u8], held: Held<'_>) {
+        self.unfinished.add(key, held.record);
+        if is_decision_key(key) {
+            self.totals.keys -= 1;
+            self.reserved -= 1;
+            self.totals.tombstones += 1;
+            self.deleted_bytes += (key.len() + held.value_bytes()) as u64;
+        }
+    }
+
+    /// Undoes [`Counts::add_unfinished`].
+    #[cold]
+    fn subtract_unfinished(&mut self, key: &[u8], held: Held<'_>) {
+        self.unfinished.remove(key);
+        if is_decision_key(key) {
+            self.totals.keys += 1;
+            self.reserved += 1;
+            self.totals.tombstones -= 1;
+            self.deleted_bytes -= (key.len() + held.value_bytes()) as u64;
         }
     }
 
@@ -91,19 +126,23 @@ impl Counts {
         let (before, after) = (old.expiry(), new.expiry());
         let has_same_size = plain_bytes(old).is_some_and(|bytes| plain_bytes(new) == Some(bytes))
             && old.chain.len() == new.chain.len();
-        if !has_same_size || before.at_ms.is_some() != after.at_ms.is_some() {
-            self.subtract(key, old);
-            self.add(key, new);
-        } else if after.at_ms.is_some() {
-            self.expiries.subtract(before, amount(key, old));
-            self.expiries.add(after, amount(key, new));
+        match (before.at_ms, after.at_ms) {
+            (None, None) if has_same_size => {}
+            (Some(_), Some(_)) if has_same_size && !before.is_unfinished() && !after.is_unfinished() => {
+                self.expiries.subtract(before, amount(key, old));
+                self.expiries.add(after, amount(key, new));
+            }
+            _ => {
+                self.subtract(key, old);
+                self.add(key, new);
+            }
         }
     }
 
     /// Counts `new` in place of `old`, which is the same record with its value in another form.
     pub fn convert(&mut self, key: &[u8], old: Held<'_>, new: Held<'_>) {
         self.saved_bytes = self.saved_bytes + new.saved_bytes() - old.saved_bytes();
-        if expires(old.record) {
+        if expires(old.record) && !old.expiry().is_unfinished() {
             self.expiries.add(new.expiry(), amount(key, new));
             self.expiries.subtract(old.expiry(), amount(key, old));
         }

@@ -2,7 +2,9 @@
 //!
 //! A record gets an empty value in place of its own, and a tombstone stays one. So the listings of several replicas merge to the
 //! same versions and expiry as their records. Siblings are always listed whole, and fetched for that, because their versions are in the value.
+//! So are intents, whose value says whether the key existed before.
 
+use quorate_types::intent::is_decision_key;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 
 use crate::held::{Held, Residency};
@@ -13,7 +15,7 @@ use crate::held::{Held, Residency};
 pub enum ListedValues {
     /// All of them.
     All,
-    /// Only those with siblings.
+    /// Only those with siblings, and intents.
     None,
     /// Those that may be the head of a large collection in a serial keyspace. A head has the expiry of its key, and only the value
     /// shows whether it is one.
@@ -26,7 +28,7 @@ impl ListedValues {
     pub(crate) fn of<'a>(self, key: &[u8], held: Held<'a>) -> Held<'a> {
         let is_wanted = match self {
             ListedValues::All => true,
-            ListedValues::None => false,
+            ListedValues::None => held.expiry().is_unfinished() && !is_decision_key(key),
             ListedValues::PossibleHeads => {
                 held.expiry().at_ms.is_none() && !key.starts_with(&RESERVED_KEY_PREFIX)
             }

@@ -272,7 +272,8 @@ impl Keyspace {
     pub fn truncate(&mut self, mark: TruncationMark) -> Merge {
         let merge = self.raise_mark(mark);
         if merge == Merge::Changed {
-            (self.counts, self.counted_from) = (Counts::default(), Some(mark));
+            let unfinished = std::mem::take(&mut self.counts.unfinished).above(mark);
+            (self.counts, self.counted_from) = (Counts { unfinished, ..Counts::default() }, Some(mark));
         }
         merge
     }

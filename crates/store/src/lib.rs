@@ -120,6 +120,7 @@ mod siblings;
 mod slab;
 #[cfg(test)]
 mod testing;
+mod unfinished;
 mod unpublished;
 mod usage;
 

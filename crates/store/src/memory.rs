@@ -97,6 +97,7 @@ pub struct Store {
     pub(crate) config: StoreConfig,
     pub(crate) keyspaces: Keyspaces,
     pub(crate) newest: Timestamp,
+    pub(crate) unfinished_applied: u64,
     pub(crate) runs: Runs,
     pub(crate) changes: Changes,
     pub(crate) unpublished: Unpublished,
@@ -117,6 +118,7 @@ impl Store {
             config,
             keyspaces: Keyspaces::default(),
             newest: Timestamp(0),
+            unfinished_applied: 0,
             runs: Runs::default(),
             changes: Changes::default(),
             unpublished: Unpublished::default(),
@@ -210,6 +212,7 @@ impl Store {
         }
         let merge = merge.ok()?;
         if merge == Merge::Changed {
+            self.unfinished_applied += u64::from(record.expiry.is_unfinished());
             self.damage.on_changed(id, hashed);
             if let Some(journal) = &mut self.journal {
                 journal.push(id, hashed);

@@ -135,6 +135,8 @@ limits! {
     Indexing = fixed "indexing", Shard "limit_indexing";
     /// Requests refused because their keyspace was becoming serial, and they could not wait for the end of that.
     Conversion = fixed "conversion", Shard "limit_conversion";
+    /// Transactions refused because they could not wait until the snapshots of a backup or a deletion were taken.
+    SnapshotPause = fixed "snapshot_pause", Shard "limit_snapshot_pause";
     /// Peers' writes refused because `peer_requests_max` was reached.
     PeerRequests = setting "peer_requests_max", Shard "limit_peer_requests";
     /// Peers' writes refused because `peer_bytes_max` was reached.

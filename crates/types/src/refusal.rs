@@ -388,7 +388,7 @@ impl Refusal {
 
     /// Whether fewer concurrent requests would avoid it.
     pub fn is_queue_full(&self) -> bool {
-        matches!(self, Self::Overloaded { limit, .. } if !matches!(limit, Limit::Loading | Limit::Conversion))
+        matches!(self, Self::Overloaded { limit, .. } if !matches!(limit, Limit::Loading | Limit::Conversion | Limit::SnapshotPause))
     }
 
     /// The limit of a full queue, of a quota, or that the request alone exceeds.

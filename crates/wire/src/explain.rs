@@ -66,3 +66,10 @@ pub enum CopyView {
         clock: Vec<(NodeId, u64)>,
     },
 }
+
+impl CopyView {
+    /// Whether the key has the intent of an unfinished transaction. Its size and expiry are then not those of any value.
+    pub fn is_in_transaction(&self) -> bool {
+        matches!(self, CopyView::Present { expiry, .. } if expiry.is_unfinished())
+    }
+}

@@ -69,6 +69,7 @@ figures! {
     KeyRequestsFailed = "key_requests_failed" [Status],
     Sessions = "sessions" [Status, Metrics],
     HintsPending = "hints_pending" [Status, Metrics],
+    IntentsStuck = "intents_stuck" [Status, Metrics],
     RepairAcks = "repair_acks" [Status],
 
     // Sizes of values

@@ -184,7 +184,7 @@ pub use serial::{Batch, BatchId, BatchReply, Blocked, Piece, SerialMessage, Work
 pub use settings::{SettingValue, Settings};
 pub use status::{CacheFigures, HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use storage::{
-    LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,
+    IntentCounts, LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,
     StorageRequest,
 };
 pub use topology::{

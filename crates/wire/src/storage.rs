@@ -75,6 +75,11 @@ pub enum StorageRequest {
     LargeCollections,
     /// The truncations and drops with and without snapshots. Only for nodes whose report has `unkept_deletions`.
     AllDeletions,
+    /// Delays the transactions that would begin to write in ordinary keyspaces. Only for nodes of protocol 12 or later.
+    PauseTransactions {
+        /// For how long from now, at most five seconds. 0 ends the pause.
+        pause_ms: u32,
+    },
 }
 
 /// The answer to a [`StorageRequest`].
@@ -112,6 +117,31 @@ pub enum StorageReply {
     Deletions(Vec<crate::KeptSnapshot>),
     /// To `AllDeletions`.
     AllDeletions(Vec<crate::KeptSnapshot>, Vec<crate::UnkeptDeletion>),
+    /// To `PauseTransactions`.
+    Intents(IntentCounts),
+}
+
+/// What shows whether the snapshot of a node may have a part of a transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IntentCounts {
+    /// The intents in its store, and the transactions that it coordinates and that may write.
+    pub unfinished: u64,
+    /// The intents that have outlasted several attempts to finish them.
+    pub stuck: u64,
+    /// The intents and commits that its store has taken since the start.
+    pub applied: u64,
+}
+
+impl IntentCounts {
+    /// Those of two shards together.
+    #[must_use]
+    pub fn plus(self, other: IntentCounts) -> IntentCounts {
+        IntentCounts {
+            unfinished: self.unfinished + other.unfinished,
+            stuck: self.stuck + other.stuck,
+            applied: self.applied + other.applied,
+        }
+    }
 }
 
 /// A key whose value a node can't read from its disk. Pages are in the order of these fields.

@@ -255,6 +255,7 @@ fn every_message_needs_its_right() {
         (StorageRequest::HotKeys, OBSERVE),
         (StorageRequest::LargeCollections, OBSERVE),
         (StorageRequest::AllDeletions, OBSERVE),
+        (StorageRequest::PauseTransactions { pause_ms: 0 }, OPERATE),
         (StorageRequest::Clients, OBSERVE),
         (StorageRequest::Create { name: Some(name()) }, OPERATE),
         (StorageRequest::Verify { name: name(), run: 0 }, OPERATE),

@@ -8,6 +8,7 @@ use quorate_backup::{Error, Link, Pause};
 use serde_json::{Value, json};
 
 use super::failed;
+use super::warning::notes;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::problem::Problem;
@@ -37,7 +38,8 @@ pub fn create(links: &[Arc<Link>], pause: Option<&Pause>, name: &str) -> Result<
         let lost = counted(link.lost_values().filter(|lost| *lost > 0)?, "lost value");
         Some(format!("kvctl: the snapshot of {} lacks {lost}; see `kvctl lost list`\n", link.node))
     };
-    Ok(render(verb, &rows, "created", &line).with_note(links.iter().filter_map(lacks).collect::<String>()))
+    let note = notes(&pause.and_then(Pause::warning)) + &links.iter().filter_map(lacks).collect::<String>();
+    Ok(render(verb, &rows, "created", &line).with_note(note))
 }
 
 /// Lists the snapshots of the nodes that answer.

@@ -43,6 +43,9 @@ pub fn text(warning: &Warning) -> String {
         Warning::DifferentEpochs => {
             "members or keyspaces changed while the nodes took these snapshots, so keys that were moving may be missing".to_owned()
         }
+        Warning::Transactions => "transactions were unfinished while the snapshots were taken, so they may have only some of \
+                                  the writes of one; see `kvctl status`, and repeat this when all nodes are up"
+            .to_owned(),
         Warning::Partial(lacks) => {
             format!("{lacks}; it has all other keys. See `kvctl lost list` and `kvctl lost give-up`")
         }

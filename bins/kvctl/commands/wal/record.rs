@@ -3,6 +3,7 @@
 use std::io;
 
 use quorate_store::log::{KIND_HINT, KIND_HINTS_DELIVERED, LogEntry, PartitionMark, decode};
+use quorate_types::intent::{Commit, Intent};
 use quorate_types::{KeyVote, KeyspaceId, RecordRef};
 use quorate_wal::Record;
 use serde_json::{Value, json};
@@ -79,10 +80,12 @@ fn node_text(record: &Record<'_>, names: &Names) -> String {
 fn write_text(keyspace: KeyspaceId, key: &[u8], record: RecordRef<'_>, names: &Names) -> String {
     let value = match record.value {
         _ if let Some(siblings) = record.siblings() => counted(siblings.values.len() as u64, "sibling"),
+        Some(value) if let Some(what) = transaction_record(value) => format!("{what} of a transaction"),
         Some(value) => bytes(value.len() as u64),
         None => "deleted".to_owned(),
     };
-    let expires = record.expiry.at_ms.map_or_else(String::new, |at_ms| format!("  expires {}", time(at_ms)));
+    let expires =
+        expires_at_ms(record).map_or_else(String::new, |at_ms| format!("  expires {}", time(at_ms)));
     format!(
         "{}{}  {value}  {}  keyspace {}{expires}",
         quoted_key(key),
@@ -159,10 +162,21 @@ fn add_record(fields: &mut Value, record: RecordRef<'_>) {
     fields["version"] = Names::default().version_json(record.version);
     if let Some(siblings) = record.siblings() {
         fields["siblings"] = siblings.values.iter().map(|one| json_bytes(&one.value)).collect();
+    } else if let Some(what) = record.value.and_then(transaction_record) {
+        fields["transaction"] = json!(what);
     } else {
         fields["value"] = record.value.map_or(Value::Null, json_value);
     }
-    fields["expires_at"] = record.expiry.at_ms.map(time).into();
+    fields["expires_at"] = expires_at_ms(record).map(time).into();
+}
+
+/// What `value` is, if a transaction keeps it only while it runs.
+fn transaction_record(value: &[u8]) -> Option<&'static str> {
+    Intent::marks(value).then_some("intent").or(Commit::id_in(value).map(|_| "commit"))
+}
+
+fn expires_at_ms(record: RecordRef<'_>) -> Option<u64> {
+    record.expiry.at_ms.filter(|_| !record.expiry.is_unfinished())
 }
 
 fn add_mark(fields: &mut Value, entry: &str, mark: PartitionMark) {
@@ -184,6 +198,22 @@ mod tests {
 
     fn unnamed(payloads: Payloads) -> View {
         View { payloads, names: Names::default() }
+    }
+
+    #[test]
+    fn an_intent_is_not_shown_as_a_value_that_expires() {
+        use quorate_types::intent::{NewState, TransactionId, UNFINISHED_AT_MS};
+        let version = Version::new(Timestamp(1), NodeId(1));
+        let id = TransactionId { version, decision: version };
+        let intent = Intent { id, old: None, old_since: None, new: NewState::default() };
+        let record = quorate_types::Record::put(version, intent.encode(), Some(UNFINISHED_AT_MS));
+        assert_eq!(
+            write_text(KeyspaceId(7), b"k", record.view(), &Names::default()),
+            "\"k\"  intent of a transaction  1970-01-01T00:00:00.000Z/1 00000001  keyspace 00000007"
+        );
+        let mut fields = json!({});
+        add_record(&mut fields, record.view());
+        assert_eq!((&fields["transaction"], fields.get("value")), (&json!("intent"), None));
     }
 
     #[test]

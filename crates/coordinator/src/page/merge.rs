@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_ring::Ring;
+use quorate_types::intent::is_decision_key;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Head, Record, RecordKind, Token, TruncationMark};
 use quorate_wire::ScanContent;
@@ -66,7 +67,12 @@ pub(crate) fn cut(
     bounds: &Bounds,
 ) -> Merged {
     let (mut live, mut bytes, mut last) = (Vec::new(), 0, None);
-    for (key, mut record) in newest {
+    for (key, record) in newest {
+        // A page does not wait for transactions.
+        let Some(mut record) = record.without_intent().filter(|_| !is_decision_key(&key)) else {
+            last = Some(key);
+            continue;
+        };
         if record.kind() != RecordKind::Plain {
             record = record.into_plain(bounds.wall_ms, bounds.mark);
         } else if let Some(mark) = bounds.mark {

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_store::Store;
+use quorate_types::intent::is_decision_key;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{BucketId, KeyspaceId, Limit, Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{
@@ -284,6 +285,8 @@ impl Streams {
             Ok((mut page, work)) => {
                 if cx.topology.is_serial(self.by_id[&id].request.keyspace) {
                     page.keys.retain(|changed| !changed.key.starts_with(&RESERVED_KEY_PREFIX));
+                } else {
+                    page.keys.retain(|changed| !is_decision_key(&changed.key));
                 }
                 cx.counters.watch_keys_reported += page.keys.len() as u64;
                 self.awaiting_checkpoint.remove(&id);

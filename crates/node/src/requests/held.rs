@@ -7,14 +7,18 @@
 //! holds the requests of serial keyspaces until its disk is verified, because it takes no flush from its peers before that. The only voter of
 //! a topology holds all requests once it has found that its disk is old.
 //!
-//! Invariant: the requests start in the order of their arrival, and before any later one.
+//! While snapshots are taken, transactions that may write are held, so that the snapshots have no part of one. Those that have begun go on.
+//!
+//! Invariant: the requests start in the order of their arrival. Except for transactions, they start before any later one.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
-use quorate_types::{Limit, Mono, Refusal};
-use quorate_wire::{Request, RequestBody};
+use quorate_store::Store;
+use quorate_types::intent::is_decision_key;
+use quorate_types::{KeyspaceId, Limit, Mono, Refusal};
+use quorate_wire::{Request, RequestBody, Writes};
 
 use super::sessions::Sessions;
 use super::{Requests, ordered_in};
@@ -35,6 +39,8 @@ pub(super) struct HeldRequests {
     bytes: usize,
     /// When one may have to be refused; `None` if there is none.
     due: Option<Mono>,
+    /// Until when transactions are held in one keyspace, or in all.
+    pauses: Vec<(Option<KeyspaceId>, Mono)>,
 }
 
 impl HeldRequests {
@@ -44,6 +50,9 @@ impl HeldRequests {
 
     #[inline]
     pub(super) fn must_hold(&self, cx: &Context, body: &RequestBody) -> bool {
+        if !self.pauses.is_empty() && self.paused_until(cx, body).is_some() {
+            return true;
+        }
         if cx.topology.is_suspended_alone() {
             return ordered_in(body).is_some();
         }
@@ -59,6 +68,17 @@ impl HeldRequests {
         ordered_in(body).is_some() && (is_learning || !self.requests.is_empty())
     }
 
+    /// The end of a pause that holds `body`.
+    #[cold]
+    fn paused_until(&self, cx: &Context, body: &RequestBody) -> Option<Mono> {
+        let RequestBody::Program { keyspace, key: None, program } = body else { return None };
+        let holds = |(paused, until): &&(Option<KeyspaceId>, Mono)| {
+            paused.is_none_or(|paused| paused == *keyspace) && cx.now.mono < *until
+        };
+        let may_write = program.any_keys.is_some() && program.writes != Writes::Never;
+        self.pauses.iter().find(holds).filter(|_| may_write).map(|(_, until)| *until)
+    }
+
     /// Keeps a request, within the limits of those that the coordinator works on.
     #[cold]
     pub(super) fn hold(
@@ -69,17 +89,18 @@ impl HeldRequests {
         request: Request,
     ) -> Result<(), Refusal> {
         let (limits, bytes) = (&cx.config.coordinator, self.bytes + Budget::bytes_of(&request.body));
+        let paused_until = self.paused_until(cx, &request.body);
         if request.time_left_ms == 0
             || self.requests.len() >= limits.requests_max
             || bytes as u64 > limits.request_bytes_max
         {
-            let limit = holding_limit(cx);
+            let limit = paused_until.map_or_else(|| holding_limit(cx), |_| Limit::SnapshotPause);
             cx.counters.hits.add(limit);
             return Err(Refusal::overloaded(limit));
         }
         let deadline = cx.now.mono + Duration::from_millis(request.time_left_ms.into());
         (self.bytes, self.due) =
-            (bytes, earliest(&[self.due, Some(deadline.max(cx.now.mono + EXPIRE_EVERY))]));
+            (bytes, earliest(&[self.due, paused_until, Some(deadline.max(cx.now.mono + EXPIRE_EVERY))]));
         if request.body.is_write() {
             sessions.reserve(origin);
         }
@@ -94,6 +115,21 @@ fn holding_limit(cx: &Context) -> Limit {
 }
 
 impl Requests {
+    /// Holds the transactions of `keyspace`, or else of all, for `pause` from now. This replaces an earlier pause, so zero ends that.
+    pub(crate) fn pause_transactions(&mut self, now: Mono, keyspace: Option<KeyspaceId>, pause: Duration) {
+        let held = &mut self.held;
+        if held.pauses.iter().any(|(paused, until)| *paused == keyspace && now + pause < *until) {
+            held.due = held.due.map(|due| due.min(now + pause));
+        }
+        held.pauses.retain(|(paused, until)| *paused != keyspace && now < *until);
+        held.pauses.extend((!pause.is_zero()).then_some((keyspace, now + pause)));
+    }
+
+    /// The transactions in `keyspace` that may write and have begun here, and the intents that `store` has there.
+    pub(crate) fn unfinished_in(&self, store: &Store, keyspace: KeyspaceId) -> usize {
+        store.unfinished(keyspace).filter(|(_, key, _)| !is_decision_key(key)).count()
+    }
+
     /// Refuses the blocking commands of a closed `connection` that are held, and those that were `deferred`. If they started later,
     /// nothing would end their wait, and they would take elements that no client receives.
     pub(crate) fn refuse_abandoned(&mut self, cx: &mut Context, connection: u64, deferred: Vec<Origin>) {
@@ -114,7 +150,8 @@ impl Requests {
 
     /// Treats all held requests as new ones. So each starts, is refused at its deadline, or is held again.
     pub(crate) fn retry_held(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
-        for (origin, mut request, deadline) in std::mem::take(&mut self.held).requests {
+        (self.held.bytes, self.held.due) = (0, None);
+        for (origin, mut request, deadline) in std::mem::take(&mut self.held.requests) {
             request.time_left_ms = time_left_ms(cx.now.mono, deadline);
             self.admit(cx, replica, origin, request);
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_membership::Placement;
 use quorate_store::disk::DiskRoom;
 use quorate_store::{Changes, LostValue, MemoryLimits, Store, Totals};
-use quorate_types::{Hits, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp};
-use quorate_wire::{CacheFigures, GossipRow, KeyspaceStatus, PeerMessage, RepairView};
+use quorate_types::{Hits, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp, mutant};
+use quorate_wire::{CacheFigures, GossipRow, IntentCounts, KeyspaceStatus, PeerMessage, RepairView};
 
 use super::{Shard, Shared};
 use crate::background::evictions::SAMPLE_RECORDS;
@@ -162,6 +162,33 @@ impl Shard {
     /// For each other data centre with copies, how far it is behind the writes that this shard has coordinated.
     pub fn replication_lag(&self, now: Now) -> Vec<(String, Duration)> {
         self.jobs.lag.by_datacenter(self.corrected_time(now), &self.shared.topology, &self.shared.peers)
+    }
+
+    /// Starts no transaction that may write for `pause` from now, but for at most five seconds. Zero ends an earlier pause.
+    ///
+    /// If no shard of any node has an unfinished one before the snapshots of a backup, and each has applied as many after them as
+    /// before, the snapshots have no part of a transaction.
+    pub fn pause_transactions(&mut self, now: Now, pause: Duration) -> IntentCounts {
+        const PAUSE_MAX: Duration = Duration::from_secs(5);
+        mutant!(transactions::BackupHasHalf => return IntentCounts::default());
+        self.requests.pause_transactions(now.mono, None, pause.min(PAUSE_MAX));
+        let (store, topology) = (self.replica.store(), self.shared.topology.current());
+        if !topology.has_transactions() {
+            return IntentCounts::default();
+        }
+        let keyspaces = topology.keyspaces().filter(|it| it.spec().takes_transactions());
+        let unfinished: usize = keyspaces.map(|it| self.requests.unfinished_in(store, it.id())).sum();
+        IntentCounts {
+            // A partition that is not loaded yet may have intents.
+            unfinished: unfinished as u64 + u64::from(store.is_loading()),
+            stuck: self.stuck_intents(now.mono).count() as u64,
+            applied: store.unfinished_applied(),
+        }
+    }
+
+    /// The keys whose intents have stayed for ten seconds, although this replica has tried to finish their transactions.
+    pub fn stuck_intents(&self, now: Mono) -> impl Iterator<Item = (KeyspaceId, &[u8])> {
+        self.jobs.unfinished.stuck(now)
     }
 
     /// The watches that it serves.

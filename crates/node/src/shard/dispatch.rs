@@ -1,6 +1,7 @@
 //! Passes the results of the parts, of the disk and of links to the parts that wait for them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use quorate_coordinator::{WriteReply, WriteResult};
 use quorate_store::Fetched;
@@ -14,7 +15,7 @@ use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::outcome::{JobResult, Outcome};
 use crate::replica::{Applied, READ_AHEAD};
-use crate::undelete::Undelete;
+use crate::undelete::{TRANSACTIONS_PAUSE, Undelete};
 use crate::waiter::Waiter;
 
 /// What the result of a write needs is prefetched so many results earlier.
@@ -81,16 +82,25 @@ impl Shard {
                 self.forwards.with(&mut self.replica, &mut self.jobs.hints).pass_on(cx, &write, from);
             }
             Outcome::Truncated(keyspace, mark) => {
+                self.requests.pause_transactions(now.mono, Some(keyspace), Duration::ZERO);
                 self.requests.truncator().on_mark_applied(cx, keyspace, mark);
             }
+            Outcome::PauseTransactions(keyspace) => {
+                self.requests.pause_transactions(now.mono, Some(keyspace), TRANSACTIONS_PAUSE)
+            }
             Outcome::RoundAbandoned(key) => self.requests.start_empty_round(cx, key),
+            Outcome::Unfinished(_key) => {}
             Outcome::Admin(origin, admin, deadline) => {
                 let refuse =
                     |cx: &mut Context, it: &_| self.cluster.refuse_at_once(cx, &self.replica, origin, it);
                 Undelete::on_admin(cx, origin, admin, deadline, refuse);
             }
             Outcome::PauseForDrop(origin, plan) => self.serial.pause_for_drop(cx, origin, plan),
-            Outcome::WillDelete(plan) => self.undelete.begin(cx, self.replica.store(), *plan),
+            Outcome::WillDelete(plan) => {
+                let store = self.replica.store();
+                self.undelete.begin(cx, *plan);
+                self.undelete.poll(cx, store, |keyspace| self.requests.unfinished_in(store, keyspace));
+            }
             Outcome::MayDelete(deleter) => match *deleter {
                 Deleter::Truncation(id) => self.requests.truncator().begin_query(cx, &mut self.replica, id),
                 Deleter::Runner(keyspace, ticket) => self.serial.on_snapshots(keyspace, ticket),

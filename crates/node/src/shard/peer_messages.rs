@@ -26,7 +26,7 @@ impl Shard {
             // Only answers need the shard of their sender, and they come on outbound links.
             let dialled = cx.peers.outbound(link).map(|it| (it.peer.node, it.peer.shard));
             if let Some(from) = dialled.or_else(|| Some((cx.peers.links().inbound_peer(link)?, 0))) {
-                self.undelete.on_message(cx, self.replica.store(), from, Some(link), *message);
+                self.undelete.on_message(cx, from, Some(link), *message);
             }
         } else if let Some(peer) = self.shared.peers.outbound(link).map(|outbound| outbound.peer) {
             // Members send topology messages unasked: these don't prove that our requests reach them.

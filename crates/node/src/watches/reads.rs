@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use quorate_coordinator::{WatchRead, WatchReadResult};
 use quorate_store::record_digest;
-use quorate_types::{KeyspaceId, Token};
+use quorate_types::{KeyspaceId, Record, Token};
 
 use crate::context::Context;
 use crate::cross_shard::{ReadTicket, WatchMessage};
@@ -97,6 +97,10 @@ fn distribute(
     result: &WatchReadResult,
     mut send: impl FnMut(usize, WatchMessage),
 ) {
+    // The resolution of an intent is a change of its own. If the watch waited for it, a key that is always in some transaction would
+    // get no event.
+    let result =
+        WatchReadResult { record: result.record.clone().and_then(Record::without_intent), ..result.clone() };
     let digest = result.record.as_ref().map_or(0, |record| record_digest(&key.1, record.view()) as u64);
     for (shard, ticket) in readers {
         send(shard, WatchMessage::Result { ticket, key: key.clone(), result: result.clone(), digest });

@@ -36,7 +36,7 @@ use crate::report::figures::Readings;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 use crate::state::node_info::NodeInfo;
-use crate::state::{client_traffic, hot_keys};
+use crate::state::{client_traffic, hot_keys, intents};
 
 /// Most snapshots with a name. Each keeps runs on disk that merges have replaced.
 const SNAPSHOTS_MAX: usize = 256;
@@ -120,6 +120,9 @@ impl Snapshots {
             }
             StorageRequest::Clients => Ok(StorageReply::Clients(client_traffic::report(&self.state))),
             StorageRequest::HotKeys => hot_keys::of_node(&self.state).map(StorageReply::HotKeys),
+            StorageRequest::PauseTransactions { pause_ms } => {
+                intents::pause(&self.state, pause_ms).map(StorageReply::Intents)
+            }
             StorageRequest::BackedUp { created_ms } => {
                 self.note_backup(created_ms);
                 Ok(StorageReply::Done)

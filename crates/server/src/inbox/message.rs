@@ -88,6 +88,8 @@ pub(crate) enum ShardMessage {
     LostValues(Box<LostValuesRequest>, mpsc::Sender<Vec<LostKey>>),
     /// Send this shard's busiest and largest keys.
     HotKeys(mpsc::Sender<HotKeys>),
+    /// Start no transaction for this long, and send what is unfinished.
+    PauseTransactions(std::time::Duration, mpsc::Sender<quorate_wire::IntentCounts>),
     /// Continue the search for the largest keys.
     SearchLargestKeys,
     /// Add this shard's part to a status.

@@ -69,6 +69,7 @@ impl<'a> Readings<'a> {
             // Requests
             Figure::RequestsInFlight => self.total(|shard| shard.in_flight.load.unanswered as u64),
             Figure::RequestsBlocked => self.total(|shard| shard.blocked),
+            Figure::IntentsStuck => storage.sum(|it| it.stuck_intents),
             Figure::Sessions => self.total(|shard| shard.sessions),
             Figure::HintsPending => self.total(|shard| shard.hints_pending),
 

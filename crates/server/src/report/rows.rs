@@ -334,6 +334,8 @@ metrics! {
         "1 until all damaged data files are written again.";
     Store Gauge "quorate_store_lost_values" = Of(Figure::LostValues),
         "Values that can't be read from disk, and that no other replica has supplied yet.";
+    Store Gauge "quorate_intents_stuck" = Of(Figure::IntentsStuck),
+        "Keys that have been in one unfinished transaction for ten seconds or more.";
     Store Gauge "quorate_partitions_behind" = Of(Figure::PartitionsBehind),
         "Partitions whose copies here are incomplete after the loss of a disk. Other replicas answer reads of them.";
     Store Gauge "quorate_catch_up_seconds_left" = Found(|s| bare(s.of_status(Figure::CatchUpSecondsLeft))),

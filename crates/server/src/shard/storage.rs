@@ -22,7 +22,7 @@ use crate::state::storage::ShardStorage;
 
 /// How often the memory of the process is measured and that of the store is reported, at most.
 const MEASURE_EVERY: Duration = Duration::from_millis(50);
-/// How often lost values are logged, and how many of their keys.
+/// How often lost values and stuck intents are logged, and how many of their keys.
 const LOG_LOST_EVERY: Duration = Duration::from_secs(30);
 const LOGGED_KEYS_MAX: usize = 10;
 
@@ -42,6 +42,7 @@ pub(crate) struct StoreDriver {
     /// It is measured only while there is no large run.
     overhead: Overhead,
     log_lost_due: Mono,
+    log_stuck_due: Mono,
 }
 
 impl StoreDriver {
@@ -57,6 +58,7 @@ impl StoreDriver {
             lent_bytes: 0,
             overhead: Overhead::default(),
             log_lost_due: Mono(0),
+            log_stuck_due: Mono(0),
         }
     }
 
@@ -82,6 +84,16 @@ impl StoreDriver {
                 keys = keys.join(" "),
                 "values can't be read from disk: this replica refuses reads of them until another one has supplied them. If \
                  none does, see `kvctl lost list`, and write the keys again or run `kvctl lost give-up`"
+            );
+        }
+        if now >= self.log_stuck_due && shard.stuck_intents(now).next().is_some() {
+            self.log_stuck_due = now + LOG_LOST_EVERY;
+            let name =
+                |(keyspace, key)| format!("{}/{}", state.info.keyspace_name(keyspace), key_in_log(key));
+            let keys: Vec<String> = shard.stuck_intents(now).take(LOGGED_KEYS_MAX).map(name).collect();
+            tracing::warn!(
+                keys = keys.join(" "),
+                "keys are in transactions that can't be finished: start the nodes that are down, or overwrite the keys"
             );
         }
         true
@@ -175,6 +187,7 @@ impl StoreDriver {
             pending: self.pending,
             partitions_loading: store.partitions_loading(),
             lost_values: store.lost_values().len(),
+            stuck_intents: shard.stuck_intents(state.clock.mono()).count(),
             large_value_bytes: store.large_value_bytes() as usize,
             has_value_above_small: !store.are_values_small(),
             busy_runners: shard.busy_runners(state.clock.mono()),

@@ -53,6 +53,7 @@ pub(crate) struct ShardStorage {
     pub(crate) pending: PendingChanges,
     pub(crate) partitions_loading: usize,
     pub(crate) lost_values: usize,
+    pub(crate) stuck_intents: usize,
     pub(crate) large_value_bytes: usize,
     pub(crate) has_value_above_small: bool,
     pub(crate) busy_runners: usize,

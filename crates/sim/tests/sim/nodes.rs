@@ -8,6 +8,7 @@ mod expiring;
 mod faults;
 mod handoff;
 mod harness;
+mod intents;
 mod linearizable;
 mod programs;
 mod purging;

@@ -33,6 +33,15 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Node(replaced_data),
     },
     Reason {
+        name: "transaction-stuck",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateTransactionStuck", "1m"),
+        meaning: "Reads and changes of some keys fail, because too few replicas are up to finish a transaction that writes them.",
+        action: "Start the nodes that are down. A plain put or delete frees a key at once, but may leave a part of the transaction. The node's log names the keys.",
+        check: Check::Node(transaction_stuck),
+    },
+    Reason {
         name: "indexing",
         severity: Severity::Degraded,
         // Otherwise a rolling restart would stop the next node, and too few would be left for ranges.
@@ -149,6 +158,15 @@ fn pages_missing(node: &NodeStatus) -> Option<String> {
             keyspaces.join(" and in keyspace ")
         )
     })
+}
+
+fn transaction_stuck(node: &NodeStatus) -> Option<String> {
+    let keys = counted(nonzero(node, Figure::IntentsStuck)?, "key");
+    Some(format!(
+        "{} has {keys} in transactions that can't be finished: start the nodes that are down, or overwrite the keys, \
+         which its log names",
+        node.name
+    ))
 }
 
 fn indexing(node: &NodeStatus) -> Option<String> {

@@ -73,6 +73,15 @@ fn every_frozen_frame_decodes_to_its_message() {
 }
 
 #[test]
+fn the_pause_of_transactions_and_its_reply_have_these_bytes() {
+    use quorate_wire::{IntentCounts, StorageReply, StorageRequest};
+    let request = frame_of(&StorageRequest::PauseTransactions { pause_ms: 300 }).unwrap();
+    let reply =
+        frame_of(&StorageReply::Intents(IntentCounts { unfinished: 1, stuck: 2, applied: 3 })).unwrap();
+    assert_eq!([hex(&request[BODY_AT..]), hex(&reply[BODY_AT..])], ["0fac02", "0c010203"]);
+}
+
+#[test]
 fn the_levels_and_the_purpose_for_data_centres_follow_the_released_ones() {
     use Level::{EachQuorum, LocalOne, LocalQuorum};
     let added = (Level::Linearizable, LocalOne, LocalQuorum, EachQuorum, Purpose::Forward);

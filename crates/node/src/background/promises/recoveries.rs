@@ -34,7 +34,9 @@ pub(super) struct Recoveries {
 impl Recoveries {
     pub(super) fn add(&mut self, cx: &Context, promise: OpenPromise) {
         self.arrivals += 1;
-        self.waiting.insert((cx.now.mono + time_until_turn(cx, &promise), self.arrivals), promise);
+        let bucket = BucketId { keyspace: promise.keyspace, partition: promise.token.partition() };
+        self.waiting
+            .insert((cx.now.mono + time_until_turn(cx, bucket, promise.ballot.node), self.arrivals), promise);
     }
 
     pub(super) fn next_timer(&self) -> Option<Mono> {
@@ -69,15 +71,14 @@ impl Recoveries {
 
 /// A turn is long enough for the next replica to learn of a new round. The last proposer has the last turn, so
 /// that a replica whose rounds always fail does not keep the others waiting.
-fn time_until_turn(cx: &Context, promise: &OpenPromise) -> Duration {
-    let bucket = BucketId { keyspace: promise.keyspace, partition: promise.token.partition() };
+pub(crate) fn time_until_turn(cx: &Context, bucket: BucketId, proposer: NodeId) -> Duration {
     let topology = cx.topology.current();
     let (replicas, distance) =
         (topology.replicas(bucket), cx.peers.distance_max() + cx.peers.sync_time(topology, bucket));
     if distance.is_zero() {
         return Duration::ZERO;
     }
-    let order = |node: NodeId| (node <= promise.ballot.node, node);
+    let order = |node: NodeId| (node <= proposer, node);
     let earlier = replicas.iter().filter(|node| order(**node) < order(cx.config.node));
     (2 * distance + CHECK_EVERY) * (1 + earlier.filter(|node| cx.peers.is_alive(**node)).count() as u32)
 }

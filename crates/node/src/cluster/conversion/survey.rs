@@ -1,6 +1,7 @@
 //! Finds out whether this shard is ready for the next step by which a keyspace becomes serial.
 //!
-//! While the keyspace is *draining*, the shard is ready once its own writes have ended and it has no open promise. That spares
+//! While the keyspace is *draining*, the shard is ready once its own writes have ended and it has no open promise or unfinished
+//! transaction. That spares
 //! clients errors, and lets every record be pulled afterwards. While it is *sealed*, the shard sums up its digests.
 //!
 //! The shards measure at different times, and pulls go on meanwhile. That is safe: a sealed replica gets only what another one has.
@@ -102,6 +103,12 @@ impl Survey {
         };
         match state {
             _ if report.is_incomplete || report.has_reserved_keys => self.report = Some(report),
+            // A runner would take an intent for a value. A late one may arrive after the report of the first step, so both look.
+            _ if cx.topology.current().has_transactions()
+                && replica.store().unfinished(id).next().is_some() =>
+            {
+                self.report = None;
+            }
             Conversion::Sealed { dead_by, .. } => {
                 let Some(balance) = self.balance(cx, replica, keyspace, dead_by) else { return };
                 let mark = replica.store().truncation(id).map_or(Timestamp(0), |mark| mark.0);

@@ -135,6 +135,9 @@ impl ShardLoop {
             }
             ShardMessage::LostValues(request, reply) => drop(reply.send(self.on_lost_values(*request))),
             ShardMessage::HotKeys(reply) => self.on_hot_keys(now, reply),
+            ShardMessage::PauseTransactions(pause, reply) => {
+                _ = reply.send(self.shard.pause_transactions(now, pause))
+            }
             ShardMessage::SearchLargestKeys => self.search_largest_keys(now),
             ShardMessage::Status(request) => self.on_status(now, &request),
             ShardMessage::CountKeys(request) => key_counts::add_shard(&self.state, &self.shard, now, request),

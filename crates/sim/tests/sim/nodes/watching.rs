@@ -358,3 +358,18 @@ fn a_refusal_names_its_cause() {
         assert_eq!(Client::new(3, filter, WatchStart::Now).next(cluster), Err(Refusal::overloaded(limit)));
     }
 }
+
+#[test]
+fn a_watch_gets_the_state_before_an_intent_without_waiting_and_never_a_commit() {
+    use super::intents::{plant_commit, plant_intent};
+    let mut cluster = cluster(|_| ());
+    cluster.put(0, "k", "old", Level::All);
+    plant_intent(&mut cluster, "k");
+    plant_intent(&mut cluster, "k2");
+    plant_commit(&mut cluster);
+    let mut client = Client::new(1, WatchFilter::Prefix("".into()), WatchStart::Listing);
+    assert_eq!(client.until(&mut cluster, "synced"), ["k=old", "synced"]);
+    plant_commit(&mut cluster);
+    cluster.put(0, "k", "later", Level::All);
+    assert_eq!(client.until(&mut cluster, "k=later"), ["k=later"]);
+}
