@@ -33,7 +33,7 @@ pub struct Upgrade {
 
 #[derive(Subcommand, Debug)]
 pub enum UpgradeVerb {
-    /// Lets the nodes store the formats of 0.8.0; no node can go back to an earlier release afterwards
+    /// Enables what needs this release on all nodes; no node can go back to an earlier one afterwards
     Finish {
         /// Don't ask
         #[arg(long)]

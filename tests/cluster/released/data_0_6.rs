@@ -67,7 +67,8 @@ fn what_release_0_6_0_stored_gives_the_same_replies_and_keeps_its_users_and_quot
 /// The stored floor is 9, and the upgrade has just begun, however old the data is. `login` has flags for `kvctl`.
 pub(super) fn assert_upgrade_is_unfinished(cluster: &Cluster, login: &str) {
     let shown = cluster.run(&format!("upgrade{login}")).stdout;
-    let expected = "the upgrade is not finished, so nodes can go back to 0.8.0\n";
+    let expected = "the upgrade is not finished, so nodes can go back to 0.8.0\n\
+                    these wait for `kvctl upgrade finish`: transactions on several keys in ordinary keyspaces\n";
     assert!(shown.ends_with(expected), "{shown}");
     let status = cluster.attempt(&format!("status{login}")).stdout;
     assert!(

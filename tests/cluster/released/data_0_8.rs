@@ -58,7 +58,7 @@ fn an_upgrade_that_release_0_8_0_has_not_finished_is_finished_by_this_one() {
     };
     assert_replies();
     assert_eq!(cluster.run("upgrade -o json").json()["finished"], false);
-    // On this release, no feature waits for the finish.
+    // On this release, no feature of 0.8.0 waits for the finish.
     cluster.run("keyspace create sessions --default-ttl 1h");
     cluster.await_that("the upgrade is finished", || cluster.attempt("upgrade finish --yes").code == 0);
     cluster.await_that("all have heard it", || cluster.run("upgrade -o json").json()["finished"] == true);
@@ -69,7 +69,7 @@ fn an_upgrade_that_release_0_8_0_has_not_finished_is_finished_by_this_one() {
 fn an_unfinished_upgrade_warns_after_a_week_and_its_finish_needs_every_member_upgraded() {
     let mut cluster = Cluster::prepare_shipped(include_str!("../../released/0.7.0/cluster.toml"), 3);
     unpack(include_bytes!("../../released/0.7.0/data.tar.gz"), &cluster);
-    std::fs::write(cluster.data_dir(1).join("upgrade"), "11 1000\r\n").unwrap();
+    std::fs::write(cluster.data_dir(1).join("upgrade"), "12 1000\r\n").unwrap();
     cluster.spawn_together(&[1, 2]);
     let await_output = |line, text| {
         cluster.await_that(text, || {

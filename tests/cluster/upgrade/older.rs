@@ -58,7 +58,7 @@ fn a_running_node_refuses_an_older_member_by_name() {
     cluster.await_that("the status names it", || {
         let refusal = Connection::to(&cluster.addr(1), None).send_hello(&hello, None).unwrap();
         assert!(refusal.contains("upgrade the older of the two"), "{refusal}");
-        cluster.attempt("status").stdout.contains("n3 is refused: it runs 0.7.0, and the cluster needs 0.8.0")
+        cluster.attempt("status").stdout.contains("n3 is refused: it runs 0.7.0, and the cluster needs 0.9.0")
     });
 }
 
@@ -68,7 +68,7 @@ fn an_older_protocol_max_counts_as_the_oldest_protocol_with_a_warning() {
     cluster.edit_config(|text| text.replace("[cluster]\n", "[cluster]\nprotocol_max = 8\n"));
     cluster.start_all();
     cluster.await_log(1, "protocol_max counts as 11");
-    await_output(&cluster, "upgrade", "the upgrade is finished, so nodes must run 0.8.0 or later");
+    await_output(&cluster, "upgrade", "the upgrade is not finished, so nodes can go back to 0.8.0");
 }
 
 #[test]

@@ -119,8 +119,8 @@ fn a_node_of_each_release_joins_through_one_of_the_other_and_gets_the_entries() 
         cluster.launch(k).program = program;
         cluster.spawn(k);
         cluster.await_members(&(1..=k).collect::<Vec<_>>());
-        // Without the entries it would have no floor.
-        assert_eq!(cluster.counter(k, "upgrade_unfinished_seconds"), None);
+        // Without the entries, a node of 0.8.0 would have no floor. For one of this release, the floor is that of an unfinished upgrade.
+        assert_eq!(cluster.counter(k, "upgrade_unfinished_seconds").is_some(), seed == 2);
         assert_eq!(cluster.run(&format!("get k --coordinator n{k}")).stdout, "v\n");
     }
     await_floor(&cluster, 11);
@@ -131,7 +131,12 @@ fn a_node_of_each_release_joins_through_one_of_the_other_and_gets_the_entries() 
 fn the_kvctl_of_each_release_works_with_the_nodes_of_the_other() {
     let old_kvctl = released("KVCTL_0_8").program.unwrap();
     for nodes in [Launch::default(), released("REPLICA_0_8")] {
-        let cluster = start(&Spec { nodes: 3, ..Spec::default() }, |_| nodes.clone());
+        // After the finish of the upgrade, the older `kvctl` could read no snapshot.
+        let mut cluster = start(&Spec { nodes: 3, ..Spec::default() }, |_| released("REPLICA_0_8"));
+        cluster.await_members(&[1, 2, 3]);
+        cluster.kill_all();
+        (1..=3).for_each(|k| *cluster.launch(k) = nodes.clone());
+        cluster.start_all();
         let run = |line: &str| {
             if nodes.program.is_some() {
                 return cluster.run(line).stdout;
@@ -147,7 +152,11 @@ fn the_kvctl_of_each_release_works_with_the_nodes_of_the_other() {
         run("put k v");
         run("keyspace create jobs --serial --keys-max 100 --evict all --wait");
         assert_eq!(run("incr n --keyspace jobs --timeout 30s"), "1\n");
-        assert!(run("upgrade").contains("the upgrade is finished"));
+        assert!(run("upgrade").contains(if nodes.program.is_some() {
+            "nothing to finish"
+        } else {
+            "is not finished"
+        }));
         run(&format!("backup --to {}", backups.display()));
         run("truncate default --yes");
         run("undelete default --timeout 1m");
@@ -216,10 +225,7 @@ fn up_back_and_up(mut cluster: Cluster, kinds: &[[&str; 4]]) {
             }
         }
         cluster.run("upgrade finish --yes");
-        await_floor(&cluster, 11);
-        add_sibling(&cluster, &mut siblings);
-        // Both releases store the same formats, so a node can still go back.
-        load.restart(&mut cluster, NODES, old.clone());
+        await_floor(&cluster, 12);
         await_all_kinds(&cluster);
         add_sibling(&cluster, &mut siblings);
         drop(over);

@@ -146,7 +146,7 @@ fn loss(change: &Change) -> Option<(&'static str, String)> {
             Some(("Writes that have reached no other data centre are given up.", name.clone()))
         }
         Change::FinishUpgrade => {
-            Some(("No node can go back to a release before 0.8.0 afterwards.", "finish".to_owned()))
+            Some(("No node can go back to a release before 0.9.0 afterwards.", "finish".to_owned()))
         }
         Change::Remove { names, is_lost: true } => Some((lost, names.join(","))),
         Change::Replace { name, is_lost: true, .. } => Some((lost, name.clone())),

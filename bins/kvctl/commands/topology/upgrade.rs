@@ -14,8 +14,7 @@ use crate::output::problem::Problem;
 use crate::output::table::{Side, Table};
 
 /// What waits at a node whose floor is below [`PROTOCOL_STORED`].
-const STORED: &str = "eviction of values with siblings to disk, the options evict and default_ttl, and all else that a node of \
-                      0.8.0 still holds back";
+const STORED: &str = "transactions on several keys in ordinary keyspaces";
 
 /// Shows or finishes the upgrade.
 pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>) -> Ended {
