@@ -16,7 +16,10 @@ mod slowness;
 pub(crate) mod surplus_buckets;
 mod unfinished;
 
-use quorate_types::Mono;
+use std::time::Duration;
+
+use quorate_coordinator::Liveness as _;
+use quorate_types::{BucketId, Mono, NodeId};
 
 use crate::config::ShardConfig;
 use crate::context::Context;
@@ -94,4 +97,21 @@ jobs! {
     WhenLoaded => surplus_buckets::SurplusBuckets,
     WhenLoaded => purges::Purges,
     WhenLoaded => evictions::Evictions,
+}
+
+/// When this replica may finish what `proposer` has left in `bucket`. Distant replicas take turns, so that their rounds do not compete.
+///
+/// A turn is long enough for the next replica to learn of a new round. The last proposer has the last turn, so
+/// that a replica whose rounds always fail does not keep the others waiting.
+fn time_until_turn(cx: &Context, bucket: BucketId, proposer: NodeId) -> Duration {
+    const MARGIN: Duration = Duration::from_millis(100);
+    let topology = cx.topology.current();
+    let (replicas, distance) =
+        (topology.replicas(bucket), cx.peers.distance_max() + cx.peers.sync_time(topology, bucket));
+    if distance.is_zero() {
+        return Duration::ZERO;
+    }
+    let order = |node: NodeId| (node <= proposer, node);
+    let earlier = replicas.iter().filter(|node| order(**node) < order(cx.config.node));
+    (2 * distance + MARGIN) * (1 + earlier.filter(|node| cx.peers.is_alive(**node)).count() as u32)
 }

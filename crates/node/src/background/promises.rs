@@ -17,7 +17,6 @@ use quorate_store::log::PartitionMark;
 use quorate_types::{KeyVote, KeyedRecord, Mono, PartitionId, mutant};
 
 use self::recoveries::Recoveries;
-pub(super) use self::recoveries::time_until_turn;
 use super::Job;
 use crate::config::ShardConfig;
 use crate::context::Context;

@@ -12,8 +12,7 @@ use quorate_store::{Held, Store};
 use quorate_types::intent::is_decision_key;
 use quorate_types::{BucketId, KeyspaceId, Limit, Mono, Token, Version, mutant};
 
-use super::Job;
-use super::promises::time_until_turn;
+use super::{Job, time_until_turn};
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::outcome::{JobResult, Outcome};

@@ -4,12 +4,11 @@
 //! prepares would leave the replicas no room for the accepts. So distant replicas take turns, and few rounds run at a time.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
-use quorate_coordinator::Liveness as _;
-use quorate_types::{BucketId, Limit, Mono, NodeId, mutant};
+use quorate_types::{BucketId, Limit, Mono, mutant};
 
 use super::CHECK_EVERY;
+use crate::background::time_until_turn;
 use crate::context::Context;
 use crate::replica::LocalReplica;
 use crate::replica::recent_promises::OpenPromise;
@@ -67,18 +66,4 @@ impl Recoveries {
             }
         }
     }
-}
-
-/// A turn is long enough for the next replica to learn of a new round. The last proposer has the last turn, so
-/// that a replica whose rounds always fail does not keep the others waiting.
-pub(crate) fn time_until_turn(cx: &Context, bucket: BucketId, proposer: NodeId) -> Duration {
-    let topology = cx.topology.current();
-    let (replicas, distance) =
-        (topology.replicas(bucket), cx.peers.distance_max() + cx.peers.sync_time(topology, bucket));
-    if distance.is_zero() {
-        return Duration::ZERO;
-    }
-    let order = |node: NodeId| (node <= proposer, node);
-    let earlier = replicas.iter().filter(|node| order(**node) < order(cx.config.node));
-    (2 * distance + CHECK_EVERY) * (1 + earlier.filter(|node| cx.peers.is_alive(**node)).count() as u32)
 }
