@@ -29,6 +29,16 @@ pub(crate) enum Action {
     Watch,
 }
 
+impl Action {
+    /// Whether it needs only keys that the program names, so that a transaction in an ordinary keyspace can have it.
+    pub(crate) fn names_its_keys(self) -> bool {
+        matches!(
+            self,
+            Action::MemoryUsage | Action::ReportUsedKeys | Action::StartTransaction | Action::Watch
+        )
+    }
+}
+
 /// A row of the table of built-in commands.
 #[derive(Clone, Copy, Debug)]
 pub struct Builtin {

@@ -1,4 +1,4 @@
-//! The keys of a serial keyspace while one request runs on them.
+//! The keys of a serial keyspace, or of a transaction in an ordinary one, while one request runs on them.
 //!
 //! A [`Database`] loads each key that a command names into a [`KeyState`], and writes nothing itself: [`Database::finish`] returns
 //! what has changed. It never waits for a record. One that the runner has not read is *guessed* to be absent, and the runner
@@ -13,6 +13,7 @@ mod events;
 mod eviction;
 mod expiries;
 mod finish;
+mod flat;
 mod keys;
 mod listing;
 mod memory;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_types::limits::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX};
-use quorate_types::{Head, Limit, ReadOutcome, Record, Timestamp, Version};
+use quorate_types::{DefaultTtl, Head, Limit, ReadOutcome, Record, Timestamp, Version};
 use quorate_wire::{Blocked, KeyEvent, Reply};
 
 use self::counting::STATE_BYTES;
@@ -41,7 +42,7 @@ pub use self::listing::{
     KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, check_flush, is_keys_command, listed_bytes, listed_keys_max,
     listed_pattern,
 };
-pub use self::watches::{flushed_in_token, is_absent_token, transaction_start};
+pub use self::watches::{flushed_in_token, is_absent_token, transaction_start, watch_token};
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};
 use crate::records::{Conditions, Guess, Need, Records, Stored, Summary};
@@ -62,6 +63,8 @@ pub struct Finished {
     pub guessed: Vec<Guess>,
     /// Further unread records that it or the next requests will probably need, the most urgent first. No result rests on them.
     pub ahead: Vec<Bytes>,
+    /// The keys whose version was not the expected one, and whose [first version](Records::first_version) is unknown.
+    pub doubted: Vec<Bytes>,
     /// How many ids it has used for new pages.
     pub new_pages: u32,
     /// The highest timestamp in the id of a page that `KV.LOAD` has written. Later versions must be above it.
@@ -102,6 +105,9 @@ pub struct Database {
     /// Stands for the key of commands that have none, and provides the random numbers of scripts.
     keyless: KeyState,
     guessed: Vec<Guess>,
+    doubted: Vec<Bytes>,
+    /// That of its keyspace, if the run is [flat](Database::flat).
+    flat_ttl: Option<DefaultTtl>,
     /// The window of the last `SCAN`.
     scanned: Option<Arc<Window>>,
     blocked: Option<Box<Blocked>>,
@@ -130,6 +136,8 @@ impl Database {
             absent: BTreeSet::new(),
             keyless,
             guessed: Vec::new(),
+            doubted: Vec::new(),
+            flat_ttl: None,
             scanned: None,
             blocked: None,
             cleanup: Cleanup::default(),
@@ -218,7 +226,7 @@ impl Database {
         if name.is_empty() {
             return Ok(self.keys.insert(Bytes::new(), self.blank_key()));
         }
-        check_name(name)?;
+        self.check_name(name)?;
         let is_within_limits = self.run.count(|usage| {
             usage.other += STATE_BYTES;
             usage.steps += ACCESS_STEPS;
@@ -294,8 +302,16 @@ impl Database {
     #[inline]
     fn blank_key(&self) -> KeyState {
         let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
-        let blank = Some(Blank::new(self.run.clone()));
-        KeyState { wall_ms, value_bytes_max, seed: self.keyless.random(), blank, ..KeyState::default() }
+        let blank = (!self.is_flat()).then(|| Blank::new(self.run.clone()));
+        let default_ttl = self.flat_ttl.unwrap_or_default();
+        KeyState {
+            wall_ms,
+            value_bytes_max,
+            seed: self.keyless.random(),
+            blank,
+            default_ttl,
+            ..KeyState::default()
+        }
     }
 
     /// The key `name` with its committed state. Its record counts as read, or as guessed if the runner has not read it.

@@ -54,7 +54,7 @@ impl Database {
 
     /// Runs commands of the native protocol on the key `name`.
     pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, Error> {
-        check_name(name)?;
+        self.check_name(name)?;
         let written = self.run.conditions.version;
         if !commands.iter().all(|command| matches!(command, Command::Delete(_))) {
             self.note_growth();

@@ -58,7 +58,7 @@ pub trait Receivers: Debug + Send + Sync {
 enum Scope<'a> {
     /// The key of its round, if it has one.
     One(Option<&'a [u8]>, &'a mut KeyState),
-    /// All keys of a serial keyspace.
+    /// All keys of its keyspace.
     All(&'a mut Database),
 }
 
@@ -227,7 +227,11 @@ impl<'a> Host<'a> {
 
     /// The built-in command that `args` name, if the keyspace offers it.
     fn builtin(&self, args: &Args<'_>) -> Option<&'static Builtin> {
-        Builtin::find(args.at(0)).filter(|builtin| self.has_all_keys() || !builtin.has(Flag::SerialPrograms))
+        Builtin::find(args.at(0)).filter(|builtin| match self.database() {
+            _ if !builtin.has(Flag::SerialPrograms) => true,
+            Some(database) if database.is_flat() => builtin.action.names_its_keys(),
+            database => database.is_some(),
+        })
     }
 
     fn run_builtin(&mut self, action: Action, args: &Args<'_>) -> Result<Reply, Error> {

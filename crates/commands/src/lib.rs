@@ -83,7 +83,7 @@ pub use collections::{REPLY_TOO_LARGE, check_reply_size};
 pub use database::{
     Announcing, Database, Finished, KEYS_REPLY_BYTES_MAX, KEYS_REPLY_TOO_LARGE, Offer, Size, Sizes,
     check_flush, flushed_in_token, is_absent_token, is_keys_command, listed_bytes, listed_keys_max,
-    listed_pattern, transaction_start,
+    listed_pattern, transaction_start, watch_token,
 };
 pub use error::{Code, Error, Reason};
 pub use expiry::expiry_option;
@@ -91,7 +91,7 @@ pub use glob::PATTERN_TOO_SLOW;
 pub use host::{Host, Interpreter, Receivers, SCRIPT_BYTES_MAX};
 pub use one_key::prepare_for_one_key;
 pub use plain::{Plain, run_plain};
-pub use program::{Environment, may_block, newer_commands, run_program};
+pub use program::{Environment, may_block, newer_commands, only_sets, run_program};
 pub use publications::channel_of;
 pub use questions::{Question, kind_published_by, may_ask};
 pub use quorate_interchange::aof::has_payload;
@@ -108,3 +108,4 @@ pub use streams::is_map_of_streams;
 pub use strings::string_argument;
 pub use table::{ByName, COMMANDS, call, call_in_sequence, call_on_empty_key, find};
 pub use tree::{Cursors, check_pages, due_key, is_due_key, pages_below};
+pub use usage::{READ_BYTES_MAX, transaction_too_large};

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use quorate_types::{Limit, Mono, mutant};
-use quorate_wire::{CommandError, Instruction, Output, PROTOCOL_MIN, Program, Reply};
+use quorate_wire::{CommandError, ExpiryRequest, Instruction, Output, PROTOCOL_MIN, Program, Reply};
 
 use crate::args::Args;
 use crate::builtins::Builtin;
@@ -99,6 +99,25 @@ pub fn may_block(program: &Program) -> bool {
     find(args.at(0)).filter(|command| command.has(Flag::Blocks) && command.takes(args.len())).is_some_and(
         |command| matches!((command.verb)(&args, context), Ok(Statement::Across(across)) if across.may_block),
     )
+}
+
+/// Whether `program` only sets values, so that neither its writes nor its replies depend on what its keys have held.
+pub fn only_sets(program: &Program, context: Context) -> bool {
+    program.instructions.iter().all(|instruction| match instruction {
+        Instruction::Command(buffer, spans) => {
+            let args = Args::new(buffer, 0, spans);
+            let Some(command) = find(args.at(0)).filter(|command| command.takes(args.len())) else {
+                // The start of a transaction without watched keys.
+                return args.len() == 1 && args.is(0, "MULTI");
+            };
+            match (command.verb)(&args, context) {
+                Ok(Statement::Put(_, expiry)) => expiry != ExpiryRequest::Keep,
+                statement => matches!(statement, Ok(Statement::PutEach(_))),
+            }
+        }
+        Instruction::Script(_) => false,
+        Instruction::Reply(_) => true,
+    })
 }
 
 /// The protocol and the name of each command in `program` that the previous release lacks.

@@ -103,6 +103,12 @@ pub trait Records: Debug + Send + Sync {
         self.get(key).map(Stored::summary)
     }
 
+    /// The first version with which `key` had its present value, or `None` if that was not looked up. Only in an ordinary keyspace
+    /// can a value get a later version.
+    fn first_version(&self, key: &[u8]) -> Option<Version> {
+        self.summary(key)?.version()
+    }
+
     /// What the [scan](crate::listed_pattern) for `pattern` has found from the token `from` on, and further keys which the records may
     /// lack. Some of them may not match. `None` if there was no such scan.
     fn listed_keys(&self, _from: Option<Token>, _pattern: &[u8]) -> Option<(&[Bytes], Vec<Bytes>)> {

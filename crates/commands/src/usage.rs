@@ -5,12 +5,13 @@
 
 use quorate_types::Limit;
 use quorate_types::limits::VALUE_BYTES_MAX;
+use quorate_wire::AnyKeys;
 
 use crate::error::{Code, Error};
 use crate::records::Conditions;
 
 /// The limit `serial_read_bytes_max`, for the distinct records that a small run reads.
-pub(crate) const READ_BYTES_MAX: usize = 32 << 20;
+pub const READ_BYTES_MAX: usize = 32 << 20;
 /// The limit `change_result_bytes_max`, for the replies of a program and for its messages.
 pub(crate) const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;
 /// What a record takes besides its key and value, in the runner's cache or among the writes of a run.
@@ -34,6 +35,8 @@ pub(crate) const TOO_MUCH_WORK: Error = Error::fixed(
 pub(crate) struct Usage {
     /// Whether it is a small run whose request becomes a large run if it is too large.
     pub(crate) may_become_large: bool,
+    /// Whether it is the run of a transaction in an ordinary keyspace.
+    pub(crate) is_flat: bool,
     /// The distinct records that it has read.
     pub(crate) read: usize,
     pub(crate) written_pages: usize,
@@ -71,6 +74,9 @@ impl Usage {
         let write_bytes_max = conditions.value_bytes_max as usize;
         if let Some(allowance) = conditions.allowance {
             (self.kept() + self.script + self.copied > allowance.bytes).then(|| allowance.memory_error())
+        } else if self.is_flat {
+            let is_within = self.read <= READ_BYTES_MAX && self.written_values <= AnyKeys::WRITTEN_BYTES_MAX;
+            (!is_within).then(transaction_too_large)
         } else if self.read > READ_BYTES_MAX {
             Some(reads_too_much())
         // Values get twice the room, because a script may delete its temporary keys before it ends.
@@ -82,6 +88,20 @@ impl Usage {
             None
         }
     }
+}
+
+/// The error of a transaction in an ordinary keyspace that reads or writes too much.
+#[cold]
+pub fn transaction_too_large() -> Error {
+    Error::exceeds(
+        Limit::TransactionSize,
+        format!(
+            "a transaction writes at most {} keys and {} bytes, and reads at most {READ_BYTES_MAX} bytes \
+             (transaction_size_max); nothing was written. Split it, or pipeline SET to load many keys",
+            AnyKeys::WRITTEN_KEYS_MAX,
+            AnyKeys::WRITTEN_BYTES_MAX
+        ),
+    )
 }
 
 #[cold]

@@ -9,7 +9,7 @@ use crate::chunks::Chunks;
 use crate::error::Error;
 use crate::state::KeyState;
 use crate::tree::Tree;
-use crate::usage::RESULT_BYTES_MAX;
+use crate::usage::{READ_BYTES_MAX, RESULT_BYTES_MAX};
 
 /// What the state of a key takes besides its name and its value.
 pub(super) const STATE_BYTES: usize = size_of::<KeyState>() + size_of::<Tree>() + size_of::<Chunks>();
@@ -54,12 +54,13 @@ impl Database {
             });
             return if is_within { Ok(()) } else { Err(super::STOPPED) };
         }
-        // The results of a small run travel between nodes in one frame.
-        if total_bytes <= RESULT_BYTES_MAX {
+        // The results of a small run travel between nodes in one frame, unless it is flat.
+        let bytes_max = if self.is_flat() { READ_BYTES_MAX } else { RESULT_BYTES_MAX };
+        if total_bytes <= bytes_max {
             return Ok(());
         }
         Err(Error::exceeds(Limit::ChangeResultBytes, format!(
-            "the reply would exceed {RESULT_BYTES_MAX} bytes (change_result_bytes_max); nothing was written. Request fewer elements"
+            "the reply would exceed {bytes_max} bytes (change_result_bytes_max); nothing was written. Request fewer elements"
         )).aborting())
     }
 

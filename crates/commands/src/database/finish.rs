@@ -73,6 +73,7 @@ impl Database {
             ahead.retain(|key| seen.insert(key.clone()));
         }
         (finished.guessed, finished.ahead) = (self.guessed, ahead);
+        finished.doubted = self.doubted;
         (finished.new_pages, finished.is_too_large) = (progress.new_pages, progress.is_too_large);
         (finished.blocked, finished.expired_ms) = (self.blocked, self.expired_ms.get());
         (finished.time_us, finished.has_flushed) = (self.keyless.time_us, self.has_flushed);

@@ -4,14 +4,33 @@
 //! instruction `MULTI key token ...`, and runs only if each key still has its token. Clients can send neither in a program,
 //! because their connection handles these two commands.
 
-use bytes::{BufMut, Bytes};
-use quorate_types::{Timestamp, mutant};
+use bytes::{Buf, BufMut, Bytes};
+use quorate_types::{NodeId, Timestamp, Version, mutant};
 use quorate_wire::{Instruction, Reply};
 
 use super::Database;
 use crate::args::{Args, OwnedArgs};
 use crate::error::Error;
 use crate::tree::{due_key, is_due_key};
+
+/// The bytes of a token before its version.
+const STATE_BYTES: usize = 9;
+
+/// The token of a key in an ordinary keyspace, from what a read has found: whether it `exists`, and the `version` of its record.
+pub fn watch_token(exists: bool, version: Option<Version>) -> Bytes {
+    token_of(exists, Timestamp(0), version)
+}
+
+fn token_of(exists: bool, flushed: Timestamp, version: Option<Version>) -> Bytes {
+    let mut token = vec![exists.into()];
+    // In a serial keyspace, a flush hides the versions, so it must change the token itself.
+    token.put_u64(flushed.0);
+    if let Some(version) = version {
+        token.put_u64(version.timestamp.0);
+        token.put_u32(version.node.0);
+    }
+    token.into()
+}
 
 /// The first instruction of a transaction that depends on these keys, each with the token that `WATCH` has returned.
 pub fn transaction_start<'a>(watched: impl Iterator<Item = (&'a Bytes, &'a Bytes)>) -> Instruction {
@@ -48,7 +67,7 @@ impl Database {
         }
         mutant!(programs::WatchIgnored => return Some(rest));
         // All keys are compared, so that one run finds all that must be read.
-        let is_changed = |at: &usize| !self.token(start.at(at - 1)).is_ok_and(|token| token == start.at(*at));
+        let is_changed = |at: &usize| !self.has_token(start.at(at - 1), start.at(*at));
         ((2..start.len()).step_by(2).filter(is_changed).count() == 0).then_some(rest)
     }
 
@@ -60,13 +79,18 @@ impl Database {
         }
         let flushed = self.run.conditions.flushed;
         let key = self.key(name)?;
-        let mut token = vec![key.value.is_some().into()];
-        // A flush hides the versions, so it must change the token itself.
-        token.put_u64(flushed.0);
-        if let Some((_, version)) = key.versions {
-            token.put_u64(version.timestamp.0);
-            token.put_u32(version.node.0);
+        Ok(token_of(key.value.is_some(), flushed, key.versions.map(|(_, version)| version)))
+    }
+
+    fn has_token(&mut self, name: &[u8], expected: &[u8]) -> bool {
+        let Ok(token) = self.token(name) else { return false };
+        if token == expected {
+            return true;
         }
-        Ok(token.into())
+        // The value may have kept its place under a later version.
+        let Some((state, mut version)) = expected.split_at_checked(STATE_BYTES) else { return false };
+        let (Ok(time), Ok(node)) = (version.try_get_u64(), version.try_get_u32()) else { return false };
+        token.starts_with(state)
+            && self.has_version(name, Version::new(Timestamp(time), NodeId(node))).unwrap_or(false)
     }
 }
