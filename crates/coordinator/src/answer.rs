@@ -4,6 +4,8 @@ use bytes::Bytes;
 use quorate_types::{NodeId, ReadOutcome, Receipt, Record, Refusal, Siblings, Version};
 use quorate_wire::{FailedIn, Failure, ResponseBody};
 
+use crate::access::Found;
+
 /// Why a request was not accepted. Nothing was sent.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PlanError {
@@ -30,6 +32,8 @@ pub enum ReadEnd {
     Outcome(ReadOutcome),
     /// The siblings that a read with a context found.
     Siblings(Box<Siblings>),
+    /// The record as it is stored, for a transaction or a request that waits for one.
+    Stored(Found),
     /// Why it failed.
     Failed(FailedIn, Failure),
 }
@@ -52,6 +56,7 @@ impl From<ReadEnd> for ResponseBody {
         match end {
             ReadEnd::Outcome(outcome) => ResponseBody::Read(outcome),
             ReadEnd::Siblings(siblings) => ResponseBody::Siblings(siblings),
+            ReadEnd::Stored(_) => unreachable!("no client gets a record as it is stored"),
             ReadEnd::Failed(step, failure) => ResponseBody::Failed(step, failure),
         }
     }

@@ -41,6 +41,7 @@
 pub(crate) mod direct;
 mod proposal;
 mod round;
+mod steps;
 mod waiter;
 
 use std::time::Duration;
@@ -115,7 +116,7 @@ impl Changes {
             return context.refuse(owner, why);
         }
         let found = self.find(&change.head);
-        let mut waiter = Waiter::new(context, change);
+        let waiter = Waiter::new(context, change);
         if let Some(slot) = found {
             context.wake(deadline, slot);
             return self.step(context, live, slot, |rounds, _| rounds.push(waiter));
@@ -127,11 +128,14 @@ impl Changes {
                 context.wake(deadline, slot);
                 self.step(context, live, slot, Rounds::begin_first);
             }
-            Err(why) => {
-                let nobody = Quorum::new(quorate_membership::ReplicaSets::Settled(&[]), level);
-                waiter.fail(context, &Tracker::new(context, nobody), &Failure::Refused(why));
-            }
+            Err(why) => fail(context, waiter, &Failure::Refused(why)),
         }
+    }
+
+    /// Answers a change that has waited in vain for the end of an intent.
+    pub(crate) fn fail(context: &mut Context, change: ClientChange, why: &Failure) {
+        let waiter = Waiter::new(context, change);
+        fail(context, waiter, why);
     }
 
     pub(crate) fn has_rounds_in(&self, keyspace: KeyspaceId) -> bool {
@@ -222,4 +226,10 @@ impl Changes {
             self.rounds.end(slot);
         }
     }
+}
+
+/// Fails a request that has no round.
+fn fail(context: &mut Context, mut waiter: Waiter, why: &Failure) {
+    let nobody = Quorum::new(quorate_membership::ReplicaSets::Settled(&[]), waiter.change.level());
+    waiter.fail(context, &Tracker::new(context, nobody), why);
 }

@@ -2,8 +2,9 @@
 
 use quorate_commands::{is_unconditional, time};
 use quorate_types::{Level, Mono, Record, Refusal, Timestamp, TruncationMark, Version};
-use quorate_wire::{ChangeId, Command, Condition, ExpiryRequest, Program};
+use quorate_wire::{ChangeId, Command, Condition, ExpiryRequest, Holder, Program};
 
+use crate::access::RoundStep;
 use crate::answer::Findings;
 use crate::head::{Head, KeyId, Owner};
 use crate::request::{ClientWrite, WriteHandle};
@@ -24,6 +25,8 @@ pub struct ClientChange {
     pub(crate) is_met_locally: bool,
     /// The answer if its program adds data.
     pub(crate) growth_refusal: Option<Box<Refusal>>,
+    /// If it has waited for intents: its age, and their number.
+    pub(crate) waited: Option<Box<(Holder, u32)>>,
 }
 
 /// What a round does with the newest record of its key.
@@ -32,6 +35,8 @@ pub(crate) enum Work {
     /// It runs these commands. There is at least one.
     Commands(Vec<Command>),
     Program(Box<Program>),
+    /// It takes a step of a transaction.
+    Step(Box<RoundStep>),
     /// It only brings the record to a majority.
     Nothing,
     /// The same for the read of a watch, with what that read has found out.
@@ -136,6 +141,30 @@ impl ClientChange {
         ClientChange::new(head, Work::Program(program), ChangeKind::SentOnce)
     }
 
+    /// A step of a transaction. Its owner is an access.
+    pub fn of_step(head: Head, step: Box<RoundStep>) -> ClientChange {
+        let after = step.above().map_or(Timestamp(0), |above| above.timestamp);
+        ClientChange::new(head, Work::Step(step), ChangeKind::SentOnce).after(after)
+    }
+
+    #[inline]
+    pub(crate) fn step(&self) -> Option<&RoundStep> {
+        if let Work::Step(step) = &self.work { Some(step) } else { None }
+    }
+
+    /// Whether it must wait if its key has an intent. A put replaces that, and the steps of transactions deal with it themselves.
+    pub fn waits_for_intents(&self) -> bool {
+        match &self.work {
+            Work::Commands(commands) => {
+                let keeps_expiry = matches!(commands[..], [Command::Set { expiry: ExpiryRequest::Keep, .. }]);
+                keeps_expiry || !matches!(self.kind, ChangeKind::Put(_))
+            }
+            Work::Program(_) => true,
+            Work::Step(step) => **step == RoundStep::Inspect,
+            Work::Nothing | Work::Confirm(_) => false,
+        }
+    }
+
     /// A write of the value or of the `expiry` alone that has read the record of a change. The part that it keeps needs its
     /// chain. `version` is that of an earlier attempt.
     pub fn of_part(write: ClientWrite, expiry: ExpiryRequest, version: Option<Version>) -> ClientChange {
@@ -207,6 +236,7 @@ impl ClientChange {
             prepares_next: false,
             is_met_locally: false,
             growth_refusal: None,
+            waited: None,
         }
     }
 
@@ -248,7 +278,7 @@ impl ClientChange {
 
     pub(crate) fn bytes(&self) -> u64 {
         let work = self.program().map_or_else(|| Command::memory_of(self.commands()), Program::bytes);
-        (self.head.key.len() + work) as u64
+        (self.head.key.len() + work + self.step().map_or(0, RoundStep::bytes)) as u64
     }
 }
 

@@ -7,17 +7,19 @@ use std::time::Duration;
 use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_types::{
-    KeyspaceId, Limit, Mono, NodeId, Now, ReadOutcome, Receipt, Record, Refusal, TruncationMark, mutant,
+    BucketId, KeyspaceId, Limit, Mono, NodeId, Now, PartitionId, ReadOutcome, Receipt, Record, Refusal,
+    TruncationMark, mutant,
 };
 use quorate_wire::{Decision, Failure, Response, ResponseBody};
 
+use crate::access::{AccessResult, AccessTicket, Found};
 use crate::answer::{Findings, PlanError, ReadEnd, WatchReadResult};
 use crate::caches::Caches;
 use crate::config::CoordinatorConfig;
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
 use crate::effect::Effect;
-use crate::handover::Handover;
+use crate::handover::{Blocked, Handover};
 use crate::head::{Head, Owner};
 use crate::latency::Latencies;
 use crate::limits::{DiskTakes, HedgeBudget, LargeWrite};
@@ -109,6 +111,37 @@ impl Context<'_> {
         &mut self.shared.load
     }
 
+    /// What distant nodes and slow disks add to one step of a transaction.
+    pub(crate) fn step_time(&self, live: &dyn Liveness, keyspace: KeyspaceId) -> Duration {
+        live.distance_max()
+            + live.sync_time(&self.shared.topology, BucketId { keyspace, partition: PartitionId(0) })
+    }
+
+    /// Hands a read at a majority over to the waits if its `newest` record is an intent, and returns whether it did.
+    #[inline]
+    pub(crate) fn waits_for_intent(&mut self, read: &Head, newest: Option<&Record>) -> bool {
+        let Some(id) = newest.and_then(Record::intent_id).filter(|_| read.owner.waits_for_intents()) else {
+            return false;
+        };
+        mutant!(transactions::GetShowsOld if matches!(read.owner, Owner::Client(_)) => return false);
+        self.hand_over(Handover::Wait(Blocked::Read(Box::new(read.clone())), id));
+        true
+    }
+
+    /// The end of `read` with the newest record of its key. A client gets the old state of an intent.
+    #[inline]
+    pub(crate) fn read_end(&mut self, read: &Head, newest: Option<Record>) -> ReadEnd {
+        match read.owner {
+            Owner::Access(_) | Owner::Wait(_) => ReadEnd::Stored(Found::of(newest)),
+            Owner::Watch(_) => ReadEnd::Outcome(self.read_outcome(read, newest)),
+            _ => ReadEnd::Outcome(self.read_outcome(read, newest.and_then(Record::without_intent))),
+        }
+    }
+
+    pub(crate) fn end_access(&mut self, ticket: AccessTicket, result: AccessResult) {
+        self.out.push(Effect::AccessEnded(ticket, Box::new(result)));
+    }
+
     /// What `read` returns for the newest record of its key. A runner gets an expired one too, and judges it by the time of its run.
     #[inline]
     pub(crate) fn read_outcome(&mut self, read: &Head, newest: Option<Record>) -> ReadOutcome {
@@ -164,7 +197,9 @@ impl Context<'_> {
             }
             Owner::Runner(ticket) => self.out.push(Effect::Accessed { ticket, body: Box::new(body) }),
             Owner::Nobody => {}
-            Owner::Write { .. } | Owner::Watch(_) => unreachable!("writes and watches own only reads"),
+            Owner::Write { .. } | Owner::Watch(_) | Owner::Wait(_) | Owner::Access(_) => {
+                unreachable!("this owner gets no response")
+            }
         }
     }
 
@@ -183,6 +218,14 @@ impl Context<'_> {
                 let result = Box::new(WatchReadResult::new(end, findings.unwrap_or_default()));
                 self.out.push(Effect::WatchRead { number, result });
             }
+            Owner::Wait(number) => self.hand_over(Handover::Polled(Slot(number), Box::new(end), receipt)),
+            Owner::Access(ticket) => match end {
+                ReadEnd::Stored(found) => self.end_access(ticket, AccessResult::Found(found)),
+                ReadEnd::Failed(_, failure) => self.end_access(ticket, AccessResult::Failed(failure)),
+                ReadEnd::Outcome(_) | ReadEnd::Siblings(_) => {
+                    unreachable!("an access gets the record as it is stored")
+                }
+            },
             _ => self.answer(owner, end.into(), receipt),
         }
     }

@@ -1,6 +1,7 @@
 //! The entry point: plans requests and passes events to the write, read, page and explain tasks.
 
 mod changes;
+mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -42,6 +43,9 @@ use crate::request::{
 };
 use crate::slab::{Kind, Slot};
 use crate::tracker::Tracker;
+use crate::transaction::Transactions;
+use crate::transaction::commit::Commits;
+use crate::transaction::waits::Waits;
 use crate::write::Writes;
 
 /// Requests in flight.
@@ -61,6 +65,8 @@ pub struct InFlight {
     pub pages: usize,
     /// Explains.
     pub explains: usize,
+    /// Transactions, answered ones that still roll back included, and finishers.
+    pub transactions: usize,
 }
 
 impl InFlight {
@@ -81,6 +87,9 @@ pub struct Coordinator {
     changes: Changes,
     delegations: Delegations,
     keyless: KeylessPrograms,
+    transactions: Transactions,
+    commits: Commits,
+    waits: Waits,
     queries: Queries,
     reads: Reads,
     routes: Vec<KnownRoute>,
@@ -123,6 +132,9 @@ impl Coordinator {
             changes: Changes::new(),
             delegations: Delegations::new(Kind::Delegation),
             keyless: KeylessPrograms::new(),
+            transactions: Transactions::new(),
+            commits: Commits::new(Kind::Commit),
+            waits: Waits::new(Kind::Wait),
             queries: Queries::new(Kind::Query),
             reads: Reads::new(Kind::Read),
             routes: Vec::new(),
@@ -149,6 +161,9 @@ impl Coordinator {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.replan(&mut context, live, has_changed);
         self.changes.replan(&mut context, live, has_changed);
+        for slot in self.commits.slots_where(|task| has_changed(task.bucket)) {
+            self.commits.give_up(&mut context, slot);
+        }
         self.ranges.on_topology(&mut context, live);
         let reads = self.reads.withdraw(&mut context, has_changed);
         let pages = self.pages.withdraw(&mut context, has_changed);
@@ -273,6 +288,7 @@ impl Coordinator {
         match slot.kind() {
             Some(Kind::Write) => self.writes.on_stamp(&mut context, live, slot, stamp),
             Some(Kind::ChangePhase) => self.changes.on_stamp(&mut context, live, slot, stamp),
+            Some(Kind::Transaction) => self.transactions.on_stamp(&mut context, live, slot, stamp),
             _ => self.queries.on_stamp(&mut context, live, slot, stamp, &mut self.writes),
         }
         self.hand_over(now, live, out);
@@ -377,6 +393,7 @@ impl Coordinator {
             Kind::Page => self.pages.get(slot).map(|task| task.owner),
             Kind::Range => self.ranges.owner_of(slot),
             Kind::Change | Kind::DirectChange | Kind::ChangePhase | Kind::Delegation | Kind::Program => None,
+            Kind::Transaction | Kind::Commit | Kind::Wait => None,
             Kind::Query => self.queries.get(slot).map(|task| task.write.head.owner),
         }
     }
@@ -435,6 +452,9 @@ impl Coordinator {
             Some(Kind::Delegation) => {
                 self.delegations.on_read_reply(&mut context, live, reply.from, slot, reply.result);
             }
+            Some(Kind::Commit) => {
+                self.commits.on_reply(&mut context, slot, reply.from, Err(Refusal::Unreachable))
+            }
             Some(Kind::Query) => self.queries.on_reply(&mut context, reply),
             _ => context.counters().answers_stale += 1,
         }
@@ -483,6 +503,7 @@ impl Coordinator {
     pub fn on_peer_down(&mut self, now: Now, live: &impl Liveness, node: NodeId, out: &mut Vec<Effect>) {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.changes.on_peer_down(&mut context, live, node);
+        self.commits.on_peer_down(&mut context, node);
         self.delegations.on_peer_down(&mut context, live, node);
         self.queries.on_peer_down(&mut context, node);
         self.reads.on_peer_down(&mut context, live, node);
@@ -497,8 +518,8 @@ impl Coordinator {
         assert!(self.shared.handovers.is_empty(), "a request is left between two tasks");
         let mut due = std::mem::take(&mut self.due);
         self.shared.deadlines.take_due(now.mono, &mut due);
-        let mut context = Context { now, shared: &mut self.shared, out };
         for slot in due.drain(..) {
+            let mut context = Context { now, shared: &mut self.shared, out };
             match slot.kind() {
                 Some(Kind::Write) => self.writes.on_timer(&mut context, live, slot),
                 Some(Kind::Read) => self.reads.on_timer(&mut context, live, slot),
@@ -510,6 +531,9 @@ impl Coordinator {
                 Some(Kind::DirectChange) => self.changes.direct.on_timer(&mut context, slot),
                 Some(Kind::Delegation) => self.delegations.on_timer(&mut context, live, slot),
                 Some(Kind::Program) => self.keyless.proceed(&mut context, slot),
+                Some(Kind::Transaction) => self.transactions.on_timer(&mut context, live, slot),
+                Some(Kind::Commit) => self.commits.give_up(&mut context, slot),
+                Some(Kind::Wait) => self.poll_wait(now, live, slot, out),
                 Some(Kind::ChangePhase) | None => {}
             }
         }
@@ -532,6 +556,7 @@ impl Coordinator {
             reads: self.reads.len(),
             pages: self.pages.len() + self.ranges.len(),
             explains: self.explains.len(),
+            transactions: self.transactions.len() + self.commits.len(),
         }
     }
 
@@ -541,6 +566,8 @@ impl Coordinator {
             || self.queries.values().any(|task| task.write.head.keyspace == keyspace)
             || self.delegations.values().any(|task| task.change.head.keyspace == keyspace)
             || self.changes.has_rounds_in(keyspace)
+            || self.transactions.has_writes_in(keyspace)
+            || self.waits.values().any(|wait| wait.request.head().keyspace == keyspace)
     }
 
     /// The counters since the start.

@@ -37,6 +37,20 @@ quorate_types::counters! {
     changes_delegated,
     /// Phases of changes that began again, mostly because another node changed the key at the same time.
     change_retries,
+    /// Transactions on any keys of an ordinary keyspace that were started.
+    transactions,
+    /// Those that were committed, and whose intents their coordinator has seen resolved.
+    transactions_committed,
+    /// Those that ended with an error or an unknown outcome.
+    transactions_failed,
+    /// Attempts of transactions that failed because another request came first.
+    transaction_conflicts,
+    /// Attempts of transactions that were followed by another.
+    transaction_retries,
+    /// Intents that a finisher has resolved, because their coordinator was gone or too slow.
+    intents_abandoned,
+    /// Times that a request which kept losing has asked the nodes to hold its keys.
+    holds,
     /// Reads that met an unfinished change of their key, and continued as one.
     reads_as_changes,
     /// Writes that needed a round of consensus as their second phase: some replicas took them, and others had something newer.

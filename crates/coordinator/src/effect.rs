@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Receipt, Token, Version};
 use quorate_wire::{
-    CombinedProposal, Decision, Delegation, FullIf, IfBehind, Proposal, Purpose, RangeAsk, Response,
+    CombinedProposal, Decision, Delegation, FullIf, Hold, IfBehind, Proposal, Purpose, RangeAsk, Response,
     ResponseBody, ScanScope,
 };
 
+use crate::access::{Access, AccessResult, AccessTicket};
 use crate::answer::{ReadEnd, WatchReadResult};
 use crate::client_change::ClientChange;
 use crate::head::{Delegator, Head, Origin, RunnerTicket};
@@ -132,6 +133,12 @@ pub enum Effect {
         /// The end of the wait.
         until: Mono,
     },
+    /// Start an access in the coordinator of the shard that has its key. Pass its result to `on_accessed`.
+    Access(Box<Access>),
+    /// An access has ended.
+    AccessEnded(AccessTicket, Box<AccessResult>),
+    /// Tell all nodes to delay other writes of some keys, or to stop that.
+    Hold(Box<Hold>),
     /// A request is slow; its answer is the next effect.
     Slow(Box<SlowRequest>),
     /// Store a hint for a replica that did not acknowledge. At most one per write and replica.
@@ -163,7 +170,7 @@ impl Effect {
 pub enum RoundAsk {
     /// To promise or to accept.
     Vote(Box<Proposal>),
-    /// To promise and accept in one step. The replica is on another node.
+    /// To promise and accept in one step. Unless it is a commit, the replica is on another node.
     Combined(Box<CombinedProposal>),
     /// To accept a combined proposal that another node has accepted. The replica is the local one. Its sync may wait for
     /// the given time, in which a third replica is expected to decide the round.

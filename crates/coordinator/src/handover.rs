@@ -3,9 +3,15 @@
 //! The tasks don't know each other. One that can't go on leaves a handover, which the coordinator carries out before its call
 //! returns.
 
+use quorate_types::Receipt;
+use quorate_types::intent::TransactionId;
+use quorate_wire::Failure;
+
+use crate::answer::ReadEnd;
 use crate::client_change::ClientChange;
-use crate::head::KeyId;
+use crate::head::{Head, KeyId};
 use crate::request::WriteHandle;
+use crate::slab::Slot;
 
 #[derive(Debug)]
 pub(crate) enum Handover {
@@ -17,6 +23,36 @@ pub(crate) enum Handover {
     ToRound(WriteHandle),
     /// The round of a write has ended.
     FromRound(WriteHandle, RoundEnd),
+    /// A request has met the intent of this transaction, and must wait for its end.
+    Wait(Blocked, TransactionId),
+    /// The read of a request that waits has ended.
+    Polled(Slot, Box<ReadEnd>, Option<Box<Receipt>>),
+    /// A change has waited in vain.
+    Failed(Box<ClientChange>, Failure),
+}
+
+/// A request that has met an intent.
+#[derive(Debug)]
+pub(crate) enum Blocked {
+    Read(Box<Head>),
+    /// None of its rounds so far has applied it, and none will.
+    Change(Box<ClientChange>),
+}
+
+impl Blocked {
+    pub(crate) fn head(&self) -> &Head {
+        match self {
+            Blocked::Read(read) => read,
+            Blocked::Change(change) => &change.head,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        match self {
+            Blocked::Read(read) => read.key.len() as u64,
+            Blocked::Change(change) => change.bytes(),
+        }
+    }
 }
 
 /// What became of a write that had to continue as a change.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Level, Mono, Record, SessionId, Token};
 
+use crate::access::AccessTicket;
 use crate::tag::Tag;
 
 /// Where the answer to a client goes.
@@ -41,6 +42,10 @@ pub enum Owner {
     Peer(Delegator),
     /// The runner of a serial keyspace.
     Runner(RunnerTicket),
+    /// A transaction or a finisher.
+    Access(AccessTicket),
+    /// The request with this number, which waits for the end of an intent.
+    Wait(u64),
     /// Nobody waits for a round that only repairs.
     Nobody,
 }
@@ -74,7 +79,14 @@ impl Owner {
         match *self {
             Owner::Client(Origin { tag, .. }) | Owner::Write { tag, .. } => Some(tag),
             Owner::Watch(_) | Owner::Peer(_) | Owner::Runner(_) | Owner::Nobody => None,
+            Owner::Access(_) | Owner::Wait(_) => None,
         }
+    }
+
+    /// Whether its read at a majority waits for the end of an intent.
+    #[inline]
+    pub fn waits_for_intents(&self) -> bool {
+        !matches!(self, Owner::Watch(_) | Owner::Wait(_) | Owner::Access(AccessTicket { is_check: true, .. }))
     }
 
     /// A number that differs between the requests of one owner.
@@ -83,6 +95,8 @@ impl Owner {
             Owner::Client(Origin { number, .. })
             | Owner::Write { number, .. }
             | Owner::Watch(number)
+            | Owner::Wait(number)
+            | Owner::Access(AccessTicket { task: number, .. })
             | Owner::Runner(RunnerTicket { number, .. })
             | Owner::Peer(Delegator { id: number, .. }) => number,
             Owner::Nobody => 0,

@@ -82,6 +82,8 @@
 //! - **Hinted handoff** (`handoff.rs`) keeps the write for the replica, as the effect `Hint`. The node stores the hint, and delivers
 //!   it when the replica is back. Its test is `tests/coordinator/handoff.rs`.
 //!
+//! `transaction.rs` explains how requests on several keys are built from the rounds of single keys.
+//!
 //! A [`Watch`] is a machine of the same kind. It turns the changed keys that replicas report into events for one watcher.
 //!
 //! The state diagrams are at the heads of `write.rs`, `query.rs` (the first phase of LINEARIZABLE writes) and `read.rs`.
@@ -114,6 +116,7 @@
 
 #![forbid(unsafe_code)]
 
+mod access;
 mod answer;
 mod caches;
 mod change;
@@ -148,10 +151,12 @@ mod slab;
 mod slow;
 mod tag;
 mod tracker;
+mod transaction;
 mod truncation;
 mod watch;
 mod write;
 
+pub use access::{Access, AccessKind, AccessResult, AccessTicket, Expected, Found, RoundStep};
 pub use answer::{ReadEnd, WatchReadResult};
 pub use change::direct::{BUSY_VALUE_BYTES_MAX, OnlyCopy};
 pub use client_change::ClientChange;
@@ -176,6 +181,7 @@ pub use request::{
 };
 pub use slow::{Replies, RequestTarget, SlowRequest};
 pub use tag::Tag;
+pub use transaction::ClientTransaction;
 pub use truncation::Truncation;
 pub use watch::context::{WatchContext, WatchEffect};
 pub use watch::holders::HoldersCache;

@@ -189,6 +189,12 @@ impl Quorum {
         self.voters().iter().all(|set| members.without(self.stand_ins).and(*set).len() >= set.majority())
     }
 
+    /// Whether its level needs a majority of the voters, whichever replicas answer.
+    pub(crate) fn overlaps_rounds(&self) -> bool {
+        let counted = self.counted().without(self.stand_ins);
+        self.required >= self.sets[0].majority() && self.is_majority(counted)
+    }
+
     fn voters(&self) -> [ReplicaMask; 2] {
         self.spread.map_or(self.sets, |spread| spread.voters)
     }

@@ -23,7 +23,10 @@ pub(crate) enum Kind {
     Program = 8,
     Delegation = 9,
     Range = 10,
+    Transaction = 11,
     DirectChange = 12,
+    Commit = 13,
+    Wait = 14,
 }
 
 /// `generation << 32 | kind << 28 | index`.
@@ -51,7 +54,10 @@ impl Slot {
             8 => Some(Kind::Program),
             9 => Some(Kind::Delegation),
             10 => Some(Kind::Range),
+            11 => Some(Kind::Transaction),
             12 => Some(Kind::DirectChange),
+            13 => Some(Kind::Commit),
+            14 => Some(Kind::Wait),
             _ => None,
         }
     }

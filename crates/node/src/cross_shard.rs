@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_coordinator::{
-    Origin, PageHandle, RequestTarget, RunnerTicket, WatchRead, WatchReadResult, WriteResult,
+    AccessResult, AccessTicket, Origin, PageHandle, RequestTarget, RunnerTicket, WatchRead, WatchReadResult,
+    WriteResult,
 };
 use quorate_membership::{Contacts, PartitionSet, Topology};
 use quorate_serial::{Access, Accessed, Route};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestamp, Token, TruncationMark};
 use quorate_wire::{
-    ChangesAsk, ChangesReply, ConversionReport, PageResult, PeerMessage, PlaceId, QuotaPart, RangeAsk,
+    ChangesAsk, ChangesReply, ConversionReport, Hold, PageResult, PeerMessage, PlaceId, QuotaPart, RangeAsk,
     Request, SyncTime, Work, WorkResult,
 };
 
@@ -119,6 +120,8 @@ pub enum CrossShardMessage {
     Undelete(Box<quorate_wire::UndeleteMessage>),
     /// Between the shard that hosts a serial keyspace, and those of its requests and records.
     Serial(Vec<SerialStep>),
+    /// Between the shard that coordinates a transaction, and those of its keys.
+    Transactions(Vec<TransactionStep>),
     /// What the sender has of a cache, if that has changed.
     Cache(KeyspaceId, CachePart),
     /// The same for all keyspaces with a quota.
@@ -193,6 +196,17 @@ pub enum SerialStep {
     Lent(RunnerId, usize),
     /// To shard 0: the runner gives the allowance back, or stops waiting for it.
     Release(RunnerId),
+}
+
+/// A step of a transaction that another shard takes.
+#[derive(Clone, Debug, PartialEq)]
+pub enum TransactionStep {
+    /// To the shard of the key.
+    Access(quorate_coordinator::Access),
+    /// To the shard of the transaction.
+    Result(AccessTicket, AccessResult),
+    /// To the shard of the keys, which passes it on to the other nodes.
+    Hold(Hold),
 }
 
 /// Identifies a runner among all that a node has had.

@@ -10,6 +10,7 @@ mod changes;
 mod delegated;
 mod direct_reads;
 mod held;
+mod holds;
 mod pages;
 mod read_first;
 mod route;
@@ -17,6 +18,7 @@ mod runner_accesses;
 mod sessions;
 mod siblings;
 mod stamping;
+mod transactions;
 mod truncation;
 mod truncation_tasks;
 mod writes;
@@ -33,6 +35,8 @@ use quorate_coordinator::{
 use quorate_membership::Topology;
 use quorate_serial::{is_journal_key, journal_key};
 use quorate_store::Store;
+use quorate_types::intent::is_decision_key;
+use quorate_types::limits::SHARDS_MAX;
 use quorate_types::{
     CausalContext, Dot, KeyspaceId, Level, Limit, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
     mutant,
@@ -43,6 +47,7 @@ use self::causal::check_context;
 pub(crate) use self::changes::check_newer_commands;
 use self::direct_reads::DirectReads;
 use self::held::HeldRequests;
+use self::holds::Holds;
 use self::read_first::ReadingFirst;
 use self::sessions::Sessions;
 use self::siblings::SiblingWrites;
@@ -52,6 +57,7 @@ use self::truncation_tasks::Truncations;
 pub(crate) use self::writes::check_new_value;
 use crate::config::ShardConfig;
 use crate::context::Context;
+use crate::cross_shard::TransactionStep;
 use crate::outcome::Outcome;
 use crate::replica::LocalReplica;
 use crate::replica::outline::outline_of;
@@ -84,6 +90,9 @@ impl Arrival {
         level: Option<Level>,
     ) -> Result<Head, Refusal> {
         let (Arrival { owner, deadline, want_receipt }, token) = (self, cx.topology.checked_key(&key)?);
+        if is_decision_key(&key) {
+            return Err(Refusal::Unsupported { what: "a key that is reserved for transactions".to_owned() });
+        }
         Ok(Head { owner, keyspace, key, token, level, deadline, want_receipt, needs_value: true })
     }
 }
@@ -152,6 +161,10 @@ pub(crate) struct Requests {
     siblings: SiblingWrites,
     truncations: Truncations,
     held: HeldRequests,
+    holds: Holds,
+    /// What transactions have for each other shard.
+    steps: [Vec<TransactionStep>; SHARDS_MAX],
+    has_steps: bool,
 }
 
 /// What a write has if it came with a context, or its keyspace has siblings.
@@ -193,6 +206,9 @@ impl Requests {
             siblings: SiblingWrites::default(),
             truncations: Truncations::new(config.shard),
             held: HeldRequests::default(),
+            holds: Holds::default(),
+            steps: Default::default(),
+            has_steps: false,
         }
     }
 
@@ -328,6 +344,9 @@ impl Requests {
                     self.admit_program(cx, replica, arrival.head(cx, keyspace, key, None)?, program)?;
                 self.queue_change(cx, replica, change);
             }
+            RequestBody::Program { keyspace, key: None, program } if program.any_keys.is_some() => {
+                self.begin_transaction(cx, replica, arrival, keyspace, program)?;
+            }
             RequestBody::Program { key: None, program, .. } => self.begin_keyless(cx, arrival, program)?,
             RequestBody::Settle { keyspace, .. } => return Err(not_serial(cx, keyspace)),
             RequestBody::Change { keyspace, key, commands, id } => {
@@ -389,6 +408,9 @@ impl Requests {
             Some(_) => {}
             None => self.sessions.release_all(),
         }
+        if self.holds.next_timer().is_some_and(|at| at <= cx.now.mono) {
+            self.end_late_holds(cx, replica);
+        }
         self.make_direct_reads_tasks(cx, Some(cx.now.mono));
         if self.coordinator.next_timer().is_some_and(|at| at <= cx.now.mono) {
             self.coordinator.on_tick(cx.now, cx.peers, &mut self.effects);
@@ -419,6 +441,7 @@ impl Requests {
             self.siblings.next_timer(),
             self.stamps.next_timer(),
             self.held.next_timer(),
+            self.holds.next_timer(),
         ])
     }
 
@@ -431,10 +454,10 @@ impl Requests {
         );
     }
 
-    /// Whether a request that has started may still write to `keyspace`. Those that wait for the clock and truncations are rare,
+    /// Whether a request that has started may still write to `keyspace`. Truncations, and those that wait for the clock or a hold, are rare,
     /// and count in any keyspace.
     pub(crate) fn has_writes_in(&self, keyspace: KeyspaceId) -> bool {
-        self.parked() + self.truncations.len() > 0
+        self.parked() + self.truncations.len() + self.holds.delayed() > 0
             || self.reading_first.has_writes_in(keyspace)
             || self.coordinator.has_writes_in(keyspace)
     }
@@ -448,6 +471,7 @@ impl Requests {
             && self.coordinator.in_flight().is_idle()
             && self.truncations.len() == 0
             && self.held.next_timer().is_none()
+            && self.holds.delayed() == 0
     }
 }
 

@@ -476,6 +476,7 @@ impl Shard {
             CrossShardMessage::Identical(as_of_ms) => self.jobs.lag.on_shard_identical(cx, from, as_of_ms),
             CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
             CrossShardMessage::Serial(steps) => self.serial.on_steps(cx, replica, &mut self.requests, steps),
+            CrossShardMessage::Transactions(steps) => self.requests.on_steps(cx, replica, steps),
             CrossShardMessage::Quotas(counted, parts) => {
                 self.jobs.quotas.on_shard_report(from, counted, parts);
             }

@@ -174,6 +174,7 @@ impl sealed::Body for PeerMessage {
             Self::Room(room) => out.put(room),
             Self::Health(health) => out.put(health),
             Self::Delays(delays) => out.put(delays),
+            Self::Hold(hold) => out.put(hold),
             Self::Quotas(parts) | Self::Expiring(parts) => out.put(parts),
             Self::KeysThatFit(counts) => out.put(counts),
             Self::Conversion(report) => out.put(report),

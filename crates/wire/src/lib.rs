@@ -74,6 +74,7 @@ mod figure;
 mod frame;
 mod gossip;
 mod handshake;
+mod hold;
 mod hot_keys;
 mod if_behind;
 mod keyspace;
@@ -144,6 +145,7 @@ pub use handshake::{
     PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_OF_JOINS, PROTOCOL_STORED, PROTOCOL_TRANSACTIONS, Role, Welcome,
     release_of,
 };
+pub use hold::{Hold, Holder};
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
 pub use if_behind::IfBehind;
 pub use keyspace::{

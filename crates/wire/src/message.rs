@@ -94,6 +94,7 @@ kinds! {
     KeysThatFit = 99,
     // Protocol 12 begins here. A new message gets the next number, which keeps it from the previous release.
     Expiring = 100,
+    Hold = 101,
 }
 
 impl Request {

@@ -190,6 +190,8 @@ pub enum PeerMessage {
     Quotas(Vec<crate::room::QuotaPart>),
     /// The part of that which has an expiry, for each keyspace that evicts only such keys. Sent with `Quotas`. Needs protocol 12.
     Expiring(Vec<crate::room::QuotaPart>),
+    /// Sent by the dialler to the shard of the keys. Needs protocol 12.
+    Hold(Box<crate::Hold>),
     /// For each serial keyspace that evicts, how many keys it may have before they fill the sender's memory. Sent with `Quotas`.
     KeysThatFit(Vec<(KeyspaceId, u64)>),
     /// Sent by the dialler's shard 0 to that of the peer each second, while any node has a delay to report.

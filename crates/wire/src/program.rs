@@ -223,6 +223,7 @@ pub struct Executed {
 impl Executed {
     /// The result of a program that has at most one version.
     #[inline]
+    #[expect(clippy::fn_params_excessive_bools, reason = "the parameters are its fields")]
     pub fn new(output: Output, is_written: bool, version: Option<Version>) -> Executed {
         Executed { output, is_written, version, key_versions: Vec::new() }
     }

@@ -83,6 +83,8 @@ pub enum Base {
         /// The ballot of its chain, or the time up to which the proposer takes chains for purged if that is later.
         chain: Timestamp,
     },
+    /// Anything below the ballot. Only the commit of a transaction has it, which no replica has promised. Needs protocol 12.
+    Older,
 }
 
 /// The record of a key with the newest chain, which is older if a put has written over its record.

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{Environment, KeyState, run_program, time};
+use quorate_types::intent::{Intent, UNFINISHED_AT_MS};
 use quorate_types::{Expiry, NodeId, Record, Refusal, Timestamp, Version, mutant};
 use quorate_wire::{
     Chain, ChainedRecord, Changed, CommandResult, MadeChange, Output, Program, Promise, Watch,
 };
 
+use super::steps::SteppedRecord;
 use super::waiter::{Attempt, Run, Waiter};
 use crate::client_change::{ChangeKind, ClientChange, SentPut};
 use crate::context::Context;
@@ -44,8 +46,8 @@ pub(super) struct Draft {
     chain: Chain,
     /// The version of the record before the round.
     base: Option<Version>,
-    /// Whether that record has the expiry of another write than its value.
-    has_other_expiry: bool,
+    /// The version of its expiry, if that is of a later write than its value.
+    other_expiry: Option<Version>,
     /// When that record expires, even if that has passed.
     base_expires_at_ms: Option<u64>,
     /// Whether an earlier round has applied one of the requests.
@@ -89,14 +91,14 @@ impl Draft {
         let keyspace = batch.first().and_then(|it| context.shared.topology.keyspace(it.change.head.keyspace));
         state.default_ttl = keyspace.map(|it| it.policy().default_ttl).unwrap_or_default();
         state.time_us = first_us(context, batch, base, ballot);
-        let has_other_expiry = record.is_some_and(|record| record.expiry.version > record.version);
+        let other_expiry = record.map(|record| record.expiry.version).filter(|version| Some(*version) > base);
         let disk_takes = context.shared.disk_takes;
         let mut draft = Draft {
             first_us: state.time_us,
             state,
             chain,
             base,
-            has_other_expiry,
+            other_expiry,
             base_expires_at_ms: record.and_then(|record| record.expiry.at_ms),
             has_already_applied: false,
             writers: 0,
@@ -132,7 +134,7 @@ impl Draft {
                 Earlier::Unknown => None,
             };
             copied_bytes += draft.state.value.as_ref().map_or(0, Bytes::len);
-            if let Some(Ok(output)) = waiter.output.as_deref() {
+            if let Some(Run::Output(output)) = waiter.output.as_deref() {
                 copied_bytes += output.bytes();
             }
         }
@@ -163,6 +165,9 @@ impl Draft {
     /// replicas that know of no purge. So the puts of the chain count too, and an old attempt that is not found may have been made.
     fn earlier(&self, waiter: &mut Waiter, repeatable: Timestamp) -> Earlier {
         mutant!(ChangeMadeAgain => return Earlier::NotMade);
+        if waiter.change.step().is_some() {
+            return Earlier::NotMade;
+        }
         mutant!(sequences::PurgedAttemptMadeAgain
             if !waiter.attempts.iter().any(|attempt| self.chain.rounds.contains(&attempt.ballot))
             => return self.earlier_by_id(waiter, repeatable));
@@ -214,7 +219,7 @@ impl Draft {
         // No write has built on it yet, so it can be made again.
         let mut is_joined = id == self.chain.written && waiter.sets_other_expiry(self.base_expires_at_ms);
         mutant!(chains::JoinedExpiryStays => is_joined = false);
-        if (id == self.base && self.has_other_expiry || is_joined) && !put.is_retry && !self.writes() {
+        if (id == self.base && self.other_expiry.is_some() || is_joined) && !put.is_retry && !self.writes() {
             return Earlier::NotMade;
         }
         mutant!(order::MadeByTime if id <= *last_put => return Earlier::Made(made));
@@ -255,17 +260,17 @@ impl Draft {
         environment: &mut Environment,
     ) -> Run {
         if program.watch.is_some_and(|watch| !self.is_unchanged(watch)) {
-            return Ok(Output::WatchFailed);
+            return Run::Output(Output::WatchFailed);
         }
         let lacks_room = self.disk_takes != DiskTakes::AllValues || change.growth_refusal.is_some();
         let before = lacks_room.then(|| self.state.clone());
         let output = run_program(program, Some(&change.head.key), &mut self.state, environment);
         // Judged before anything is proposed, so that the refusal is exact. A replica's refusal would leave the outcome open.
         let Some(before) = before.filter(|before| !self.needs_no_room(before)) else {
-            return Ok(output);
+            return Run::Output(output);
         };
         self.state = before;
-        Err(change.growth_refusal.as_deref().cloned().unwrap_or(Refusal::DiskFull))
+        Run::Refused(change.growth_refusal.as_deref().cloned().unwrap_or(Refusal::DiskFull))
     }
 
     /// Whether a full disk or a keyspace at its quota takes what a program has made of the key.
@@ -275,14 +280,40 @@ impl Draft {
             && before.value.as_ref().is_some_and(|old| new.len() < old.len() || new == old)
     }
 
+    /// Whether the key has an intent, or may have one in the value that `change` has left out.
+    #[inline]
+    fn has_intent(&self, change: &ClientChange) -> bool {
+        let is_left_out = || !change.head.needs_value && self.state.expires_at_ms == Some(UNFINISHED_AT_MS);
+        self.state.value.as_deref().is_some_and(|value| Intent::marks(value) || is_left_out())
+    }
+
     fn run(&mut self, waiter: &mut Waiter, environment: &mut Environment) -> Changed {
-        if let Some(program) = waiter.change.program() {
+        waiter.output = None;
+        mutant!(transactions::ChangeIgnoresIntent if waiter.change.step().is_none() && self.has_intent(&waiter.change) => {
+            let old = self.state.value.as_deref().and_then(Intent::decode).and_then(|intent| intent.old);
+            self.state.expires_at_ms = old.as_ref().and_then(|old| old.expiry.at_ms);
+            self.state.value = old.and_then(|old| old.value);
+        });
+        if self.has_intent(&waiter.change) && waiter.change.waits_for_intents() {
+            waiter.output = Some(Arc::new(Run::Blocked(self.state.value.as_deref().and_then(Intent::id_in))));
+            return Changed::default();
+        }
+        if let Some(step) = waiter.change.step() {
+            let (newest, is_rewritten) = (self.other_expiry.or(self.base), self.writes());
+            let record = SteppedRecord {
+                state: &mut self.state,
+                newest,
+                expires_at_ms: self.base_expires_at_ms,
+                is_rewritten,
+            };
+            waiter.output = Some(Arc::new(Run::Step(record.take(step))));
+        } else if let Some(program) = waiter.change.program() {
             let run = || Arc::new(self.run_program(program, &waiter.change, environment));
             waiter.output = Some(waiter.aborted.take().unwrap_or_else(run));
             waiter.aborted = waiter
                 .output
                 .clone()
-                .filter(|output| matches!(**output, Ok(Output::Aborted { .. }) | Err(_)));
+                .filter(|output| matches!(**output, Run::Output(Output::Aborted { .. }) | Run::Refused(_)));
         }
         let state = &mut self.state;
         let results = state.run_all(waiter.change.commands());
@@ -339,6 +370,10 @@ impl Draft {
             }
             waiter.proposed = Some(ballot);
         }
+        // A rollback has brought back a value together with its versions.
+        if let Some((first, _)) = self.state.versions.filter(|_| self.writes()) {
+            self.chain.written = Some(first);
+        }
         let (value, at_ms) = match before {
             Some(unchanged) if !self.writes() => (unchanged.value, unchanged.expiry.at_ms),
             _ => (self.state.value, self.state.expires_at_ms),
@@ -383,7 +418,11 @@ pub(super) fn time_readings_max(batch: &[Waiter]) -> u64 {
 /// What commands see of `record`, whose value is `value`.
 #[inline]
 fn key_state(record: Option<&Record>, value: Option<Bytes>, chain: &Chain, wall_ms: u64) -> KeyState {
-    let live = record.filter(|record| value.is_some() && !record.is_expired(wall_ms));
+    // An intent that has got the expiry of another write still waits for its verdict.
+    let is_live = |record: &&Record| {
+        value.as_deref().is_some_and(|it| !record.is_expired(wall_ms) || Intent::marks(it))
+    };
+    let live = record.filter(is_live);
     let base = record.map(|record| record.version);
     KeyState {
         value: live.and(value),

@@ -6,16 +6,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::Environment;
 use quorate_types::collection::has_mark;
+use quorate_types::intent::{Intent, TransactionId};
 use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant, prefetch};
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, Executed, ExpiryRequest, FailedIn, Failure, KeyName,
+    Changed, Command, CommandResult, Condition, Executed, ExpiryRequest, FailedIn, Failure, Hold, KeyName,
     LargeKey, Output, ResponseBody, Writes,
 };
 
+use crate::access::AccessResult;
 use crate::answer::ReadEnd;
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::Context;
-use crate::handover::{Handover, RoundEnd};
+use crate::effect::Effect;
+use crate::handover::{Blocked, Handover, RoundEnd};
 use crate::head::Owner;
 use crate::limits::LargeWrite;
 use crate::load::Charge;
@@ -23,8 +26,16 @@ use crate::request::WriteHandle;
 use crate::slab::Slot;
 use crate::tracker::Tracker;
 
-/// The result of one run of a program. It is refused if the disk or the quota has no room for what it has written.
-pub(super) type Run = Result<Output, Refusal>;
+/// What a request has besides the results of its commands, after it has run in one round.
+#[derive(Clone, Debug)]
+pub(super) enum Run {
+    Output(Output),
+    /// The disk or the quota has no room for what its program has written.
+    Refused(Refusal),
+    Step(AccessResult),
+    /// It did not run, because the key has an intent. Its transaction is unknown if the round has left the value out.
+    Blocked(Option<TransactionId>),
+}
 
 /// The result of a request in a round that was proposed.
 #[derive(Debug)]
@@ -66,7 +77,7 @@ impl Waiter {
         let charge = context.load().enter(change.bytes());
         let id = change.kind.id();
         let (started, attempts) = (context.now.mono, Vec::new());
-        let mut may_extend = matches!(change.kind, ChangeKind::SentOnce);
+        let mut may_extend = matches!(change.kind, ChangeKind::SentOnce) && change.step().is_none();
         mutant!(load::ProgramsNotProlonged => may_extend &= change.program().is_none());
         Waiter {
             may_extend,
@@ -149,6 +160,7 @@ impl Waiter {
         let may_write_nothing = match &self.change.work {
             Work::Program(program) => program.writes < Writes::Usually,
             Work::Commands(_) => self.change.is_conditional(),
+            Work::Step(step) => step.may_only_read(),
             Work::Nothing | Work::Confirm(_) => self.change.kind == ChangeKind::Read,
         };
         self.id.is_none() && !self.was_proposed() && may_write_nothing && self.far_write().is_none()
@@ -162,6 +174,7 @@ impl Waiter {
             matches!(it, Command::Set { condition: Version(_), .. } | Command::Delete(Version(_)))
         };
         self.change.kind == ChangeKind::Read
+            || self.change.step().is_some()
             || self.change.commands().iter().any(has_version)
             || self.change.program().is_some_and(|program| program.watch.is_some())
     }
@@ -174,6 +187,7 @@ impl Waiter {
         if let Some(value) = value.filter(|value| is_large(value))
             && self.result.as_ref().is_some_and(|changed| changed.is_written)
             && !matches!(head.owner, Owner::Runner(_))
+            && !Intent::marks(value)
             && !self
                 .change
                 .commands()
@@ -207,8 +221,16 @@ impl Waiter {
         context.counters().changes_written += u64::from(changed.is_written);
         let body =
             match (self.change.kind, changed.version.filter(|_| changed.is_written), self.take_output()) {
-                (.., Some(Err(reason))) => ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason)),
-                (.., Some(Ok(output))) => {
+                (.., Some(Run::Blocked(id))) => return self.wait_for(context, id),
+                (_, version, Some(Run::Step(result))) => {
+                    let is_done = matches!(result, AccessResult::Done(_));
+                    return self
+                        .end_step(context, if is_done { AccessResult::Done(version) } else { result });
+                }
+                (.., Some(Run::Refused(reason))) => {
+                    ResponseBody::Failed(FailedIn::Write, Failure::Refused(reason))
+                }
+                (.., Some(Run::Output(output))) => {
                     context.counters().changes_unmet += u64::from(output == Output::WatchFailed);
                     let (is_written, version) = (changed.is_written, changed.version.or(changed.based_on));
                     ResponseBody::Executed(Box::new(Executed::new(output, is_written, version)))
@@ -219,8 +241,11 @@ impl Waiter {
                     ResponseBody::Changed(Box::new(Changed { round_trips: self.round_trips, ..changed }))
                 }
                 (ChangeKind::Read, ..) => {
-                    let outcome = context.read_outcome(&self.change.head, record.cloned());
-                    return self.end_read(context, tracker, ReadEnd::Outcome(outcome));
+                    if context.waits_for_intent(&self.change.head, record) {
+                        return context.load().withdraw(&mut self.charge);
+                    }
+                    let end = context.read_end(&self.change.head, record.cloned());
+                    return self.end_read(context, tracker, end);
                 }
                 (_, None, _) => ResponseBody::Read(ReadOutcome::NotFound { expired: None }),
                 (_, Some(version), _) => {
@@ -236,14 +261,33 @@ impl Waiter {
         self.answer(context, tracker, body, record);
     }
 
+    /// Its round has found an intent, and is decided. So no earlier proposal for the request can still take effect.
+    #[cold]
+    fn wait_for(&mut self, context: &mut Context, id: Option<TransactionId>) {
+        context.load().withdraw(&mut self.charge);
+        let mut change = Box::new(self.change.clone());
+        change.head.needs_value = true;
+        change.is_met_locally = false;
+        context.hand_over(match id {
+            Some(id) => Handover::Wait(Blocked::Change(change), id),
+            None => Handover::Change(change),
+        });
+    }
+
+    fn end_step(&mut self, context: &mut Context, result: AccessResult) {
+        let Owner::Access(ticket) = self.change.head.owner else { unreachable!("only an access has a step") };
+        context.load().withdraw(&mut self.charge);
+        context.end_access(ticket, result);
+    }
+
     /// The output of the attempt that was committed, if the request has a program.
     fn take_output(&mut self) -> Option<Run> {
         let mut output = self.output.take()?;
         let earlier = || self.attempts.iter().filter_map(|attempt| attempt.output.clone());
         mutant!(programs::ReplyOfFailedAttempt => output = earlier().next().unwrap_or(output));
-        mutant!(programs::PublishedBeforeCommit => if let Ok(Output::Finished { publications: all, .. }) = Arc::make_mut(&mut output) {
+        mutant!(programs::PublishedBeforeCommit => if let Run::Output(Output::Finished { publications: all, .. }) = Arc::make_mut(&mut output) {
             for failed in earlier() {
-                if let Ok(Output::Finished { publications, .. }) = &*failed {
+                if let Run::Output(Output::Finished { publications, .. }) = &*failed {
                     all.extend_from_slice(publications);
                 }
             }
@@ -254,6 +298,13 @@ impl Waiter {
     }
 
     pub(super) fn fail(&mut self, context: &mut Context, tracker: &Tracker, why: &Failure) {
+        if self.change.step().is_some() {
+            let lacks_room = tracker.needed_refusal().filter(|_| matches!(why, Failure::Refused(_)));
+            return self.end_step(
+                context,
+                AccessResult::Failed(lacks_room.map_or_else(|| why.clone(), Failure::Refused)),
+            );
+        }
         let required = self.required(tracker);
         context.counters().changes_failed += 1;
         let body = match (self.change.kind, self.id, why) {
@@ -317,6 +368,10 @@ impl Waiter {
     ) {
         if let Some(write) = self.write() {
             context.hand_over(Handover::FromRound(write, RoundEnd::Answered));
+        }
+        if let Some((holder, _)) = self.change.waited.as_deref() {
+            let (keyspace, keys) = (self.change.head.keyspace, vec![self.change.head.key.clone()]);
+            context.out.push(Effect::Hold(Box::new(Hold { keyspace, keys, holder: *holder, time_ms: 0 })));
         }
         let receipt = self.finish(context, round, Some(&body));
         context.answer_with_record(self.change.head.owner, body, receipt, record);

@@ -7,6 +7,7 @@ use quorate_types::{BucketId, Level, Now};
 use quorate_wire::{Decision, Proposal};
 
 use super::Coordinator;
+use crate::change::Changes;
 use crate::change::direct::OnlyCopy;
 use crate::client_change::ClientChange;
 use crate::config::CoordinatorConfig;
@@ -18,6 +19,7 @@ use crate::head::KeyId;
 use crate::keyless::KeylessProgram;
 use crate::limits::{DiskTakes, LargeWrite};
 use crate::request::{Liveness, ProposeReply, ReadHandle};
+use crate::slab::Kind;
 
 /// How long a round that nobody waits for may take, besides its round trips. The node counts it as running for as long.
 const EMPTY_ROUND_TIME: Duration = Duration::from_secs(2);
@@ -143,7 +145,11 @@ impl Coordinator {
         out: &mut Vec<Effect>,
     ) {
         let context = &mut Context { now, shared: &mut self.shared, out };
-        self.changes.on_reply(context, live, reply.handle.slot(), reply.from, reply.result);
+        let slot = reply.handle.slot();
+        if slot.kind() == Some(Kind::Commit) {
+            return self.commits.on_reply(context, slot, reply.from, reply.result.map(drop));
+        }
+        self.changes.on_reply(context, live, slot, reply.from, reply.result);
         self.hand_over(now, live, out);
     }
 
@@ -161,6 +167,9 @@ impl Coordinator {
         let context = &mut Context { now, shared: &mut self.shared, out };
         match handover {
             Handover::Change(change) => self.changes.start(context, live, *change),
+            Handover::Wait(request, id) => self.waits.start(context, live, request, id),
+            Handover::Polled(slot, end, receipt) => self.waits.on_read(context, live, slot, *end, receipt),
+            Handover::Failed(change, why) => Changes::fail(context, *change, &why),
             Handover::Repair(key) => {
                 // A local level adds the replicas of this data centre to the round, if it is not the home.
                 let has_datacenters = context.shared.topology.has_datacenters();

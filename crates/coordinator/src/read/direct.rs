@@ -13,8 +13,9 @@ use quorate_wire::{FullIf, ReadResult, Response, ResponseBody};
 use super::Reads;
 use super::progress::distance;
 use super::task::ReadTask;
+use crate::access::{AccessResult, Found};
 use crate::context::Context;
-use crate::head::{Head, Origin};
+use crate::head::{Head, Origin, Owner};
 use crate::latency::SILENT_AFTER_MIN;
 use crate::load::Charge;
 use crate::plan::{Operation, Plan, admit, choose_replicas};
@@ -114,16 +115,19 @@ impl DirectReader<'_> {
         self.context.is_slow(&read.owner)
     }
 
-    /// The answer to a read whose replicas all have `record`.
+    /// Ends a read whose replicas all have `record`, which is no intent that it would wait for. A client's answer goes to `answers`.
     #[expect(clippy::inline_always, reason = "a call would copy the record and the response")]
     #[inline(always)]
-    pub fn answer(&mut self, read: &Head, record: Option<Record>) -> (Origin, Response) {
+    pub fn answer(&mut self, read: &Head, record: Option<Record>, answers: &mut Vec<(Origin, Response)>) {
         let shared = &mut *self.context.shared;
         shared.counters.reads_answered += 1;
         shared.hedges.earn(&shared.config.hedge);
+        if let Owner::Access(ticket) = read.owner {
+            return self.context.end_access(ticket, AccessResult::Found(Found::of(record)));
+        }
         let body = ResponseBody::Read(self.context.read_outcome(read, record));
         let origin = read.origin();
-        (origin, Response { number: origin.number, body, receipt: None })
+        answers.push((origin, Response { number: origin.number, body, receipt: None }));
     }
 
     /// Counts a read that waits for its confirmation against the limits, in the charge of its batch.

@@ -112,12 +112,23 @@ impl MergedRecord {
         winner.map(|index| self.digests.remove(index).0)
     }
 
-    /// The record without its value, if all that have `answered` sent the same digest. Siblings have their expiries in the value.
+    /// The record without its value, if all that have `answered` sent the same digest. Siblings have their expiries in the value,
+    /// and an intent has the state of its key there.
     pub(super) fn agreed_without_value(&self, answered: ReplicaMask) -> Option<Record> {
         let (_, first) = self.digests.first()?;
         let equal = self.digests.iter().filter(|(_, digest)| digest == first).map(|&(member, _)| member);
         let is_plain = RecordKind::of(first.version, first.expiry).merges_by_version();
-        (is_plain && self.newest.is_none() && answered == equal.collect()).then(|| first.without_value())
+        (is_plain && !first.expiry.is_unfinished() && self.newest.is_none() && answered == equal.collect())
+            .then(|| first.without_value())
+    }
+
+    /// The size of the value of `record`, if a replica has sent its digest.
+    pub(super) fn agreed_bytes(&self, record: Option<&Record>) -> Option<usize> {
+        let version = record?.version;
+        self.digests
+            .iter()
+            .find(|(_, digest)| digest.version == version)
+            .map(|(_, digest)| digest.value_bytes as usize)
     }
 
     fn own_digest(&mut self) -> Option<ReadDigest> {

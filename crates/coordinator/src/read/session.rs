@@ -83,7 +83,7 @@ impl ReadTask {
         let keyspace = context.shared.topology.keyspace(self.head.keyspace);
         if self.session.is_none() || keyspace.is_none_or(|keyspace| !keyspace.policy().has_siblings()) {
             let plain = newest.map(|record| record.into_plain(wall_ms, mark));
-            return ReadEnd::Outcome(context.read_outcome(&self.head, plain));
+            return context.read_end(&self.head, plain);
         }
         let mut siblings =
             newest.map(|record| Siblings::of(record.view()).visible(wall_ms, mark)).unwrap_or_default();

@@ -383,13 +383,25 @@ impl ReadTask {
         {
             return self.respond(context, ReadOutcome::Found { record });
         }
+        if newest.as_ref().is_some_and(|it| it.intent_id().is_some())
+            && self.tracker.quorum.overlaps_rounds()
+            && context.waits_for_intent(&self.head, newest.as_ref())
+        {
+            return context.load().on_answer(&mut self.charge);
+        }
         if self.session.is_some() || newest.as_ref().is_some_and(|record| record.kind() != RecordKind::Plain)
         {
             let end = self.causal_answer(context, newest);
             return self.respond_with(context, end);
         }
-        let outcome = context.read_outcome(&self.head, newest);
-        self.respond(context, outcome);
+        let mut end = context.read_end(&self.head, newest);
+        if let ReadEnd::Stored(found) = &mut end
+            && found.value().is_empty()
+            && let Some(bytes) = self.merged.agreed_bytes(found.record.as_ref())
+        {
+            found.value_bytes = bytes;
+        }
+        self.respond_with(context, end);
     }
 
     /// Answers with the newest record, moved instead of copied: nothing else needs it.

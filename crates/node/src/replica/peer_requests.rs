@@ -342,7 +342,7 @@ impl LocalReplica {
                 .check_peer_request(cx.topology, tag, keyspace, token.partition(), u32::MAX)
                 .and_then(|()| self.backlog.check_peer_limits(cx, proposal.bytes()))
                 .and_then(|()| cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, proposal.ballot))
-                .and_then(|()| self.acceptor().accept_combined(cx, token, proposal, link, id));
+                .and_then(|()| self.acceptor().accept_combined(cx, token, proposal, ReplyTo::Link(link, id)));
             if let Err(why) = accepted {
                 reply_vote(cx, ReplyTo::Link(link, id), Err(why));
             }

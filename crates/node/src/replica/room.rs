@@ -17,6 +17,8 @@
 //! reach a majority. If that needs this replica, the runner has refused the requests that add data (`serial/shortage.rs`), and
 //! refusing the rest would keep workers from emptying their queues.
 //!
+//! The decisions of transactions and the resolutions of their intents are taken on a full disk and with full memory.
+//!
 //! Of several shortages, the first row decides. Only a proposal differs: the two rows about its size come first, the log before
 //! the disk. Checks of other kinds lie between those of disk and memory, so a write and a proposal take more than one call.
 //!
@@ -24,6 +26,7 @@
 //! Truncations, drops of buckets and clock ceilings never are: they are few and small, and they are the way out.
 
 use quorate_store::{Held, Store};
+use quorate_types::intent::is_decision_key;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
     EncodedChain, KeyedRecord, KeyspaceId, Limit, Record, RecordKind, Refusal, Siblings, Timestamp, Token,
@@ -176,6 +179,7 @@ pub(super) fn check_disk_for_proposal(
         // In a serial keyspace this is a commit, without which nothing could be deleted there.
         has_value(record)
             && !cx.topology.is_serial(proposal.keyspace)
+            && !ends_transaction(held, &proposal.key)
             && !(storage.store.disk_room().takes_smaller_values && held.is_some_and(frees_as_much))
     };
     if let Some(record) = record
@@ -187,6 +191,11 @@ pub(super) fn check_disk_for_proposal(
     storage.check_disk(cx.counters, || record.as_ref().is_some_and(needs_space))
 }
 
+/// Whether a proposal for `key`, which has `held` here, is a decision or replaces an intent. A refusal would leave keys blocked.
+fn ends_transaction(held: Option<Held<'_>>, key: &[u8]) -> bool {
+    is_decision_key(key) || held.is_some_and(|held| held.expiry().is_unfinished())
+}
+
 /// Refuses a promise for a new key while memory is nearly full. A journal is only one key, and no queue can be emptied without it.
 pub(super) fn check_memory_for_promise(
     cx: &mut Context,
@@ -195,7 +204,10 @@ pub(super) fn check_memory_for_promise(
     token: Token,
     proposal: &Proposal,
 ) -> Result<(), Refusal> {
-    if !headroom.is_memory_full() || cx.topology.is_serial(proposal.keyspace) {
+    if !headroom.is_memory_full()
+        || cx.topology.is_serial(proposal.keyspace)
+        || is_decision_key(&proposal.key)
+    {
         return Ok(());
     }
     check_has_value(cx, store, proposal.keyspace, token, &proposal.key)

@@ -4,9 +4,10 @@ use quorate_coordinator::{
     BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeyId, KeylessProgram, LargeWrite, OnlyCopy, Owner,
 };
 use quorate_store::disk::SpaceLevel;
-use quorate_types::{Limit, Refusal};
+use quorate_types::{Limit, Record, Refusal};
 use quorate_wire::{ChangeId, Command, Program, Writes};
 
+use super::holds::Delayed;
 use super::writes::{check_new_value, write_level};
 use super::{Arrival, PendingWrite, Requests};
 use crate::context::Context;
@@ -124,6 +125,19 @@ impl Requests {
         replica: &mut LocalReplica,
         change: ClientChange,
     ) {
+        if self.holds.has_any() && self.holds.delays(change.head(), None) {
+            return self.holds.delay(cx, Delayed::Change(Box::new(change)), None);
+        }
+        self.queue_unheld_change(cx, replica, change);
+    }
+
+    #[inline]
+    pub(super) fn queue_unheld_change(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        change: ClientChange,
+    ) {
         if is_outside_home(cx, change.head()) && !self.coordinator.may_start_direct(cx.now, &change) {
             return self.coordinator.start_or_delegate(cx.now, cx.peers, change, &mut self.effects);
         }
@@ -187,6 +201,10 @@ impl Requests {
             return None;
         }
         let latest = replica.acceptor().latest(cx, change.head())?;
+        let has_intent = |record: &Record| record.expiry.is_unfinished() || record.intent_id().is_some();
+        if latest.newest.held.record.as_ref().is_some_and(has_intent) && change.waits_for_intents() {
+            return None;
+        }
         // Direct changes never wait, so on a busy key they would keep the rounds of other nodes from ever succeeding.
         if (latest.is_promised || !latest.is_applied)
             && (cx.topology.current().members().len() > 1
@@ -245,7 +263,7 @@ pub(crate) fn check_newer_commands(cx: &Context, program: &Program) -> Result<()
     Ok(())
 }
 
-fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {
+pub(super) fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {
     if replica.backlog.is_full_of_hints(cx.config) {
         cx.counters.hits.add(Limit::HintsPending);
         return Err(Refusal::overloaded(Limit::HintsPending));

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use quorate_coordinator::{Charge, DirectReader, Head, ReadHandle, ReadReply};
 use quorate_store::Store;
+use quorate_types::intent::Intent;
 use quorate_types::{KeyspaceId, Mono, NodeId, Record, RecordKind, Refusal, rarely};
 use quorate_wire::{ConfirmReads, PeerMessage, ReadResult, UnconfirmedRead};
 
@@ -100,7 +101,19 @@ impl OpenBatch {
     }
 }
 
+/// Whether `read` can end with `record` as it is.
+#[inline]
+fn is_plain(read: &Head, record: &Record) -> bool {
+    let has_intent = record.value.as_deref().is_some_and(Intent::marks);
+    record.kind() == RecordKind::Plain && !(has_intent && read.owner.waits_for_intents())
+}
+
 impl Requests {
+    /// Queues the read of a transaction.
+    pub(super) fn begin_access_read(&mut self, read: Head) {
+        self.direct.queued.push(read);
+    }
+
     /// Queues a read until the end of the tick, unless only a task can report on it.
     #[expect(clippy::inline_always, reason = "a call would copy the head")]
     #[inline(always)]
@@ -132,10 +145,10 @@ impl Requests {
                 let link_to = |peer| cx.peers.links().link_to(peer, token.partition());
                 if let Some(route) = coordinator.route(&read)
                     && let Some(record) = reader.read_cached(cx, keyspace, token, &read.key)
-                    && record.as_ref().is_none_or(|record| record.kind() == RecordKind::Plain)
+                    && record.as_ref().is_none_or(|record| is_plain(&read, record))
                 {
                     let Some(peer) = route.confirmed_by else {
-                        cx.out.answers.push(coordinator.answer(&read, record));
+                        coordinator.answer(&read, record, &mut cx.out.answers);
                         continue;
                     };
                     if let Some(link) = link_to(peer) {
@@ -215,7 +228,7 @@ impl Requests {
             match difference(at) {
                 Some(theirs) => others.push((read, own, theirs)),
                 None if coordinator.is_slow(&read) => others.push((read, own.clone(), Some(own))),
-                None => cx.out.answers.push(coordinator.answer(&read, own.into_record())),
+                None => coordinator.answer(&read, own.into_record(), &mut cx.out.answers),
             }
         }
         for (read, own, theirs) in others {

@@ -128,6 +128,7 @@ impl Requests {
     /// The transactions in `keyspace` that may write and have begun here, and the intents that `store` has there.
     pub(crate) fn unfinished_in(&self, store: &Store, keyspace: KeyspaceId) -> usize {
         store.unfinished(keyspace).filter(|(_, key, _)| !is_decision_key(key)).count()
+            + self.coordinator.writing_transactions_in(keyspace)
     }
 
     /// Refuses the blocking commands of a closed `connection` that are held, and those that were `deferred`. If they started later,

@@ -101,6 +101,9 @@ impl Requests {
             Effect::Decided { to, decision } => send_decision(cx, to, decision),
             Effect::Accessed { ticket, body } => cx.emit(Outcome::Accessed(ticket, body)),
             Effect::BackingOff { ticket, until } => cx.emit(Outcome::BackingOff(ticket, until)),
+            Effect::Access(access) => self.route_access(cx, replica, *access),
+            Effect::AccessEnded(ticket, result) => self.route_result(cx, ticket, *result),
+            Effect::Hold(hold) => self.route_hold(cx, replica, &hold),
             Effect::Slow(slow) => self.reading_first.record_slow(cx, *slow),
             Effect::Hint { target, hint } => hints.keep(cx, replica, target, hint),
         }
@@ -155,7 +158,14 @@ impl Requests {
             RoundAsk::AcceptLast(proposal, sync_delay) => {
                 replica.acceptor().accept_last(cx, token, *proposal, handle, sync_delay);
             }
-            RoundAsk::Combined(_) | RoundAsk::Delegate(_) => unreachable!("these go to other nodes"),
+            RoundAsk::Combined(commit) => {
+                if let Err(why) =
+                    replica.acceptor().accept_combined(cx, token, *commit, ReplyTo::Coordinator(handle))
+                {
+                    cx.emit(Outcome::Voted(handle, Err(why)));
+                }
+            }
+            RoundAsk::Delegate(_) => unreachable!("that goes to another node"),
         }
     }
 

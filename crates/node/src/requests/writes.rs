@@ -6,12 +6,16 @@ use quorate_types::{KeyspaceId, Level, Limit, Refusal, collection, crash_point, 
 use quorate_wire::{ExpiryRequest, Request, RequestBody};
 
 use super::causal::check_context;
+use super::holds::Delayed;
 use super::stamping::{ParkedWrite, check_retry, stored_future_version};
 use super::{Arrival, Causal, PendingWrite, Requests};
 use crate::checks::check_value;
 use crate::context::Context;
 use crate::replica::LocalReplica;
 use crate::replica::room::check_has_value;
+
+/// Whether a write reads its key first, and at which level.
+pub(super) type ReadLevel = Option<Option<Level>>;
 
 impl Requests {
     pub(super) fn begin_write(
@@ -21,7 +25,6 @@ impl Requests {
         arrival: Arrival,
         request: Request,
     ) -> Result<(), Refusal> {
-        // Whether the key is read first, and at which level.
         let read_level = match request.body {
             RequestBody::Expire { expiry: ExpiryRequest::Keep, .. } => {
                 return Err(Refusal::Unsupported { what: "an expire that keeps the expiry".to_owned() });
@@ -62,9 +65,30 @@ impl Requests {
         }
         let write = ClientWrite { head, value, part: RecordPart::Both, expires_at_ms: None };
         let pending = PendingWrite { write, expiry, version, above: None, causal, is_looked_up: false };
-        match (read_level, cx.topology.has_siblings(keyspace)) {
+        if self.holds.has_any() && self.holds.delays(&pending.write.head, None) {
+            self.holds.delay(cx, Delayed::Write(Box::new(pending), read_level), None);
+            return Ok(());
+        }
+        self.begin_unheld_write(cx, replica, pending, read_level)
+    }
+
+    #[expect(clippy::inline_always, reason = "a call would copy the write")]
+    #[inline(always)]
+    pub(super) fn begin_unheld_write(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        pending: PendingWrite,
+        read_level: ReadLevel,
+    ) -> Result<(), Refusal> {
+        match (read_level, cx.topology.has_siblings(pending.write.head.keyspace)) {
             (None, false) if pending.causal.is_none() => self.try_write(cx, replica, pending),
             (None, _) => self.begin_causal_write(cx, replica, pending),
+            (Some(_), false) if pending.causal.is_none() && must_be_change(cx, &pending.write.head) => {
+                replica.storage.check_disk(cx.counters, || true)?;
+                self.write_as_change(cx, pending);
+                Ok(())
+            }
             (Some(level), false) => {
                 self.read_first(cx, pending, level);
                 Ok(())
@@ -151,6 +175,20 @@ impl Requests {
             }
         })
     }
+}
+
+/// Whether a write of only the value or only the expiry must be a change, because its level is a majority and its keyspace has
+/// transactions. As a plain write, it could merge with the other half of an intent.
+fn must_be_change(cx: &Context, head: &Head) -> bool {
+    mutant!(transactions::PlainExpireOnIntent => return false);
+    let (topology, level) = (cx.topology.current(), write_level(cx, head));
+    topology.keyspace(head.keyspace).is_some_and(|keyspace| {
+        let copies = keyspace.policy().n;
+        let is_majority = matches!(level, Level::Quorum | Level::Linearizable | Level::EachQuorum)
+            || !level.is_local() && level.required(copies).is_ok_and(|required| required > copies / 2);
+        is_majority && keyspace.spec().takes_transactions() && !keyspace.policy().is_sloppy_at(level)
+    }) && topology.is_founded()
+        && topology.has_transactions()
 }
 
 /// The level that a write names, or else the default of its keyspace.

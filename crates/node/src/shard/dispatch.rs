@@ -49,6 +49,16 @@ impl Shard {
 
     /// Does the same as [`Shard::dispatch_effects`], and also answers all local reads.
     pub(super) fn answer_reads(&mut self, now: Now, out: &mut Effects) {
+        self.answer_reads_once(now, out);
+        // The result of one read lets a transaction start the next.
+        while self.requests.has_direct_reads() {
+            self.answer_reads_once(now, out);
+        }
+        self.requests.send_steps(out);
+    }
+
+    #[inline]
+    fn answer_reads_once(&mut self, now: Now, out: &mut Effects) {
         self.requests.run_direct_reads(&mut self.shared.context(now, out), &mut self.replica);
         self.dispatch_effects(now, out);
         while self.replica.reads.has_queued() {
@@ -89,7 +99,7 @@ impl Shard {
                 self.requests.pause_transactions(now.mono, Some(keyspace), TRANSACTIONS_PAUSE)
             }
             Outcome::RoundAbandoned(key) => self.requests.start_empty_round(cx, key),
-            Outcome::Unfinished(_key) => {}
+            Outcome::Unfinished(key) => self.requests.finish_transaction(cx, key),
             Outcome::Admin(origin, admin, deadline) => {
                 let refuse =
                     |cx: &mut Context, it: &_| self.cluster.refuse_at_once(cx, &self.replica, origin, it);

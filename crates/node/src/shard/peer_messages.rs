@@ -187,6 +187,7 @@ impl Shard {
             PeerMessage::ReadRange { id, ask } => replica.on_read_range(cx, link, id, ask),
             PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
             PeerMessage::ProposeCombined { tag, proposals } => replica.on_combined(cx, link, tag, proposals),
+            PeerMessage::Hold(hold) => self.requests.on_hold(cx, replica, &hold),
             PeerMessage::Delegate { id, delegation } => {
                 self.requests.on_delegation(cx, replica, link, id, *delegation);
             }

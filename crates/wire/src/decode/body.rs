@@ -97,6 +97,7 @@ impl<'a> Body<'a> {
             Kind::Health => self.take().map(PeerMessage::Health),
             Kind::Delays => self.take().map(PeerMessage::Delays),
             Kind::Quotas => self.take().map(PeerMessage::Quotas),
+            Kind::Hold => self.take().map(PeerMessage::Hold),
             Kind::Expiring => self.take().map(PeerMessage::Expiring),
             Kind::KeysThatFit => self.take().map(PeerMessage::KeysThatFit),
             Kind::Settings => self.take().map(PeerMessage::Settings),

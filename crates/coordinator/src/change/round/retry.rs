@@ -6,6 +6,8 @@ use quorate_types::{Mono, Refusal, Scope, Version};
 use quorate_wire::Failure;
 
 use super::{Phase, Rounds, Step};
+use crate::access::RoundStep;
+use crate::change::waiter::Waiter;
 use crate::effect::Effect;
 use crate::head::Owner;
 
@@ -43,7 +45,15 @@ impl Rounds {
         let why = refusals().find(|why| is_temporary(why)).or(refusals().next()).cloned();
         let (failures, was_preparing) = (self.failures.0 + 1, matches!(self.phase, Phase::Preparing(_)));
         let combined = if let Phase::Combined { ballot, .. } = self.phase { Some(ballot) } else { None };
+        // Its transaction has other intents, and must roll them back instead of waiting.
+        if let Some(why) = why.as_ref().filter(|why| why.scope() == Scope::Moment) {
+            let is_lay = |waiter: &mut Waiter| matches!(waiter.change.step(), Some(RoundStep::Lay { .. }));
+            for mut waiter in self.batch.extract_if(.., is_lay) {
+                waiter.fail(step.context, &self.tracker, &Failure::Refused(why.clone()));
+            }
+        }
         let delay = match &why {
+            _ if self.batch.is_empty() => Duration::ZERO,
             // A ballot that is stamped after a wait may be too low again, for ever.
             Some(Refusal::Promised { .. }) if was_preparing && failures.is_multiple_of(3) => Duration::ZERO,
             // The replica knows no higher ballot, and just could not confirm the base. So there is no rival to wait for.

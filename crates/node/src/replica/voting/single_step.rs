@@ -9,7 +9,6 @@ use quorate_wire::{Base, ChainedRecord, CombinedProposal, Promise, Proposal};
 
 use super::{Acceptor, KeyRef, check_complete, last_of, reply_vote, votes_purged};
 use crate::context::Context;
-use crate::event::LinkId;
 use crate::replica::log_queue::VoteWaiter;
 use crate::replica::room;
 use crate::waiter::ReplyTo;
@@ -84,14 +83,13 @@ impl Acceptor<'_> {
         }
     }
 
-    /// Accepts the proposal `id` of a link, or returns why it is refused.
+    /// Accepts the proposal of a link or a commit of the local coordinator, or returns why it is refused.
     pub(crate) fn accept_combined(
         &mut self,
         cx: &mut Context,
         token: Token,
         proposal: CombinedProposal,
-        link: LinkId,
-        id: u64,
+        reply: ReplyTo<ReadHandle>,
     ) -> Result<(), Refusal> {
         let (base, proposal) = (proposal.base, proposal.into_accept());
         self.check_fits(cx, token, &proposal)?;
@@ -99,7 +97,11 @@ impl Acceptor<'_> {
         check_complete(cx.topology, BucketId { keyspace: proposal.keyspace, partition: token.partition() })?;
         self.votes.pauses.check(cx.now.mono, proposal.keyspace)?;
         self.check_base(token, &proposal, base)?;
-        self.promise_and_accept(cx, token, proposal, VoteWaiter::Combined(link, id));
+        let waiter = match reply {
+            ReplyTo::Link(link, id) => VoteWaiter::Combined(link, id),
+            ReplyTo::Coordinator(_) => VoteWaiter::Proposer(reply),
+        };
+        self.promise_and_accept(cx, token, proposal, waiter);
         Ok(())
     }
 
@@ -107,6 +109,8 @@ impl Acceptor<'_> {
     fn check_base(&mut self, token: Token, proposal: &Proposal, base: Base) -> Result<(), Refusal> {
         let (store, &Proposal { keyspace, ref key, ballot, .. }) = (&self.storage.store, proposal);
         let vote = store.vote(keyspace, token, key);
+        mutant!(transactions::CommitAsPut if base == Base::Older => return Ok(()));
+        mutant!(transactions::CommitBelowSeal if base == Base::Older && vote.is_none() && store.held(keyspace, token, key).is_none() => return Ok(()));
         self.votes.check_ballot(store, KeyRef { keyspace, token, key }, || vote, ballot)?;
         let mut versions =
             store.held(keyspace, token, key).map(|held| (held.version(), held.expiry().version));
@@ -123,6 +127,7 @@ impl Acceptor<'_> {
         let newest = versions.map(|(value, expiry)| value.max(expiry));
         let mut is_same_base = match base {
             Base::Change(base) => newest <= Some(base) && chain <= base.timestamp,
+            Base::Older => newest < Some(ballot) && chain < ballot.timestamp,
             // A round builds on a put without confirming it only if a majority has that put.
             Base::Other { versions: theirs, chain: their_chain } => {
                 mutant!(changes::MinorityPutIsBase => versions = versions.max(theirs));

@@ -370,7 +370,7 @@ impl ShardLoop {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "a call copies the request once more")]
     fn start(&mut self, now: Now, origin: Origin, request: Request, trace: Option<Trace>) {
-        match owner(&request.body, &self.state) {
+        match owner(&request.body, &self.state, self.index) {
             Some(shard) if shard == self.index => match trace {
                 None => self.shard.on_request(now, origin, request, &mut self.effects),
                 Some(trace) => {
@@ -463,17 +463,22 @@ impl ShardLoop {
 
 /// The shard that handles a request from a thread that is not a shard.
 pub(crate) fn shard_for(body: &RequestBody, state: &NodeState) -> usize {
-    owner(body, state).unwrap_or(0)
+    owner(body, state, 0).unwrap_or(0)
 }
 
-/// The shard that answers a request; `None` if the driver answers for the whole node.
+/// The shard that answers a request that has arrived at `receiver`; `None` if the driver answers for the whole node.
 #[inline]
-fn owner(body: &RequestBody, state: &NodeState) -> Option<usize> {
+fn owner(body: &RequestBody, state: &NodeState, receiver: usize) -> Option<usize> {
     let partition = match body.target() {
         Target::Key(..) if state.inboxes.len() == 1 => return Some(0),
         // The cluster's id is the seed of the token hash in every topology, so requests need no snapshot.
         Target::Key(_, key) => Token::of(key, state.identity.cluster.0).partition(),
         Target::Partition(_, partition) => partition,
+        // Any shard can coordinate a transaction.
+        Target::Keyspace(_) if matches!(body, RequestBody::Program { program, .. } if program.any_keys.is_some()) =>
+        {
+            return Some(receiver);
+        }
         Target::Keyspace(_) | Target::Topology => return Some(0),
         Target::Node => return None,
     };

@@ -112,6 +112,7 @@ impl SingleSteps {
         let (version, is_put) = match base {
             Base::Change(version) => (Some(version), false),
             Base::Other { versions, .. } => (versions.map(|(value, _)| value), true),
+            Base::Older => return,
         };
         let is_truncated =
             cx.store_of(k, &id.1).truncation(id.0).is_some_and(|mark| version <= Some(mark.version()));

@@ -1,0 +1,551 @@
+//! The coordinator's side of a transaction: its attempts, from the first read to the answer.
+//!
+//! ```text
+//! reading ─► stamping ─► laying ─► checking ─► committing ─► resolving ─► answer
+//!  ▲   └──── it writes nothing ──────▲ └─► answer   │ └─ unknown ─► deciding, as a finisher does
+//!  └── waiting ◄── rolling back ◄── a conflict, or all replicas have refused the commit
+//! ```
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::intent::{Commit, NewState, TransactionId};
+use quorate_types::{
+    KeyspaceId, Level, Mono, Record, Refusal, Scope, Version, WriteOutcome, crash_point, mutant,
+};
+use quorate_wire::{Executed, FailedIn, Failure, Holder, Output, ResponseBody, Writes};
+
+use super::batch::{Batch, Step, Terms, round};
+use super::decisions::FreeKey;
+use super::ending::Ending;
+use super::run::{ClientTransaction, Ran, Reads, Wanted};
+use super::waits::{ATTEMPTS_WITHOUT_HOLD, hold, holder};
+use crate::access::{AccessKind, AccessResult, AccessTicket, Found, RoundStep};
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::limits::no_time_for_programs;
+use crate::load::Charge;
+
+/// Its accesses end at its deadline, and their failures say more than its own timer could.
+const GRACE: Duration = Duration::from_millis(10);
+/// The least time that it gets after its deadline to resolve its intents.
+const ENDING_MIN: Duration = Duration::from_secs(1);
+const BACK_OFF_MAX: Duration = Duration::from_millis(100);
+/// No tombstone is purged sooner after its deletion: this is the smallest `purge_delay`.
+const KEPT_MIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+enum Phase {
+    Reading,
+    /// Slow programs have used up their share of the shard until then.
+    Delayed(Mono),
+    Stamping,
+    Laying(TransactionId),
+    /// With the id, unless it writes nothing.
+    Checking(Option<TransactionId>),
+    Committing(TransactionId),
+    /// It does not know whether its commit has taken effect, or resolves the intents.
+    Ending(Ending),
+    /// Its commit was never sent, or every replica has refused it.
+    RollingBack(Ending),
+    BackingOff(Mono),
+    Over,
+}
+
+#[derive(Debug)]
+pub(super) struct Transaction {
+    request: ClientTransaction,
+    charge: Charge,
+    is_answered: bool,
+    /// When it gives up even if its commit was sent.
+    final_deadline: Mono,
+    attempts: u32,
+    /// The keys that it has asked the nodes to hold.
+    held: Vec<Bytes>,
+    holder: Option<Holder>,
+    /// The next id must be above this version.
+    above: Option<Version>,
+    phase: Phase,
+    batch: Batch,
+    // The rest is of the current attempt.
+    began: Mono,
+    reads: Reads,
+    output: Option<Output>,
+    /// The keys that it writes, sorted.
+    writes: Vec<(Bytes, NewState)>,
+    /// Those of them that certainly have no intent of this attempt.
+    unlaid: Vec<Bytes>,
+    decision: Option<FreeKey>,
+    /// Why the attempt can't succeed. That of the last one is the answer at the deadline.
+    failure: Option<Failure>,
+}
+
+impl Transaction {
+    pub(super) fn new(context: &mut Context, request: ClientTransaction) -> Transaction {
+        context.counters().transactions += 1;
+        let now = context.now.mono;
+        Transaction {
+            charge: context.load().enter(request.program.bytes() as u64),
+            is_answered: false,
+            final_deadline: request.deadline + request.deadline.since(now).max(ENDING_MIN),
+            attempts: 0,
+            held: Vec::new(),
+            holder: None,
+            above: None,
+            phase: Phase::Reading,
+            batch: Batch::default(),
+            began: now,
+            reads: Reads::default(),
+            output: None,
+            writes: Vec::new(),
+            unlaid: Vec::new(),
+            decision: None,
+            failure: None,
+            request,
+        }
+    }
+
+    pub(super) fn keyspace(&self) -> KeyspaceId {
+        self.request.keyspace
+    }
+
+    pub(super) fn may_write(&self) -> bool {
+        self.request.program.writes != Writes::Never
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        matches!(self.phase, Phase::Over)
+    }
+
+    pub(super) fn release(&mut self, context: &mut Context) {
+        context.load().end(&mut self.charge);
+    }
+
+    /// Begins an attempt.
+    pub(super) fn begin(&mut self, step: &mut Step) {
+        let holder = *self.holder.get_or_insert_with(|| holder(step.context, step.slot));
+        if self.attempts == 0 {
+            step.context.wake(self.request.deadline + GRACE, step.slot);
+        }
+        self.attempts += 1;
+        // A later attempt reads, because that waits for the intent or the holder against which the first has lost.
+        let is_blind = self.attempts == 1 && self.request.only_sets(step.context);
+        let keys = if is_blind { Vec::new() } else { self.request.declared_keys() };
+        if self.attempts > ATTEMPTS_WITHOUT_HOLD {
+            self.held.extend(keys.iter().chain(self.reads.keys()).cloned());
+            self.held.sort_unstable();
+            self.held.dedup();
+            hold(step.context, step.live, self.request.keyspace, self.held.clone(), holder, true);
+        }
+        (self.began, self.failure, self.output) = (step.now(), None, None);
+        self.reads = Reads::new(step.context, step.now().0 ^ step.slot.0.rotate_left(24), is_blind);
+        self.writes.clear();
+        self.unlaid.clear();
+        let wanted = if self.request.is_mere_deletion() { Wanted::Summary } else { Wanted::Value };
+        self.read(step, keys.into_iter().map(|key| (key, wanted)));
+    }
+
+    fn terms(&self) -> Terms {
+        Terms::until(self.request.deadline)
+    }
+
+    fn read(&mut self, step: &mut Step, keys: impl Iterator<Item = (Bytes, Wanted)>) {
+        // A write at a local level may not have reached the home yet. Only a round can ask both data centres, and make them agree.
+        let is_local = self.request.level.is_local();
+        let kind = |wanted| match wanted {
+            Wanted::Summary | Wanted::Value if !is_local => {
+                AccessKind::Read { needs_value: wanted == Wanted::Value }
+            }
+            _ => round(RoundStep::Inspect),
+        };
+        let level = if is_local { Level::LocalQuorum } else { Level::Linearizable };
+        let age = self.holder.filter(|_| self.may_write());
+        self.phase = Phase::Reading;
+        self.batch.begin(
+            step,
+            Terms { level, age, ..self.terms() },
+            keys.map(|(key, wanted)| (key, kind(wanted))),
+        );
+        self.proceed(step);
+    }
+
+    fn run(&mut self, step: &mut Step) {
+        let (now, programs) = (step.now(), &mut step.context.shared.programs);
+        programs.advance(now);
+        if let Some(delay) = programs.delay(now, &self.request.program) {
+            return self.phase = Phase::Delayed(step.wake_after(delay));
+        }
+        match self.reads.run(step.context, &self.request) {
+            Ran::Lacks(keys) => self.read(step, keys.into_iter()),
+            Ran::Refused(why) => self.fail(step, Failure::Refused(why)),
+            Ran::Finished(output, writes) => {
+                let written: usize =
+                    writes.iter().filter_map(|(_, new)| new.value.as_ref()).map(Bytes::len).sum();
+                let bytes = self.request.program.bytes() + self.reads.bytes + written + output.bytes();
+                step.context.load().set_bytes(&mut self.charge, bytes as u64);
+                (self.output, self.writes) = (Some(output), writes);
+                if self.writes.is_empty() { self.check(step, None) } else { self.stamp(step) }
+            }
+        }
+    }
+
+    fn stamp(&mut self, step: &mut Step) {
+        self.decision = self.decision.or_else(|| step.decisions.take(self.request.keyspace));
+        let above = self.above.max(self.reads.newest).max(self.decision.map(|key| key.newest));
+        self.phase = Phase::Stamping;
+        step.context.out.push(Effect::Stamp { handle: step.slot.into(), above });
+    }
+
+    pub(super) fn on_stamp(&mut self, step: &mut Step, stamp: Result<Version, Refusal>) {
+        assert!(matches!(self.phase, Phase::Stamping), "an id arrives that no attempt has asked for");
+        let version = match stamp {
+            Ok(version) => version,
+            Err(why) => return self.fail(step, Failure::Refused(why)),
+        };
+        assert!(Some(version) > self.reads.newest, "an id is not above the versions that were read");
+        let key = self.decision.get_or_insert(FreeKey { name: version, newest: version, committed: None });
+        let id = TransactionId { version, decision: key.name };
+        let terms = Terms { level: self.request.level, age: self.holder, ..self.terms() };
+        let lays = self.writes.iter().map(|(key, new)| {
+            let expected = self.reads.expected(key);
+            (key.clone(), round(RoundStep::Lay { id, expected, new: new.clone(), bytes_max: 0 }))
+        });
+        self.phase = Phase::Laying(id);
+        self.batch.begin(step, terms, lays);
+    }
+
+    fn is_written(&self, key: &[u8]) -> bool {
+        self.writes.binary_search_by(|(written, _)| written[..].cmp(key)).is_ok()
+    }
+
+    /// Begins only once all keys are read and all intents laid, so that there is one moment at which all were as expected.
+    fn check(&mut self, step: &mut Step, id: Option<TransactionId>) {
+        let mut keys: Vec<Bytes> = self.reads.keys().filter(|key| !self.is_written(key)).cloned().collect();
+        mutant!(transactions::ReadKeysUnchecked if id.is_some() => keys.clear());
+        mutant!(transactions::ReadOnce if id.is_none() => keys.clear());
+        mutant!(transactions::CheckWhileReading if id.is_none() => keys.truncate(1));
+        mutant!(transactions::CheckWhileLaying if id.is_some() => keys.truncate(keys.len() / 2));
+        keys.extend(self.writes.iter().map(|(key, _)| key.clone()));
+        mutant!(transactions::IntentsUnchecked => keys.retain(|key| !self.is_written(key)));
+        // One read is atomic by itself.
+        if id.is_none() && self.reads.keys().len() == 1 {
+            keys.clear();
+        }
+        let mut terms = Terms { is_check: true, ..self.terms() };
+        mutant!(transactions::CheckAtOne => terms.level = Level::One);
+        self.phase = Phase::Checking(id);
+        self.batch.begin(
+            step,
+            terms,
+            keys.into_iter().map(|key| (key, AccessKind::Read { needs_value: false })),
+        );
+        self.proceed(step);
+    }
+
+    fn commit(&mut self, step: &mut Step, id: TransactionId) {
+        crash_point!("transaction.checked");
+        self.end_hold(step);
+        let value = Commit { id, keys: self.written_keys() }.encode();
+        self.phase = Phase::Committing(id);
+        step.context.wake(self.final_deadline, step.slot);
+        self.batch.begin(
+            step,
+            self.terms(),
+            [(id.decision_key(), AccessKind::Commit(id.version, value))].into_iter(),
+        );
+    }
+
+    fn written_keys(&self) -> Vec<Bytes> {
+        self.writes.iter().map(|(key, _)| key.clone()).collect()
+    }
+
+    pub(super) fn on_result(&mut self, step: &mut Step, ticket: AccessTicket, result: AccessResult) {
+        let Some(key) = self.batch.end(ticket) else { return };
+        match (&mut self.phase, result) {
+            (&mut Phase::Committing(id), result) => return self.on_commit(step, id, result),
+            (Phase::Ending(ending), result) if ending.is_committed.is_none() => {
+                ending.on_decision(step, &result);
+                if ending.is_committed.is_some() {
+                    ending.begin(step, &mut self.batch);
+                }
+                return;
+            }
+            (Phase::Ending(ending) | Phase::RollingBack(ending), result) => {
+                if ending.on_resolved(step, &mut self.batch, key, &result) {
+                    self.on_resolved(step);
+                }
+                return;
+            }
+            (Phase::Reading, AccessResult::Found(found)) => self.on_read(key, found),
+            (&mut Phase::Checking(id), AccessResult::Found(Found { record, .. })) => {
+                let has_intent = || record.as_ref().and_then(Record::intent_id) == id;
+                if !(if self.is_written(&key) {
+                    has_intent()
+                } else {
+                    self.reads.is_unchanged(&key, record.as_ref())
+                }) {
+                    self.note(Failure::Refused(Refusal::Contended));
+                }
+            }
+            (_, AccessResult::Conflict(newest)) => {
+                self.above = self.above.max(newest);
+                self.unlaid.push(key);
+                self.note(Failure::Refused(Refusal::Contended));
+            }
+            (_, AccessResult::Failed(failure)) => self.note(failure),
+            (_, AccessResult::Done(_) | AccessResult::Found(_) | AccessResult::Unknown) => {}
+        }
+        self.proceed(step);
+    }
+
+    fn on_read(&mut self, key: Bytes, found: Found) {
+        // The read has waited for one intent, and found the next.
+        if found.record.as_ref().and_then(Record::intent_id).is_some() || !self.reads.add(key, found) {
+            self.note(Failure::Refused(Refusal::Contended));
+        } else if let Err(why) = self.reads.check_size(&self.request) {
+            self.note(Failure::Refused(why));
+        }
+    }
+
+    /// The attempt can't succeed. A failure that another attempt would meet too replaces any other.
+    fn note(&mut self, failure: Failure) {
+        if self.failure.as_ref().is_none_or(may_pass) {
+            self.failure = Some(failure);
+        }
+    }
+
+    /// Takes the next step once all accesses of this one have ended.
+    fn proceed(&mut self, step: &mut Step) {
+        if self.failure.is_some() {
+            let unstarted = self.batch.stop();
+            // A rollback must come after the intents. Other results are of no use any more.
+            if matches!(self.phase, Phase::Laying(_)) {
+                self.unlaid.extend(unstarted);
+            } else {
+                drop(unstarted);
+                self.batch.abandon();
+            }
+        }
+        if !self.batch.start_more(step) {
+            return;
+        }
+        let purged_after = KEPT_MIN.max(step.context.shared.config.repeat_within);
+        match self.phase {
+            _ if self.failure.is_some() => self.roll_back(step),
+            Phase::Reading => self.run(step),
+            Phase::Laying(id) => {
+                crash_point!("transaction.laid");
+                self.check(step, Some(id));
+            }
+            // A key that is still absent may have been written, deleted and purged in so much time.
+            Phase::Checking(_)
+                if step.now().since(self.began) >= purged_after && self.reads.has_absent_key() =>
+            {
+                self.note(Failure::Refused(Refusal::Contended));
+                self.roll_back(step);
+            }
+            Phase::Checking(Some(id)) => self.commit(step, id),
+            Phase::Checking(None) => self.succeed(step, Vec::new()),
+            _ => unreachable!("the other phases have their own results"),
+        }
+    }
+
+    fn on_commit(&mut self, step: &mut Step, id: TransactionId, result: AccessResult) {
+        // The key is given back only after a commit. Its replicas may be down, or a finisher may be at work on it.
+        let decision = self.decision.take();
+        let mut is_committed = match result {
+            AccessResult::Done(_) => Some(true),
+            AccessResult::Conflict(newest) => {
+                self.above = self.above.max(newest);
+                mutant!(transactions::CommitOutbids if newest.is_some() && self.attempts < 9 => {
+                    let later = newest.map(|it| Version { timestamp: quorate_types::Timestamp(it.timestamp.0 + 8), ..it });
+                    let value = Commit { id, keys: self.written_keys() }.encode();
+                    self.attempts += 1;
+                    let commit = later.map(|later| (id.decision_key(), AccessKind::Commit(later, value)));
+                    return self.batch.begin(step, self.terms(), commit.into_iter());
+                });
+                self.note(Failure::Refused(Refusal::Contended));
+                return self.roll_back(step);
+            }
+            // It is tried with another key, so even an unavailable one is no reason to give up.
+            AccessResult::Failed(failure) => {
+                self.note(if may_pass(&failure) { failure } else { Failure::Refused(Refusal::Unreachable) });
+                return self.roll_back(step);
+            }
+            AccessResult::Unknown | AccessResult::Found(_) => None,
+        };
+        crash_point!("transaction.committed");
+        mutant!(transactions::RollbackAfterCommitSent => is_committed = is_committed.or(Some(false)));
+        self.decision = decision.filter(|_| is_committed == Some(true));
+        let terms = Terms { level: self.request.level, ..Terms::until(self.final_deadline) };
+        let mut ending = Ending::new(id, is_committed, self.written_keys(), terms);
+        ending.begin(step, &mut self.batch);
+        mutant!(transactions::ReusedBeforeResolved => self.free_decision(step, id));
+        mutant!(transactions::AnswerBeforeResolve if is_committed == Some(true) => self.succeed(step, Vec::new()));
+        self.phase = Phase::Ending(ending);
+    }
+
+    /// The attempt has failed, and will never be committed, because only its coordinator can send the commit.
+    fn roll_back(&mut self, step: &mut Step) {
+        let is_conflict = self.failure == Some(Failure::Refused(Refusal::Contended));
+        step.context.counters().transaction_conflicts += u64::from(is_conflict);
+        let (Phase::Laying(id) | Phase::Checking(Some(id)) | Phase::Committing(id)) = self.phase else {
+            return self.back_off(step);
+        };
+        self.unlaid.sort_unstable();
+        let mut keys = self.written_keys();
+        keys.retain(|key| self.unlaid.binary_search(key).is_err());
+        let mut ending = Ending::new(id, Some(false), keys, Terms::until(self.final_deadline));
+        step.context.wake(self.final_deadline, step.slot);
+        if ending.begin(step, &mut self.batch) {
+            return self.back_off(step);
+        }
+        self.phase = Phase::RollingBack(ending);
+    }
+
+    fn on_resolved(&mut self, step: &mut Step) {
+        let Phase::Ending(ending) = std::mem::replace(&mut self.phase, Phase::Over) else {
+            return self.back_off(step);
+        };
+        let has_level = ending.terms.level == self.request.level
+            || matches!(self.request.level, Level::One | Level::Quorum | Level::Linearizable);
+        if ending.is_committed == Some(true) {
+            step.context.counters().transactions_committed += 1;
+            self.free_decision(step, ending.id);
+        }
+        match ending.is_committed {
+            Some(true) if has_level => self.succeed(step, ending.versions),
+            // Even without a commit: a finisher may have completed the transaction, and deleted its decision.
+            _ => {
+                mutant!(transactions::TombstoneMeansFailed if has_level => {
+                    return self.fail(step, Failure::Refused(Refusal::Contended));
+                });
+                self.give_up(step);
+            }
+        }
+    }
+
+    fn free_decision(&mut self, step: &mut Step, id: TransactionId) {
+        self.decision = None;
+        let key = FreeKey { name: id.decision, newest: id.version, committed: Some(step.now()) };
+        step.decisions.give_back(self.request.keyspace, key);
+    }
+
+    /// Waits for a random part of the time that the attempt took, so that two rivals don't meet again.
+    fn back_off(&mut self, step: &mut Step) {
+        let failure = self.failure.clone().expect("an attempt ends for a reason");
+        if self.is_answered || !may_pass(&failure) || step.now() >= self.request.deadline {
+            return self.fail(step, failure);
+        }
+        step.context.counters().transaction_retries += 1;
+        let random = ((step.now().0 ^ step.slot.0).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as u32;
+        let longest = match failure {
+            // The holds decide who is next.
+            Failure::Refused(Refusal::Contended) if self.attempts >= ATTEMPTS_WITHOUT_HOLD => Duration::ZERO,
+            Failure::Refused(Refusal::Contended) => step.now().since(self.began),
+            _ => Duration::from_millis(1 << self.attempts.min(8)),
+        };
+        self.phase = Phase::BackingOff(step.wake_after(longest.min(BACK_OFF_MAX) * random / 64));
+    }
+
+    pub(super) fn on_timer(&mut self, step: &mut Step) {
+        let (now, is_late) = (step.now(), step.now() >= self.request.deadline + GRACE);
+        let silence = Failure::Refused(Refusal::DeadlinePassed);
+        match &mut self.phase {
+            Phase::Committing(_) | Phase::Ending(_) if now >= self.final_deadline => self.give_up(step),
+            Phase::Committing(_) | Phase::Over => {}
+            Phase::Ending(ending) => ending.on_timer(step, &mut self.batch),
+            Phase::RollingBack(ending) if now < self.final_deadline => {
+                ending.on_timer(step, &mut self.batch);
+                if is_late {
+                    self.answer_failure(step, self.failure.clone().unwrap_or(silence));
+                }
+            }
+            Phase::Laying(_) | Phase::Checking(Some(_)) if is_late => {
+                self.answer_failure(step, self.failure.clone().unwrap_or(silence.clone()));
+                self.note(silence);
+                self.roll_back(step);
+            }
+            Phase::Delayed(_) if is_late => self.fail(step, Failure::Refused(no_time_for_programs())),
+            _ if is_late => self.fail(step, self.failure.clone().unwrap_or(silence)),
+            &mut Phase::Delayed(until) if until <= now => self.run(step),
+            &mut Phase::BackingOff(until) if until <= now && now < self.request.deadline => self.begin(step),
+            _ => {}
+        }
+    }
+
+    fn succeed(&mut self, step: &mut Step, key_versions: Vec<(Bytes, Version)>) {
+        if let Some(output) = self.output.take() {
+            let executed = Executed { key_versions, ..Executed::new(output, !self.writes.is_empty(), None) };
+            self.answer(step, ResponseBody::Executed(Box::new(executed)));
+        }
+        self.end(step);
+    }
+
+    /// Ends it with an unknown outcome. Finishers do the rest.
+    fn give_up(&mut self, step: &mut Step) {
+        self.decision = None;
+        step.context.counters().transactions_failed += 1;
+        step.context.counters().writes_indeterminate += 1;
+        let copies =
+            step.context.shared.topology.keyspace(self.request.keyspace).map_or(1, |it| it.policy().n);
+        let required = (copies / 2 + 1) as u8;
+        let outcome = WriteOutcome::Indeterminate { acked: 0, required, version: None, expires_at_ms: None };
+        self.answer(step, ResponseBody::Write(outcome));
+        self.end(step);
+    }
+
+    /// Ends it, with nothing written.
+    fn fail(&mut self, step: &mut Step, failure: Failure) {
+        self.answer_failure(step, failure);
+        self.end(step);
+    }
+
+    fn answer_failure(&mut self, step: &mut Step, failure: Failure) {
+        step.context.counters().transactions_failed += u64::from(!self.is_answered);
+        let failure = match failure {
+            Failure::Refused(why) => Failure::Refused(why.for_client()),
+            // It has waited in vain for a read, which a write does not report as such.
+            Failure::TimedOut { answered, required } if self.may_write() => {
+                Failure::Refused(Refusal::NewestUnknown { answered, required })
+            }
+            other => other,
+        };
+        let failed_in = if self.may_write() { FailedIn::Write } else { FailedIn::Read };
+        self.answer(step, ResponseBody::Failed(failed_in, failure));
+    }
+
+    fn answer(&mut self, step: &mut Step, body: ResponseBody) {
+        if !std::mem::replace(&mut self.is_answered, true) {
+            self.end_hold(step);
+            step.context.load().on_answer(&mut self.charge);
+            step.context.answer(self.request.owner, body, None);
+        }
+    }
+
+    fn end_hold(&mut self, step: &mut Step) {
+        if let Some(holder) = self.holder.filter(|_| !self.held.is_empty()) {
+            hold(
+                step.context,
+                step.live,
+                self.request.keyspace,
+                std::mem::take(&mut self.held),
+                holder,
+                false,
+            );
+        }
+    }
+
+    fn end(&mut self, step: &mut Step) {
+        if let Some(unused) = self.decision.take() {
+            step.decisions.give_back(self.request.keyspace, unused);
+        }
+        self.phase = Phase::Over;
+    }
+}
+
+/// Whether another attempt may do better.
+fn may_pass(failure: &Failure) -> bool {
+    matches!(failure, Failure::Refused(why) if matches!(why, Refusal::Unreachable | Refusal::Promised { .. })
+        || why.scope() == Scope::Moment && !matches!(why, Refusal::NeededReplica(_)))
+}
