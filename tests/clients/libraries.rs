@@ -1,7 +1,8 @@
 //! Checks each row of the table of libraries in docs/redis/libraries.md on four new nodes: with an ordinary keyspace, and with a serial one.
 //!
-//! The program in `libraries/<language>` gets the name of a case, and two nodes in `URL` and `OTHER_URL`. It uses the library as
-//! an application would, and prints `ok`. It catches no errors, and its own assertions fail with the words `wrong result`.
+//! The program in `libraries/<language>` gets the name of a case, two nodes in `URL` and `OTHER_URL`, and `serial` or `ordinary` in
+//! `KEYSPACE`. It uses the library as an application would, and prints `ok`.
+//! It catches no errors, and its own assertions fail with the words `wrong result`.
 //! Every case passes at a Redis server.
 
 pub mod faults;
@@ -49,8 +50,6 @@ pub struct Library {
 #[derive(Clone, Copy)]
 enum Support {
     Works,
-    /// It works with this line in the section `[resp]`, and raises an error without it.
-    WorksWith(&'static str),
     RaisesAnError,
     WorksIfSerial,
 }
@@ -98,7 +97,7 @@ impl Library {
         let support = match ordinary.split([':', ';']).next()? {
             "works" => Support::Works,
             "does not work" => Support::RaisesAnError,
-            other => Support::WorksWith(other.strip_prefix("works with `")?.strip_suffix('`')?),
+            _ => return None,
         };
         let library = |support| Library { case: words.join("_").to_lowercase(), version, language, support };
         Some([support, Support::WorksIfSerial].map(library))
@@ -113,7 +112,6 @@ impl Library {
     pub fn title(&self) -> String {
         let claim = match self.support {
             Support::Works => "works",
-            Support::WorksWith(_) => "works_with_a_setting_and_raises_an_error_without_it",
             Support::RaisesAnError => "raises_an_error",
             Support::WorksIfSerial => "works_in_a_serial_keyspace",
         };
@@ -126,17 +124,17 @@ impl Library {
             Ok(command) => command,
             Err(missing) => return missing.into_result(),
         };
-        command.arg(&self.case).stdin(Stdio::null());
-        let ordinary = |setting| endpoints::config(NODES, setting);
+        let is_serial = matches!(self.support, Support::WorksIfSerial);
+        command
+            .arg(&self.case)
+            .env("KEYSPACE", if is_serial { "serial" } else { "ordinary" })
+            .stdin(Stdio::null());
+        let ordinary = endpoints::config(NODES, "");
         match self.support {
-            Support::Works => run(&mut command, &ordinary(""), has_passed)?,
-            Support::RaisesAnError => run(&mut command, &ordinary(""), has_raised_a_refusal)?,
-            Support::WorksWith(setting) => {
-                run(&mut command, &ordinary(""), has_raised_a_refusal)?;
-                run(&mut command, &ordinary(setting), has_passed)?;
-            }
+            Support::Works => run(&mut command, &ordinary, has_passed)?,
+            Support::RaisesAnError => run(&mut command, &ordinary, has_raised_a_refusal)?,
             Support::WorksIfSerial => {
-                let serial = ordinary("").replace("[[keyspace]]\n", "[[keyspace]]\nserial = true\n");
+                let serial = ordinary.replace("[[keyspace]]\n", "[[keyspace]]\nserial = true\n");
                 run(&mut command, &serial, has_passed)?;
             }
         }

@@ -207,6 +207,11 @@ impl Suite {
                 name("all_short_pipelines_run_on_three_nodes_as_in_redis"),
                 differential::pipelines::on_three_nodes,
             ),
+            self.trial(
+                "redis-server",
+                name("all_short_pipelines_run_in_an_ordinary_keyspace_as_in_redis"),
+                differential::pipelines::in_an_ordinary_keyspace,
+            ),
             self.trial("redis-server", name("the_keys_of_random_commands_move_in_and_out"), moves),
             self.trial("redis-server", name("generated_scripts_run_as_in_redis"), scripts),
             self.trial(

@@ -1,5 +1,6 @@
 //! What Redis clients see of a cluster: databases, channels and refusals.
 
+mod any_keys;
 mod channels;
 mod conversion;
 mod databases;

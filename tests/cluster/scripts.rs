@@ -181,15 +181,12 @@ fn compilation_is_limited_in_size_and_time() {
 }
 
 #[test]
-fn a_script_reaches_no_file_and_no_other_key_and_leaves_nothing_behind() {
+fn a_script_reaches_no_file_and_leaves_nothing_behind() {
     let mut node = Node::start(LITTLE_MEMORY);
     for name in "buffer debug dofile getfenv io loadfile newproxy package print require setfenv".split(' ') {
         node.assert_replies("nonexistent global", &[&format!("return {name}")]);
     }
-    node.assert_replies(
-        "-UNSUPPORTED",
-        &["return string.dump(type)", "redis.call('get', 'k') pcall(redis.call, 'del', 'other')"],
-    );
+    node.assert_replies("-UNSUPPORTED", &["return string.dump(type)"]);
     node.assert_replies("-UNSUPPORTED", &["redis.call('set', 'k', 1) redis.call('xlen', 'k')"]);
     assert_eq!(ask(&mut node.reader, "EXISTS k"), ":0");
     node.assert_replies("*0", &["return _G", "return setmetatable({}, {__index = redis.call})"]);

@@ -26,7 +26,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns integers within a value, read from a majority.";
     "bitop" -4 Write READ_WRITE ALL_BUT_FIRST Bitmap "2.6.0" combine; event Named('$', "set"), import REPLACES;
         "BITOP AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]"
-        "Combines the bits of values, stores the result, and returns its length. Needs a serial keyspace.";
+        "Combines the bits of values, stores the result, and returns its length.";
     "bitpos" -3 Read READ ONE Bitmap "2.8.7" |args, _| collections::read(args, position);
         "BITPOS key 0|1 [start [end [BYTE | BIT]]]"
         "Returns the position of the first bit that is 0, or 1.";

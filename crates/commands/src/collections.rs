@@ -68,7 +68,7 @@ fn removal(args: &Args<'_>, run: fn(&Args<'_>, &mut KeyState) -> Outcome) -> Par
     Ok(Statement::removal(move |key| run(&args.args(), key)))
 }
 
-/// A command that only a serial keyspace offers, whatever its keys are.
+/// A command that runs only in a program on any keys, whatever its keys are.
 pub(crate) fn serial(
     args: &Args<'_>,
     writes: Writes,

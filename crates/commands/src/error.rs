@@ -94,8 +94,8 @@ impl fmt::Display for Reason {
             Reason::NeedsRanges(sentence) => f.write_str(sentence),
             Reason::SecondKey => write!(
                 f,
-                "{}, as each key has its own replicas; nothing was written. Use one script for each key, and in a \
-                 transaction the key of the other commands, or a serial keyspace (`kvctl keyspace alter NAME --serial`)",
+                "{} in a cache, in a keyspace with siblings, and before `kvctl upgrade finish`; nothing was written. \
+                 Use one script for each key, and in a transaction the key of the other commands",
                 Reason::SECOND_KEY
             ),
             Reason::NeedsKey(key) => write!(f, "{}{}", Reason::NEEDS_KEY, text(key)),

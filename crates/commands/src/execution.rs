@@ -111,6 +111,9 @@ impl Database {
         let mut names = command.key_positions(args).map(|at| (at, args.at(at)));
         match statement {
             Statement::Reply(reply) => Ok(reply),
+            Statement::Across(across) if self.is_flat() && across.needs_serial(command) => {
+                Err(across.refusal())
+            }
             Statement::Across(across) => {
                 assert!(
                     !across.may_block || command.has(Flag::Blocks),

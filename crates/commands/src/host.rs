@@ -17,8 +17,8 @@ use crate::error::{Code, Error, Reason};
 use crate::publications::publication;
 use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
-use crate::statement::{Context, Parse};
-use crate::table::{call_on_empty_key, command_of, find, run, unknown_command};
+use crate::statement::{Context, Parse, Statement};
+use crate::table::{call_on_empty_key, command_of, find, run_statement, unknown_command};
 use crate::usage::RESULT_BYTES_MAX;
 use crate::{one_key, questions, used_keys};
 
@@ -271,8 +271,17 @@ impl<'a> Host<'a> {
             }
         };
         state.is_oversized = false;
+        let context = Context { wall_ms: state.wall_ms, value_bytes_max: state.value_bytes_max as usize };
+        let statement = (command.verb)(args, context)?;
+        // Even on one key, this command runs only in a transaction.
+        if self.is_in_script
+            && matches!(&statement, Statement::Across(across) if !across.needs_serial(command))
+        {
+            return Err(Error::of_key(Reason::SecondKey));
+        }
         // The result of a native command can't say that it aborts, so the state does.
-        run(command, args, state).map_err(|error| if state.is_oversized { error.aborting() } else { error })
+        run_statement(command, statement, state)
+            .map_err(|error| if state.is_oversized { error.aborting() } else { error })
     }
 
     pub(crate) fn run_script(

@@ -23,10 +23,10 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Adds elements to a HyperLogLog, and returns 1 if that has changed or created it.";
     "pfcount" -2 Read READ ALL HyperLogLog "2.8.9" count;
         "PFCOUNT key [key ...]"
-        "Estimates the number of distinct elements in all HyperLogLogs together. Different keys need a serial keyspace.";
+        "Estimates the number of distinct elements in all HyperLogLogs together.";
     "pfmerge" -2 Write READ_WRITE ALL HyperLogLog "2.8.9" merge; event Named('$', "pfadd"), import EDITS;
         "PFMERGE destination [source ...]"
-        "Adds the elements of other HyperLogLogs to one. Different keys need a serial keyspace.";
+        "Adds the elements of other HyperLogLogs to one.";
 };
 
 /// The HyperLogLog in `key`, which is empty if the key does not exist.

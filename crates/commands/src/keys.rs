@@ -22,7 +22,7 @@ const KEY_EXISTS: Error = Error::fixed(Code::BusyKey, "Target key name already e
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "copy" -3 Write READ_WRITE TWO Generic "6.2.0" copy; event Named('g', "copy_to"), import WHOLE_KEYS;
         "COPY source destination [REPLACE]"
-        "Copies a key with its expiry, and returns 1 if it did. The option DB is refused. Needs a serial keyspace.";
+        "Copies a key with its expiry, and returns 1 if it did. The option DB is refused.";
     "del" -2 Write WRITE ALL Generic [Drains] "1.0.0" |_, _| Ok(Statement::Delete); event None, import WHOLE_KEYS;
         "DEL key [key ...]"
         "Deletes keys, and returns how many of them existed. From QUORUM up, only one of several clients counts a key.";
@@ -37,10 +37,10 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "ENCODING is raw for a string, and listpack for a collection that is one packed value. Large collections of a serial keyspace are hashtable, skiplist or quicklist. REFCOUNT is 1. FREQ and IDLETIME are refused.";
     "rename" 3 Write READ_WRITE TWO Generic [Renames] "1.0.0" |args, _| serial(args, Writes::Usually, rename); event FromTo('g', "rename_from", "rename_to"), import WHOLE_KEYS;
         "RENAME key newkey"
-        "Renames a key. Outside a serial keyspace it is not atomic, and is refused unless resp.split is all.";
+        "Renames a key.";
     "renamenx" 3 Write READ_WRITE TWO Generic "1.0.0" |args, _| serial(args, Writes::Sometimes, rename_if_free); event FromTo('g', "rename_from", "rename_to"), import WHOLE_KEYS;
         "RENAMENX key newkey"
-        "Renames a key unless the new one exists, and returns 1 if it did. Needs a serial keyspace.";
+        "Renames a key unless the new one exists, and returns 1 if it did.";
     "restore" -4 Write READ_WRITE ONE Generic "2.6.0" restore; event Named('g', "restore"), import LIKE_RESTORE;
         "RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]"
         "Sets a key to the value that DUMP returned. IDLETIME and FREQ have no effect.";

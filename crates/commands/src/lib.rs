@@ -93,7 +93,7 @@ pub use one_key::prepare_for_one_key;
 pub use plain::{Plain, run_plain};
 pub use program::{Environment, may_block, newer_commands, only_sets, run_program};
 pub use publications::channel_of;
-pub use questions::{Question, kind_published_by, may_ask};
+pub use questions::{Question, kind_published_by, may_ask, uses_only_declared_keys};
 pub use quorate_interchange::aof::has_payload;
 pub use quorate_wire::{Publication, Reply, Script};
 pub use read_cache::ReadCache;

@@ -14,6 +14,8 @@ use quorate_wire::{ChannelKind, Instruction, Output, Program, Reply};
 use crate::args::{Args, unsupported};
 use crate::builtins::{Action, Builtin};
 use crate::error::{Error, Reason};
+use crate::spec::{Flag, Keys};
+use crate::table::find;
 
 /// A question travels in the text of an error, and is recorded in the journal.
 const QUESTION_BYTES_MAX: usize = 64 << 10;
@@ -107,6 +109,14 @@ pub fn may_ask(source: &[u8]) -> bool {
     })
 }
 
+/// Whether the source of a script shows that it uses no other keys than those in `KEYS`.
+pub fn uses_only_declared_keys(source: &[u8]) -> bool {
+    source::uses_only_declared_keys(&String::from_utf8_lossy(source), |name| {
+        find(name.as_bytes())
+            .is_some_and(|command| command.keys == Keys::ONE && !command.has(Flag::FindsKeys))
+    })
+}
+
 /// The answer that `program` has to the command `args`, or else the error that asks for it.
 pub(crate) fn ask(program: &Program, args: &Args<'_>) -> Result<Reply, Error> {
     if args.iter().map(|word| word.len() + 1).sum::<usize>() > QUESTION_BYTES_MAX {
@@ -172,6 +182,22 @@ mod tests {
             ("call('", false),
         ] {
             assert_eq!(Question::needs_receivers(source.as_bytes()), needs, "{source}");
+        }
+    }
+
+    #[test]
+    fn only_literal_calls_on_elements_of_keys_show_the_keys_of_a_script() {
+        for (source, is_shown) in [
+            ("redis.call('DECR', KEYS[1]) return redis.pcall(\"incrby\", KEYS[i], ARGV[1])", true),
+            ("return redis.error_reply(KEYS[1] .. 'x')", true),
+            ("redis.call('GET', KEYS[1] .. 'x')", false),
+            ("redis.call('RENAME', KEYS[1], 'other')", false),
+            ("redis.call('SORT_RO', KEYS[1], 'BY', '*')", false),
+            ("redis.call(get, KEYS[1])", false),
+            ("local r = redis r.call('GET', 'other')", false),
+            ("KEYS[1] = 'other' redis.call('GET', KEYS[1])", false),
+        ] {
+            assert_eq!(uses_only_declared_keys(source.as_bytes()), is_shown, "{source}");
         }
     }
 

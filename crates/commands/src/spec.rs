@@ -86,7 +86,7 @@ pub enum Flag {
     Drains,
     /// It may use keys that it does not name, because they match a pattern.
     FindsKeys,
-    /// Outside a serial keyspace, it may run as a copy and a deletion.
+    /// In a keyspace without transactions, it may run as a copy and a deletion.
     Renames,
     /// It sets a string to the argument at this position.
     Sets(usize),

@@ -15,6 +15,7 @@ use crate::args::{Args, needs_serial};
 use crate::database::Database;
 use crate::error::{Code, Error};
 use crate::records::Need;
+use crate::spec::{Group, Spec};
 use crate::state::{KeyState, WRONG_TYPE};
 
 /// Parses arguments whose number the command's row allows.
@@ -46,7 +47,7 @@ pub enum Statement {
     Write(Write),
     /// Reads and writes the key in one step, with commands of the native protocol.
     Atomic(Atomic),
-    /// Uses several keys, blocks, or uses a stream. It runs only in a serial keyspace.
+    /// Uses several keys, blocks, or uses a stream. It runs only in a program on any keys.
     Across(Across),
     /// Returns the value.
     Get,
@@ -261,7 +262,7 @@ impl fmt::Debug for Write {
 
 type ApplyAcross = dyn Fn(&mut Database) -> Result<Reply, Error> + Send + Sync;
 
-/// A command that only a serial keyspace offers.
+/// A command that runs only in a program on any keys.
 pub struct Across {
     what: Cow<'static, str>,
     writes: Writes,
@@ -271,7 +272,17 @@ pub struct Across {
 }
 
 impl Across {
-    /// Its error in other keyspaces.
+    /// Its name in an error.
+    pub fn what(&self) -> &str {
+        &self.what
+    }
+
+    /// Whether no ordinary keyspace offers it: it blocks, uses a stream, or restores a part of a large collection.
+    pub fn needs_serial<Verb>(&self, command: &Spec<Verb>) -> bool {
+        self.may_block || command.group == Group::Stream || command.name.starts_with("restore")
+    }
+
+    /// Its error where it needs a serial keyspace.
     pub fn refusal(&self) -> Error {
         needs_serial(&self.what)
     }

@@ -37,16 +37,16 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Sets the value of a key, and returns the old one.";
     "mget" -2 Read READ ALL String "1.0.0" |args, _| Ok(Statement::GetEach(args.len() - 1));
         "MGET key [key ...]"
-        "Returns the values of keys. Outside a serial keyspace, each is read on its own.";
+        "Returns the values of keys.";
     "mset" -3 Write WRITE PAIRS String "1.0.1" mset; event Named('$', "set"), import WHOLE_KEYS;
         "MSET key value [key value ...]"
-        "Sets several keys. Outside a serial keyspace, each is a separate write, and an error names the keys that were not written.";
+        "Sets several keys.";
     "msetex" -4 Write READ_WRITE COUNTED_PAIRS String "8.4.0" mset_ex; event Named('$', "set"), import WHOLE_KEYS;
         "MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
-        "Sets keys and their expiry if the condition holds for all, and returns 1 if it did. Needs a serial keyspace.";
+        "Sets keys and their expiry if the condition holds for all, and returns 1 if it did.";
     "msetnx" -3 Write READ_WRITE PAIRS String "1.0.1" mset_nx; event Named('$', "set"), import WHOLE_KEYS;
         "MSETNX key value [key value ...]"
-        "Sets keys if none of them has a value, and returns 1 if it did. Needs a serial keyspace.";
+        "Sets keys if none of them has a value, and returns 1 if it did.";
     "psetex" 4 Write WRITE ONE String [Sets(3)] "2.6.0" set_ex::<MILLISECONDS>; event Named('$', "set"), import REPLACES_WITH_TIME;
         "PSETEX key milliseconds value"
         "Sets the value of a key and its expiry.";

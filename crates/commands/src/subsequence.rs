@@ -13,7 +13,7 @@ use crate::statement::Parse;
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "lcs" -3 Read READ TWO String "7.0.0" |args, _| serial(args, Writes::Never, compare);
         "LCS key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]"
-        "Returns the longest common subsequence of two values, whose lengths may have a product of 16 million. Needs a serial keyspace.";
+        "Returns the longest common subsequence of two values, whose lengths may have a product of 16 million.";
 };
 
 fn compare(args: &Args<'_>, database: &mut Database) -> Outcome {

@@ -1,4 +1,4 @@
-//! The keys that a program uses in a serial keyspace.
+//! The keys that a program on any keys uses.
 //!
 //! Some keys are known only when it runs, which may be on another node. If the audit log needs them, the program ends with the
 //! command `KV.USED`, whose reply lists them. No client or script can call it.
@@ -48,7 +48,12 @@ pub fn named(instruction: &Instruction) -> Vec<(&[u8], Access)> {
 
 /// The name of the first command in `program` that may use keys which it does not name.
 pub fn finder(program: &Program) -> Option<&'static str> {
-    program.instructions.iter().find_map(|instruction| match instruction {
+    program.instructions.iter().find_map(finder_name)
+}
+
+/// The name of `instruction`, if it may use keys which it does not name.
+pub fn finder_name(instruction: &Instruction) -> Option<&'static str> {
+    match instruction {
         Instruction::Script(script) => (!script.is_compile_only).then_some("eval"),
         Instruction::Command(buffer, spans) => {
             let args = Args::new(buffer, 0, spans);
@@ -59,7 +64,7 @@ pub fn finder(program: &Program) -> Option<&'static str> {
             (command.has(Flag::FindsKeys) && has_pattern()).then_some(command.name)
         }
         Instruction::Reply(_) => None,
-    })
+    }
 }
 
 /// Makes `program` report the keys that it writes without naming them, and with [`Access::Read`] also those that it reads.

@@ -243,8 +243,9 @@ section! {
         password_file: PathBuf = PathBuf::new(); [reloadable]
         /// Whether cluster clients get the addresses of all nodes (CLUSTER SLOTS), to distribute their requests.
         cluster: bool = false;
-        /// Which MULTI blocks on several keys run key by key, which is not atomic. The others are refused. "writes" allows
-        /// blocks that only set, expire and delete unconditionally, or only read; "all" allows any block, and RENAME.
+        /// In caches, with siblings, and before `kvctl upgrade finish`: which MULTI blocks on several keys run key by key,
+        /// which is not atomic. The others are refused. "writes" allows blocks that only set, expire and delete unconditionally,
+        /// or only read; "all" allows any block, and RENAME.
         split: SplitPolicy = SplitPolicy::Writes; [reloadable]
         /// Maximum number of connections from Redis clients.
         connections_max: usize = 10_000, 1 => 1_000_000; [reloadable]

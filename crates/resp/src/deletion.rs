@@ -32,7 +32,7 @@ pub(crate) struct AtomicPlan {
     required: u8,
     majority: u8,
     /// Whether a read at `level` repairs before it answers.
-    is_repaired: bool,
+    pub(crate) is_repaired: bool,
 }
 
 impl AtomicPlan {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use quorate_commands::Group;
+use quorate_wire::AnyKeys;
 
 use crate::Limits;
 use crate::call::Command;
@@ -32,7 +33,7 @@ const HEADINGS: &[(Group, &str)] = &[
     (Group::Server, "Server"),
 ];
 /// The commands whose syntax or summary differs from Redis in a way that no other page describes.
-const DIFFERENT: [&str; 20] = [
+const DIFFERENT: [&str; 17] = [
     "BITFIELD_RO",
     "CLIENT NO-EVICT",
     "CLIENT NO-TOUCH",
@@ -43,13 +44,10 @@ const DIFFERENT: [&str; 20] = [
     "GETBIT",
     "GETEX",
     "INFO",
-    "MGET",
-    "MSET",
     "OBJECT",
     "RESTORE",
     "SCAN",
     "SCRIPT KILL",
-    "SORT",
     "TOUCH",
     "WAIT",
     "WAITAOF",
@@ -64,7 +62,15 @@ fn stated_limits() -> Vec<String> {
     vec![
         row("resp.output_bytes_max", size(limits.output_bytes_max)),
         row("keys_listed_max", size(quorate_commands::KEYS_REPLY_BYTES_MAX)),
-        row("transaction_size_max", format!("{per_change} commands, {}", size(TRANSACTION_BYTES_MAX))),
+        row(
+            "transaction_size_max",
+            format!("{} keys, {}", count(&AnyKeys::WRITTEN_KEYS_MAX), size(TRANSACTION_BYTES_MAX)),
+        ),
+        format!(
+            "more than {} keys or {} of values",
+            count(&AnyKeys::DELETED_KEYS_MAX),
+            size(AnyKeys::DELETED_BYTES_MAX)
+        ),
         row("change_commands_max", per_change + " |"),
         row("subscriptions_max", format!("{channels} channels, as many sharded ones, {patterns} patterns")),
         row("channels_listed_max", count(&CHANNELS_LISTED_MAX) + " |"),

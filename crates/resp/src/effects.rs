@@ -79,7 +79,7 @@ pub enum AccessEvent {
         user: Principal,
         /// The name of the command.
         name: &'static str,
-        /// Its serial keyspace.
+        /// Its keyspace.
         keyspace: KeyspaceId,
     },
 }

@@ -68,6 +68,11 @@ impl FlowControl {
         self.reads < self.window
     }
 
+    /// Whether a read may start if the window may be exceeded by `excess`, which all commands of the client share.
+    pub(crate) fn admits_read_beyond_window(&self, excess: usize) -> bool {
+        self.reads < self.window + excess
+    }
+
     pub(crate) fn admits_write(&self) -> bool {
         let writing_max = if self.has_share() { SHARED_WRITING_BYTES_MAX } else { WRITING_BYTES_MAX };
         self.writing < writing_max && self.writes < self.writes_max && self.is_within_share(self.writes)

@@ -42,7 +42,7 @@ pub(crate) struct Run {
     pub(crate) program: Program,
     /// Whether its scripts may use the reply of `PUBLISH`.
     pub(crate) needs_receivers: bool,
-    /// Outside a serial keyspace: the key on which it starts, and the calls of its scripts.
+    /// Unless it runs on any keys: the key on which it starts, and the calls of its scripts.
     pub(crate) one_key: Option<(Option<Bytes>, Vec<Declaration>)>,
 }
 
@@ -86,7 +86,7 @@ pub(crate) struct FollowUp {
 }
 
 impl FollowUp {
-    /// It follows `run`, which starts now. A transaction of a serial keyspace begins with an instruction that has no reply.
+    /// It follows `run`, which starts now. A transaction on any keys begins with an instruction that has no reply.
     pub(crate) fn new(mut run: Run, after_commit: BTreeMap<usize, OwnedArgs>) -> FollowUp {
         let has_start = run.form == Form::Transaction && run.one_key.is_none();
         let commands = run.program.instructions.len() - usize::from(has_start);

@@ -1,8 +1,10 @@
 //! Looks a command up, checks its arity and the user's permissions, and calls its handler.
 //!
 //! A command on keys runs in one of two ways, between which `selected` chooses by the keyspace: `per_key` or `serial`.
+//! If it needs several keys of an ordinary keyspace, `per_key` passes it to `any_keys`, which makes the same programs as `serial`.
 
 mod acl;
+mod any_keys;
 mod client;
 mod cluster;
 mod database;
@@ -43,9 +45,9 @@ pub fn is_command(name: &str) -> bool {
         || UNSUPPORTED.iter().any(|row| row.parent.is_empty() && is_among(row.names, name.as_bytes()))
 }
 
-/// Starts the program of a follow-up again, in the kind of keyspace for which it was made.
+/// Starts the program of a follow-up again, on one key or on any, as it was made.
 pub(crate) fn restart(call: &mut Call<'_>, run: Run) -> Handled {
-    if run.one_key.is_some() { per_key::start_run(call, run) } else { serial::start_run(call, run) }
+    if run.one_key.is_some() { per_key::start_run(call, run) } else { any_keys::start_run(call, run) }
 }
 
 pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
@@ -78,9 +80,9 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     } else if !call.context.has_database && command.needs.without(Rights::READ_WRITE) != command.needs {
         return Err(database::NO_DATABASE);
     } else if needs_check {
-        // Outside a serial keyspace a script uses one key. If that is not its first, the audit log gets it once it is found.
-        let count =
-            if command.keys == Keys::SCRIPT && !selected::takes_any_keys(call) { 1 } else { usize::MAX };
+        // Where a script can use only one key and that is not its first, the audit log gets it once it is found.
+        let takes_any_keys = selected::is_serial(call) || call.context.settings.about.has_transactions;
+        let count = if command.keys == Keys::SCRIPT && !takes_any_keys { 1 } else { usize::MAX };
         let keys = command.key_positions(args).take(count).map(|at| args.bytes(at)).collect();
         let name = command.full_name(of);
         call.login.authorize(&name, command.needs, keys, &call.context.settings, call.effects)?;

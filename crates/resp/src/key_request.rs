@@ -24,7 +24,7 @@ pub(crate) struct KeyRequest {
     pub(crate) mode: Mode,
     /// Empty if it is not needed for a second request or an error.
     key: Bytes,
-    options: RequestOptions,
+    pub(crate) options: RequestOptions,
     /// Bytes of the value in a write.
     pub(crate) sent_bytes: u32,
     answer: Option<ResponseBody>,
@@ -137,7 +137,7 @@ impl KeyRequest {
         if let Some(ResponseBody::Read(outcome)) = &self.answer { Some(Watch::of(outcome)) } else { None }
     }
 
-    /// The token of each key that it has watched in a serial keyspace, or none if it has failed.
+    /// The token of each key that it has watched, or none if it has failed.
     pub(crate) fn tokens(&self) -> impl Iterator<Item = &Bytes> {
         let tokens = if let Some([Reply::Array(tokens)]) = self.executed().map(Executed::replies) {
             &tokens[..]

@@ -8,20 +8,22 @@
 //! ```
 //!
 //! An aborted run writes and publishes nothing, so only the last run takes effect. If the run without a key names the key
-//! that has just failed, the script uses two, and is refused.
+//! that has just failed, the script uses two. It then runs as a transaction on any keys, or is refused if the keyspace has none.
 //!
 //! Later commands of the connection must not overtake a script on its key, so they wait while that is unknown. To spare the
 //! usual script this wait, the node remembers the [`KeyUse`] of each source, and expects a new one that declares one key
 //! and mentions `KEYS[1]` to use that.
 
 use bytes::Bytes;
-use quorate_auth::{Principal, Rights};
-use quorate_commands::{Code, Error, Reason, Reply, Script};
+use quorate_auth::Rights;
+use quorate_commands::{Args, Code, Error, Reason, Reply, Script, find, transaction_start, watch_token};
 use quorate_types::KeyspaceId;
 use quorate_wire::{Instruction, Output, Program, RequestBody};
 
 use crate::effects::{AccessEvent, Names};
+use crate::program::KeyAudit;
 use crate::script_cache::{KeyUse, ScriptCache, Sha1, sha1};
+use crate::settings::Settings;
 
 /// The most keys that are tried. A key that is computed from the time can change between two runs.
 const KEYS_TRIED_MAX: u8 = 4;
@@ -60,17 +62,20 @@ pub(crate) struct Declaration {
     pub(crate) key_count: usize,
     /// The first in `KEYS`, unless no key can have its length.
     pub(crate) first_key: Option<Bytes>,
+    /// Whether a further one in `KEYS` differs from it.
+    pub(crate) has_other_keys: bool,
     /// What the node knew of the script before this call.
     pub(crate) key_use: KeyUse,
 }
 
 impl Declaration {
     /// Whether the call is expected to use no other key than its first.
-    fn is_predictable(&self) -> bool {
+    fn is_predictable(&self, has_transactions: bool) -> bool {
         match self.key_use {
+            _ if self.has_other_keys && has_transactions => false,
             KeyUse::Unknown => self.key_count == 1 && self.first_key.is_some() && self.mentions_first_key(),
             KeyUse::First => self.key_count == 0 || self.first_key.is_some(),
-            KeyUse::Other => false,
+            KeyUse::Other | KeyUse::Several => false,
         }
     }
 
@@ -101,8 +106,8 @@ pub(crate) struct KeySearch {
     program: Program,
     keyspace: KeyspaceId,
     declarations: Vec<Declaration>,
-    /// The user, if the audit log must get the key.
-    audited: Option<Principal>,
+    has_transactions: bool,
+    audit: Option<KeyAudit>,
     /// The key of the last run that had one.
     key: Option<Bytes>,
     keys_tried: u8,
@@ -118,6 +123,7 @@ pub(crate) enum Next {
     Refuse(Error),
     RunWithoutKey(RequestBody),
     RunOn(Bytes, RequestBody),
+    RunOnAnyKeys(Program),
 }
 
 /// Whether commands that follow the script on its connection have started.
@@ -130,19 +136,21 @@ pub(crate) enum LaterCommands {
 impl KeySearch {
     /// The search that begins with a run of `program` on `key`.
     pub(crate) fn new(
-        keyspace: KeyspaceId,
+        settings: &Settings,
         key: Option<Bytes>,
         program: Program,
         declarations: Vec<Declaration>,
-        audited: Option<Principal>,
+        audit: Option<KeyAudit>,
     ) -> KeySearch {
-        let is_barrier = !declarations.iter().all(Declaration::is_predictable);
+        let has_transactions = settings.about.has_transactions;
+        let is_barrier = !declarations.iter().all(|declared| declared.is_predictable(has_transactions));
         let is_running_without_key = key.is_none();
         KeySearch {
             program,
-            keyspace,
+            keyspace: settings.keyspace,
             declarations,
-            audited,
+            has_transactions,
+            audit,
             key,
             keys_tried: 0,
             is_running_without_key,
@@ -155,8 +163,11 @@ impl KeySearch {
             if let Output::Aborted { error: text, .. } = output { Error::from_text(text) } else { None };
         let reason = error.map(|error| error.reason);
         if !self.is_running_without_key && reason == Some(Reason::SecondKey) {
-            self.is_running_without_key = true;
             self.detach_from_key();
+            if is_bound_to_key(&self.program) {
+                return self.use_any_keys(later, scripts);
+            }
+            self.is_running_without_key = true;
             return Next::RunWithoutKey(self.request(None));
         }
         let Some(Reason::NeedsKey(key)) = reason.filter(|_| self.is_running_without_key) else {
@@ -169,7 +180,7 @@ impl KeySearch {
             declared.remember(if is_first { KeyUse::First } else { KeyUse::Other }, scripts);
         }
         match later {
-            _ if self.key.as_ref() == Some(&key) => Next::Refuse(Error::of_key(Reason::SecondKey)),
+            _ if self.key.as_ref() == Some(&key) => self.use_any_keys(later, scripts),
             _ if self.keys_tried == KEYS_TRIED_MAX => Next::Refuse(CHANGING_KEY),
             LaterCommands::Started => Next::Refuse(OVERTAKEN),
             LaterCommands::Waiting => {
@@ -180,10 +191,32 @@ impl KeySearch {
         }
     }
 
+    /// What follows when the program has turned out to use two keys.
+    fn use_any_keys(&self, later: LaterCommands, scripts: &ScriptCache) -> Next {
+        if !self.has_transactions {
+            return Next::Refuse(Error::of_key(Reason::SecondKey));
+        }
+        self.declarations.iter().for_each(|declared| declared.remember(KeyUse::Several, scripts));
+        if later == LaterCommands::Started {
+            return Next::Refuse(OVERTAKEN);
+        }
+        let mut program = self.program.clone();
+        if let (Some(watch), Some(key)) = (program.watch.take(), &self.key) {
+            let token = watch_token(watch.exists, watch.version);
+            program.instructions.insert(0, transaction_start([(key, &token)].into_iter()));
+        }
+        Next::RunOnAnyKeys(program)
+    }
+
+    /// Has `program`, which follows as the request `number`, report its keys if the audit log needs them.
+    pub(crate) fn request_report(&self, program: &mut Program, number: u64) -> Option<AccessEvent> {
+        self.audit.as_ref()?.request_report(program, number, self.keyspace)
+    }
+
     /// The entry of the audit log for a run on `key`.
     pub(crate) fn access(&self, key: &Bytes) -> Option<AccessEvent> {
         Some(AccessEvent::Command {
-            user: self.audited.clone()?,
+            user: self.audit.as_ref()?.user.clone(),
             name: "eval".into(),
             needs: rights_of(&self.program),
             keyspace: Some(self.keyspace),
@@ -222,7 +255,16 @@ impl KeySearch {
     }
 }
 
+/// Whether `program` needs its key for more than scripts: a command names it, or it is watched.
+pub(crate) fn is_bound_to_key(program: &Program) -> bool {
+    let names_key = |instruction: &Instruction| match instruction {
+        Instruction::Command(buffer, spans) => find(Args::new(buffer, 0, spans).at(0)).is_some(),
+        Instruction::Script(_) | Instruction::Reply(_) => false,
+    };
+    program.watch.is_some() || program.instructions.iter().any(names_key)
+}
+
 /// What a user needs for the scripts of `program`.
-pub(crate) fn rights_of(program: &Program) -> Rights {
+fn rights_of(program: &Program) -> Rights {
     if program.may_write { Rights::READ_WRITE } else { Rights::READ }
 }

@@ -51,6 +51,7 @@
 
 #![forbid(unsafe_code)]
 
+mod any_keys;
 mod call;
 mod census;
 mod change;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Which transactions on several keys run as one change for each key, which is not atomic. The others are refused.
+/// Where a keyspace has no transactions on several keys: which of them run as one change for each key, which is not atomic.
+/// The others are refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Split {
     /// None.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_commands::{OwnedArgs, Reply};
 use quorate_types::collection::has_mark;
 use quorate_types::{Limit, Token, key_to_text};
-use quorate_wire::{ExpiryRequest, Publication, RequestBody};
+use quorate_wire::{ExpiryRequest, Publication, RequestBody, Watch};
 
 use crate::deletion::{AtomicPlan, Deletion};
 use crate::effects::Counts;
@@ -42,7 +42,7 @@ pub(crate) enum ForEach {
 }
 
 impl ForEach {
-    fn arguments(self) -> usize {
+    pub(crate) fn arguments(self) -> usize {
         if self == ForEach::Set { 2 } else { 1 }
     }
 
@@ -93,6 +93,8 @@ pub(crate) struct MultiKey {
 struct Results {
     done: usize,
     values: Vec<Option<Bytes>>,
+    /// What the read of each key has found, if that is kept.
+    states: Vec<Option<Watch>>,
     value_bytes: usize,
     /// Whether the values exceed the limit of a reply. Then none is kept.
     too_large: bool,
@@ -117,6 +119,21 @@ impl MultiKey {
         }
         many.skip_empty_keys();
         many
+    }
+
+    /// Keeps what its reads find, for [`MultiKey::states`].
+    pub(crate) fn keeping_states(mut self) -> MultiKey {
+        self.results.states = vec![None; self.keys()];
+        self
+    }
+
+    pub(crate) fn states(&self) -> &[Option<Watch>] {
+        &self.results.states
+    }
+
+    /// Whether its reply is no error, so far.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        self.results.failures == 0 && !self.results.too_large
     }
 
     /// The empty key never exists, so it adds nothing to a read or a deletion. A command without any other key does not come here.
@@ -189,12 +206,15 @@ impl MultiKey {
             // These need no read window: they keep at most `output_bytes_max` of values, and the shard starts only as many
             // reads as its memory has room for.
             Some(ForEach::Get | ForEach::Exists) => {
-                in_progress < CONCURRENT_READS_MAX && flow.is_within_share(in_progress)
+                in_progress < CONCURRENT_READS_MAX
+                    && flow.admits_read_beyond_window(CONCURRENT_READS_MAX)
+                    && flow.is_within_share(in_progress)
             }
             Some(ForEach::Set) => in_progress < CONCURRENT_MAX && flow.admits_write(),
             _ => in_progress < CONCURRENT_MAX && flow.admits_read(),
         };
-        if self.all_started() || !is_admitted {
+        // The window may be full of later commands that wait for this one.
+        if self.all_started() || !is_admitted && in_progress > 0 {
             return None;
         }
         let (operation, body) = match &mut self.source {
@@ -356,6 +376,9 @@ impl Results {
         self.count += request.count();
         if let Some(slot) = self.values.get_mut(at) {
             *slot = request.value().cloned();
+        }
+        if let Some(slot) = self.states.get_mut(at) {
+            *slot = request.watch();
         }
         self.value_bytes += request.value_bytes();
     }

@@ -45,13 +45,13 @@ pub(crate) enum Operation {
     Program,
     /// A program whose reply is an array.
     Transaction,
-    /// A command of a serial keyspace whose reply is small, so that many may be in progress.
+    /// A program on any keys whose reply is small, so that many may be in progress.
     SmallReply,
     /// A command of a serial keyspace that may wait for an element.
     Blocking,
     /// A read of the state that `EXEC` will compare.
     Watch,
-    /// The same for these keys of a serial keyspace.
+    /// The same for these keys, as a program.
     WatchKeys(Box<[Bytes]>),
     /// A rename to the key of the request.
     Rename(Box<Rename>),

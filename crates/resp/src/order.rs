@@ -4,6 +4,9 @@
 //! value. Consecutive equal reads stay cheap, because they *share* one request. That is safe if the request is sent after all of
 //! them have arrived: it then sees every write that was acknowledged before any of them.
 //!
+//! A [command on any keys](crate::any_keys) sends its requests itself. It *claims* each of its keys, which queues like a request.
+//! All claims of a command are made at once, so no two commands wait for each other.
+//!
 //! Invariants:
 //! - for each token, one request is in progress. No read is added to it once it is sent;
 //! - queued requests of a token are started in order, and later ones do not overtake them. Consecutive writes may be
@@ -14,7 +17,7 @@ use std::collections::VecDeque;
 
 use hashbrown::HashTable;
 use quorate_types::mutant;
-use quorate_wire::{Request, ResponseBody};
+use quorate_wire::{Request, RequestBody, ResponseBody};
 
 use crate::join::{join, split};
 
@@ -26,6 +29,9 @@ pub(crate) const JOINED: usize = 1;
 pub(crate) enum Mode {
     Read,
     Write,
+    Claim,
+    /// Consecutive ones are granted together.
+    SharedClaim,
 }
 
 #[derive(Debug)]
@@ -39,8 +45,25 @@ struct Busy {
     queue: Option<Box<Queue>>,
 }
 
+impl Busy {
+    fn admits_claim(&self, mode: Mode) -> bool {
+        self.operations == 0 || (self.mode, mode) == (Mode::SharedClaim, Mode::SharedClaim)
+    }
+
+    #[cold]
+    fn grant_claims(&mut self, granted: &mut Vec<u64>) {
+        let mut queue = self.queue.take().expect("a claim waits");
+        while let Some((_, claim)) = queue.requests.pop_front_if(|(mode, _)| self.admits_claim(*mode)) {
+            self.operations += 1;
+            granted.push(claim.number);
+        }
+        self.queue = Some(queue);
+    }
+}
+
 #[derive(Debug, Default)]
 struct Queue {
+    /// Of a claim, only the number has a meaning: it is the position of its command.
     requests: VecDeque<(Mode, Request)>,
     /// How many of the first requests are in progress as a joined one.
     joined: usize,
@@ -53,6 +76,7 @@ impl Queue {
     fn join(&mut self, unsent: Option<&Request>, mut may_join: impl FnMut(u64) -> bool) -> Option<Request> {
         let requests = unsent.into_iter().chain(self.requests.iter().map(|(_, request)| request));
         let first = requests.clone().next().filter(|_| self.alone == 0 && self.joined == 0)?;
+        // No body joins that of a claim.
         let parts = requests.take_while(|part| !part.want_receipt && may_join(part.number));
         let (body, count) = join(parts.map(|part| &part.body))?;
         self.joined = count;
@@ -81,6 +105,8 @@ pub(crate) struct KeyOrder {
     shared: VecDeque<(u64, u64)>,
     /// Whether a write was queued since the owner has last reset this.
     pub(crate) has_queued_write: bool,
+    /// For each claim that has waited and is now granted, the position of its command. The owner takes them.
+    pub(crate) granted: Vec<u64>,
 }
 
 impl KeyOrder {
@@ -109,6 +135,26 @@ impl KeyOrder {
         }
         self.has_queued_write |= mode == Mode::Write;
         busy.queue.get_or_insert_default().requests.push_back((mode, request));
+    }
+
+    /// Claims `token` for the command at `position`, until [`KeyOrder::release`]. Returns whether that is granted at once.
+    pub(crate) fn claim(&mut self, token: u64, mode: Mode, position: u64) -> bool {
+        let entry = self.busy.entry(token, |busy| busy.token == token, |other| other.token);
+        let busy = entry.or_insert(Busy { token, mode, operations: 0, queue: None }).into_mut();
+        let is_next = busy.queue.as_ref().is_none_or(|queue| queue.requests.is_empty());
+        if is_next && busy.admits_claim(mode) {
+            busy.operations += 1;
+            return true;
+        }
+        let claim =
+            Request { number: position, want_receipt: false, time_left_ms: 0, body: RequestBody::Ring };
+        busy.queue.get_or_insert_default().requests.push_back((mode, claim));
+        false
+    }
+
+    /// Whether several commands have `token` at the same time.
+    pub(crate) fn is_shared(&self, token: u64) -> bool {
+        self.busy.find(token, |busy| busy.token == token).is_some_and(|busy| busy.operations > 1)
     }
 
     /// Adds the writes that wait for `token` to its request in progress, which is still `unsent`.
@@ -143,7 +189,11 @@ impl KeyOrder {
         let Some(queue) = busy.queue.as_mut().filter(|queue| !queue.requests.is_empty()) else {
             return drop(entry.remove());
         };
-        (busy.mode, busy.operations) = (queue.requests[0].0, 1);
+        busy.mode = queue.requests[0].0;
+        if matches!(busy.mode, Mode::Claim | Mode::SharedClaim) {
+            return busy.grant_claims(&mut self.granted);
+        }
+        busy.operations = 1;
         let next = queue.start_next(may_join).expect("the queue has a request");
         while busy.mode == Mode::Read
             && let Some((_, read)) =
@@ -183,8 +233,6 @@ impl KeyOrder {
 
 #[cfg(test)]
 mod tests {
-    use quorate_wire::RequestBody;
-
     use super::*;
 
     /// Admits equal requests of one token together, and returns the numbers of those that are sent.

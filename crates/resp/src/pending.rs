@@ -13,6 +13,7 @@ use quorate_types::KeyspaceId;
 use quorate_wire::{Executed, KeyCounts, Publication};
 
 use crate::Proto;
+use crate::any_keys::AnyKeysCommand;
 use crate::census::Census;
 use crate::cluster::ClusterView;
 use crate::effects::DriverRequest;
@@ -68,6 +69,8 @@ pub(crate) enum Work {
     One(KeyRequest),
     /// Requests on several keys.
     MultiKey(Box<MultiKey>),
+    /// A transaction in an ordinary keyspace. It becomes one of the two above when it has finished.
+    AnyKeys(Box<AnyKeysCommand>),
     /// A scan or status request that waits for earlier commands.
     Deferred(Box<Work>),
     /// An operation and its first request, which wait for all earlier commands.
@@ -177,7 +180,11 @@ impl Work {
     pub(crate) fn is_done(&self) -> bool {
         match self {
             Work::Ready(_) | Work::Receipt | Work::SlowLog(_) | Work::Waited(_) => true,
-            Work::Wait(_) | Work::Deferred(_) | Work::DeferredOne(_) | Work::DeferredDriver(..) => false,
+            Work::Wait(_)
+            | Work::AnyKeys(_)
+            | Work::Deferred(_)
+            | Work::DeferredOne(_)
+            | Work::DeferredDriver(..) => false,
             Work::Flush(flush) => flush.result.is_some(),
             Work::One(request) => request.is_done(),
             Work::MultiKey(command) => command.is_done(),
@@ -234,6 +241,10 @@ impl Pending {
         } else {
             None
         }
+    }
+
+    pub(crate) fn any_keys(&mut self, position: u64) -> Option<&mut AnyKeysCommand> {
+        if let Work::AnyKeys(command) = &mut self.at(position)?.work { Some(command) } else { None }
     }
 
     /// The oldest command and its position.

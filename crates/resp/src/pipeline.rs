@@ -7,6 +7,7 @@
 //! A command that concerns all keys, such as `FLUSHDB` or `KEYS`, is a barrier: it starts when it has become the oldest one,
 //! and no later command starts until it has finished.
 
+mod any_keys;
 mod counting;
 mod driver;
 mod holding;
@@ -19,7 +20,7 @@ mod wait;
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use quorate_commands::Reply;
+use quorate_commands::{Reply, watch_token};
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{CommandResult, Output, Program, Request, RequestBody, Response, ResponseBody, Watch};
@@ -94,13 +95,19 @@ impl Pipeline {
         self.last.watch
     }
 
-    /// The watched keys of a serial keyspace with their tokens.
+    /// The watched keys with their tokens, unless only one is watched in an ordinary keyspace.
     pub(crate) fn watch_tokens(&self) -> &BTreeMap<Bytes, Bytes> {
         &self.last.tokens
     }
 
     pub(crate) fn begin_watching(&mut self) {
         self.last.tokens.clear();
+    }
+
+    /// Turns what the last `WATCH` has read of `key` into the only token.
+    pub(crate) fn watch_by_token(&mut self, key: Bytes) {
+        let token = self.last.watch.map(|watch| watch_token(watch.exists, watch.version));
+        self.last.tokens = BTreeMap::from([(key, token.unwrap_or_default())]);
     }
 
     /// Whether a command may be waiting for an element. It is a barrier, and so the last one.
@@ -262,6 +269,7 @@ impl Pipeline {
                 self.flow.add_barrier();
             }
             Work::One(request) => self.flow.start(request),
+            Work::AnyKeys(command) => self.flow.start(&command.request),
             Work::Receipt | Work::SlowLog(_) | Work::Waited(_) => {}
         }
         let started = self.timing.current;
@@ -400,6 +408,10 @@ impl Pipeline {
                 }
             }
             Work::MultiKey(_) => self.on_multi_key_response(position, request, body, context, effects),
+            Work::AnyKeys(command) => {
+                command.request.cause = cause;
+                self.on_any_keys_response(id, body, context, effects);
+            }
             Work::Scan(scan) => {
                 if scan.on_page(context.now.mono, request, body) {
                     let pages = scan.next_pages();
@@ -444,6 +456,9 @@ impl Pipeline {
     #[inline]
     fn release_key(&mut self, token: u64, context: &Context, effects: &mut Effects) {
         self.order.release(token, may_join(&mut self.pending, context), &mut effects.asks);
+        if !self.order.granted.is_empty() {
+            self.continue_granted(context, effects);
+        }
     }
 
     /// Lets each change and program in `effects` take along the writes of its key that have arrived with it.

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use quorate_commands::{Args, Reply, Script, Statement, channel_of};
+use quorate_auth::{Principal, Rights};
+use quorate_commands::{Access, Args, Reply, Script, Statement, channel_of, used_keys};
 use quorate_types::KeyspaceId;
 use quorate_wire::{Broadcast, ChannelRequest, Instruction, Program, Publication, Writes};
 
+use crate::effects::AccessEvent;
+use crate::login::Login;
 use crate::script_cache::Sha1;
 
 /// An instruction, and what it means for the program that includes it.
@@ -61,6 +64,36 @@ impl From<Step> for Program {
         let mut program = Program { instructions: Vec::with_capacity(1), ..Program::default() };
         step.append_to(&mut program);
         program
+    }
+}
+
+/// A user of whose program the audit log needs the keys, also those that it finds while it runs.
+#[derive(Debug)]
+pub(crate) struct KeyAudit {
+    pub(crate) user: Principal,
+    least: Access,
+}
+
+impl KeyAudit {
+    pub(crate) fn of(login: &Login, program: &Program) -> Option<KeyAudit> {
+        let (user, least) = match [Rights::READ, Rights::WRITE].map(|rights| login.audited_user(rights)) {
+            [Some(user), _] => (user, Access::Read),
+            [_, Some(user)] if program.may_write => (user, Access::Write),
+            _ => return None,
+        };
+        Some(KeyAudit { user: user.clone(), least })
+    }
+
+    /// Has `program`, which runs on any keys as the request `number`, report the keys that it does not name.
+    pub(crate) fn request_report(
+        &self,
+        program: &mut Program,
+        number: u64,
+        keyspace: KeyspaceId,
+    ) -> Option<AccessEvent> {
+        let name = used_keys::finder(program)?;
+        used_keys::request_report(program, self.least);
+        Some(AccessEvent::KeysFollow { number, user: self.user.clone(), name, keyspace })
     }
 }
 

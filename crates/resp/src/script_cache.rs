@@ -27,6 +27,8 @@ pub(crate) enum KeyUse {
     First,
     /// At least one call has used another.
     Other,
+    /// At least one call has used two, and has become a transaction.
+    Several,
 }
 
 /// A script that the node knows.
@@ -38,12 +40,14 @@ pub(crate) struct Cached {
 
 /// What the node knows of the calls of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(crate) struct Traits {
     pub(crate) key_use: KeyUse,
     /// Whether it [may call](quorate_commands::may_ask) commands on the node.
     pub(crate) may_ask: bool,
     /// Whether it may use the reply of `PUBLISH`.
     pub(crate) needs_receivers: bool,
+    pub(crate) uses_only_declared_keys: bool,
     /// Whether it has `FLUSHALL` as a literal.
     pub(crate) may_flush_all: bool,
 }
@@ -58,6 +62,7 @@ impl Cached {
                 key_use: KeyUse::Unknown,
                 may_ask: quorate_commands::may_ask(&source),
                 needs_receivers: quorate_commands::Question::needs_receivers(&source),
+                uses_only_declared_keys: quorate_commands::uses_only_declared_keys(&source),
                 may_flush_all,
             },
             source,

@@ -42,10 +42,11 @@ impl SeenKeys {
         if !request.is_in_session() {
             return;
         }
+        let key = (request.keyspace(), request.token);
         match (body, &request.operation) {
             (_, Operation::Del(deletion)) if deletion.only_counts() => {}
             (ResponseBody::Siblings(siblings), operation) => {
-                let seen = self.entry(request, counts);
+                let seen = self.entry(key, counts);
                 if matches!(
                     (operation, siblings.values.len()),
                     (Operation::GetMeta, _) | (Operation::Get, 1) | (_, 0)
@@ -57,7 +58,7 @@ impl SeenKeys {
                 seen.all.clone_from(&siblings.context);
             }
             (ResponseBody::SiblingWritten { context, .. }, _) => {
-                let seen = self.entry(request, counts);
+                let seen = self.entry(key, counts);
                 seen.all.merge(context);
                 seen.received = (seen.all != **context).then(|| context.clone());
             }
@@ -68,14 +69,23 @@ impl SeenKeys {
             ) => {}
             _ => {
                 if let Some(version) = version_of(body) {
-                    self.entry(request, counts).all.merge(&version.into());
+                    self.entry(key, counts).all.merge(&version.into());
                 }
             }
         }
     }
 
-    fn entry(&mut self, request: &KeyRequest, counts: &mut Counts) -> &mut Seen {
-        let token = (request.keyspace(), request.token);
+    /// Remembers the versions that a transaction on any keys has written.
+    pub(crate) fn record_transaction(&mut self, request: &KeyRequest, hash_seed: u64, counts: &mut Counts) {
+        let Some(executed) = request.executed().filter(|_| request.is_in_session()) else { return };
+        for (key, version) in &executed.key_versions {
+            self.entry((request.keyspace(), Token::of(key, hash_seed).0), counts)
+                .all
+                .merge(&(*version).into());
+        }
+    }
+
+    fn entry(&mut self, token: (KeyspaceId, u64), counts: &mut Counts) -> &mut Seen {
         if self.by_token.len() >= SESSION_KEYS_MAX
             && !self.by_token.contains_key(&token)
             && let Some((_, oldest)) = self.tokens_by_use.pop_first()

@@ -63,7 +63,7 @@ pub(crate) struct LastResults {
     pub(crate) written_at: Option<Mono>,
     pub(crate) seen: SeenKeys,
     pub(crate) watch: Option<Watch>,
-    /// The watched keys of a serial keyspace with their tokens. One that could not be read has an empty token, which fails `EXEC`.
+    /// The watched keys with their tokens. One that could not be read has an empty token, which fails `EXEC`.
     pub(crate) tokens: BTreeMap<Bytes, Bytes>,
     /// The position and the user of each pending script whose messages go to the audit log, in order.
     pub(crate) audited_scripts: VecDeque<(u64, Principal)>,
@@ -73,6 +73,8 @@ pub(crate) struct LastResults {
     pub(crate) repeats: Option<Box<Repeats>>,
     /// The position after the last program of a serial keyspace that may write.
     pub(crate) writers_end: u64,
+    /// How many `MGET` and `EXISTS` of several keys may have returned recent writes.
+    pub(crate) recent_reads: u64,
     /// The number of replies to operations on one key, which varies the seed of random choices.
     pub(crate) replies: u64,
     pub(crate) receipt: Option<Box<Receipt>>,

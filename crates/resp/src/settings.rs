@@ -1,6 +1,7 @@
 //! Settings of a listener for Redis clients.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_types::{Evict, KeyspaceId, Level, NodeId, Notifications};
 
@@ -70,6 +71,10 @@ pub struct ServerInfo {
     pub evict: (Evict, u64),
     /// Whether the keyspace is serial.
     pub is_serial: bool,
+    /// Whether it is an ordinary keyspace in which a transaction may use any keys.
+    pub has_transactions: bool,
+    /// The setting of this name. A write has ended half of it after the time of its version.
+    pub purge_delay: Duration,
     /// Whether the keyspace is ordered.
     pub is_ordered: bool,
     /// Whether the cluster is one node with one shard. The runner then knows all keys and subscribers.

@@ -1,10 +1,12 @@
 //! A transaction that runs as one program for each key, and puts their replies back into the order of its commands.
 
-use quorate_commands::Reply;
-use quorate_wire::{Executed, Publication, RequestBody, Writes};
+use quorate_commands::{Args, Reply, Statement, find};
+use quorate_wire::{Executed, Instruction, Program, Publication, RequestBody, Writes};
 
 use crate::encode::Writer;
-use crate::transaction::Position;
+use crate::limits::Split;
+use crate::request_options::RequestOptions;
+use crate::transaction::{Block, Position, Reach, Transaction};
 
 /// The requests of a split transaction that have not started, and the results of those that have finished.
 #[derive(Debug)]
@@ -25,6 +27,26 @@ impl SplitTransaction {
         });
         let requests = requests.into_iter();
         SplitTransaction { requests, commands, replies, publications: Vec::new(), only_reads }
+    }
+
+    /// The parts of a transaction on any keys that only deletes, unless they are too many.
+    pub(crate) fn of_deletions(whole: &Program, options: RequestOptions) -> Option<SplitTransaction> {
+        let mut open = Transaction::new(Reach::OneKey(Split::All));
+        // The first instruction only starts the transaction.
+        for instruction in &whole.instructions[1..] {
+            let added = match instruction {
+                Instruction::Command(buffer, spans) => {
+                    let args = Args::new(buffer, 0, spans);
+                    open.add_command(find(args.at(0))?, &Statement::Delete, &args)
+                }
+                Instruction::Reply(reply) => open.add_reply(reply.clone()),
+                Instruction::Script(_) => return None,
+            };
+            added.ok()?;
+        }
+        let Block { programs, commands, .. } = open.finish().ok()?;
+        let request = |(key, part)| options.program(key, Program { may_write: whole.may_write, ..part });
+        Some(SplitTransaction::new(programs.into_iter().map(request).collect(), commands))
     }
 
     /// Whether none of its programs can write.

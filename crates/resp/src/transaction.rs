@@ -1,19 +1,20 @@
-//! The commands between `MULTI` and `EXEC`, sorted into one program for each key.
+//! The commands between `MULTI` and `EXEC`, as one program.
 //!
-//! A transaction on one key is atomic. One on several keys is *split* if `resp.split` allows it, and is refused otherwise.
-//! Commands without a key belong to the first program. In a serial keyspace, all commands do.
+//! Where a program can have only one key, they are sorted into one for each key, and those without a key belong to the first.
+//! A transaction on several keys is then *split* if `resp.split` allows it, and is refused otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_commands::{Access, Args, Code, Error, OwnedArgs, Reply, Spec, Statement};
+use quorate_commands::{Access, Args, Code, Error, OwnedArgs, Reply, Spec, Statement, used_keys};
 use quorate_types::KeyspaceId;
-use quorate_wire::Program;
+use quorate_types::limits::KEY_BYTES_MAX;
+use quorate_wire::{Instruction, Program};
 
 use crate::key_search::Declaration;
 use crate::limits::Split;
 use crate::program::Step;
-use crate::script_cache::Sha1;
+use crate::script_cache::{KeyUse, Sha1};
 
 /// Bytes of the commands of a transaction.
 pub(crate) const TRANSACTION_BYTES_MAX: usize = 16 << 20;
@@ -21,13 +22,27 @@ const COMMANDS_MAX: usize = quorate_wire::Command::PER_CHANGE_MAX;
 /// The memory for a program without its instructions, roughly.
 const PROGRAM_BYTES: usize = 512;
 
+/// Ends the reason why something on several keys is refused.
+pub(crate) const NO_TRANSACTIONS: &str = "a cache, a keyspace with siblings and a cluster before \
+    `kvctl upgrade finish` have no transactions on several keys";
+
+/// Which keys a program can have in the keyspace of a transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Reach {
+    OneKey(Split),
+    /// Any keys of an ordinary keyspace, where a program on one key is faster.
+    #[default]
+    AnyKeys,
+    Serial,
+}
+
 /// What the client has asked to watch.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Watched {
     Key(KeyspaceId, Bytes),
-    /// Keys of a serial keyspace. The pipeline has their tokens.
+    /// Any keys. The pipeline has their tokens.
     Keys(KeyspaceId),
-    /// Several keys. The next transaction must fail, since some clients do not await the reply to `WATCH`.
+    /// Keys that can't be watched together. The next transaction must fail, since some clients do not await the reply to `WATCH`.
     Refused,
 }
 
@@ -40,6 +55,7 @@ pub(crate) struct Position {
 
 /// The programs of a transaction with their keys, and the positions of each command in them.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(crate) struct Block {
     pub(crate) programs: Vec<(Option<Bytes>, Program)>,
     pub(crate) commands: Vec<Vec<Position>>,
@@ -52,6 +68,37 @@ pub(crate) struct Block {
     pub(crate) needs_receivers: bool,
     /// Whether it has `FLUSHALL`, or a script that may call it.
     pub(crate) may_flush_all: bool,
+    pub(crate) reach: Reach,
+    /// Whether it has a command that runs only in a program on any keys.
+    pub(crate) is_across: bool,
+}
+
+impl Block {
+    /// Turns its program on any keys into one on a single key, if that is all it seems to need. Returns whether it did.
+    pub(crate) fn narrow_to_one_key(&mut self, watched: Option<&Watched>) -> bool {
+        let (key, program) = &mut self.programs[0];
+        let mut keys = Vec::new();
+        match watched {
+            Some(Watched::Key(_, watched)) => keys.push((&watched[..], Access::Read)),
+            Some(Watched::Keys(_) | Watched::Refused) => return false,
+            None => {}
+        }
+        program.instructions.iter().for_each(|instruction| used_keys::add_declared(instruction, &mut keys));
+        if self.is_across
+            || program.instructions.len() > COMMANDS_MAX
+            || self.declarations.iter().any(|declared| declared.key_use == KeyUse::Several)
+            || keys.iter().any(|(name, _)| *name != keys[0].0 || !(1..=KEY_BYTES_MAX).contains(&name.len()))
+        {
+            return false;
+        }
+        *key = keys.first().map(|(name, _)| Bytes::copy_from_slice(name));
+        for instruction in &mut program.instructions {
+            if let Instruction::Script(script) = instruction {
+                script.arguments.drain(..script.keys);
+            }
+        }
+        true
+    }
 }
 
 /// The kind of all commands of a transaction, which decides whether it is split by default.
@@ -68,11 +115,9 @@ enum Content {
 pub(crate) struct Transaction {
     block: Block,
     programs_by_key: BTreeMap<Bytes, usize>,
-    split: Split,
     /// `None` until it has a command.
     content: Option<Content>,
     is_watched: bool,
-    takes_any_keys: bool,
     bytes: usize,
     /// The scripts whose sources `bytes` includes.
     scripts: BTreeSet<Sha1>,
@@ -84,15 +129,11 @@ pub(crate) struct Transaction {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotQueued {
     #[error(
-        "this MULTI with more than one key is not offered: it would not be atomic, as each key has its own replicas. Use \
-         one MULTI per key or a plain pipeline (redis-py: pipeline(transaction=False)), set resp.split = \"all\", or use a serial keyspace \
-         (`kvctl keyspace alter NAME --serial`)"
+        "this MULTI with more than one key is not offered: {NO_TRANSACTIONS}. Use one MULTI per key or a plain \
+         pipeline (redis-py: pipeline(transaction=False)), or set resp.split = \"all\""
     )]
     SecondKey,
-    #[error(
-        "WATCH and its transaction must all be on one key, as each key has its own replicas; a serial keyspace allows any keys \
-         (`kvctl keyspace alter NAME --serial`)"
-    )]
+    #[error("WATCH and its transaction must all be on one key: {NO_TRANSACTIONS}")]
     NotWatchedKey,
     #[error("WATCH and its transaction must be in one database")]
     WatchedElsewhere,
@@ -109,7 +150,8 @@ pub(crate) enum NotQueued {
     #[error("{0}")]
     Refused(String),
     #[error(
-        "a transaction has at most {COMMANDS_MAX} commands on a key and {TRANSACTION_BYTES_MAX} bytes (transaction_size_max). Split it"
+        "a transaction has at most {TRANSACTION_BYTES_MAX} bytes, and where it can't use several keys, \
+         {COMMANDS_MAX} commands on a key (transaction_size_max). Split it, or pipeline SET to load many keys"
     )]
     TooLarge,
 }
@@ -122,24 +164,25 @@ impl NotQueued {
 }
 
 impl Transaction {
-    pub(crate) fn new(split: Split) -> Transaction {
-        let block = Block { programs: vec![(None, Program::default())], ..Block::default() };
-        Transaction { block, split, ..Transaction::default() }
+    pub(crate) fn new(reach: Reach) -> Transaction {
+        let block = Block { programs: vec![(None, Program::default())], reach, ..Block::default() };
+        Transaction { block, ..Transaction::default() }
     }
 
-    /// A transaction of a serial keyspace.
-    pub(crate) fn on_any_keys() -> Transaction {
-        Transaction { takes_any_keys: true, ..Transaction::new(Split::None) }
+    pub(crate) fn is_serial(&self) -> bool {
+        self.block.reach == Reach::Serial
     }
 
     pub(crate) fn takes_any_keys(&self) -> bool {
-        self.takes_any_keys
+        !matches!(self.block.reach, Reach::OneKey(_))
     }
 
-    /// Restricts a new transaction to the watched key.
+    /// Restricts a new transaction to the watched key, unless it takes any.
     pub(crate) fn watch(&mut self, key: &[u8]) {
-        self.program_of(key);
-        self.is_watched = true;
+        if !self.takes_any_keys() {
+            self.program_of(key);
+            self.is_watched = true;
+        }
     }
 
     /// Adds a command whose reply is already known.
@@ -180,10 +223,9 @@ impl Transaction {
 
     /// Adds a call of a script to the program of its first key.
     pub(crate) fn add_script(&mut self, mut declaration: Declaration, step: Step) -> Result<(), NotQueued> {
-        self.add_step(declaration.first_key.as_deref(), step)?;
-        // The program's copy of the key does not keep the input buffer alive.
-        declaration.first_key =
-            declaration.first_key.and_then(|key| Some(self.programs_by_key.get_key_value(&key)?.0.clone()));
+        self.add_step(declaration.first_key.as_deref().filter(|_| !self.takes_any_keys()), step)?;
+        // A copy of the key does not keep the input buffer alive.
+        declaration.first_key = declaration.first_key.as_deref().map(Bytes::copy_from_slice);
         self.block.declarations.push(declaration);
         Ok(())
     }
@@ -202,7 +244,8 @@ impl Transaction {
         args: &Args<'_>,
     ) -> Result<(), NotQueued> {
         use Statement::{CountExisting, Delete, Expire, GetEach, Put, PutEach, Unlink};
-        if self.takes_any_keys {
+        if self.takes_any_keys() {
+            self.block.is_across |= matches!(statement, Statement::Across(_));
             return self.add([(None, Step::command(statement, args))]);
         }
         let content = match statement {
@@ -244,11 +287,10 @@ impl Transaction {
         for (key, step) in parts {
             let index = key.map_or(0, |key| self.program_of(key));
             self.check_keys()?;
+            let commands_max = if self.takes_any_keys() { usize::MAX } else { COMMANDS_MAX };
             let (_, program) = &mut self.block.programs[index];
             self.bytes += step.bytes(&mut self.scripts);
-            if program.instructions.len() == COMMANDS_MAX && !self.takes_any_keys
-                || self.bytes > TRANSACTION_BYTES_MAX
-            {
+            if program.instructions.len() == commands_max || self.bytes > TRANSACTION_BYTES_MAX {
                 return Err(NotQueued::TooLarge);
             }
             positions.push(Position { program: index, instruction: program.instructions.len() });
@@ -272,12 +314,12 @@ impl Transaction {
     }
 
     fn check_keys(&self) -> Result<(), NotQueued> {
-        match self.split {
+        match self.block.reach {
             _ if self.block.programs.len() == 1 => Ok(()),
             _ if self.is_watched => Err(NotQueued::NotWatchedKey),
-            Split::All => Ok(()),
-            Split::Writes if self.content != Some(Content::Other) => Ok(()),
-            Split::Writes | Split::None => Err(NotQueued::SecondKey),
+            Reach::OneKey(Split::All) => Ok(()),
+            Reach::OneKey(Split::Writes) if self.content != Some(Content::Other) => Ok(()),
+            _ => Err(NotQueued::SecondKey),
         }
     }
 

@@ -49,13 +49,23 @@ impl UnreplicatedWrites {
     /// The same for a change that a majority of its voters has.
     #[inline]
     pub(crate) fn record_decided(&mut self, request: &KeyRequest, about: &ServerInfo) {
-        let voters = about.datacenters.as_ref().map_or(about.replicas, |it| it.home_replicas);
-        self.record_acked(request, voters as u8 / 2 + 1, about);
+        self.record_acked(request, majority(about), about);
+    }
+
+    /// The same for a transaction that may have written `keys`.
+    pub(crate) fn record_transaction(&mut self, request: &KeyRequest, keys: &[&[u8]], about: &ServerInfo) {
+        let acked = if request.is_decided() { majority(about) } else { 0 };
+        keys.iter().for_each(|key| self.record_key(key, acked, about));
     }
 
     /// The same for a write that `acked` replicas have.
     #[inline]
     pub(crate) fn record_acked(&mut self, request: &KeyRequest, acked: u8, about: &ServerInfo) {
+        self.record_key(request.key(), acked, about);
+    }
+
+    #[inline]
+    fn record_key(&mut self, key: &[u8], acked: u8, about: &ServerInfo) {
         if self.settled {
             *self = UnreplicatedWrites::default();
         }
@@ -65,13 +75,10 @@ impl UnreplicatedWrites {
         }
         self.acked = Some(self.acked.map_or(acked, |least| least.min(acked)));
         // In a serial keyspace, a program does not tell which records it has written.
-        if about.is_serial
-            || self.are_keys_forgotten
-            || self.keys.len() + request.key().len() > KEYS_BYTES_MAX
-        {
+        if about.is_serial || self.are_keys_forgotten || self.keys.len() + key.len() > KEYS_BYTES_MAX {
             return self.forget_keys();
         }
-        self.keys.extend_from_slice(request.key());
+        self.keys.extend_from_slice(key);
         self.ends.push(self.keys.len() as u32);
     }
 
@@ -148,4 +155,9 @@ impl UnreplicatedWrites {
         let spans: Box<[Span]> = std::iter::once((0, 0)).chain(keys).collect();
         (usize::from(acked), Some(OwnedArgs::new(Bytes::copy_from_slice(&self.keys), spans)))
     }
+}
+
+/// How many replicas decide a change.
+fn majority(about: &ServerInfo) -> u8 {
+    about.datacenters.as_ref().map_or(about.replicas, |it| it.home_replicas) as u8 / 2 + 1
 }

@@ -135,12 +135,6 @@ pub const DIFFERENCES: &[Difference] = &[
         is_error(ours, "no keyspace") && is_error(theirs, "not an integer")
     }),
     difference(
-        &["RENAME"],
-        "outside a serial keyspace, refused unless `resp.split` is `all`",
-        &["RENAME nobody b"],
-        |_, ours, _| is_error(ours, "resp.split"),
-    ),
-    difference(
         &["DELEX"],
         "a condition on a collection gets `WRONGTYPE`",
         &["SADD set m", "DELEX set IFEQ m"],

@@ -13,6 +13,7 @@ use libtest_mimic::Failed;
 use quorate_test_support::cluster::Cluster;
 
 use super::connection::{Command, Connection};
+use super::generator::Keyspace;
 use super::peer::{NOT_INSTALLED, Peer};
 use crate::endpoints;
 use crate::reply::Reply;
@@ -41,20 +42,25 @@ const KINDS: &[&str] = &[
     "WATCH k",
     "FLUSHDB",
 ];
+/// In an ordinary keyspace, these take the place of `BLPOP`.
+const TRANSACTIONS: &[&str] =
+    &["MSET k {n} other {n}", "MGET k other", "RENAME k other", "MULTI; INCR k; RPUSH list {n}; EXEC"];
 const DEPTH: u32 = 3;
 /// So many clients share the databases 0 and 1. They also share commits, which makes the test several times faster.
 const SHARING: usize = 48;
 /// These send the sequences with `FLUSHDB`. Each has two of the other 14 databases.
 const FLUSHING: usize = 7;
 /// Each client appends its number to these names.
-const KEYS: [&str; 3] = ["k", "list", LAST];
+const KEYS: [&str; 4] = ["k", "list", "other", LAST];
 
 /// Follows each pipeline. It reads the keys, restores the first state, and ends the events and the messages with [`LAST`].
-const EPILOGUE: &str = "UNSUBSCRIBE {channel}; UNWATCH; EVAL {state} 3 k list last 0; PUBLISH {channel} last";
+const EPILOGUE: &str =
+    "UNSUBSCRIBE {channel}; UNWATCH; EVAL {state} 4 k list other last 0; PUBLISH {channel} last";
 /// Precedes it after a `SELECT`, and does the same in the second database.
-const RETURN: &str = "EVAL {state} 3 k list last; SELECT {own}";
-const STATE: &str = "local k, list, last = unpack(KEYS) \
+const RETURN: &str = "EVAL {state} 4 k list other last; SELECT {own}";
+const STATE: &str = "local k, list, other, last = unpack(KEYS) \
                      local state = {redis.call('GET', k), redis.call('PEXPIRETIME', k), redis.call('LRANGE', list, 0, -1)} \
+                     state[4] = redis.call('GETDEL', other) \
                      redis.call('DEL', k, list) \
                      if ARGV[1] then redis.call('SET', k, ARGV[1]) end \
                      redis.call('SET', last, 1) \
@@ -116,7 +122,7 @@ pub fn on_a_single_node() -> Result<Option<String>, Failed> {
         ("KV__CHECKPOINT__UNDELETE_WINDOW", "0s"),
         ("KV__LIMITS__REQUEST_DEADLINE", "1m"),
     ]);
-    compare_all(&[endpoint], &peer, &[WATCH_IN_ANOTHER_DATABASE]).map(|()| None)
+    compare_all(&[endpoint], &peer, Keyspace::Serial, &[WATCH_IN_ANOTHER_DATABASE]).map(|()| None)
 }
 
 /// The same with two shards on each node. Each client has its observer at the next node.
@@ -127,20 +133,41 @@ pub fn on_three_nodes() -> Result<Option<String>, Failed> {
         + "[server]\nshards = 2\n\n[checkpoint]\nundelete_window = \"0s\"\n";
     let cluster = Cluster::start_config(&config, 3);
     let differences = [WATCH_IN_ANOTHER_DATABASE, SEVERAL_PUBLISHERS];
-    compare_all(&[7501, 7502, 7503].map(|port| cluster.at(port)), &peer, &differences).map(|()| None)
+    compare_all(&[7501, 7502, 7503].map(|port| cluster.at(port)), &peer, Keyspace::Serial, &differences)
+        .map(|()| None)
+}
+
+/// The same in ordinary keyspaces, which have no notifications.
+pub fn in_an_ordinary_keyspace() -> Result<Option<String>, Failed> {
+    let Some(peer) = Peer::start(&[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+    let config =
+        endpoints::config(3, "") + "[server]\nshards = 2\n\n[checkpoint]\nundelete_window = \"0s\"\n";
+    let cluster = Cluster::start_config(&config, 3);
+    let nodes = [7501, 7502, 7503].map(|port| cluster.at(port));
+    compare_all(&nodes, &peer, Keyspace::Ordinary, &[WATCH_IN_ANOTHER_DATABASE]).map(|()| None)
 }
 
 /// All sequences, shortest first.
-fn sequences() -> Vec<Vec<&'static str>> {
+fn sequences(keyspace: Keyspace) -> Vec<Vec<&'static str>> {
+    let mut kinds = KINDS.to_vec();
+    if keyspace == Keyspace::Ordinary {
+        kinds.retain(|kind| !kind.starts_with("BLPOP"));
+        kinds.extend(TRANSACTIONS);
+    }
     let sequence = |length: u32, number: usize| {
-        (0..length).rev().map(|place| KINDS[number / KINDS.len().pow(place) % KINDS.len()]).collect()
+        (0..length).rev().map(|place| kinds[number / kinds.len().pow(place) % kinds.len()]).collect()
     };
     (1..=DEPTH)
-        .flat_map(|length| (0..KINDS.len().pow(length)).map(move |number| sequence(length, number)))
+        .flat_map(|length| (0..kinds.len().pow(length)).map(move |number| sequence(length, number)))
         .collect()
 }
 
-fn compare_all(nodes: &[String], peer: &Peer, differences: &[Difference]) -> Result<(), Failed> {
+fn compare_all(
+    nodes: &[String],
+    peer: &Peer,
+    keyspace: Keyspace,
+    differences: &[Difference],
+) -> Result<(), Failed> {
     let manual =
         [include_str!("../../../docs/redis/pubsub.md"), include_str!("../../../docs/redis/transactions.md")];
     let manual = manual.concat().split_whitespace().collect::<Vec<_>>().join(" ");
@@ -149,11 +176,12 @@ fn compare_all(nodes: &[String], peer: &Peer, differences: &[Difference]) -> Res
     }
     let mut pairs = Vec::new();
     for number in 0..SHARING + FLUSHING {
-        let ours = Client::new(number, &nodes[number % nodes.len()], &nodes[(number + 1) % nodes.len()])?;
-        let theirs = Client::new(number, &peer.addr, &peer.addr)?;
+        let ours =
+            Client::new(number, &nodes[number % nodes.len()], &nodes[(number + 1) % nodes.len()], keyspace)?;
+        let theirs = Client::new(number, &peer.addr, &peer.addr, keyspace)?;
         pairs.push([ours, Client { nests_messages: peer.is_before(7, 2), ..theirs }]);
     }
-    let (sequences, start) = (sequences(), Instant::now());
+    let (sequences, start) = (sequences(keyspace), Instant::now());
     let (flushing, sharing): (Vec<_>, Vec<_>) =
         (0..sequences.len()).partition(|at| sequences[*at].contains(&"FLUSHDB"));
     let [flushing, sharing] = [flushing, sharing].map(|numbers| Mutex::new(numbers.into_iter()));
@@ -197,6 +225,7 @@ fn compare(pair: &mut [Client; 2], sequence: &[&str], differences: &[Difference]
 /// A client of one server, and the observer of its messages.
 struct Client {
     number: usize,
+    has_events: bool,
     connection: Connection,
     observer: Connection,
     /// Redis before 7.2 puts a message for the client itself into the reply to `EXEC`, whose last element then follows it.
@@ -204,9 +233,10 @@ struct Client {
 }
 
 impl Client {
-    fn new(number: usize, addr: &str, observer_addr: &str) -> io::Result<Client> {
+    fn new(number: usize, addr: &str, observer_addr: &str, keyspace: Keyspace) -> io::Result<Client> {
         let mut client = Client {
             number,
+            has_events: keyspace == Keyspace::Serial,
             connection: Connection::new(addr)?,
             observer: Connection::new(observer_addr)?,
             nests_messages: false,
@@ -215,7 +245,8 @@ impl Client {
         let mut channels = vec!["{channel}".to_owned()];
         for database in ["{other}", "{own}"] {
             let select = format!("SELECT {database}");
-            let replies = client.ask(&[&select, "CONFIG SET notify-keyspace-events KA"], &mut Vec::new())?;
+            let setup = [&select, "CONFIG SET notify-keyspace-events KA"];
+            let replies = client.ask(&setup[..=usize::from(client.has_events)], &mut Vec::new())?;
             if replies.iter().any(|reply| reply.text() != Some("OK")) {
                 return Err(io::Error::other(format!("SELECT and CONFIG SET: {replies:?}")));
             }
@@ -277,7 +308,7 @@ impl Client {
         let has_selected = sequence.iter().any(|kind| kind.starts_with("SELECT"));
         let (epilogue, ends) = if has_selected { (&[RETURN, EPILOGUE][..], 3) } else { (&[EPILOGUE][..], 2) };
         replies.extend(self.ask(epilogue, &mut pushes)?);
-        while ended < ends {
+        while ended < if self.has_events { ends } else { 1 } {
             let Reply::Array(parts) = self.observer.receive()? else {
                 return Err(io::ErrorKind::InvalidData.into());
             };

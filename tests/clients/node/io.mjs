@@ -114,7 +114,7 @@ export async function suite(name, Redis) {
       counter: () => within(async (c) => expect(await c.incr(`${K}counter`), 1)),
       transaction: () => within(async (c) => {
         expect(await c.multi().set(K, "41").incr(K).exec(), [[null, "OK"], [null, 42]]);
-        await expectError(c.multi().incr(K).incr(`${K}counter`).exec(), /more than one key/);
+        expect(await c.multi().incr(K).set(`${K}other`, "v").exec(), [[null, 43], [null, "OK"]]);
       }),
       tls_user: () => within(async (c) => {
         for (const value of ["v", LARGE]) {

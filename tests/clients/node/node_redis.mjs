@@ -77,7 +77,7 @@ await run(
     counter: () => within(async (c) => expect(await c.incr(`${K}counter`), 1)),
     transaction: () => within(async (c) => {
       expect(await c.multi().set(K, "41").incr(K).exec(), ["OK", 42]);
-      await expectError(c.multi().incr(K).incr(`${K}counter`).exec(), /more than one key/);
+      expect(await c.multi().incr(K).set(`${K}other`, "v").exec(), [43, "OK"]);
     }),
     tls_user: () => within(async (c) => {
       for (const value of ["v", LARGE]) {

@@ -22,16 +22,6 @@ def client(endpoint=ENDPOINT, **more):
     return redis.Redis(host=endpoint[0], port=int(endpoint[1]), socket_timeout=30, **more)
 
 
-def refused(function, words):
-    try:
-        found = function()
-    except redis.ResponseError as error:
-        if words not in str(error):
-            raise AssertionError(f"the error does not say {words!r}: {error}") from error
-    else:
-        raise AssertionError(f"no error but {found!r}")
-
-
 def hello():
     with client() as c:
         expect(c.set(PREFIX + "greeting", "hello"), True)
@@ -124,8 +114,7 @@ def transaction() -> None:
     one, other = PREFIX + "in-transaction", PREFIX + "in-transaction-too"
     with client() as c, c.pipeline(transaction=True) as batch:
         expect(batch.set(one, "before").get(one).execute(), [True, b"before"])
-        refused(lambda: batch.set(one, "v").incr(other).execute(), "more than one key")
-        expect(c.mget(one, other), [b"before", None])
+        expect(batch.set(other, 1).get(one).incr(other).execute(), [True, b"before", 2])
         expect(batch.set(one, "v").set(other, "v").execute(), [True, True])
         expect(c.mget(one, other), [b"v", b"v"])
 

@@ -46,16 +46,6 @@ def call(function):
         asyncio.run(result)
 
 
-async def expect_error(awaitable, kind, words):
-    try:
-        found = await awaitable
-    except kind as error:
-        if words not in str(error):
-            raise AssertionError(f"the error does not say {words!r}: {error}") from error
-    else:
-        raise AssertionError(f"no error but {found!r}")
-
-
 def describe(error: BaseException | None) -> str:
     """The type and text of an error, of its causes and of the members of a group."""
     if error is None:

@@ -10,7 +10,7 @@ from glide import (
 )
 from suite import (
     ALL_BYTES, CA_FILE, ENDPOINT, LARGE, LOCKED, PASSWORD, PREFIX, READER_SECRET, SECURED, WRITER_SECRET, WRONG,
-    WRONG_HOST, expect, expect_between, expect_error, raises, run, scan_keys,
+    WRONG_HOST, expect, expect_between, raises, run, scan_keys,
 )
 
 K = PREFIX + "k"
@@ -126,8 +126,8 @@ async def counter() -> None:
 async def transaction() -> None:
     async with client() as c:
         expect(await c.exec(Batch(is_atomic=True).set(K, "41").incr(K), raise_on_error=True), ["OK", 42])
-        two_keys = Batch(is_atomic=True).incr(K).incr(K + "counter")
-        await expect_error(c.exec(two_keys, raise_on_error=True), RequestError, "more than one key")
+        two_keys = Batch(is_atomic=True).incr(K).set(K + "other", "v")
+        expect(await c.exec(two_keys, raise_on_error=True), [43, "OK"])
 
 
 def secured(

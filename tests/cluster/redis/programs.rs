@@ -55,7 +55,7 @@ fn a_script_that_stops_at_0_receivers_publishes_all_its_messages_on_either_kind_
 /// The `JCache` of Redisson waits for as many acknowledgements as its script has counted.
 #[test]
 fn scripts_and_transactions_learn_the_receivers_at_all_nodes() {
-    let cluster = start(2, "[limits]\nrequest_deadline = \"30s\"\n[resp]\nsplit = \"all\"\n");
+    let cluster = start(2, "[limits]\nrequest_deadline = \"30s\"\n");
     cluster.await_members(&[1, 2]);
     cluster.run("keyspace create db1 --serial --yes --wait");
     let [mut client, mut near, mut far] = [1, 1, 2].map(|k| Client::at(&cluster, k));
@@ -85,11 +85,7 @@ fn scripts_and_transactions_learn_the_receivers_at_all_nodes() {
         client.check(&on_channels(100, "redis.call('PUBLISH', i, 'm')"), ":0");
     }
     client.check("SELECT 0", "+OK");
-    client.check_exec(
-        &format!("INCR a; INCR b; {by_name} publish c"),
-        "-EXECABORT…Send that script on its own.",
-    );
-    client.check("GET a", "1");
+    client.check_exec(&format!("INCR a; INCR b; {by_name} publish c"), "*[:2 :2 :2]");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A script that uses one key runs, however it declares it.
+//! A script runs, however it declares its keys.
 
 use super::{Client, start, start_with_users};
 
@@ -6,7 +6,7 @@ const INCR_ARGUMENT: &str = "EVAL return(redis.call('incr',ARGV[1]))";
 const INCR_COMPUTED: &str = "EVAL return{redis.call('incr',KEYS[1]..':x'),KEYS,ARGV}";
 
 #[test]
-fn a_script_finds_its_one_key_and_is_refused_on_two() {
+fn a_script_finds_its_keys() {
     let cluster = start(3, "");
     let mut client = Client::at(&cluster, 1);
     // The second call of each script starts from what the node has learnt in the first.
@@ -25,10 +25,7 @@ fn a_script_finds_its_one_key_and_is_refused_on_two() {
         }
         for keys in ["0", "1 f", "1 g", "2 f g"] {
             let script = "redis.call('set','f',1)pcall(redis.call,'set','g',1)";
-            client.check(
-                &format!("EVAL {script} {keys}; EXISTS f g"),
-                "-UNSUPPORTED a script can use only one key…; :0",
-            );
+            client.check(&format!("EVAL {script} {keys}; DEL f g"), "$-1; :2");
         }
     }
     client.check("EVAL_RO return(redis.call('get',ARGV[1])) 0 a", "2");
@@ -38,20 +35,20 @@ fn a_script_finds_its_one_key_and_is_refused_on_two() {
 }
 
 #[test]
-fn a_transaction_of_scripts_finds_its_key() {
+fn a_transaction_of_scripts_finds_its_keys() {
     let cluster = start(1, "");
     let mut client = Client::at(&cluster, 1);
     for (first, second, replies) in [
         (format!("{INCR_ARGUMENT} 0 a"), format!("{INCR_ARGUMENT} 0 a"), "*[:1 :2]"),
         (format!("{INCR_COMPUTED} 1 b"), format!("{INCR_ARGUMENT} 0 b:x"), "*[*[:1 *[b] *[]] :2]"),
         ("INCR a".to_owned(), format!("{INCR_ARGUMENT} 2 a 7 a"), "*[:3 :4]"),
-        (format!("{INCR_ARGUMENT} 0 a"), format!("{INCR_ARGUMENT} 0 c"), "-EXECABORT…only one key…"),
-        ("INCR a".to_owned(), format!("{INCR_ARGUMENT} 0 c"), "-EXECABORT…only one key…"),
+        (format!("{INCR_ARGUMENT} 0 a"), format!("{INCR_ARGUMENT} 0 c"), "*[:5 :1]"),
+        ("INCR a".to_owned(), format!("{INCR_ARGUMENT} 0 c"), "*[:6 :2]"),
     ] {
         client
             .check(&format!("MULTI; {first}; {second}; EXEC"), &format!("+OK; +QUEUED; +QUEUED; {replies}"));
     }
-    client.check("MGET a b:x c", "*[4 2 $-1]");
+    client.check("MGET a b:x c", "*[6 2 2]");
 }
 
 #[test]
@@ -61,14 +58,17 @@ fn the_key_that_a_script_finds_is_audited_and_needs_the_permission() {
     cluster.reload(1);
     Client::logged_in(&cluster, "support").check(&format!("{INCR_ARGUMENT} 0 denied"), "-NOPERM…");
     Client::logged_in(&cluster, "admin").check(&format!("{INCR_ARGUMENT} 0 found; EXISTS denied"), ":1; :0");
+    let on_two_keys = "EVAL redis.call('incr',ARGV[1]);return(redis.call('incr',ARGV[1]..2)) 0";
+    Client::logged_in(&cluster, "admin").check(&format!("{on_two_keys} x; {on_two_keys} y"), ":1; :1");
     let is_audited = |user: &str, key: &str| {
         cluster
             .audit()
             .iter()
             .any(|line| line["user"] == user && line["verb"] == "eval" && line["key"] == key)
     };
-    cluster.await_that("both keys are audited", || {
-        is_audited("support", "denied") && is_audited("admin", "found")
+    cluster.await_that("all keys are audited", || {
+        is_audited("support", "denied")
+            && ["found", "x", "x2", "y", "y2"].iter().all(|key| is_audited("admin", key))
     });
 }
 

@@ -3,7 +3,7 @@
 use super::{Client, start};
 
 #[test]
-fn transactions_watch_one_key_or_are_split() {
+fn transactions_watch_their_keys_and_are_split_only_in_a_cache() {
     let cluster = start(3, "[limits]\nrequest_deadline = \"30s\"\n[resp]\nsplit = \"all\"\n");
     let [mut client, mut other] = [1, 2].map(|k| Client::at(&cluster, k));
     client
@@ -30,6 +30,21 @@ fn transactions_watch_one_key_or_are_split() {
 
     client.check("MULTI; SADD s a b; HLEN k; EXEC; RENAME k new", "+OK; +QUEUED; +QUEUED; *[:2 :1]; +OK");
     other.check("EXISTS k; HGET new f; SCARD s", ":0; 2; :2");
+    cluster.run("keyspace create db1 --cache-bytes-max 64MiB --yes");
+    cluster.await_that("the first node has the cache", || {
+        client.send("SELECT 1; CONFIG GET maxmemory-policy");
+        client.reply() + &client.reply() == "+OK*[maxmemory-policy allkeys-lrm]"
+    });
+    client.check("MULTI; SADD s a b; INCR k; EXEC; RENAME k new", "+OK; +QUEUED; +QUEUED; *[:2 :1]; +OK");
+    client.check(
+        "MULTI; INCR k; INCR n; EVAL return(redis.call('PUBLISH','c','m')) 0; EXEC",
+        "+OK; +QUEUED; +QUEUED; +QUEUED; -EXECABORT…Send that script on its own.",
+    );
+    client.check(
+        "EVAL redis.call('SET','k',1);pcall(redis.call,'SET','n',1) 0; EXISTS k n",
+        "-UNSUPPORTED a script can use only one key…; :0",
+    );
+    client.check("GET new; SMOVE s t a; SELECT 0", "1; -UNSUPPORTED SMOVE…a cache…; +OK");
     assert_eq!(cluster.counter(1, "resp_splits"), Some(2));
 
     // A transaction is limited in time like a script. This one would take many seconds.

@@ -27,49 +27,49 @@ use crate::tree::Run;
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "sdiff" -2 Read READ ALL Set "1.0.0" |args, _| of_sets(args, Difference, "SDIFF on several keys");
         "SDIFF key [key ...]"
-        "Returns the members of the first set that no other has. Different keys need a serial keyspace.";
+        "Returns the members of the first set that no other has.";
     "sdiffstore" -3 Write READ_WRITE ALL Set "1.0.0"
         |args, _| serial(args, Writes::Usually, |args, database| store_set(args, database, Difference)); event Named('s', "sdiffstore"), import REPLACES;
         "SDIFFSTORE destination key [key ...]"
-        "Stores the result of SDIFF, and returns its size. Needs a serial keyspace.";
+        "Stores the result of SDIFF, and returns its size.";
     "sinter" -2 Read READ ALL Set "1.0.0" |args, _| of_sets(args, Intersection, "SINTER on several keys");
         "SINTER key [key ...]"
-        "Returns the members that all sets have. Different keys need a serial keyspace.";
+        "Returns the members that all sets have.";
     "sintercard" -3 Read READ COUNTED Set "7.0.0" |args, _| serial(args, Writes::Never, count_common);
         "SINTERCARD numkeys key [key ...] [LIMIT limit]"
-        "Counts the members that all sets have. Needs a serial keyspace.";
+        "Counts the members that all sets have.";
     "sinterstore" -3 Write READ_WRITE ALL Set "1.0.0"
         |args, _| serial(args, Writes::Usually, |args, database| store_set(args, database, Intersection)); event Named('s', "sinterstore"), import REPLACES;
         "SINTERSTORE destination key [key ...]"
-        "Stores the result of SINTER, and returns its size. Needs a serial keyspace.";
+        "Stores the result of SINTER, and returns its size.";
     "sunion" -2 Read READ ALL Set "1.0.0" |args, _| of_sets(args, Union, "SUNION on several keys");
         "SUNION key [key ...]"
-        "Returns the members of all sets. Different keys need a serial keyspace.";
+        "Returns the members of all sets.";
     "sunionstore" -3 Write READ_WRITE ALL Set "1.0.0"
         |args, _| serial(args, Writes::Usually, |args, database| store_set(args, database, Union)); event Named('s', "sunionstore"), import REPLACES;
         "SUNIONSTORE destination key [key ...]"
-        "Stores the result of SUNION, and returns its size. Needs a serial keyspace.";
+        "Stores the result of SUNION, and returns its size.";
     "zdiff" -3 Read READ COUNTED SortedSet "6.2.0" |args, _| of_sorted_sets(args, Difference, Wanted::Members);
         "ZDIFF numkeys key [key ...] [WITHSCORES]"
-        "Returns the members of the first sorted set that no other has. Needs a serial keyspace.";
+        "Returns the members of the first sorted set that no other has.";
     "zdiffstore" -4 Write READ_WRITE ONE_AND_COUNTED SortedSet "6.2.0" |args, _| of_sorted_sets(args, Difference, Wanted::Stored); event Named('z', "zdiffstore"), import REPLACES;
         "ZDIFFSTORE destination numkeys key [key ...]"
-        "Stores the result of ZDIFF, and returns its size. Needs a serial keyspace.";
+        "Stores the result of ZDIFF, and returns its size.";
     "zinter" -3 Read READ COUNTED SortedSet "6.2.0" |args, _| of_sorted_sets(args, Intersection, Wanted::Members);
         "ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]"
-        "Returns the members that all sorted sets have, and combines their scores. Needs a serial keyspace.";
+        "Returns the members that all sorted sets have, and combines their scores.";
     "zintercard" -3 Read READ COUNTED SortedSet "7.0.0" |args, _| of_sorted_sets(args, Intersection, Wanted::Count);
         "ZINTERCARD numkeys key [key ...] [LIMIT limit]"
-        "Counts the members that all sorted sets have. Needs a serial keyspace.";
+        "Counts the members that all sorted sets have.";
     "zinterstore" -4 Write READ_WRITE ONE_AND_COUNTED SortedSet "2.0.0" |args, _| of_sorted_sets(args, Intersection, Wanted::Stored); event Named('z', "zinterstore"), import REPLACES;
         "ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]"
-        "Stores the result of ZINTER, and returns its size. Needs a serial keyspace.";
+        "Stores the result of ZINTER, and returns its size.";
     "zunion" -3 Read READ COUNTED SortedSet "6.2.0" |args, _| of_sorted_sets(args, Union, Wanted::Members);
         "ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]"
-        "Returns the members of all sorted sets, and combines their scores. Needs a serial keyspace.";
+        "Returns the members of all sorted sets, and combines their scores.";
     "zunionstore" -4 Write READ_WRITE ONE_AND_COUNTED SortedSet "2.0.0" |args, _| of_sorted_sets(args, Union, Wanted::Stored); event Named('z', "zunionstore"), import REPLACES;
         "ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]"
-        "Stores the result of ZUNION, and returns its size. Needs a serial keyspace.";
+        "Stores the result of ZUNION, and returns its size.";
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

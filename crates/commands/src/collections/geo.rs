@@ -48,7 +48,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns the members within a circle or a box. With COUNT, these are the nearest, unless ANY or DESC is given.";
     "geosearchstore" -8 Write READ_WRITE TWO Geo "6.2.0" |args, _| search::parse(args, search::SEARCH); event Named('z', "geosearchstore"), import REPLACES;
         "GEOSEARCHSTORE destination source FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius unit | BYBOX width height unit [ASC | DESC] [COUNT count [ANY]] [STOREDIST]"
-        "Stores the result of GEOSEARCH, and returns its size. Different keys need a serial keyspace.";
+        "Stores the result of GEOSEARCH, and returns its size.";
 };
 
 /// What a number adds to the size of a reply at most.

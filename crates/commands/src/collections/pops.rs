@@ -42,16 +42,16 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Removes the lowest member of the first sorted set that has one, or waits for one. Needs a serial keyspace.";
     "lmove" 5 Write READ_WRITE TWO List [Drains] "6.2.0" |args, _| move_now(args, "LMOVE on several keys"); event ListMove, import MOVES;
         "LMOVE source destination LEFT|RIGHT LEFT|RIGHT"
-        "Moves an element from an end of a list to an end of a list, and returns it. Different keys need a serial keyspace.";
+        "Moves an element from an end of a list to an end of a list, and returns it.";
     "lmpop" -4 Write READ_WRITE COUNTED List [Drains] "7.0.0" |args, _| pop_now(args, List, "LMPOP on several keys"); event Chosen('l', event_of_end), import EDITS;
         "LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT count]"
-        "Removes elements from the first list that has some, and returns them with its key. Different keys need a serial keyspace.";
+        "Removes elements from the first list that has some, and returns them with its key.";
     "rpoplpush" 3 Write READ_WRITE TWO List [Drains] "1.2.0" |args, _| move_now(args, "RPOPLPUSH on several keys"); event ListMove, import MOVES;
         "RPOPLPUSH source destination"
         "LMOVE with RIGHT and LEFT.";
     "zmpop" -4 Write READ_WRITE COUNTED SortedSet [Drains] "7.0.0" |args, _| pop_now(args, SortedSet, "ZMPOP on several keys"); event Chosen('z', event_of_end), import EDITS;
         "ZMPOP numkeys key [key ...] MIN|MAX [COUNT count]"
-        "Removes members from the first sorted set that has some, and returns them with its key. Different keys need a serial keyspace.";
+        "Removes members from the first sorted set that has some, and returns them with its key.";
 };
 
 const LIST_ENDS: [&str; 2] = ["LEFT", "RIGHT"];

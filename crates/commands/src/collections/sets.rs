@@ -33,7 +33,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns for each member whether the set has it.";
     "smove" 4 Write READ_WRITE TWO Set [Drains] "1.0.0" |args, _| serial(args, Writes::Sometimes, move_member); event FromTo('s', "srem", "sadd"), import MOVES;
         "SMOVE source destination member"
-        "Moves a member to another set, and returns 1 if it existed. Needs a serial keyspace.";
+        "Moves a member to another set, and returns 1 if it existed.";
     "spop" -2 Write READ_WRITE ONE Set [Drains] "1.0.0" |args, _| removal(args, pop); event Named('s', "spop"), import EDITS;
         "SPOP key [count]"
         "Removes random members, and returns them.";

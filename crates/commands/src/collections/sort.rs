@@ -1,4 +1,4 @@
-//! `SORT`. Only the options that read or write other keys need a serial keyspace.
+//! `SORT`. Only the options that read or write other keys need a program on any keys.
 
 use std::ops::Range;
 
@@ -19,7 +19,7 @@ use crate::statement::{Context, Parse, Parsed, Part, Statement};
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "sort" -2 Write READ_WRITE ONE_AND_STORE Generic [FindsKeys] "1.0.0" parse; event Named('l', "sortstore"), import REPLACES;
         "SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE destination]"
-        "Returns the elements of a list, set or sorted set, ordered as numbers or, with ALPHA, by their bytes. STORE, and patterns that name other keys, need a serial keyspace.";
+        "Returns the elements of a list, set or sorted set, ordered as numbers or, with ALPHA, by their bytes.";
     "sort_ro" -2 Read READ ONE Generic [FindsKeys] "7.0.0" parse;
         "SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]"
         "SORT without STORE, for users and scripts that may only read.";

@@ -57,7 +57,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "ZRANGE with BYSCORE.";
     "zrangestore" -5 Write READ_WRITE TWO SortedSet "6.2.0" |args, _| serial(args, Writes::Usually, ranges::copy); event Named('z', "zrangestore"), import REPLACES;
         "ZRANGESTORE destination source start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count]"
-        "Stores the result of ZRANGE, and returns its size. Needs a serial keyspace.";
+        "Stores the result of ZRANGE, and returns its size.";
     "zrank" -3 Read READ ONE SortedSet "2.0.0" |args, _| read(args, |args, key| rank(args, key, Front));
         "ZRANK key member [WITHSCORE]"
         "Returns the position of a member, counted from the lowest.";

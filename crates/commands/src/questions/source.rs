@@ -1,4 +1,4 @@
-//! Finds out from the source of a script whether it can see the reply of a command.
+//! Finds out from the source of a script whether it can see the reply of a command, and whether it uses only its declared keys.
 //!
 //! Only what is certain counts: a call names another command by a literal, or is a statement of its own. Any other use of
 //! `redis.call` may see the reply.
@@ -35,6 +35,20 @@ pub(super) fn may_use_reply(source: &str, is_wanted: impl Fn(&str) -> bool) -> b
             }
             _ => true,
         }
+    })
+}
+
+/// Whether each call in `source` names a command that `takes_one_key` by a literal, and gives it an element of `KEYS`.
+pub(super) fn uses_only_declared_keys(source: &str, takes_one_key: impl Fn(&str) -> bool) -> bool {
+    let tokens = tokens(source);
+    (0..tokens.len()).all(|at| match &tokens[at..] {
+        ["redis" | "server", ".", "call" | "pcall", rest @ ..] => {
+            matches!(rest, ["(", name, ",", "KEYS", "[", _, "]", "," | ")", ..]
+                if name.starts_with(['\'', '"']) && takes_one_key(name.trim_matches(['\'', '"'])))
+        }
+        ["KEYS", "[", _, "]", "=", ..] => false,
+        ["redis" | "server", ".", ..] | ["KEYS", "[", _, "]", ..] => true,
+        rest => !["redis", "server", "KEYS", "loadstring", "getfenv", "_G"].contains(&rest[0]),
     })
 }
 

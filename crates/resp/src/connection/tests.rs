@@ -1,5 +1,6 @@
 //! A connection with a fake node: replies, order, limits.
 
+mod any_keys;
 mod atomic;
 mod cache;
 mod causal;
@@ -130,7 +131,8 @@ fn unsupported_commands_are_refused_with_a_reason() {
     let mut client = TestClient::new();
     for said in ["MSETNX a 1 b 2", "SMOVE a b m", "BITOP NOT a b", "LCS a b", "BLPOP a 0", "SUNION a b"] {
         let reply = client.call(said);
-        assert!(reply.starts_with("-UNSUPPORTED ") && reply.contains("--serial"), "{said}: {reply}");
+        let advice = if said.starts_with("BLPOP") { "--serial" } else { "upgrade finish" };
+        assert!(reply.starts_with("-UNSUPPORTED ") && reply.contains(advice), "{said}: {reply}");
     }
     assert!(client.call("DIGEST k").contains("GET and process it in the client"));
     assert!(

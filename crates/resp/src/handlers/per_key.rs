@@ -1,6 +1,7 @@
 //! Starts commands in a keyspace where each key has its own replicas. What the commands mean is defined in `quorate-commands`.
 //!
 //! A command becomes the cheapest request that has its effect, and a script or a transaction becomes a program on one key.
+//! What needs several keys goes to [`any_keys`], if the keyspace has transactions.
 //! A command that reads and then writes is one change, unless the client's levels rule that out.
 
 use std::collections::BTreeMap;
@@ -10,29 +11,30 @@ use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{
     Args, Atomic, Code, Context, Error, Flag, Part, Read, Reply, Script, Statement, call_on_empty_key,
-    unsupported,
+    transaction_too_large, unsupported,
 };
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_types::{Level, Token};
-use quorate_wire::{ExpiryRequest, Instruction, Program, RequestBody, Writes};
+use quorate_types::{Level, Limit, Token};
+use quorate_wire::{AnyKeys, ExpiryRequest, Instruction, Program, RequestBody, Writes};
 
-use super::{follow_up, program};
+use super::{any_keys, follow_up, program};
+use crate::any_keys::ByKey;
 use crate::call::{Call, Command, Handled};
 use crate::change::Change;
 use crate::deletion::AtomicPlan;
 use crate::follow_up::{Form, Run};
 use crate::key_request::KeyRequest;
-use crate::key_search::{Declaration, KeySearch, pass_keys_as_arguments, rights_of};
+use crate::key_search::{Declaration, KeySearch, is_bound_to_key, pass_keys_as_arguments};
 use crate::limits::Split;
 use crate::multi_key::{ForEach, MultiKey};
 use crate::operation::Operation;
 use crate::pending::Work;
-use crate::program::Step;
+use crate::program::{KeyAudit, Step};
 use crate::rename::Rename;
 use crate::request_options::RequestOptions;
 use crate::script_cache::{KeyUse, Traits};
 use crate::split::SplitTransaction;
-use crate::transaction::{Block, NotQueued, Watched};
+use crate::transaction::{Block, NO_TRANSACTIONS, NotQueued, Reach, Transaction, Watched};
 
 /// Starts a parsed command outside a transaction.
 pub(super) fn command(call: &mut Call<'_>, statement: Statement, args: &Args<'_>, row: &Command) -> Handled {
@@ -62,21 +64,28 @@ pub(super) fn command(call: &mut Call<'_>, statement: Statement, args: &Args<'_>
             call.begin(Operation::Expire, args.bytes(1), options, |key| options.expire(key, expiry))
         }
         Statement::Atomic(atomic) => begin_change(call, args.bytes(1), atomic),
+        Statement::Across(ref across)
+            if call.context.settings.about.has_transactions && !across.needs_serial(row) =>
+        {
+            any_keys::begin(call, Operation::Program, Step::command(&statement, args).into())
+        }
         Statement::Across(_) if row.has(Flag::Renames) => rename(call, args),
         Statement::Across(across) => {
             call.effects.counts.refused += 1;
-            Err(across.refusal())
+            Err(any_keys::refusal(&across, row))
         }
         Statement::Write(_) => {
             let key = row.key_positions(args).next().map(|at| args.bytes(at));
             begin(call, Operation::Program, key, Step::command(&statement, args).into())
         }
-        Statement::GetEach(_) => on_each(call, ForEach::Get, args),
-        Statement::PutEach(_) => on_each(call, ForEach::Set, args),
-        Statement::CountExisting(_) => on_each(call, ForEach::Exists, args),
-        Statement::Unlink if atomic_plan(call, options).is_none() => on_each(call, ForEach::Unlink, args),
+        Statement::GetEach(_) => on_each(call, ForEach::Get, &statement, args),
+        Statement::PutEach(_) => on_each(call, ForEach::Set, &statement, args),
+        Statement::CountExisting(_) => on_each(call, ForEach::Exists, &statement, args),
+        Statement::Unlink if atomic_plan(call, options).is_none() => {
+            on_each(call, ForEach::Unlink, &statement, args)
+        }
         Statement::Delete | Statement::Unlink => {
-            on_each(call, ForEach::Del(atomic_plan(call, options)), args)
+            on_each(call, ForEach::Del(atomic_plan(call, options)), &statement, args)
         }
     }
 }
@@ -153,8 +162,43 @@ fn get(call: &mut Call<'_>, operation: Operation, key: Bytes) -> Handled {
     )
 }
 
-/// Starts one request for each key. `MGET` replies with an array even for one key.
-fn on_each(call: &mut Call<'_>, each: ForEach, args: &Args<'_>) -> Handled {
+/// How a command on the keys in `args` becomes atomic, if it has several and its level asks for a majority.
+fn atomic_by_key(call: &Call<'_>, each: ForEach, args: &Args<'_>) -> Option<ByKey> {
+    let (about, options) = (&call.context.settings.about, call.context.request_options());
+    let mut keys = (1..args.len()).step_by(each.arguments());
+    let is_deletion = matches!(each, ForEach::Del(_) | ForEach::Unlink);
+    if !about.has_transactions
+        || is_deletion && keys.len() > AnyKeys::DELETED_KEYS_MAX
+        || keys.all(|at| args.at(at) == args.at(1))
+    {
+        return None;
+    }
+    let (policy, only_reads) =
+        (call.context.policy.as_ref()?, matches!(each, ForEach::Get | ForEach::Exists));
+    let write = || {
+        options.write.or(about.datacenters.as_ref().map(|it| it.write_level)).unwrap_or(policy.write_level)
+    };
+    let level = if only_reads { options.read.unwrap_or(policy.read_level) } else { write() };
+    // A majority in each data centre includes one in the home.
+    let counted = if level == Level::EachQuorum { Level::Quorum } else { level };
+    let plan = AtomicPlan::of(policy, about.datacenters.as_ref(), Some(counted))?;
+    let reads_first = plan.is_repaired && (only_reads || is_deletion && plan.needs_more(options));
+    Some(ByKey { each, first_read: reads_first.then_some(level) })
+}
+
+/// Starts a transaction, or else one request for each key. `MGET` replies with an array even for one key.
+fn on_each(call: &mut Call<'_>, each: ForEach, statement: &Statement, args: &Args<'_>) -> Handled {
+    if let by_key @ Some(_) = atomic_by_key(call, each, args) {
+        if each == ForEach::Set
+            && (1..args.len()).map(|at| args.at(at).len()).sum::<usize>() > AnyKeys::WRITTEN_BYTES_MAX
+        {
+            call.effects.counts.limits.push(Limit::TransactionSize);
+            return Err(transaction_too_large());
+        }
+        let operation =
+            if statement.writes() == Writes::Never { Operation::Program } else { Operation::SmallReply };
+        return any_keys::begin_transaction(call, operation, Step::command(statement, args).into(), by_key);
+    }
     let options = call.context.request_options();
     if args.len() > 2 || each == ForEach::Get {
         return call.start(Work::MultiKey(Box::new(MultiKey::new(each, args.owned(), options))));
@@ -178,9 +222,8 @@ fn begin_change(call: &mut Call<'_>, key: Bytes, statement: Atomic) -> Handled {
 fn rename(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if call.context.settings.limits.split != Split::All {
         call.effects.counts.refused += 1;
-        let why = "it would not be atomic, as each key has its own replicas. With resp.split = \"all\", it copies and then deletes. \
-                   In a serial keyspace (`kvctl keyspace alter NAME --serial`) it is atomic";
-        return Err(unsupported("RENAME", why));
+        let why = format!("{NO_TRANSACTIONS}. With resp.split = \"all\", it copies and then deletes");
+        return Err(unsupported("RENAME", &why));
     }
     call.effects.counts.splits += 1;
     let (from, to, level) = (args.bytes(1), args.bytes(2), Some(Level::Linearizable));
@@ -202,29 +245,43 @@ pub(super) fn script(
     mut script: Script,
     args: &Args<'_>,
     keys: Range<usize>,
-    Traits { key_use, needs_receivers, .. }: Traits,
+    traits @ Traits { key_use, needs_receivers, .. }: Traits,
 ) -> Handled {
-    script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
+    let open = call.context.session.transaction.as_deref();
+    if open.is_none() && key_use == KeyUse::Several && call.context.settings.about.has_transactions {
+        return any_keys::script(
+            call,
+            script,
+            args,
+            keys,
+            Traits { may_ask: false, may_flush_all: false, ..traits },
+        );
+    }
     let first_key =
         keys.clone().next().map(|at| args.bytes(at)).filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
     let declares_one = keys.clone().all(|at| args.at(at) == args.at(keys.start));
-    let starts_on_first = call.context.session.transaction.is_some()
-        || key_use == KeyUse::First
-        || key_use == KeyUse::Unknown && declares_one;
+    let starts_on_first =
+        open.is_some() || key_use == KeyUse::First || key_use == KeyUse::Unknown && declares_one;
     let key = first_key.clone().filter(|_| starts_on_first);
     let declaration = Declaration {
         sha: script.sha,
         source: script.source.clone(),
         key_count: keys.len(),
         first_key,
+        has_other_keys: !declares_one,
         key_use,
     };
-    if declares_one && key.is_some() {
-        script.keys = keys.len();
+    let step = if open.is_some_and(Transaction::takes_any_keys) {
+        any_keys::script_step(call, script, args, keys)?
     } else {
-        pass_keys_as_arguments(&mut script, keys.map(|at| args.bytes(at)));
-    }
-    let step = program::script_step(call, script, key.iter().cloned())?;
+        script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
+        if declares_one && key.is_some() {
+            script.keys = keys.len();
+        } else {
+            pass_keys_as_arguments(&mut script, keys.map(|at| args.bytes(at)));
+        }
+        program::script_step(call, script, key.iter().cloned())?
+    };
     if call.context.session.transaction.is_some() {
         return program::queue(call, |open| {
             if needs_receivers {
@@ -243,12 +300,21 @@ pub(super) fn script(
 pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let (keyspace, key) = (call.context.settings.keyspace, Bytes::copy_from_slice(args.at(1)));
     let wanted = Watched::Key(keyspace, key.clone());
+    let has_other_keys = (2..args.len()).any(|at| args.at(at) != key);
+    let watched = &mut call.context.session.watched;
+    if call.context.settings.about.has_transactions
+        && (has_other_keys || watched.as_ref().is_some_and(|earlier| *earlier != wanted))
+    {
+        if let Some(Watched::Key(earlier_keyspace, earlier)) = watched {
+            call.pipeline.watch_by_token(earlier.clone());
+            *watched = Some(Watched::Keys(*earlier_keyspace));
+        }
+        return any_keys::watch(call, args);
+    }
     // A client that calls `WATCH` again after a failure has started over.
     let earlier =
         call.context.session.watched.take_if(|earlier| *earlier != wanted || call.pipeline.watch().is_some());
-    if (2..args.len()).any(|at| args.at(at) != key)
-        || earlier.as_ref().is_some_and(|earlier| *earlier != wanted)
-    {
+    if has_other_keys || earlier.as_ref().is_some_and(|earlier| *earlier != wanted) {
         call.context.session.watched = Some(Watched::Refused);
         call.effects.counts.refused += 1;
         return Err(Error::new(
@@ -267,6 +333,12 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 
 /// Starts the programs of a transaction, which depends on the key that is `watched`.
 pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watched>) -> Handled {
+    if block.reach == Reach::AnyKeys && !block.narrow_to_one_key(watched) {
+        if let Some(Watched::Key(_, key)) = watched {
+            call.pipeline.watch_by_token(key.clone());
+        }
+        return any_keys::exec(call, block, watched);
+    }
     for (key, program) in &block.programs {
         audit_scripts(call, key.as_ref(), program)?;
     }
@@ -343,13 +415,7 @@ fn begin_transaction(
     declarations: Vec<Declaration>,
 ) -> Handled {
     call.pipeline.count_deliveries(&program.instructions, &call.context.settings.about);
-    let names_key = |instruction: &Instruction| match instruction {
-        Instruction::Command(buffer, spans) => {
-            quorate_commands::find(Args::new(buffer, 0, spans).at(0)).is_some()
-        }
-        Instruction::Script(_) | Instruction::Reply(_) => false,
-    };
-    if !program.has_script() || program.watch.is_some() || program.instructions.iter().any(names_key) {
+    if !program.has_script() || is_bound_to_key(&program) && !call.context.settings.about.has_transactions {
         return begin(call, Operation::Transaction, key, program);
     }
     // The permission was checked when the scripts were queued, and the user may have lost it since.
@@ -368,14 +434,14 @@ fn begin_search(
     declarations: Vec<Declaration>,
 ) -> Handled {
     let body = program::request(call, key.clone(), program)?;
-    if let RequestBody::Program { keyspace, program, .. } = &body {
-        let audited = call.login.audited_user(rights_of(program)).cloned();
+    if let RequestBody::Program { program, .. } = &body {
+        let audit = KeyAudit::of(call.login, program);
         call.pipeline.search_key(KeySearch::new(
-            *keyspace,
+            &call.context.settings,
             key.clone(),
             Program::clone(program),
             declarations,
-            audited,
+            audit,
         ));
     }
     call.begin(operation, key.unwrap_or_default(), call.context.request_options(), |_| body)

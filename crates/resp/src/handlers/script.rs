@@ -21,7 +21,7 @@ const NOT_BUSY: Error = Error::fixed(Code::NotBusy, "No scripts in execution rig
 pub(super) const COMMANDS: &[Command] = commands! {
     "eval" -3 Write READ SCRIPT Scripting "2.6.0" Unqueued(|call, args| eval(call, args, Access::Write));
         "EVAL script numkeys [key ...] [arg ...]"
-        "Runs a Lua script atomically, on any keys in a serial keyspace and otherwise on at most one. Its writes need the permission to write.";
+        "Runs a Lua script atomically. Its writes need the permission to write.";
     "eval_ro" -3 Read READ SCRIPT Scripting "7.0.0" Unqueued(|call, args| eval(call, args, Access::Read));
         "EVAL_RO script numkeys [key ...] [arg ...]"
         "Runs a script that may only read.";

@@ -13,8 +13,7 @@ use crate::request_options::RequestOptions;
 use crate::script_cache::Traits;
 use crate::transaction::{Block, Watched};
 
-/// Whether a script or a transaction may use any keys, which is so in a serial keyspace.
-pub(super) fn takes_any_keys(call: &Call<'_>) -> bool {
+pub(super) fn is_serial(call: &Call<'_>) -> bool {
     call.context.settings.about.is_serial
 }
 
@@ -24,7 +23,7 @@ macro_rules! in_both_modules {
         // A call would copy the statement.
         #[inline(always)]
         pub(super) fn $name(call: &mut Call<'_>, $($parameter: $type),*) -> Handled {
-            if takes_any_keys(call) { serial::$name(call, $($parameter),*) } else { per_key::$name(call, $($parameter),*) }
+            if is_serial(call) { serial::$name(call, $($parameter),*) } else { per_key::$name(call, $($parameter),*) }
         }
     )*};
 }

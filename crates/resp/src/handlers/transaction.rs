@@ -3,29 +3,29 @@
 use bytes::Bytes;
 use quorate_commands::{Access, Args, Code, Error, Flag, Group, Reply, Statement};
 
-use super::{keyspace, per_key, program, selected};
+use super::{any_keys, keyspace, per_key, program, selected};
 use crate::call::{Call, Command, Handled, Verb};
 use crate::program::Step;
 use crate::settings::Settings;
-use crate::transaction::{NotQueued, Transaction, Watched};
+use crate::transaction::{NotQueued, Reach, Transaction, Watched};
 
 pub(super) fn multi(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     if call.context.session.transaction.is_some() {
         return fail_without_abort(call, "MULTI calls can not be nested");
     }
-    let Settings { limits, keyspace, .. } = &*call.context.settings;
-    let mut open = if selected::takes_any_keys(call) {
-        Transaction::on_any_keys()
-    } else {
-        Transaction::new(limits.split)
-    };
+    let Settings { limits, keyspace, about, .. } = &*call.context.settings;
+    let mut open = Transaction::new(match (about.is_serial, about.has_transactions) {
+        (true, _) => Reach::Serial,
+        (false, true) => Reach::AnyKeys,
+        (false, false) => Reach::OneKey(limits.split),
+    });
     match &call.context.session.watched {
         None => {}
         Some(Watched::Key(..)) if call.pipeline.watch().is_none() => {
             open.abort(Some(&NotQueued::WatchFailed));
         }
         Some(Watched::Key(watched, key)) if watched == keyspace => open.watch(key),
-        Some(Watched::Keys(watched)) if watched == keyspace => {}
+        Some(Watched::Keys(watched)) if watched == keyspace && open.takes_any_keys() => {}
         Some(Watched::Key(..) | Watched::Keys(_)) => open.abort(Some(&NotQueued::WatchedElsewhere)),
         Some(Watched::Refused) if open.takes_any_keys() => open.abort(Some(&NotQueued::WatchFailed)),
         Some(Watched::Refused) => open.abort(Some(&NotQueued::NotWatchedKey)),
@@ -50,7 +50,7 @@ pub(super) fn exec(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         ));
     }
     let open = open.ok_or("EXEC without MULTI")?;
-    if !open.is_aborted() && open.takes_any_keys() != selected::takes_any_keys(call) {
+    if !open.is_aborted() && open.is_serial() != selected::is_serial(call) {
         return Err(Error::fixed(
             Code::ExecAbort,
             "Transaction discarded, nothing was executed: its keyspace was dropped.",
@@ -83,7 +83,7 @@ pub(super) fn unwatch(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Handled {
     let context = call.context.for_parsing();
     if command.name == "flushall"
-        && selected::takes_any_keys(call)
+        && selected::is_serial(call)
         && let others = keyspace::others_to_flush(call)?
         && let Some(open) = call.context.session.transaction.as_mut().filter(|open| !open.is_aborted())
     {
@@ -104,11 +104,13 @@ pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> 
             {
                 Err(NotQueued::ValueTooLarge(context.value_bytes_max))
             }
-            Ok(Statement::Across(across)) if !open.takes_any_keys() => {
-                Err(NotQueued::refused(&across.refusal()))
+            Ok(Statement::Across(across))
+                if !open.is_serial() && (!open.takes_any_keys() || across.needs_serial(command)) =>
+            {
+                Err(NotQueued::refused(&any_keys::refusal(&across, command)))
             }
             Ok(_)
-                if !open.takes_any_keys()
+                if !open.is_serial()
                     && let Some(result) = per_key::on_empty_key(args, command, context) =>
             {
                 open.add_reply(result.unwrap_or_else(Reply::from))
@@ -134,7 +136,7 @@ fn queue_own(open: &mut Transaction, command: &Command, args: &Args<'_>) -> Resu
     let name = || args.text(0).to_uppercase();
     if !is_in_program && !can_follow {
         Err(NotQueued::Unsupported(name()))
-    } else if !open.takes_any_keys() && (!is_in_program || command.has(Flag::SerialPrograms)) {
+    } else if !open.is_serial() && (!is_in_program || command.has(Flag::SerialPrograms)) {
         Err(NotQueued::NeedsSerial(name()))
     } else if !is_in_program {
         open.add_after_commit(args)

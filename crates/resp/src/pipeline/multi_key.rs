@@ -63,5 +63,6 @@ impl Pipeline {
             self.flow.remove_barrier();
             self.continue_wait(position, context);
         }
+        self.continue_granted(context, effects);
     }
 }

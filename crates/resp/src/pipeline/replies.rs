@@ -32,6 +32,10 @@ impl Pipeline {
             if let Some((position, Work::DeferredDriver(..))) = self.pending.oldest() {
                 self.send_deferred(position, effects);
             }
+            if self.continue_any_keys(self.pending.positions().start, context, effects) {
+                self.continue_multi_key(context, effects);
+                self.advance(context, effects);
+            }
         }
     }
 
@@ -199,6 +203,7 @@ impl Replies<'_> {
             Work::Driver(_, None)
             | Work::Status { answer: None, .. }
             | Work::Wait(_)
+            | Work::AnyKeys(_)
             | Work::Deferred(_)
             | Work::DeferredOne(_)
             | Work::DeferredDriver(..) => {}

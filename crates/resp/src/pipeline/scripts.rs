@@ -1,13 +1,14 @@
 //! Runs a script again until it has [found its key](crate::key_search).
 
 use quorate_types::Token;
-use quorate_wire::{Output, Request, ResponseBody};
+use quorate_wire::{Output, Program, Request, ResponseBody};
 
+use crate::any_keys::AnyKeysCommand;
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::key_search::{KeySearch, LaterCommands, Next};
 use crate::order::Mode;
-use crate::pending::{command_and_request, number};
+use crate::pending::{Work, command_and_request, number};
 use crate::pipeline::Pipeline;
 
 impl Pipeline {
@@ -41,6 +42,11 @@ impl Pipeline {
                 executed.output = Output::aborted(why.to_string());
                 return Some(body);
             }
+            Next::RunOnAnyKeys(mut program) => {
+                effects.access.extend(search.request_report(&mut program, id));
+                self.become_transaction(command_and_request(id).0, program, context, effects);
+                return None;
+            }
             Next::RunWithoutKey(body) => context.submit(id, body, effects),
             Next::RunOn(key, body) => {
                 effects.access.extend(search.access(&key));
@@ -57,5 +63,24 @@ impl Pipeline {
         self.flow.add_barrier();
         self.key_searches.insert(id, search);
         None
+    }
+
+    /// Runs the scripts at `position` again as `program`, on any keys and alone.
+    fn become_transaction(
+        &mut self,
+        position: u64,
+        program: Program,
+        context: &Context,
+        effects: &mut Effects,
+    ) {
+        let Some(entry) = self.pending.at(position) else { return };
+        let Work::One(mut request) = std::mem::replace(&mut entry.work, Work::Receipt) else { return };
+        let token = request.token;
+        request.is_alone = true;
+        entry.work = Work::AnyKeys(Box::new(AnyKeysCommand::new(request, program, None, context)));
+        // Flow control has counted the request, but not as one that runs alone.
+        self.flow.add_barrier();
+        self.release_key(token, context, effects);
+        self.continue_any_keys(position, context, effects);
     }
 }

@@ -75,6 +75,7 @@ pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Set
             keyspace: config.resp.keyspace.clone(),
             databases: config.resp.databases.all(&config.resp.keyspace),
             replicas: 1,
+            purge_delay: config.purge_delay(),
             system_memory_bytes: crate::state::memory_budget::physical_bytes().unwrap_or(0),
             appendfsync: match config.wal.sync {
                 SyncPolicy::Always => "always",

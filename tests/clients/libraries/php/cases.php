@@ -71,7 +71,8 @@ function laravel_ratelimiter(): void
 
 function laravel_queue(): void
 {
-    [$mine, $worker] = at_both_nodes(fn ($url) => new RedisQueue(connections($url), retryAfter: 600, blockFor: 1));
+    $seconds = getenv('KEYSPACE') === 'serial' ? 1 : null;
+    [$mine, $worker] = at_both_nodes(fn ($url) => new RedisQueue(connections($url), retryAfter: 600, blockFor: $seconds));
     $mine->setContainer(new Container());
     $worker->setContainer(new Container());
     $id = $mine->push('Add', [2, 3]);

@@ -32,9 +32,12 @@ def python_redis_lock():
 
     mine, other = (Lock(redis.from_url(url), "report", expire=600) for url in URLS)
     expect([mine.acquire(), other.acquire(blocking=False)], [True, False])
-    waiting = ThreadPoolExecutor().submit(other.acquire, timeout=10)
+    if os.environ["KEYSPACE"] == "serial":
+        acquire = ThreadPoolExecutor().submit(other.acquire, timeout=10).result
+    else:
+        acquire = other.acquire
     mine.release()
-    expect([waiting.result(), mine.acquire(blocking=False)], [True, False])
+    expect([acquire(), mine.acquire(blocking=False)], [True, False])
 
 
 def flask_limiter():
@@ -47,7 +50,7 @@ def flask_limiter():
         app.get("/")(lambda: "hello")
         return app.test_client()
 
-    for strategy in None, "moving-window":
+    for strategy in None, "moving-window", "sliding-window-counter":
         clients = [client(url, strategy) for url in URLS]
         expect([clients[at % 2].get("/").status_code for at in range(5)], [200, 200, 200, 429, 429])
 

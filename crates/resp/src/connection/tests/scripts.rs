@@ -5,17 +5,19 @@ use quorate_wire::RequestBody;
 
 use super::node::TestClient;
 
-/// Increments the key in the last argument that begins with a letter.
+/// Increments the key in the last argument that begins with a letter. A script that ends in `all` increments each such key.
 #[derive(Debug)]
 struct Increment;
 
 impl Interpreter for Increment {
     fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Error> {
-        let key =
-            script.arguments.iter().rfind(|argument| argument.first().is_some_and(u8::is_ascii_lowercase));
-        let Some(key) = key else { return Ok(Reply::Null) };
-        let words: OwnedArgs = [&b"INCR"[..], key].into_iter().collect();
-        host.call(&words.args())
+        let keys =
+            script.arguments.iter().filter(|argument| argument.first().is_some_and(u8::is_ascii_lowercase));
+        let count = if script.source.ends_with(b"all") { usize::MAX } else { 1 };
+        keys.rev().take(count).try_fold(Reply::Null, |_, key| {
+            let words: OwnedArgs = [&b"INCR"[..], key].into_iter().collect();
+            host.call(&words.args())
+        })
     }
 }
 

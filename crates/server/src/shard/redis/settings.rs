@@ -71,6 +71,8 @@ fn derived(
         settings.about.cache_bytes_max = keyspace.spec().cache_bytes_max();
         settings.about.evict = (keyspace.policy().evict, keyspace.policy().bytes_max.0);
         settings.about.is_serial = keyspace.spec().is_serial();
+        settings.about.has_transactions =
+            active.topology.has_transactions() && keyspace.spec().takes_transactions();
         settings.about.is_ordered = keyspace.spec().is_ordered();
         settings.about.notifications = keyspace.policy().notify_keyspace_events;
         settings.about.replicas = keyspace.goal(PartitionId(0)).len();

@@ -82,6 +82,8 @@ impl RedisConnection {
                 (keyspace.spec().is_serial(), keyspace.policy().has_siblings());
             (about.cache_bytes_max, about.replicas) =
                 (keyspace.spec().cache_bytes_max(), keyspace.policy().n);
+            about.has_transactions = topology.has_transactions() && keyspace.spec().takes_transactions();
+            about.purge_delay = std::time::Duration::from_millis(cx.cluster.spec().tuning.purge_delay_ms);
         }
         self.machine.set_settings(Arc::new(settings));
         self.machine.set_policy(keyspace.map(Placement::policy).cloned());
