@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_types::{
@@ -27,6 +28,7 @@ use crate::load::Load;
 use crate::replicas::{ReplicaMask, Replicas};
 use crate::request::Liveness;
 use crate::slab::Slot;
+use crate::slow::RequestTarget;
 
 /// How long a replica is asked last after it refused a read because it is incomplete.
 const ASKED_LAST_FOR: Duration = Duration::from_secs(1);
@@ -264,6 +266,14 @@ impl Context<'_> {
     #[inline]
     pub(crate) fn is_slow(&self, owner: &Owner) -> bool {
         owner.tag().is_some_and(|tag| self.shared.config.is_slow(self.now.mono, tag))
+    }
+
+    /// Reports a request that a transaction has made slow, if it is. It has the `key` unless it is that transaction.
+    pub(crate) fn report_if_slow(&mut self, owner: Owner, keyspace: KeyspaceId, key: Option<&Bytes>) {
+        if self.is_slow(&owner) {
+            let target = key.cloned().map_or(RequestTarget::Keyspace, RequestTarget::Key);
+            self.out.push(Effect::SlowByTransaction(owner, keyspace, Box::new(target)));
+        }
     }
 
     /// Microseconds since `start`, for a receipt.

@@ -10,9 +10,9 @@ use quorate_wire::{
 use crate::access::{Access, AccessResult, AccessTicket};
 use crate::answer::{ReadEnd, WatchReadResult};
 use crate::client_change::ClientChange;
-use crate::head::{Delegator, Head, Origin, RunnerTicket};
+use crate::head::{Delegator, Head, Origin, Owner, RunnerTicket};
 use crate::request::{PageHandle, ReadHandle, StampHandle, WriteHandle};
-use crate::slow::SlowRequest;
+use crate::slow::{RequestTarget, SlowRequest};
 
 /// An action for the node. `to` may be the node itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,6 +141,8 @@ pub enum Effect {
     Hold(Box<Hold>),
     /// A request is slow; its answer is the next effect.
     Slow(Box<SlowRequest>),
+    /// A request is slow, and has spent its time in a transaction or in waiting for one.
+    SlowByTransaction(Owner, KeyspaceId, Box<RequestTarget>),
     /// Store a hint for a replica that did not acknowledge. At most one per write and replica.
     Hint {
         /// The replica.

@@ -45,6 +45,6 @@ pub enum RequestTarget {
     },
     /// The truncation of the whole keyspace.
     Truncation,
-    /// Any keys of a serial keyspace, or a range of an ordered one.
+    /// Any keys of a keyspace, or a range of an ordered one.
     Keyspace,
 }

@@ -40,6 +40,8 @@ pub enum WaitedFor {
     Earlier,
     /// The runner of a serial keyspace, and the earlier requests of this node.
     Runner,
+    /// The steps of its transaction on several keys, or the intent or hold of another one.
+    Transaction,
     /// The replicas.
     Replicas(Replies),
 }

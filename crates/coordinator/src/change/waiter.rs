@@ -266,6 +266,7 @@ impl Waiter {
     fn wait_for(&mut self, context: &mut Context, id: Option<TransactionId>) {
         context.load().withdraw(&mut self.charge);
         let mut change = Box::new(self.change.clone());
+        context.report_if_slow(change.head.owner, change.head.keyspace, Some(&change.head.key));
         change.head.needs_value = true;
         change.is_met_locally = false;
         context.hand_over(match id {

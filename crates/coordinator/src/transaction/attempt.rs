@@ -130,7 +130,8 @@ impl Transaction {
         self.attempts += 1;
         // A later attempt reads, because that waits for the intent or the holder against which the first has lost.
         let is_blind = self.attempts == 1 && self.request.only_sets(step.context);
-        let keys = if is_blind { Vec::new() } else { self.request.declared_keys() };
+        let mut keys = if is_blind { Vec::new() } else { self.request.declared_keys() };
+        mutant!(transactions::CheckWhileReading if !self.may_write() => keys.extend_from_within(..));
         if self.attempts > ATTEMPTS_WITHOUT_HOLD {
             self.held.extend(keys.iter().chain(self.reads.keys()).cloned());
             self.held.sort_unstable();
@@ -211,6 +212,11 @@ impl Transaction {
             (key.clone(), round(RoundStep::Lay { id, expected, new: new.clone(), bytes_max: 0 }))
         });
         self.phase = Phase::Laying(id);
+        mutant!(transactions::CheckWhileLaying => {
+            let unwritten = self.reads.keys().filter(|key| !self.is_written(key));
+            let all: Vec<_> = lays.chain(unwritten.map(|key| (key.clone(), AccessKind::Read { needs_value: true }))).collect();
+            return self.batch.begin(step, Terms { is_check: true, ..terms }, all.into_iter());
+        });
         self.batch.begin(step, terms, lays);
     }
 
@@ -223,8 +229,8 @@ impl Transaction {
         let mut keys: Vec<Bytes> = self.reads.keys().filter(|key| !self.is_written(key)).cloned().collect();
         mutant!(transactions::ReadKeysUnchecked if id.is_some() => keys.clear());
         mutant!(transactions::ReadOnce if id.is_none() => keys.clear());
-        mutant!(transactions::CheckWhileReading if id.is_none() => keys.truncate(1));
-        mutant!(transactions::CheckWhileLaying if id.is_some() => keys.truncate(keys.len() / 2));
+        mutant!(transactions::CheckWhileReading if !self.may_write() => keys.clear());
+        mutant!(transactions::CheckWhileLaying if id.is_some() => keys.clear());
         keys.extend(self.writes.iter().map(|(key, _)| key.clone()));
         mutant!(transactions::IntentsUnchecked => keys.retain(|key| !self.is_written(key)));
         // One read is atomic by itself.
@@ -276,7 +282,7 @@ impl Transaction {
                 }
                 return;
             }
-            (Phase::Reading, AccessResult::Found(found)) => self.on_read(key, found),
+            (Phase::Reading | Phase::Laying(_), AccessResult::Found(found)) => self.on_read(key, found),
             (&mut Phase::Checking(id), AccessResult::Found(Found { record, .. })) => {
                 let has_intent = || record.as_ref().and_then(Record::intent_id) == id;
                 if !(if self.is_written(&key) {
@@ -519,6 +525,7 @@ impl Transaction {
         if !std::mem::replace(&mut self.is_answered, true) {
             self.end_hold(step);
             step.context.load().on_answer(&mut self.charge);
+            step.context.report_if_slow(self.request.owner, self.request.keyspace, None);
             step.context.answer(self.request.owner, body, None);
         }
     }

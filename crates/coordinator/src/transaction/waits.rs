@@ -153,6 +153,8 @@ impl Waits {
     fn withdraw(&mut self, context: &mut Context, slot: Slot) -> Option<Blocked> {
         let mut wait = self.remove(slot)?;
         context.load().withdraw(&mut wait.charge);
+        let Head { owner, keyspace, key, .. } = wait.request.head();
+        context.report_if_slow(*owner, *keyspace, Some(key));
         Some(wait.request)
     }
 

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_coordinator::{AccessKind, ClientChange, Head};
+use quorate_coordinator::{AccessKind, ClientChange, Head, Owner, RequestTarget};
 use quorate_types::{KeyspaceId, Mono, Token};
 use quorate_wire::{Hold, Holder, PeerMessage};
 
@@ -19,6 +19,7 @@ use super::{PendingWrite, Requests};
 use crate::context::Context;
 use crate::cross_shard::TransactionStep;
 use crate::replica::LocalReplica;
+use crate::slow::WaitedFor;
 use crate::timers::earliest;
 
 /// Holds whose time is over are looked for no more often.
@@ -194,6 +195,10 @@ impl Requests {
         }
         self.holds.delayed -= requests.len();
         for request in requests {
+            if let Head { owner: Owner::Client(origin), keyspace, ref key, .. } = *request.head() {
+                let wait = || Some((keyspace, RequestTarget::Key(key.clone()), WaitedFor::Transaction));
+                cx.record_if_slow(origin, None, wait);
+            }
             match request {
                 Delayed::Write(pending, read_level) => {
                     let origin = pending.origin();

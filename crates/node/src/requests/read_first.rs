@@ -41,7 +41,7 @@ impl ReadingFirst {
     }
 
     /// The client that waits for the request of `owner`, by itself or through its write.
-    fn client_of(&self, owner: Owner) -> Option<Origin> {
+    pub(super) fn client_of(&self, owner: Owner) -> Option<Origin> {
         match owner {
             Owner::Client(origin) => Some(origin),
             Owner::Write { number, .. } => self.writes.get(&number).map(PendingWrite::origin),

@@ -20,6 +20,7 @@ use crate::peers::{Peers, RemoteRead};
 use crate::replica::LocalReplica;
 use crate::replica::reads::LocalRead;
 use crate::report::traces::SpanKey;
+use crate::slow::WaitedFor;
 use crate::span::{Span, SpanKind};
 use crate::timers::time_left_ms;
 use crate::waiter::{Mutation, PendingRead, ReadKind, ReplyTo, Waiter};
@@ -104,6 +105,11 @@ impl Requests {
             Effect::Access(access) => self.route_access(cx, replica, *access),
             Effect::AccessEnded(ticket, result) => self.route_result(cx, ticket, *result),
             Effect::Hold(hold) => self.route_hold(cx, replica, &hold),
+            Effect::SlowByTransaction(owner, keyspace, target) => {
+                if let Some(origin) = self.reading_first.client_of(owner) {
+                    cx.record_if_slow(origin, None, || Some((keyspace, *target, WaitedFor::Transaction)));
+                }
+            }
             Effect::Slow(slow) => self.reading_first.record_slow(cx, *slow),
             Effect::Hint { target, hint } => hints.keep(cx, replica, target, hint),
         }

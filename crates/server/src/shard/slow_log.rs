@@ -90,6 +90,7 @@ fn describe_waits(waits: &[Wait]) -> String {
             WaitedFor::ReadFirst(_) => "read first",
             WaitedFor::Earlier => "earlier",
             WaitedFor::Runner => "runner",
+            WaitedFor::Transaction => "transaction",
             WaitedFor::Replicas(_) => "replicas",
         };
         format!("{what} {:.1}ms", took.as_secs_f64() * 1e3)
@@ -111,6 +112,9 @@ impl Receipts {
             match &wait.what {
                 WaitedFor::ReadFirst(replies) => receipts.read_first = Some(describe_receipt(replies, &name)),
                 WaitedFor::Replicas(replies) => receipts.last = Some(describe_receipt(replies, &name)),
+                WaitedFor::Transaction => {
+                    receipts.last = Some("a transaction has asked the replicas".to_owned())
+                }
                 WaitedFor::Runner => receipts.last = Some("only the runner has asked replicas".to_owned()),
                 WaitedFor::Shard | WaitedFor::ClockCeiling | WaitedFor::Earlier => {}
             }

@@ -34,6 +34,7 @@ fn waits(cluster: &mut Cluster, asked: Asked) -> (ResponseBody, Vec<String>) {
         WaitedFor::Shard => "shard".to_owned(),
         WaitedFor::ClockCeiling => "clock".to_owned(),
         WaitedFor::Runner => "runner".to_owned(),
+        WaitedFor::Transaction => "transaction".to_owned(),
         WaitedFor::Earlier => "earlier".to_owned(),
     };
     let waits = waits.iter().map(|wait| format!("{} {}", in_words(&wait.what), wait.took.as_millis()));
