@@ -9,6 +9,9 @@ use crate::answer::Findings;
 use crate::head::{Head, KeyId, Owner};
 use crate::request::{ClientWrite, WriteHandle};
 
+/// After so many attempts, a transaction or a change that has met intents asks for its keys to be held.
+pub(crate) const ATTEMPTS_WITHOUT_HOLD: u32 = 2;
+
 /// A change, or another request that needs a round. The round needs the level of the head, and a majority at least.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientChange {
@@ -150,6 +153,13 @@ impl ClientChange {
     #[inline]
     pub(crate) fn step(&self) -> Option<&RoundStep> {
         if let Work::Step(step) = &self.work { Some(step) } else { None }
+    }
+
+    /// Its age, if it has met so many intents that it holds its key. The read of a transaction leaves that to its transaction.
+    #[inline]
+    pub(crate) fn holder(&self) -> Option<Holder> {
+        let &(holder, attempts) = self.waited.as_deref()?;
+        (attempts >= ATTEMPTS_WITHOUT_HOLD && self.step().is_none()).then_some(holder)
     }
 
     /// Whether it must wait if its key has an intent. A put replaces that, and the steps of transactions deal with it themselves.

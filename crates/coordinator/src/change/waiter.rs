@@ -300,11 +300,7 @@ impl Waiter {
 
     pub(super) fn fail(&mut self, context: &mut Context, tracker: &Tracker, why: &Failure) {
         if self.change.step().is_some() {
-            let lacks_room = tracker.needed_refusal().filter(|_| matches!(why, Failure::Refused(_)));
-            return self.end_step(
-                context,
-                AccessResult::Failed(lacks_room.map_or_else(|| why.clone(), Failure::Refused)),
-            );
+            return self.end_step(context, AccessResult::Failed(why.clone()));
         }
         let required = self.required(tracker);
         context.counters().changes_failed += 1;
@@ -370,9 +366,9 @@ impl Waiter {
         if let Some(write) = self.write() {
             context.hand_over(Handover::FromRound(write, RoundEnd::Answered));
         }
-        if let Some((holder, _)) = self.change.waited.as_deref() {
+        if let Some(holder) = self.change.holder() {
             let (keyspace, keys) = (self.change.head.keyspace, vec![self.change.head.key.clone()]);
-            context.out.push(Effect::Hold(Box::new(Hold { keyspace, keys, holder: *holder, time_ms: 0 })));
+            context.out.push(Effect::Hold(Box::new(Hold { keyspace, keys, holder, time_ms: 0 })));
         }
         let receipt = self.finish(context, round, Some(&body));
         context.answer_with_record(self.change.head.owner, body, receipt, record);

@@ -19,8 +19,9 @@ use super::batch::{Batch, Step, Terms, round};
 use super::decisions::FreeKey;
 use super::ending::Ending;
 use super::run::{ClientTransaction, Ran, Reads, Wanted};
-use super::waits::{ATTEMPTS_WITHOUT_HOLD, hold, holder};
+use super::waits::{hold, holder};
 use crate::access::{AccessKind, AccessResult, AccessTicket, Found, RoundStep};
+use crate::client_change::ATTEMPTS_WITHOUT_HOLD;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::limits::no_time_for_programs;
@@ -398,6 +399,9 @@ impl Transaction {
         let (Phase::Laying(id) | Phase::Checking(Some(id)) | Phase::Committing(id)) = self.phase else {
             return self.back_off(step);
         };
+        if let Some(failure) = self.failure.clone().filter(|failure| !may_pass(failure)) {
+            self.answer_failure(step, failure);
+        }
         self.unlaid.sort_unstable();
         let mut keys = self.written_keys();
         keys.retain(|key| self.unlaid.binary_search(key).is_err());
@@ -459,17 +463,19 @@ impl Transaction {
         let silence = Failure::Refused(Refusal::DeadlinePassed);
         match &mut self.phase {
             Phase::Committing(_) | Phase::Ending(_) if now >= self.final_deadline => self.give_up(step),
-            Phase::Committing(_) | Phase::Over => {}
-            Phase::Ending(ending) => ending.on_timer(step, &mut self.batch),
+            Phase::Ending(ending) if ending.is_due(step) => _ = ending.begin(step, &mut self.batch),
+            Phase::Committing(_) | Phase::Ending(_) | Phase::Over => {}
             Phase::RollingBack(ending) if now < self.final_deadline => {
-                ending.on_timer(step, &mut self.batch);
+                if ending.is_due(step) {
+                    ending.begin(step, &mut self.batch);
+                }
                 if is_late {
                     self.answer_failure(step, self.failure.clone().unwrap_or(silence));
                 }
             }
             Phase::Laying(_) | Phase::Checking(Some(_)) if is_late => {
-                self.answer_failure(step, self.failure.clone().unwrap_or(silence.clone()));
-                self.note(silence);
+                let failure = self.failure.get_or_insert(silence).clone();
+                self.answer_failure(step, failure);
                 self.roll_back(step);
             }
             Phase::Delayed(_) if is_late => self.fail(step, Failure::Refused(no_time_for_programs())),

@@ -64,6 +64,7 @@ pub(super) struct Batch {
     started: Vec<Option<Bytes>>,
     running: usize,
     queued: VecDeque<Access>,
+    extended: Option<Mono>,
 }
 
 impl Batch {
@@ -89,6 +90,11 @@ impl Batch {
         self.start_more(step);
     }
 
+    /// Gives the accesses that have not started a later deadline.
+    pub(super) fn extend_to(&mut self, deadline: Mono) {
+        self.extended = Some(deadline);
+    }
+
     /// Ignores the results that are still to come.
     pub(super) fn abandon(&mut self) {
         self.started.clear();
@@ -112,8 +118,9 @@ impl Batch {
     /// Starts the accesses for which there is room. Returns whether all have ended.
     pub(super) fn start_more(&mut self, step: &mut Step) -> bool {
         while self.running < CONCURRENT_MAX
-            && let Some(access) = self.queued.pop_front()
+            && let Some(mut access) = self.queued.pop_front()
         {
+            access.deadline = self.extended.map_or(access.deadline, |extended| extended.max(access.deadline));
             self.running += 1;
             self.started.push(Some(access.key.clone()));
             step.context.out.push(Effect::Access(Box::new(access)));

@@ -13,7 +13,7 @@ use quorate_wire::Failure;
 use super::batch::{Batch, Step, Terms, round};
 use crate::access::{AccessResult, RoundStep};
 
-/// The pause before failed accesses are repeated.
+/// The first pause before failed accesses are repeated. It doubles four times.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
@@ -27,6 +27,7 @@ pub(super) struct Ending {
     pub(super) versions: Vec<(Bytes, Version)>,
     pub(super) terms: Terms,
     retry_at: Option<Mono>,
+    retries: u32,
 }
 
 impl Ending {
@@ -37,7 +38,7 @@ impl Ending {
         keys: Vec<Bytes>,
         terms: Terms,
     ) -> Ending {
-        Ending { id, is_committed, unresolved: keys, versions: Vec::new(), terms, retry_at: None }
+        Ending { id, is_committed, unresolved: keys, versions: Vec::new(), terms, retry_at: None, retries: 0 }
     }
 
     /// Starts the accesses that are due. Returns whether there is nothing left to do.
@@ -69,11 +70,11 @@ impl Ending {
                 }
             }
             AccessResult::Done(_) => self.is_committed = Some(false),
-            _ => self.retry_at = Some(step.wake_after(RETRY_AFTER)),
+            _ => self.retry_later(step),
         }
     }
 
-    /// Takes the result for `key`. Returns whether all intents are resolved.
+    /// Takes the result for `key`. Returns whether there is nothing left to do. After a commit, all intents are then resolved.
     pub(super) fn on_resolved(
         &mut self,
         step: &mut Step,
@@ -83,6 +84,8 @@ impl Ending {
     ) -> bool {
         match result {
             AccessResult::Done(version) => self.versions.extend(version.map(|version| (key, version))),
+            // No answer depends on a rollback, and the replicas finish it when they are back.
+            AccessResult::Failed(Failure::Unavailable { .. }) if self.is_committed == Some(false) => {}
             failure => {
                 // The key must not stay blocked because the level of the request can't be reached.
                 if matches!(failure, AccessResult::Failed(Failure::Unavailable { .. })) {
@@ -94,13 +97,19 @@ impl Ending {
         if !batch.start_more(step) {
             return false;
         }
-        self.retry_at = (!self.unresolved.is_empty()).then(|| step.wake_after(RETRY_AFTER));
+        if !self.unresolved.is_empty() {
+            self.retry_later(step);
+        }
         self.unresolved.is_empty()
     }
 
-    pub(super) fn on_timer(&mut self, step: &mut Step, batch: &mut Batch) {
-        if self.retry_at.is_some_and(|at| at <= step.now()) {
-            self.begin(step, batch);
-        }
+    fn retry_later(&mut self, step: &mut Step) {
+        self.retry_at = Some(step.wake_after(RETRY_AFTER * (1 << self.retries.min(4))));
+        self.retries += 1;
+    }
+
+    /// Whether it is time to repeat the accesses that have failed, by [`Ending::begin`].
+    pub(super) fn is_due(&self, step: &Step) -> bool {
+        self.retry_at.is_some_and(|at| at <= step.now())
     }
 }

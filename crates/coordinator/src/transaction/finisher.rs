@@ -20,7 +20,7 @@ use super::decisions::FreeKey;
 use super::ending::Ending;
 use crate::access::{AccessResult, AccessTicket, RoundStep};
 
-/// How long a finisher may go without a result, besides its round trips.
+/// How long a finisher may go without progress, besides its round trips.
 const TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -59,7 +59,8 @@ impl Finisher {
 
     /// Starts the accesses of its phase.
     pub(super) fn begin(&mut self, step: &mut Step) {
-        self.deadline = step.wake_after(TIME_MAX + 3 * step.context.step_time(step.live, self.keyspace));
+        self.extend(step);
+        step.context.wake(self.deadline, step.slot);
         let terms = Terms::until(self.deadline);
         let access = match &mut self.phase {
             Phase::Examining => self.key.clone().map(|key| (key, round(RoundStep::Examine))),
@@ -80,8 +81,17 @@ impl Finisher {
         self.batch.begin(step, terms, access.into_iter());
     }
 
+    fn extend(&mut self, step: &Step) {
+        self.deadline = step.now() + TIME_MAX + 3 * step.context.step_time(step.live, self.keyspace);
+        self.batch.extend_to(self.deadline);
+    }
+
     pub(super) fn on_result(&mut self, step: &mut Step, ticket: AccessTicket, result: AccessResult) {
         let Some(key) = self.batch.end(ticket) else { return };
+        // Otherwise a large commit on slow disks would be begun again and again.
+        if matches!(result, AccessResult::Done(_)) {
+            self.extend(step);
+        }
         match (&mut self.phase, result) {
             (Phase::Examining, AccessResult::Found(found)) => {
                 let of_intent = Intent::id_in(found.value()).map(|id| (id, None, vec![key]));
@@ -119,8 +129,8 @@ impl Finisher {
     pub(super) fn on_timer(&mut self, step: &mut Step) {
         match &mut self.phase {
             _ if self.deadline <= step.now() => self.phase = Phase::Over,
-            Phase::Ending(ending) => ending.on_timer(step, &mut self.batch),
-            _ => {}
+            Phase::Ending(ending) if ending.is_due(step) => _ = ending.begin(step, &mut self.batch),
+            _ => step.context.wake(self.deadline, step.slot),
         }
     }
 

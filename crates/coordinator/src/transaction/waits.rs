@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::intent::TransactionId;
-use quorate_types::{KeyspaceId, Mono, Receipt, Record, Refusal, mutant};
+use quorate_types::{KeyspaceId, Level, Mono, Receipt, Record, Refusal, mutant};
 use quorate_wire::{FailedIn, Failure, Hold, Holder};
 
 use crate::answer::ReadEnd;
@@ -23,8 +23,6 @@ use crate::load::Charge;
 use crate::request::Liveness;
 use crate::slab::{Slab, Slot};
 
-/// After so many attempts, a request asks for its keys to be held.
-pub(super) const ATTEMPTS_WITHOUT_HOLD: u32 = 2;
 /// How long a hold lasts at most, besides the round trips of an attempt.
 const HOLD_MAX: Duration = Duration::from_millis(250);
 /// How long a request waits for a coordinator that is alive, besides the round trips of a transaction.
@@ -106,11 +104,7 @@ impl Waits {
         }
         let is_abandoned = waited >= FINISH_AFTER + 8 * context.step_time(live, head.keyspace)
             || !context.shared.is_alive(live, id.version.node);
-        let level = if let Blocked::Read(read) = request {
-            read.level
-        } else {
-            Some(quorate_types::Level::Linearizable)
-        };
+        let level = if let Blocked::Read(read) = request { read.level } else { Some(Level::Linearizable) };
         let read = Head { owner: Owner::Wait(slot.0), level, needs_value: true, ..head.clone() };
         Some(Poll { read, abandoned: is_abandoned.then_some(*id) })
     }
@@ -178,10 +172,8 @@ impl Waits {
 
 /// `change` has lost against a further transaction.
 fn count_attempt(context: &mut Context, live: &dyn Liveness, change: &mut ClientChange, slot: Slot) {
-    let (holder, attempts) = &mut **change.waited.get_or_insert_with(|| Box::new((holder(context, slot), 0)));
-    *attempts += 1;
-    // The read of a transaction leaves that to its transaction.
-    if *attempts >= ATTEMPTS_WITHOUT_HOLD && !matches!(change.head.owner, Owner::Access(_)) {
-        hold(context, live, change.head.keyspace, vec![change.head.key.clone()], *holder, true);
+    change.waited.get_or_insert_with(|| Box::new((holder(context, slot), 0))).1 += 1;
+    if let Some(holder) = change.holder() {
+        hold(context, live, change.head.keyspace, vec![change.head.key.clone()], holder, true);
     }
 }
