@@ -30,7 +30,7 @@ use quorate_types::{Level, ReadRepairPolicy, bare_value};
 pub use self::bench::{Bench, Check, Preset};
 pub use self::command_line::CommandLine;
 pub use self::data::{
-    Create, Del, Entry, Expire, Get, GetValue, Incr, Put, Resolve, Scan, Truncate, Ttl, Update, Watch,
+    Create, Del, Entry, Expire, Get, GetValue, Incr, Put, Resolve, Scan, Truncate, Ttl, Txn, Update, Watch,
 };
 pub use self::demo::Demo;
 pub use self::sim::{SimReplay, SimRun, SimShape, SimShrink, SimVerb};
@@ -243,6 +243,8 @@ pub enum Request {
     Update(Update),
     /// Adds to a counter and prints it; atomic, on a majority whatever the level
     Incr(Incr),
+    /// Checks conditions and runs operations on several keys; all or nothing
+    Txn(Txn),
     /// Replaces the siblings of a key by one value
     Resolve(Resolve),
     /// Deletes keys, or all keys with a prefix
@@ -300,6 +302,7 @@ impl Request {
             Request::Put(Put { entry, .. }) | Request::Create(Create { entry, .. }) => Some(&mut entry.value),
             Request::Update(args) => Some(&mut args.write.entry.value),
             Request::Resolve(args) => args.value.as_mut(),
+            Request::Txn(Txn { steps, .. }) if steps.len() == 1 => steps.first_mut(),
             _ => None,
         }
     }
@@ -312,6 +315,7 @@ impl Request {
                 | Self::Create(_)
                 | Self::Update(_)
                 | Self::Incr(_)
+                | Self::Txn(_)
                 | Self::Expire(_)
                 | Self::Resolve(_)
                 | Self::Del(_)

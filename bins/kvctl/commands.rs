@@ -31,6 +31,7 @@ mod status;
 mod storage;
 mod top;
 mod topology;
+mod transaction;
 mod truncate;
 mod user;
 mod wal;

@@ -9,7 +9,7 @@ use quorate_types::collection::{self, Element, Kind};
 use crate::founding::status_field;
 use crate::transcript::replay_on;
 
-fn three_nodes(spec: Spec) -> Cluster {
+pub fn three_nodes(spec: Spec) -> Cluster {
     let mut cluster = Cluster::prepare(&Spec { nodes: 3, ..spec });
     let add_http = |text: String, k| {
         text.replace(

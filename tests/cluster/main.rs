@@ -44,5 +44,6 @@ mod topology_manual;
 mod transcript;
 mod truncating;
 mod tutorial;
+mod txn;
 mod upgrade;
 mod watching;

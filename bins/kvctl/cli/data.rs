@@ -288,3 +288,28 @@ pub struct Watch {
     #[arg(short, long, value_name = "NAME")]
     pub keyspace: Option<String>,
 }
+
+const TXN_STEPS: &str = "\
+The conditions concern the state before the transaction. The operations run in order.
+
+  if KEY absent             the key has no value
+  if KEY exists             it has one
+  if KEY version VERSION    it has the value of this version, as txn prints it
+  if KEY value VALUE        it has this value
+  get KEY
+  put KEY VALUE [ttl TIME]  a VALUE of @FILE is read from that file, and @@text is \"@text\"
+  del KEY
+  incr KEY INTEGER
+
+-o raw prints one line for each get and incr. A false condition exits with 1, and a failed operation with 2.";
+
+/// `txn`
+#[derive(Args, Debug)]
+#[command(after_help = TXN_STEPS)]
+pub struct Txn {
+    /// The words of the steps below; a single - reads them from standard input, and a single @FILE from a file
+    #[arg(required = true, allow_negative_numbers = true, value_name = "WORD")]
+    pub steps: Vec<String>,
+    #[command(flatten)]
+    pub request: RequestArgs,
+}

@@ -42,7 +42,7 @@ pub async fn expire(session: &Session, args: &Expire) -> Result<Answer, Answer> 
     Change { verb: "expire", key: &args.key, command, id: args.id }.run(session, &args.request).await
 }
 
-fn expiry_after(ttl: Option<Duration>) -> ExpiryRequest {
+pub fn expiry_after(ttl: Option<Duration>) -> ExpiryRequest {
     ttl.map_or(ExpiryRequest::Never, |ttl| ExpiryRequest::TtlMs(micros(ttl).div_ceil(1000)))
 }
 

@@ -6,7 +6,7 @@ use crate::cli::{Cli, Request, Status};
 use crate::cluster::session::{Session, runtime};
 use crate::commands::{
     atomic, clients, data, delete_prefix, diff, explain, export, hot_keys, import, nodes, range, repair,
-    scan, setup, siblings, status, topology, truncate, watch,
+    scan, setup, siblings, status, topology, transaction, truncate, watch,
 };
 use crate::output::answer::{Ended, Screen};
 use crate::output::exit::Exit;
@@ -55,6 +55,7 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
         Request::Create(args) => atomic::create(session, args).await,
         Request::Update(args) => atomic::update(session, args).await,
         Request::Incr(args) => atomic::incr(session, args).await,
+        Request::Txn(args) => transaction::txn(session, args).await,
         Request::Resolve(args) => siblings::resolve(session, args).await,
         Request::Del(args) => match &args.prefix {
             None => data::del(session, args).await,

@@ -25,7 +25,11 @@ pub enum Exit {
 
 const TABLE: [(Exit, u8, &str); 16] = [
     (Exit::Ok, 0, "done; get: the key has a value, which may be empty"),
-    (Exit::No, 1, "key not found; create, update, del: the condition is false; repair, diff: copies differ"),
+    (
+        Exit::No,
+        1,
+        "key not found; create, update, del, txn: the condition is false; repair, diff: copies differ",
+    ),
     (
         Exit::Usage,
         2,

@@ -192,6 +192,7 @@ fn time_left_ms(left: Duration) -> u32 {
 pub(crate) fn payload_bytes(body: &RequestBody) -> usize {
     match body {
         RequestBody::Change { commands, .. } => commands.iter().map(Command::bytes).sum(),
+        RequestBody::Program { program, .. } => program.bytes(),
         other => other.value().map_or(0, bytes::Bytes::len),
     }
 }

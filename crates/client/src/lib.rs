@@ -1,7 +1,7 @@
 //! The client of a Quorate cluster: requests in, typed outcomes out.
 //!
 //! It keeps connections to all nodes, sends concurrent requests as one frame, sends each request to a near replica of its key,
-//! and retries where that is safe. It caches no reads, and has no transactions over several keys.
+//! and retries where that is safe. It caches no reads.
 //! Each request can set its consistency level.
 //!
 //! It needs a tokio runtime. The types in its requests and replies are re-exported, so it is the only crate of Quorate that a
@@ -30,6 +30,7 @@
 //! | for | use |
 //! |---|---|
 //! | locks, counters, compare-and-set | [`Client::create`], [`Client::update`], [`Client::delete_if`], [`Client::increment`] |
+//! | conditions and writes on several keys, all or nothing | [`Client::transact`] |
 //! | keys in order | [`Client::range`] |
 //! | reading your own writes at any level | [`Session`] |
 //! | concurrent values | [`Client::get_all`], [`Client::replace`], [`Client::resolve`] |
@@ -122,6 +123,7 @@ mod routing;
 mod scan;
 mod session;
 mod slowness;
+mod transaction;
 mod watch;
 mod window;
 
@@ -140,6 +142,7 @@ pub use quorate_types::{
     ByteSize, CausalContext, ClusterId, Compression, ConflictPolicy, Copies, Home, KeyInvalid, Level, Limit,
     NodeId, PartitionId, ReadRepairPolicy, Receipt, Record, Refusal, ReplicaFault, Version,
 };
+pub use quorate_wire::transaction::{StepResult, Transacted, Transaction};
 pub use quorate_wire::{
     BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterReport, Command,
     CommandError, CommandResult, Condition, DatacenterView, Datacenters, ExpiryCondition, ExpiryRequest,

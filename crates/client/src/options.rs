@@ -12,10 +12,10 @@ use quorate_wire::ExpiryRequest;
 /// | option | applies to | ignored by |
 /// |---|---|---|
 /// | [`keyspace`](Self::keyspace) | all calls on keys, and `truncate` | reports, `repair`, `outline`, changes of the topology |
-/// | [`level`](Self::level) | `get`, `put`, `delete`, `truncate`, `page`, scans, `range`, `get_all`, `replace`, `resolve`, sessions | all others. Conditional writes, `increment`, `atomically`, `watch` and `mirror` always use a majority |
-/// | [`ttl`](Self::ttl), [`expires_at_ms`](Self::expires_at_ms), [`without_expiry`](Self::without_expiry) | the value that `put`, `create`, `update`, `replace`, `resolve` or a session writes; a counter that `increment` creates | all others. The commands of `atomically` have their own expiries |
-/// | [`version`](Self::version) | all writes of keys, and `truncate` | all others |
-/// | [`with_receipt`](Self::with_receipt) | the [`Reply`](crate::Reply) of a read or write, and its error | reports, changes of the topology, `watch`, `mirror`. Scans and `range` have a receipt only in an error |
+/// | [`level`](Self::level) | `get`, `put`, `delete`, `truncate`, `page`, scans, `range`, `get_all`, `replace`, `resolve`, sessions; the writes of `transact`, which reach at least a majority | all others. Conditional writes, `increment`, `atomically`, `watch` and `mirror` always use a majority |
+/// | [`ttl`](Self::ttl), [`expires_at_ms`](Self::expires_at_ms), [`without_expiry`](Self::without_expiry) | the value that `put`, `create`, `update`, `replace`, `resolve` or a session writes; a counter that `increment` creates | all others. The commands of `atomically` and the puts of `transact` have their own expiries |
+/// | [`version`](Self::version) | all writes of keys, and `truncate`. `transact` refuses it | all others |
+/// | [`with_receipt`](Self::with_receipt) | the [`Reply`](crate::Reply) of a read or write, and its error | reports, changes of the topology, `transact`, `watch`, `mirror`. Scans and `range` have a receipt only in an error |
 /// | [`without_room_check`](Self::without_room_check) | changes of the topology, and their dry runs | all others |
 /// | [`deadline`](Self::deadline), [`excluding_connection_time`](Self::excluding_connection_time), [`coordinator`](Self::coordinator), [`without_retries`](Self::without_retries) | all calls | |
 ///

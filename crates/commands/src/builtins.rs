@@ -1,6 +1,7 @@
 //! The commands that a program can have besides [statements](crate::Statement). The [`Host`](crate::Host) runs them itself.
 //!
-//! Clients send some of them in scripts and transactions. The others get into a program only through a connection or `kvctl`.
+//! Clients send some of them in scripts and transactions. The others get into a program only through a connection, `kvctl` or a
+//! [`Transaction`](quorate_wire::transaction::Transaction).
 
 use quorate_auth::Rights;
 
@@ -13,6 +14,7 @@ pub(crate) enum Action {
     /// It is a [`Question`](crate::Question).
     Ask,
     CountKeys,
+    EndSteps,
     Expect,
     Flush,
     ListKeys,
@@ -25,6 +27,8 @@ pub(crate) enum Action {
     Scan,
     Slice,
     StartTransaction,
+    /// It is a [`Step`](quorate_wire::transaction::Step).
+    Step,
     Time,
     Watch,
 }
@@ -94,6 +98,12 @@ pub(crate) const BUILTINS: &[Builtin] = builtins! {
     "slowlog" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
     "spublish" Write Rights::WRITE, NONE [InScripts], PublishSharded;
     "time" None Rights::LOGIN, NONE [InScripts], Time;
+    "txn" None Rights::LOGIN, NONE [FromTools], EndSteps, protocol 12;
+    "txn.check" Read Rights::READ, ONE [FromTools], Step, protocol 12;
+    "txn.delete" Write Rights::WRITE, ONE [FromTools], Step, protocol 12;
+    "txn.get" Read Rights::READ, ONE [FromTools], Step, protocol 12;
+    "txn.increment" Write Rights::READ_WRITE, ONE [FromTools], Step, protocol 12;
+    "txn.put" Write Rights::WRITE, ONE [FromTools], Step, protocol 12;
     "wait" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
     "waitaof" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
     "watch" Read Rights::READ, ALL [FromTools, SerialPrograms], Watch;

@@ -18,6 +18,7 @@ use crate::publications::publication;
 use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Statement};
+use crate::steps::Steps;
 use crate::table::{call_on_empty_key, command_of, find, run_statement, unknown_command};
 use crate::usage::RESULT_BYTES_MAX;
 use crate::{one_key, questions, used_keys};
@@ -73,6 +74,7 @@ pub struct Host<'a> {
     pub(crate) aborts_on_error: bool,
     program: &'a Program,
     scope: Scope<'a>,
+    steps: Steps,
     /// Whether the current instruction is a script.
     is_in_script: bool,
     /// Whether the current script was called by `EVAL_RO` or `EVALSHA_RO`.
@@ -99,6 +101,7 @@ impl<'a> Host<'a> {
             aborts_on_error: false,
             program,
             scope,
+            steps: Steps::default(),
             is_in_script: false,
             is_read_only: false,
             has_read_time: false,
@@ -258,6 +261,8 @@ impl<'a> Host<'a> {
             (Action::ReportUsedKeys, Scope::All(all)) => Ok(used_keys::report(args, self.program, all)),
             (Action::Scan, Scope::All(all)) => all.scan(args),
             (Action::Slice, Scope::All(all)) => all.slice(args),
+            (Action::Step, Scope::All(all)) => self.steps.run(all, args).map_err(Error::aborting),
+            (Action::EndSteps, Scope::All(all)) => Ok(self.steps.end(all)),
             (Action::Watch, Scope::All(all)) => all.watch(args),
         };
         result.map_err(in_serial_keyspace)

@@ -11,6 +11,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_auth::{Action, Principal, Rights, Subject};
+use quorate_commands::authorize_commands;
 use quorate_transport::tls::Stream;
 use quorate_types::{KeyspaceId, Refusal};
 use quorate_wire::{ClientCounters, HandshakeRefusal, Login, RequestBody};
@@ -133,6 +134,10 @@ pub(crate) fn authorize(body: &RequestBody) -> Result<(), Problem> {
         let Some(caller) = caller else { return Ok(()) };
         USER.with(|user| {
             let user = user.as_ref().ok_or_else(|| refused(&HandshakeRefusal::LoginRequired, BASIC))?;
+            if let RequestBody::Program { keyspace, key: None, program } = body {
+                let allowed = authorize_commands(program, *keyspace, user, &|it| caller.authorize(user, it));
+                return allowed.map(drop).map_err(|denied| outcome::refused(&denied));
+            }
             let action = Action::of_body(body);
             // Its route is in the audit log already.
             if action.keyspace.is_none() && user.rights(None).contains(action.needs) {

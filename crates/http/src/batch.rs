@@ -1,8 +1,9 @@
 //! `POST /api/v1/batch`: gets, puts and deletes, as JSON lines or as a JSON array. The answer has the same form, with a
-//! status for each operation.
+//! status for each operation. With `atomic=true`, it is a [transaction](crate::transaction).
 //!
-//! Invariants:
-//! - there is one answer for each operation, in the same order, whether others fail or not; a batch is not a transaction;
+//! Invariants of other batches:
+//! - there is one answer for each operation, in the same order, whether others fail or not;
+//! - a check ends the batch with an error, because the writes after it would run without their condition;
 //! - at most [`CONCURRENT_MAX`] operations run concurrently, and those on one key run in order;
 //! - the size of the answer is bounded: after [`ANSWER_BYTES_MAX`] no operation is started, and each gets an error. The first
 //!   invalid line after that ends the answer, as short invalid lines would get long errors.
@@ -15,25 +16,25 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, Version, decode_text};
-use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::transaction::Step;
+use quorate_wire::{RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
 use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, PendingRequest, RequestOptions, Shared};
-use crate::json_request::{self, JsonRequest, Op, Parsed};
+use crate::json_request::{self, BATCH, JsonRequest, Parsed};
 use crate::names::Names;
 use crate::outcome::{self, Read};
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::reply::{self, ReadBody, Text};
 use crate::scan::{array_of, ndjson, push_line};
-use crate::{body, siblings};
+use crate::{body, siblings, transaction};
 
 /// Operations of one batch that run concurrently.
 const CONCURRENT_MAX: usize = 64;
 /// Bytes of an answer after which no operation is started.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
-const EXPECTED: &str = r#"lines, or an array, of {"op":"get"|"put"|"delete","key":"...", and for a put "value":"...","ttl_ms":N}"#;
 
 /// Parameters that apply to all operations of a batch.
 struct BatchOptions {
@@ -45,7 +46,6 @@ struct BatchOptions {
 
 /// An operation that was started.
 struct Operation<'a> {
-    op: Op,
     key: Bytes,
     /// The request, to describe how to repeat it.
     attempt: RequestBody,
@@ -64,19 +64,28 @@ pub(crate) async fn batch(State(frontend): Shared, request: Request) -> Result<R
         deadline_ms: params.deadline_ms()?,
         names: frontend.node.names(),
     };
+    let is_atomic = params.flag("atomic")?;
     refuse_conditions(&parts.headers)?;
     let body = body::read(&frontend, body).await?;
-    let lines =
-        json_request::lines(&body.bytes).map_err(|why| json_request::bad(EXPECTED, &why.to_string()))?;
-    match decode_text(&lines) {
-        Ok(text) if text.trim_start().starts_with('[') => {
-            let mut answers =
-                array_of(run(&frontend, &options, JsonRequest::of_array(&text, EXPECTED)?).await);
-            answers.push(b'\n');
-            Ok(reply::with_type(StatusCode::OK, answers.into(), "application/json"))
-        }
-        _ => Ok(ndjson(run(&frontend, &options, JsonRequest::of_lines(&lines, EXPECTED)).await)),
-    }
+    let lines = json_request::lines(&body.bytes).map_err(|why| json_request::bad(BATCH, &why.to_string()))?;
+    let text = decode_text(&lines).ok().filter(|text| text.trim_start().starts_with('['));
+    let operations: Box<dyn Iterator<Item = Parsed> + Send> = match &text {
+        Some(text) => Box::new(JsonRequest::of_array(text, BATCH)?),
+        None => Box::new(JsonRequest::of_lines(&lines, BATCH)),
+    };
+    let answers = if is_atomic {
+        transaction::run(&frontend, &params, operations).await?
+    } else {
+        run(&frontend, &options, operations).await
+    };
+    let response = if text.is_some() {
+        let mut answers = array_of(answers);
+        answers.push(b'\n');
+        reply::with_type(StatusCode::OK, answers.into(), "application/json")
+    } else {
+        ndjson(answers)
+    };
+    Ok(if is_atomic { body::count_written_until_sent(&frontend, response).await } else { response })
 }
 
 /// Runs `operations`, and returns a line with the answer to each.
@@ -87,21 +96,26 @@ async fn run(
 ) -> Vec<u8> {
     let (mut answers, mut running) = (Vec::new(), VecDeque::new());
     for (number, parsed) in operations {
+        if parsed.as_ref().is_ok_and(JsonRequest::is_check) {
+            let detail = "a check needs atomic=true; nothing after it was started";
+            running.push_back((number, Err(Problem::bad("bad-condition", detail))));
+            break;
+        }
         let request = parsed.and_then(|operation| to_request(operation, options));
         if request.is_err() && check_size(&answers).is_err() {
             let last = too_large("this line is invalid, and nothing after it was started");
             running.push_back((number, Err(last)));
             break;
         }
-        let key = request.as_ref().ok().map(|(_, key, _)| key.clone());
+        let key = request.as_ref().ok().map(|(key, _)| key.clone());
         let same = |one: &Line<'_>| one.1.as_ref().is_ok_and(|one| Some(&one.key) == key.as_ref());
         while running.len() >= CONCURRENT_MAX || running.iter().any(same) {
             finish_oldest(&mut running, &mut answers, &options.names).await;
         }
-        let started = request.and_then(|(op, key, body)| {
+        let started = request.and_then(|(key, body)| {
             check_size(&answers)?;
             let send = RequestOptions::without_receipt(options.deadline_ms);
-            Ok(Operation { op, key, attempt: body.clone(), pending: frontend.submit(body, send)? })
+            Ok(Operation { key, attempt: body.clone(), pending: frontend.submit(body, send)? })
         });
         running.push_back((number, started));
     }
@@ -134,13 +148,13 @@ async fn finish_oldest(running: &mut VecDeque<Line<'_>>, answers: &mut Vec<u8>, 
 }
 
 async fn answered(
-    Operation { op, attempt, pending, .. }: Operation<'_>,
+    Operation { attempt, pending, .. }: Operation<'_>,
     names: &Names,
 ) -> Result<Value, Problem> {
     let body = pending.reply().await?.body;
-    if op != Op::Get {
+    if attempt.is_write() {
         let written = outcome::written(&attempt, body)?;
-        let (status, message) = if op == Op::Put { (201, "key store") } else { (204, "deleted") };
+        let (status, message) = if attempt.value().is_some() { (201, "key store") } else { (204, "deleted") };
         return Ok(json!({ "status": status, "message": message, "version": written.version.to_string() }));
     }
     let found = |value: &[u8], version: Version| {
@@ -162,28 +176,20 @@ async fn answered(
     Ok(line.unwrap_or_else(|| json!({ "status": 404, "message": "not found", "value": "" })))
 }
 
-/// The request for a line.
-fn to_request(operation: JsonRequest, options: &BatchOptions) -> Result<(Op, Bytes, RequestBody), Problem> {
-    let missing = || Problem::bad("key-missing", format!("name a key: {EXPECTED}"));
-    let named = operation.key()?.ok_or_else(missing)?;
-    let JsonRequest { op, value, encoding, ttl_ms, .. } = operation;
-    let op = op.ok_or_else(|| json_request::bad(EXPECTED, "op is missing"))?;
-    let invalid = |why| Err(Problem::bad("bad-json", format!("{why}: {EXPECTED}")));
+/// The key of a line, and its request.
+fn to_request(operation: JsonRequest, options: &BatchOptions) -> Result<(Bytes, RequestBody), Problem> {
+    let (named, step) = operation.into_step()?;
     let (keyspace, key, level) = (options.keyspace, named.clone(), options.level);
-    let request = match (op, value, ttl_ms) {
-        (Op::Get, None, None) if options.names.with_siblings.contains(&keyspace) => {
+    let request = match step {
+        Step::Get if options.names.with_siblings.contains(&keyspace) => {
             RequestBody::CausalGet { keyspace, key, level, context: Box::default() }
         }
-        (Op::Get, None, None) => RequestBody::Get { keyspace, key, level },
-        (Op::Delete, None, None) => RequestBody::Delete { keyspace, key, level, version: None },
-        (Op::Put, Some(value), ttl_ms) if ttl_ms != Some(ExpiryRequest::TtlMs(0)) => {
-            let value = encoding.unwrap_or_default().decoded(value)?;
-            let expiry = ttl_ms.unwrap_or(ExpiryRequest::KeyspaceDefault);
-            RequestBody::Put { keyspace, key, value, level, expiry, version: None }
+        Step::Get => RequestBody::Get { keyspace, key, level },
+        Step::Delete => RequestBody::Delete { keyspace, key, level, version: None },
+        Step::Put(value, expiry) => RequestBody::Put { keyspace, key, value, level, expiry, version: None },
+        Step::Check(_) | Step::Increment(_) => {
+            return Err(Problem::bad("bad-json", "an increment needs atomic=true"));
         }
-        (Op::Put, Some(_), _) => return invalid("ttl_ms must be above 0; omit it, or delete the key"),
-        (Op::Put, None, _) => return invalid("a put needs a value"),
-        _ => return invalid("a get or delete takes neither value nor ttl_ms"),
     };
-    Ok((op, named, request))
+    Ok((named, request))
 }

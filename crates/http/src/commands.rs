@@ -58,7 +58,7 @@ pub(crate) async fn commands(State(frontend): Shared, request: Request) -> Resul
     }
 }
 
-/// Runs the program in `body`. It must have its key, by which its permissions are checked.
+/// Runs the program in `body`.
 pub(crate) async fn execute(
     frontend: &Frontend,
     params: &Params,

@@ -96,7 +96,7 @@ fn unsupported(why: &str) -> Problem {
     )
 }
 
-fn precondition_failed(detail: &str) -> Problem {
+pub(crate) fn precondition_failed(detail: &str) -> Problem {
     Problem::rejected(StatusCode::PRECONDITION_FAILED, "precondition-failed", detail)
 }
 

@@ -55,7 +55,7 @@ fn commands(params: &Params) -> Result<Vec<Command>, Problem> {
     })
 }
 
-fn not_incremented(why: CommandError) -> Problem {
+pub(crate) fn not_incremented(why: CommandError) -> Problem {
     let (kind, what) = match why {
         CommandError::Overflow => ("overflow", "the sum does not fit into a signed integer of 64 bits"),
         _ => ("not-an-integer", "the value is not a decimal integer of 64 bits"),

@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_types::{NotText, TextFault, decode_text, lookalike};
-use quorate_wire::ExpiryRequest;
+use quorate_types::{NotText, TextFault, Version, VersionInvalid, decode_text, lookalike};
+use quorate_wire::transaction::Step;
+use quorate_wire::{Condition, ExpiryRequest};
 use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
@@ -14,15 +15,21 @@ use crate::key;
 use crate::problem::Problem;
 use crate::value::{Encoding, JsonValue};
 
+/// What the body of a batch must be.
+pub(crate) const BATCH: &str = r#"lines, or an array, of {"op":"get"|"put"|"delete","key":"...", and for a put "value":"...","ttl_ms":N}"#;
+
 /// The members that such an object can have.
 #[derive(Debug, Default)]
 pub(crate) struct JsonRequest {
-    pub(crate) op: Option<Op>,
+    op: Option<Op>,
     key: Option<LenientKey>,
     key64: Option<String>,
     pub(crate) value: Option<JsonValue>,
     pub(crate) encoding: Option<Encoding>,
     pub(crate) ttl_ms: Option<ExpiryRequest>,
+    version: Option<String>,
+    exists: Option<bool>,
+    by: Option<i64>,
 }
 
 /// An object in a batch or why it is invalid, with the number of the line in which it begins.
@@ -31,10 +38,12 @@ pub(crate) type Parsed = (usize, Result<JsonRequest, Problem>);
 /// The operation of an object in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) enum Op {
+enum Op {
     Get,
     Put,
     Delete,
+    Check,
+    Increment,
 }
 
 impl TryFrom<String> for Op {
@@ -45,7 +54,11 @@ impl TryFrom<String> for Op {
             "get" => Ok(Op::Get),
             "put" => Ok(Op::Put),
             "delete" => Ok(Op::Delete),
-            _ => Err(format!("unknown op {text:?}: use get, put or delete")),
+            "check" => Ok(Op::Check),
+            "increment" => Ok(Op::Increment),
+            _ => Err(format!(
+                "unknown op {text:?}: use get, put or delete, and with atomic=true also check or increment"
+            )),
         }
     }
 }
@@ -60,6 +73,9 @@ impl JsonRequest {
             ("value", request.value.is_some()),
             ("encoding", request.encoding.is_some()),
             ("ttl_ms", request.ttl_ms.is_some()),
+            ("version", request.version.is_some()),
+            ("exists", request.exists.is_some()),
+            ("by", request.by.is_some()),
         ];
         match others.into_iter().find(|(name, is_there)| *is_there && !members.contains(name)) {
             Some((name, _)) => Err(bad(expected, &format!("{name} is not allowed here"))),
@@ -112,6 +128,51 @@ impl JsonRequest {
     pub(crate) fn key(&self) -> Result<Option<Bytes>, Problem> {
         key::one_of(self.key.as_ref().map(|key| key.0.as_bytes()), self.key64.as_deref().map(str::as_bytes))
     }
+
+    /// Whether it is a condition.
+    pub(crate) fn is_check(&self) -> bool {
+        self.op == Some(Op::Check)
+    }
+
+    /// The key of an object in a batch, and what to do with it.
+    pub(crate) fn into_step(self) -> Result<(Bytes, Step), Problem> {
+        let key = self.key()?.ok_or_else(|| Problem::bad("key-missing", format!("name a key: {BATCH}")))?;
+        let JsonRequest { op, value, encoding, ttl_ms, version, exists, by, .. } = self;
+        let op = op.ok_or_else(|| bad(BATCH, "op is missing"))?;
+        let invalid = |why| Err(Problem::bad("bad-json", format!("{why}: {BATCH}")));
+        if (op != Op::Check && (version.is_some() || exists.is_some()))
+            || (op != Op::Increment && by.is_some())
+        {
+            return invalid("only a check takes version or exists, and only an increment takes by");
+        }
+        let decoded = |value| encoding.unwrap_or_default().decoded(value);
+        let step = match (op, value, ttl_ms) {
+            (Op::Get, None, None) => Step::Get,
+            (Op::Delete, None, None) => Step::Delete,
+            (Op::Increment, None, None) => Step::Increment(by.unwrap_or(1)),
+            (Op::Put, Some(value), ttl_ms) if ttl_ms != Some(ExpiryRequest::TtlMs(0)) => {
+                Step::Put(decoded(value)?, ttl_ms.unwrap_or(ExpiryRequest::KeyspaceDefault))
+            }
+            (Op::Put, Some(_), _) => return invalid("ttl_ms must be above 0; omit it, or delete the key"),
+            (Op::Put, None, _) => return invalid("a put needs a value"),
+            (Op::Check, value, ttl_ms) => Step::Check(match (version, exists, value, ttl_ms) {
+                (Some(tag), None, None, None) => Condition::Version(parse_version(&tag)?),
+                (None, Some(true), None, None) => Condition::Exists,
+                (None, Some(false), None, None) => Condition::Absent,
+                (None, None, Some(value @ JsonValue::String(_)), None) => Condition::Equals(decoded(value)?),
+                _ => return invalid("a check takes exactly one of version, exists and a string as value"),
+            }),
+            (Op::Increment, ..) => return invalid("an increment takes neither value nor ttl_ms"),
+            _ => return invalid("a get or delete takes neither value nor ttl_ms"),
+        };
+        Ok((key, step))
+    }
+}
+
+/// A version as answers have it, also as an `ETag`.
+fn parse_version(tag: &str) -> Result<Version, Problem> {
+    let text = tag.trim().trim_start_matches("W/").trim_matches('"').trim_end_matches(".json");
+    text.parse().map_err(|why: VersionInvalid| Problem::bad("bad-condition", why.to_string()))
 }
 
 pub(crate) fn bad(expected: &str, why: &str) -> Problem {
@@ -178,7 +239,7 @@ pub(crate) fn lines(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
     }
 }
 
-const MEMBERS: &[&str] = &["op", "key", "key64", "value", "encoding", "ttl_ms"];
+const MEMBERS: &[&str] = &["op", "key", "key64", "value", "encoding", "ttl_ms", "version", "exists", "by"];
 
 impl<'de> Deserialize<'de> for JsonRequest {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<JsonRequest, D::Error> {
@@ -204,6 +265,9 @@ impl<'de> Visitor<'de> for Members {
                 "key64" => once(&mut request.key64, "key64", &mut map)?,
                 "value" => once(&mut request.value, "value", &mut map)?,
                 "encoding" => once(&mut request.encoding, "encoding", &mut map)?,
+                "version" => once(&mut request.version, "version", &mut map)?,
+                "exists" => once(&mut request.exists, "exists", &mut map)?,
+                "by" => once(&mut request.by, "by", &mut map)?,
                 "ttl_ms" => {
                     let mut ttl_ms = request.ttl_ms.map(LenientTtl);
                     once(&mut ttl_ms, "ttl_ms", &mut map)?;

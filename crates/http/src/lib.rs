@@ -84,6 +84,7 @@ mod store;
 mod token;
 mod topology;
 mod trace;
+mod transaction;
 mod truncate;
 mod value;
 mod view_cache;

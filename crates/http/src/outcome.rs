@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
+use quorate_types::{Limit, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
 use quorate_wire::{ChangeId, Failure, RequestBody, ResponseBody};
 
 use crate::problem::Problem;
@@ -230,6 +230,9 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
         Refusal::UnknownKeyspace => rejected(StatusCode::BAD_REQUEST, "unknown-keyspace"),
         Refusal::TooManySiblings { .. } => {
             Problem::rejected(StatusCode::CONFLICT, "too-many-siblings", refusal.to_string())
+        }
+        Refusal::Exceeds { limit: limit @ (Limit::TransactionSize | Limit::ChangeResultBytes), .. } => {
+            rejected(StatusCode::PAYLOAD_TOO_LARGE, "transaction-too-large").with("limit", limit.name())
         }
         Refusal::Unsupported { .. }
         | Refusal::Exceeds { .. }

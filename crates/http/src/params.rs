@@ -53,7 +53,7 @@ pub(crate) const SCAN: &[&str] = &[
 pub(crate) const WATCH: &[&str] =
     &["key", "key64", "prefix", "keyspace", "from", "cursor", "keys-only", "expiry"];
 pub(crate) const COMMANDS: &[&str] = &["deadline", "keyspace"];
-pub(crate) const BATCH: &[&str] = &["level", "deadline", "keyspace"];
+pub(crate) const BATCH: &[&str] = &["atomic", "level", "deadline", "keyspace"];
 pub(crate) const TRUNCATE: &[&str] = &["keyspace", "force", "level", "deadline", "version"];
 pub(crate) const DELETE_PREFIX: &[&str] =
     &["prefix", "confirm", "dry-run", "rate", "cursor", "level", "deadline", "keyspace"];

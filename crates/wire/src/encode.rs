@@ -121,7 +121,7 @@ impl sealed::Body for Response {
     fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
         match &self.body {
             _ if out.is_legacy => legacy::write_response(self, out),
-            ResponseBody::Executed(executed) => out.put(&(self.number, executed)),
+            ResponseBody::Executed(executed) => out.put(&(self.number, executed, &executed.key_versions)),
             _ => out.put(self),
         }
     }

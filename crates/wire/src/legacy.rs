@@ -89,6 +89,10 @@ pub(crate) fn read(body: &mut Body<'_>) -> Result<Message, WireError> {
             Message::Request(Request { number, time_left_ms, want_receipt, body })
         }
         Kind::Response => Message::Response(body.response(response::read)?),
+        Kind::Replies => {
+            let (number, executed) = body.take()?;
+            Message::Response(Response { number, body: ResponseBody::Executed(executed), receipt: None })
+        }
         Kind::Decided if let Some((id, DECIDED_RESPONSE)) = body.peek() => {
             body.take::<(u64, u8)>()?;
             let decision = Decision::new(response::read(body)?, body.take()?, body.take()?);

@@ -105,6 +105,7 @@ mod storage;
 mod topology;
 mod topology_view;
 mod traced;
+pub mod transaction;
 mod undelete;
 mod users;
 mod watch;

@@ -215,7 +215,7 @@ pub struct Executed {
     /// The version that it wrote, or else the one that it read.
     pub version: Option<Version>,
     /// In place of that, the versions that a transaction on [any keys](AnyKeys) has written. A key is missing if another node has
-    /// finished its write.
+    /// finished its write. Only the answer to a client has them.
     #[serde(skip)]
     pub key_versions: Vec<(Bytes, Version)>,
 }

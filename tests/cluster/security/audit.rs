@@ -311,3 +311,44 @@ fn json_output_escapes_c1_and_bidirectional_controls() {
     let exported: Value = serde_json::from_str(&run("export - --prefix ä")).expect("JSON");
     assert_eq!(exported, serde_json::json!({ "key": key, "value": value }));
 }
+
+#[test]
+fn each_key_of_a_transaction_is_audited_and_one_missing_permission_denies_all() {
+    let mut cluster = secured(1, USERS);
+    cluster.add_user("shop --read * --write * --audit all");
+    cluster.add_user("clerk --read * --audit all");
+    cluster.add_user("writer --write *");
+    cluster.start_all();
+    cluster.run("--user admin --secret-file @admin.secret keyspace create serial --serial --wait");
+    let (mut allowed, mut denied) = (Vec::new(), Vec::new());
+    for keyspace in ["default", "serial"] {
+        let txn = |user: &str, steps: &str, json: &str| {
+            let kvctl = cluster
+                .attempt(&format!("--user {user} --secret-file @{user}.secret txn -k {keyspace} {steps}"));
+            let line = format!("POST /api/v1/batch?atomic=true&keyspace={keyspace}");
+            let http = Connection::to(&cluster.at(HTTP), None).http(
+                &line,
+                &basic(user, &cluster.secret(user)),
+                json,
+            );
+            (kvctl.code, http.unwrap().0)
+        };
+        let json = r#"{"op":"check","key":"a","exists":false} {"op":"put","key":"b","value":"1"}"#;
+        let outcomes = ["shop", "clerk", "writer"].map(|user| txn(user, "if a absent put b 1", json));
+        assert_eq!(outcomes, [(0, 200), (2, 403), (2, 403)]);
+        assert_eq!(txn("writer", "incr b 1", r#"{"op":"increment","key":"b"}"#), (2, 403));
+        assert_eq!(txn("writer", "del b", r#"{"op":"delete","key":"b"}"#), (0, 200));
+        for protocol in ["tcp", "http"] {
+            let line = |(verb, key)| format!("allowed | {protocol} | {verb} | {keyspace} | {key}");
+            allowed.extend([("txn.check", "a"), ("txn.put", "b")].map(line));
+            denied.push(format!("denied | {protocol} | txn | {keyspace} | write in keyspace {keyspace}"));
+        }
+    }
+    for (user, expected) in [("shop", allowed), ("clerk", denied)] {
+        let is_of_transaction = |line: &String| line.contains("| txn");
+        cluster.await_eq(
+            || lines_of(&cluster, Some(user)).into_iter().filter(is_of_transaction).collect(),
+            &expected,
+        );
+    }
+}

@@ -1,6 +1,6 @@
 //! Retries.
 
-use quorate_client::{ClientError, DataState, Options};
+use quorate_client::{ClientError, DataState, Options, Transaction};
 use quorate_types::{Limit, Refusal, WriteOutcome};
 use quorate_wire::{ExpiryRequest, FailedIn, Failure, RequestBody, ResponseBody};
 
@@ -151,4 +151,38 @@ async fn an_indeterminate_increment_goes_again_with_its_id_and_a_refusal_leaves_
     assert!(
         matches!(fakes.replica("k", 1).requests()[0].body, RequestBody::Change { id, .. } if id.of_first_attempt() == version)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_is_never_sent_again_after_an_unknown_outcome() {
+    let unknown = WriteOutcome::Indeterminate { acked: 1, required: 2, version: None, expires_at_ms: None };
+    let (mut read, mut write) = (Transaction::new(), Transaction::new());
+    let cases =
+        [(&*read.get("a"), DataState::NothingChanged), (&*write.increment("a", 1), DataState::Unknown)];
+    for ((transaction, state), act) in cases.into_iter().flat_map(|case| [0, 1, 2].map(|act| (case, act))) {
+        let fakes = Fakes::new(3).await;
+        let client = fakes.client().await;
+        for node in &fakes.nodes {
+            let unknown = unknown.clone();
+            node.says(move |_| match act {
+                0 => Act::Silence,
+                1 => Act::HangUp,
+                _ => Act::Answer(ResponseBody::Write(unknown.clone())),
+            });
+        }
+        let error = client.transact(transaction, &Options::default()).await.unwrap_err();
+        assert_eq!((error.data_state(), fakes.total_requests()), (state, 1), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_is_sent_neither_to_the_previous_release_nor_with_a_version() {
+    let (fakes, mut transaction) = (Fakes::new(3).await, Transaction::new());
+    fakes.nodes.iter().for_each(|node| node.protocol.set(quorate_wire::PROTOCOL_MIN).unwrap());
+    let client = fakes.client().await;
+    let too_old = client.transact(transaction.delete("a"), &Options::default()).await.unwrap_err();
+    assert!(matches!(too_old.refusal(), Some(Refusal::PeerTooOld { .. })), "{too_old}");
+    let repeated = client.transact(&transaction, &Options::default().version(stamp(7))).await.unwrap_err();
+    assert!(matches!(repeated.refusal(), Some(Refusal::Unsupported { .. })), "{repeated}");
+    assert_eq!(fakes.total_requests(), 0);
 }

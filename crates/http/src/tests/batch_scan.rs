@@ -173,3 +173,43 @@ async fn an_array_is_answered_by_an_array_in_which_an_invalid_element_has_its_po
     let empty = server.send("POST /api/v1/batch", "", "[ ]").await;
     assert_eq!((empty.text(), empty.header("content-type")), ("[]", Some("application/json")));
 }
+
+/// On a check with two conditions, see etcd-io/etcd#10314.
+#[tokio::test(start_paused = true)]
+async fn one_invalid_line_rejects_an_atomic_batch_and_a_check_ends_any_other() {
+    let server = TestServer::new();
+    let put = r#"{"op":"put","key":"a","value":"1"}"#;
+    for (line, wrong) in [
+        (r#"{"op":"check","key":"a"}"#, "a check takes exactly one of"),
+        (r#"{"op":"check","key":"a","version":null}"#, "a check takes exactly one of"),
+        (r#"{"op":"check","key":"a","exists":true,"value":"1"}"#, "a check takes exactly one of"),
+        (r#"{"op":"check","key":"a","version":"0"}"#, "\"0\" is not a version"),
+        (r#"{"op":"put","key":"a","value":"1","exists":false}"#, "only a check takes version or exists"),
+        (r#"{"op":"increment","key":"a","value":"1"}"#, "an increment takes neither"),
+        (r#"{"op":"delete"}"#, "name a key"),
+        (r#"{"op":"delete","#, "the body must be"),
+    ] {
+        let reply = server.send("POST /api/v1/batch?atomic=true", "", format!("{put}\n\n{line}")).await;
+        let problem = &lines(reply.text())[0];
+        assert_eq!(
+            (reply.status, &problem["index"], &problem["line"]),
+            (400, &json!(1), &json!(3)),
+            "{line}"
+        );
+        assert!(problem["detail"].as_str().unwrap().starts_with(wrong), "{problem}");
+    }
+    for (body, status) in [(String::new(), 400), ("[]".to_owned(), 400), (put.repeat(4_001), 413)] {
+        assert_eq!(server.send("POST /api/v1/batch?atomic=true", "", body).await.status, status);
+    }
+    let body = format!(
+        "{}\n{}\n{put}",
+        r#"{"op":"increment","key":"a"}"#, r#"{"op":"check","key":"a","exists":true}"#
+    );
+    let reply = server.send("POST /api/v1/batch", "", body).await;
+    let details: Vec<_> = lines(reply.text()).iter().map(|line| line["detail"].clone()).collect();
+    assert_eq!(
+        details,
+        ["an increment needs atomic=true", "a check needs atomic=true; nothing after it was started"]
+    );
+    assert_eq!(server.send("GET /api/v1/store/a", "", "").await.status, 404);
+}

@@ -83,10 +83,13 @@ impl KeySample {
                 if key.is_none_or(|key| is_reserved(key)) =>
             {
                 let mut keys = Vec::new();
-                program
-                    .instructions
-                    .iter()
-                    .for_each(|instruction| used_keys::add_declared(instruction, &mut keys));
+                for instruction in &program.instructions {
+                    if program.is_of_transaction() {
+                        keys.extend(used_keys::named(instruction));
+                    } else {
+                        used_keys::add_declared(instruction, &mut keys);
+                    }
+                }
                 let step = keys.len().div_ceil(KEYS_PER_REQUEST_MAX).max(1);
                 for (key, access) in keys.into_iter().skip(self.below(step as u64) as usize).step_by(step) {
                     self.add(now, (*keyspace, key), access, mean_gap * step as u64);

@@ -31,7 +31,8 @@ impl Body<'_> {
     }
 
     pub(super) fn replies(&mut self) -> Result<Response, WireError> {
-        let (number, executed) = self.take()?;
+        let (number, mut executed, key_versions): (_, Box<crate::Executed>, _) = self.take()?;
+        executed.key_versions = key_versions;
         Ok(Response { number, body: ResponseBody::Executed(executed), receipt: None })
     }
 }

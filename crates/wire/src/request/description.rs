@@ -12,7 +12,7 @@ use super::RequestBody::{
     self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Exists, Expire, Explain, Get, Outline,
     Page, Program, Put, Range, Repair, Ring, Scan, Settle, Status, Truncate, Unwatch, Users, Watch,
 };
-use crate::PROTOCOL_MIN;
+use crate::{PROTOCOL_MIN, PROTOCOL_TRANSACTIONS};
 
 quorate_types::labels! {
     /// The name of a request in metrics and logs.
@@ -112,6 +112,7 @@ impl<B> RequestBody<B> {
     pub fn protocol_min(&self) -> u16 {
         match self {
             Admin(admin) => admin.protocol_min(),
+            Program { program, .. } if program.is_of_transaction() => PROTOCOL_TRANSACTIONS,
             Get { .. }
             | Put { .. }
             | Delete { .. }

@@ -54,7 +54,7 @@ fn a_message_whose_body_is_new_in_this_release_has_these_bytes() {
     let changed = samples.filter_map(|((name, message), (_, older))| {
         (frame_of(&message).unwrap()[BODY_AT..] != unhex(older)[BODY_AT..]).then_some((name, message))
     });
-    for (name, message) in changed.chain(crate::refusals::samples()) {
+    for (name, message) in changed.chain(crate::refusals::samples()).chain(crate::transactions::samples()) {
         let frame = frame_of(&message).unwrap();
         writeln!(encoded, "{name} {}", hex(&frame)).unwrap();
         assert_eq!(decode(frame).next(), Some(Ok(message)), "{name}");

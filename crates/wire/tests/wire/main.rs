@@ -10,3 +10,4 @@ mod samples;
 mod settle;
 mod status;
 mod traced;
+mod transactions;

@@ -122,7 +122,14 @@ pub fn all() -> Vec<(String, Message)> {
     add("undelete", undelete::all());
     add("users", users::all());
     add("without_value", changes::without_value());
+    add("hold", vec![hold()]);
     named
+}
+
+fn hold() -> Message {
+    let holder = quorate_wire::Holder { since_ms: 9, node: quorate_types::NodeId(1), number: 7 };
+    let hold = quorate_wire::Hold { keyspace: KS, keys: vec!["k".into()], holder, time_ms: 250 };
+    Message::Peer(PeerMessage::Hold(Box::new(hold)))
 }
 
 fn commands() -> Vec<Message> {
