@@ -66,17 +66,19 @@ def main() -> None:
     parser.add_argument("binaries", type=Path, help="the folder with replica and kvctl, such as target/release")
     parser.add_argument("--redis", type=Path, help="the folder with redis-server and redis-benchmark; default: look in PATH")
     parser.add_argument("--cassandra", type=Path, help="the folder with the packages of Cassandra: see benches/peers/README.md")
+    parser.add_argument("--earlier", type=Path, help="the folder with replica and kvctl of 0.8.0")
     usual = [name for name, section in known.items() if "# long" not in section["commands"]]
     parser.add_argument("--sections", nargs="+", choices=list(known), default=usual, help="default: all but the long ones")
     options = parser.parse_args()
-    for folder in (options.binaries, options.redis, options.cassandra):
+    for folder in (options.binaries, options.redis, options.cassandra, options.earlier):
         if folder and not folder.is_dir():
             parser.error(f"{folder} is not a folder")
     folders = {"target/release": options.binaries.resolve()}
-    if options.cassandra:
-        folders["CASSANDRA"] = options.cassandra.resolve()
-    elif needing := [name for name in options.sections if "CASSANDRA" in known[name]["commands"]]:
-        parser.error(f"--cassandra is needed for {', '.join(needing)}")
+    for word, folder in [("CASSANDRA", options.cassandra), ("EARLIER", options.earlier)]:
+        if folder:
+            folders[word] = folder.resolve()
+        elif needing := [name for name in options.sections if word in known[name]["commands"]]:
+            parser.error(f"--{word.lower()} is needed for {', '.join(needing)}")
     if options.redis:
         os.environ["PATH"] = f"{options.redis.resolve()}:{os.environ['PATH']}"
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):

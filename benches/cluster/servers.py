@@ -263,7 +263,7 @@ class Etcd(Server):
 
     def __init__(self, stack: ExitStack, members: int) -> None:
         super().__init__(stack, "etcd")
-        self.ports = [free_port() for _ in range(members)]
+        self.ports = [self.port, *(free_port() for _ in range(1, members))]
         peers = {f"m{member}": f"http://{HOST}:{free_port()}" for member in range(members)}
         cluster = ",".join(f"{name}={peer}" for name, peer in peers.items())
         for (name, peer), port in zip(peers.items(), self.ports):

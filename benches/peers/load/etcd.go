@@ -45,10 +45,12 @@ func etcd(address string) (client, error) {
 			}
 			return false, reply.Responses[0].GetResponseRange().Kvs[0].Version, nil
 		}), nil
+	case "transfer":
+		return etcdTransfer(connection), nil
 	case "get":
 		return get(), nil
 	case "get-serializable":
 		return get(clientv3.WithSerializable()), nil
 	}
-	return nil, fmt.Errorf("-load is put, incr, get or get-serializable for etcd, not %q", *load)
+	return nil, fmt.Errorf("-load is put, incr, transfer, get or get-serializable for etcd, not %q", *load)
 }

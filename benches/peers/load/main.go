@@ -1,4 +1,4 @@
-// Puts, gets or increments of random keys on etcd, Cassandra or a Redis port, each client waiting for its answer before it asks again:
+// Puts, gets, increments or transfers of random keys on etcd, Cassandra or a Redis port, each client waiting for its answer before it asks again:
 // what `redis-benchmark -P 1` does with replicas. One line: operations per second, median and 99 % in ms, failed.
 // With -ycsb, the requests are those of go-ycsb.
 package main
@@ -22,7 +22,7 @@ var (
 	clients   = flag.Int("clients", 64, "connections, each with one request under way")
 	keys      = flag.Int("keys", 1_000_000, "different keys")
 	size      = flag.Int("size", 100, "bytes of a value")
-	load      = flag.String("load", "put", "put, incr, get (etcd: linearizable, Cassandra: QUORUM), get-serializable (etcd) or put-get (redis)")
+	load      = flag.String("load", "put", "put, incr, get (etcd: linearizable, Cassandra: QUORUM), get-serializable (etcd), transfer (etcd, redis), transfer-incr or put-get (redis)")
 	duration  = flag.Duration("duration", 8*time.Second, "how long")
 )
 
@@ -104,7 +104,7 @@ func report(results []seen, elapsed time.Duration) {
 	if *workloadName == "insert" && len(took) < *keys {
 		log.Fatalf("only %d of %d records were inserted into %s, and %d failed", len(took), *keys, *store, failed)
 	}
-	if len(took) == 0 && *keys == 1 {
+	if len(took) == 0 && *keys <= 10 {
 		fmt.Println(0, 0, 0, failed) // Contention can prevent all progress.
 		return
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// SET, GET, both in a row, or INCR over the Redis protocol.
+// SET, GET, both in a row, INCR or transfers over the Redis protocol.
 func redis(address string) (client, error) {
 	connection, err := net.Dial("tcp", address)
 	if err != nil {
@@ -47,6 +47,8 @@ func redis(address string) (client, error) {
 			_, err := call("SET " + key + " " + value)
 			return err
 		}, nil
+	case "transfer", "transfer-incr":
+		return redisTransfer(connection, replies), nil
 	case "put-get":
 		return func(ctx context.Context, key, value string) error {
 			if _, err := call("SET " + key + " " + value); err != nil {
@@ -65,5 +67,5 @@ func redis(address string) (client, error) {
 			return err
 		}, nil
 	}
-	return nil, fmt.Errorf("-load is put, get, put-get or incr for redis, not %q", *load)
+	return nil, fmt.Errorf("-load is put, get, put-get, incr, transfer or transfer-incr for redis, not %q", *load)
 }
