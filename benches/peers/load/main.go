@@ -82,7 +82,8 @@ func ask(ctx context.Context, connection client) (all seen) {
 		key := keyName(rand.IntN(*keys))
 		begin := time.Now()
 		err := connection(ctx, key, value)
-		if ctx.Err() != nil {
+		// etcd gets the deadline too, and may notice it before the context does.
+		if end, _ := ctx.Deadline(); !time.Now().Before(end) {
 			break // Cut off by the end, not by the server.
 		}
 		if err != nil {
