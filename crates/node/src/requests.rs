@@ -97,6 +97,9 @@ impl Arrival {
     }
 }
 
+/// Whether a write reads its key first, and at which level.
+type ReadLevel = Option<Option<Level>>;
+
 /// A write, and what decides its version and its expiry.
 #[derive(Debug)]
 struct PendingWrite {

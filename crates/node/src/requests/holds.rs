@@ -14,8 +14,7 @@ use quorate_coordinator::{AccessKind, ClientChange, Head, Owner, RequestTarget};
 use quorate_types::{KeyspaceId, Mono, Token};
 use quorate_wire::{Hold, Holder, PeerMessage};
 
-use super::writes::ReadLevel;
-use super::{PendingWrite, Requests};
+use super::{PendingWrite, ReadLevel, Requests};
 use crate::context::Context;
 use crate::cross_shard::TransactionStep;
 use crate::replica::LocalReplica;

@@ -8,14 +8,11 @@ use quorate_wire::{ExpiryRequest, Request, RequestBody};
 use super::causal::check_context;
 use super::holds::Delayed;
 use super::stamping::{ParkedWrite, check_retry, stored_future_version};
-use super::{Arrival, Causal, PendingWrite, Requests};
+use super::{Arrival, Causal, PendingWrite, ReadLevel, Requests};
 use crate::checks::check_value;
 use crate::context::Context;
 use crate::replica::LocalReplica;
 use crate::replica::room::check_has_value;
-
-/// Whether a write reads its key first, and at which level.
-pub(super) type ReadLevel = Option<Option<Level>>;
 
 impl Requests {
     pub(super) fn begin_write(
