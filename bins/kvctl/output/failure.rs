@@ -213,7 +213,8 @@ fn was_refused(trail: &Trail) -> bool {
 }
 
 fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
-    let level_flag = if matches!(request.verb, "put" | "del" | "resolve" | "truncate") { "-w" } else { "-r" };
+    let level_flag =
+        if matches!(request.verb, "put" | "del" | "resolve" | "truncate" | "txn") { "-w" } else { "-r" };
     if let ClientError::NotConnected { trail } = error
         && let Some(advice) = trail.attempts.iter().find_map(connection_advice)
     {

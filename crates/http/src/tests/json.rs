@@ -129,7 +129,13 @@ async fn an_error_of_a_batch_names_its_line_and_affects_no_other() {
     let (found, bad) = ((Some(404), None), |line| (Some(400), Some(line)));
     assert_eq!(statuses, [found, bad(2), found, bad(4), found, bad(5), bad(6), bad(7), found]);
     let detail = |at: usize| answers[at]["detail"].as_str().unwrap();
-    assert!(detail(1).contains("use get, put or delete at line 2 column"), "{}", detail(1));
+    assert!(
+        detail(1).contains(
+            "use get, put or delete, and with atomic=true also check or increment at line 2 column"
+        ),
+        "{}",
+        detail(1)
+    );
     assert!(detail(3).contains("line 4, column 20: the byte 0xE4 is not UTF-8"), "{}", detail(3));
     assert!(detail(5).contains("at line 5 column 24"), "{}", detail(5));
 }
