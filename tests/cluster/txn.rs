@@ -13,10 +13,11 @@ use crate::concurrency::three_nodes;
 use crate::transcript::replay_on;
 
 const KEYSPACES: [&str; 2] = ["default", "serial"];
+/// Unoptimised nodes need more than the usual time for the largest transactions.
+const LIMITS: &str = "[limits]\nvalue_bytes_max = \"1MiB\"\nscript_time_max = \"5s\"\n";
 
 fn start() -> Cluster {
-    let cluster =
-        three_nodes(Spec { shards: 2, more: "[limits]\nvalue_bytes_max = \"1MiB\"", ..Spec::default() });
+    let cluster = three_nodes(Spec { shards: 2, more: LIMITS, ..Spec::default() });
     cluster.run("keyspace create serial --serial --wait");
     cluster
 }
@@ -31,7 +32,7 @@ struct Keyspace {
 impl Keyspace {
     fn of(cluster: &Cluster, name: &str) -> Keyspace {
         let options = Options::default().keyspace(name).level(Level::Quorum);
-        Keyspace { client: cluster.client_of(&[1]).unwrap(), options }
+        Keyspace { client: cluster.client_of(&[1]).expect("n1 is up"), options }
     }
 
     async fn attempt(&self, transaction: &Transaction) -> Result<Transacted, ClientError> {
@@ -39,7 +40,7 @@ impl Keyspace {
     }
 
     async fn run(&self, transaction: &Transaction) -> Transacted {
-        self.attempt(transaction).await.unwrap()
+        self.attempt(transaction).await.expect("an outcome")
     }
 
     async fn commit(&self, transaction: &Transaction) -> Vec<StepResult> {
@@ -58,7 +59,7 @@ impl Keyspace {
 
     /// By a plain read.
     async fn value(&self, key: &'static str) -> Option<Bytes> {
-        match self.client.get(key, &self.options).await.unwrap().value {
+        match self.client.get(key, &self.options).await.expect("a read").value {
             Read::Found(record) => record.value,
             _ => None,
         }
@@ -182,7 +183,7 @@ fn a_transaction_beyond_a_limit_writes_nothing_and_one_at_the_limit_commits() {
         keys.commit(Transaction::new().put("large", vec![b'v'; 1 << 19])).await;
         let (mut reads, mut many) = (marked(), marked());
         (0..17).for_each(|_| _ = reads.get("large"));
-        assert_eq!(keys.refusal(&reads).await.limit(), Some(Limit::ChangeResultBytes));
+        assert_eq!(keys.refusal(&reads).await.limit(), Some(Limit::TransactionSize));
         let unmet = keys.run(reads.check("mark", Condition::Exists)).await;
         assert_eq!(unmet, Transacted::Unmet { step: 18, present: None });
         (1..Transaction::STEPS_MAX).for_each(|step| _ = many.increment(format!("key {}", step % 100), 1));
@@ -273,13 +274,14 @@ fn an_ordinary_keyspace_refuses_transactions_until_the_upgrade_is_finished() {
 
 fn post(cluster: &Cluster, query: &str, body: &str) -> (u16, String) {
     let line = format!("POST /api/v1/batch?{query}");
-    let (status, text) = Connection::to(&cluster.listener(2, 7380), None).http(&line, "", body).unwrap();
-    (status, text[text.find("\n[").or(text.find("\n{")).unwrap()..].trim().to_owned())
+    let (status, text) =
+        Connection::to(&cluster.listener(2, 7380), None).http(&line, "", body).expect("an answer");
+    (status, text[text.find("\n[").or(text.find("\n{")).expect("a body")..].trim().to_owned())
 }
 
 fn batch(cluster: &Cluster, keyspace: &str, steps: &Value) -> (u16, Value) {
     let (status, body) = post(cluster, &format!("atomic=true&keyspace={keyspace}"), &steps.to_string());
-    (status, serde_json::from_str(&body).unwrap())
+    (status, serde_json::from_str(&body).expect("JSON"))
 }
 
 /// On the order, see pynamodb/PynamoDB#1284; on the version in the error, aws/aws-sdk-net#1282.

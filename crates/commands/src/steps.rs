@@ -42,7 +42,8 @@ impl Steps {
         // The answer must fit into a frame. Other programs may return more, because they answer Redis clients.
         self.returned_bytes += reply.bytes();
         if self.returned_bytes > RESULT_BYTES_MAX {
-            let limit = Limit::ChangeResultBytes;
+            // After the usual limit on results, a serial keyspace would try a large run, and then blame its memory.
+            let limit = Limit::TransactionSize;
             let what = format!("a transaction that returns more than {RESULT_BYTES_MAX} bytes ({limit})");
             return Err(Error::exceeds(limit, what));
         }

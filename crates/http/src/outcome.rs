@@ -231,7 +231,7 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
         Refusal::TooManySiblings { .. } => {
             Problem::rejected(StatusCode::CONFLICT, "too-many-siblings", refusal.to_string())
         }
-        Refusal::Exceeds { limit: limit @ (Limit::TransactionSize | Limit::ChangeResultBytes), .. } => {
+        Refusal::Exceeds { limit: limit @ Limit::TransactionSize, .. } => {
             rejected(StatusCode::PAYLOAD_TOO_LARGE, "transaction-too-large").with("limit", limit.name())
         }
         Refusal::Unsupported { .. }

@@ -107,7 +107,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("health", health::all());
     add("tenants", health::quotas_and_clients());
     add("keys_that_fit", vec![Message::Peer(PeerMessage::KeysThatFit(vec![(KS, 300)])), health::expiring()]);
-    add("delays", vec![health::delays()]);
+    add("delays", vec![health::delays(), hold()]);
     add("broadcast", broadcast::all());
     add("list_clients", vec![broadcast::list_clients()]);
     add("count_keys", vec![broadcast::count_keys()]);
@@ -122,7 +122,6 @@ pub fn all() -> Vec<(String, Message)> {
     add("undelete", undelete::all());
     add("users", users::all());
     add("without_value", changes::without_value());
-    add("hold", vec![hold()]);
     named
 }
 

@@ -12,7 +12,7 @@ pub fn samples() -> [(String, Message); 2] {
     let (mut transaction, version) = (Transaction::new(), Version::new(Timestamp(9), NodeId(1)));
     transaction.get("a").put_with_expiry("b", "v", ExpiryRequest::TtlMs(5)).delete("c").increment("d", -1);
     transaction.check("e", Condition::Version(version));
-    let body = transaction.request(KeyspaceId(1), Some(Level::All)).unwrap();
+    let body = transaction.request(KeyspaceId(1), Some(Level::All)).expect("it is small");
     let request = Request { number: 7, time_left_ms: 100, want_receipt: false, body };
 
     let mut found = StepResult::default();
