@@ -14,14 +14,17 @@
 //! Invariant: it *claims* its keys in the [order](crate::order) of its connection from before its first request until after its last.
 //! If it can't name them, it runs alone.
 
+use std::time::Duration;
+
 use quorate_commands::{Access, Args, OwnedArgs, used_keys};
 use quorate_types::{Level, Now, Refusal, Token, mutant};
 use quorate_wire::{AnyKeys, Failure, Instruction, Output, Program, RequestBody, ResponseBody, Writes};
 
-use crate::context::Context;
 use crate::key_request::KeyRequest;
 use crate::multi_key::{ForEach, MultiKey};
 use crate::order::Mode;
+use crate::purges::PurgeHorizon;
+use crate::script_cache::ScriptCache;
 use crate::split::SplitTransaction;
 
 /// A command with more keys runs alone, which takes no memory for each.
@@ -42,6 +45,13 @@ enum Stage {
     Checking,
     Transaction,
     KeyByKey,
+}
+
+/// What a read needs to judge the versions that it has found.
+pub(crate) struct Times<'a> {
+    pub(crate) now: Now,
+    pub(crate) purge_delay: Duration,
+    pub(crate) purges: &'a PurgeHorizon,
 }
 
 /// What the pipeline does next for a command.
@@ -82,18 +92,19 @@ impl AnyKeysCommand {
         mut request: KeyRequest,
         mut program: Program,
         by_key: Option<ByKey>,
-        context: &Context,
+        hash_seed: u64,
+        scripts: &ScriptCache,
     ) -> AnyKeysCommand {
         let mut tokens = Vec::new();
         let names_its_keys = |instruction: &Instruction| match instruction {
             Instruction::Script(script) => {
-                context.scripts.script(script.sha).is_some_and(|cached| cached.traits.uses_only_declared_keys)
+                scripts.script(script.sha).is_some_and(|cached| cached.traits.uses_only_declared_keys)
             }
             _ => used_keys::finder_name(instruction).is_none(),
         };
         if !request.is_alone && program.instructions.iter().all(names_its_keys) {
             let keys = program.instructions.iter().flat_map(used_keys::named);
-            tokens.extend(keys.map(|(key, _)| Token::of(key, context.settings.hash_seed).0));
+            tokens.extend(keys.map(|(key, _)| Token::of(key, hash_seed).0));
             tokens.sort_unstable();
             tokens.dedup();
         }
@@ -115,7 +126,7 @@ impl AnyKeysCommand {
             stage: Stage::Waiting,
             pass,
             first_read: None,
-            began: context.now,
+            began: Now::default(),
             awaited: tokens.len(),
             tokens,
             overlap: None,
@@ -144,7 +155,7 @@ impl AnyKeysCommand {
 
     /// Takes the next step, now that it has its keys and no request in progress. `recent_reads` counts the reads of the connection
     /// that may have returned recent values.
-    pub(crate) fn next(&mut self, is_oldest: bool, recent_reads: &mut u64, context: &Context) -> Next {
+    pub(crate) fn next(&mut self, is_oldest: bool, recent_reads: &mut u64, times: &Times<'_>) -> Next {
         let has_results = self.pass.as_ref().is_some_and(MultiKey::has_succeeded);
         match self.stage {
             Stage::Waiting if self.request.is_alone && !is_oldest => Next::AwaitTurn,
@@ -154,7 +165,7 @@ impl AnyKeysCommand {
             }
             Stage::Waiting => match self.by_key {
                 Some(ByKey { each, first_read: Some(_) }) => {
-                    self.began = context.now;
+                    self.began = times.now;
                     self.begin_read(Stage::Reading, if self.only_reads() { each } else { ForEach::Exists })
                 }
                 _ => self.begin_transaction(),
@@ -165,10 +176,10 @@ impl AnyKeysCommand {
             Stage::Reading if has_results => {
                 mutant!(transactions::ReadOnce => return Next::Finish);
                 self.first_read = self.pass.take();
-                if self.overlap.is_some_and(|earlier| earlier != *recent_reads) || !self.is_old(context) {
+                if self.overlap.is_some_and(|earlier| earlier != *recent_reads) || !self.is_old(times) {
                     return self.begin_read(Stage::Checking, ForEach::Exists);
                 }
-                self.accept_first_read(context)
+                self.accept_first_read(times)
             }
             Stage::Checking => {
                 let [first, second] =
@@ -176,8 +187,8 @@ impl AnyKeysCommand {
                 if !has_results || first != second {
                     return self.begin_transaction();
                 }
-                *recent_reads += u64::from(!self.is_old(context));
-                self.accept_first_read(context)
+                *recent_reads += u64::from(!self.is_old(times));
+                self.accept_first_read(times)
             }
             Stage::Reading | Stage::Transaction | Stage::KeyByKey => {
                 *recent_reads += u64::from(self.claim() == Mode::SharedClaim);
@@ -187,20 +198,18 @@ impl AnyKeysCommand {
     }
 
     /// Whether every write that the first read has found was complete when the command began. This trusts the clocks.
-    fn is_old(&self, context: &Context) -> bool {
-        let settled_ms = context.settings.about.purge_delay.as_millis() as u64 / 2;
+    fn is_old(&self, times: &Times<'_>) -> bool {
+        let settled_ms = times.purge_delay.as_millis() as u64 / 2;
         let states = self.first_read.iter().flat_map(MultiKey::states).flatten();
         let newest = states.filter_map(|state| state.version).max();
         self.by_key.is_some_and(|by_key| by_key.first_read != Some(Level::Linearizable))
             && newest.is_none_or(|newest| newest.timestamp.wall_ms() + settled_ms < self.began.wall_ms)
     }
 
-    fn accept_first_read(&mut self, context: &Context) -> Next {
+    fn accept_first_read(&mut self, times: &Times<'_>) -> Next {
         // A missing key may have been written, deleted and purged meanwhile.
         let mut states = self.first_read.iter().flat_map(MultiKey::states).flatten();
-        if context.purges.has_passed(self.began.mono, context.now.mono)
-            && states.any(|it| it.version.is_none())
-        {
+        if times.purges.has_passed(self.began.mono, times.now.mono) && states.any(|it| it.version.is_none()) {
             return self.begin_transaction();
         }
         self.pass = self.first_read.take();

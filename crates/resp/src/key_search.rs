@@ -12,7 +12,8 @@
 //!
 //! Later commands of the connection must not overtake a script on its key, so they wait while that is unknown. To spare the
 //! usual script this wait, the node remembers the [`KeyUse`] of each source, and expects a new one that declares one key
-//! and mentions `KEYS[1]` to use that.
+//! and mentions `KEYS[1]` to use that. In a keyspace with transactions, where scripts on several keys are usual, the source must
+//! also show that it uses no other.
 
 use bytes::Bytes;
 use quorate_auth::Rights;
@@ -62,8 +63,8 @@ pub(crate) struct Declaration {
     pub(crate) key_count: usize,
     /// The first in `KEYS`, unless no key can have its length.
     pub(crate) first_key: Option<Bytes>,
-    /// Whether a further one in `KEYS` differs from it.
-    pub(crate) has_other_keys: bool,
+    /// Whether it declares a second key, or is new and may use keys that it does not declare.
+    pub(crate) may_use_other_keys: bool,
     /// What the node knew of the script before this call.
     pub(crate) key_use: KeyUse,
 }
@@ -72,7 +73,7 @@ impl Declaration {
     /// Whether the call is expected to use no other key than its first.
     fn is_predictable(&self, has_transactions: bool) -> bool {
         match self.key_use {
-            _ if self.has_other_keys && has_transactions => false,
+            _ if self.may_use_other_keys && has_transactions => false,
             KeyUse::Unknown => self.key_count == 1 && self.first_key.is_some() && self.mentions_first_key(),
             KeyUse::First => self.key_count == 0 || self.first_key.is_some(),
             KeyUse::Other | KeyUse::Several => false,

@@ -108,7 +108,13 @@ pub(super) fn begin_transaction(
     let body = request(call, program)?;
     let request = KeyRequest::new(operation, 0, Bytes::new(), &body, call.context.request_options());
     if let RequestBody::Program { program, .. } = body {
-        let command = AnyKeysCommand::new(request, *program, by_key, call.context);
+        let command = AnyKeysCommand::new(
+            request,
+            *program,
+            by_key,
+            call.context.settings.hash_seed,
+            &call.context.scripts,
+        );
         call.pipeline.start_any_keys(command, call.context, call.effects);
     }
     Ok(())

@@ -268,7 +268,7 @@ pub(super) fn script(
         source: script.source.clone(),
         key_count: keys.len(),
         first_key,
-        has_other_keys: !declares_one,
+        may_use_other_keys: !declares_one || key_use == KeyUse::Unknown && !traits.uses_only_declared_keys,
         key_use,
     };
     let step = if open.is_some_and(Transaction::takes_any_keys) {

@@ -2,7 +2,7 @@
 
 use quorate_wire::ResponseBody;
 
-use crate::any_keys::{AnyKeysCommand, Next};
+use crate::any_keys::{AnyKeysCommand, Next, Times};
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::pending::{Work, command_and_request, number};
@@ -75,6 +75,11 @@ impl Pipeline {
         {
             command.overlap = Some(self.last.recent_reads);
         }
+        let times = Times {
+            now: context.now,
+            purge_delay: context.settings.about.purge_delay,
+            purges: &context.purges,
+        };
         loop {
             if command.has_begun()
                 && let Some(pass) = &mut command.pass
@@ -87,7 +92,7 @@ impl Pipeline {
                     return false;
                 }
             }
-            match command.next(is_oldest, &mut self.last.recent_reads, context) {
+            match command.next(is_oldest, &mut self.last.recent_reads, &times) {
                 Next::Pass => continue,
                 Next::Send(body) => context.submit(number(position, 0), body, effects),
                 Next::AwaitTurn => {

@@ -77,7 +77,13 @@ impl Pipeline {
         let Work::One(mut request) = std::mem::replace(&mut entry.work, Work::Receipt) else { return };
         let token = request.token;
         request.is_alone = true;
-        entry.work = Work::AnyKeys(Box::new(AnyKeysCommand::new(request, program, None, context)));
+        entry.work = Work::AnyKeys(Box::new(AnyKeysCommand::new(
+            request,
+            program,
+            None,
+            context.settings.hash_seed,
+            &context.scripts,
+        )));
         // Flow control has counted the request, but not as one that runs alone.
         self.flow.add_barrier();
         self.release_key(token, context, effects);

@@ -1,15 +1,16 @@
 //! A fake node that stores records in a map.
 
+mod transactions;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Conditions, Database, KeyState, Records, Stored, run_program};
+use quorate_commands::{KeyState, run_program};
 use quorate_types::{
-    ClusterId, DefaultTtl, Direction, Expiry, Generation, KeyspaceId, KeyspacePolicy, Level, Limit, NodeId,
-    Now, PageStart, PartitionId, ReadOutcome, Receipt, Record, Refusal, Timestamp, Token, Version,
-    WriteOutcome,
+    ClusterId, Direction, Expiry, Generation, KeyspaceId, Level, Limit, NodeId, Now, PageStart, PartitionId,
+    ReadOutcome, Receipt, Record, Refusal, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
     self as wire, Changed, CopyView, Executed, ExpiryRequest, Explanation, FailedIn, KeyspaceStatus,
@@ -98,23 +99,6 @@ impl TestClient {
         settings.limits.argument_bytes_max = 2 * value_bytes_max as u32;
         settings.about.cache_bytes_max = Some(1 << 20);
         TestClient::of(settings)
-    }
-
-    /// In a keyspace with transactions, in which a write counts as old after 15 s.
-    pub fn with_transactions() -> TestClient {
-        let mut settings = (*TestClient::new().settings).clone();
-        (settings.about.has_transactions, settings.about.purge_delay) = (true, Duration::from_secs(30));
-        let mut client = TestClient::of(settings);
-        client.connection.set_policy(Some(KeyspacePolicy::default()));
-        client
-    }
-
-    /// Sets `key` as another client would have done `age_ms` ago.
-    pub fn set_by_other(&mut self, key: &'static str, value: &'static str, age_ms: u64) {
-        self.stamps += 1;
-        let version = Version::new(Timestamp::from_parts(WALL_MS - age_ms, self.stamps as u16), NodeId(2));
-        let record = Record { version, value: Some(value.into()), expiry: Expiry { version, at_ms: None } };
-        self.records.insert(key.into(), record);
     }
 
     pub fn of_ordered() -> TestClient {
@@ -420,36 +404,6 @@ impl TestClient {
         }
     }
 
-    /// Runs a program on any keys.
-    fn transact(&mut self, program: &Program) -> ResponseBody {
-        let stored = |record: &Record| Stored {
-            value: record.value.clone(),
-            expires_at_ms: record.expiry.at_ms,
-            version: Some(record.version),
-        };
-        let all = self.records.iter().map(|(key, record)| (key.clone(), stored(record))).collect();
-        let version = self.stamp();
-        let conditions = Conditions {
-            wall_ms: WALL_MS,
-            value_bytes_max: 1 << 20,
-            page_bytes: 1 << 10,
-            version,
-            flushed: Timestamp(0),
-            allowance: None,
-        };
-        let mut database =
-            Database::flat(Arc::new(AllRecords(all, Stored::default())), conditions, DefaultTtl::default());
-        let output = database.run_program(program, &mut super::scripts::environment());
-        let writes = database.finish().writes;
-        let mut executed = Executed::new(output, !writes.is_empty(), None);
-        for (key, Stored { value, expires_at_ms, .. }) in writes {
-            executed.key_versions.push((key.clone(), version));
-            self.records
-                .insert(key, Record { version, value, expiry: Expiry { version, at_ms: expires_at_ms } });
-        }
-        ResponseBody::Executed(Box::new(executed))
-    }
-
     /// Runs a program, whatever it watches.
     fn run(&mut self, key: Option<&Bytes>, program: &Program) -> ResponseBody {
         self.change(key.cloned(), |state| {
@@ -596,16 +550,6 @@ impl TestClient {
             counters: vec![("resp_commands".into(), 9), ("process_resident_bytes".into(), 4_096)],
             ..NodeStatus::default()
         }
-    }
-}
-
-/// The records of the node, and the state of every other key.
-#[derive(Debug)]
-struct AllRecords(BTreeMap<Bytes, Stored>, Stored);
-
-impl Records for AllRecords {
-    fn get(&self, key: &[u8]) -> Option<&Stored> {
-        self.0.get(key).or(Some(&self.1))
     }
 }
 
