@@ -523,6 +523,7 @@ pub(crate) fn target_of(body: &RequestBody) -> Option<RequestTarget> {
             RequestBody::Page { start, .. } | RequestBody::Scan { start, .. },
         ) => RequestTarget::Page { partition, start: start.clone() },
         (_, RequestBody::Range(_)) => RequestTarget::Keyspace,
+        (_, RequestBody::Program { program, .. }) if program.any_keys.is_some() => RequestTarget::Keyspace,
         (_, RequestBody::Truncate { .. }) => RequestTarget::Truncation,
         _ => return None,
     })
