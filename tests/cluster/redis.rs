@@ -13,6 +13,7 @@ mod sentinel;
 mod tracking;
 mod transactions;
 mod undelete;
+mod unfinished;
 
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_test_support::connection::Connection;

@@ -38,6 +38,23 @@ fn what_release_0_8_0_stored_gives_the_same_replies_siblings_and_options() {
     assert_contents(unpacked(), "replies-of-data.txt");
 }
 
+#[test]
+fn a_cluster_that_release_0_8_0_has_founded_gets_transactions_with_the_finish_of_its_upgrade() {
+    let mut cluster = unpacked();
+    cluster.start_all();
+    cluster.run("keyspace create plain --wait");
+    let transactions = || (1..=3).filter_map(|k| cluster.counter(k, "transactions")).sum::<u64>();
+    let write = || assert_eq!(replies(&cluster, "SELECT plain\nMSET a 1 b 2\nMGET a b"), "OK\nOK\n1\n2\n");
+    write();
+    assert_eq!(transactions(), 0);
+    super::data_0_6::assert_upgrade_is_unfinished(&cluster, "");
+    cluster.await_that("the upgrade is finished", || cluster.attempt("upgrade finish --yes").code == 0);
+    cluster.await_that("MSET is a transaction", || {
+        write();
+        transactions() > 0
+    });
+}
+
 #[all_tests::only("long")]
 #[test]
 fn the_backup_of_release_0_8_0_is_restored() {

@@ -283,6 +283,7 @@ impl Cluster {
                 RequestTarget::Page { partition: *partition, start: start.clone() }
             }
             (_, quorate_wire::Target::Key(_, key)) => RequestTarget::Key(key.to_vec().into()),
+            (RequestBody::Program { .. }, _) => RequestTarget::Keyspace,
             _ => RequestTarget::Truncation,
         };
         self.targets.insert(number, target);

@@ -5,13 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_store::Hint;
 use quorate_types::intent::{Commit, Intent, NewState, TransactionId, UNFINISHED_AT_MS};
-use quorate_types::{KeyRange, Level, PageStart, Record, Timestamp, Version};
+use quorate_types::{KeyRange, Level, Limit, PageStart, Record, Refusal, Timestamp, Version};
 use quorate_wire::{
-    Admin, AdminReply, Change, IntentCounts, KeyspaceEdit, PageOutcome, RangeRequest, RequestBody,
-    ResponseBody, ScanContent, ScanScope,
+    Admin, AdminReply, AnyKeys, Change, FailedIn, Failure, IntentCounts, KeyspaceEdit, PageOutcome, Program,
+    RangeRequest, RequestBody, ResponseBody, ScanContent, ScanScope, Writes,
 };
 
 use super::harness::{Cluster, MS, Plan, SECOND, id, is_written, keyspace, text};
+use super::programs::program;
 
 fn version_now(cluster: &Cluster) -> Version {
     Version::new(Timestamp::from_parts(cluster.now(0).wall_ms + 1, 0), id(0))
@@ -169,4 +170,79 @@ fn an_intent_delays_a_truncation_only_briefly_and_ends_with_it() {
     assert!(is_written(&cluster.truncate(0, Level::All)));
     assert!((200 * MS..250 * MS).contains(&cluster.now(0).mono.since(begun)));
     assert_eq!(counts(&cluster).unfinished, 0);
+}
+
+fn transaction(line: &str, writes: Writes) -> RequestBody {
+    let program = Program { writes, may_write: true, any_keys: Some(AnyKeys::default()), ..program(line) };
+    RequestBody::Program { keyspace: keyspace(), key: None, program: Box::new(program) }
+}
+
+fn pause(cluster: &mut Cluster, time: Duration) {
+    let now = cluster.now(0);
+    cluster.configure(|shard| _ = shard.pause_transactions(now, time));
+    cluster.run(MS);
+}
+
+#[test]
+fn a_pause_holds_only_transactions_that_write_until_it_ends_or_their_deadline_passes() {
+    let mut cluster = Cluster::new(Plan { slow_after: 1_500 * MS, ..Plan::new(2) });
+    let write = || transaction("MSET a 1 b 1", Writes::Usually);
+    pause(&mut cluster, 5 * SECOND);
+    let refused = ResponseBody::Failed(
+        FailedIn::Admission,
+        Failure::Refused(Refusal::overloaded(Limit::SnapshotPause)),
+    );
+    assert_eq!(cluster.call(0, write()), refused);
+    let held = cluster.ask(0, write());
+    assert!(matches!(cluster.call(0, transaction("MGET a b", Writes::Never)), ResponseBody::Executed(_)));
+    assert!(is_written(&cluster.put(0, "a", "0", Level::Quorum)));
+    assert_eq!((counts(&cluster).applied, cluster.answers.contains_key(&held)), (0, false));
+    pause(&mut cluster, Duration::ZERO);
+    cluster.run(500 * MS);
+    assert!(cluster.answers.contains_key(&held));
+    assert_eq!(cluster.value(0, "a", Level::Quorum), "1");
+
+    pause(&mut cluster, SECOND);
+    let begun = cluster.now(0).mono;
+    assert!(matches!(cluster.call(0, write()), ResponseBody::Executed(_)));
+    assert!((900 * MS..1_200 * MS).contains(&cluster.now(0).mono.since(begun)));
+}
+
+#[test]
+fn a_transaction_right_after_a_truncation_does_not_wait_for_the_end_of_its_pause() {
+    let mut cluster = Cluster::new(Plan { slow_after: SECOND, ..Plan::new(2) });
+    cluster.put(0, "a", "0", Level::All);
+    assert!(is_written(&cluster.truncate(0, Level::Quorum)));
+    let begun = cluster.now(0).mono;
+    for node in 0..4 {
+        assert!(matches!(
+            cluster.call(node, transaction("MSET a 1 b 1", Writes::Usually)),
+            ResponseBody::Executed(_)
+        ));
+    }
+    assert!(cluster.now(0).mono.since(begun) < 500 * MS);
+}
+
+#[test]
+fn a_conversion_waits_until_the_sweep_has_ended_an_intent_and_a_commit() {
+    let mut cluster = Cluster::new(Plan::new(2));
+    cluster.put(0, "k", "old", Level::All);
+    plant_intent(&mut cluster, "k");
+    plant_commit(&mut cluster);
+    let is_serial = |cluster: &Cluster| {
+        cluster.shards(0).all(|it| {
+            it.active_topology().topology.keyspace(keyspace()).is_some_and(|it| it.spec().is_serial())
+        })
+    };
+    alter(&mut cluster, |edit| edit.serial = Some(true));
+    cluster.run_until(10 * SECOND, is_serial);
+    assert_eq!((counts(&cluster).unfinished, cluster.copies("k")), (0, vec![Some("old".to_owned()); 3]));
+    let shards = (0..4).flat_map(|node| cluster.shards(node));
+    assert_eq!(
+        shards
+            .map(|shard| shard.store().live_keys(keyspace(), 0))
+            .map(|[keys, _, reserved]| keys - reserved)
+            .sum::<u64>(),
+        3
+    );
 }
