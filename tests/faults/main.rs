@@ -38,6 +38,7 @@ mod runs;
 mod settings;
 mod sound_disks;
 mod topology;
+mod transfers;
 mod verdict;
 
 #[allow(dead_code, reason = "shared: not every test uses all of it")]
@@ -69,6 +70,7 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     kills::a_coordinator_frozen_in_the_middle_of_its_writes_breaks_no_promise,
     atomic::a_counter_has_every_acknowledged_increment_once,
     atomic::a_lock_has_one_holder_while_nodes_and_holders_pause,
+    transfers::accounts_keep_their_sum_in_every_read_and_every_backup,
     network::one_way_cuts_and_partitions_break_no_promise,
     proxied::delay_and_cut_connections_break_no_promise,
     proxied::corrupted_bytes_are_noticed_and_no_wrong_value_is_ever_read,

@@ -89,7 +89,7 @@ fn part(nemesis: &Nemesis, nets: &Nets, these: &[usize]) -> Result<(), Failed> {
 }
 
 /// Whether networks can be made and cut here; else why not.
-fn probe() -> Result<(), String> {
+pub fn probe() -> Result<(), String> {
     namespace::has("--net")?;
     tool(Command::new("nft").arg("--version"))?;
     let nets = Nets::make(2)?;
@@ -110,15 +110,15 @@ fn probe() -> Result<(), String> {
 }
 
 /// A network for each replica; dropped, they are gone.
-struct Nets {
-    subnet: String,
+pub struct Nets {
+    pub subnet: String,
     bridge: String,
     /// A process in each, which holds it.
     holders: Vec<Child>,
 }
 
 impl Nets {
-    fn make(nodes: usize) -> Result<Nets, String> {
+    pub fn make(nodes: usize) -> Result<Nets, String> {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let mut nets =
@@ -156,7 +156,7 @@ impl Nets {
     }
 
     /// The prefix of a command that runs in the network of replica `k`.
-    fn enter(&self, k: usize) -> Vec<String> {
+    pub fn enter(&self, k: usize) -> Vec<String> {
         vec!["nsenter".to_owned(), format!("--net=/proc/{}/ns/net", self.holders[k - 1].id())]
     }
 
@@ -166,13 +166,13 @@ impl Nets {
     }
 
     /// Drops packets from `from` to replica `k`.
-    fn drop_from(&self, k: usize, from: usize) -> Result<(), Failed> {
+    pub fn drop_from(&self, k: usize, from: usize) -> Result<(), Failed> {
         let from = format!("{}.{from}", self.subnet);
         Ok(self.within(k, &["nft", "add", "rule", "ip", "cuts", "in", "ip", "saddr", &from, "drop"])?)
     }
 
     /// Heals all cuts.
-    fn heal(&self) -> Result<(), Failed> {
+    pub fn heal(&self) -> Result<(), Failed> {
         for k in 1..=self.holders.len() {
             self.within(k, &["nft", "flush", "chain", "ip", "cuts", "in"])?;
         }
