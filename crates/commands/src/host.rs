@@ -180,6 +180,8 @@ impl<'a> Host<'a> {
                     Err(READ_ONLY.into())
                 }
                 Some(builtin) => self.run_builtin(builtin.action, args),
+                // Only a transaction has this command.
+                None if args.is(0, "MEMORY") => Err(Error::of_key(Reason::SecondKey)),
                 None => Err(Error::new(
                     Code::Unsupported,
                     format!("Unknown Redis command called from script: '{:.128}'", args.text(0)),

@@ -163,9 +163,9 @@ impl KeySearch {
         let error =
             if let Output::Aborted { error: text, .. } = output { Error::from_text(text) } else { None };
         let reason = error.map(|error| error.reason);
-        if !self.is_running_without_key && reason == Some(Reason::SecondKey) {
+        if reason == Some(Reason::SecondKey) {
             self.detach_from_key();
-            if is_bound_to_key(&self.program) {
+            if self.is_running_without_key || is_bound_to_key(&self.program) {
                 return self.use_any_keys(later, scripts);
             }
             self.is_running_without_key = true;

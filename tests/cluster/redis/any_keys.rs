@@ -82,6 +82,7 @@ fn a_request_beyond_the_limits_writes_nothing_unless_it_only_deletes() {
         client.check(&script, "-UNSUPPORTED…--serial…; :0");
     }
     client.check("SADD s m; EVAL return(redis.call('SUNIONSTORE',KEYS[1],KEYS[1])) 1 s", ":1; :1");
+    client.check("EVAL return(redis.call('MEMORY','USAGE','s')) 0", ":…");
 }
 
 /// Each row is a case that another store got wrong, after the address of its report. The replies are those of Redis.
