@@ -1,4 +1,4 @@
-//! The interpreter of simulated nodes. It knows twelve scripts, and needs neither Lua nor a clock.
+//! The interpreter of simulated nodes. It knows thirteen scripts, and needs neither Lua nor a clock.
 
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ pub(crate) const SORTED_KEYS: &str = "SORTED-KEYS";
 pub(crate) const WRITE_PAIR: &str = "WRITE-PAIR";
 /// Returns `EXISTS` of that string, `LLEN` of that list and `GET` of the string. With a pattern as its argument, `KEYS` comes first.
 pub(crate) const READ_PAIR: &str = "READ-PAIR";
+/// Swaps the strings in its key and in the key that its argument names. Returns what they were.
+pub(crate) const SWAP: &str = "SWAP";
 /// The lists between which these scripts move elements.
 pub(crate) const LISTS: [&str; 3] = ["l0", "l1", "l2"];
 
@@ -45,7 +47,7 @@ const FLOOD_ELEMENT: &[u8] = &[b'f'; 2_000];
 /// How many of so many `arguments` are keys, if `source` is a script of a serial keyspace.
 pub(crate) fn keys_of_script(source: &str, arguments: usize) -> Option<usize> {
     match source {
-        ROUTE | ROUTE_AND_ABORT | SORTED_KEYS | WRITE_PAIR | READ_PAIR | FLOOD | SPIN => Some(1),
+        ROUTE | ROUTE_AND_ABORT | SORTED_KEYS | WRITE_PAIR | READ_PAIR | FLOOD | SPIN | SWAP => Some(1),
         MOVE_ALL | FINISH => Some(2),
         REQUIRE => Some(arguments),
         _ => None,
@@ -71,6 +73,18 @@ fn route(from: &[u8], host: &mut Host<'_>) -> Result<Reply, Error> {
         call(&[b"RPUSH", route_of(element).as_bytes(), element])?;
     }
     Ok(popped)
+}
+
+fn swap(a: &[u8], b: &[u8], host: &mut Host<'_>) -> Result<Reply, Error> {
+    let mut call = |words: &[&[u8]]| host.call(&words.iter().copied().collect::<OwnedArgs>().args());
+    let values = vec![call(&[b"GET", a])?, call(&[b"GET", b])?];
+    for (key, value) in [b, a].into_iter().zip(&values) {
+        match value {
+            Reply::Bulk(value) => call(&[b"SET", key, value])?,
+            _ => call(&[b"DEL", key])?,
+        };
+    }
+    Ok(Reply::Array(values))
 }
 
 /// Runs `script` if it is [`WRITE_PAIR`] or [`READ_PAIR`].
@@ -169,6 +183,9 @@ impl Interpreter for ListScripts {
             } else {
                 Err(Error::from("a limit was hit").aborting())
             };
+        }
+        if script.source == SWAP {
+            return swap(&script.arguments[0], &script.arguments[1], host);
         }
         if script.source == SORTED_KEYS {
             let words: OwnedArgs = [&b"KEYS"[..], &script.arguments[0]].into_iter().collect();

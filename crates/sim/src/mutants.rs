@@ -9,7 +9,8 @@ use std::fmt;
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
     aside, backlog, cache, chains, cold, conversion, datacenters, digests, erasure, forgetting, load,
-    majorities, old_disks, programs, ranges, redis, returns, sequences, serial, summaries, watches,
+    majorities, old_disks, programs, ranges, redis, returns, sequences, serial, summaries, transactions,
+    watches,
 };
 use quorate_wal::mutants as log;
 
@@ -60,6 +61,11 @@ const LISTS: &[List] = &[
     list!(erasure, "erasure,faults,no-corruption", false),
     list!(cold, "sessions,cold-values,crashes", false),
     list!(forgetting, "default-ttl,faults,no-crashes,no-repair", false),
+    list!(
+        transactions,
+        "late-coordinators,no-faults,no-changes,no-truncations,no-older,no-returns,no-restore",
+        false
+    ),
     list!(log, "crashes,no-repair", false, OF_THE_LOG, "wal::"),
     list!(datacenters, "datacenters", true),
     list!(watches, "watchers", true),
@@ -91,6 +97,10 @@ const NEEDS: &[(&[&str], &str)] = &[
     (&["OldValueInRange"], "returns,repair,ordered,no-faults,no-changes"),
     (&["ForkUnexplained"], "returns,serial,no-ordinary,no-faults,no-changes"),
     (&["MarkIgnoresRounds"], "truncations,faults,no-crashes,no-changes,no-atomic"),
+    (
+        &["NoHolds", "WaitingChangeBlocksKey", "BackupHasHalf"],
+        "calm,transactions,no-truncations,no-older,no-returns,no-restore",
+    ),
     (&["DotFromCold", "MergeDropsCold"], "sessions,cold-values,faults"),
     (&["PurgeSkipsCold"], "sessions,cold-values,repair,faults,no-crashes,no-changes"),
     (&["ColdValueProposed"], "atomic,cold-values,faults"),

@@ -38,6 +38,7 @@ mod serial;
 mod sessions;
 mod splits;
 mod storage;
+mod transactions;
 mod upgrades;
 mod watches;
 
@@ -68,6 +69,7 @@ pub use reuse::{ReuseClients, ReusedKind};
 pub(crate) use serial::COMMAND_ROUND_TRIPS;
 pub use serial::{SerialClients, SerialExpect, SerialKind};
 pub use sessions::SessionRequest;
+pub use transactions::{TransactionClients, TransactionKind};
 pub use upgrades::OlderNodes;
 pub use watches::{WatchAction, WatchSpec};
 
@@ -75,7 +77,7 @@ pub use watches::{WatchAction, WatchSpec};
 pub(crate) const FIRST_RELAY_CLIENT: u64 = 1_000;
 
 /// A time to live that is longer than any run, and than any error of a clock.
-const DISTANT_TTL_MS: u64 = 1 << 40;
+pub(crate) const DISTANT_TTL_MS: u64 = 1 << 40;
 
 /// Everything that decides a run: the seed, the cluster, and the steps in the order of their times.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -189,6 +191,8 @@ pub enum Action {
     Jobs(Jobs),
     /// Clients begin to use a keyspace that will become serial.
     Conversion(ConversionClients),
+    /// Clients begin to send transactions to an ordinary keyspace.
+    Transactions(TransactionClients),
     /// Clients begin to read ranges.
     Ranges(RangeClients),
     /// Redis clients begin to use the keyspace `reused`.
@@ -472,6 +476,7 @@ impl Plan {
             && !self.has_cache()
             && self.storage.erasure_interval_ms.is_none()
             && self.serial_space().is_none()
+            && self.transaction_clients().is_none()
             && !self.requests().any(|request| request.what.is_atomic())
             && self.run_ms * 2 < tuning.hint_window_ms
             && !self.faults().any(|(_, fault)| fault.may_lose_state() || expires_hints(fault))

@@ -44,6 +44,7 @@ mod sessions;
 mod status;
 mod timeline;
 mod timer;
+mod transactions;
 mod undelete;
 mod watches;
 
@@ -82,6 +83,7 @@ use serial::Serial;
 use sessions::Sessions;
 use status::Probes;
 use timeline::{Span, Timeline};
+use transactions::Transactions;
 use watches::Watchers;
 
 /// How often a condition is checked.
@@ -105,6 +107,7 @@ struct Run<'a> {
     redis: Redis,
     caches: Caches,
     serial: Serial,
+    transactions: Transactions,
     ranges: Ranges,
     reuse: Reuse,
     probes: Probes,
@@ -181,6 +184,7 @@ impl<'a> Run<'a> {
             redis: Redis::default(),
             caches,
             serial: Serial::default(),
+            transactions: Transactions::default(),
             ranges: Ranges::default(),
             reuse: Reuse::default(),
             probes: Probes::default(),
@@ -213,6 +217,7 @@ impl<'a> Run<'a> {
                 Action::Jobs(jobs) => self.serial.begin_jobs(&self.cx, *jobs),
                 // Their requests are steps by now.
                 Action::Cache(_) | Action::Conversion(_) => {}
+                Action::Transactions(clients) => self.transactions.begin(&self.cx, clients),
                 Action::Ranges(clients) => self.ranges.begin(&self.cx, clients),
                 Action::Reuse(clients) => self.reuse.begin(&self.cx, *clients),
                 Action::Configure { node, serial: false } => {
@@ -246,6 +251,7 @@ impl<'a> Run<'a> {
                 .chain(clients)
                 .chain([self.bursts.next_timer(), self.redis.next_timer(), self.probes.next_timer()])
                 .chain([self.serial.next_timer(), self.ranges.next_timer(), self.reuse.next_timer()])
+                .chain([self.transactions.next_timer()])
                 .flatten()
                 .min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
@@ -264,6 +270,7 @@ impl<'a> Run<'a> {
             self.bursts.advance(&mut self.cx);
             self.redis.advance(&mut self.cx);
             self.serial.advance(&mut self.cx);
+            self.transactions.advance(&mut self.cx);
             self.ranges.advance(&mut self.cx);
             self.reuse.advance(&mut self.cx);
             self.probes.advance(&mut self.cx, &self.faults);
@@ -332,6 +339,7 @@ impl<'a> Run<'a> {
                 Sender::Redis => self.redis.on_answer(cx, &answer),
                 Sender::Reuse => self.reuse.on_answer(cx, &answer),
                 Sender::Serial => self.serial.on_answer(cx, &answer),
+                Sender::Transactions => self.transactions.on_answer(cx, &answer),
                 Sender::Probes => self.probes.on_answer(cx, &answer),
                 Sender::Ranges => self.on_range(&answer),
             }
@@ -346,7 +354,8 @@ impl<'a> Run<'a> {
         };
         let omit = |entries: &mut Entries| {
             entries.retain(|(listed, _)| {
-                !listed.starts_with(BURST_KEYS.as_bytes()) && omitted().all(|key| key.name != *listed)
+                ![BURST_KEYS, transactions::KEYS].iter().any(|prefix| listed.starts_with(prefix.as_bytes()))
+                    && omitted().all(|key| key.name != *listed)
             });
         };
         match answer.response.as_mut().map(|response| &mut response.body) {

@@ -8,7 +8,7 @@ use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Storage, Tuning};
 use crate::plan::Change::{Alter, Order, Place, PurgeByMajority, Serial};
 use crate::plan::{
     Action, Burst, CacheClients, ClientRequest, ConversionClients, Plan, RangeClients, SessionRequest,
-    WatchAction, WatchSpec,
+    TransactionClients, WatchAction, WatchSpec,
 };
 
 /// The outcome of shrinking.
@@ -153,6 +153,7 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
         | Action::Cache(CacheClients { space, .. })
         | Action::Conversion(ConversionClients { space, .. })
         | Action::Ranges(RangeClients { space, .. })
+        | Action::Transactions(TransactionClients { space, .. })
         | Action::Change {
             what:
                 Alter { space, .. }

@@ -12,6 +12,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_CACHES, OF_SERIAL]
         .into_iter()
         .chain([OF_JOBS, OF_LARGE_RUNS, OF_ABSENCES, OF_CONVERSIONS, OF_RANGES, OF_PREPARED_COMMITS])
+        .chain([OF_TRANSACTIONS])
         .flatten()
         .copied()
         .chain(Point::all().map(Point::name))
@@ -46,6 +47,10 @@ pub const OF_RANGES: &[&str] = &[
     "range after the order was switched on",
     "whole range compared with a scan",
 ];
+
+/// Counters of plans with transactions in an ordinary keyspace.
+pub const OF_TRANSACTIONS: &[&str] =
+    &["transaction committed", "keys of a dead coordinator read", "backup beside transactions checked"];
 
 /// Counters of plans with a cache.
 pub const OF_CACHES: &[&str] = &["eviction_marks", "read of an evicted key checked"];

@@ -33,7 +33,15 @@ impl Coordinator {
         change: ClientChange,
         out: &mut Vec<Effect>,
     ) {
-        self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
+        let context = &mut Context { now, shared: &mut self.shared, out };
+        quorate_types::mutant!(transactions::WaitingChangeBlocksKey if change.step().is_some()
+            && self.waits.values().any(|wait| {
+            matches!(&wait.request, crate::handover::Blocked::Change(it) if it.head.key == change.head.key)
+        }) => {
+            let why = quorate_wire::Failure::Refused(quorate_types::Refusal::Contended);
+            return crate::change::Changes::fail(context, change, &why);
+        });
+        self.changes.start(context, live, change);
     }
 
     /// Starts the change of a client of a node outside the home, or in a keyspace without one. It is delegated if possible.

@@ -11,7 +11,8 @@ use quorate_types::failpoints::{Kind, Point};
 use quorate_types::{Level, ReadOutcome, SessionId, Trace};
 use quorate_wal::testkit::SplitMix;
 use quorate_wire::{
-    Admin, AdminReply, Explanation, FailedIn, Failure, Request, RequestBody, Response, ResponseBody, Target,
+    Admin, AdminReply, Explanation, FailedIn, Failure, IntentCounts, Request, RequestBody, Response,
+    ResponseBody, Target,
 };
 
 use super::client::put_body;
@@ -298,6 +299,15 @@ impl Cluster {
     /// Sets the size at which the index of a shard of replica `k` is full, also after a restart; `None`: unlimited.
     pub fn set_index_bytes_max(&mut self, k: usize, bytes: Option<usize>) {
         self.replicas[k].set_index_bytes_max(bytes, &self.storage);
+    }
+
+    /// Pauses the transactions of replica `k`, which runs, as a backup does. Returns the counts of its shards.
+    pub(crate) fn pause_transactions(&mut self, k: usize, time: Duration) -> Vec<IntentCounts> {
+        let (now, shards) = (self.now_at(k), self.replicas[k].running_mut().shards_mut());
+        let counts = shards.iter_mut().map(|shard| shard.pause_transactions(now, time)).collect();
+        // The shards need a tick to start what has waited, and no client has this connection.
+        self.close_connection(0, k);
+        counts
     }
 
     /// Writes a whole checkpoint of replica `k`, which must run, at once.

@@ -14,6 +14,7 @@
 //! | C3 | a promise never falls, and no new write passes below it | [`promises`] |
 //! | C5 | a combined, direct or prepared change writes only what a full round could have written | [`single_steps`], [`journals`] |
 //! | J2 | a committed write of a serial keyspace is in its journal or on a majority; no record has another state | [`journals`] |
+//! | M5 to M7 | an intent shows in no answer; a commit has one ballot, and stays until its intents are resolved | [`intents`] |
 //! | P1 | a bucket is purged only after all its replicas that are not set aside were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
 //! | P2 | no read returns a value whose deletion was purged without a member | [`purged`] |
 //! | V1, V2 | a keyspace becomes serial with equal replicas; afterwards only committed puts change its records | [`conversions`] |
@@ -21,6 +22,7 @@
 
 mod conversions;
 mod copies;
+mod intents;
 mod journals;
 mod levels;
 mod logged;
@@ -48,6 +50,7 @@ use super::node_id;
 use super::replica::Replicas;
 use super::tasks::ShardId;
 use conversions::Converted;
+use intents::Intents;
 use journals::Journals;
 pub(crate) use journals::Written;
 use logged::Logged;
@@ -70,6 +73,7 @@ pub(crate) struct Invariants {
     observed: Observed,
     converted: Option<Converted>,
     copies: copies::Copies,
+    intents: Intents,
     journals: Journals,
     promises: Promises,
     purged: Purged,
@@ -145,6 +149,7 @@ impl Invariants {
             observed,
             converted: None,
             copies,
+            intents: Intents::default(),
             journals,
             promises,
             purged,
@@ -169,6 +174,10 @@ impl Invariants {
 
     pub fn violations(&self) -> &[String] {
         &self.observed.violations
+    }
+
+    pub fn intents(&self) -> &Intents {
+        &self.intents
     }
 
     pub fn journals(&self) -> &Journals {
@@ -227,6 +236,7 @@ impl Invariants {
 
     pub fn on_disk_lost(&mut self, k: usize) {
         self.promises.forget_promises(k);
+        self.intents.on_disk_lost();
         for journals in self.converted.iter_mut().map(|it| &mut it.journals).chain([&mut self.journals]) {
             journals.on_disk_lost(k);
         }
@@ -236,6 +246,7 @@ impl Invariants {
     /// docs/operations/failures.md: "The loss of later writes is noticed only by a peer that was running when the node stopped."
     pub fn on_old_disk(&mut self, replicas: &Replicas, k: usize) {
         self.observed.topologies.on_old_disk(k);
+        self.intents.on_disk_lost();
         if !(1..=replicas.machines().len()).any(|other| replicas[other].is_up()) {
             self.journals.forget_newest();
         }
@@ -318,6 +329,7 @@ impl Invariants {
         let cx = &mut self.observed.context(now, replicas);
         for (origin, response) in &out.answers {
             self.single_steps.check_answer(cx, k, &response.body);
+            intents::check_answer(cx, k, &response.body);
             self.purged.check_answer(cx, (origin.session.0, origin.number), &response.body);
             self.requests.check_answer(cx, shard, epoch, origin, response);
         }
@@ -357,6 +369,7 @@ impl Invariants {
             if let Ok(entry) = &entry {
                 let through = out.log.last_sequence().unwrap_or(0);
                 self.single_steps.check_entry(cx, (shard, epoch), through, entry);
+                self.intents.check_entry(cx, k, entry);
                 self.journals.check_entry(cx, k, entry);
                 if let Some(converted) = &mut self.converted {
                     converted.check_entry(cx, (k, epoch), entry);

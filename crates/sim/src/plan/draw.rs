@@ -7,15 +7,16 @@ use super::absences::Meanwhile;
 use super::features::Feature::{
     Absence, Atomic, Backlog, Burst, Busy, Cache, Calm, Changes, ColdValues, Conversion, Crashes,
     Datacenters, DefaultTtl, Erasure, Eviction, Faults, FewPartitions, FullDisks, FullMemory, Lasting,
-    LazySync, Linearizable, Notifications, Older, Ordered, Ordinary, Redis, Repair, Restore, Returns, Reuse,
-    RollingRestart, Serial, Sessions, Splits, Truncations, Undelete, Watchers,
+    LateCoordinators, LazySync, Linearizable, Notifications, Older, Ordered, Ordinary, Redis, Repair,
+    Restore, Returns, Reuse, RollingRestart, Serial, Sessions, Splits, Transactions, Truncations, Undelete,
+    Watchers,
 };
 use super::features::{Feature, Features, Forced};
 use super::{
     Action, Change, Fault, LinkConditions, Plan, SerialClients, SerialKind, Step, absences, atomic, backlogs,
     bursts, cache, changes, combinations, conversions, crash_points, datacenters, disks, inspections,
     lasting, ordered, ordinary, programs, random_faults, redis, relays, returns, reuse, serial, sessions,
-    splits, storage, upgrades, watches,
+    splits, storage, transactions, upgrades, watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{Cluster, ClusterSpec, KeyspaceKind, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -132,6 +133,8 @@ stages! {
     "range clients" [Ordered] call!(ordered::clients),
     "keyspaces of one name" [Reuse] reuse::keyspaces,
     "entries for that name" [Reuse] call!(reuse::entries),
+    "transactions" [Transactions] call!(transactions::clients),
+    "constant writes" [Transactions !Faults !LateCoordinators] call!(transactions::constant_writes),
     "faults around changes" [Faults] random_faults::around_changes,
     "full disks" [FullDisks] call!(disks::full_disks),
     "no faults" [!Faults] |_, plan, _| remove_faults_and_small_limits(plan),
@@ -141,6 +144,7 @@ stages! {
     "lasting fault" [Lasting] lasting_fault,
     "quick purges" [Absence] call!(absences::quick_purges),
     "absence" [Absence] absence,
+    "late coordinators" [LateCoordinators] call!(transactions::late_coordinators),
     "splits" [Splits] call!(splits::cuts),
     "full memory" [FullMemory] call!(storage::full_memory),
     "older nodes" [Older] call!(upgrades::older_nodes),
@@ -211,7 +215,7 @@ impl Plan {
         self.serial_space().unwrap_or(self.cluster.keyspaces.len() - 1)
     }
 
-    pub(super) fn random_node(&self, draw: &mut Stream) -> usize {
+    pub(crate) fn random_node(&self, draw: &mut Stream) -> usize {
         1 + draw.below(self.cluster.nodes as u64) as usize
     }
 }

@@ -101,6 +101,10 @@ features! {
     /// The other keyspaces have a default time to live that outlasts the run. It is rare, because the checker allows more of a key
     /// that expires.
     DefaultTtl "default-ttl" 18 true,
+    /// Transactions on several keys of an ordinary keyspace.
+    Transactions "transactions" 30 true,
+    /// Their coordinators stall or die in the middle of them.
+    LateCoordinators "late-coordinators" 40 false,
 }
 
 /// Features that are of no use without others.
@@ -108,13 +112,16 @@ const NEEDS: &[(&[Feature], Feature)] = &[
     (&[LazySync, Backlog, Notifications, Feature::Eviction], Serial),
     (&[Absence, Conversion, Cache, Redis, Feature::Busy, Linearizable, Atomic], Ordinary),
     (&[Truncations, Sessions, Feature::FewPartitions, FullMemory, Reuse, Feature::DefaultTtl], Ordinary),
+    (&[Feature::Transactions], Ordinary),
+    (&[Feature::LateCoordinators], Feature::Transactions),
     (&[Crashes], Faults),
     (&[Feature::Slow], Lasting),
     (&[LostDisks, Corruption], Crashes),
 ];
 
 /// These need anti-entropy, because they can leave differences for which no node has a hint.
-const WITH_REPAIR: &[Feature] = &[Absence, Conversion, Serial, Cache, Erasure, Atomic, Truncations];
+const WITH_REPAIR: &[Feature] =
+    &[Absence, Conversion, Serial, Cache, Erasure, Atomic, Truncations, Feature::Transactions];
 
 /// The combinations that plans leave out, each with its reason.
 const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
@@ -132,6 +139,7 @@ const CONFLICTS: &[(Feature, &[Feature], &str)] = &[
     (Backlog, &[Feature::Slow], "a large run takes many commits, and the clients wait for all of them"),
     (RollingRestart, &[Faults, Absence], "only one node may fail at a time"),
     (Splits, &[Calm, Lasting, RollingRestart, Absence], "its clients expect at most one node to be missing"),
+    (Feature::LateCoordinators, &[Calm, Lasting, RollingRestart, Absence], "no other node may fail"),
     (Absence, &[Burst], "purges within seconds need shorter deadlines than a burst has"),
     (Burst, &[Feature::Eviction], "it writes more keys without an expiry than the quota allows"),
     (Conversion, &[Serial], "the invariants follow the journal of only one keyspace"),

@@ -143,6 +143,7 @@ impl EarlierRequests {
             Action::Cache(clients) => clients.check(plan).map(|()| Vec::new())?,
             Action::Serial(clients) => clients.check(plan)?,
             Action::Ranges(clients) => clients.check(plan)?,
+            Action::Transactions(clients) => clients.check(plan)?,
             Action::Jobs(_) => plan.check_serial_space().map(|()| Vec::new())?,
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };

@@ -37,6 +37,7 @@ impl Run<'_> {
         if self.cx.plan.serial_space().is_some() {
             self.check_serial();
         }
+        self.check_transactions();
         self.requests.check_expectations(&mut self.cx, &self.atomic);
         super::undelete::check(&mut self.cx);
         datacenters::check(&mut self.cx);

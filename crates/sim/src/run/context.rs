@@ -74,6 +74,7 @@ pub(super) enum Sender {
     Redis,
     Reuse,
     Serial,
+    Transactions,
     Ranges,
     Probes,
 }

@@ -110,6 +110,11 @@ impl Losses {
             .of_nodes(|node| datacenters.contains(cx.plan.datacenters.of(cx.cluster.number_of(node))))
     }
 
+    /// Those of all nodes, for a keyspace in which every key has as many replicas as `key`.
+    pub fn of_keyspace(cx: &Context<'_>, key: &Key) -> Losses {
+        Losses { all: cx.timeline.disks.all.clone(), ..cx.losses_of(key) }
+    }
+
     fn of_nodes(mut self, is_meant: impl Fn(NodeId) -> bool) -> Losses {
         self.all.retain(|loss| is_meant(loss.node));
         self

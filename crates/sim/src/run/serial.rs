@@ -5,13 +5,13 @@ mod end;
 mod evictions;
 mod expectations;
 mod expiries;
-mod history;
-mod model;
+pub(super) mod history;
+pub(super) mod model;
 mod notifications;
 mod records;
 mod restore;
 mod workers;
-mod workload;
+pub(super) mod workload;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -102,7 +102,8 @@ impl Watchers {
     pub fn check_keys(&self, cx: &mut Context<'_>) {
         let asked = cx.plan.steps.iter().filter_map(|step| step.act.request());
         let serial = cx.plan.serial_space().into_iter().flat_map(Serial::strings);
-        let keys: BTreeSet<Key> = asked.map(|ask| cx.key(ask.space, &ask.key)).chain(serial).collect();
+        let mut keys: BTreeSet<Key> = asked.map(|ask| cx.key(ask.space, &ask.key)).chain(serial).collect();
+        keys.extend(super::transactions::written_keys(cx));
         for key in keys {
             let views: Vec<_> =
                 self.0.values().map(Client::view).filter(|it| it.must_know(cx, &key)).collect();

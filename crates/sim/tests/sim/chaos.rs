@@ -40,6 +40,7 @@ const FEATURES_FOR_RULES: &[(&str, &[&str])] = &[
     ("calm,cache,ordered,erasure", &["E5", "K1", "Y1"]),
     ("calm,redis", &["H1", "H2", "R1", "R2"]),
     ("calm,atomic,sessions,truncations,undelete,no-older", &["C2", "L1", "S3", "Y2"]),
+    ("calm,transactions,no-older,no-truncations", &["M1", "M2"]),
     ("reuse,no-faults", &["N2"]),
 ];
 /// The most seeds that are tried with each of these.

@@ -16,7 +16,6 @@ mutants! {
     CommitBelowSeal: "a replica takes a commit after the tombstone that refused it was purged",
     CommitAsPut: "a replica takes a commit like a put, without looking at promises",
     ResolveAnyIntent: "a verdict is applied to the intent of another transaction",
-    ResolveOverPut: "the new value is written although a put has replaced the intent",
     AnswerBeforeResolve: "the client is answered at the commit",
     DecisionDeletedEarly: "the decision is deleted before all keys are resolved",
     ReusedBeforeResolved: "a decision key is used again before all intents are resolved",

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_node::LinkId;
 use quorate_types::{BucketId, KeyVote, KeyspaceId, RecordRef, Timestamp, Version};
-use quorate_wire::PeerMessage;
+use quorate_wire::{Base, PeerMessage};
 
 use super::{Context, ReadId};
 use crate::cluster::node_id;
@@ -49,8 +49,9 @@ impl Promises {
             PeerMessage::ProposeCombined { proposals, .. } => {
                 for (id, proposal) in proposals {
                     let promise = ((proposal.keyspace, proposal.key.clone()), proposal.ballot);
-                    // It stands for the promise of its sender.
-                    answered.entry(k).or_default().extend([promise.clone()]);
+                    // It stands for the promise of its sender, unless it is the commit of a transaction.
+                    let is_commit = proposal.base == Base::Older;
+                    answered.entry(k).or_default().extend((!is_commit).then(|| promise.clone()));
                     sent.insert((link, *id), promise);
                 }
             }

@@ -4,6 +4,8 @@
 //!   logged nothing above its base, and has that base if it is a put.
 //! - A change without any promise is made by the only replica. It builds on the newest record in that replica's log, and is
 //!   answered when it is durable.
+//!
+//! The commit of a transaction needs no promise, and has the rules of [`intents`](super::intents).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_node::Topology;
 use quorate_store::log::LogEntry;
+use quorate_types::intent::Commit;
 use quorate_types::{KeyVote, KeyspaceId, Version};
 use quorate_wire::{Base, PeerMessage, ResponseBody};
 
@@ -46,7 +49,9 @@ impl SingleSteps {
     pub fn check_sent(&mut self, cx: &mut Context<'_>, k: usize, message: &PeerMessage) {
         let PeerMessage::ProposeCombined { proposals, .. } = message else { return };
         for (_, proposal) in proposals {
-            if !self.ballots.contains(&proposal.ballot) || self.unsynced.contains_key(&proposal.ballot) {
+            let is_promised =
+                self.ballots.contains(&proposal.ballot) && !self.unsynced.contains_key(&proposal.ballot);
+            if !is_promised && proposal.base != Base::Older {
                 cx.violated(format!("n{k} proposes {} before its own promise is durable", proposal.ballot));
             }
             self.combined.insert(proposal.ballot, proposal.base);
@@ -69,7 +74,8 @@ impl SingleSteps {
         let (k, id) = (shard.0, (keyspace, Bytes::copy_from_slice(key)));
         if let Some(vote) = vote {
             let ballot = vote.promise();
-            let is_own_first = self.ballots.insert(ballot) && ballot.node == node_id(k);
+            let commit = record.and_then(|it| Commit::id_in(it.value?)).filter(|it| it.version == ballot);
+            let is_own_first = self.ballots.insert(ballot) && ballot.node == node_id(k) && commit.is_none();
             if is_own_first && vote.is_open() {
                 self.unsynced.insert(ballot, (shard, through));
             } else if is_own_first && record.is_some() {

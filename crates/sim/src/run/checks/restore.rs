@@ -14,10 +14,10 @@ use crate::cluster::{Cluster, node_id, put_body};
 use crate::pairs::Feature;
 use crate::random::{Stream, Streams, pick};
 use crate::run::context::Context;
-use crate::run::ranges;
 use crate::run::recorder::Key;
 use crate::run::retry::{is_applied, is_written, repeat};
 use crate::run::watches::{Watchers, read_by};
+use crate::run::{ranges, transactions};
 
 /// The time between two attempts of a request.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -221,6 +221,7 @@ pub(in crate::run) fn read_keys(cx: &mut Context<'_>, by: usize) -> Result<Vec<(
     let asked = cx.plan.steps.iter().filter_map(|step| step.act.request());
     let mut keys: BTreeSet<Key> =
         asked.map(|ask| cx.key(ask.space, &ask.key)).chain(cx.recorder.keys.clone()).collect();
+    keys.extend(transactions::written_keys(cx));
     keys.retain(|key| Some(key.space) != cx.plan.serial_space());
     let read_key = |key| {
         cx.judges(&key, &[Feature::Restores]);

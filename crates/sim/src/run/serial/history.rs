@@ -38,9 +38,9 @@ const LAST_WRITES: usize = 4;
 const TEXT_BYTES_MAX: usize = 160;
 
 /// A time, with a number that orders the events of one instant.
-pub(super) type Moment = (Mono, u64);
+pub(in crate::run) type Moment = (Mono, u64);
 /// The end of a request that is never answered.
-pub(super) const NEVER: Moment = (Mono(u64::MAX), 0);
+pub(in crate::run) const NEVER: Moment = (Mono(u64::MAX), 0);
 const ALWAYS: Range<Mono> = Mono(0)..Mono(u64::MAX);
 
 /// How many requests may have written and when a node first logged that, by the timestamp of their commit and their node.

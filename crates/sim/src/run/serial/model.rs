@@ -9,7 +9,7 @@ use quorate_wire::Reply;
 
 use self::stream::Stream;
 use super::workload::STREAM;
-use crate::interpreter::{FINISH, MOVE_ALL, REQUIRE, ROUTE, SORTED_KEYS, finished_kept, route_of};
+use crate::interpreter::{FINISH, MOVE_ALL, REQUIRE, ROUTE, SORTED_KEYS, SWAP, finished_kept, route_of};
 
 const NIL: &str = "nil";
 const OK: &str = "OK";
@@ -17,7 +17,7 @@ const WRONG_TYPE: &str = "-WRONGTYPE";
 
 /// All keys. A clone shares the values, because the search keeps one for each write.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Model(BTreeMap<Rc<str>, Rc<Value>>);
+pub(in crate::run) struct Model(BTreeMap<Rc<str>, Rc<Value>>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Value {
@@ -63,7 +63,15 @@ impl Model {
             }
             // The native protocol does not say whether the key existed.
             ["DELETE", key] => _ = self.0.remove(key),
-            ["DEL", key] => return Ok(u8::from(self.0.remove(key).is_some()).to_string()),
+            ["DEL", ref keys @ ..] => {
+                return Ok(keys.iter().filter_map(|key| self.0.remove(*key)).count().to_string());
+            }
+            [SWAP, a, b] => {
+                let reply = self.apply(&["MGET", a, b]);
+                let moved = [(b, self.0.remove(a)), (a, self.0.remove(b))];
+                self.0.extend(moved.into_iter().filter_map(|(key, value)| Some((key.into(), value?))));
+                return reply;
+            }
             ["EXISTS", ref keys @ ..] => {
                 return Ok(keys.iter().filter(|key| self.get(key).is_some()).count().to_string());
             }
@@ -265,7 +273,7 @@ impl Model {
 }
 
 /// A reply as one line. Of an expected error, only the code remains. A large hash or set has no order, so it is sorted.
-pub(super) fn describe(reply: &Reply) -> String {
+pub(in crate::run) fn describe(reply: &Reply) -> String {
     match reply {
         Reply::Null | Reply::NullArray => NIL.to_owned(),
         Reply::Boolean(flag) => u8::from(*flag).to_string(),

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_commands::OwnedArgs;
 use quorate_resp::{Proto, Writer};
 use quorate_serial::journal_key;
-use quorate_types::{Limit, PageStart};
+use quorate_types::{KeyspaceId, Level, Limit, PageStart};
 use quorate_wire::{ChangeId, Command, ExpiryRequest, RequestBody, Writes};
 
 use crate::cluster::Cluster;
@@ -35,7 +35,7 @@ pub(super) const PAIR_TTL_MS: u64 = 300;
 
 /// How a request reaches its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Form {
+pub(in crate::run) enum Form {
     /// Through a Redis connection.
     #[default]
     Redis,
@@ -51,7 +51,7 @@ pub(super) enum Form {
 
 /// What a request does, as commands of the [`Model`](super::model::Model).
 #[derive(Clone, Debug, Default)]
-pub(super) struct Program {
+pub(in crate::run) struct Program {
     pub commands: Vec<String>,
     pub form: Form,
     /// The read of a watched key and its reply, which must still be the same when the commands run.
@@ -159,9 +159,7 @@ impl Program {
     /// The request for it, if it passes no Redis connection.
     pub fn body(&self, cluster: &Cluster) -> RequestBody {
         let (_, keyspace) = cluster.serial_keyspace();
-        let (words, level, version) = (self.words(), None, None);
-        let key = Bytes::copy_from_slice(words.get(1).map_or(&[][..], |key| key.as_bytes()));
-        let value = || Bytes::copy_from_slice(words[2].as_bytes());
+        let words = self.words();
         match (self.form, words[0]) {
             (_, "KV.SETTLE") => {
                 let pause_ms = words[1].parse().expect("a pause is a number");
@@ -172,6 +170,16 @@ impl Program {
                 key: Some(journal_key(keyspace)),
                 program: Box::new(self.for_node()),
             },
+            _ => self.native_body(cluster, keyspace, None),
+        }
+    }
+
+    /// The request of the native protocol for its only command.
+    pub fn native_body(&self, cluster: &Cluster, keyspace: KeyspaceId, level: Option<Level>) -> RequestBody {
+        let (words, version) = (self.words(), None);
+        let key = Bytes::copy_from_slice(words.get(1).map_or(&[][..], |key| key.as_bytes()));
+        let value = || Bytes::copy_from_slice(words[2].as_bytes());
+        match (self.form, words[0]) {
             (Form::Page, _) => {
                 let (partition, start) = (cluster.partition_of(&key), PageStart::First);
                 RequestBody::Page { keyspace, partition, start, limit: 1_000, level }

@@ -165,6 +165,9 @@ impl View {
         if !self.filter.matches(name) || name.starts_with(&RESERVED_KEY_PREFIX) {
             cx.fail_key(&key, format!("watcher {number} gets a key that it does not follow"));
         }
+        if record.as_ref().is_some_and(|it| it.intent_id().is_some() || it.expiry.is_unfinished()) {
+            cx.fail_key(&key, format!("watcher {number} gets an intent (M5)"));
+        }
         if let Some(version) = version {
             let highest = self.highest.entry(key.clone()).or_insert(version);
             let may_be_lost = !Losses::of_cluster(cx).is_empty() && lost_disks(cx, &key) > 0;
