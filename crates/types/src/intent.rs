@@ -38,6 +38,11 @@ impl TransactionId {
     }
 }
 
+/// The beginning of all decision keys.
+pub fn decision_key_prefix() -> Vec<u8> {
+    [&MARK[..], DECISION].concat()
+}
+
 /// Whether `key` is reserved for the decisions of transactions.
 #[inline]
 pub fn is_decision_key(key: &[u8]) -> bool {

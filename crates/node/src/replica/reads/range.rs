@@ -6,6 +6,7 @@
 use quorate_coordinator::{PageHandle, PageReply};
 use quorate_membership::Placement;
 use quorate_store::{Access, ListedValues, RangeBounds};
+use quorate_types::intent::decision_key_prefix;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{BucketId, PARTITIONS, Refusal, rarely};
 use quorate_wire::{Completeness, IfBehind, PageResult, PeerMessage, RangeAsk, RangePage, RangeValues};
@@ -67,9 +68,10 @@ impl Reader<'_> {
         }
         let completeness = self.completeness(cx, keyspace)?;
         self.reads.check_room(cx.counters)?;
-        // The internal keys of a serial keyspace are next to each other, so a range skips them at no cost.
-        let around = keyspace.spec().is_serial().then(|| ask.range.around_prefix(&RESERVED_KEY_PREFIX));
-        let parts = around.as_ref().map_or(std::slice::from_ref(&ask.range), |parts| parts);
+        // The internal keys are next to each other, so a range skips them at no cost, and none becomes its cursor.
+        let internal =
+            if keyspace.spec().is_serial() { RESERVED_KEY_PREFIX.to_vec() } else { decision_key_prefix() };
+        let parts = &ask.range.around_prefix(&internal);
         // A copy that has moved away gets no deletions, and may outlive their tombstones.
         let is_held = |partition| keyspace.is_held_by(partition, cx.config.node);
         let records = match self.store.get_page_of_range(ask.keyspace, parts, bounds(cx, ask), is_held) {
