@@ -59,7 +59,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "serial-prepared", "serial-rivals", "serial-small-cache", "serial-stale-runner", "session-after-purge", "session-at-one",
     "sloppy-ends-without-a-stand-in", "sloppy-then-permanent", "snapshot-plus-log", "split-majority", "split-stale-at-one",
     "stale-own-version", "three-of-four",
-    "tombstone-not-revived", "transaction-dead-coordinator",
+    "tombstone-not-revived", "transaction-dead-coordinator", "transaction-waiting-change",
     "truncation-in-a-cut", "truncation-under-changes", "undelete", "undelete-serial",
     "undelete-transaction",
     "update-invalid", "update-nonreplica-failed", "update-one-failed",

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Fault;
 use crate::cluster::counter_names;
-use crate::sometimes::{OF_BURSTS, OF_CONVERSIONS, OF_JOBS, OF_RANGES, OF_REDIS, OF_WATCHERS};
+use crate::sometimes::{
+    OF_BURSTS, OF_CONVERSIONS, OF_JOBS, OF_RANGES, OF_REDIS, OF_TRANSACTIONS, OF_WATCHERS,
+};
 
 /// The expected answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,6 +173,7 @@ impl Condition {
                     OF_JOBS,
                     OF_CONVERSIONS,
                     OF_RANGES,
+                    OF_TRANSACTIONS,
                 ]
                 .concat(),
             ),

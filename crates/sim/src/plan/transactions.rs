@@ -119,6 +119,10 @@ pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
         must_succeed: false,
     };
     plan.add_transactions(0, clients.clone());
+    // For a moment, most requests meet others.
+    let crowd =
+        TransactionClients { every_ms: 1, for_ms: 400.min(plan.run_ms / 2), joins: true, ..clients.clone() };
+    plan.add_transactions(draw.below(plan.run_ms.div_ceil(2)), crowd);
     if draw.one_in(2) {
         let what = vec![TransactionKind::Backups];
         plan.add_transactions(0, TransactionClients { every_ms: 700, what, groups: 0, ..clients });
@@ -130,7 +134,8 @@ pub(super) fn constant_writes(draw: &mut Stream, plan: &mut Plan) {
     use TransactionKind::{Changes, Puts, Reads, Transfers};
     let Some(clients) = plan.transaction_clients().cloned().filter(|_| draw.one_in(2)) else { return };
     let at_ms = draw.below(plan.run_ms.div_ceil(2));
-    for (every_ms, for_ms, what) in [(1, 2_500, vec![Puts]), (60, 500, vec![Reads, Transfers, Changes])] {
+    let writers = std::iter::repeat_n((1, 2_500, vec![Puts]), 3);
+    for (every_ms, for_ms, what) in writers.chain([(60, 500, vec![Reads, Transfers, Changes])]) {
         plan.add_transactions(
             at_ms,
             TransactionClients { every_ms, for_ms, what, groups: 0, ..clients.clone() },

@@ -49,6 +49,7 @@ const BUGS: &[(&str, &str)] = &[
     ("dc-replace-after", "AbsentByFarVotes"),
     ("dc-slow-hints", "FarHintsRefuseWrites"),
     ("dc-slow-replica", "HedgeGoesFar"),
+    ("transaction-waiting-change", "WaitingChangeBlocksKey"),
     ("delete-retried-on-a-cold-key", "ColdValueProposedEmpty"),
     ("expiry-races-repair", "ReplicaJudgesExpiry"),
     ("fsync-eio-retry", "wal::RetryAfterSyncError"),
