@@ -23,8 +23,8 @@ pub(crate) struct Intents {
     newest: BTreeMap<KeyId, Record>,
     /// The transactions whose commit any node has logged.
     commits: BTreeSet<TransactionId>,
-    /// Those that were rolled back while their decision key had no later record.
-    given_up: BTreeSet<TransactionId>,
+    /// The keys in which each was rolled back while its decision key had no later record.
+    given_up: BTreeMap<TransactionId, BTreeSet<Bytes>>,
     /// Whether a truncation or a lost disk may have taken records, which ends M7.
     may_miss_records: bool,
 }
@@ -73,11 +73,15 @@ impl Intents {
             Some(before) if !self.may_miss_records => {
                 self.check_resolved(cx, &id, &before, commit);
                 if is_vote {
-                    self.note_rollback(cx, keyspace, &before, record);
+                    self.note_rollback(cx, &id, &before, record);
                 }
             }
             None if intent.or(commit).is_none() => return,
             _ => {}
+        }
+        // A round that has missed an intent on a minority looks like a rollback. The intent is then laid again.
+        if let Some(keys) = intent.and_then(|intent| self.given_up.get_mut(&intent)) {
+            keys.remove(key);
         }
         self.newest.insert(id, record.to_record());
     }
@@ -102,7 +106,7 @@ impl Intents {
     fn note_rollback(
         &mut self,
         cx: &mut Context<'_>,
-        keyspace: KeyspaceId,
+        (keyspace, key): &KeyId,
         before: &Record,
         record: RecordRef<'_>,
     ) {
@@ -110,7 +114,7 @@ impl Intents {
         else {
             return;
         };
-        let decision = (keyspace, id.decision_key());
+        let decision = (*keyspace, id.decision_key());
         let is_decided =
             cx.replicas.machines().any(|it| cx.logged.newest_appended(it.id(), &decision) > Some(id.version));
         if record.value.is_some()
@@ -118,13 +122,13 @@ impl Intents {
             && old.value != new.value
             && !is_decided
         {
-            self.given_up.insert(id);
+            self.given_up.entry(id).or_default().insert(key.clone());
             self.check_verdict(cx, id);
         }
     }
 
     fn check_verdict(&self, cx: &mut Context<'_>, id: TransactionId) {
-        if self.commits.contains(&id) && self.given_up.contains(&id) {
+        if self.commits.contains(&id) && self.given_up.get(&id).is_some_and(|keys| !keys.is_empty()) {
             cx.violated(format!(
                 "{} is rolled back without a decision, and a replica takes its commit (M7)",
                 id.version
