@@ -74,8 +74,8 @@ pub enum RoundStep {
     Resolve {
         /// The transaction.
         id: TransactionId,
-        /// Whether that is committed.
-        is_committed: bool,
+        /// Which of the two.
+        verdict: Verdict,
         /// Whether it begins with a read, which is enough if the intent is gone and needs no room on the replicas.
         reads_first: bool,
     },
@@ -85,6 +85,15 @@ pub enum RoundStep {
     Forget(TransactionId),
     /// It returns a record that a replica has listed as unfinished, and clears the reserved expiry of a plain value.
     Examine,
+}
+
+/// What the intents of a transaction become.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Their new states.
+    Commit,
+    /// Their old states.
+    Abort,
 }
 
 /// What a key must hold for an intent to be laid on it.

@@ -11,7 +11,7 @@ use quorate_types::{
     BucketId, KeyspaceId, Limit, Mono, NodeId, Now, PartitionId, ReadOutcome, Receipt, Record, Refusal,
     TruncationMark, mutant,
 };
-use quorate_wire::{Decision, Failure, Response, ResponseBody};
+use quorate_wire::{Decision, Failure, Hold, Holder, Response, ResponseBody};
 
 use crate::access::{AccessResult, AccessTicket, Found};
 use crate::answer::{Findings, PlanError, ReadEnd, WatchReadResult};
@@ -138,6 +138,11 @@ impl Context<'_> {
             Owner::Watch(_) => ReadEnd::Outcome(self.read_outcome(read, newest)),
             _ => ReadEnd::Outcome(self.read_outcome(read, newest.and_then(Record::without_intent))),
         }
+    }
+
+    /// Tells all nodes that `holder` no longer holds `keys`.
+    pub(crate) fn end_hold(&mut self, keyspace: KeyspaceId, keys: Vec<Bytes>, holder: Holder) {
+        self.out.push(Effect::Hold(Box::new(Hold { keyspace, keys, holder, time_ms: 0 })));
     }
 
     pub(crate) fn end_access(&mut self, ticket: AccessTicket, result: AccessResult) {

@@ -156,7 +156,7 @@ mod truncation;
 mod watch;
 mod write;
 
-pub use access::{Access, AccessKind, AccessResult, AccessTicket, Expected, Found, RoundStep};
+pub use access::{Access, AccessKind, AccessResult, AccessTicket, Expected, Found, RoundStep, Verdict};
 pub use answer::{ReadEnd, WatchReadResult};
 pub use change::direct::{BUSY_VALUE_BYTES_MAX, OnlyCopy};
 pub use client_change::ClientChange;

@@ -203,7 +203,7 @@ impl KeySearch {
         }
         let mut program = self.program.clone();
         if let (Some(watch), Some(key)) = (program.watch.take(), &self.key) {
-            let token = watch_token(watch.exists, watch.version);
+            let token = watch_token(watch);
             program.instructions.insert(0, transaction_start([(key, &token)].into_iter()));
         }
         Next::RunOnAnyKeys(program)

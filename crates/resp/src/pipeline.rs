@@ -106,7 +106,7 @@ impl Pipeline {
 
     /// Turns what the last `WATCH` has read of `key` into the only token.
     pub(crate) fn watch_by_token(&mut self, key: Bytes) {
-        let token = self.last.watch.map(|watch| watch_token(watch.exists, watch.version));
+        let token = self.last.watch.map(watch_token);
         self.last.tokens = BTreeMap::from([(key, token.unwrap_or_default())]);
     }
 

@@ -6,7 +6,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use quorate_types::{NodeId, Timestamp, Version, mutant};
-use quorate_wire::{Instruction, Reply};
+use quorate_wire::{Instruction, Reply, Watch};
 
 use super::Database;
 use crate::args::{Args, OwnedArgs};
@@ -16,12 +16,12 @@ use crate::tree::{due_key, is_due_key};
 /// The bytes of a token before its version.
 const STATE_BYTES: usize = 9;
 
-/// The token of a key in an ordinary keyspace, from what a read has found: whether it `exists`, and the `version` of its record.
-pub fn watch_token(exists: bool, version: Option<Version>) -> Bytes {
-    token_of(exists, Timestamp(0), version)
+/// The token of a key in an ordinary keyspace, from what a read has found.
+pub fn watch_token(watch: Watch) -> Bytes {
+    token_of(watch, Timestamp(0))
 }
 
-fn token_of(exists: bool, flushed: Timestamp, version: Option<Version>) -> Bytes {
+fn token_of(Watch { exists, version, .. }: Watch, flushed: Timestamp) -> Bytes {
     let mut token = vec![exists.into()];
     // In a serial keyspace, a flush hides the versions, so it must change the token itself.
     token.put_u64(flushed.0);
@@ -79,7 +79,11 @@ impl Database {
         }
         let flushed = self.run.conditions.flushed;
         let key = self.key(name)?;
-        Ok(token_of(key.value.is_some(), flushed, key.versions.map(|(_, version)| version)))
+        let version = key.versions.map(|(_, version)| version);
+        Ok(token_of(
+            Watch { version, exists: key.value.is_some(), expires_at_ms: key.expires_at_ms },
+            flushed,
+        ))
     }
 
     fn has_token(&mut self, name: &[u8], expected: &[u8]) -> bool {

@@ -6,7 +6,7 @@ use quorate_types::intent::{Commit, Intent, NewState, TransactionId, UNFINISHED_
 use quorate_types::{Limit, Record, Refusal, Version, mutant};
 use quorate_wire::Failure;
 
-use crate::access::{AccessResult, Expected, Found, RoundStep};
+use crate::access::{AccessResult, Expected, Found, RoundStep, Verdict};
 
 /// A record while the requests of a round run on it.
 pub(super) struct SteppedRecord<'a> {
@@ -26,7 +26,7 @@ impl SteppedRecord<'_> {
             RoundStep::Inspect | RoundStep::Examine if self.is_rewritten => AccessResult::Conflict(None),
             RoundStep::Inspect => self.found(),
             RoundStep::Lay { id, expected, ref new, bytes_max } => self.lay(id, expected, new, bytes_max),
-            RoundStep::Resolve { id, is_committed, .. } => self.resolve(id, is_committed),
+            RoundStep::Resolve { id, verdict, .. } => self.resolve(id, verdict),
             RoundStep::Decide(id) => self.decide(id),
             RoundStep::Forget(id) => {
                 let mut is_own = Commit::id_in(self.value()) == Some(id);
@@ -126,7 +126,7 @@ impl SteppedRecord<'_> {
         }
     }
 
-    fn resolve(&mut self, id: TransactionId, is_committed: bool) -> AccessResult {
+    fn resolve(&mut self, id: TransactionId, verdict: Verdict) -> AccessResult {
         let mut is_own = Intent::id_in(self.value()) == Some(id);
         mutant!(transactions::ResolveAnyIntent => is_own = true);
         let Some(intent) = is_own.then(|| Intent::decode(self.value())).flatten() else {
@@ -134,7 +134,7 @@ impl SteppedRecord<'_> {
         };
         let versions = intent.old_since.zip(intent.old.as_ref().map(|old| old.version));
         let mut state = match intent.old {
-            _ if is_committed => intent.new,
+            _ if verdict == Verdict::Commit => intent.new,
             Some(old) => NewState { value: old.value, expires_at_ms: old.expiry.at_ms },
             None => NewState::default(),
         };
@@ -145,7 +145,7 @@ impl SteppedRecord<'_> {
         }
         self.write(state);
         // After a rollback the value is the one that clients have read, so their conditions on its version still hold.
-        self.state.versions = versions.filter(|_| !is_committed && !has_newer_expiry);
+        self.state.versions = versions.filter(|_| verdict == Verdict::Abort && !has_newer_expiry);
         AccessResult::Done(None)
     }
 

@@ -9,7 +9,7 @@ use quorate_types::collection::has_mark;
 use quorate_types::intent::{Intent, TransactionId};
 use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant, prefetch};
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, Executed, ExpiryRequest, FailedIn, Failure, Hold, KeyName,
+    Changed, Command, CommandResult, Condition, Executed, ExpiryRequest, FailedIn, Failure, KeyName,
     LargeKey, Output, ResponseBody, Writes,
 };
 
@@ -17,7 +17,6 @@ use crate::access::AccessResult;
 use crate::answer::ReadEnd;
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::Context;
-use crate::effect::Effect;
 use crate::handover::{Blocked, Handover, RoundEnd};
 use crate::head::Owner;
 use crate::limits::LargeWrite;
@@ -367,8 +366,7 @@ impl Waiter {
             context.hand_over(Handover::FromRound(write, RoundEnd::Answered));
         }
         if let Some(holder) = self.change.holder() {
-            let (keyspace, keys) = (self.change.head.keyspace, vec![self.change.head.key.clone()]);
-            context.out.push(Effect::Hold(Box::new(Hold { keyspace, keys, holder, time_ms: 0 })));
+            context.end_hold(self.change.head.keyspace, vec![self.change.head.key.clone()], holder);
         }
         let receipt = self.finish(context, round, Some(&body));
         context.answer_with_record(self.change.head.owner, body, receipt, record);

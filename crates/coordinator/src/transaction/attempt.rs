@@ -20,7 +20,7 @@ use super::decisions::FreeKey;
 use super::ending::Ending;
 use super::run::{ClientTransaction, Ran, Reads, Wanted};
 use super::waits::{hold, holder};
-use crate::access::{AccessKind, AccessResult, AccessTicket, Found, RoundStep};
+use crate::access::{AccessKind, AccessResult, AccessTicket, Found, RoundStep, Verdict};
 use crate::client_change::ATTEMPTS_WITHOUT_HOLD;
 use crate::context::Context;
 use crate::effect::Effect;
@@ -137,10 +137,13 @@ impl Transaction {
             self.held.extend(keys.iter().chain(self.reads.keys()).cloned());
             self.held.sort_unstable();
             self.held.dedup();
-            hold(step.context, step.live, self.request.keyspace, self.held.clone(), holder, true);
+            hold(step.context, step.live, self.request.keyspace, self.held.clone(), holder);
         }
         (self.began, self.failure, self.output) = (step.now(), None, None);
-        self.reads = Reads::new(step.context, step.now().0 ^ step.slot.0.rotate_left(24), is_blind);
+        self.reads = Reads::new(step.context, step.now().0 ^ step.slot.0.rotate_left(24));
+        if is_blind {
+            self.reads.skip();
+        }
         self.writes.clear();
         self.unlaid.clear();
         let wanted = if self.request.is_mere_deletion() { Wanted::Summary } else { Wanted::Value };
@@ -270,9 +273,9 @@ impl Transaction {
         let Some(key) = self.batch.end(ticket) else { return };
         match (&mut self.phase, result) {
             (&mut Phase::Committing(id), result) => return self.on_commit(step, id, result),
-            (Phase::Ending(ending), result) if ending.is_committed.is_none() => {
+            (Phase::Ending(ending), result) if ending.verdict.is_none() => {
                 ending.on_decision(step, &result);
-                if ending.is_committed.is_some() {
+                if ending.verdict.is_some() {
                     ending.begin(step, &mut self.batch);
                 }
                 return;
@@ -360,8 +363,8 @@ impl Transaction {
     fn on_commit(&mut self, step: &mut Step, id: TransactionId, result: AccessResult) {
         // The key is given back only after a commit. Its replicas may be down, or a finisher may be at work on it.
         let decision = self.decision.take();
-        let mut is_committed = match result {
-            AccessResult::Done(_) => Some(true),
+        let mut verdict = match result {
+            AccessResult::Done(_) => Some(Verdict::Commit),
             AccessResult::Conflict(newest) => {
                 self.above = self.above.max(newest);
                 mutant!(transactions::CommitOutbids if newest.is_some() && self.attempts < 9 => {
@@ -382,13 +385,13 @@ impl Transaction {
             AccessResult::Unknown | AccessResult::Found(_) => None,
         };
         crash_point!("transaction.committed");
-        mutant!(transactions::RollbackAfterCommitSent => is_committed = is_committed.or(Some(false)));
-        self.decision = decision.filter(|_| is_committed == Some(true));
+        mutant!(transactions::RollbackAfterCommitSent => verdict = verdict.or(Some(Verdict::Abort)));
+        self.decision = decision.filter(|_| verdict == Some(Verdict::Commit));
         let terms = Terms { level: self.request.level, ..Terms::until(self.final_deadline) };
-        let mut ending = Ending::new(id, is_committed, self.written_keys(), terms);
+        let mut ending = Ending::new(id, verdict, self.written_keys(), terms);
         ending.begin(step, &mut self.batch);
         mutant!(transactions::ReusedBeforeResolved => self.free_decision(step, id));
-        mutant!(transactions::AnswerBeforeResolve if is_committed == Some(true) => self.succeed(step, Vec::new()));
+        mutant!(transactions::AnswerBeforeResolve if verdict == Some(Verdict::Commit) => self.succeed(step, Vec::new()));
         self.phase = Phase::Ending(ending);
     }
 
@@ -405,7 +408,7 @@ impl Transaction {
         self.unlaid.sort_unstable();
         let mut keys = self.written_keys();
         keys.retain(|key| self.unlaid.binary_search(key).is_err());
-        let mut ending = Ending::new(id, Some(false), keys, Terms::until(self.final_deadline));
+        let mut ending = Ending::new(id, Some(Verdict::Abort), keys, Terms::until(self.final_deadline));
         step.context.wake(self.final_deadline, step.slot);
         if ending.begin(step, &mut self.batch) {
             return self.back_off(step);
@@ -419,12 +422,12 @@ impl Transaction {
         };
         let has_level = ending.terms.level == self.request.level
             || matches!(self.request.level, Level::One | Level::Quorum | Level::Linearizable);
-        if ending.is_committed == Some(true) {
+        if ending.verdict == Some(Verdict::Commit) {
             step.context.counters().transactions_committed += 1;
             self.free_decision(step, ending.id);
         }
-        match ending.is_committed {
-            Some(true) if has_level => self.succeed(step, ending.versions),
+        match ending.verdict {
+            Some(Verdict::Commit) if has_level => self.succeed(step, ending.versions),
             // Even without a commit: a finisher may have completed the transaction, and deleted its decision.
             _ => {
                 mutant!(transactions::TombstoneMeansFailed if has_level => {
@@ -538,14 +541,7 @@ impl Transaction {
 
     fn end_hold(&mut self, step: &mut Step) {
         if let Some(holder) = self.holder.filter(|_| !self.held.is_empty()) {
-            hold(
-                step.context,
-                step.live,
-                self.request.keyspace,
-                std::mem::take(&mut self.held),
-                holder,
-                false,
-            );
+            step.context.end_hold(self.request.keyspace, std::mem::take(&mut self.held), holder);
         }
     }
 

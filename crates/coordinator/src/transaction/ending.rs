@@ -11,7 +11,7 @@ use quorate_types::{Level, Mono, Version, mutant};
 use quorate_wire::Failure;
 
 use super::batch::{Batch, Step, Terms, round};
-use crate::access::{AccessResult, RoundStep};
+use crate::access::{AccessResult, RoundStep, Verdict};
 
 /// The first pause before failed accesses are repeated. It doubles four times.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -20,7 +20,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 pub(super) struct Ending {
     pub(super) id: TransactionId,
     /// `None` until the decision key has answered.
-    pub(super) is_committed: Option<bool>,
+    pub(super) verdict: Option<Verdict>,
     /// The keys that may have an intent, and for which no access runs.
     unresolved: Vec<Bytes>,
     /// The keys whose intents it has replaced itself, with their new versions.
@@ -32,20 +32,15 @@ pub(super) struct Ending {
 
 impl Ending {
     /// The end of the transaction `id`, which may have intents in `keys`. A commit names all of them.
-    pub(super) fn new(
-        id: TransactionId,
-        is_committed: Option<bool>,
-        keys: Vec<Bytes>,
-        terms: Terms,
-    ) -> Ending {
-        Ending { id, is_committed, unresolved: keys, versions: Vec::new(), terms, retry_at: None, retries: 0 }
+    pub(super) fn new(id: TransactionId, verdict: Option<Verdict>, keys: Vec<Bytes>, terms: Terms) -> Ending {
+        Ending { id, verdict, unresolved: keys, versions: Vec::new(), terms, retry_at: None, retries: 0 }
     }
 
     /// Starts the accesses that are due. Returns whether there is nothing left to do.
     pub(super) fn begin(&mut self, step: &mut Step, batch: &mut Batch) -> bool {
         let (id, reads_first) = (self.id, self.retry_at.take().is_some());
-        if let Some(is_committed) = self.is_committed {
-            let resolve = |key| (key, round(RoundStep::Resolve { id, is_committed, reads_first }));
+        if let Some(verdict) = self.verdict {
+            let resolve = |key| (key, round(RoundStep::Resolve { id, verdict, reads_first }));
             batch.begin(step, self.terms, self.unresolved.drain(..).map(resolve));
         } else {
             let mut decide = RoundStep::Decide(id);
@@ -64,12 +59,12 @@ impl Ending {
         match result {
             AccessResult::Found(found) => {
                 let commit = Commit::decode(found.value()).filter(|commit| commit.id == self.id);
-                self.is_committed = Some(commit.is_some());
+                self.verdict = Some(if commit.is_some() { Verdict::Commit } else { Verdict::Abort });
                 if let Some(commit) = commit {
                     self.unresolved = commit.keys;
                 }
             }
-            AccessResult::Done(_) => self.is_committed = Some(false),
+            AccessResult::Done(_) => self.verdict = Some(Verdict::Abort),
             _ => self.retry_later(step),
         }
     }
@@ -85,7 +80,7 @@ impl Ending {
         match result {
             AccessResult::Done(version) => self.versions.extend(version.map(|version| (key, version))),
             // No answer depends on a rollback, and the replicas finish it when they are back.
-            AccessResult::Failed(Failure::Unavailable { .. }) if self.is_committed == Some(false) => {}
+            AccessResult::Failed(Failure::Unavailable { .. }) if self.verdict == Some(Verdict::Abort) => {}
             failure => {
                 // The key must not stay blocked because the level of the request can't be reached.
                 if matches!(failure, AccessResult::Failed(Failure::Unavailable { .. })) {

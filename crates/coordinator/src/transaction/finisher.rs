@@ -18,7 +18,7 @@ use quorate_types::{KeyspaceId, Mono, mutant};
 use super::batch::{Batch, Step, Terms, round};
 use super::decisions::FreeKey;
 use super::ending::Ending;
-use crate::access::{AccessResult, AccessTicket, RoundStep};
+use crate::access::{AccessResult, AccessTicket, RoundStep, Verdict};
 
 /// How long a finisher may go without progress, besides its round trips.
 const TIME_MAX: Duration = Duration::from_secs(2);
@@ -66,12 +66,12 @@ impl Finisher {
             Phase::Examining => self.key.clone().map(|key| (key, round(RoundStep::Examine))),
             Phase::Forgetting(id) => Some((id.decision_key(), round(RoundStep::Forget(*id)))),
             Phase::Ending(ending)
-                if ending.is_committed == Some(true) && !step.decisions.finished.insert(ending.id) =>
+                if ending.verdict == Some(Verdict::Commit) && !step.decisions.finished.insert(ending.id) =>
             {
                 return self.phase = Phase::Over;
             }
             Phase::Ending(ending) => {
-                self.claimed = (ending.is_committed == Some(true)).then_some(ending.id);
+                self.claimed = (ending.verdict == Some(Verdict::Commit)).then_some(ending.id);
                 ending.terms = terms;
                 ending.begin(step, &mut self.batch);
                 return;
@@ -95,14 +95,15 @@ impl Finisher {
         match (&mut self.phase, result) {
             (Phase::Examining, AccessResult::Found(found)) => {
                 let of_intent = Intent::id_in(found.value()).map(|id| (id, None, vec![key]));
-                let of_commit = Commit::decode(found.value()).map(|it| (it.id, Some(true), it.keys));
-                self.phase = of_intent.or(of_commit).map_or(Phase::Over, |(id, is_committed, keys)| {
-                    Phase::Ending(Ending::new(id, is_committed, keys, Terms::until(self.deadline)))
+                let of_commit =
+                    Commit::decode(found.value()).map(|it| (it.id, Some(Verdict::Commit), it.keys));
+                self.phase = of_intent.or(of_commit).map_or(Phase::Over, |(id, verdict, keys)| {
+                    Phase::Ending(Ending::new(id, verdict, keys, Terms::until(self.deadline)))
                 });
             }
-            (Phase::Ending(ending), result) if ending.is_committed.is_none() => {
+            (Phase::Ending(ending), result) if ending.verdict.is_none() => {
                 ending.on_decision(step, &result);
-                if ending.is_committed.is_none() {
+                if ending.verdict.is_none() {
                     return;
                 }
             }

@@ -128,10 +128,14 @@ pub(super) struct Reads {
 }
 
 impl Reads {
-    pub(super) fn new(context: &Context, seed: u64, is_blind: bool) -> Reads {
-        let seen = Arc::new(SeenKeys { keys: BTreeMap::new(), unread: is_blind.then(Stored::default) });
+    pub(super) fn new(context: &Context, seed: u64) -> Reads {
         let wall_ms = context.now.wall_ms;
-        Reads { seen, wall_ms, wall_us: context.shared.programs.wall_us(wall_ms), seed, ..Reads::default() }
+        Reads { wall_ms, wall_us: context.shared.programs.wall_us(wall_ms), seed, ..Reads::default() }
+    }
+
+    /// Lets a program that only sets values run without reading any key.
+    pub(super) fn skip(&mut self) {
+        Arc::make_mut(&mut self.seen).unread = Some(Stored::default());
     }
 
     /// Adds a key. Returns whether it is as an earlier read of this attempt has found it, if there was one.

@@ -35,24 +35,18 @@ pub(super) fn holder(context: &Context, slot: Slot) -> Holder {
     Holder { since_ms: context.now.wall_ms, node: context.shared.config.node, number: slot.0 }
 }
 
-/// Asks all nodes to hold `keys`, or to let them go.
+/// Asks all nodes to hold `keys`.
 pub(super) fn hold(
     context: &mut Context,
     live: &dyn Liveness,
     keyspace: KeyspaceId,
     keys: Vec<Bytes>,
     holder: Holder,
-    is_held: bool,
 ) {
     mutant!(transactions::NoHolds => return);
-    context.counters().holds += u64::from(is_held);
-    let time = if is_held { HOLD_MAX + 4 * context.step_time(live, keyspace) } else { Duration::ZERO };
-    context.out.push(Effect::Hold(Box::new(Hold {
-        keyspace,
-        keys,
-        holder,
-        time_ms: time.as_millis() as u32,
-    })));
+    context.counters().holds += 1;
+    let time_ms = (HOLD_MAX + 4 * context.step_time(live, keyspace)).as_millis() as u32;
+    context.out.push(Effect::Hold(Box::new(Hold { keyspace, keys, holder, time_ms })));
 }
 
 pub(crate) type Waits = Slab<Wait>;
@@ -174,6 +168,6 @@ impl Waits {
 fn count_attempt(context: &mut Context, live: &dyn Liveness, change: &mut ClientChange, slot: Slot) {
     change.waited.get_or_insert_with(|| Box::new((holder(context, slot), 0))).1 += 1;
     if let Some(holder) = change.holder() {
-        hold(context, live, change.head.keyspace, vec![change.head.key.clone()], holder, true);
+        hold(context, live, change.head.keyspace, vec![change.head.key.clone()], holder);
     }
 }
