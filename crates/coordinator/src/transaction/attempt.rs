@@ -428,6 +428,11 @@ impl Transaction {
         }
         match ending.verdict {
             Some(Verdict::Commit) if has_level => self.succeed(step, ending.versions),
+            // A decision is deleted only after all intents are resolved. One was still there, so there has never been a commit.
+            Some(Verdict::Abort) if !ending.versions.is_empty() => {
+                self.note(Failure::Refused(Refusal::Contended));
+                self.back_off(step);
+            }
             // Even without a commit: a finisher may have completed the transaction, and deleted its decision.
             _ => {
                 mutant!(transactions::TombstoneMeansFailed if has_level => {
