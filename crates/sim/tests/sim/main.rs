@@ -37,6 +37,7 @@ mod shipped;
 mod slow;
 mod testkit;
 mod topology;
+mod transactions;
 #[cfg(target_os = "linux")]
 mod tripwire;
 
