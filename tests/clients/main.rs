@@ -177,8 +177,7 @@ impl Suite {
     fn of_redis(&self) -> Vec<Trial> {
         let (endpoint, settings) = (self.endpoints.own.clone(), self.settings.clone());
         let sequences = move || differential::sequences(&endpoint, &settings);
-        let endpoint = self.endpoints.own.clone();
-        let settings = self.settings.clone();
+        let (endpoint, settings) = (self.endpoints.own.clone(), self.settings.clone());
         let scripts = move || differential::scripts::generated_scripts(&settings);
         let settings = self.settings.clone();
         let serial = move || differential::serial_sequences(&settings);

@@ -20,7 +20,7 @@ use crate::settings::Settings;
 const NODES: usize = 5;
 const ACCOUNTS: u64 = 20;
 const BALANCE: i64 = 1_000;
-const TOTAL: i64 = ACCOUNTS as i64 * BALANCE;
+const TOTAL: i64 = ACCOUNTS.cast_signed() * BALANCE;
 /// Between two requests of a client, so that unoptimised nodes keep up.
 const PACE: Duration = Duration::from_millis(20);
 

@@ -392,8 +392,14 @@ impl Coordinator {
             Kind::Explain => self.explains.get(slot).map(|task| task.head.owner),
             Kind::Page => self.pages.get(slot).map(|task| task.owner),
             Kind::Range => self.ranges.owner_of(slot),
-            Kind::Change | Kind::DirectChange | Kind::ChangePhase | Kind::Delegation | Kind::Program => None,
-            Kind::Transaction | Kind::Commit | Kind::Wait => None,
+            Kind::Change
+            | Kind::DirectChange
+            | Kind::ChangePhase
+            | Kind::Delegation
+            | Kind::Program
+            | Kind::Transaction
+            | Kind::Commit
+            | Kind::Wait => None,
             Kind::Query => self.queries.get(slot).map(|task| task.write.head.owner),
         }
     }
@@ -453,7 +459,7 @@ impl Coordinator {
                 self.delegations.on_read_reply(&mut context, live, reply.from, slot, reply.result);
             }
             Some(Kind::Commit) => {
-                self.commits.on_reply(&mut context, slot, reply.from, Err(Refusal::Unreachable))
+                self.commits.on_reply(&mut context, slot, reply.from, Err(Refusal::Unreachable));
             }
             Some(Kind::Query) => self.queries.on_reply(&mut context, reply),
             _ => context.counters().answers_stale += 1,

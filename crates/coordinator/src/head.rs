@@ -78,8 +78,12 @@ impl Owner {
     pub fn tag(&self) -> Option<Tag> {
         match *self {
             Owner::Client(Origin { tag, .. }) | Owner::Write { tag, .. } => Some(tag),
-            Owner::Watch(_) | Owner::Peer(_) | Owner::Runner(_) | Owner::Nobody => None,
-            Owner::Access(_) | Owner::Wait(_) => None,
+            Owner::Watch(_)
+            | Owner::Peer(_)
+            | Owner::Runner(_)
+            | Owner::Nobody
+            | Owner::Access(_)
+            | Owner::Wait(_) => None,
         }
     }
 

@@ -192,6 +192,7 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
     let rejected = |status, kind| Problem::rejected(status, kind, detail.clone());
     let failed = |kind| Problem::failed(StatusCode::SERVICE_UNAVAILABLE, kind, detail.clone()).retry_soon();
     let full = |kind| Problem::failed(StatusCode::INSUFFICIENT_STORAGE, kind, detail.clone()).retry_soon();
+    let conflict = |kind| Problem::rejected(StatusCode::CONFLICT, kind, refusal.to_string());
     let overloaded = |wait| {
         Problem::failed(StatusCode::TOO_MANY_REQUESTS, "overloaded", detail.clone())
             .with("limit", refusal.overload_name())
@@ -228,9 +229,7 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
             rejected(StatusCode::BAD_REQUEST, "level-unmeetable").with("needed", required).with("n", n)
         }
         Refusal::UnknownKeyspace => rejected(StatusCode::BAD_REQUEST, "unknown-keyspace"),
-        Refusal::TooManySiblings { .. } => {
-            Problem::rejected(StatusCode::CONFLICT, "too-many-siblings", refusal.to_string())
-        }
+        Refusal::TooManySiblings { .. } => conflict("too-many-siblings"),
         Refusal::Exceeds { limit: limit @ Limit::TransactionSize, .. } => {
             rejected(StatusCode::PAYLOAD_TOO_LARGE, "transaction-too-large").with("limit", limit.name())
         }
@@ -244,9 +243,7 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
         Refusal::Denied { .. } => rejected(StatusCode::FORBIDDEN, "forbidden"),
         Refusal::CursorDamaged => Problem::bad("bad-cursor", refusal.to_string()),
         Refusal::CursorForeign => Problem::bad("foreign-cursor", refusal.to_string()),
-        Refusal::ListingTooSlow => {
-            Problem::rejected(StatusCode::CONFLICT, "listing-too-slow", refusal.to_string())
-        }
+        Refusal::ListingTooSlow => conflict("listing-too-slow"),
         Refusal::Protected => rejected(StatusCode::FORBIDDEN, "protected"),
         Refusal::PeerTooOld { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "peer-too-old"),
         Refusal::ClockSkew { .. } | Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => {

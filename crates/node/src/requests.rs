@@ -41,7 +41,7 @@ use quorate_types::{
     CausalContext, Dot, KeyspaceId, Level, Limit, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
     mutant,
 };
-use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
+use quorate_wire::{ExpiryRequest, Request, RequestBody, Target};
 
 use self::causal::check_context;
 pub(crate) use self::changes::check_newer_commands;
@@ -342,9 +342,8 @@ impl Requests {
             | RequestBody::Expire { .. } => self.begin_write(cx, replica, arrival, request)?,
             RequestBody::Program { keyspace, key: Some(key), program } => {
                 check_not_for_runner(cx, keyspace, &key)?;
-                check_newer_commands(cx, &program)?;
-                let change =
-                    self.admit_program(cx, replica, arrival.head(cx, keyspace, key, None)?, program)?;
+                let head = arrival.head(cx, keyspace, key, None)?;
+                let change = self.admit_program(cx, replica, head, program)?;
                 self.queue_change(cx, replica, change);
             }
             RequestBody::Program { keyspace, key: None, program } if program.any_keys.is_some() => {
@@ -380,8 +379,7 @@ impl Requests {
             }
             RequestBody::Outline { bucket, as_of, outline } => {
                 let body = outline_of(cx, replica.store(), bucket, as_of, &outline)?;
-                let response = Response { number: origin.number, body, receipt: None };
-                cx.report.send_response(origin, response, cx.out);
+                self.sessions.respond(cx, origin, body);
             }
             RequestBody::Admin(admin) => cx.emit(Outcome::Admin(origin, admin, deadline)),
             RequestBody::Watch(watch) => cx.emit(Outcome::Watch(origin, watch)),

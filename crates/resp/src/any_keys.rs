@@ -47,8 +47,10 @@ enum Stage {
     KeyByKey,
 }
 
-/// What a read needs to judge the versions that it has found.
-pub(crate) struct Times<'a> {
+/// What a command needs to take its turn, and to judge the versions that it has found.
+pub(crate) struct Moment<'a> {
+    /// Whether all earlier commands of its connection have ended.
+    pub(crate) is_oldest: bool,
     pub(crate) now: Now,
     pub(crate) purge_delay: Duration,
     pub(crate) purges: &'a PurgeHorizon,
@@ -155,31 +157,31 @@ impl AnyKeysCommand {
 
     /// Takes the next step, now that it has its keys and no request in progress. `recent_reads` counts the reads of the connection
     /// that may have returned recent values.
-    pub(crate) fn next(&mut self, is_oldest: bool, recent_reads: &mut u64, times: &Times<'_>) -> Next {
+    pub(crate) fn next(&mut self, recent_reads: &mut u64, moment: &Moment<'_>) -> Next {
         let has_results = self.pass.as_ref().is_some_and(MultiKey::has_succeeded);
         match self.stage {
-            Stage::Waiting if self.request.is_alone && !is_oldest => Next::AwaitTurn,
+            Stage::Waiting if self.request.is_alone && !moment.is_oldest => Next::AwaitTurn,
             Stage::Waiting if self.pass.is_some() => {
                 self.stage = Stage::KeyByKey;
                 Next::Pass
             }
             Stage::Waiting => match self.by_key {
                 Some(ByKey { each, first_read: Some(_) }) => {
-                    self.began = times.now;
+                    self.began = moment.now;
                     self.begin_read(Stage::Reading, if self.only_reads() { each } else { ForEach::Exists })
                 }
                 _ => self.begin_transaction(),
             },
             Stage::Reading if !self.only_reads() => self.begin_transaction(),
             // An earlier read of the same key may still return a newer value, which this one must not precede.
-            Stage::Reading if self.overlap.is_some() && !is_oldest => Next::AwaitTurn,
+            Stage::Reading if self.overlap.is_some() && !moment.is_oldest => Next::AwaitTurn,
             Stage::Reading if has_results => {
                 mutant!(transactions::ReadOnce => return Next::Finish);
                 self.first_read = self.pass.take();
-                if self.overlap.is_some_and(|earlier| earlier != *recent_reads) || !self.is_old(times) {
+                if self.overlap.is_some_and(|earlier| earlier != *recent_reads) || !self.is_old(moment) {
                     return self.begin_read(Stage::Checking, ForEach::Exists);
                 }
-                self.accept_first_read(times)
+                self.accept_first_read(moment)
             }
             Stage::Checking => {
                 let [first, second] =
@@ -187,8 +189,8 @@ impl AnyKeysCommand {
                 if !has_results || first != second {
                     return self.begin_transaction();
                 }
-                *recent_reads += u64::from(!self.is_old(times));
-                self.accept_first_read(times)
+                *recent_reads += u64::from(!self.is_old(moment));
+                self.accept_first_read(moment)
             }
             Stage::Reading | Stage::Transaction | Stage::KeyByKey => {
                 *recent_reads += u64::from(self.claim() == Mode::SharedClaim);
@@ -198,18 +200,19 @@ impl AnyKeysCommand {
     }
 
     /// Whether every write that the first read has found was complete when the command began. This trusts the clocks.
-    fn is_old(&self, times: &Times<'_>) -> bool {
-        let settled_ms = times.purge_delay.as_millis() as u64 / 2;
+    fn is_old(&self, moment: &Moment<'_>) -> bool {
+        let settled_ms = moment.purge_delay.as_millis() as u64 / 2;
         let states = self.first_read.iter().flat_map(MultiKey::states).flatten();
         let newest = states.filter_map(|state| state.version).max();
         self.by_key.is_some_and(|by_key| by_key.first_read != Some(Level::Linearizable))
             && newest.is_none_or(|newest| newest.timestamp.wall_ms() + settled_ms < self.began.wall_ms)
     }
 
-    fn accept_first_read(&mut self, times: &Times<'_>) -> Next {
+    fn accept_first_read(&mut self, moment: &Moment<'_>) -> Next {
         // A missing key may have been written, deleted and purged meanwhile.
         let mut states = self.first_read.iter().flat_map(MultiKey::states).flatten();
-        if times.purges.has_passed(self.began.mono, times.now.mono) && states.any(|it| it.version.is_none()) {
+        if moment.purges.has_passed(self.began.mono, moment.now.mono) && states.any(|it| it.version.is_none())
+        {
             return self.begin_transaction();
         }
         self.pass = self.first_read.take();

@@ -71,9 +71,9 @@ pub(crate) struct Declaration {
 
 impl Declaration {
     /// Whether the call is expected to use no other key than its first.
-    fn is_predictable(&self, has_transactions: bool) -> bool {
+    fn is_predictable(&self, settings: &Settings) -> bool {
         match self.key_use {
-            _ if self.may_use_other_keys && has_transactions => false,
+            _ if self.may_use_other_keys && settings.about.has_transactions => false,
             KeyUse::Unknown => self.key_count == 1 && self.first_key.is_some() && self.mentions_first_key(),
             KeyUse::First => self.key_count == 0 || self.first_key.is_some(),
             KeyUse::Other | KeyUse::Several => false,
@@ -144,7 +144,7 @@ impl KeySearch {
         audit: Option<KeyAudit>,
     ) -> KeySearch {
         let has_transactions = settings.about.has_transactions;
-        let is_barrier = !declarations.iter().all(|declared| declared.is_predictable(has_transactions));
+        let is_barrier = !declarations.iter().all(|declared| declared.is_predictable(settings));
         let is_running_without_key = key.is_none();
         KeySearch {
             program,

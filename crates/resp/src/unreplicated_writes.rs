@@ -55,7 +55,9 @@ impl UnreplicatedWrites {
     /// The same for a transaction that may have written `keys`.
     pub(crate) fn record_transaction(&mut self, request: &KeyRequest, keys: &[&[u8]], about: &ServerInfo) {
         let acked = if request.is_decided() { majority(about) } else { 0 };
-        keys.iter().for_each(|key| self.record_key(key, acked, about));
+        for key in keys {
+            self.record_key(key, acked, about);
+        }
     }
 
     /// The same for a write that `acked` replicas have.

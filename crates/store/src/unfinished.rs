@@ -65,7 +65,9 @@ mod tests {
 
     fn store_with(records: &[(&[u8], Record)]) -> Store {
         let mut store = Store::new(StoreConfig { hash_seed: 0, shard: 0, shards: 1 });
-        records.iter().for_each(|(key, record)| apply(&mut store, key, record));
+        for (key, record) in records {
+            apply(&mut store, key, record);
+        }
         store
     }
 

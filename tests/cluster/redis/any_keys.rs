@@ -20,7 +20,7 @@ fn no_reader_sees_half_of_a_write_and_no_transfer_is_lost() {
     let is_over = AtomicBool::new(false);
     let transfer = |address: String, commands: &str, replies: &str| {
         let mut client = Client(Connection::to(&address, None));
-        (0..)
+        (0..u32::MAX)
             .take_while(|count| *count < 10 || !is_over.load(Relaxed))
             .map(|_| client.check(commands, replies))
             .count()

@@ -157,7 +157,7 @@ impl Waits {
         }
         match request {
             Blocked::Read(read) => {
-                context.end_read(read.owner, ReadEnd::Failed(FailedIn::Read, failure), receipt, None)
+                context.end_read(read.owner, ReadEnd::Failed(FailedIn::Read, failure), receipt, None);
             }
             Blocked::Change(change) => context.hand_over(Handover::Failed(change, failure)),
         }

@@ -177,10 +177,10 @@ pub(super) fn check_disk_for_proposal(
         };
         let held = storage.store.held(proposal.keyspace, token, &proposal.key);
         // In a serial keyspace this is a commit, without which nothing could be deleted there.
-        has_value(record)
-            && !cx.topology.is_serial(proposal.keyspace)
-            && !ends_transaction(held, &proposal.key)
-            && !(storage.store.disk_room().takes_smaller_values && held.is_some_and(frees_as_much))
+        let is_exempt = cx.topology.is_serial(proposal.keyspace)
+            || ends_transaction(held, &proposal.key)
+            || storage.store.disk_room().takes_smaller_values && held.is_some_and(frees_as_much);
+        has_value(record) && !is_exempt
     };
     if let Some(record) = record
         && let Err(why) = storage.check_disk_for_value(record.value.as_deref())

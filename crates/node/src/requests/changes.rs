@@ -94,6 +94,7 @@ impl Requests {
         head: Head,
         mut program: Box<Program>,
     ) -> Result<ClientChange, Refusal> {
+        check_newer_commands(cx, &program)?;
         cx.peers.check_founded(cx.topology.current(), "collections, scripts and atomic commands")?;
         let room = replica.store().disk_room();
         let is_disk_full = room.level >= SpaceLevel::Full;

@@ -8,7 +8,6 @@ use quorate_coordinator::{ClientChange, Delegator, Owner, ReadHandle};
 use quorate_types::Refusal;
 use quorate_wire::{Decision, Delegation, PeerMessage, ResponseBody};
 
-use super::changes::check_newer_commands;
 use super::{Arrival, Requests};
 use crate::checks::wrong_shard;
 use crate::context::Context;
@@ -58,7 +57,6 @@ impl Requests {
         let head =
             Arrival { owner: Owner::Peer(sender), deadline, want_receipt }.head(cx, keyspace, key, None)?;
         let change = if let Some(program) = program {
-            check_newer_commands(cx, &program)?;
             self.admit_program(cx, replica, head, program)?
         } else {
             self.admit_commands(cx, replica, head, commands, id)?.expect("only clients have sessions")

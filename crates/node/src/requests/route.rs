@@ -5,7 +5,7 @@ use quorate_coordinator::{
     Origin, Owner, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteHandle, WriteReply,
     WriteResult,
 };
-use quorate_types::{KeyspaceId, Limit, NodeId, Now, ReadOutcome, Refusal, Token, mutant};
+use quorate_types::{KeyspaceId, Limit, NodeId, Now, ReadOutcome, Refusal, Token, Trace, mutant};
 use quorate_wire::{
     FailedIn, Failure, IfBehind, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response,
     ResponseBody,
@@ -36,27 +36,11 @@ impl Requests {
         effect: Effect,
     ) {
         let coordinator = cx.config.node;
-        let span = |trace: Option<_>, kind, keyspace, token| {
-            Some(Span { trace: trace?, coordinator, kind, keyspace, token })
-        };
         match effect {
             Effect::Forward { to, write } => cx.emit(Outcome::Forward(to, write)),
             Effect::Write { to, handle, write, purpose, time_left_ms } => {
-                let (waiter, trace) = (Waiter::Coordinator(handle), self.trace_of(cx.report, handle.raw()));
-                let mutation = Mutation { write, purpose, waiter };
-                let result = if cx.topology.has_serial() && self.writes_past_runner(cx, handle, &mutation) {
-                    Some(WriteResult::Refused(Refusal::overloaded(Limit::Conversion)))
-                } else if to == coordinator {
-                    let span = span(trace, purpose.into(), mutation.write.keyspace, mutation.write.token);
-                    cx.report.begin_span(cx.now, SpanKey::Write(waiter), span);
-                    replica.write(cx, mutation).inspect(|it| cx.report.end_write_span(cx.now, waiter, it))
-                } else {
-                    let sent = cx.write_remote(to, mutation, time_left_ms, trace.as_ref());
-                    sent.err().map(WriteResult::Refused)
-                };
-                if let Some(result) = result {
-                    self.on_write_result(cx.now, cx.peers, WriteReply { from: to, handle, result });
-                }
+                let mutation = Mutation { write, purpose, waiter: Waiter::Coordinator(handle) };
+                self.route_write(cx, replica, (to, handle), mutation, time_left_ms);
             }
             Effect::Read { to, handle, keyspace, ref key, if_behind, .. }
                 if self.reads_past_runner(cx, handle, (keyspace, key), if_behind) =>
@@ -81,7 +65,7 @@ impl Requests {
             }
             Effect::Read { handle, keyspace, key, token, full, if_behind, .. } => {
                 let (reply, trace) = (ReplyTo::Coordinator(handle), self.trace_of(cx.report, handle.raw()));
-                let span = span(trace, SpanKind::Read, keyspace, token);
+                let span = span(cx, trace, SpanKind::Read, keyspace, token);
                 cx.report.begin_span(cx.now, SpanKey::Read(reply), span);
                 replica.reads.queue(LocalRead { keyspace, token, key, full, if_behind, reply });
             }
@@ -112,6 +96,33 @@ impl Requests {
             }
             Effect::Slow(slow) => self.reading_first.record_slow(cx, *slow),
             Effect::Hint { target, hint } => hints.keep(cx, replica, target, hint),
+        }
+    }
+
+    #[expect(clippy::inline_always, reason = "a call would copy the write")]
+    #[inline(always)]
+    fn route_write(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        (to, handle): (NodeId, WriteHandle),
+        mutation: Mutation,
+        time_left_ms: u32,
+    ) {
+        let (waiter, trace) = (mutation.waiter, self.trace_of(cx.report, handle.raw()));
+        let result = if cx.topology.has_serial() && self.writes_past_runner(cx, handle, &mutation) {
+            Some(WriteResult::Refused(Refusal::overloaded(Limit::Conversion)))
+        } else if to == cx.config.node {
+            let span =
+                span(cx, trace, mutation.purpose.into(), mutation.write.keyspace, mutation.write.token);
+            cx.report.begin_span(cx.now, SpanKey::Write(waiter), span);
+            replica.write(cx, mutation).inspect(|it| cx.report.end_write_span(cx.now, waiter, it))
+        } else {
+            let sent = cx.write_remote(to, mutation, time_left_ms, trace.as_ref());
+            sent.err().map(WriteResult::Refused)
+        };
+        if let Some(result) = result {
+            self.on_write_result(cx.now, cx.peers, WriteReply { from: to, handle, result });
         }
     }
 
@@ -300,6 +311,18 @@ impl Requests {
             &mut self.effects,
         );
     }
+}
+
+/// The span of a traced request at the local replica.
+#[inline]
+fn span(
+    cx: &Context,
+    trace: Option<Trace>,
+    kind: SpanKind,
+    keyspace: KeyspaceId,
+    token: Token,
+) -> Option<Span> {
+    Some(Span { trace: trace?, coordinator: cx.config.node, kind, keyspace, token })
 }
 
 fn for_client(reason: &mut Refusal) {

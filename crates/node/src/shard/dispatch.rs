@@ -96,7 +96,7 @@ impl Shard {
                 self.requests.truncator().on_mark_applied(cx, keyspace, mark);
             }
             Outcome::PauseTransactions(keyspace) => {
-                self.requests.pause_transactions(now.mono, Some(keyspace), TRANSACTIONS_PAUSE)
+                self.requests.pause_transactions(now.mono, Some(keyspace), TRANSACTIONS_PAUSE);
             }
             Outcome::RoundAbandoned(key) => self.requests.start_empty_round(cx, key),
             Outcome::Unfinished(key) => self.requests.finish_transaction(cx, key),

@@ -2,7 +2,7 @@
 
 use quorate_wire::ResponseBody;
 
-use crate::any_keys::{AnyKeysCommand, Next, Times};
+use crate::any_keys::{AnyKeysCommand, Moment, Next};
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::pending::{Work, command_and_request, number};
@@ -75,7 +75,8 @@ impl Pipeline {
         {
             command.overlap = Some(self.last.recent_reads);
         }
-        let times = Times {
+        let moment = Moment {
+            is_oldest,
             now: context.now,
             purge_delay: context.settings.about.purge_delay,
             purges: &context.purges,
@@ -92,7 +93,7 @@ impl Pipeline {
                     return false;
                 }
             }
-            match command.next(is_oldest, &mut self.last.recent_reads, &times) {
+            match command.next(&mut self.last.recent_reads, &moment) {
                 Next::Pass => continue,
                 Next::Send(body) => context.submit(number(position, 0), body, effects),
                 Next::AwaitTurn => {

@@ -113,7 +113,7 @@ impl Receipts {
                 WaitedFor::ReadFirst(replies) => receipts.read_first = Some(describe_receipt(replies, &name)),
                 WaitedFor::Replicas(replies) => receipts.last = Some(describe_receipt(replies, &name)),
                 WaitedFor::Transaction => {
-                    receipts.last = Some("a transaction has asked the replicas".to_owned())
+                    receipts.last = Some("a transaction has asked the replicas".to_owned());
                 }
                 WaitedFor::Runner => receipts.last = Some("only the runner has asked replicas".to_owned()),
                 WaitedFor::Shard | WaitedFor::ClockCeiling | WaitedFor::Earlier => {}

@@ -136,7 +136,7 @@ impl ShardLoop {
             ShardMessage::LostValues(request, reply) => drop(reply.send(self.on_lost_values(*request))),
             ShardMessage::HotKeys(reply) => self.on_hot_keys(now, reply),
             ShardMessage::PauseTransactions(pause, reply) => {
-                _ = reply.send(self.shard.pause_transactions(now, pause))
+                _ = reply.send(self.shard.pause_transactions(now, pause));
             }
             ShardMessage::SearchLargestKeys => self.search_largest_keys(now),
             ShardMessage::Status(request) => self.on_status(now, &request),
@@ -148,14 +148,17 @@ impl ShardLoop {
             ShardMessage::Scrape(request) => self.on_scrape(now, &request),
             ShardMessage::Drain(drain) if self.draining == Draining::No => self.begin_drain(drain),
             ShardMessage::Drain(drain) => self.drain(now, drain),
-            ShardMessage::DrainTimeout(drain) if self.draining == Draining::LastRequests(drain) => {
-                self.redis.close_silent();
-                taken.messages += self.take_redis_requests(now);
-                self.drain(now, drain);
-            }
-            ShardMessage::DrainTimeout(_) => {}
+            ShardMessage::DrainTimeout(drain) => self.on_drain_timeout(now, drain, taken),
             ShardMessage::Heartbeat => self.on_heartbeat(now),
             ShardMessage::ReleaseMemory(pace) => self.release_memory(pace),
+        }
+    }
+
+    fn on_drain_timeout(&mut self, now: Now, drain: Drain, taken: &mut Taken) {
+        if self.draining == Draining::LastRequests(drain) {
+            self.redis.close_silent();
+            taken.messages += self.take_redis_requests(now);
+            self.drain(now, drain);
         }
     }
 

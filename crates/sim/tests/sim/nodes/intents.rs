@@ -26,7 +26,9 @@ fn plant(cluster: &mut Cluster, key: Bytes, value: Bytes) {
     let holder = (1..=4).find(|k| !replicas.contains(k)).expect("there are fewer replicas than nodes");
     let applied = |cluster: &Cluster| counts(cluster).applied;
     let goal = applied(cluster) + replicas.len() as u64;
-    replicas.iter().for_each(|k| cluster.sim.add_hint(holder, id(k - 1), &hint));
+    for k in &replicas {
+        cluster.sim.add_hint(holder, id(k - 1), &hint);
+    }
     cluster.run_until(SECOND, |cluster| applied(cluster) == goal);
 }
 
