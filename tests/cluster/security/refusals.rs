@@ -22,12 +22,12 @@ const COMMANDS: [(&str, &str); 4] = [
     (
         "read",
         "get k; ttl k; export -; scan; watch k; explain k; incr c; diff n1 n2; repair 7; lost list; snapshot dump s; backup --to @other; \
-         del --prefix k --dry-run; bench --preset a --keys 10 --connections 1 --duration 1m",
+         txn get k get c; del --prefix k --dry-run; bench --preset a --keys 10 --connections 1 --duration 1m",
     ),
     (
         "write",
         "import @keys.csv; import @keys.csv --dry-run; put k w; import @keys.jsonl; expire k 1h; create new v; update k w; incr c; del k; del k c; del --prefix k --yes; resolve k w -k carts; truncate default --yes; \
-         restore --from @backup --into test --replace; restore --from @backup --into test --replace --dry-run; \
+         txn put k w put c 1; restore --from @backup --into test --replace; restore --from @backup --into test --replace --dry-run; \
          bench --preset a --keys 10 --connections 1 --duration 1m",
     ),
     (

@@ -49,6 +49,8 @@ fn a_start_beside_an_older_member_writes_nothing_and_names_it() {
 #[test]
 fn a_running_node_refuses_an_older_member_by_name() {
     let mut cluster = Cluster::start(&Spec { nodes: 3, ..Spec::default() });
+    // The floor is stored when the cluster is founded.
+    await_output(&cluster, "upgrade", "the upgrade is finished");
     cluster.kill(3);
     let (node, generation) = (node_id(3), Generation(9));
     let role =
