@@ -178,6 +178,14 @@ groups:
         annotations:
           summary: "{{ or $labels.instance $labels.job }}: The node keeps its data from before a refill or a restore. That takes disk space, and prevents another refill."
           action: "After a refill, check the disk. When the cluster is healthy, remove `replaced-TIME` from the data directory."
+      - alert: QuorateTransactionStuck
+        expr: "quorate_health_reason{reason=\"transaction-stuck\"} == 1"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ or $labels.instance $labels.job }}: Reads and changes of some keys fail, because too few replicas are up to finish a transaction that writes them."
+          action: "Start the nodes that are down. A plain put or delete frees a key at once, but may leave a part of the transaction. The node's log names the keys."
       - alert: QuorateIndexing
         expr: "quorate_health_reason{reason=\"indexing\"} == 1"
         for: 30m
