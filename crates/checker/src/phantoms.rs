@@ -170,14 +170,12 @@ fn why_not(register: &Register<'_>, write: Option<&Write<'_>>) -> String {
 }
 
 /// Whether a round may have proposed `seen`, of which `same_value` are the writes. Only a write or an eviction leads
-/// to a round, or a change of the expiry. No history has those, so their tombstones pass only if the ballots are known.
+/// to a round.
 ///
 /// docs/cache.md: "such a read stores a deletion"
 fn round_may_have(register: &Register<'_>, same_value: &[&Write<'_>], seen: &Seen<'_>) -> bool {
     if seen.is_tombstone {
-        return register.is_in_cache
-            || register.is_known_ballot(seen.version)
-            || register.writes.first().is_some_and(|write| write.begun <= seen.at);
+        return register.is_in_cache || register.writes.first().is_some_and(|write| write.begun <= seen.at);
     }
     same_value.iter().any(|write| contradiction(register, write, seen).is_none())
 }

@@ -383,11 +383,6 @@ impl<'a> Register<'a> {
             && (self.becomes_serial() || self.history.ballots(self.key).is_none_or(is_listed))
     }
 
-    /// Whether the simulator has seen a round of the key with this `version`.
-    pub(super) fn is_known_ballot(&self, version: Version) -> bool {
-        self.history.ballots(self.key).is_some_and(|ballots| ballots.contains(&version.timestamp))
-    }
-
     pub(super) fn is_serial_at(&self, time: Mono) -> bool {
         self.history.is_serial_at(self.history.keys()[self.key as usize].keyspace, time)
     }

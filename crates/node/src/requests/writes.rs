@@ -81,7 +81,7 @@ impl Requests {
         match (read_level, cx.topology.has_siblings(pending.write.head.keyspace)) {
             (None, false) if pending.causal.is_none() => self.try_write(cx, replica, pending),
             (None, _) => self.begin_causal_write(cx, replica, pending),
-            (Some(_), false) if pending.causal.is_none() && must_be_change(cx, &pending.write.head) => {
+            (Some(_), false) if pending.causal.is_none() && must_be_change(cx, &pending.write) => {
                 replica.storage.check_disk(cx.counters, || true)?;
                 self.write_as_change(cx, pending);
                 Ok(())
@@ -174,9 +174,12 @@ impl Requests {
     }
 }
 
-/// Whether a write of only the value or only the expiry must be a change, because its level is a majority and its keyspace has
-/// transactions. As a plain write, it could merge with the other half of an intent.
-fn must_be_change(cx: &Context, head: &Head) -> bool {
+/// Whether a write that keeps the expiry must be a change, because its level is a majority and its keyspace has transactions. As a
+/// plain write, it could get the reserved expiry of an intent.
+///
+/// A write of only the expiry stays plain, because the value must keep its version, which a round would renew. If it merges with an
+/// intent, the resolution keeps that expiry.
+fn must_be_change(cx: &Context, ClientWrite { head, value, .. }: &ClientWrite) -> bool {
     mutant!(transactions::PlainExpireOnIntent => return false);
     let (topology, level) = (cx.topology.current(), write_level(cx, head));
     topology.keyspace(head.keyspace).is_some_and(|keyspace| {
@@ -184,7 +187,8 @@ fn must_be_change(cx: &Context, head: &Head) -> bool {
         let is_majority = matches!(level, Level::Quorum | Level::Linearizable | Level::EachQuorum)
             || !level.is_local() && level.required(copies).is_ok_and(|required| required > copies / 2);
         is_majority && keyspace.spec().takes_transactions() && !keyspace.policy().is_sloppy_at(level)
-    }) && topology.is_founded()
+    }) && value.is_some()
+        && topology.is_founded()
         && topology.has_transactions()
 }
 

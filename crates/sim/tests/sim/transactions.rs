@@ -108,6 +108,34 @@ fn a_transaction_is_completed_after_its_commit_and_undone_before() {
 }
 
 #[test]
+fn a_change_of_the_expiry_keeps_the_version_and_outlasts_an_intent() {
+    let expire = |cluster: &mut Cluster| {
+        let at_ms = cluster.now().wall_ms + 3_600_000;
+        let (keyspace, expiry, read) = (cluster.keyspace(), ExpiryRequest::AtMs(at_ms), Some(Level::One));
+        cluster.call(
+            2,
+            RequestBody::Expire { keyspace, key: "a".into(), expiry, read, write: None, version: None },
+        );
+        Some(at_ms)
+    };
+    let record = |cluster: &mut Cluster| match cluster.get(3, "a", Level::Quorum) {
+        Ok(ReadOutcome::Found { record }) => record,
+        other => panic!("{other:?}"),
+    };
+    let mut cluster = four();
+    let (before, at_ms, after) = (record(&mut cluster), expire(&mut cluster), record(&mut cluster));
+    assert_eq!((after.version, after.expiry.at_ms), (before.version, at_ms));
+    for (point, expected) in
+        [("transaction.checked", both("1", "1")), ("transaction.committed", both("2", "3"))]
+    {
+        let mut cluster = abandoned_at(point);
+        let at_ms = expire(&mut cluster);
+        assert_eq!(values(&mut cluster, 2, Level::Quorum), expected, "{point}");
+        assert_eq!(record(&mut cluster).expiry.at_ms, at_ms, "{point}");
+    }
+}
+
+#[test]
 fn replicas_finish_a_transaction_that_nobody_reads() {
     let mut cluster = abandoned_at("transaction.committed");
     cluster.run_for(5 * SECOND);

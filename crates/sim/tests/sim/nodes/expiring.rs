@@ -84,15 +84,15 @@ fn an_expire_behind_a_put_of_a_node_whose_clock_is_ahead_takes_effect() {
 }
 
 #[test]
-fn a_put_that_keeps_the_expiry_carries_it_under_its_own_stamp() {
+fn a_put_that_keeps_the_expiry_at_a_majority_is_a_change() {
     let mut cluster = Cluster::new(Plan::new(1));
     cluster.put(0, "k", "v", Level::All);
-    let expired = version_of(&cluster.write(0, expire_body("k", ExpiryRequest::AtMs(AT))));
+    cluster.write(0, expire_body("k", ExpiryRequest::AtMs(AT)));
     let written = version_of(&cluster.write(1, keep_body("k", "w")));
     cluster.run(50 * MS);
     assert_eq!(read(&mut cluster, "k"), ("w".to_owned(), Some(AT)));
     let record = cluster.copy(cluster.replicas("k")[0], "k").unwrap();
-    assert_eq!((record.version, record.expiry.version), (written, expired));
+    assert_eq!((record.version, record.expiry.version), (written, written));
 }
 
 #[test]
