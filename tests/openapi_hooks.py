@@ -70,6 +70,11 @@ def before_call(ctx, case, kwargs):
         case.query["from"], case.query["to"] = sorted((case.query["from"], case.query["to"]), key=str)
     if case.path == "/api/v1/commands":
         case.body = [["SADD", "members", ascii(case.body)[:100]], ["SMEMBERS", "members"]]
+    if case.path == "/api/v1/batch" and case.query.get("atomic") == "true":
+        # One invalid step or false check would refuse the whole transaction.
+        put = {"op": "put", "key": "text", "value": ascii(case.body)[:100]}
+        case.body = [{"op": "check", "key": "no key", "exists": False}, put, {"op": "increment", "key": "count"}]
+        case.media_type = "application/json"
     if case.path == "/api/v1/delete-prefix":
         case.query["confirm"] = case.query.get("prefix")
     if case.path == "/api/v1/admin/keyspace" and case.query.get("do") != "drop":

@@ -56,7 +56,7 @@ use self::waiter::Waiter;
 use crate::client_change::{ChangeKind, ClientChange};
 use crate::context::{Context, Shared};
 use crate::head::Head;
-use crate::plan::{admit, plan_round};
+use crate::plan::{admit_change, plan_round};
 use crate::quorum::Quorum;
 use crate::request::Liveness;
 use crate::slab::{Kind, Slab, Slot};
@@ -111,7 +111,7 @@ impl Changes {
         let Head { owner, token, deadline, .. } = change.head;
         let (bucket, level) = (change.head.bucket(), change.level());
         if let (ChangeKind::Change(_) | ChangeKind::SentOnce, Err(why)) =
-            (change.kind, admit(context, deadline, change.bytes()))
+            (change.kind, admit_change(context, &change))
         {
             return context.refuse(owner, why);
         }

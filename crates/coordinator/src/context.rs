@@ -146,6 +146,7 @@ impl Context<'_> {
     }
 
     pub(crate) fn end_access(&mut self, ticket: AccessTicket, result: AccessResult) {
+        self.shared.load.accesses = self.shared.load.accesses.saturating_sub(1);
         self.out.push(Effect::AccessEnded(ticket, Box::new(result)));
     }
 

@@ -16,6 +16,8 @@ pub struct Load {
     pub bytes: u64,
     /// Answered reads that still compare and repair replicas.
     pub background: usize,
+    /// Accesses of transactions, which `unanswered` includes. Their transactions were admitted, so they take no place of a request.
+    pub accesses: usize,
 }
 
 /// The part of the load that one task holds, or one batch of direct reads.
@@ -33,7 +35,7 @@ impl Load {
 
     /// Refuses one more request with `bytes` if a limit is reached.
     pub(crate) fn admits(&self, config: &CoordinatorConfig, bytes: u64) -> Result<(), Refusal> {
-        if self.unanswered >= config.requests_max {
+        if self.unanswered >= config.requests_max + self.accesses {
             return Err(Refusal::overloaded(Limit::Requests));
         }
         if self.bytes_fit(config, bytes) {

@@ -6,6 +6,7 @@ use quorate_types::{BucketId, KeyspacePolicy, Level, Mono, NodeId, ReadRepairPol
 use quorate_wire::{Failure, KeyspaceSpec};
 
 use crate::answer::PlanError;
+use crate::client_change::ClientChange;
 use crate::context::Context;
 
 use crate::head::Head;
@@ -232,6 +233,14 @@ pub(crate) fn plan_explain(context: &Context, explain: &Head) -> Result<Quorum, 
     let keyspace = context.shared.topology.keyspace(explain.keyspace).ok_or(Refusal::UnknownKeyspace)?;
     admit(context, explain.deadline, explain.key.len() as u64)?;
     Ok(Quorum::new(keyspace.replica_sets(explain.token.partition()), Level::All))
+}
+
+/// A step of a transaction is never refused for its size, because an attempt that has failed for it would fail again.
+#[inline]
+pub(crate) fn admit_change(context: &Context, change: &ClientChange) -> Result<(), Refusal> {
+    admit(context, change.head.deadline, change.bytes()).or_else(|why| {
+        if change.step().is_some() && why != Refusal::DeadlinePassed { Ok(()) } else { Err(why) }
+    })
 }
 
 #[inline]

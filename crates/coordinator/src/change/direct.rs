@@ -17,7 +17,7 @@ use super::waiter::Waiter;
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::{Context, Shared};
 use crate::head::Head;
-use crate::plan::admit;
+use crate::plan::admit_change;
 use crate::quorum::Quorum;
 use crate::request::ReadHandle;
 use crate::slab::{Kind, Slab, Slot};
@@ -69,7 +69,7 @@ impl DirectChanges {
         // Only a round can find out what became of an earlier attempt.
         assert!(change.is_new(), "a change that was sent before skips its round");
         let Head { owner, keyspace, token, deadline, .. } = change.head;
-        if let Err(why) = admit(context, deadline, change.bytes()) {
+        if let Err(why) = admit_change(context, &change) {
             context.refuse(owner, why);
             return None;
         }

@@ -25,6 +25,11 @@ impl Coordinator {
         self.transactions.start(&mut Context { now, shared: &mut self.shared, out }, live, request);
     }
 
+    /// Counts an access that starts on this shard, until its [`Effect::AccessEnded`].
+    pub fn count_access(&mut self) {
+        self.shared.load.accesses += 1;
+    }
+
     /// Starts the access that writes the `value` of a commit under the decision key of `head`.
     pub fn start_commit(
         &mut self,

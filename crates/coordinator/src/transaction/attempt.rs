@@ -186,7 +186,8 @@ impl Transaction {
             Ran::Finished(output, writes) => {
                 let written: usize =
                     writes.iter().filter_map(|(_, new)| new.value.as_ref()).map(Bytes::len).sum();
-                let bytes = self.request.program.bytes() + self.reads.bytes + written + output.bytes();
+                // Values that the program only sets share its memory.
+                let bytes = self.request.program.bytes().max(written) + self.reads.bytes + output.bytes();
                 step.context.load().set_bytes(&mut self.charge, bytes as u64);
                 (self.output, self.writes) = (Some(output), writes);
                 if self.writes.is_empty() { self.check(step, None) } else { self.stamp(step) }

@@ -138,6 +138,7 @@ impl Requests {
         kind: AccessKind,
     ) {
         let Owner::Access(ticket) = head.owner else { unreachable!("an access has a ticket") };
+        self.coordinator.count_access();
         match kind {
             AccessKind::Read { .. } => self.begin_access_read(head),
             AccessKind::Round(mut step) => {

@@ -95,8 +95,9 @@ fn requests_of_each_protocol_are_counted_once_with_any_number_of_shards() {
             ("http get QUORUM deleted", 1),
             ("http put QUORUM written", 1),
             ("resp change none written", 1),
-            ("resp get QUORUM found", 2),
-            ("resp get QUORUM not_found", 1),
+            // `MGET` reads keys that were just written twice.
+            ("resp get QUORUM found", 4),
+            ("resp get QUORUM not_found", 2),
             ("resp put QUORUM written", 1),
             ("tcp get QUORUM found", 1),
             ("tcp get QUORUM not_found", 1),

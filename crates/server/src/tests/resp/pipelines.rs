@@ -80,8 +80,10 @@ fn commands_of_many_keys_are_taken_as_bulk_loaders_send_them() {
     let keys: Vec<String> = (0..20_000).map(|k| format!("key:{k}")).collect();
     let pairs: Vec<&str> = keys.iter().flat_map(|key| [&**key, "v"]).collect();
     let on_all = |name| array(&[&[name], &*keys.iter().map(|key| &**key).collect::<Vec<_>>()].concat());
-    client.send(array(&[&["MSET"], &*pairs].concat()).as_bytes());
-    client.expect("+OK\r\n");
+    for pairs in pairs.chunks(2 * quorate_wire::AnyKeys::WRITTEN_KEYS_MAX) {
+        client.send(array(&[&["MSET"], pairs].concat()).as_bytes());
+        client.expect("+OK\r\n");
+    }
     client.send(on_all("MGET").as_bytes());
     client.expect(&format!("*20000\r\n{}", "$1\r\nv\r\n".repeat(20_000)));
     // Each key of a DEL takes a round, so it gets fewer: still many times as many as run at once.
