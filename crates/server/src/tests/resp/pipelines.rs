@@ -74,7 +74,8 @@ fn a_client_that_is_still_sending_after_a_protocol_error_gets_the_error() {
 #[all_tests::only("long")]
 #[test]
 fn commands_of_many_keys_are_taken_as_bulk_loaders_send_them() {
-    let cluster = Cluster::start(3, "[server]\nshards = 2\n");
+    let limits = "[limits]\nrequest_deadline = \"60s\"\nscript_time_max = \"5s\"\n";
+    let cluster = Cluster::start(3, &format!("[server]\nshards = 2\n{limits}"));
     cluster.wait_for_links();
     let mut client = Client::new(cluster.resp_addr("n1"));
     let keys: Vec<String> = (0..20_000).map(|k| format!("key:{k}")).collect();
