@@ -208,7 +208,8 @@ fn each_bug_of_serial_keyspaces_fails_a_seed_of_its_scenario_that_passes_without
     for (name, bugs) in SERIAL_BUGS {
         let plan = Scenario::named(name).expect("it is shipped").plan().unwrap();
         for bug in *bugs {
-            let mut plans = (1..=SERIAL_SEEDS_MAX).map(|seed| Plan { seed, ..plan.clone() });
+            let seeds = [plan.seed].into_iter().chain(1..=SERIAL_SEEDS_MAX);
+            let mut plans = seeds.map(|seed| Plan { seed, ..plan.clone() });
             match plans.find(|plan| !planted(bug).run(plan).passed()) {
                 Some(plan) => {
                     assert!(run(&plan).passed(), "{name} fails with seed {} without any bug", plan.seed);
