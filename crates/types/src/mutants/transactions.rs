@@ -23,7 +23,7 @@ mutants! {
     GetShowsOld: "a read at a majority returns the old state of an intent",
     GetShowsOldIfUndecided: "the same, but only if a short wait has not ended the intent",
     ChangeIgnoresIntent: "a change builds on the old state of an intent",
-    PlainExpireOnIntent: "a change of the expiry at a majority is a plain write",
+    PlainExpireOnIntent: "a put that keeps the expiry at a majority is a plain write",
     WaitingChangeBlocksKey: "a change that waits for an intent keeps later rounds of its key waiting",
     FinisherOnlyReads: "a finisher that finds no decision writes no tombstone",
     LaterCommitDeleted: "a finisher writes its tombstone over the commit of a later transaction",
