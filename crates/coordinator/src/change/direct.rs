@@ -92,7 +92,8 @@ impl DirectChanges {
         };
         let value = accept.record.as_ref().and_then(|record| record.value.as_ref());
         waiter.report_if_large(context, value);
-        if matches!(waiter.change.kind, ChangeKind::SentOnce) {
+        // A step must remain one, because its failure goes to its transaction.
+        if matches!(waiter.change.kind, ChangeKind::SentOnce) && waiter.change.step().is_none() {
             // The next request reuses their memory while it is still in the processor's cache.
             waiter.change.work = Work::Nothing;
         }
