@@ -39,7 +39,7 @@ pub(crate) struct Counts {
     pub reserved: u64,
     /// The times at which the records expire.
     pub expiries: Expiries,
-    /// The values with the reserved expiry. They don't count as expiring.
+    /// The intents, and the other values with the reserved expiry. They don't count as expiring.
     pub unfinished: Unfinished,
 }
 
@@ -59,10 +59,9 @@ impl Counts {
         }
         self.saved_bytes += held.saved_bytes();
         self.unevictable_bytes += (key.len() + held.unevictable_bytes()) as u64;
-        if expires(record) {
-            if record.expiry.is_unfinished() {
-                return self.add_unfinished(key, held);
-            }
+        if held.is_unfinished() {
+            self.add_unfinished(key, held);
+        } else if expires(record) {
             self.expiring += 1;
             self.expiries.add(record.expiry, amount(key, held));
         }
@@ -70,13 +69,11 @@ impl Counts {
 
     pub fn subtract(&mut self, key: &[u8], held: Held<'_>) {
         let record = held.record;
-        if expires(record) {
-            if record.expiry.is_unfinished() {
-                self.subtract_unfinished(key, held);
-            } else {
-                self.expiring -= 1;
-                self.expiries.subtract(record.expiry, amount(key, held));
-            }
+        if held.is_unfinished() {
+            self.subtract_unfinished(key, held);
+        } else if expires(record) {
+            self.expiring -= 1;
+            self.expiries.subtract(record.expiry, amount(key, held));
         }
         *self.count(record) -= 1;
         self.reserved -= u64::from(is_reserved(key, record));
@@ -125,7 +122,9 @@ impl Counts {
         };
         let (before, after) = (old.expiry(), new.expiry());
         let has_same_size = plain_bytes(old).is_some_and(|bytes| plain_bytes(new) == Some(bytes))
-            && old.chain.len() == new.chain.len();
+            && old.chain.len() == new.chain.len()
+            && !old.is_intent()
+            && !new.is_intent();
         match (before.at_ms, after.at_ms) {
             (None, None) if has_same_size => {}
             (Some(_), Some(_)) if has_same_size && !before.is_unfinished() && !after.is_unfinished() => {
@@ -142,7 +141,7 @@ impl Counts {
     /// Counts `new` in place of `old`, which is the same record with its value in another form.
     pub fn convert(&mut self, key: &[u8], old: Held<'_>, new: Held<'_>) {
         self.saved_bytes = self.saved_bytes + new.saved_bytes() - old.saved_bytes();
-        if expires(old.record) && !old.expiry().is_unfinished() {
+        if expires(old.record) && !old.is_unfinished() {
             self.expiries.add(new.expiry(), amount(key, new));
             self.expiries.subtract(old.expiry(), amount(key, old));
         }

@@ -9,9 +9,10 @@
 //!
 //! Invariants:
 //! - `checkpoint` is that of the record's last change: the run that covers this number has the record, or will have it;
-//! - a *pinned* record is never cold: tombstones, small values and votes, and siblings until they are [rewritten](crate::siblings).
+//! - a *pinned* record is never cold: tombstones, small values, votes, intents, and siblings until they are [rewritten](crate::siblings).
 
 use bytes::{BufMut, Bytes};
+use quorate_types::intent::Intent;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
     Expiry, Merge, Record, RecordKind, RecordRef, Timestamp, TruncationMark, Version, value_hash,
@@ -84,6 +85,18 @@ impl<'a> Held<'a> {
         self.record.value.is_none()
     }
 
+    /// Whether it is an intent. A later write of only the expiry takes its reserved one, so it is pinned, and its value shows that.
+    #[inline]
+    pub(crate) fn is_intent(self) -> bool {
+        self.residency == Residency::Pinned && self.record.value.is_some_and(Intent::marks)
+    }
+
+    /// Whether it is an intent, or another value with the reserved expiry, such as a commit.
+    #[inline]
+    pub fn is_unfinished(self) -> bool {
+        self.is_intent() || self.expiry().is_unfinished() && !self.record.is_deleted()
+    }
+
     /// The whole record, if it is in memory and not compressed.
     pub fn resident(self) -> Option<RecordRef<'a>> {
         (!self.has_stub()).then_some(self.record)
@@ -101,7 +114,7 @@ impl<'a> Held<'a> {
     pub(crate) fn unevictable_bytes(self) -> usize {
         let bytes = self.record.value.map_or(0, <[u8]>::len);
         let kept = match RecordKind::of(self.version(), self.expiry()) {
-            RecordKind::Plain if bytes <= PINNED_BYTES_MAX => bytes,
+            RecordKind::Plain if bytes <= PINNED_BYTES_MAX || self.is_intent() => bytes,
             RecordKind::Plain => STUB_BYTES,
             _ => self.unevictable_bytes_of_siblings(),
         };
@@ -109,10 +122,10 @@ impl<'a> Held<'a> {
     }
 
     /// Its record with an empty value in place of its own, for a caller that asks only whether the key exists and until when.
-    /// `None` with siblings, whose versions and expiries are in the value.
+    /// `None` for siblings and intents, whose versions and expiries are in the value.
     pub(crate) fn without_value(self) -> Option<Record> {
         let value = self.record.value.map(|_| Bytes::new());
-        (!self.has_siblings()).then_some(Record { version: self.version(), value, expiry: self.expiry() })
+        (!self.has_siblings() && !self.is_intent()).then_some(Record { version: self.version(), value, expiry: self.expiry() })
     }
 
     /// The [`value_hash`] of its value; `None` for a tombstone.
@@ -147,11 +160,11 @@ impl<'a> Held<'a> {
     /// `record`, as changed in `checkpoint`. It is pinned if it must be, or `residency` says so.
     #[inline]
     pub(crate) fn new(record: RecordRef<'a>, residency: Residency, checkpoint: u64) -> Held<'a> {
-        let is_small = record.value.is_none_or(|value| value.len() <= PINNED_BYTES_MAX);
+        let stays = record.value.is_none_or(|value| value.len() <= PINNED_BYTES_MAX || Intent::marks(value));
         // Deleted siblings are a tombstone, and only the value shows whether a record with their mark has siblings at all.
         let is_marked = || record.expiry.marks_siblings(record.version);
         let must_pin = residency == Residency::Cached
-            && (is_small || is_marked() && (record.is_deleted() || !record.has_siblings()));
+            && (stays || is_marked() && (record.is_deleted() || !record.has_siblings()));
         let residency = if must_pin { Residency::Pinned } else { residency };
         Held { record, residency, heat: Heat::default(), checkpoint, chain: &[] }
     }

@@ -4,7 +4,6 @@
 //! same versions and expiry as their records. Siblings are always listed whole, and fetched for that, because their versions are in the value.
 //! So are intents, whose value says whether the key existed before.
 
-use quorate_types::intent::is_decision_key;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 
 use crate::held::{Held, Residency};
@@ -28,7 +27,7 @@ impl ListedValues {
     pub(crate) fn of<'a>(self, key: &[u8], held: Held<'a>) -> Held<'a> {
         let is_wanted = match self {
             ListedValues::All => true,
-            ListedValues::None => held.expiry().is_unfinished() && !is_decision_key(key),
+            ListedValues::None => held.is_intent(),
             ListedValues::PossibleHeads => {
                 held.expiry().at_ms.is_none() && !key.starts_with(&RESERVED_KEY_PREFIX)
             }

@@ -14,6 +14,7 @@ pub(crate) mod votes;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_types::intent::Intent;
 use quorate_types::{
     BucketId, KeyspaceId, Merge, PARTITIONS, PageStart, PartitionId, Record, RecordRef, Timestamp, Token,
     TruncationMark, mutant,
@@ -212,7 +213,7 @@ impl Store {
         }
         let merge = merge.ok()?;
         if merge == Merge::Changed {
-            self.unfinished_applied += u64::from(record.expiry.is_unfinished());
+            self.unfinished_applied += u64::from(record.expiry.is_unfinished() || record.value.is_some_and(Intent::marks));
             self.damage.on_changed(id, hashed);
             if let Some(journal) = &mut self.journal {
                 journal.push(id, hashed);
@@ -396,7 +397,7 @@ impl Store {
         self.record_of(keyspace, held).map_or(Access::Pending(NO_FETCH), |record| Access::Ready(Some(record)))
     }
 
-    /// [`Store::read`] with an empty value in place of the real one, which may be on disk. Only siblings are read as usual.
+    /// [`Store::read`] with an empty value in place of the real one, which may be on disk. Only siblings and intents are read as usual.
     pub fn read_without_value(
         &self,
         keyspace: KeyspaceId,

@@ -1,4 +1,4 @@
-//! Lists the values that have the expiry of an unfinished transaction, so that they are found without reading any other record.
+//! Lists the records of unfinished transactions, so that they are found without reading any other record.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +28,8 @@ impl Unfinished {
 }
 
 impl Store {
-    /// The values of a keyspace with [the reserved expiry](quorate_types::Expiry::is_unfinished), in the order of their keys: intents,
-    /// commits, and values that have kept the expiry of an intent. Those of partitions that are not loaded yet are missing.
+    /// The [unfinished](Held::is_unfinished) values of a keyspace, in the order of their keys: intents, commits, and
+    /// values that have kept the expiry of an intent. Those of partitions that are not loaded yet are missing.
     pub fn unfinished(&self, keyspace: KeyspaceId) -> impl Iterator<Item = (Token, &[u8], Held<'_>)> {
         let keys = self.keyspaces.get(&keyspace).into_iter().flat_map(|it| it.counts.unfinished.0.keys());
         keys.filter_map(move |key| {
@@ -39,7 +39,7 @@ impl Store {
         })
     }
 
-    /// How many records with that expiry were applied since the start, in any keyspace.
+    /// How many such records were applied since the start, in any keyspace.
     pub fn unfinished_applied(&self) -> u64 {
         self.unfinished_applied
     }
@@ -47,7 +47,7 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
-    use quorate_types::intent::{TransactionId, UNFINISHED_AT_MS};
+    use quorate_types::intent::{Intent, NewState, TransactionId, UNFINISHED_AT_MS};
     use quorate_types::{BucketId, Expiry, NodeId, Record, Version};
 
     use super::*;
@@ -99,6 +99,21 @@ mod tests {
             assert_eq!(listed(&store) == b"k", is_listed, "{record:?}");
         }
         assert_eq!((store.unfinished_applied(), store.live_keys(KEYSPACE, 0)), (4, [0, 0, 0]));
+    }
+
+    #[test]
+    fn an_intent_stays_listed_and_in_memory_whatever_its_expiry() {
+        let id = TransactionId { version: version(1), decision: version(1) };
+        let value = Intent { id, old: None, old_since: None, new: NewState::default() }.encode();
+        let intent = Record::put(version(2), value.clone(), Some(UNFINISHED_AT_MS));
+        let persist = Record { expiry: Expiry { version: version(3), at_ms: None }, ..unfinished(1) };
+        for records in [[intent.clone(), persist.clone()], [persist, intent]] {
+            let mut store = store_with(&records.map(|record| (&b"k"[..], record)));
+            let (.., held) = store.unfinished(KEYSPACE).next().unwrap();
+            assert_eq!((held.is_cached(), held.without_value(), held.expiry().at_ms), (false, None, None));
+            apply(&mut store, b"k", &Record::put(version(4), vec![0; value.len()], None));
+            assert_eq!(listed(&store), b"");
+        }
     }
 
     #[test]

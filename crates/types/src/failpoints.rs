@@ -118,6 +118,7 @@ const TABLE: &[(&str, Kind, &str)] = &[
     ("erasure.runs_erased", C, "the runs are erased, the time of the erasure is not stored"),
     ("merge.impatient", R, "merges and samples of runs do not wait until checkpoints have paused"),
     ("serial.commit_waits", R, "a commit waits for the puts of earlier writes, although those are small"),
+    ("transaction.finished_early", R, "a finisher starts without giving the coordinator time"),
 ];
 
 impl Point {

@@ -3,8 +3,8 @@
 //! Both are ordinary records for logs, hints, repair and moves. Their values begin with the [`MARK`] of collections and a code that no
 //! collection has, so no client can write one. Their expiry is [`UNFINISHED_AT_MS`], which shows in digests and prevents a purge.
 //!
-//! A write of only the value or only the expiry, at a level below a majority, can leave one of these signs without the other. So the
-//! expiry only says where to look, and the value decides.
+//! A write of only the value or only the expiry can leave one of these signs without the other, and then the value decides. Stores keep
+//! intents in memory for that, and a replica never sends the mere digest of one that has another expiry.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;

@@ -289,9 +289,10 @@ impl Transaction {
             }
             (Phase::Reading | Phase::Laying(_), AccessResult::Found(found)) => self.on_read(key, found),
             (&mut Phase::Checking(id), AccessResult::Found(Found { record, .. })) => {
-                let has_intent = || record.as_ref().and_then(Record::intent_id) == id;
+                // A write of only the expiry counts as a put does: before the check, it fails the attempt.
+                let is_laid = |it: &Record| it.intent_id() == id && it.expiry.is_unfinished();
                 if !(if self.is_written(&key) {
-                    has_intent()
+                    record.as_ref().is_some_and(is_laid)
                 } else {
                     self.reads.is_unchanged(&key, record.as_ref())
                 }) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::intent::TransactionId;
-use quorate_types::{KeyspaceId, Level, Mono, Receipt, Record, Refusal, mutant};
+use quorate_types::{KeyspaceId, Level, Mono, Receipt, Record, Refusal, mutant, rarely};
 use quorate_wire::{FailedIn, Failure, Hold, Holder};
 
 use crate::answer::ReadEnd;
@@ -97,7 +97,8 @@ impl Waits {
             return None;
         }
         let is_abandoned = waited >= FINISH_AFTER + 8 * context.step_time(live, head.keyspace)
-            || !context.shared.is_alive(live, id.version.node);
+            || !context.shared.is_alive(live, id.version.node)
+            || rarely!("transaction.finished_early");
         let level = if let Blocked::Read(read) = request { read.level } else { Some(Level::Linearizable) };
         let read = Head { owner: Owner::Wait(slot.0), level, needs_value: true, ..head.clone() };
         Some(Poll { read, abandoned: is_abandoned.then_some(*id) })

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_coordinator::KeyId;
 use quorate_store::{Held, Store};
 use quorate_types::intent::is_decision_key;
-use quorate_types::{BucketId, KeyspaceId, Limit, Mono, Token, Version, mutant};
+use quorate_types::{BucketId, KeyspaceId, Limit, Mono, Token, Version, mutant, rarely};
 
 use super::{Job, time_until_turn};
 use crate::config::ShardConfig;
@@ -101,7 +101,8 @@ impl Sweep {
 
     fn start_finishers(&mut self, cx: &mut Context) {
         let now = cx.now.mono;
-        let mut due: Vec<_> = self.seen.iter_mut().filter(|(_, seen)| seen.due <= now).collect();
+        let is_due = |seen: &Seen| seen.due <= now || rarely!("transaction.finished_early");
+        let mut due: Vec<_> = self.seen.iter_mut().filter(|(_, seen)| is_due(seen)).collect();
         mutant!(transactions::IntentNotSwept => due.retain(|((_, key), _)| is_decision_key(key)));
         mutant!(transactions::DecisionNotSwept => due.retain(|((_, key), _)| !is_decision_key(key)));
         // Records that can't be finished must not keep the others waiting.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_coordinator::{PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
 use quorate_store::{Access, Store, Ticket};
+use quorate_types::intent::Intent;
 use quorate_types::{BucketId, KeyVote, KeyspaceId, Limit, Record, Refusal, Token, crash_point, mutant};
 use quorate_wire::{
     ChainedRecord, FullIf, IfBehind, PageResult, PeerMessage, RangeAsk, ReadDigest, ReadResult,
@@ -211,8 +212,9 @@ impl Reader<'_> {
         full: FullIf,
     ) -> ReadResult {
         match (record, full) {
+            // Without its reserved expiry, the digest of an intent would look like that of any value.
             (Some(Record { version, value: Some(value), expiry }), FullIf::UpTo(max))
-                if value.len() > max as usize =>
+                if value.len() > max as usize && (!Intent::marks(&value) || expiry.is_unfinished()) =>
             {
                 let hash = self.store.hash_of(keyspace, token, key, &value);
                 ReadResult::Digest(ReadDigest {

@@ -193,7 +193,7 @@ pub(super) fn check_disk_for_proposal(
 
 /// Whether a proposal for `key`, which has `held` here, is a decision or replaces an intent. A refusal would leave keys blocked.
 fn ends_transaction(held: Option<Held<'_>>, key: &[u8]) -> bool {
-    is_decision_key(key) || held.is_some_and(|held| held.expiry().is_unfinished())
+    is_decision_key(key) || held.is_some_and(Held::is_unfinished)
 }
 
 /// Refuses a promise for a new key while memory is nearly full. A journal is only one key, and no queue can be emptied without it.

@@ -56,7 +56,7 @@ pub enum TransactionKind {
     Puts,
     /// Atomic changes of one key.
     Changes,
-    /// Changes of an expiry alone, to a time beyond the run.
+    /// Changes of an expiry alone, to a time beyond the run, and puts that keep the expiry.
     Expiries,
     /// Plain reads at a majority.
     Gets,
@@ -165,7 +165,13 @@ pub(super) fn late_coordinators(draw: &mut Stream, plan: &mut Plan) {
     while at_ms + busy_ms < plan.run_ms {
         let (node, ms) =
             (plan.random_node(draw), pick(draw, &[500, 1_100, 1_100, 1_100, 1_100, 3_500]) + draw.below(400));
-        let (what, by) = (vec![Sets, Skews, Transfers], vec![node]);
+        let rival = 1 + node % plan.cluster.nodes;
+        let (what, mut by) = (vec![Sets, Skews, Transfers], vec![node]);
+        // Its own copies then lack what the rival has written.
+        if rival != node && draw.one_in(3) {
+            by.push(rival);
+            plan.add_fault(at_ms, Fault::Clog { from: rival, to: node, ms: busy_ms });
+        }
         let busy =
             TransactionClients { every_ms: 2, for_ms: busy_ms, what, joins: true, by, ..clients.clone() };
         plan.add_transactions(at_ms, busy.clone());

@@ -1,6 +1,6 @@
 //! What the logs and the answers may show of the transactions of ordinary keyspaces.
 //!
-//! - M5: an intent has the reserved expiry, and no write of an expiry alone follows it. No answer shows an intent or a decision key.
+//! - M5: an intent is laid with the reserved expiry, and no write of a value alone inherits that. No answer shows an intent or a decision key.
 //! - M6: a commit is first logged with its id as its version, and not below a seal.
 //! - M7: a commit that a majority has stays until all of its intents are replaced. No intent is rolled back before its commit is, if
 //!   any replica takes that.
@@ -52,11 +52,11 @@ impl Intents {
         }
         let (id, version) = ((keyspace, Bytes::copy_from_slice(key)), record.version);
         let before = self.newest.get(&id).cloned();
-        let splits_intent =
-            |it: &Record| it.intent_id().is_some() && version <= it.version && it.version < record.newest();
-        if (intent.is_some() || before.as_ref().is_some_and(splits_intent)) && !record.expiry.is_unfinished()
-        {
+        let is_split = |it: &Record| it.intent_id().is_some() && record.expiry.version < it.version;
+        if intent.is_some() && version == record.expiry.version && !record.expiry.is_unfinished() {
             cx.violated(format!("n{k} gives an intent of {} another expiry (M5)", key.escape_ascii()));
+        } else if before.as_ref().is_some_and(|it| it.version < version && is_split(it)) {
+            cx.violated(format!("n{k} gives a value of {} the expiry of an intent (M5)", key.escape_ascii()));
         }
         if let Some(commit) = commit {
             let sealed = cx.store_of(k, key).sealed(keyspace, cx.partition_of(key));

@@ -18,12 +18,13 @@ pub(in crate::run) const RECOVERY: Duration = Duration::from_secs(5);
 /// The time between two looks at a cluster that is recovering.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// The rare branches that refuse, delay or repeat a request as a limit or a lost link would.
-const DISTURBING: [Point; 5] = [
+const DISTURBING: [Point; 6] = [
     Point::named("link.closed"),
     Point::named("peer.overloaded"),
     Point::named("write.overloaded"),
     Point::named("linearizable.late"),
     Point::named("handoff.repeats"),
+    Point::named("transaction.finished_early"),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

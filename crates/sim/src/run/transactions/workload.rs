@@ -14,6 +14,8 @@ use crate::run::serial::workload::{Form, Program};
 
 /// The beginning of all their keys.
 pub(in crate::run) const KEYS: &str = "group-";
+/// The end of the value of a put that keeps the expiry.
+const KEEPS_EXPIRY: char = 'k';
 
 /// A request as the clients send it.
 #[derive(Clone, Debug)]
@@ -74,6 +76,7 @@ impl Request {
             (Kind::Puts, 0) => return plain(format!("DELETE {a}")),
             (Kind::Puts, _) => return plain(format!("SET {a} {value}")),
             (Kind::Changes, _) => return plain(format!("APPEND {a} +{id}")),
+            (Kind::Expiries, 0 | 1) => return plain(format!("SET {a} {value}{KEEPS_EXPIRY}")),
             (Kind::Expiries, _) => return plain(format!("PEXPIRE {a}")),
             (Kind::Gets, _) => return plain(format!("GET {a}")),
             (Kind::Backups, _) => unreachable!("a backup is no request"),
@@ -111,7 +114,13 @@ impl Request {
             let (key, expiry) = (key.to_owned().into(), ExpiryRequest::TtlMs(DISTANT_TTL_MS));
             return RequestBody::Expire { keyspace, key, expiry, read: level, write: level, version: None };
         } else if !self.is_transaction() {
-            return self.program.native_body(cluster, keyspace, level);
+            let mut body = self.program.native_body(cluster, keyspace, level);
+            if let RequestBody::Put { expiry, .. } = &mut body
+                && words[2].ends_with(KEEPS_EXPIRY)
+            {
+                *expiry = ExpiryRequest::Keep;
+            }
+            return body;
         }
         let mut program = self.program.for_node();
         program.any_keys = Some(AnyKeys { level, is_mere_deletion: false });
