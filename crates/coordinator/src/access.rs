@@ -9,7 +9,7 @@ use quorate_types::{KeyspaceId, Level, Mono, Record, Version};
 use quorate_wire::{Failure, Holder};
 
 /// Identifies an access, and says where its result goes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AccessTicket {
     /// The shard of the transaction. The node fills it in.
     pub shard: u8,
@@ -52,6 +52,9 @@ pub enum AccessKind {
     Round(Box<RoundStep>),
     /// It writes this value of a commit, with this ballot.
     Commit(Version, Bytes),
+    /// It puts all values of a transaction as one atomic batch of the log, if the shard of the key has the only copy of each.
+    /// Otherwise its result is a conflict.
+    Puts(Vec<(Bytes, NewState)>),
 }
 
 /// What a round does with the record of its key. Each step may be repeated, so no chain needs to list it.
@@ -123,7 +126,7 @@ pub enum AccessResult {
     Conflict(Option<Version>),
     /// It has failed. A round may still take effect, but a commit never does.
     Failed(Failure),
-    /// A commit may or may not take effect.
+    /// A commit or a batch of puts may or may not take effect.
     Unknown,
 }
 

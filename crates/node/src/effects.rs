@@ -156,6 +156,7 @@ struct Mark {
     end: usize,
     kind: u8,
     must_be_durable: bool,
+    followers: u32,
 }
 
 /// One record of a [`LogBuffer`].
@@ -169,6 +170,16 @@ pub struct LogRecord<'a> {
     pub bytes: &'a [u8],
     /// Whether it counts as logged only once it is synced, whatever the log's sync policy is.
     pub must_be_durable: bool,
+    /// How many of the next records are one atomic batch with it. They have its durability.
+    pub followers: u32,
+}
+
+impl<'a> LogRecord<'a> {
+    /// The kinds and payloads of its atomic batch. Its followers are the next of `later`.
+    pub fn batch(self, later: impl Iterator<Item = LogRecord<'a>>) -> Vec<(u8, [&'a [u8]; 1])> {
+        let records = std::iter::once(self).chain(later.take(self.followers as usize));
+        records.map(|record| (record.kind, [record.bytes])).collect()
+    }
 }
 
 impl LogBuffer {
@@ -176,9 +187,9 @@ impl LogBuffer {
     pub fn records(&self) -> impl ExactSizeIterator<Item = LogRecord<'_>> {
         (0..self.marks.len()).map(|at| {
             let start = at.checked_sub(1).map_or(0, |before| self.marks[before].end);
-            let Mark { end, kind, must_be_durable } = self.marks[at];
+            let Mark { end, kind, must_be_durable, followers } = self.marks[at];
             let bytes = &self.bytes[start..end];
-            LogRecord { sequence: self.first + at as u64, kind, bytes, must_be_durable }
+            LogRecord { sequence: self.first + at as u64, kind, bytes, must_be_durable, followers }
         })
     }
 
@@ -221,6 +232,11 @@ impl LogBuffer {
         self.marks.last_mut().expect("a record was just appended").must_be_durable = true;
     }
 
+    /// Makes the last record the first of an atomic batch, with so many of the next ones.
+    pub(crate) fn begin_batch(&mut self, followers: usize) {
+        self.marks.last_mut().expect("a record was just appended").followers = followers as u32;
+    }
+
     fn append(&mut self, sequence: u64, kind: u8, encode: impl FnOnce(&mut Vec<u8>)) -> &mut Mark {
         if self.marks.is_empty() {
             self.first = sequence;
@@ -229,7 +245,7 @@ impl LogBuffer {
         assert_eq!(sequence, expected, "log records are numbered without gaps");
         encode(&mut self.bytes);
         prefetch_after(&self.bytes[..]);
-        self.marks.push(Mark { end: self.bytes.len(), kind, must_be_durable: false });
+        self.marks.push(Mark { end: self.bytes.len(), kind, must_be_durable: false, followers: 0 });
         self.marks.last_mut().expect("one was pushed just now")
     }
 }

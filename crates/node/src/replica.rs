@@ -62,7 +62,7 @@ use crate::event::Drain;
 use crate::outcome::JobResult;
 use crate::peers::rooms::NodeRoom;
 use crate::timers::earliest;
-use crate::waiter::Waiter;
+use crate::waiter::{Mutation, Waiter};
 
 /// Records that are prefetched together before they are written or read.
 pub(crate) const READ_AHEAD: usize = 32;
@@ -296,7 +296,10 @@ impl LocalReplica {
     pub(crate) fn apply_next(&mut self, cx: &mut Context) -> Applied {
         let Storage { store, log, .. } = &mut self.storage;
         let Some(entry) = log.peek_durable() else { return Applied::Nothing };
-        if store.needs_checkpoint() {
+        // No read or checkpoint may see a part of an atomic batch.
+        if store.needs_checkpoint()
+            && !matches!(entry, Entry::Mutation(Mutation { waiter: Waiter::InBatch, .. }))
+        {
             self.stall = Some(Stall::Checkpoint);
             return Applied::Nothing;
         }

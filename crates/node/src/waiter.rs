@@ -2,8 +2,8 @@
 //!
 //! The links and the log store these tags and return them with the result, so they need not know the parts above them.
 
-use quorate_coordinator::{PageHandle, ReadHandle, WriteHandle};
-use quorate_types::{BucketId, KeyedRecord, Mono};
+use quorate_coordinator::{AccessTicket, PageHandle, ReadHandle, WriteHandle};
+use quorate_types::{BucketId, KeyedRecord, Mono, Version};
 use quorate_wire::{LinkEpoch, Purpose};
 
 use crate::cross_shard::HintSlot;
@@ -24,6 +24,10 @@ pub(crate) enum Waiter {
     Pull(u64),
     /// The job that hands over this surplus bucket.
     Surplus(BucketId),
+    /// The transaction whose atomic batch begins with this write.
+    Transaction(AccessTicket, Version),
+    /// Nobody, because it is a further write of such a batch.
+    InBatch,
 }
 
 /// A write that a peer sent.

@@ -8,8 +8,8 @@
 //! Plain reads at a majority wait for unfinished transactions. So if all versions that they find are old, or are still there once
 //! all keys are read, the keys had these values at one moment. Only a transaction is sure to end under constant writes.
 //!
-//! A transaction that is refused has written nothing. The command then runs key by key if it only reads or deletes and has reached a
-//! limit, or if the cluster has no transactions yet.
+//! A transaction that is refused has written nothing. The command then runs key by key if it only deletes and has reached a limit,
+//! or if the cluster has no transactions yet.
 //!
 //! Invariant: it *claims* its keys in the [order](crate::order) of its connection from before its first request until after its last.
 //! If it can't name them, it runs alone.
@@ -258,15 +258,14 @@ impl AnyKeysCommand {
 
     fn may_run_key_by_key(&self, response: &ResponseBody) -> bool {
         let is_deletion = self.program.any_keys.is_some_and(|it| it.is_mere_deletion);
-        let has_no_limits = is_deletion || self.only_reads() && self.by_key.is_some();
         match response {
             ResponseBody::Executed(executed) => {
-                has_no_limits && matches!(executed.output, Output::Aborted { limit: Some(_), .. })
+                is_deletion && matches!(executed.output, Output::Aborted { limit: Some(_), .. })
             }
             ResponseBody::Failed(_, Failure::Refused(refusal)) => match refusal {
                 Refusal::NotUpgraded { .. } => is_deletion || self.by_key.is_some(),
-                Refusal::Exceeds { .. } => has_no_limits,
-                Refusal::DiskFull
+                Refusal::Exceeds { .. }
+                | Refusal::DiskFull
                 | Refusal::MemoryFull
                 | Refusal::NeededReplica(_)
                 | Refusal::QuotaReached { .. } => is_deletion,

@@ -125,7 +125,11 @@ impl<'a> Held<'a> {
     /// `None` for siblings and intents, whose versions and expiries are in the value.
     pub(crate) fn without_value(self) -> Option<Record> {
         let value = self.record.value.map(|_| Bytes::new());
-        (!self.has_siblings() && !self.is_intent()).then_some(Record { version: self.version(), value, expiry: self.expiry() })
+        (!self.has_siblings() && !self.is_intent()).then_some(Record {
+            version: self.version(),
+            value,
+            expiry: self.expiry(),
+        })
     }
 
     /// The [`value_hash`] of its value; `None` for a tombstone.

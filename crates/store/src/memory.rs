@@ -213,7 +213,8 @@ impl Store {
         }
         let merge = merge.ok()?;
         if merge == Merge::Changed {
-            self.unfinished_applied += u64::from(record.expiry.is_unfinished() || record.value.is_some_and(Intent::marks));
+            self.unfinished_applied +=
+                u64::from(record.expiry.is_unfinished() || record.value.is_some_and(Intent::marks));
             self.damage.on_changed(id, hashed);
             if let Some(journal) = &mut self.journal {
                 journal.push(id, hashed);

@@ -46,7 +46,7 @@ pub(crate) struct DirectChanges {
 }
 
 /// Whether this node is the only replica of `bucket`, and the bucket does not move.
-pub(super) fn has_only_copy(shared: &Shared, bucket: BucketId) -> bool {
+pub(crate) fn has_only_copy(shared: &Shared, bucket: BucketId) -> bool {
     let Some(keyspace) = shared.topology.keyspace(bucket.keyspace) else { return false };
     let (sets, node) = (keyspace.replica_sets(bucket.partition), shared.config.node);
     mutant!(changes::DirectWhileMoving if matches!(sets, ReplicaSets::Joint(&[old], _) if old == node) => return true);

@@ -1,10 +1,11 @@
 //! The entry points for transactions, for their accesses, and for the requests that wait for them.
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Now, Version};
+use quorate_types::{BucketId, KeyspaceId, Now, Version};
 
 use super::Coordinator;
 use crate::access::{AccessResult, AccessTicket};
+use crate::change::direct::has_only_copy;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::head::{Head, KeyId};
@@ -23,6 +24,11 @@ impl Coordinator {
         out: &mut Vec<Effect>,
     ) {
         self.transactions.start(&mut Context { now, shared: &mut self.shared, out }, live, request);
+    }
+
+    /// Whether this node is the only replica of `bucket`, and the bucket does not move.
+    pub fn has_only_copy(&self, bucket: BucketId) -> bool {
+        has_only_copy(&self.shared, bucket)
     }
 
     /// Counts an access that starts on this shard, until its [`Effect::AccessEnded`].

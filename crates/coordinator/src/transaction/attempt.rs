@@ -5,6 +5,8 @@
 //!  ▲   └──── it writes nothing ──────▲ └─► answer   │ └─ unknown ─► deciding, as a finisher does
 //!  └── waiting ◄── rolling back ◄── a conflict, or all replicas have refused the commit
 //! ```
+//!
+//! Where keys have only one copy, a program that only sets values first tries *putting* them as one atomic batch of the log.
 
 use std::time::Duration;
 
@@ -40,6 +42,7 @@ enum Phase {
     Reading,
     /// Slow programs have used up their share of the shard until then.
     Delayed(Mono),
+    Putting,
     Stamping,
     Laying(TransactionId),
     /// With the id, unless it writes nothing.
@@ -190,9 +193,19 @@ impl Transaction {
                 let bytes = self.request.program.bytes().max(written) + self.reads.bytes + output.bytes();
                 step.context.load().set_bytes(&mut self.charge, bytes as u64);
                 (self.output, self.writes) = (Some(output), writes);
-                if self.writes.is_empty() { self.check(step, None) } else { self.stamp(step) }
+                if self.writes.is_empty() { self.check(step, None) } else { self.write(step) }
             }
         }
+    }
+
+    fn write(&mut self, step: &mut Step) {
+        let copies = step.context.shared.topology.keyspace(self.request.keyspace).map(|it| it.policy().n);
+        if copies != Some(1) || !self.reads.are_skipped() || self.request.level.required(1).is_err() {
+            return self.stamp(step);
+        }
+        self.phase = Phase::Putting;
+        let puts = (self.writes[0].0.clone(), AccessKind::Puts(self.writes.clone()));
+        self.batch.begin(step, self.terms(), [puts].into_iter());
     }
 
     fn stamp(&mut self, step: &mut Step) {
@@ -238,8 +251,8 @@ impl Transaction {
         mutant!(transactions::CheckWhileLaying if id.is_some() => keys.clear());
         keys.extend(self.writes.iter().map(|(key, _)| key.clone()));
         mutant!(transactions::IntentsUnchecked => keys.retain(|key| !self.is_written(key)));
-        // One read is atomic by itself.
-        if id.is_none() && self.reads.keys().len() == 1 {
+        // One read is atomic by itself. Watched keys need not be of one moment, because `EXEC` compares each.
+        if id.is_none() && (self.reads.keys().len() == 1 || self.request.only_watches()) {
             keys.clear();
         }
         let mut terms = Terms { is_check: true, ..self.terms() };
@@ -273,6 +286,13 @@ impl Transaction {
     pub(super) fn on_result(&mut self, step: &mut Step, ticket: AccessTicket, result: AccessResult) {
         let Some(key) = self.batch.end(ticket) else { return };
         match (&mut self.phase, result) {
+            (Phase::Putting, AccessResult::Done(Some(version))) => {
+                step.context.counters().transactions_committed += 1;
+                return self
+                    .succeed(step, self.writes.iter().map(|(key, _)| (key.clone(), version)).collect());
+            }
+            (Phase::Putting, AccessResult::Unknown) => return self.give_up(step),
+            (Phase::Putting, _) => return self.stamp(step),
             (&mut Phase::Committing(id), result) => return self.on_commit(step, id, result),
             (Phase::Ending(ending), result) if ending.verdict.is_none() => {
                 ending.on_decision(step, &result);
@@ -472,6 +492,7 @@ impl Transaction {
         let (now, is_late) = (step.now(), step.now() >= self.request.deadline + GRACE);
         let silence = Failure::Refused(Refusal::DeadlinePassed);
         match &mut self.phase {
+            Phase::Putting if is_late => self.give_up(step),
             Phase::Committing(_) | Phase::Ending(_) if now >= self.final_deadline => self.give_up(step),
             Phase::Ending(ending) if ending.is_due(step) => _ = ending.begin(step, &mut self.batch),
             Phase::Committing(_) | Phase::Ending(_) | Phase::Over => {}

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Conditions, Context as Parsing, Database, Finished, Need, READ_BYTES_MAX, Records, Stored, Summary,
+    Args, Conditions, Context as Parsing, Database, Finished, Need, READ_BYTES_MAX, Records, Stored, Summary,
     only_sets, time, transaction_too_large, used_keys,
 };
 use quorate_types::intent::{NewState, is_decision_key};
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{KeyspaceId, Level, Limit, Mono, NodeId, Record, Refusal, Timestamp, Version, mutant};
-use quorate_wire::{AnyKeys, Output, Program};
+use quorate_wire::{AnyKeys, Instruction, Output, Program};
 
 use crate::access::{Expected, Found};
 use crate::context::Context;
@@ -45,6 +45,10 @@ pub struct ClientTransaction {
 impl ClientTransaction {
     pub(super) fn is_mere_deletion(&self) -> bool {
         self.program.any_keys.is_some_and(|any_keys| any_keys.is_mere_deletion)
+    }
+
+    pub(super) fn only_watches(&self) -> bool {
+        matches!(&self.program.instructions[..], [Instruction::Command(buffer, spans)] if Args::new(buffer, 0, spans).is(0, "WATCH"))
     }
 
     pub(super) fn only_sets(&self, context: &Context) -> bool {
@@ -136,6 +140,10 @@ impl Reads {
     /// Lets a program that only sets values run without reading any key.
     pub(super) fn skip(&mut self) {
         Arc::make_mut(&mut self.seen).unread = Some(Stored::default());
+    }
+
+    pub(super) fn are_skipped(&self) -> bool {
+        self.seen.unread.is_some()
     }
 
     /// Adds a key. Returns whether it is as an earlier read of this attempt has found it, if there was one.

@@ -59,6 +59,30 @@ impl LocalReplica {
         }
     }
 
+    /// Appends `writes` as one atomic batch, unless any would be refused. They must be newer than all that their keys have or await.
+    pub(crate) fn write_batch(&mut self, cx: &mut Context, writes: Vec<KeyedRecord>, waiter: Waiter) -> bool {
+        /// More than the log needs for a record besides its key and value.
+        const OVERHEAD_BYTES: usize = 96;
+        let (purpose, followers) = (Purpose::Write, writes.len() - 1);
+        let bytes: usize = writes.iter().map(|write| write.bytes() + OVERHEAD_BYTES).sum();
+        let is_admitted = bytes <= cx.config.limits.record_bytes_max
+            && writes.iter().all(|write| {
+                room::check_disk(cx, &self.storage, write).is_ok()
+                    && self.should_log(cx, write, purpose) == Ok(true)
+            });
+        if is_admitted {
+            let mut writes = writes.into_iter();
+            let write = writes.next().expect("a batch has a write");
+            self.append_write(cx, Mutation { write, purpose, waiter });
+            self.storage.sync_atomic(&mut cx.out.log);
+            cx.out.log.begin_batch(followers);
+            writes.for_each(|write| {
+                self.append_write(cx, Mutation { write, purpose, waiter: Waiter::InBatch })
+            });
+        }
+        is_admitted
+    }
+
     /// Appends a record that anti-entropy has pulled. Returns `false` if the store has it already.
     pub(crate) fn append_pulled(
         &mut self,

@@ -2,12 +2,14 @@
 //!
 //! The protocol is in `coordinator/transaction.rs`.
 
+use bytes::Bytes;
 use quorate_coordinator::{
     Access, AccessKind, AccessResult, AccessTicket, ClientChange, ClientTransaction, Head, KeyId, Owner,
     RoundStep,
 };
+use quorate_types::intent::NewState;
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::{KeyspaceId, Limit, Refusal, Token};
+use quorate_types::{Expiry, KeyedRecord, KeyspaceId, Limit, Record, Refusal, Token};
 use quorate_wire::{CHAIN_BYTES_MAX, Failure, Program, Writes};
 
 use super::changes::check_hints;
@@ -17,7 +19,8 @@ use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Recipient, TransactionStep};
 use crate::effects::Effects;
 use crate::peers::protocol::Feature;
-use crate::replica::LocalReplica;
+use crate::replica::{LocalReplica, READ_AHEAD};
+use crate::waiter::Waiter;
 
 const WHAT: &str = "transactions on several keys";
 
@@ -63,7 +66,7 @@ impl Requests {
         }
     }
 
-    pub(super) fn route_result(&mut self, cx: &Context, ticket: AccessTicket, result: AccessResult) {
+    pub(crate) fn route_result(&mut self, cx: &Context, ticket: AccessTicket, result: AccessResult) {
         if usize::from(ticket.shard) == cx.config.shard {
             self.coordinator.on_accessed(cx.now, cx.peers, ticket, result, &mut self.effects);
         } else {
@@ -138,8 +141,15 @@ impl Requests {
         kind: AccessKind,
     ) {
         let Owner::Access(ticket) = head.owner else { unreachable!("an access has a ticket") };
+        if let AccessKind::Puts(values) = kind {
+            if self.put_together(cx, replica, head, values, ticket).is_none() {
+                self.route_result(cx, ticket, AccessResult::Conflict(None));
+            }
+            return;
+        }
         self.coordinator.count_access();
         match kind {
+            AccessKind::Puts(_) => unreachable!("they need no coordinator"),
             AccessKind::Read { .. } => self.begin_access_read(head),
             AccessKind::Round(mut step) => {
                 if let RoundStep::Lay { bytes_max, .. } = &mut *step {
@@ -159,6 +169,42 @@ impl Requests {
                 );
             }
         }
+    }
+
+    /// Logs `values` as puts with one version, which is above all that their keys have or await. They become durable together, and are
+    /// applied in one step. Other requests meet them as they meet any put. `None`: nothing is logged, and the transaction needs intents.
+    fn put_together(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        mut head: Head,
+        values: Vec<(Bytes, NewState)>,
+        ticket: AccessTicket,
+    ) -> Option<()> {
+        let (keyspace, mut above, mut tokens) = (head.keyspace, None, Vec::with_capacity(values.len()));
+        if self.holds.has_any() || replica.marks.is_missed(keyspace) {
+            return None;
+        }
+        tokens.extend(values.iter().map(|(key, _)| cx.topology.ring().token(key)));
+        if tokens.iter().any(|token| token.partition().shard(cx.config.shards) != cx.config.shard) {
+            return None;
+        }
+        replica.prefetch_with_votes(tokens.iter().take(READ_AHEAD).map(|token| (keyspace, *token)));
+        for ((key, _), &token) in values.iter().zip(&tokens) {
+            (head.key, head.token, head.needs_value) = (key.clone(), token, false);
+            let is_local = self.coordinator.has_only_copy(head.bucket())
+                && replica.storage.load_partition(token.partition());
+            above = above.max(Some(is_local.then(|| replica.acceptor().latest(cx, &head))??.above));
+        }
+        let version = self.stamps.issue(cx, above).ok()??;
+        let write = |((key, NewState { value, expires_at_ms }), token)| KeyedRecord {
+            keyspace,
+            token,
+            key,
+            record: Record { version, value, expiry: Expiry { version, at_ms: expires_at_ms } },
+        };
+        let writes = values.into_iter().zip(tokens).map(write).collect();
+        replica.write_batch(cx, writes, Waiter::Transaction(ticket, version)).then_some(())
     }
 }
 

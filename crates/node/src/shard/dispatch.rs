@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_coordinator::{WriteReply, WriteResult};
+use quorate_coordinator::{AccessResult, WriteReply, WriteResult};
 use quorate_store::Fetched;
 use quorate_types::{NodeId, Now, Refusal, crash_point, mutant};
 
@@ -177,6 +177,15 @@ impl Shard {
                 let cx = &mut self.shared.context(now, out);
                 self.forwards.with(&mut self.replica, &mut self.jobs.hints).on_result(cx, number, &result);
             }
+            Waiter::Transaction(ticket, version) => {
+                let result = if result == WriteResult::Acked {
+                    AccessResult::Done(Some(version))
+                } else {
+                    AccessResult::Unknown
+                };
+                self.requests.route_result(&self.shared.context(now, out), ticket, result);
+            }
+            Waiter::InBatch => {}
             _ => self.notify(now, JobResult::Written(waiter, result), out),
         }
     }

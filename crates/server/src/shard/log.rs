@@ -79,20 +79,20 @@ impl ShardLog {
     }
 
     /// Stages records until the buffer is full, and returns their number.
-    fn stage<'a>(&mut self, records: impl Iterator<Item = LogRecord<'a>>) -> Result<usize, Error> {
+    fn stage<'a>(&mut self, mut records: impl Iterator<Item = LogRecord<'a>>) -> Result<usize, Error> {
         let (mut stager, mut count) = (self.wal.stager(), 0);
         let mut appended = Appended { first: Lsn::ZERO, last: Lsn::ZERO, through: 0, must_sync: false };
-        for record in records {
-            appended.last = match stage(&mut stager, &record) {
+        while let Some(record) = records.next() {
+            appended.last = match stage(&mut stager, record, &mut records) {
                 Err(Error::Full { .. }) => break,
                 staged => staged?,
             };
             if count == 0 {
-                appended.first = appended.last;
+                appended.first = Lsn::new(appended.last.get() - u64::from(record.followers));
             }
-            appended.through = record.sequence;
+            appended.through = record.sequence + u64::from(record.followers);
             appended.must_sync |= record.must_be_durable;
-            count += 1;
+            count += 1 + record.followers as usize;
         }
         drop(stager);
         if count > 0 {
@@ -217,8 +217,21 @@ impl ShardLog {
     }
 }
 
-fn stage(stager: &mut Stager<'_>, record: &LogRecord<'_>) -> Result<Lsn, Error> {
-    if record.must_be_durable {
+/// Stages `record` with its followers, which are the next of `later`. Returns the LSN of the last.
+fn stage<'a>(
+    stager: &mut Stager<'_>,
+    record: LogRecord<'a>,
+    later: impl Iterator<Item = LogRecord<'a>>,
+) -> Result<Lsn, Error> {
+    if record.followers > 0 {
+        let batch = record.batch(later);
+        let batch = batch.iter().map(|(kind, parts)| (*kind, &parts[..]));
+        if record.must_be_durable {
+            stager.stage_batch_with(Durability::Durable, batch)
+        } else {
+            stager.stage_batch(batch)
+        }
+    } else if record.must_be_durable {
         stager.stage_with(Durability::Durable, record.kind, &[record.bytes])
     } else {
         stager.stage(record.kind, &[record.bytes])
@@ -236,23 +249,30 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let options = Options::new(dir.path()).record_bytes_max(2_500).staged_bytes_max(2_500);
         let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
-        let record = |sequence| LogRecord { sequence, kind: 1, bytes: &[], must_be_durable: true };
+        // The second and the third are a batch, so the second waits although it would fit.
+        let record = |sequence| LogRecord {
+            sequence,
+            kind: 1,
+            bytes: &[],
+            must_be_durable: true,
+            followers: (sequence == 2).into(),
+        };
         let mut log = ShardLog {
             wal: wal.clone(),
             config: WalConfig::default(),
-            overflow: (1..=4).map(|sequence| (record(sequence), vec![0; 1_000])).collect(),
+            overflow: (1..=3).map(|sequence| (record(sequence), vec![0; 1_000])).collect(),
             records: AppendedRecords::default(),
             must_wake: Arc::default(),
             failed: false,
             counters: Arc::default(),
         };
-        log.stage_later([record(5)].into_iter()).unwrap();
+        log.stage_later([record(4)].into_iter()).unwrap();
         assert_eq!((log.overflow(), log.newly_durable(0).unwrap()), (3, None));
         wal.sync_to(wal.last_lsn()).unwrap();
-        assert_eq!((log.newly_durable(0).unwrap(), log.is_idle()), (Some(2), false));
+        assert_eq!((log.newly_durable(0).unwrap(), log.is_idle()), (Some(1), false));
         log.append(&LogBuffer::default()).unwrap();
         wal.sync_to(wal.last_lsn()).unwrap();
-        assert_eq!((log.newly_durable(2).unwrap(), log.is_idle()), (Some(5), true));
-        assert_eq!(wal.durable_lsn(), Lsn::new(5));
+        assert_eq!((log.newly_durable(1).unwrap(), log.is_idle()), (Some(4), true));
+        assert_eq!(wal.durable_lsn(), Lsn::new(4));
     }
 }

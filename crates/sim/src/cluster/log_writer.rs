@@ -78,13 +78,13 @@ impl LogWriter {
 
     fn stage(&mut self, shard: usize, out: &Effects) -> Result<(), quorate_wal::Error> {
         let Some(through) = out.log.last_sequence() else { return Ok(()) };
-        let (mut first, mut last) = (None, Lsn::ZERO);
-        for record in out.log.records() {
-            last = self.wal.stage(record.kind, &[record.bytes])?;
-            first = first.or(Some(last));
+        let (first, mut last, mut records) = (self.wal.last_lsn().next(), Lsn::ZERO, out.log.records());
+        while let Some(record) = records.next() {
+            let batch = record.batch(&mut records);
+            last = self.wal.stager().stage_batch(batch.iter().map(|(kind, parts)| (*kind, &parts[..])))?;
         }
         let must_sync = out.log.records().any(|record| record.must_be_durable);
-        let appended = Appended { first: first.unwrap_or(last), last, through, must_sync };
+        let appended = Appended { first, last, through, must_sync };
         self.records[shard].push(appended);
         self.unsynced.push_back((shard, appended));
         Ok(())

@@ -95,6 +95,19 @@ fn commands_on_several_keys_run_on_one_node_and_on_four() {
 }
 
 #[test]
+fn a_shard_with_the_only_copy_sets_all_keys_without_intents() {
+    let mut cluster = start(ClusterSpec::default().with_n(1).with_nodes(1));
+    assert_eq!(run(&mut cluster, 1, &["MSET a 1 b 1"]), [Reply::OK]);
+    cluster.crash_at(1, Point::named("write.applied"), 1, Moment::There);
+    let request = cluster.request(transaction(&cluster, &["MSET a 2 b 2"]));
+    assert_eq!((total(&cluster, "changes_direct"), total(&cluster, "transactions_committed")), (0, 1));
+    cluster.send(1, request);
+    cluster.run_until("the node dies after the first key", SECOND, |cluster| !cluster.is_up(1)).unwrap();
+    cluster.restart(1);
+    assert_eq!(values(&mut cluster, 1, Level::Quorum), both("2", "2"));
+}
+
+#[test]
 fn a_transaction_is_completed_after_its_commit_and_undone_before() {
     for (point, expected) in
         [("transaction.checked", both("1", "1")), ("transaction.committed", both("2", "3"))]

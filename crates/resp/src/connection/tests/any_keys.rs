@@ -132,11 +132,12 @@ fn a_read_whose_keys_change_becomes_a_transaction() {
 }
 
 #[test]
-fn a_read_that_is_too_large_for_a_transaction_returns_what_it_has_read() {
+fn a_torn_read_that_is_too_large_for_a_transaction_is_refused() {
     let mut client = with_torn_read();
     (0..3).for_each(|_| client.answer(0));
     client.answer_with(too_large());
-    assert_eq!(finish(&mut client), ": *2 $1 1 $1 4");
+    let reply = finish(&mut client);
+    assert!(reply.starts_with(": -") && reply.contains("transaction_size_max"), "{reply}");
 }
 
 #[test]
