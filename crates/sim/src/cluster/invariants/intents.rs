@@ -137,10 +137,10 @@ impl Intents {
     }
 }
 
-/// Whether a majority of the replicas has a key with this `version` on disk.
+/// Whether a majority of the replicas certainly has a key with this `version` on disk.
 fn is_chosen(cx: &Context<'_>, id: &KeyId, version: Version) -> bool {
     let bucket = BucketId { keyspace: id.0, partition: cx.partition_of(&id.1) };
-    let has_it = |node: &&NodeId| cx.logged.newest_durable(**node, id) == Some(version);
+    let has_it = |node: &&NodeId| cx.logged.newest_synced(**node, id) == Some(version);
     let topology = cx.topologies.values().next_back().expect("a cluster begins with a topology");
     let groups = counted_groups(topology, bucket, Level::Quorum, None);
     groups.iter().all(|group| 2 * group.iter().filter(has_it).count() > group.len())

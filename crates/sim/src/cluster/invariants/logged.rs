@@ -41,6 +41,8 @@ struct Ceilings {
 struct Newest {
     appended: Option<Version>,
     durable: Option<Version>,
+    /// Without those that only a recovery may have found.
+    synced: Option<Version>,
 }
 
 impl Logged {
@@ -131,6 +133,7 @@ impl Logged {
         while let Some((_, key, version)) = unsynced.pop_front_if(|(last, ..)| *last <= through) {
             let newest = self.newest.entry(key).or_default().entry(node_id(shard.0)).or_default();
             newest.durable = newest.durable.max(Some(version));
+            newest.synced = newest.synced.max(Some(version).filter(|_| through != u64::MAX));
         }
     }
 
@@ -149,6 +152,10 @@ impl Logged {
 
     pub fn newest_durable(&self, node: NodeId, key: &Key) -> Option<Version> {
         self.newest.get(key)?.get(&node)?.durable
+    }
+
+    pub fn newest_synced(&self, node: NodeId, key: &Key) -> Option<Version> {
+        self.newest.get(key)?.get(&node)?.synced
     }
 }
 
