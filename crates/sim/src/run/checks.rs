@@ -314,6 +314,10 @@ impl Run<'_> {
             {
                 continue;
             }
+            // A corrupt value that the node has given up by itself is listed again after a restart, until a checkpoint omits it.
+            if self.cx.cluster.counters(k)["values_given_up"] > 0 {
+                self.cx.cluster.checkpoint(k);
+            }
             // A purge that waits for its sync would be replayed, and its records would seem to be lost.
             let synced_by = self.cx.now() + SYNC_MAX;
             while !self.cx.cluster.replica(k).running().is_log_idle() && self.cx.now() < synced_by {

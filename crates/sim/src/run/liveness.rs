@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::intent::is_decision_key;
 use quorate_types::{Level, PageStart, ReadOutcome, Version, WriteOutcome};
 use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 
@@ -94,7 +95,7 @@ fn check_keys_given_up(run: &mut Run<'_>) {
         if !matches!(page, ResponseBody::Page(PageOutcome::Page { .. })) {
             run.cx.fail_key(&key, format!("a scan fails after the value was given up: {page:?}"));
         }
-        if has_siblings {
+        if has_siblings || is_decision_key(&lost.key) {
             continue;
         }
         let read = run.cx.cluster.call(1, RequestBody::Get { keyspace, key: lost.key, level });

@@ -118,6 +118,10 @@ impl Returns<'_> {
             self.cluster.wipe_disk(self.node);
         }
         self.start(&self.members());
+        // docs/operations/failures.md: "Until it has met a peer, an emptied node goes by its configuration"
+        if how == ReturnKind::EmptyDisk && self.plan.cluster.keyspaces.iter().any(|it| it.n == 1) {
+            self.cluster.run_for(SETTLE);
+        }
         Ok("disk replaced after a crash of all nodes")
     }
 
