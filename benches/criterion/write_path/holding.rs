@@ -3,7 +3,7 @@
 use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion};
-use quorate_store::{ScanBudget, Store, StoreConfig};
+use quorate_store::{ListedValues, ScanBudget, Store, StoreConfig};
 use quorate_types::{BucketId, Merge, PartitionId, Record, Token};
 
 use super::samples::{HASH_SEED, KEYS, MEASURED_FOR, keys, keyspace, ring, value, version};
@@ -84,7 +84,7 @@ fn store_scan(criterion: &mut Criterion) {
         let scan = |partition| {
             let mut budget = ScanBudget::after(&[], KEYS, usize::MAX, KEYS);
             let bucket = BucketId { keyspace: keyspace(), partition };
-            store.scan_bucket(bucket, b"", &mut budget).map_or(0, |entries| entries.len())
+            store.scan_bucket(bucket, b"", &mut budget, ListedValues::All).map_or(0, |entries| entries.len())
         };
         group.bench_function(
             format!("scan/keys={KEYS}/value=2048/compressed={}", compressed.is_some()),

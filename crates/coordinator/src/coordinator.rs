@@ -43,9 +43,9 @@ use crate::request::{
 };
 use crate::slab::{Kind, Slot};
 use crate::tracker::Tracker;
-use crate::transaction::Transactions;
 use crate::transaction::commit::Commits;
 use crate::transaction::waits::Waits;
+use crate::transaction::{Event, Transactions};
 use crate::write::Writes;
 
 /// Requests in flight.
@@ -288,7 +288,7 @@ impl Coordinator {
         match slot.kind() {
             Some(Kind::Write) => self.writes.on_stamp(&mut context, live, slot, stamp),
             Some(Kind::ChangePhase) => self.changes.on_stamp(&mut context, live, slot, stamp),
-            Some(Kind::Transaction) => self.transactions.on_stamp(&mut context, live, slot, stamp),
+            Some(Kind::Transaction) => self.transactions.step(&mut context, live, slot, Event::Stamp(stamp)),
             _ => self.queries.on_stamp(&mut context, live, slot, stamp, &mut self.writes),
         }
         self.hand_over(now, live, out);

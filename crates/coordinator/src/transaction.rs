@@ -68,7 +68,7 @@ enum Task {
 }
 
 /// What moves a task on.
-enum Event {
+pub(crate) enum Event {
     Begin,
     Stamp(Result<Version, Refusal>),
     Result(AccessTicket, AccessResult),
@@ -122,26 +122,6 @@ impl Transactions {
         self.step(context, live, slot, Event::Begin);
     }
 
-    pub(crate) fn on_stamp(
-        &mut self,
-        context: &mut Context,
-        live: &dyn Liveness,
-        slot: Slot,
-        stamp: Result<Version, Refusal>,
-    ) {
-        self.step(context, live, slot, Event::Stamp(stamp));
-    }
-
-    pub(crate) fn on_result(
-        &mut self,
-        context: &mut Context,
-        live: &dyn Liveness,
-        ticket: AccessTicket,
-        result: AccessResult,
-    ) {
-        self.step(context, live, Slot(ticket.task), Event::Result(ticket, result));
-    }
-
     pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
         if self.forgetting.take_if(|forgetting| *forgetting == slot).is_some() {
             self.tasks.end(slot);
@@ -173,7 +153,7 @@ impl Transactions {
             })
     }
 
-    fn step(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot, event: Event) {
+    pub(crate) fn step(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot, event: Event) {
         let decisions = &mut self.decisions;
         match self.tasks.get_mut(slot) {
             Some(Task::Client(transaction)) => {

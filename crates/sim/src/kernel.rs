@@ -14,7 +14,7 @@ use crate::random::{Stream, Streams};
 
 mod trace;
 
-pub use trace::{CHECKPOINT_EVERY, Trace, TraceEvent};
+pub use trace::{Trace, TraceEvent};
 
 /// After so many steps at one instant, a run fails instead of hanging.
 const STEPS_AT_ONE_TIME_MAX: u32 = 5_000_000;

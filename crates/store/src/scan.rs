@@ -26,18 +26,8 @@ impl ScanBudget {
 impl Store {
     /// All records of a bucket whose keys begin with `prefix`, unordered, tombstones and expired ones included.
     ///
-    /// `None` if they exceed the `budget`, or if one of their values is on disk. O(records in the bucket).
+    /// `None` if they exceed the `budget`, or if one of the listed `values` is on disk. O(records in the bucket).
     pub fn scan_bucket(
-        &self,
-        id: BucketId,
-        prefix: &[u8],
-        budget: &mut ScanBudget,
-    ) -> Option<Vec<(Bytes, Record)>> {
-        self.scan_bucket_with(id, prefix, budget, ListedValues::All)
-    }
-
-    /// The same with only some of the values.
-    pub fn scan_bucket_with(
         &self,
         id: BucketId,
         prefix: &[u8],

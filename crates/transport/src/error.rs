@@ -134,19 +134,6 @@ impl TransportError {
         TransportError::Lost { source }
     }
 
-    /// Whether the peer's process is certainly down: nothing listens, or the system reset the connection. A timeout
-    /// proves nothing.
-    pub fn proves_down(&self) -> bool {
-        match self {
-            TransportError::Refused { .. } => true,
-            TransportError::Lost { source } => matches!(
-                source.kind(),
-                io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionAborted
-            ),
-            _ => false,
-        }
-    }
-
     /// Whether a lookup has failed without the answer that the name does not exist.
     pub fn is_name_server_failure(&self) -> bool {
         matches!(self, TransportError::Address { source, .. } if source.kind() == io::ErrorKind::TimedOut)

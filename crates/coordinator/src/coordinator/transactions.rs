@@ -11,8 +11,8 @@ use crate::effect::Effect;
 use crate::head::{Head, KeyId};
 use crate::request::Liveness;
 use crate::slab::Slot;
-use crate::transaction::ClientTransaction;
 use crate::transaction::waits::Poll;
+use crate::transaction::{ClientTransaction, Event};
 
 impl Coordinator {
     /// Starts a transaction on any keys. It asks for them by [`Effect::Access`].
@@ -57,12 +57,8 @@ impl Coordinator {
         result: AccessResult,
         out: &mut Vec<Effect>,
     ) {
-        self.transactions.on_result(
-            &mut Context { now, shared: &mut self.shared, out },
-            live,
-            ticket,
-            result,
-        );
+        let context = &mut Context { now, shared: &mut self.shared, out };
+        self.transactions.step(context, live, Slot(ticket.task), Event::Result(ticket, result));
     }
 
     /// Finishes the transaction whose intent or commit stays in `key`. Calling it for any other key, or again, is harmless.

@@ -288,8 +288,8 @@ impl Transaction {
         match (&mut self.phase, result) {
             (Phase::Putting, AccessResult::Done(Some(version))) => {
                 step.context.counters().transactions_committed += 1;
-                return self
-                    .succeed(step, self.writes.iter().map(|(key, _)| (key.clone(), version)).collect());
+                let versions = self.writes.iter().map(|(key, _)| (key.clone(), version));
+                return self.succeed(step, versions.collect());
             }
             (Phase::Putting, AccessResult::Unknown) => return self.give_up(step),
             (Phase::Putting, _) => return self.stamp(step),
@@ -311,10 +311,11 @@ impl Transaction {
             (&mut Phase::Checking(id), AccessResult::Found(Found { record, .. })) => {
                 // A write of only the expiry counts as a put does: before the check, it fails the attempt.
                 let is_laid = |it: &Record| it.intent_id() == id && it.expiry.is_unfinished();
-                if !(if self.is_written(&key) {
-                    record.as_ref().is_some_and(is_laid)
+                let (record, is_written) = (record.as_ref(), self.is_written(&key));
+                if !(if is_written {
+                    record.is_some_and(is_laid)
                 } else {
-                    self.reads.is_unchanged(&key, record.as_ref())
+                    self.reads.is_unchanged(&key, record)
                 }) {
                     self.note(Failure::Refused(Refusal::Contended));
                 }

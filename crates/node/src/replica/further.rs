@@ -56,12 +56,7 @@ pub(super) fn with_further(cx: &Context, store: &Store, ask: &PageAsk, page: Pag
         ScanBudget::after(&entries, ask.limit as usize, ask.bytes_max as usize, KEYS_EXAMINED_MAX);
     let values = listed_values(cx, ask);
     let further = scope.further.iter().copied().take_while(is_readable).map_while(|partition| {
-        store.scan_bucket_with(
-            BucketId { keyspace: ask.keyspace, partition },
-            &scope.prefix,
-            &mut budget,
-            values,
-        )
+        store.scan_bucket(BucketId { keyspace: ask.keyspace, partition }, &scope.prefix, &mut budget, values)
     });
     PageResult::WithFurther { entries, further: further.collect() }
 }

@@ -141,15 +141,15 @@ impl Requests {
         kind: AccessKind,
     ) {
         let Owner::Access(ticket) = head.owner else { unreachable!("an access has a ticket") };
-        if let AccessKind::Puts(values) = kind {
-            if self.put_together(cx, replica, head, values, ticket).is_none() {
-                self.route_result(cx, ticket, AccessResult::Conflict(None));
-            }
-            return;
+        if !matches!(kind, AccessKind::Puts(_)) {
+            self.coordinator.count_access();
         }
-        self.coordinator.count_access();
         match kind {
-            AccessKind::Puts(_) => unreachable!("they need no coordinator"),
+            AccessKind::Puts(values) => {
+                if self.put_together(cx, replica, head, values, ticket).is_none() {
+                    self.route_result(cx, ticket, AccessResult::Conflict(None));
+                }
+            }
             AccessKind::Read { .. } => self.begin_access_read(head),
             AccessKind::Round(mut step) => {
                 if let RoundStep::Lay { bytes_max, .. } = &mut *step {
@@ -160,13 +160,8 @@ impl Requests {
                 self.start_change(cx, replica, ClientChange::of_step(head, step));
             }
             AccessKind::Commit(ballot, value) => {
-                self.coordinator.start_commit(
-                    cx.now,
-                    cx.peers,
-                    (ticket, &head),
-                    (ballot, &value),
-                    &mut self.effects,
-                );
+                let (access, commit) = ((ticket, &head), (ballot, &value));
+                self.coordinator.start_commit(cx.now, cx.peers, access, commit, &mut self.effects);
             }
         }
     }
@@ -181,12 +176,10 @@ impl Requests {
         values: Vec<(Bytes, NewState)>,
         ticket: AccessTicket,
     ) -> Option<()> {
-        let (keyspace, mut above, mut tokens) = (head.keyspace, None, Vec::with_capacity(values.len()));
-        if self.holds.has_any() || replica.marks.is_missed(keyspace) {
-            return None;
-        }
-        tokens.extend(values.iter().map(|(key, _)| cx.topology.ring().token(key)));
-        if tokens.iter().any(|token| token.partition().shard(cx.config.shards) != cx.config.shard) {
+        let (keyspace, mut above) = (head.keyspace, None);
+        let tokens: Vec<_> = values.iter().map(|(key, _)| cx.topology.ring().token(key)).collect();
+        let is_foreign = |token: &Token| token.partition().shard(cx.config.shards) != cx.config.shard;
+        if tokens.iter().any(is_foreign) || self.holds.has_any() || replica.marks.is_missed(keyspace) {
             return None;
         }
         replica.prefetch_with_votes(tokens.iter().take(READ_AHEAD).map(|token| (keyspace, *token)));
@@ -197,11 +190,9 @@ impl Requests {
             above = above.max(Some(is_local.then(|| replica.acceptor().latest(cx, &head))??.above));
         }
         let version = self.stamps.issue(cx, above).ok()??;
-        let write = |((key, NewState { value, expires_at_ms }), token)| KeyedRecord {
-            keyspace,
-            token,
-            key,
-            record: Record { version, value, expiry: Expiry { version, at_ms: expires_at_ms } },
+        let write = |((key, NewState { value, expires_at_ms: at_ms }), token)| {
+            let record = Record { version, value, expiry: Expiry { version, at_ms } };
+            KeyedRecord { keyspace, token, key, record }
         };
         let writes = values.into_iter().zip(tokens).map(write).collect();
         replica.write_batch(cx, writes, Waiter::Transaction(ticket, version)).then_some(())

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::{Event, TracedRequest};
 use quorate_store::{DiskError, LostValue};
-use quorate_transport::memory::{Delay, LinkFaults};
+use quorate_transport::memory::LinkFaults;
 use quorate_types::failpoints::{Kind, Point};
 use quorate_types::{Level, ReadOutcome, SessionId, Trace};
 use quorate_wal::testkit::SplitMix;
@@ -227,12 +227,6 @@ impl Cluster {
         self.links.datacenters.rtt_ms = round_trip.as_millis() as u64;
     }
 
-    /// Frames take 1 to 50 ms.
-    pub fn slow_network(&mut self) {
-        let (least, most) = (Duration::from_millis(1), Duration::from_millis(50));
-        self.set_all_links(LinkFaults { delay: Delay::Uniform { least, most }, ..LinkFaults::default() });
-    }
-
     /// Cuts a directed link. It may be cut several times, and must be healed as often.
     pub fn cut(&mut self, from: usize, to: usize) {
         self.links.cut(from, to);
@@ -267,14 +261,6 @@ impl Cluster {
         for (a, b) in pairs(left, right) {
             self.cut(a, b);
             self.cut(b, a);
-        }
-    }
-
-    /// Undoes [`Cluster::partition`].
-    pub fn heal_partition(&mut self, left: &[usize], right: &[usize]) {
-        for (a, b) in pairs(left, right) {
-            self.heal(a, b);
-            self.heal(b, a);
         }
     }
 

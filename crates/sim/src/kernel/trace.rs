@@ -1,15 +1,12 @@
 //! The trace of a run: a rolling hash over all events, and the last events in full.
 //!
-//! Two runs of one seed must have the same hash. If not, the checkpoints of the hash tell within which
-//! [`CHECKPOINT_EVERY`] events they diverge.
+//! Two runs of one seed must have the same hash.
 
 use std::collections::VecDeque;
 use std::fmt;
 
 use quorate_types::Mono;
 
-/// Events between two checkpoints of the hash.
-pub const CHECKPOINT_EVERY: u64 = 10_000;
 /// Events that are kept in full.
 const LAST_MAX: usize = 64;
 
@@ -43,8 +40,6 @@ impl TraceEvent {
 pub struct Trace {
     hash: u64,
     events: u64,
-    /// The hash after each [`CHECKPOINT_EVERY`] events.
-    checkpoints: Vec<u64>,
     last: VecDeque<TraceEvent>,
     /// All events since the last [`Trace::take`], if they are kept.
     kept: Option<Vec<TraceEvent>>,
@@ -62,9 +57,6 @@ impl Trace {
         }
         self.hash = xxhash_rust::xxh3::xxh3_64_with_seed(&bytes, self.hash);
         self.events += 1;
-        if self.events.is_multiple_of(CHECKPOINT_EVERY) {
-            self.checkpoints.push(self.hash);
-        }
         if self.last.len() == LAST_MAX {
             self.last.pop_front();
         }
@@ -94,21 +86,9 @@ impl Trace {
         self.events
     }
 
-    /// The hashes at regular intervals of events, which [`Trace::diverges_from`] compares.
-    pub fn checkpoints(&self) -> &[u64] {
-        &self.checkpoints
-    }
-
     /// The last events, oldest first.
     pub fn last(&self) -> impl Iterator<Item = &TraceEvent> {
         self.last.iter()
-    }
-
-    /// The range of events in which this run and `other` diverge; `None` if their hashes are equal.
-    pub fn diverges_from(&self, other: &Trace) -> Option<std::ops::Range<u64>> {
-        let same = self.checkpoints.iter().zip(&other.checkpoints).take_while(|(a, b)| a == b).count() as u64;
-        let from = same * CHECKPOINT_EVERY;
-        (self.hash != other.hash).then_some(from..from + CHECKPOINT_EVERY)
     }
 }
 
@@ -126,10 +106,10 @@ mod tests {
     }
 
     #[test]
-    fn equal_events_give_an_equal_hash_and_one_that_differs_is_found_between_two_checkpoints() {
+    fn equal_events_give_an_equal_hash_and_one_that_differs_another() {
         let (a, b, odd) = (trace(35_000, None), trace(35_000, None), trace(35_000, Some(23_456)));
-        assert_eq!((a.hash(), a.diverges_from(&b)), (b.hash(), None));
-        assert_eq!(a.diverges_from(&odd), Some(20_000..30_000));
+        assert_eq!(a.hash(), b.hash());
+        assert_ne!(a.hash(), odd.hash());
     }
 
     #[test]

@@ -95,7 +95,10 @@ pub(super) fn slowness_and_clients(draw: &mut Stream, plan: &mut Plan) {
 fn add_clients(draw: &mut Stream, plan: &mut Plan, faulty: usize, from_ms: u64) {
     let healthy: Vec<usize> = (1..=plan.cluster.nodes).filter(|k| *k != faulty).collect();
     let (mut ids, ms) = (IDS.., plan.run_ms);
-    super::transactions::served(plan, &healthy, from_ms);
+    // If a majority is slow, two attempts of a transaction take more syncs than its deadline has time for.
+    if !plan.faults().any(|(_, fault)| matches!(fault, Fault::SlowDisk { sync_ms: MAJORITY_SYNC_MS, .. })) {
+        super::transactions::served(plan, &healthy, from_ms);
+    }
     for (space, keyspace) in plan.cluster.keyspaces.clone().iter().enumerate() {
         if keyspace.ordered && !plan.has_changes() {
             let (for_ms, levels, by) = (ms - from_ms, vec![Quorum], healthy.clone());

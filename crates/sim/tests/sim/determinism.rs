@@ -15,7 +15,7 @@ fn partitioned_run(seed: u64, shards: usize) -> Cluster {
     for i in 0..40 {
         cluster.put(1 + i % 4, &format!("key-{}", i % 10), &format!("value-{i}"), Level::One);
     }
-    cluster.heal_partition(&[1, 2], &[3, 4]);
+    cluster.heal_all();
     cluster.run_until_converged(Duration::from_mins(2)).unwrap();
     cluster
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{transaction_start, watch_token};
-use quorate_sim::cluster::{Cluster, ClusterSpec, Moment};
+use quorate_sim::cluster::{Cluster, ClusterSpec, Moment, Remedy, Storage};
 use quorate_types::failpoints::Point;
 use quorate_types::{Level, Limit, ReadOutcome, Refusal};
 use quorate_wire::{
@@ -105,6 +105,23 @@ fn a_shard_with_the_only_copy_sets_all_keys_without_intents() {
     cluster.run_until("the node dies after the first key", SECOND, |cluster| !cluster.is_up(1)).unwrap();
     cluster.restart(1);
     assert_eq!(values(&mut cluster, 1, Level::Quorum), both("2", "2"));
+}
+
+/// Seed 14000001035.
+#[test]
+fn a_full_disk_with_the_only_copy_refuses_a_transaction_as_a_whole() {
+    let mut cluster = start(ClusterSpec::default().with_n(1).with_nodes(1));
+    assert_eq!(run(&mut cluster, 1, &["MSET a 1 b 1"]), [Reply::OK]);
+    let mut storage = Storage::default();
+    storage.full_disks = Some(Remedy::Delete);
+    cluster.set_storage(storage);
+    cluster.set_free_space(1, Some(0));
+    cluster.run_for(3 * SECOND);
+    for lines in [&["INCR a", "APPEND b 2"][..], &["MSET a 22 b 22"]] {
+        let body = transaction(&cluster, lines);
+        assert_eq!(cluster.call(1, body).refusal(), Some(&Refusal::DiskFull));
+    }
+    assert_eq!(values(&mut cluster, 1, Level::Quorum), both("1", "1"));
 }
 
 #[test]

@@ -86,7 +86,6 @@ async fn a_reset_breaks_the_connection_at_once(transport: &dyn Transport, addr: 
     drop(near);
     let end = end_of(&mut far).await;
     assert!(matches!(end, TransportError::Lost { .. }), "{end:?}");
-    assert!(end.proves_down());
 }
 
 async fn nobody_listening_is_a_refusal(transport: &dyn Transport, addr: &str) {
@@ -95,7 +94,7 @@ async fn nobody_listening_is_a_refusal(transport: &dyn Transport, addr: &str) {
     drop(listener);
     let refused = transport.dial(&addr).await.err().expect("nobody listens");
     assert_eq!(refused.to_string(), format!("nothing listens at {addr}"));
-    assert!(refused.proves_down());
+    assert!(matches!(refused, TransportError::Refused { .. }));
 }
 
 async fn an_address_is_listened_on_once(transport: &dyn Transport, addr: &str) {

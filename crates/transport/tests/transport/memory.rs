@@ -91,7 +91,7 @@ async fn an_end_that_is_lost_in_a_cut_is_found_out_by_sending() {
     assert!(silence.is_err());
     fabric.with_network(|network, _| network.heal(N1, N2));
     far.sink.try_send(ping(1)).unwrap();
-    assert!(end_of(&mut far).await.proves_down());
+    assert!(matches!(end_of(&mut far).await, TransportError::Lost { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -146,7 +146,7 @@ async fn pending_connections_are_reset_when_the_listener_is_dropped() {
     let listener = fabric.node(N2).listen("n2:1").await.unwrap();
     let mut near = fabric.node(N1).dial("n2:1").await.unwrap();
     drop(listener);
-    assert!(end_of(&mut near).await.proves_down());
+    assert!(matches!(end_of(&mut near).await, TransportError::Lost { .. }));
 }
 
 #[tokio::test(start_paused = true)]

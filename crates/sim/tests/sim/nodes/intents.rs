@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_store::Hint;
 use quorate_types::intent::{Commit, Intent, NewState, TransactionId, UNFINISHED_AT_MS};
-use quorate_types::{KeyRange, Level, Limit, PageStart, Record, Refusal, Timestamp, Version};
+use quorate_types::{Expiry, KeyRange, Level, Limit, PageStart, Record, Refusal, Timestamp, Version};
 use quorate_wire::{
     Admin, AdminReply, AnyKeys, Change, FailedIn, Failure, IntentCounts, KeyspaceEdit, PageOutcome, Program,
     RangeRequest, RequestBody, ResponseBody, ScanContent, ScanScope, Writes,
@@ -18,9 +18,12 @@ fn version_now(cluster: &Cluster) -> Version {
     Version::new(Timestamp::from_parts(cluster.now(0).wall_ms + 1, 0), id(0))
 }
 
-/// Gives all replicas of `key` an unfinished record, as hints of the one node that is no replica.
 fn plant(cluster: &mut Cluster, key: Bytes, value: Bytes) {
-    let record = Record::put(version_now(cluster), value, Some(UNFINISHED_AT_MS));
+    plant_record(cluster, key, Record::put(version_now(cluster), value, Some(UNFINISHED_AT_MS)));
+}
+
+/// Gives all replicas of `key` an unfinished record, as hints of the one node that is no replica.
+fn plant_record(cluster: &mut Cluster, key: Bytes, record: Record) {
     let hint = Hint { keyspace: keyspace(), key, record, created_wall_ms: cluster.now(0).wall_ms };
     let replicas = cluster.sim.replicas_of(&hint.key);
     let holder = (1..=4).find(|k| !replicas.contains(k)).expect("there are fewer replicas than nodes");
@@ -111,6 +114,26 @@ fn scans_and_ranges_show_the_state_before_an_intent_and_no_commit() {
         assert_eq!(scanned.collect::<Vec<_>>(), [expected]);
     }
     assert_eq!(counts(&cluster).unfinished, 12, "all were still there");
+}
+
+/// Seed 14000001038.
+#[test]
+fn an_intent_that_has_lost_its_reserved_expiry_is_no_value_and_is_rolled_back_unasked() {
+    let mut cluster = Cluster::new(Plan::new(1));
+    plant_intent(&mut cluster, "k");
+    cluster.run(10 * MS);
+    let mut record = cluster.copy(cluster.replicas("k")[0], "k").unwrap();
+    record.expiry = Expiry { version: version_now(&cluster), at_ms: None };
+    plant_record(&mut cluster, "k".into(), record);
+    assert_eq!(counts(&cluster).unfinished, 3);
+    let (keyspace, level) = (keyspace(), Some(Level::Quorum));
+    let (range, content) = (KeyRange::default(), ScanContent::Keys);
+    assert!(matches!(alter(&mut cluster, |edit| edit.ordered = Some(true)), AdminReply::Applied(_)));
+    cluster.run(SECOND);
+    let keys = RequestBody::Range(Box::new(RangeRequest { keyspace, range, limit: 100, level, content }));
+    assert_eq!((entries(&mut cluster, keys).len(), counts(&cluster).unfinished), (0, 3));
+    cluster.run(5 * SECOND);
+    assert_eq!(cluster.copy(cluster.replicas("k")[0], "k").unwrap().value, None);
 }
 
 #[test]

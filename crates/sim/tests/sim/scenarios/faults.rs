@@ -97,7 +97,7 @@ mod partition_lww {
                 cluster.put(1, "k", "left", Level::Two).version().expect("two replicas are on this side");
             let right = cluster.put(3, "k", "right", Level::Two).version().expect("and two on that");
             let later = if left > right { "left" } else { "right" };
-            cluster.heal_partition(&[1, 2], &[3, 4]);
+            cluster.heal_all();
             cluster.run_until_converged(Duration::from_mins(1)).unwrap();
             for k in 1..=4 {
                 assert_eq!(cluster.value(k, "k", Level::One), Some(later.to_owned()), "by n{k}");

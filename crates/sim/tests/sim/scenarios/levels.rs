@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::Level;
 use quorate_wire::Failure;
 
@@ -79,7 +80,8 @@ mod rwn_grid {
         let (mut reads, mut stale) = (0, 0);
         for seed in 0..3 {
             let mut cluster = Cluster::start(seed, ClusterSpec::default().with_nodes(3));
-            cluster.slow_network();
+            let delay = Delay::Uniform { least: Duration::from_millis(1), most: Duration::from_millis(50) };
+            cluster.set_all_links(LinkFaults { delay, ..LinkFaults::default() });
             for i in 0..40 {
                 let value = i.to_string();
                 assert!(cluster.put(1 + i % 3, "k", &value, Level::Exactly(write)).is_written());

@@ -93,7 +93,7 @@ mod recover_merge_newer {
             assert!(cluster.put(1, "k", "k-new", Level::Three).is_written());
             cluster.run_for(Duration::from_secs(3));
             cluster.kill(2);
-            cluster.heal_partition(&[2], &[1, 3, 4]);
+            cluster.heal_all();
             cluster.restart(2);
             cluster.run_until_converged(Duration::from_mins(1)).unwrap();
             for k in 1..=4 {
