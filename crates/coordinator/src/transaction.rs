@@ -23,7 +23,7 @@
 //! transaction whose coordinator is gone: a round on that key either finds the commit, or rules it out for ever. Timers only say when
 //! that begins, and nothing rests on them.
 //!
-//! A request that has lost twice asks all nodes to *hold* its keys for a moment. That serves only progress.
+//! A request that has lost twice, or a transaction that takes long, asks all nodes to *hold* its keys for a moment. That serves only progress.
 //!
 //! Invariants:
 //! - an id is above the versions that its transaction has read, and below the ballots of its intents;

@@ -6,14 +6,14 @@
 //!  └── waiting ◄── rolling back ◄── a conflict, or all replicas have refused the commit
 //! ```
 //!
-//! Where keys have only one copy, a program that only sets values first tries *putting* them as one atomic batch of the log.
+//! Where this node has the only copy, a program that only sets values first tries *putting* them as one atomic batch of the log.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::intent::{Commit, NewState, TransactionId};
 use quorate_types::{
-    KeyspaceId, Level, Mono, Record, Refusal, Scope, Version, WriteOutcome, crash_point, mutant,
+    BucketId, KeyspaceId, Level, Mono, Record, Refusal, Scope, Version, WriteOutcome, crash_point, mutant,
 };
 use quorate_wire::{Executed, FailedIn, Failure, Holder, Output, ResponseBody, Writes};
 
@@ -23,6 +23,7 @@ use super::ending::Ending;
 use super::run::{ClientTransaction, Ran, Reads, Wanted};
 use super::waits::{hold, holder};
 use crate::access::{AccessKind, AccessResult, AccessTicket, Found, RoundStep, Verdict};
+use crate::change::direct::has_only_copy;
 use crate::client_change::ATTEMPTS_WITHOUT_HOLD;
 use crate::context::Context;
 use crate::effect::Effect;
@@ -33,6 +34,8 @@ use crate::load::Charge;
 const GRACE: Duration = Duration::from_millis(10);
 /// The least time that it gets after its deadline to resolve its intents.
 const ENDING_MIN: Duration = Duration::from_secs(1);
+/// How often it asks for holds on the keys for which it still waits. Constant writes can keep a single round from ending.
+const HOLD_EVERY: Duration = Duration::from_millis(250);
 const BACK_OFF_MAX: Duration = Duration::from_millis(100);
 /// No tombstone is purged sooner after its deletion: this is the smallest `purge_delay`.
 const KEPT_MIN: Duration = Duration::from_secs(1);
@@ -67,6 +70,7 @@ pub(super) struct Transaction {
     /// The keys that it has asked the nodes to hold.
     held: Vec<Bytes>,
     holder: Option<Holder>,
+    hold_at: Mono,
     /// The next id must be above this version.
     above: Option<Version>,
     phase: Phase,
@@ -95,6 +99,7 @@ impl Transaction {
             attempts: 0,
             held: Vec::new(),
             holder: None,
+            hold_at: now + HOLD_EVERY,
             above: None,
             phase: Phase::Reading,
             batch: Batch::default(),
@@ -127,8 +132,9 @@ impl Transaction {
 
     /// Begins an attempt.
     pub(super) fn begin(&mut self, step: &mut Step) {
-        let holder = *self.holder.get_or_insert_with(|| holder(step.context, step.slot));
         if self.attempts == 0 {
+            self.holder = Some(holder(step.context, step.slot));
+            step.context.wake(self.hold_at, step.slot);
             step.context.wake(self.request.deadline + GRACE, step.slot);
         }
         self.attempts += 1;
@@ -138,9 +144,7 @@ impl Transaction {
         mutant!(transactions::CheckWhileReading if !self.may_write() => keys.extend_from_within(..));
         if self.attempts > ATTEMPTS_WITHOUT_HOLD {
             self.held.extend(keys.iter().chain(self.reads.keys()).cloned());
-            self.held.sort_unstable();
-            self.held.dedup();
-            hold(step.context, step.live, self.request.keyspace, self.held.clone(), holder);
+            self.hold(step);
         }
         (self.began, self.failure, self.output) = (step.now(), None, None);
         self.reads = Reads::new(step.context, step.now().0 ^ step.slot.0.rotate_left(24));
@@ -151,6 +155,14 @@ impl Transaction {
         self.unlaid.clear();
         let wanted = if self.request.is_mere_deletion() { Wanted::Summary } else { Wanted::Value };
         self.read(step, keys.into_iter().map(|key| (key, wanted)));
+    }
+
+    fn hold(&mut self, step: &mut Step) {
+        self.held.sort_unstable();
+        self.held.dedup();
+        if let Some(holder) = self.holder.filter(|_| !self.held.is_empty()) {
+            hold(step.context, step.live, self.request.keyspace, self.held.clone(), holder);
+        }
     }
 
     fn terms(&self) -> Terms {
@@ -199,13 +211,17 @@ impl Transaction {
     }
 
     fn write(&mut self, step: &mut Step) {
-        let copies = step.context.shared.topology.keyspace(self.request.keyspace).map(|it| it.policy().n);
-        if copies != Some(1) || !self.reads.are_skipped() || self.request.level.required(1).is_err() {
+        let (shared, key) = (&*step.context.shared, self.writes[0].0.clone());
+        let bucket =
+            BucketId { keyspace: step.keyspace, partition: shared.topology.ring().token(&key).partition() };
+        if !(self.reads.are_skipped()
+            && has_only_copy(shared, bucket)
+            && self.request.level.required(1).is_ok())
+        {
             return self.stamp(step);
         }
         self.phase = Phase::Putting;
-        let puts = (self.writes[0].0.clone(), AccessKind::Puts(self.writes.clone()));
-        self.batch.begin(step, self.terms(), [puts].into_iter());
+        self.batch.begin(step, self.terms(), [(key, AccessKind::Puts(self.writes.clone()))].into_iter());
     }
 
     fn stamp(&mut self, step: &mut Step) {
@@ -492,6 +508,12 @@ impl Transaction {
     pub(super) fn on_timer(&mut self, step: &mut Step) {
         let (now, is_late) = (step.now(), step.now() >= self.request.deadline + GRACE);
         let silence = Failure::Refused(Refusal::DeadlinePassed);
+        if self.hold_at <= now && !self.is_answered {
+            (self.hold_at, self.attempts) =
+                (step.wake_after(HOLD_EVERY), self.attempts.max(ATTEMPTS_WITHOUT_HOLD));
+            self.held.extend(self.batch.running_keys().cloned());
+            self.hold(step);
+        }
         match &mut self.phase {
             Phase::Putting if is_late => self.give_up(step),
             Phase::Committing(_) | Phase::Ending(_) if now >= self.final_deadline => self.give_up(step),

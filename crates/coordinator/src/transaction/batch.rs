@@ -95,6 +95,10 @@ impl Batch {
         self.extended = Some(deadline);
     }
 
+    pub(super) fn running_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.started.iter().flatten()
+    }
+
     /// Ignores the results that are still to come.
     pub(super) fn abandon(&mut self) {
         self.started.clear();

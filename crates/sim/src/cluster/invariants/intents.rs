@@ -21,6 +21,8 @@ type KeyId = (KeyspaceId, Bytes);
 pub(crate) struct Intents {
     /// The newest record that any node has logged, of each key that has had an intent or a commit.
     newest: BTreeMap<KeyId, Record>,
+    /// The intents that any node has logged.
+    laid: BTreeSet<(TransactionId, Bytes)>,
     /// The transactions whose commit any node has logged.
     commits: BTreeSet<TransactionId>,
     /// The keys in which each was rolled back while its decision key had no later record.
@@ -53,7 +55,9 @@ impl Intents {
         let (id, version) = ((keyspace, Bytes::copy_from_slice(key)), record.version);
         let before = self.newest.get(&id).cloned();
         let is_split = |it: &Record| it.intent_id().is_some() && record.expiry.version < it.version;
-        if intent.is_some() && version == record.expiry.version && !record.expiry.is_unfinished() {
+        if intent.is_some_and(|intent| self.laid.insert((intent, id.1.clone())))
+            && !record.expiry.is_unfinished()
+        {
             cx.violated(format!("n{k} gives an intent of {} another expiry (M5)", key.escape_ascii()));
         } else if before.as_ref().is_some_and(|it| it.version < version && is_split(it)) {
             cx.violated(format!("n{k} gives a value of {} the expiry of an intent (M5)", key.escape_ascii()));
