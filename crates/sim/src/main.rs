@@ -19,10 +19,9 @@ const RANGES: u64 = 5;
 
 /// Scenarios find these: see tests/sim/convicted.rs. The first needs a backup, a purge and a restore in a row, which takes longer than a
 /// random plan. The second needs a delete that is retried after its key has a new value on disk, which few random plans have.
-/// The third needs a replica that answers before a truncation, and then does not store it. The fourth needs keys that only one
-/// node uses, because another would finish the transaction in time.
-const FOUND_BY_SCENARIO: [&str; 4] =
-    ["PurgedSiblingsRestored", "ColdValueProposedEmpty", "TruncationOneShort", "WaitingChangeBlocksKey"];
+/// The third needs a replica that answers before a truncation, and then does not store it.
+const FOUND_BY_SCENARIO: [&str; 3] =
+    ["PurgedSiblingsRestored", "ColdValueProposedEmpty", "TruncationOneShort"];
 
 /// The arguments.
 struct Args {

@@ -97,7 +97,7 @@ const NEEDS: &[(&[&str], &str)] = &[
     (&["OldValueInRange"], "returns,repair,ordered,no-faults,no-changes"),
     (&["ForkUnexplained"], "returns,serial,no-ordinary,no-faults,no-changes"),
     (&["MarkIgnoresRounds"], "truncations,faults,no-crashes,no-changes,no-atomic"),
-    (&["NoHolds", "BackupHasHalf"], "calm,transactions,no-truncations,no-older,no-returns,no-restore"),
+    (&["NoHolds", "HasHalf", "BlocksKey"], "calm,transactions,no-truncations,no-older,no-returns,no-restore"),
     (&["DotFromCold", "MergeDropsCold"], "sessions,cold-values,faults"),
     (&["PurgeSkipsCold"], "sessions,cold-values,repair,faults,no-crashes,no-changes"),
     (&["ColdValueProposed"], "atomic,cold-values,faults"),

@@ -7,53 +7,23 @@
 use std::sync::LazyLock;
 
 use Feature::{
-    Bursts, Datacenters, Eviction, Expiry, FullDisks, Messages, Moves, Programs, Purges, Ranges, Restores,
-    Rounds, Serial, Sessions, Siblings, Sloppy, Truncation, Watches,
+    Eviction, Expiry, Messages, Programs, Ranges, Restores, Rounds, Serial, Sessions, Siblings, Sloppy,
+    Watches,
 };
 
-/// What can happen to a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Feature {
-    Rounds,
-    Programs,
-    Expiry,
-    Truncation,
-    Purges,
-    Siblings,
-    Sessions,
-    Sloppy,
-    Datacenters,
-    Moves,
-    Restores,
-    Watches,
-    Messages,
-    Eviction,
-    Serial,
-    Bursts,
-    FullDisks,
-    Ranges,
+macro_rules! features {
+    ($($name:ident),*) => {
+        /// What can happen to a key.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Feature { $($name),* }
+        const FEATURES: [Feature; 18] = [$(Feature::$name),*];
+    };
 }
 
-const FEATURES: [Feature; 18] = [
-    Rounds,
-    Programs,
-    Expiry,
-    Truncation,
-    Purges,
-    Siblings,
-    Sessions,
-    Sloppy,
-    Datacenters,
-    Moves,
-    Restores,
-    Watches,
-    Messages,
-    Eviction,
-    Serial,
-    Bursts,
-    FullDisks,
-    Ranges,
-];
+features! {
+    Rounds, Programs, Expiry, Truncation, Purges, Siblings, Sessions, Sloppy, Datacenters, Moves, Restores, Watches, Messages, Eviction, Serial,
+    Bursts, FullDisks, Ranges
+}
 
 /// Pairs that no run judges: a feature, those that it is paired with, and a page of the manual with its words about them.
 const EXCEPTIONS: &[(Feature, &[Feature], &str, &str)] = &[

@@ -212,12 +212,9 @@ impl Transaction {
 
     fn write(&mut self, step: &mut Step) {
         let (shared, key) = (&*step.context.shared, self.writes[0].0.clone());
-        let bucket =
-            BucketId { keyspace: step.keyspace, partition: shared.topology.ring().token(&key).partition() };
-        if !(self.reads.are_skipped()
-            && has_only_copy(shared, bucket)
-            && self.request.level.required(1).is_ok())
-        {
+        let partition = shared.topology.ring().token(&key).partition();
+        let is_local = has_only_copy(shared, BucketId { keyspace: step.keyspace, partition });
+        if !(is_local && self.reads.are_skipped() && self.request.level.required(1).is_ok()) {
             return self.stamp(step);
         }
         self.phase = Phase::Putting;

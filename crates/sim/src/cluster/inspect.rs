@@ -410,11 +410,8 @@ impl Cluster {
     /// The node that replica `k` ranks first as the runner of a serial keyspace.
     #[doc(hidden)]
     pub fn runner_at(&self, k: usize) -> Option<NodeId> {
-        self.replicas[k]
-            .shards()
-            .iter()
-            .flat_map(|shard| shard.status(self.now()).keyspaces.into_values())
-            .find_map(|keyspace| keyspace.runner)
+        let statuses = self.replicas[k].shards().iter().map(|shard| shard.status(self.now()));
+        statuses.flat_map(|status| status.keyspaces.into_values()).find_map(|keyspace| keyspace.runner)
     }
 
     /// The sums of the counters of all shards of replica `k` since its start.

@@ -129,18 +129,20 @@ pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-/// In half of the plans, some keys are written without a pause for longer than any deadline, and transactions use them meanwhile.
+/// For a moment, one node alone uses some keys. In half of the plans, others are written without a pause for longer than any deadline,
+/// and transactions use them meanwhile.
 pub(super) fn constant_writes(draw: &mut Stream, plan: &mut Plan) {
-    use TransactionKind::{Changes, Puts, Reads, Transfers};
-    let Some(clients) = plan.transaction_clients().cloned().filter(|_| draw.one_in(2)) else { return };
-    let at_ms = draw.below(plan.run_ms.div_ceil(2));
-    let writers = std::iter::repeat_n((1, 2_500, vec![Puts]), 3);
-    for (every_ms, for_ms, what) in writers.chain([(60, 500, vec![Reads, Transfers, Changes])]) {
-        plan.add_transactions(
-            at_ms,
-            TransactionClients { every_ms, for_ms, what, groups: 0, ..clients.clone() },
-        );
+    use TransactionKind::{Changes, Puts, Reads, Sets, Transfers};
+    let Some(clients) = plan.transaction_clients().cloned() else { return };
+    let (has_writers, at_ms) = (draw.one_in(2), draw.below(plan.run_ms.div_ceil(2)));
+    let of =
+        |every_ms, for_ms, what| TransactionClients { every_ms, for_ms, what, groups: 0, ..clients.clone() };
+    let writers = std::iter::repeat_n(of(1, 2_500, vec![Puts]), 3);
+    for clients in writers.chain([of(60, 500, vec![Reads, Transfers, Changes])]).filter(|_| has_writers) {
+        plan.add_transactions(at_ms, clients);
     }
+    let alone = TransactionClients { groups: 1, by: vec![1], ..of(1, 200, vec![Sets, Changes]) };
+    plan.add_transactions(0, alone);
 }
 
 /// A few clients of the `healthy` nodes must be served from a time on.
