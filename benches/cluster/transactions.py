@@ -59,13 +59,15 @@ def ratio(value: float, other: float) -> str:
 
 
 def transfers(options: Options, stack: ExitStack) -> None:
-    """transfers between two of --accounts, and between two of ten, beside etcd and on six nodes"""
+    """transfers between two of --accounts, and between two of ten, beside etcd, on six nodes and in a serial keyspace"""
     three, six = (Quorate(stack, f"{nodes} nodes", options.binaries, nodes) for nodes in (3, 6))
     etcd, many, accounts = Etcd(stack, 3), options.accounts, keys_of("key", options.accounts)
-    ports: dict[Server, list[int]] = {server: server.ports for server in (three, six, etcd)}
+    serial = Quorate(stack, "3 nodes, serial", options.binaries, 3, "serial = true")
+    ports: dict[Server, list[int]] = {server: server.ports for server in (three, six, serial, etcd)}
     loads = {"transfer": "read, then write", "transfer-incr": "increments"}
     results: dict[tuple[Server, str, int], Bursts] = {(etcd, "transfer", keys): Bursts() for keys in (many, FEW_ACCOUNTS)}
-    results |= {(server, load, keys): Bursts() for server, keys in [(three, many), (six, many), (three, FEW_ACCOUNTS)] for load in loads}
+    cases = [(three, many), (six, many), (three, FEW_ACCOUNTS), (serial, FEW_ACCOUNTS)]
+    results |= {(server, load, keys): Bursts() for server, keys in cases for load in loads}
 
     def burst(server: Server, load: str, keys: int, bursts: Bursts) -> None:
         before = server.processor_seconds()
@@ -82,7 +84,7 @@ def transfers(options: Options, stack: ExitStack) -> None:
         burst(*case, bursts)
     rows = []
     for (server, load, keys), it in sorted(results.items(), key=lambda case: -case[0][2]):
-        over_etcd = ratio(it.rate(), results[etcd, "transfer", keys].rate()) if server is three else ""
+        over_etcd = ratio(it.rate(), results[etcd, "transfer", keys].rate()) if server in (three, serial) else ""
         over_three = ratio(it.processor_us(), results[three, load, keys].processor_us()) if server is six else ""
         name = "etcd, 3 nodes" if server is etcd else f"Quorate, {server.name}"
         rates = [f"{it.rate():,.0f}", over_etcd, f"{it.p50_ms():.1f}", f"{it.p99_ms():.1f}"]

@@ -297,9 +297,8 @@ impl LocalReplica {
         let Storage { store, log, .. } = &mut self.storage;
         let Some(entry) = log.peek_durable() else { return Applied::Nothing };
         // No read or checkpoint may see a part of an atomic batch.
-        if store.needs_checkpoint()
-            && !matches!(entry, Entry::Mutation(Mutation { waiter: Waiter::InBatch, .. }))
-        {
+        let continues_batch = || matches!(entry, Entry::Mutation(Mutation { waiter: Waiter::InBatch, .. }));
+        if store.needs_checkpoint() && !continues_batch() {
             self.stall = Some(Stall::Checkpoint);
             return Applied::Nothing;
         }

@@ -498,12 +498,6 @@ impl Cluster {
         self.replicas[k].listed = Some(Arc::new(listed.expect("the plan was checked")));
     }
 
-    /// [`Cluster::hide`] and [`Cluster::restart`].
-    pub fn restart_unseen(&mut self, k: usize) {
-        self.hide(k);
-        self.restart(k);
-    }
-
     /// Starts one more node, which is no member yet, and returns its number.
     pub(crate) fn start_spare(&mut self, streams: Streams) -> usize {
         (self.spec.nodes, self.changes) = (self.spec.nodes + 1, None);

@@ -76,9 +76,9 @@ impl LocalReplica {
             self.append_write(cx, Mutation { write, purpose, waiter });
             self.storage.sync_atomic(&mut cx.out.log);
             cx.out.log.begin_batch(followers);
-            writes.for_each(|write| {
-                self.append_write(cx, Mutation { write, purpose, waiter: Waiter::InBatch })
-            });
+            for write in writes {
+                self.append_write(cx, Mutation { write, purpose, waiter: Waiter::InBatch });
+            }
         }
         is_admitted
     }

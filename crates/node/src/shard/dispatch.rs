@@ -178,11 +178,8 @@ impl Shard {
                 self.forwards.with(&mut self.replica, &mut self.jobs.hints).on_result(cx, number, &result);
             }
             Waiter::Transaction(ticket, version) => {
-                let result = if result == WriteResult::Acked {
-                    AccessResult::Done(Some(version))
-                } else {
-                    AccessResult::Unknown
-                };
+                let done = (result == WriteResult::Acked).then_some(AccessResult::Done(Some(version)));
+                let result = done.unwrap_or(AccessResult::Unknown);
                 self.requests.route_result(&self.shared.context(now, out), ticket, result);
             }
             Waiter::InBatch => {}

@@ -55,9 +55,8 @@ impl Intents {
         let (id, version) = ((keyspace, Bytes::copy_from_slice(key)), record.version);
         let before = self.newest.get(&id).cloned();
         let is_split = |it: &Record| it.intent_id().is_some() && record.expiry.version < it.version;
-        if intent.is_some_and(|intent| self.laid.insert((intent, id.1.clone())))
-            && !record.expiry.is_unfinished()
-        {
+        let is_laid = intent.is_some_and(|intent| self.laid.insert((intent, id.1.clone())));
+        if is_laid && !record.expiry.is_unfinished() {
             cx.violated(format!("n{k} gives an intent of {} another expiry (M5)", key.escape_ascii()));
         } else if before.as_ref().is_some_and(|it| it.version < version && is_split(it)) {
             cx.violated(format!("n{k} gives a value of {} the expiry of an intent (M5)", key.escape_ascii()));

@@ -78,7 +78,8 @@ mod handoff_by_coordinating {
             let mut cluster = Cluster::start(seed, spec.with_n(4).with_repair(ReadRepairPolicy::Off));
             put_while_n2_is_down(&mut cluster);
             // n1 can't connect to n2 until n2 has sent a request.
-            cluster.restart_unseen(2);
+            cluster.hide(2);
+            cluster.restart(2);
             assert_eq!(cluster.hints_at(1), 1);
             assert!(cluster.put(2, "another", "x", Level::One).is_written());
             cluster
