@@ -26,7 +26,8 @@ use crate::history::{
     StoredRecord, Value,
 };
 
-/// The least `purge_delay` of any configuration. A purge waits for it twice, with one replica once.
+/// The least `purge_delay` of any configuration. A purge waits for it twice, with one replica once. After the first wait, a node to which
+/// a partition returns no longer pulls the tombstones that it is about to purge.
 const PURGE_DELAY_MIN: Duration = Duration::from_secs(1);
 /// In place of a version that no client received.
 const UNKNOWN_VERSION: Version = Version { timestamp: Timestamp(u64::MAX), node: NodeId(u32::MAX) };
@@ -297,7 +298,7 @@ impl<'a> Register<'a> {
         let events = &self.history.observed().nodes;
         let clocks_moved = events.iter().find(|event| event.what == NodeEventKind::ClockMoved);
         let clocks_moved = Mono(clocks_moved.map_or(u64::MAX, |event| event.at_ns));
-        let delays = if self.quorums.n_min == 1 { 1 } else { 2 };
+        let delays = if self.quorums.n_min == 1 || self.quorums.has_moved { 1 } else { 2 };
         let earliest = |begun: Mono| clocks_moved.clamp(begun, begun + delays * PURGE_DELAY_MIN);
         let purged = |write: &&Write<'_>| write.may_remove();
         let purge = |write: &Write<'_>| (earliest(write.begun), self.last_version(write));

@@ -137,23 +137,6 @@ impl NodeEvent {
         };
         Some(Event { at_ms, kind: EventKind::Node, node: None, text })
     }
-
-    /// The names of all events.
-    #[cfg(test)]
-    pub(crate) const KINDS: [&'static str; 12] = [
-        "started",
-        "peer-up",
-        "peer-down",
-        "hint-backlog",
-        "topology",
-        "limit-hit",
-        "checkpoint-published",
-        "checkpoint-failed",
-        "reloaded",
-        "reload-failed",
-        "node-failed",
-        "drain-begun",
-    ];
 }
 
 /// The node's recent events, which subscribers read in order.

@@ -3,7 +3,7 @@
 //! 1. In a serial keyspace, the runner stops committing and stores the writes of its journal (`serial/runner/flush.rs`). For a drop, it
 //!    pauses as for a backup.
 //! 2. The coordinator asks every shard for its count of keys and its last mark. If none has a key, the deletion begins at once.
-//!    A shard first pauses the transactions of the keyspace, and lets those end that have begun.
+//!    Where there are transactions, a shard pauses them, and answers a second time when those have ended that had begun.
 //! 3. It asks every node for a snapshot. Each has all writes that its node had acknowledged before the command arrived. A driver
 //!    that takes none, for example of a cache, notes the deletion, so that `kvctl undelete` does not mistake an earlier one for it.
 //! 4. The deletion begins when all have answered, or after half of its time. So a failed or full node can't prevent it.
@@ -27,7 +27,7 @@ use crate::outcome::Outcome;
 
 /// For how long transactions pause, unless the mark arrives earlier. It is half of the default deadline, so they still succeed.
 pub(crate) const TRANSACTIONS_PAUSE: Duration = Duration::from_secs(1);
-/// How long a count waits for those that have begun. With the default deadline, it then still arrives within its step.
+/// How long the second count waits for those that have begun. It may miss its step, but the first one has the mark.
 const COUNT_DELAY_MAX: Duration = Duration::from_millis(200);
 
 /// The deletions of this shard that wait for snapshots, by their numbers.
@@ -38,6 +38,9 @@ pub(crate) struct Undelete {
     /// The counts that this shard owes to any coordinator.
     owed: Vec<OwedCount>,
 }
+
+/// The last answer of each shard.
+type Counts = BTreeMap<(NodeId, u16), KeyCount>;
 
 struct OwedCount {
     number: u64,
@@ -50,7 +53,7 @@ struct OwedCount {
 struct Waiting {
     plan: PlannedDeletion,
     /// The answers of step 2, until step 3 begins.
-    counts: Option<Vec<KeyCount>>,
+    counts: Option<Counts>,
     /// The shards that have yet to answer in this step.
     awaited: BTreeSet<(NodeId, u16)>,
     step_ends: Mono,
@@ -89,7 +92,7 @@ impl Undelete {
         cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Undelete(Box::new(question))));
         // A silent node must leave the others time for their snapshots.
         let step_ends = cx.now.mono + plan.until.since(cx.now.mono) / 4;
-        self.waiting.insert(self.begun, Waiting { plan, counts: Some(Vec::new()), awaited, step_ends });
+        self.waiting.insert(self.begun, Waiting { plan, counts: Some(Counts::new()), awaited, step_ends });
     }
 
     /// Handles a message of the shard `from`, which has come on `link` unless that shard is of this node.
@@ -100,20 +103,20 @@ impl Undelete {
         link: Option<LinkId>,
         message: UndeleteMessage,
     ) {
+        let counts_twice = cx.topology.current().has_transactions();
         match message {
             UndeleteMessage::Count(number, keyspace) => {
                 cx.emit(Outcome::PauseTransactions(keyspace));
-                self.owed.push(OwedCount {
-                    number,
-                    keyspace,
-                    to: from,
-                    link,
-                    due: cx.now.mono + COUNT_DELAY_MAX,
-                });
+                let owed = |due| OwedCount { number, keyspace, to: from, link, due };
+                self.owed.push(owed(cx.now.mono));
+                self.owed.extend(counts_twice.then(|| owed(cx.now.mono + COUNT_DELAY_MAX)));
             }
             UndeleteMessage::Counted(number, count) => {
-                if let Some(Waiting { counts: Some(counts), awaited, .. }) = self.waiting.get_mut(&number) {
-                    counts.extend(awaited.remove(&from).then_some(count));
+                if let Some(Waiting { counts: Some(counts), awaited, .. }) = self.waiting.get_mut(&number)
+                    && awaited.contains(&from)
+                    && (counts.insert(from, count).is_some() || !counts_twice)
+                {
+                    awaited.remove(&from);
                 }
             }
             UndeleteMessage::Snapshot(deletion) => cx.out.snapshots.push(SnapshotOrder { deletion, link }),
@@ -190,21 +193,21 @@ impl Waiting {
     }
 
     /// `None` if there is nothing to keep.
-    fn describe(&self, cx: &Context, number: u64, counts: &[KeyCount]) -> Option<Deletion> {
+    fn describe(&self, cx: &Context, number: u64, counts: &Counts) -> Option<Deletion> {
         let PlannedDeletion { keyspace, at, journal, mark, mut newest, .. } = self.plan;
         let keyspace = cx.topology.current().keyspace(keyspace)?;
         let cleared = keyspace.entry.cleared.map(|mark| mark.0);
-        let mark = counts.iter().map(|count| count.mark).chain(cleared).fold(mark, Timestamp::max);
+        let mark = counts.values().map(|count| count.mark).chain(cleared).fold(mark, Timestamp::max);
         if journal != JournalState::Stored {
-            newest = counts.iter().map(|count| count.newest).fold(newest, Timestamp::max);
+            newest = counts.values().map(|count| count.newest).fold(newest, Timestamp::max);
         } else if mark >= newest {
             // Another runner has flushed this state already.
             return None;
         }
         // A shard that has not applied the last mark yet still counts the keys which that has deleted.
         let copies: u128 =
-            counts.iter().filter(|count| count.newest > mark).map(|count| u128::from(count.keys)).sum();
-        let partitions: u128 = counts.iter().map(|count| u128::from(count.partitions)).sum();
+            counts.values().filter(|count| count.newest > mark).map(|count| u128::from(count.keys)).sum();
+        let partitions: u128 = counts.values().map(|count| u128::from(count.partitions)).sum();
         let keys = (copies * PartitionId::all().count() as u128).div_ceil(partitions.max(1)) as u64;
         let (keyspace, id) = (keyspace.spec().name.clone(), (cx.config.node, number));
         let is_drop = matches!(self.plan.deleter, Deleter::Admin(..));

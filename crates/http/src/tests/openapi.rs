@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::{TestServer, admin, dashboard};
-use crate::feed::NodeEvent;
 use crate::routes;
 
 pub(super) fn document() -> Value {
@@ -114,5 +113,19 @@ fn every_kind_of_event_is_described_and_nothing_else() {
         .map(|event| event["properties"]["type"]["const"].as_str().unwrap())
         .collect();
     let of_the_stream = ["hello", "gap", "cut-off"];
-    assert_eq!(described, NodeEvent::KINDS.into_iter().chain(of_the_stream).collect());
+    let of_the_node = [
+        "started",
+        "peer-up",
+        "peer-down",
+        "hint-backlog",
+        "topology",
+        "limit-hit",
+        "checkpoint-published",
+        "checkpoint-failed",
+        "reloaded",
+        "reload-failed",
+        "node-failed",
+        "drain-begun",
+    ];
+    assert_eq!(described, of_the_node.into_iter().chain(of_the_stream).collect());
 }

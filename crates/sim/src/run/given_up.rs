@@ -50,9 +50,10 @@ fn may_ask_only_absent(cx: &Context<'_>, op: &Op, known: &Topology) -> bool {
         (2 * required <= group.len() || is_single_copy)
             && group.iter().filter(is_given_up).count() >= required
     };
-    // A scan also reads the partitions around that of its key.
+    // A scan also reads the partitions around that of its key, and a range reads all.
     let own = cx.bucket_of(&op.key);
     let around = if matches!(op.intent, Intent::Page { .. }) { FURTHER_PARTITIONS_MAX } else { 0 };
+    let around = if op.client == super::ranges::CLIENT { usize::MAX } else { around };
     let read =
         PartitionId::all().filter(|partition| usize::from(partition.0.abs_diff(own.partition.0)) <= around);
     read.map(|partition| BucketId { partition, ..own }).any(|bucket| {

@@ -11,13 +11,16 @@
 pub(super) mod end;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_node::Topology;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Direction, KeyRange, KeyspaceId, Level, Mono, Now, Record};
 use quorate_wire::{Entries, PageOutcome, RangeRequest, RequestBody, ResponseBody, ScanContent};
 
 use super::context::{Context, Sender};
+use super::given_up::{may_be_answered_by_absent, without_promise};
 use super::recorder::Key;
 use super::requests::{Intent, Op};
 use super::timeline::Span;
@@ -31,7 +34,7 @@ use crate::plan::RangeClients;
 use crate::random::{Stream, Streams, pick};
 use crate::rules::{Excuse, Rule};
 
-const CLIENT: u64 = 20;
+pub(super) const CLIENT: u64 = 20;
 /// A group keeps so many unfinished ranges, and so many of the keys that it has seen, from which it draws bounds.
 const RANGES_MAX: usize = 3;
 const SEEN_MAX: usize = 64;
@@ -59,6 +62,8 @@ struct Unanswered {
     sent: Now,
     /// Its operation in the history, if that has keys of its keyspace.
     op: Option<usize>,
+    /// That of its node when it was sent.
+    topology: Arc<Topology>,
 }
 
 /// A range, and how far it was read. Which keys it has is decided here, without the product's [`KeyRange`].
@@ -119,14 +124,15 @@ impl Ranges {
                 let op = Op { client: CLIENT, by, ..Op::new(key, query.level, intent) };
                 cx.recorder.begin(cx.now(), op, sent.session, sent.request.number)
             });
-            let unanswered = Unanswered { group: index, query, by, sent: cx.cluster.now(), op };
+            let topology = Arc::clone(&cx.cluster.active_topology(by).topology);
+            let unanswered = Unanswered { group: index, query, by, sent: cx.cluster.now(), op, topology };
             self.unanswered.insert(sent.request.number, unanswered);
         }
     }
 
     /// Takes an answer. Returns its page, if it has a valid one.
     pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> Option<Page> {
-        let Unanswered { group, query, by, sent, op } = self.unanswered.remove(&answer.number)?;
+        let Unanswered { group, query, by, sent, op, topology } = self.unanswered.remove(&answer.number)?;
         let (group, body) = (&mut self.groups[group], answer.response.as_ref().map(|it| &it.body));
         let space = group.clients.space;
         let what = format!("a page of keyspace {space} through n{by}, {query:?},");
@@ -150,8 +156,9 @@ impl Ranges {
         let what = format!("{what} has {keys:?} and the cursor {:?}", page.next);
         cx.report(RunEvent::Text(&what));
         if let Some(op) = op {
-            let outcome = page.outcome(cx);
-            cx.recorder.complete_as(answer.at, op, outcome);
+            let (outcome, is_stale) =
+                (page.outcome(cx), may_be_answered_by_absent(cx, &cx.recorder.ops[op], &topology));
+            cx.recorder.complete_as(answer.at, op, if is_stale { without_promise(outcome) } else { outcome });
         }
         if let Err(why) = page.check(cx, sent.wall_ms) {
             cx.fail(format!("{what}: {why} (K1)"));

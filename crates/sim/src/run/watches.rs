@@ -179,11 +179,13 @@ pub(super) fn check_write_times(cx: &mut Context<'_>) {
     if !cx.plan.datacenters.is_default() {
         return;
     }
+    let transactions_wait = Duration::from_millis(cx.plan.transaction_clients().map_or(0, |_| 200));
     for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
         let recorded = &cx.recorder.history.ops()[id];
         // docs/operations/backup.md: "A deletion waits for the snapshots"
         let phases = 1 + u32::from(matches!(op.intent, Intent::Truncate));
-        let time_max = phases * local_time_max(cx);
+        // Before those, it waits for the transactions that have begun.
+        let time_max = phases * local_time_max(cx) + (phases - 1) * transactions_wait;
         let due = recorded.begun + time_max;
         let is_late = recorded.answers.first().is_none_or(|answer| answer.at > due);
         let [limits, faults] = cx.excuses_during(Cause::OF_PLAN, cx.span(recorded.begun, Some(due)));
