@@ -223,7 +223,10 @@ impl Context<'_> {
         match owner {
             Owner::Write { number, .. } => self.out.push(Effect::ReadFirst { number, end, receipt }),
             Owner::Watch(number) => {
-                let result = Box::new(WatchReadResult::new(end, findings.unwrap_or_default()));
+                let mut result = Box::new(WatchReadResult::new(end, findings.unwrap_or_default()));
+                // The old state of an intent is that of the home. A watcher elsewhere may have got a later put that never arrived there.
+                let has_intent = result.record.as_ref().is_some_and(|record| record.intent_id().is_some());
+                result.is_confirmed &= !(has_intent && self.shared.topology.has_datacenters());
                 self.out.push(Effect::WatchRead { number, result });
             }
             Owner::Wait(number) => self.hand_over(Handover::Polled(Slot(number), Box::new(end), receipt)),

@@ -145,8 +145,10 @@ impl Transaction {
         let mut keys = if is_blind { Vec::new() } else { self.request.declared_keys() };
         mutant!(transactions::CheckWhileReading if !self.may_write() => keys.extend_from_within(..));
         if self.attempts > ATTEMPTS_WITHOUT_HOLD {
-            self.held.extend(keys.iter().chain(self.reads.keys()).cloned());
-            self.hold(step);
+            let all = std::mem::take(&mut self.held)
+                .into_iter()
+                .chain(keys.iter().chain(self.reads.keys()).cloned());
+            self.hold(step, all.collect());
         }
         (self.began, self.failure, self.output) = (step.now(), None, None);
         self.reads = Reads::new(step.context, step.now().0 ^ step.slot.0.rotate_left(24));
@@ -159,11 +161,12 @@ impl Transaction {
         self.read(step, keys.into_iter().map(|key| (key, wanted)));
     }
 
-    fn hold(&mut self, step: &mut Step) {
-        self.held.sort_unstable();
-        self.held.dedup();
-        if let Some(holder) = self.holder.filter(|_| !self.held.is_empty()) {
-            hold(step.context, step.live, self.request.keyspace, self.held.clone(), holder);
+    fn hold(&mut self, step: &mut Step, mut keys: Vec<Bytes>) {
+        keys.sort_unstable();
+        keys.dedup();
+        if let Some(holder) = self.holder.filter(|_| !keys.is_empty()) {
+            self.held.extend_from_slice(&keys);
+            hold(step.context, step.live, self.request.keyspace, keys, holder);
         }
     }
 
@@ -510,8 +513,7 @@ impl Transaction {
         if self.hold_at <= now && !self.is_answered {
             (self.hold_at, self.attempts) =
                 (step.wake_after(HOLD_EVERY), self.attempts.max(ATTEMPTS_WITHOUT_HOLD));
-            self.held.extend(self.batch.running_keys().cloned());
-            self.hold(step);
+            self.hold(step, self.batch.running_keys().cloned().collect());
         }
         match &mut self.phase {
             Phase::Putting if is_late => self.give_up(step),

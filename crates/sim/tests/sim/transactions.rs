@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{transaction_start, watch_token};
 use quorate_sim::cluster::{Cluster, ClusterSpec, Moment, Remedy, Storage};
+use quorate_sim::plan::Plan;
 use quorate_types::failpoints::Point;
 use quorate_types::{Level, Limit, ReadOutcome, Refusal};
 use quorate_wire::{
@@ -97,6 +98,8 @@ fn commands_on_several_keys_run_on_one_node_and_on_four() {
 #[test]
 fn a_shard_with_the_only_copy_sets_all_keys_without_intents() {
     let mut cluster = start(ClusterSpec::default().with_n(1).with_nodes(1));
+    // A batch does not wait for the first ceiling of the clock.
+    assert!(cluster.put(1, "a", "0", Level::Quorum).is_written());
     assert_eq!(run(&mut cluster, 1, &["MSET a 1 b 1"]), [Reply::OK]);
     cluster.crash_at(1, Point::named("write.applied"), 1, Moment::There);
     let request = cluster.request(transaction(&cluster, &["MSET a 2 b 2"]));
@@ -257,4 +260,26 @@ fn a_mere_deletion_of_large_values_is_left_to_its_sender() {
     };
     assert_eq!(delete(keys).refusal().and_then(Refusal::limit), Some(Limit::TransactionSize));
     assert_eq!(executed(delete(10)).replies(), [Reply::Integer(10)]);
+}
+
+/// Seed 19000000890. Only W2 is judged, because the checker of plain keys does not know what the transactions have written.
+#[test]
+fn a_watcher_outside_the_home_gets_no_older_version_from_an_intent() {
+    let plan = r#"
+        about = "a local put reaches the watcher, but not the home, where a transaction then lays its intent"
+        seed = 1
+        run_ms = 1200
+        cluster = { nodes = 4, keyspaces = [{ name = "default", n = 4 }], tuning = { turn_us = 1000, repair_interval_ms = 2000 } }
+        datacenters = { rtt_ms = 10, nodes = { eu = [1, 2, 3], us = [4] }, copies = { eu = 3, us = 1 }, home = "eu" }
+        step = [
+            { at_ms = 0, do.watch = { watcher = 1, what.start = { by = 4 } } },
+            { at_ms = 100, do.transactions = { every_ms = 1, for_ms = 10, what = ["sets"], groups = 0, by = [1] } },
+            { at_ms = 500, do.fault.clog = { from = 4, to = 1, ms = 600 } },
+            { at_ms = 500, do.fault.clog = { from = 4, to = 2, ms = 600 } },
+            { at_ms = 500, do.fault.clog = { from = 4, to = 3, ms = 600 } },
+            { at_ms = 510, do.ask = { id = 1, by = 4, key = "group-0-a", level = "LOCAL_QUORUM", what.put = {} } },
+            { at_ms = 600, do.transactions = { every_ms = 20, for_ms = 200, what = ["sets"], groups = 0, by = [1] } },
+        ]"#;
+    let report = quorate_sim::run::run(&Plan::parse(plan).unwrap());
+    assert!(report.violations.iter().all(|it| !it.what.contains("(W2)")), "{}", report.text);
 }
