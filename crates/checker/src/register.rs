@@ -300,7 +300,10 @@ impl<'a> Register<'a> {
         let clocks_moved = Mono(clocks_moved.map_or(u64::MAX, |event| event.at_ns));
         let delays = if self.quorums.n_min == 1 || self.quorums.has_moved { 1 } else { 2 };
         let earliest = |begun: Mono| clocks_moved.clamp(begun, begun + delays * PURGE_DELAY_MIN);
-        let purged = |write: &&Write<'_>| write.may_remove();
+        // docs/consistency.md: "It may be erased by a compare-and-set, or by the second phase of another write."
+        let (n, last_ballot) = (self.quorums.n(), self.history.ballots(self.key).and_then(BTreeSet::last));
+        let is_erasable = |ack: &Ack| 2 * ack.required <= n && Some(&ack.version.timestamp) < last_ballot;
+        let purged = |write: &&Write<'_>| write.may_remove() || write.acks.last().is_some_and(is_erasable);
         let purge = |write: &Write<'_>| (earliest(write.begun), self.last_version(write));
         self.purges =
             self.writes.iter().filter(purged).map(purge).chain(self.unrequested_removals()).collect();
