@@ -5,7 +5,8 @@
 //! - J7: the workers drain their queue;
 //! - J9: clients that wait for an element cause no commits;
 //! - every request is answered, and one fails only if there was a fault, or its deadline passed behind `KEYS` in a script or the pause of a
-//!   backup. Beside large runs, or if long links take half of the deadline, only Redis commands must succeed.
+//!   backup. Beside large runs, or if long links take half of the deadline, only Redis commands must succeed. A disk whose reads
+//!   take a quarter of the deadline counts as a fault.
 
 use std::time::Duration;
 
@@ -201,8 +202,9 @@ pub(super) fn check_answer(
         && all.iter().any(|other| pause_after(other, sent.0) > deadline / 2);
     // docs/queues.md: "During such a request, scans and requests from HTTP clients, `kvctl` and the Rust client can time out."
     // docs/operations/backup.md: "`kvctl` pauses their writes while the nodes take snapshots"
-    let may_time_out = !program.uses_redis_connection()
-        && (cx.plan.has_large_runs() || is_paused || 2 * far_time(cx) > deadline);
+    let is_delayed = cx.plan.has_large_runs() || is_paused || 2 * far_time(cx) > deadline;
+    let has_slow_disks = 4 * Duration::from_micros(cx.plan.storage.read_us_most) > deadline;
+    let may_time_out = has_slow_disks || is_delayed && !program.uses_redis_connection();
     if cx.must_judge(Rule::J5, [limits, faults, (Excuse::Waiting, may_time_out)]) && !is_expected {
         cx.fail(format!("#{id}, `{command:.100}`, fails without any fault: {body:?}"));
     }
