@@ -10,6 +10,7 @@
 
 mod answer;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,8 +37,12 @@ use crate::load::Charge;
 const GRACE: Duration = Duration::from_millis(10);
 /// The least time that it gets after its deadline to resolve its intents.
 const ENDING_MIN: Duration = Duration::from_secs(1);
-/// How often it asks for holds on the keys for which it still waits. Constant writes can keep a single round from ending.
-const HOLD_EVERY: Duration = Duration::from_millis(250);
+/// When it asks for holds on the keys for which it still waits. Constant writes can keep a single round from ending.
+const HOLD_AFTER: Duration = Duration::from_millis(250);
+/// How often it then renews its holds. If they lapsed on a busy node, rivals would keep undoing each other's intents.
+const HOLD_EVERY: Duration = Duration::from_millis(125);
+/// The most holds that it renews, so that a large transaction does not spend its time on them.
+const RENEWED_MAX: usize = 256;
 const BACK_OFF_MAX: Duration = Duration::from_millis(100);
 /// No tombstone is purged sooner after its deletion: this is the smallest `purge_delay`.
 const KEPT_MIN: Duration = Duration::from_secs(1);
@@ -70,7 +75,7 @@ pub(super) struct Transaction {
     final_deadline: Mono,
     attempts: u32,
     /// The keys that it has asked the nodes to hold.
-    held: Vec<Bytes>,
+    held: BTreeSet<Bytes>,
     holder: Option<Holder>,
     hold_at: Mono,
     /// The next id must be above this version.
@@ -99,9 +104,9 @@ impl Transaction {
             is_answered: false,
             final_deadline: request.deadline + request.deadline.since(now).max(ENDING_MIN),
             attempts: 0,
-            held: Vec::new(),
+            held: BTreeSet::new(),
             holder: None,
-            hold_at: now + HOLD_EVERY,
+            hold_at: now + HOLD_AFTER,
             above: None,
             phase: Phase::Reading,
             batch: Batch::default(),
@@ -145,10 +150,7 @@ impl Transaction {
         let mut keys = if is_blind { Vec::new() } else { self.request.declared_keys() };
         mutant!(transactions::CheckWhileReading if !self.may_write() => keys.extend_from_within(..));
         if self.attempts > ATTEMPTS_WITHOUT_HOLD {
-            let all = std::mem::take(&mut self.held)
-                .into_iter()
-                .chain(keys.iter().chain(self.reads.keys()).cloned());
-            self.hold(step, all.collect());
+            self.hold(step, keys.iter().chain(self.reads.keys()).chain(&self.held).cloned().collect());
         }
         (self.began, self.failure, self.output) = (step.now(), None, None);
         self.reads = Reads::new(step.context, step.now().0 ^ step.slot.0.rotate_left(24));
@@ -161,12 +163,10 @@ impl Transaction {
         self.read(step, keys.into_iter().map(|key| (key, wanted)));
     }
 
-    fn hold(&mut self, step: &mut Step, mut keys: Vec<Bytes>) {
-        keys.sort_unstable();
-        keys.dedup();
+    fn hold(&mut self, step: &mut Step, keys: BTreeSet<Bytes>) {
         if let Some(holder) = self.holder.filter(|_| !keys.is_empty()) {
-            self.held.extend_from_slice(&keys);
-            hold(step.context, step.live, self.request.keyspace, keys, holder);
+            self.held.extend(keys.iter().cloned());
+            hold(step.context, step.live, self.request.keyspace, Vec::from_iter(keys), holder);
         }
     }
 
@@ -513,7 +513,8 @@ impl Transaction {
         if self.hold_at <= now && !self.is_answered {
             (self.hold_at, self.attempts) =
                 (step.wake_after(HOLD_EVERY), self.attempts.max(ATTEMPTS_WITHOUT_HOLD));
-            self.hold(step, self.batch.running_keys().cloned().collect());
+            let renewed = self.held.iter().take(RENEWED_MAX);
+            self.hold(step, self.batch.running_keys().chain(renewed).cloned().collect());
         }
         match &mut self.phase {
             Phase::Putting if is_late => self.give_up(step),

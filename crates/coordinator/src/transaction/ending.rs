@@ -45,11 +45,8 @@ impl Ending {
         } else {
             let mut decide = RoundStep::Decide(id);
             mutant!(transactions::FinisherOnlyReads => decide = RoundStep::Inspect);
-            batch.begin(
-                step,
-                Terms::until(self.terms.deadline),
-                [(id.decision_key(), round(decide))].into_iter(),
-            );
+            let access = (id.decision_key(), round(decide));
+            batch.begin(step, Terms::until(self.terms.deadline), [access].into_iter());
         }
         batch.start_more(step)
     }

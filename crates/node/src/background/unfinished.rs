@@ -1,7 +1,8 @@
 //! Has transactions finished whose coordinator is gone, also if no client asks for their keys.
 //!
 //! An intent makes the readers of its key wait, and neither it nor a commit is ever purged. So a replica that has had one for two seconds
-//! starts a finisher. The time only decides who does the work: a finisher is safe beside a coordinator that is merely slow.
+//! starts a finisher. It waits longer if it has many and their coordinator is alive, because a finisher would undo each attempt of a large
+//! transaction. The time only decides who does the work: a finisher is safe beside a coordinator that is merely slow.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +29,8 @@ const STUCK_AFTER: Duration = Duration::from_secs(10);
 const FINISHERS_MAX: usize = 128;
 /// A transaction or a finisher takes about as long as so many rounds.
 const ROUNDS: u32 = 3;
+/// A live coordinator gets a millisecond more for each unfinished record of this node, but no more than this.
+const EXTRA_MAX: Duration = Duration::from_secs(6);
 
 /// The job that watches the store's list of unfinished records.
 #[derive(Debug, Default)]
@@ -100,8 +103,9 @@ impl Sweep {
     }
 
     fn start_finishers(&mut self, cx: &mut Context) {
-        let now = cx.now.mono;
-        let is_due = |seen: &Seen| seen.due <= now || rarely!("transaction.finished_early");
+        let extra = Duration::from_millis((self.seen.len() * cx.config.shards) as u64).min(EXTRA_MAX);
+        let due_at = |it: &Seen| if cx.peers.is_alive(it.version.node) { it.due + extra } else { it.due };
+        let is_due = |seen: &Seen| due_at(seen) <= cx.now.mono || rarely!("transaction.finished_early");
         let mut due: Vec<_> = self.seen.iter_mut().filter(|(_, seen)| is_due(seen)).collect();
         mutant!(transactions::IntentNotSwept => due.retain(|((_, key), _)| is_decision_key(key)));
         mutant!(transactions::DecisionNotSwept => due.retain(|((_, key), _)| !is_decision_key(key)));

@@ -5,7 +5,7 @@
 //!
 //! Nobody waits for long:
 //! - a write waits only for the holders that came before it, and a transaction only for older ones;
-//! - a hold ends by itself, and no request waits longer than one hold lasts, or than half of its time.
+//! - a hold ends by itself, no request waits for more than half of its time, and no write for longer than one hold lasts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -125,7 +125,8 @@ impl Holds {
         let (now, &Head { keyspace, token, deadline, .. }) = (cx.now.mono, request.head());
         let key = self.keys.get_mut(&(keyspace, token)).expect("the key is held");
         let last_end = key.holders.iter().map(|holder| holder.until).max().unwrap_or(now);
-        let until = last_end.min(now + deadline.since(now) / 2);
+        // A transaction waits for renewed holds too, because they would refuse its intents.
+        let until = (now + deadline.since(now) / 2).min(if age.is_some() { deadline } else { last_end });
         (self.arrivals, self.delayed) = (self.arrivals + 1, self.delayed + 1);
         key.delayed.push((Turn { age, arrival: self.arrivals, until }, request));
         self.due = earliest(&[self.due, Some(until)]);

@@ -235,6 +235,40 @@ fn rivals_on_the_same_keys_all_end_and_lose_no_increment() {
     assert!(total(&cluster, "holds") > 0);
 }
 
+/// Sends an `MSET` of each of `key_lists` to busy nodes at once, and returns the cluster when all have succeeded.
+fn set_on_busy_nodes(turn: Duration, key_lists: Vec<Vec<u64>>) -> Cluster {
+    let mut spec = ClusterSpec::default().with_nodes(3);
+    spec.tuning.turn_us = turn.as_micros() as u64;
+    let (mut cluster, mut numbers) = (start(spec), Vec::new());
+    for keys in key_lists {
+        let pairs: Vec<_> = keys.iter().map(|key| format!("{key} v")).collect();
+        let mut request = cluster.request(transaction(&cluster, &[&format!("MSET {}", pairs.join(" "))]));
+        request.time_left_ms = 60_000;
+        numbers.push(request.number);
+        cluster.send(1, request);
+    }
+    cluster.run_for(30 * SECOND);
+    for number in numbers {
+        assert_eq!(executed(cluster.answer(number).body).replies(), [Reply::OK]);
+    }
+    cluster
+}
+
+/// Found by `redis-benchmark -t mset -P 16 -r 1000`.
+#[test]
+fn rivals_take_turns_also_if_an_attempt_outlasts_a_hold() {
+    let key_lists = (0..20).map(|rival| (0..5).map(|k| (rival + k * k) % 30).collect()).collect();
+    let cluster = set_on_busy_nodes(Duration::from_millis(40), key_lists);
+    let retries = total(&cluster, "transaction_retries");
+    assert!(retries <= 2 * 20, "{retries}");
+}
+
+#[test]
+fn replicas_leave_a_large_transaction_more_than_two_seconds() {
+    let cluster = set_on_busy_nodes(Duration::from_millis(40), vec![(0..4_000).collect()]);
+    assert_eq!(total(&cluster, "transaction_retries"), 0);
+}
+
 #[test]
 fn a_request_beyond_the_limits_writes_nothing() {
     let mut cluster = four();

@@ -59,7 +59,8 @@ impl Transaction {
 
     pub(super) fn end_hold(&mut self, step: &mut Step) {
         if let Some(holder) = self.holder.filter(|_| !self.held.is_empty()) {
-            step.context.end_hold(self.request.keyspace, std::mem::take(&mut self.held), holder);
+            let keys = Vec::from_iter(std::mem::take(&mut self.held));
+            step.context.end_hold(self.request.keyspace, keys, holder);
         }
     }
 
