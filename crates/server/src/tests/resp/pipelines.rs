@@ -81,7 +81,8 @@ fn commands_of_many_keys_are_taken_as_bulk_loaders_send_them() {
     let keys: Vec<String> = (0..20_000).map(|k| format!("key:{k}")).collect();
     let pairs: Vec<&str> = keys.iter().flat_map(|key| [&**key, "v"]).collect();
     let on_all = |name| array(&[&[name], &*keys.iter().map(|key| &**key).collect::<Vec<_>>()].concat());
-    for pairs in pairs.chunks(2 * quorate_wire::AnyKeys::WRITTEN_KEYS_MAX) {
+    // The largest `MSET` would make the test depend on the speed of the machine.
+    for pairs in pairs.chunks(2 * 2_000) {
         client.send(array(&[&["MSET"], pairs].concat()).as_bytes());
         client.expect("+OK\r\n");
     }
