@@ -59,7 +59,7 @@ counters! {
     handed_over,
     /// Rounds that this replica began because a proposer left its own unfinished.
     promises_recovered,
-    /// Finishers that this replica started because an intent or a commit of a transaction had stayed for two seconds.
+    /// Finishers that this replica started because an intent or a commit of a transaction had stayed for two seconds or more.
     unfinished_swept,
     /// Records dropped because their partition has moved, they were handed over, or their keyspace was dropped.
     records_dropped,
