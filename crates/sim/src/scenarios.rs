@@ -89,7 +89,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-attempt-loses-its-chain", "ours-attempt-overwritten-without-its-chain", "ours-absent-member-reads-as-it-returns",
     "ours-blocked-client-leaves-an-empty-node", "ours-blocked-client-leaves-while-loading", "ours-far-runner-gets-a-rival",
     "ours-expiry-from-a-clock-ahead", "ours-journal-ahead-of-the-clocks", "ours-keyspace-repeats-a-mark",
-    "ours-transaction-outbid-by-puts", "ours-transactions-delay-a-count",
+    "ours-transaction-of-a-non-member", "ours-transaction-outbid-by-puts", "ours-transactions-delay-a-count",
     "ours-truncation-overtakes-waiting-writes", "ours-write-overtaken-during-a-conversion",
     "ours-cache-after-a-clock-ahead", "ours-cache-after-a-high-ceiling",
     "ours-cancelled-move-drops-a-write", "ours-ceiling-outrun", "ours-delivered-hints-come-back",

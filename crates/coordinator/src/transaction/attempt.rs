@@ -276,11 +276,8 @@ impl Transaction {
         let mut terms = Terms { is_check: true, ..self.terms() };
         mutant!(transactions::CheckAtOne => terms.level = Level::One);
         self.phase = Phase::Checking(id);
-        self.batch.begin(
-            step,
-            terms,
-            keys.into_iter().map(|key| (key, AccessKind::Read { needs_value: false })),
-        );
+        let reads = keys.into_iter().map(|key| (key, AccessKind::Read { needs_value: false }));
+        self.batch.begin(step, terms, reads);
         self.proceed(step);
     }
 

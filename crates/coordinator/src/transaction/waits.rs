@@ -96,8 +96,10 @@ impl Waits {
             self.fail(context, slot, ReadEnd::failed(Failure::Refused(Refusal::InTransaction)), None);
             return None;
         }
+        // A node that is no member takes requests too, but nobody pings it.
+        let coordinator = context.shared.topology.member(id.version.node);
         let is_abandoned = waited >= FINISH_AFTER + 8 * context.step_time(live, head.keyspace)
-            || !context.shared.is_alive(live, id.version.node)
+            || coordinator.is_some_and(|member| !context.shared.is_alive(live, member.node))
             || rarely!("transaction.finished_early");
         let level = if let Blocked::Read(read) = request { read.level } else { Some(Level::Linearizable) };
         let read = Head { owner: Owner::Wait(slot.0), level, needs_value: true, ..head.clone() };

@@ -1,7 +1,7 @@
 //! Has transactions finished whose coordinator is gone, also if no client asks for their keys.
 //!
 //! An intent makes the readers of its key wait, and neither it nor a commit is ever purged. So a replica that has had one for two seconds
-//! starts a finisher. It waits longer if it has many and their coordinator is alive, because a finisher would undo each attempt of a large
+//! starts a finisher. It waits longer if it has many and their coordinator is not down, because a finisher would undo each attempt of a large
 //! transaction. The time only decides who does the work: a finisher is safe beside a coordinator that is merely slow.
 
 use std::collections::BTreeMap;
@@ -104,7 +104,8 @@ impl Sweep {
 
     fn start_finishers(&mut self, cx: &mut Context) {
         let extra = Duration::from_millis((self.seen.len() * cx.config.shards) as u64).min(EXTRA_MAX);
-        let due_at = |it: &Seen| if cx.peers.is_alive(it.version.node) { it.due + extra } else { it.due };
+        let is_down = |node| cx.topology.current().member(node).is_some() && !cx.peers.is_alive(node);
+        let due_at = |it: &Seen| if is_down(it.version.node) { it.due } else { it.due + extra };
         let is_due = |seen: &Seen| due_at(seen) <= cx.now.mono || rarely!("transaction.finished_early");
         let mut due: Vec<_> = self.seen.iter_mut().filter(|(_, seen)| is_due(seen)).collect();
         mutant!(transactions::IntentNotSwept => due.retain(|((_, key), _)| is_decision_key(key)));
