@@ -143,7 +143,9 @@ impl Intents {
 /// Whether a majority of the replicas certainly has a key with this `version` on disk.
 fn is_chosen(cx: &Context<'_>, id: &KeyId, version: Version) -> bool {
     let bucket = BucketId { keyspace: id.0, partition: cx.partition_of(&id.1) };
-    let has_it = |node: &&NodeId| cx.logged.newest_synced(**node, id) == Some(version);
+    // A future replica drops its copy if the move begins again.
+    let has_kept = |node| !cx.has_dropped(cx.replicas.number_of(node), id, version);
+    let has_it = |node: &&NodeId| cx.logged.newest_synced(**node, id) == Some(version) && has_kept(**node);
     let topology = cx.topologies.values().next_back().expect("a cluster begins with a topology");
     let groups = counted_groups(topology, bucket, Level::Quorum, None);
     groups.iter().all(|group| 2 * group.iter().filter(has_it).count() > group.len())
