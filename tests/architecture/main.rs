@@ -54,7 +54,7 @@ const CRATES: &[Crate] = &[
     entry("serial", Kind::Pure, &["types", "wire", "commands"]),
     entry("resp", Kind::Pure, &["types", "wire", "auth", "commands", "serial"]),
     entry("script", Kind::Driver, &["types", "commands"]),
-    entry("status", Kind::Pure, &["types", "ring", "wire", "membership"]),
+    entry("status", Kind::Pure, &["types", "ring", "wire", "membership", "serial"]),
     entry("transport", Kind::Driver, &["types", "wire"]),
     entry("http", Kind::Driver, &["types", "wire", "auth", "interchange", "commands", "status", "transport"]),
     entry("store", Kind::Disk, &["types", "wal"]),

@@ -164,6 +164,24 @@ fn a_keyspace_that_no_listener_uses_impairs_the_cluster_but_leaves_the_nodes_rea
     cluster.await_eq(|| ready(&cluster, 2).0, &200);
 }
 
+/// circleci/circleci-docs#446
+#[test]
+fn a_status_that_waits_also_waits_for_a_node_that_does_not_listen_yet() {
+    let mut cluster = start(1, 1);
+    cluster.kill(1);
+    let mut command = std::process::Command::new(quorate_test_support::binary("kvctl"));
+    command.args(["--endpoints", &cluster.addr(1), "status", "--wait", "5m", "--timeout", "500ms"]);
+    let waiting = command.stdout(std::process::Stdio::piped()).spawn().expect("kvctl starts");
+    // This gives up later than the first would without its `--wait`.
+    assert_eq!(cluster.attempt("status --wait 2s --timeout 500ms").code, 3);
+    cluster.spawn(1);
+    let output = waiting.wait_with_output().expect("kvctl ends");
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stdout).contains("healthy"),
+        "{output:?}"
+    );
+}
+
 /// scylladb#8275: a rolling restart goes on while peers still count the restarted node as down.
 #[test]
 fn a_node_that_reaches_its_peers_is_not_ready_until_they_reach_it() {

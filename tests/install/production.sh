@@ -213,7 +213,7 @@ a_setting_changes_while_a_node_is_down() {
     ssh db3 systemctl stop quorate
     await slowly sh -c 'kvctl status | grep "db3 down"'
     sed -i 's/^shards = 1/shards = 2/' prod/cluster.toml
-    exits 2 'would leave no majority, without db3' install_bundle prod db1 db1
+    exits 2 'would leave too few replicas, without db3' install_bundle prod db1 db1
     [[ $(<db1/run/quorate.pid) == "$before" ]]
     grep -q '^shards = 1' db1/etc/quorate/cluster.toml
     prints 'db3 of the cluster prod; the service was started.*db1 of the cluster prod; the service was restarted' \

@@ -58,6 +58,9 @@ pub struct Install {
     /// Restore only this node, which then takes all later writes from the running ones
     #[arg(long)]
     pub one_node: bool,
+    /// Restore although these nodes don't answer, because they will not run with their old data again
+    #[arg(long, value_delimiter = ',', value_name = "NODE")]
+    pub gone: Vec<String>,
     /// Restart the node even if another is down and requests will fail
     #[arg(long)]
     pub allow_outage: bool,

@@ -30,6 +30,13 @@ pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStat
     let statuses = session.call(request, ask_each(session, &view, ask)).await?;
     let first = ClusterStatus::new(view.clone(), ring, statuses);
     let mut cluster = newest_placement(session, &first).await;
+    if cluster.topology.is_none() {
+        // Only the topology says which keyspaces are serial or sloppy, and where their copies are.
+        let options = Options::default().deadline(session.timeout);
+        let view = session.call(request, session.client.topology(&options)).await?.value.topology;
+        cluster.topology = Topology::of_view(view, None).ok().map(Arc::new);
+        cluster.ring = cluster.ring.or_else(|| Some(Arc::clone(cluster.topology.as_ref()?.ring())));
+    }
     if !cluster.view.nodes.iter().map(|one| one.node).eq(view.nodes.iter().map(|one| one.node)) {
         cluster.statuses = session.call(request, ask_each(session, &cluster.view, ask)).await?;
     }

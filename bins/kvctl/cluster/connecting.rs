@@ -13,17 +13,20 @@ use crate::output::text::Names;
 
 /// The pause between two attempts at nodes that may be starting.
 const PAUSE: Duration = Duration::from_millis(50);
+/// The same after the usual time of a start, or if the nodes can't be reached at all.
+const LONG_PAUSE: Duration = Duration::from_millis(500);
 /// The longest wait for such nodes. A longer timeout is meant for the work of a command.
 const START_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The longest wait for the peers of such a node, of which some may be down for good.
 const PEERS_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Tries for `timeout` while no node is ready. If `endpoints` are those of the sample and a single node answers instead, they
-/// are changed to that node.
+/// Tries for `timeout` while no node is ready, or for `wait` while none answers at all, because its machine or its name may not exist
+/// yet. If `endpoints` are those of the sample and a single node answers instead, they are changed to that node.
 pub async fn connect_first(
     endpoints: &mut Endpoints,
     datacenter: Option<&str>,
     timeout: Duration,
+    wait: Option<Duration>,
 ) -> Result<Client, Answer> {
     let (began, mut patience, mut has_waited) = (Instant::now(), timeout, false);
     loop {
@@ -43,10 +46,11 @@ pub async fn connect_first(
         if causes(&error).any(is_closed) {
             patience = timeout.saturating_mul(2);
         }
-        if !may_be_starting(&error) || began.elapsed() + PAUSE >= patience.min(START_WAIT_MAX) {
+        let is_starting = may_be_starting(&error) && began.elapsed() + PAUSE < patience.min(START_WAIT_MAX);
+        if !is_starting && (has_refused(&error) || wait.is_none_or(|wait| began.elapsed() >= wait)) {
             return Err(not_connected(&error, endpoints));
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(if is_starting { PAUSE } else { LONG_PAUSE }).await;
         has_waited = true;
     }
 }
@@ -102,13 +106,18 @@ fn causes(error: &ClientError) -> impl Iterator<Item = &TransportError> {
     })
 }
 
-/// Whether a node or the name server may be starting. Waiting does not help once a node has refused the handshake.
+/// Whether a node or the name server may be starting.
 fn may_be_starting(error: &ClientError) -> bool {
     let is_refused = |cause| matches!(cause, &TransportError::Refused { .. });
     causes(error).any(|cause| is_refused(cause) || is_closed(cause) || cause.is_name_server_failure())
-        && !causes(error).any(|cause| {
-            matches!(cause, TransportError::HandshakeRefused { .. } | TransportError::Tls { .. })
-        })
+        && !has_refused(error)
+}
+
+/// Whether a node has answered, and refused the client. Then waiting does not help.
+fn has_refused(error: &ClientError) -> bool {
+    let is_refusal =
+        |cause| matches!(cause, &TransportError::HandshakeRefused { .. } | &TransportError::Tls { .. });
+    !matches!(error, ClientError::NotConnected { .. }) || causes(error).any(is_refusal)
 }
 
 fn is_closed(cause: &TransportError) -> bool {

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_client::{Client, ClientConfig, ClientError, Options};
 use quorate_status::Topology;
@@ -38,6 +38,8 @@ pub struct Session {
     pub timeout: Duration,
     /// How long to wait for a change of the topology, if the command line limits that.
     pub wait_max: Option<Duration>,
+    /// How much of the time of `--wait` has passed until a node took the connection.
+    pub waited: Duration,
     /// In the demo: how to restart a node, for error texts.
     pub restart: Option<&'static str>,
 }
@@ -45,8 +47,18 @@ pub struct Session {
 impl Session {
     /// Connects to the cluster that `global` and the working directory `here` name, or returns why that failed.
     pub async fn open(global: &Global, here: &Path) -> Result<Session, Answer> {
-        let (mut endpoints, timeout) = (endpoints::find(global, here)?, global.timeout);
-        let client = connect_first(&mut endpoints, global.local_datacenter.as_deref(), timeout).await?;
+        Session::open_within(global, here, None).await
+    }
+
+    /// The same for a command that has the time `wait`, which it also gives to nodes that can't be reached yet.
+    pub async fn open_within(
+        global: &Global,
+        here: &Path,
+        wait: Option<Duration>,
+    ) -> Result<Session, Answer> {
+        let (mut endpoints, timeout, began) =
+            (endpoints::find(global, here)?, global.timeout, Instant::now());
+        let client = connect_first(&mut endpoints, global.local_datacenter.as_deref(), timeout, wait).await?;
         let mut session = Session {
             client,
             endpoints,
@@ -54,6 +66,7 @@ impl Session {
             view: None,
             timeout,
             wait_max: None,
+            waited: wait.map_or(Duration::ZERO, |_| began.elapsed()),
             restart: None,
         };
         session.fetch_names(timeout).await;

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::cli::topology::{Topology, TopologyVerb};
 use crate::cli::{Cli, Request, Status};
 use crate::cluster::session::{Session, runtime};
 use crate::commands::{
@@ -14,8 +15,13 @@ use crate::output::exit::Exit;
 /// Connects to the cluster that `cli` names and runs `request`.
 pub fn run(request: &Request, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
     let wait_max = cli.has_timeout.then_some(cli.global.timeout);
+    let wait = match request {
+        Request::Status(args) => args.wait,
+        Request::Topology(Topology { verb: Some(TopologyVerb::Wait { .. }), .. }) => wait_max,
+        _ => None,
+    };
     runtime()?.block_on(async {
-        let session = Session { wait_max, ..Session::open(&cli.global, here).await? };
+        let session = Session { wait_max, ..Session::open_within(&cli.global, here, wait).await? };
         match request {
             Request::Watch(_) | Request::Status(Status { watch: true, .. }) => {
                 perform_until_ctrl_c(&session, request, screen).await

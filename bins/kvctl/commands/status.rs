@@ -33,7 +33,8 @@ pub async fn status(session: &Session, args: &Status, screen: &mut Screen<'_>) -
     loop {
         let answer = current(session, args, screen.terminal()).await;
         let is_final = matches!(answer.exit, Exit::Ok | Exit::Usage);
-        let Some(wait) = args.wait.filter(|wait| !is_final && began.elapsed() < *wait) else {
+        let Some(wait) = args.wait.filter(|wait| !is_final && session.waited + began.elapsed() < *wait)
+        else {
             return Ok(screen.show(&answer)?);
         };
         if !std::mem::replace(&mut has_waited, true) {
@@ -187,6 +188,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
             "OK    keyspace {} ({copies} r={} w={}): all partitions have enough replicas for its levels{fewer}",
             keyspace.name, covered.read, covered.write
         );
+        text.extend(covered.also_lacking.iter().map(|it| format!("      too few replicas for {it}\n")));
         text.extend(cluster.cache(keyspace).map(|cache| format!("      cache: {}\n", cache.text())));
         text.extend(cluster.quotas(&keyspace.name).iter().map(|it| format!("      quota: {}\n", it.text())));
         text.extend(cluster.runner(keyspace).map(|runner| format!("      serial: runs on {runner}\n")));
@@ -226,6 +228,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
                 "partitions": PARTITIONS,
                 "partitions_lacking": covered.lacking,
                 "partitions_reduced": covered.reduced,
+                "also_lacking": covered.also_lacking,
                 "cache": cluster.cache(covered.keyspace),
                 "quotas": cluster.quotas(&covered.keyspace.name),
                 "runner": cluster.runner(covered.keyspace),

@@ -167,14 +167,16 @@ impl Link {
     }
 
     /// Whether the node of each of `links` runs with data that a restored node would copy. That is not so for a node that is
-    /// empty, or that is restored itself and waits for the others.
-    pub fn have_current_data(links: &[Link]) -> Vec<bool> {
+    /// stopped, is empty, or is restored itself and waits for the others. The error says why a node has not told.
+    pub fn have_current_data(links: &[Link]) -> Vec<Result<bool, String>> {
         each(links, |link| {
-            runtime().is_ok_and(|runtime| match runtime.block_on(link.dial(Role::Client {})) {
-                Ok((.., lineage)) => lineage.is_none_or(|it| it.id.is_some() && it.new_disk.is_none()),
+            match runtime().map_err(|why| why.to_string())?.block_on(link.dial(Role::Client {})) {
+                Ok((.., lineage)) => Ok(lineage.is_none_or(|it| it.id.is_some() && it.new_disk.is_none())),
                 // A node that is drained or has too many clients still serves its peers.
-                Err(error) => matches!(error, TransportError::HandshakeRefused { .. }),
-            })
+                Err(TransportError::HandshakeRefused { .. }) => Ok(true),
+                Err(TransportError::Refused { .. }) => Ok(false),
+                Err(silence) => Err(silence.to_string()),
+            }
         })
     }
 

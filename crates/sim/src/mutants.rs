@@ -9,8 +9,8 @@ use std::fmt;
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
     aside, backlog, cache, chains, cold, conversion, datacenters, digests, erasure, forgetting, load,
-    majorities, old_disks, programs, ranges, redis, returns, sequences, serial, summaries, transactions,
-    watches,
+    majorities, old_disks, programs, ranges, redis, returns, sequences, serial, status, summaries,
+    transactions, watches,
 };
 use quorate_wal::mutants as log;
 
@@ -74,6 +74,7 @@ const LISTS: &[List] = &[
     list!(cache, "cache", true),
     list!(serial, "serial", true),
     list!(summaries, "serial,no-ordinary,no-faults,no-changes", false),
+    list!(status, "serial,no-ordinary,no-faults,no-changes", false),
     list!(backlog, "backlog", true),
     list!(aside, "absence", true),
     list!(conversion, "conversion", true),

@@ -63,6 +63,7 @@ pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
 pub use ordered::RangeClients;
 pub use programs::ListProgram;
+pub(crate) use random_faults::cut as random_cut;
 pub use redis::RedisClients;
 pub use returns::ReturnKind;
 pub use reuse::{ReuseClients, ReusedKind};

@@ -1,12 +1,14 @@
 //! Where the copies are now, and how many partitions have enough replicas that can answer.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use quorate_membership::{Placement, ReplicaSets};
-use quorate_types::{DatacenterId, Level, NodeId, PARTITIONS, PartitionId, mutant};
-use quorate_wire::{Aside, Figure, KeyspaceSpec, NodeStatus, RingKeyspace};
+use quorate_membership::{Placement, Topology};
+use quorate_types::{KeyspacePolicy, Level, NodeId, PartitionId};
+use quorate_wire::{Figure, KeyspaceSpec, NodeStatus, RingKeyspace};
 
 use crate::cluster::ClusterStatus;
+use crate::network::{Demand, Network, Shortage, default_levels};
 
 /// The availability of a keyspace.
 #[derive(Clone)]
@@ -17,6 +19,8 @@ pub struct Coverage<'a> {
     pub read: Level,
     /// Its default level of writes.
     pub write: Level,
+    /// Whether it is serial. Then all requests need a majority, of their keys and of its journal.
+    pub is_serial: bool,
     /// Its definition with copies and home; `None` if the cluster has only one data centre.
     pub spec: Option<&'a KeyspaceSpec>,
     /// The data centres in which requests lack replicas; empty if the cluster has only one.
@@ -26,32 +30,19 @@ pub struct Coverage<'a> {
     pub lacking: usize,
     /// Partitions with fewer than `n` replicas up and complete. A single node needs only itself.
     pub reduced: usize,
-}
-
-/// The replicas that the coordinators of one data centre can use, or those of one node with cut links.
-struct Reach<'a, 'b> {
-    /// `None` if the cluster has only one, or no node has answered.
-    datacenter: Option<&'a str>,
-    up: Vec<NodeId>,
-    /// The nodes that are behind. They answer no reads of some partitions, which their status does not list.
-    behind: &'b [NodeId],
+    /// Other requests that fail, which `lacking` does not count: compare-and-set, and those of data centres without copies.
+    pub also_lacking: Vec<String>,
 }
 
 impl ClusterStatus {
     /// The nodes that have the data of a partition. While copies move, they differ from those of the ring.
     pub fn holders(&self, keyspace: &RingKeyspace, partition: PartitionId) -> &[NodeId] {
-        self.replica_sets(keyspace, partition)[0]
-    }
-
-    /// The replicas before and after the exchange under way; the same twice if there is none.
-    fn replica_sets(&self, keyspace: &RingKeyspace, partition: PartitionId) -> [&[NodeId]; 2] {
-        match (self.placement(keyspace).map(|placement| placement.replica_sets(partition)), &self.ring) {
-            (Some(ReplicaSets::Joint(old, new)), _) => [old, new],
-            (Some(ReplicaSets::Settled(replicas)), _) => [replicas; 2],
+        match (self.placement(keyspace), &self.ring) {
+            (Some(placement), _) => placement.replicas(partition),
             (None, Some(ring)) if self.topology_with_datacenters().is_none() => {
-                [ring.replicas(partition, keyspace.n.into()); 2]
+                ring.replicas(partition, keyspace.n.into())
             }
-            (None, _) => [&[]; 2],
+            (None, _) => &[],
         }
     }
 
@@ -66,66 +57,56 @@ impl ClusterStatus {
         PartitionId::all().flat_map(of).map(|node| indexes.get(node).copied()).collect()
     }
 
+    /// The nodes and links that serve requests, according to the nodes that have answered. `None` if the ring is invalid.
+    pub fn network(&self) -> Option<Network> {
+        let of_ring = || {
+            let policy = |it: &RingKeyspace| {
+                let (n, read_level, write_level) = (it.n.into(), it.read, it.write);
+                (it.id, KeyspacePolicy { n, read_level, write_level, ..KeyspacePolicy::default() })
+            };
+            let policies = self.view.keyspaces.iter().map(policy).collect();
+            Some(Arc::new(Topology::unnamed(self.ring.clone()?, &policies)))
+        };
+        let lines = self.lines();
+        let serves = |node| lines.iter().any(|line| line.node.node == node && line.serves_peers);
+        let mut network = Network::of(&self.topology.clone().or_else(of_ring)?, serves);
+        let is_behind = |status: &&NodeStatus| Figure::PartitionsBehind.of(status) > Some(0);
+        network.behind = self.statuses.iter().flatten().filter(is_behind).map(|it| it.node).collect();
+        network.coordinators.clear();
+        for status in self.connected().filter(|status| network.up.contains(&status.node)) {
+            network.coordinators.push(status.node);
+            for peer in status.peers.iter().filter(|peer| !peer.alive && network.up.contains(&peer.node)) {
+                network.cuts.entry(status.node).or_default().insert(peer.node);
+            }
+        }
+        if network.coordinators.is_empty() {
+            network.coordinators.push(self.seen_by.unwrap_or(NodeId(0)));
+        }
+        Some(network)
+    }
+
     /// The availability of each keyspace, by name.
     pub fn coverage(&self) -> Vec<Coverage<'_>> {
-        let lines = self.lines();
-        let serving = lines.iter().filter(|line| line.serves_peers && !line.membership.is_lost());
-        let up: Vec<NodeId> = serving.map(|line| line.node.node).collect();
-        let is_behind = |status: &&NodeStatus| Figure::PartitionsBehind.of(status) > Some(0);
-        let behind: Vec<NodeId> =
-            self.statuses.iter().flatten().filter(is_behind).map(|it| it.node).collect();
-        let complete: Vec<NodeId> = up.iter().copied().filter(|node| !behind.contains(node)).collect();
-        let mut keyspaces: Vec<_> = self.view.keyspaces.iter().filter(|_| self.ring.is_some()).collect();
+        let Some(network) = self.network() else { return Vec::new() };
+        let mut keyspaces: Vec<_> = self.view.keyspaces.iter().collect();
         keyspaces.sort_by_key(|keyspace| &keyspace.name);
-        let reaches: Vec<_> =
-            self.answering_datacenters().into_iter().map(|name| self.reach(name, &up, &behind)).collect();
-        let mut reaches =
-            if reaches.is_empty() { vec![Reach { datacenter: None, up, behind: &behind }] } else { reaches };
-        for cuts in self.cut_links(&lines).chunk_by(|(one, _), (other, _)| one.node == other.node) {
-            let datacenter = self.datacenter_of(cuts[0].0.node);
-            let Some(shared) = reaches.iter().find(|reach| reach.datacenter == datacenter) else { continue };
-            let up = shared
-                .up
-                .iter()
-                .copied()
-                .filter(|node| cuts.iter().all(|(_, peer)| peer.node != *node))
-                .collect();
-            reaches.push(Reach { datacenter, up, behind: &behind });
-        }
-        let mut all: Vec<Coverage<'_>> = Vec::new();
+        let mut all: Vec<(Placement<'_>, Coverage<'_>)> = Vec::new();
         for keyspace in keyspaces {
-            all.push(match all.iter().find(|known| self.are_alike(known.keyspace, keyspace)) {
-                Some(known) => Coverage { keyspace, spec: self.spec(keyspace), ..known.clone() },
-                None => self.covered(keyspace, &complete, &reaches),
-            });
+            let Some(placement) = network.topology.keyspace(keyspace.id) else { continue };
+            let covered = match all.iter().find(|(known, _)| network.are_alike(*known, placement)) {
+                Some((_, known)) => Coverage { keyspace, spec: self.spec(keyspace), ..known.clone() },
+                None => self.covered(keyspace, placement, &network),
+            };
+            all.push((placement, covered));
         }
-        all
+        all.into_iter().map(|(_, covered)| covered).collect()
     }
 
     /// How many partitions of a sloppy keyspace have no replica that is up. Stand-ins take their requests, but lack their keys.
     pub fn partitions_without_replica(&self, keyspace: &RingKeyspace) -> usize {
-        if !self.placement(keyspace).is_some_and(|placement| placement.policy().sloppy) {
-            return 0;
-        }
-        let lines = self.lines();
-        let serving = lines.iter().filter(|line| line.serves_peers && !line.membership.is_lost());
-        let up: Vec<NodeId> = serving.map(|line| line.node.node).collect();
-        let has_none =
-            |partition: &_| !self.holders(keyspace, *partition).iter().any(|node| up.contains(node));
-        if up.len() == lines.len() { 0 } else { PartitionId::all().filter(has_none).count() }
-    }
-
-    /// The nodes of `up`, without those that all nodes of the data centre `name` see down.
-    fn reach<'a, 'b>(&self, name: &'a str, up: &[NodeId], behind: &'b [NodeId]) -> Reach<'a, 'b> {
-        let mut is_reached: BTreeMap<NodeId, bool> = BTreeMap::new();
-        for (_, peer) in self.links_from(name) {
-            *is_reached.entry(peer.node).or_default() |= peer.alive;
-        }
-        Reach {
-            datacenter: Some(name),
-            up: up.iter().copied().filter(|node| is_reached.get(node) != Some(&false)).collect(),
-            behind,
-        }
+        let sloppy = self.placement(keyspace).filter(|placement| placement.policy().sloppy);
+        let Some((placement, network)) = sloppy.and_then(|it| Some((it, self.network()?))) else { return 0 };
+        network.count(placement, |replicas| !replicas.iter().any(|node| network.up.contains(node)))
     }
 
     pub(crate) fn placement(&self, keyspace: &RingKeyspace) -> Option<Placement<'_>> {
@@ -136,117 +117,52 @@ impl ClusterStatus {
         Some(self.topology_with_datacenters()?.keyspace(keyspace.id)?.spec())
     }
 
-    /// The default levels of reads and writes. The ring has only those that released clients know.
-    fn levels(&self, keyspace: &RingKeyspace) -> [Level; 2] {
-        match self.placement(keyspace).map(Placement::spec) {
-            Some(spec) => [spec.read_level(), spec.write_level()],
-            None => [keyspace.read, keyspace.write],
-        }
-    }
-
-    /// The member that is set aside in `keyspace`. Its status does not say which partitions have caught up, so none counts.
-    fn outdated(&self, keyspace: &RingKeyspace) -> Option<NodeId> {
-        mutant!(aside::OutdatedCounts => return None);
-        self.placement(keyspace)?.spec().aside.map(Aside::node)
-    }
-
-    /// Whether two keyspaces have the same replicas and need as many of them, so that one count serves both.
-    fn are_alike(&self, one: &RingKeyspace, other: &RingKeyspace) -> bool {
-        let needs = |keyspace: &RingKeyspace| {
-            (
-                keyspace.n,
-                self.levels(keyspace),
-                self.outdated(keyspace),
-                self.placement(keyspace).map(|it| (it.entry.layout, it.policy().sloppy)),
-            )
-        };
-        needs(one) == needs(other)
-    }
-
     fn covered<'a>(
         &'a self,
         keyspace: &'a RingKeyspace,
-        complete: &[NodeId],
-        reaches: &[Reach<'a, '_>],
+        placement: Placement<'_>,
+        network: &Network,
     ) -> Coverage<'a> {
-        let ([read, write], spec) = (self.levels(keyspace), self.spec(keyspace));
-        let mut covered =
-            Coverage { keyspace, read, write, spec, lacking_in: BTreeSet::new(), lacking: 0, reduced: 0 };
         // A data centre without copies, such as that of a witness, counts only if no other has answered.
-        let has_copies = |reach: &&Reach<'_, '_>| {
-            spec.zip(reach.datacenter).is_some_and(|(spec, name)| spec.copies().of(name) > 0)
+        let is_any_beside_copies =
+            network.coordinators.iter().any(|node| network.is_beside_copies(placement, *node));
+        let counts = |it: &Shortage| {
+            it.demand != Demand::CompareAndSet
+                && (!is_any_beside_copies || network.is_beside_copies(placement, it.through))
         };
-        let (with_copies, without): (Vec<_>, Vec<_>) = reaches.iter().partition(has_copies);
-        let reaches = if with_copies.is_empty() { without } else { with_copies };
-        let outdated = self.outdated(keyspace);
-        // With all nodes up and no moves, one partition stands for all. Health checks and scrapes take this path.
-        let is_uniform = outdated.is_none()
-            && reaches.iter().all(|reach| reach.up.len() == self.view.nodes.len() && reach.behind.is_empty())
-            && self.topology.as_ref().is_some_and(|topology| topology.is_balanced());
+        let (counted, others): (Vec<_>, Vec<_>) = network.shortages(placement).into_iter().partition(counts);
+        let lacking: BTreeMap<_, _> = counted.iter().map(|it| (it.partition, it.partitions)).collect();
+        let places: BTreeSet<_> = others.iter().map(|it| self.datacenter_of(it.through)).collect();
+        let describe = |place: Option<&str>| {
+            let there = others.iter().filter(|it| self.datacenter_of(it.through) == place);
+            let place = place.map_or(String::new(), |name| format!(" in data centre {name}"));
+            Some(format!("{}{place}", Demand::list(there.map(|it| it.demand))?))
+        };
         let copies = if self.is_single() { 1 } else { usize::from(keyspace.n) };
-        let step = if is_uniform { PARTITIONS } else { 1 };
-        // Many partitions have the same replicas.
-        let mut partitions: BTreeMap<_, usize> = BTreeMap::new();
-        for partition in PartitionId::all().take(PARTITIONS / step) {
-            let [old, new] = self.replica_sets(keyspace, partition);
-            let [old_home, new_home] =
-                self.placement(keyspace).map_or([None; 2], |placement| placement.homes(partition));
-            *partitions.entry([(old, old_home), (new, new_home)]).or_default() += step;
+        let is_complete = |node: &&NodeId| network.is_complete(placement, **node);
+        let [read, write] = default_levels(placement.spec());
+        Coverage {
+            keyspace,
+            read,
+            write,
+            is_serial: placement.spec().is_serial(),
+            spec: self.spec(keyspace),
+            lacking_in: counted.iter().filter_map(|it| self.datacenter_of(it.through)).collect(),
+            lacking: lacking.values().sum(),
+            reduced: network
+                .count(placement, |replicas| replicas.iter().filter(is_complete).count() < copies),
+            also_lacking: places.into_iter().filter_map(describe).collect(),
         }
-        for (sets @ [(holders, _), _], count) in partitions {
-            let lacks = |reach: &&&Reach<'_, '_>| {
-                !sets.iter().all(|(set, home)| self.is_served(keyspace, set, *home, reach))
-            };
-            let mut lacking = reaches.iter().filter(lacks).peekable();
-            covered.lacking += count * usize::from(lacking.peek().is_some());
-            covered.lacking_in.extend(lacking.filter_map(|reach| reach.datacenter));
-            let alive =
-                holders.iter().filter(|node| complete.contains(node) && Some(**node) != outdated).count();
-            covered.reduced += count * usize::from(alive < copies);
-        }
-        covered
-    }
-
-    /// Whether the replicas `set` meet the default levels of `keyspace`.
-    fn is_served(
-        &self,
-        keyspace: &RingKeyspace,
-        set: &[NodeId],
-        home: Option<DatacenterId>,
-        reach: &Reach<'_, '_>,
-    ) -> bool {
-        let datacenter_of = |node: &NodeId| self.topology_with_datacenters()?.datacenter_of(*node);
-        // An outdated copy may have deleted keys, so it refuses even a read that asks all replicas.
-        let outdated = self.outdated(keyspace);
-        let answers = |node: &NodeId| reach.up.contains(node) && Some(*node) != outdated;
-        // A read counts incomplete replicas only if all answer, as they do after a restore of all nodes.
-        let are_all_up = set.iter().all(answers);
-        let counts = |node: &NodeId| answers(node) && (are_all_up || !reach.behind.contains(node));
-        self.levels(keyspace).into_iter().all(|level| {
-            let mut replicas: Vec<_> = set.iter().map(|node| (datacenter_of(node), counts(node))).collect();
-            if self.placement(keyspace).is_some_and(|placement| placement.policy().is_sloppy_at(level)) {
-                for stand_in in reach.up.iter().filter(|node| !set.contains(node)).map(datacenter_of) {
-                    if let Some((_, answers)) =
-                        replicas.iter_mut().find(|replica| **replica == (stand_in, false))
-                    {
-                        *answers = true;
-                    }
-                }
-            }
-            level.is_met(&replicas, reach.datacenter.map(DatacenterId::of_name), home.map(Some))
-        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use quorate_types::{DiskId, KeyspacePolicy, Timestamp};
+    use quorate_types::{DiskId, PARTITIONS, Timestamp};
     use quorate_wire::{Change, KeyspaceEdit, KeyspaceSpec, Step};
 
     use super::*;
-    use crate::{ClusterHealth, Topology, sample};
+    use crate::{ClusterHealth, sample};
 
     fn founded(cluster: &ClusterStatus, keyspaces: Vec<KeyspaceSpec>) -> Topology {
         let describe =

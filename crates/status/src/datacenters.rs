@@ -3,13 +3,15 @@
 //! A cluster with one data centre shows none of this.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use quorate_membership::{Datacenter, Placement, Topology};
-use quorate_types::{DatacenterId, Level, NodeId, PartitionId, Receipt};
+use quorate_types::{DatacenterId, NodeId, Receipt};
 use quorate_wire::PeerStatus;
 use serde::Serialize;
 
 use crate::cluster::{ClusterStatus, NodeHealth};
+use crate::network::{Demand, Network};
 
 /// Keyspaces that a sentence names; the others are counted.
 const NAMES_MAX: usize = 3;
@@ -28,14 +30,16 @@ pub struct DatacenterSummary {
     pub lag_ms: Option<u64>,
     /// The shortest round trip to each other data centre, `None` without a link. Empty if none of its nodes has answered.
     pub rtt_us: BTreeMap<String, Option<u32>>,
-    /// What its loss would stop in the other data centres, once all moves have ended.
+    /// What its loss would stop in the other data centres.
     pub loss_stops: Vec<String>,
 }
 
 impl ClusterStatus {
     /// The data centres by name; empty if there is only one.
     pub fn datacenters(&self) -> Vec<DatacenterSummary> {
-        let Some(topology) = self.topology_with_datacenters() else { return Vec::new() };
+        let Some(topology) = self.topology.as_ref().filter(|it| it.has_datacenters()) else {
+            return Vec::new();
+        };
         let lines = self.lines();
         let summary = |datacenter: &Datacenter| {
             let members = lines.iter().filter(|line| line.datacenter == Some(&datacenter.name));
@@ -90,16 +94,22 @@ impl ClusterStatus {
     }
 }
 
-fn loss_stops(topology: &Topology, lost: DatacenterId) -> Vec<String> {
+/// What would fail in the other data centres if all members of `lost` were down, and all others up.
+fn loss_stops(topology: &Arc<Topology>, lost: DatacenterId) -> Vec<String> {
+    let network = Network::healthy(topology, |node| topology.datacenter_of(node) != Some(lost));
+    let mut known: Vec<(Placement<'_>, Option<String>)> = Vec::new();
     let mut keyspaces: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     for keyspace in topology.keyspaces() {
-        if let Some(requests) = stopped_requests(topology, keyspace, lost) {
-            keyspaces.entry(requests).or_default().insert(&keyspace.entry.spec.name);
+        let at =
+            known.iter().position(|(other, _)| network.are_alike(*other, keyspace)).unwrap_or_else(|| {
+                known.push((keyspace, stopped_requests(&network, keyspace)));
+                known.len() - 1
+            });
+        if let Some(requests) = &known[at].1 {
+            keyspaces.entry(requests.clone()).or_default().insert(&keyspace.entry.spec.name);
         }
     }
-    let votes_left =
-        topology.voters().iter().filter(|node| topology.datacenter_of(**node) != Some(lost)).count();
-    let changes = (2 * votes_left <= topology.voters().len()).then(|| "changes of the topology".to_owned());
+    let changes = (!network.can_change_topology()).then(|| "changes of the topology".to_owned());
     keyspaces
         .iter()
         .map(|(requests, names)| format!("{requests} in {}", keyspace_list(names)))
@@ -107,26 +117,14 @@ fn loss_stops(topology: &Topology, lost: DatacenterId) -> Vec<String> {
         .collect()
 }
 
-/// The kinds of requests that would fail somewhere without the data centre `lost`, at the default levels of `keyspace`.
-fn stopped_requests(topology: &Topology, keyspace: Placement<'_>, lost: DatacenterId) -> Option<String> {
-    let spec = keyspace.spec();
-    // All partitions have the same number of replicas in a data centre.
-    let replicas = keyspace.goal(PartitionId(0)).iter().filter_map(|node| topology.datacenter_of(*node));
-    let replicas: Vec<_> = replicas.map(|datacenter| (datacenter, datacenter != lost)).collect();
-    let survivors = || replicas.iter().filter(|(_, survives)| *survives);
-    if survivors().next().is_none() {
-        return Some("all requests".to_owned());
-    }
-    let home = spec.home().map(DatacenterId::of_name);
-    let fails = |level: Level| survivors().any(|(local, _)| !level.is_met(&replicas, *local, home));
-    let kinds = [
-        fails(spec.read_level()).then_some("reads"),
-        fails(spec.write_level()).then_some("writes"),
-        (fails(Level::Linearizable) && !spec.policy.has_siblings()).then_some("compare-and-set"),
-    ];
-    let stopped: Vec<&str> = kinds.into_iter().flatten().collect();
-    let (last, others) = stopped.split_last()?;
-    Some(if others.is_empty() { (*last).to_owned() } else { format!("{} and {last}", others.join(", ")) })
+/// The kinds of requests that fail at the default levels of `keyspace`, in a data centre that has copies of it.
+fn stopped_requests(network: &Network, keyspace: Placement<'_>) -> Option<String> {
+    let is_beside_copies = |node: &NodeId| network.is_beside_copies(keyspace, *node);
+    let mut shortages = network.shortages(keyspace);
+    let has_copies_left = network.up.iter().any(is_beside_copies);
+    shortages.retain(|it| !has_copies_left || is_beside_copies(&it.through));
+    let stopped = Demand::list(shortages.iter().map(|it| it.demand))?;
+    Some(if has_copies_left && !keyspace.spec().is_serial() { stopped } else { "all requests".to_owned() })
 }
 
 fn keyspace_list(names: &BTreeSet<&str>) -> String {
@@ -153,21 +151,19 @@ pub fn answers_by_datacenter<'a>(
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
+pub(crate) mod tests {
     use quorate_membership::Founder;
     use quorate_ring::Member;
-    use quorate_types::KeyspacePolicy;
+    use quorate_types::{KeyspacePolicy, Level, PARTITIONS};
     use quorate_wire::{KeyspaceEdit, KeyspaceSpec, RingNode};
 
     use super::*;
     use crate::{ClusterHealth, View, sample};
 
-    const LOCAL: &str = "copies:eu=3,us=3 home:eu read:local_quorum write:local_quorum";
+    pub(crate) const LOCAL: &str = "copies:eu=3,us=3 home:eu read:local_quorum write:local_quorum";
 
     /// n1 to n3 are in eu, n4 to n6 in us, and the others in ap.
-    fn cluster(nodes: usize, down: &[usize], settings: &str) -> ClusterStatus {
+    pub(crate) fn cluster(nodes: usize, down: &[usize], settings: &str) -> ClusterStatus {
         let mut cluster = sample::cluster(nodes, down);
         let founder = |(at, node): (usize, &RingNode)| Founder {
             member: Member::new(node.node, 1.0, None),
@@ -189,7 +185,7 @@ mod tests {
         }
     }
 
-    fn cut(mut cluster: ClusterStatus) -> ClusterStatus {
+    pub(crate) fn cut(mut cluster: ClusterStatus) -> ClusterStatus {
         let before = cluster.clone();
         for status in cluster.statuses.iter_mut().flatten() {
             for peer in &mut status.peers {
@@ -216,9 +212,57 @@ mod tests {
         assert_eq!(losses(7, LOCAL), ["", "compare-and-set in keyspace default", ""]);
         assert_eq!(losses(7, "copies:eu=3,us=3")[2], "reads, writes and compare-and-set in keyspace default");
         assert_eq!(losses(9, "copies:eu=3,us=3,ap=3"), ["", "", ""]);
-        assert_eq!(losses(9, "copies:eu=3,us=3,ap=3 write:each_quorum")[0], "writes in keyspace default");
+        assert_eq!(
+            losses(9, "copies:eu=3,us=3,ap=3 write:each_quorum")[0],
+            "writes and compare-and-set in keyspace default"
+        );
         assert_eq!(losses(9, "copies:us=3"), ["", "", "all requests in keyspace default"]);
         assert_eq!(sample::cluster(3, &[]).datacenters(), []);
+    }
+
+    const SERIAL: &str = "serial:true read:local_quorum write:local_quorum";
+
+    #[test]
+    fn a_serial_keyspace_needs_a_majority_of_all_its_copies_whatever_its_levels_are() {
+        let even = format!("copies:eu=3,us=3 {SERIAL}");
+        assert_eq!(losses(6, &even), ["all requests in keyspace default; changes of the topology"; 2]);
+        assert_eq!(losses(7, &format!("copies:ap=1,eu=3,us=3 {SERIAL}")), [""; 3]);
+
+        let mut apart = cut(cluster(6, &[], &even));
+        for status in apart.statuses.iter_mut().flatten() {
+            status.keyspaces[0].runner = Some(status.node);
+        }
+        assert_eq!(
+            apart.reasons()[0],
+            "keyspace default: 4,096 of 4,096 partitions have too few replicas for the majority that a serial keyspace \
+             needs in data centre eu and in data centre us"
+        );
+        assert_eq!((apart.coverage()[0].read, apart.runner(&apart.view.keyspaces[0])), (Level::Quorum, None));
+
+        let uneven = cut(cluster(6, &[], &format!("copies:eu=3,us=2 {SERIAL}")));
+        let covered = &uneven.coverage()[0];
+        assert_eq!((covered.lacking, &covered.lacking_in), (PARTITIONS, &["us"].into()));
+    }
+
+    #[test]
+    fn all_keys_of_a_serial_keyspace_need_the_replicas_of_its_journal() {
+        let lacking = |down: &[usize]| cluster(6, down, "copies:eu=1 serial:true").coverage()[0].lacking;
+        let mut shares = [lacking(&[1]), lacking(&[2]), lacking(&[3])];
+        shares.sort_unstable();
+        assert!(shares[0] > 0 && shares[1] < PARTITIONS / 2 && shares[2] == PARTITIONS, "{shares:?}");
+    }
+
+    #[test]
+    fn requests_that_fail_in_an_available_keyspace_are_named_with_their_data_centre() {
+        let also = |cluster: ClusterStatus| {
+            (cluster.coverage()[0].lacking, cluster.coverage()[0].also_lacking.join("; "))
+        };
+        assert_eq!(also(cluster(6, &[], LOCAL)), (0, String::new()));
+        assert_eq!(also(cut(cluster(6, &[], LOCAL))), (0, "compare-and-set in data centre us".into()));
+        assert_eq!(
+            also(cut(cluster(6, &[], "copies:eu=3"))),
+            (0, "reads, writes and compare-and-set in data centre us".into())
+        );
     }
 
     #[test]

@@ -223,9 +223,10 @@ impl Coverage<'_> {
         let (lacking, all) = (self.lacking as u64, count(PARTITIONS as u64));
         let places: Vec<String> =
             self.lacking_in.iter().map(|name| format!(" in data centre {name}")).collect();
+        let need = if self.is_serial { "the majority that a serial keyspace needs" } else { "its levels" };
         (lacking > 0).then(|| {
             format!(
-                "{} of {all} partitions have too few replicas for its levels{}",
+                "{} of {all} partitions have too few replicas for {need}{}",
                 count(lacking),
                 places.join(" and")
             )

@@ -253,7 +253,12 @@ fn keyspaces_with_the_same_replicas_are_judged_by_their_own_levels() {
     let mut cluster = cluster(3, &[3]);
     for (name, write) in [("strict", Level::All), ("twin", Level::Quorum)] {
         let like_default = cluster.view.keyspaces[0].clone();
-        cluster.view.keyspaces.push(RingKeyspace { name: name.into(), write, ..like_default });
+        cluster.view.keyspaces.push(RingKeyspace {
+            id: KeyspaceId::of_name(name),
+            name: name.into(),
+            write,
+            ..like_default
+        });
     }
     let lacking: Vec<_> = cluster.coverage().iter().map(|covered| covered.lacking).collect();
     assert_eq!(lacking, [0, PARTITIONS, 0]);

@@ -453,6 +453,13 @@ pub mod aside {
     }
 }
 
+/// Bugs in the verdict on what a cluster can serve.
+pub mod status {
+    mutants! {
+        SerialJudgedByLevels: "the status judges a serial keyspace by the level of each request, and without its journal",
+    }
+}
+
 /// Bugs in the return of a node with an old disk, a shorter log or an old topology.
 pub mod returns {
     mutants! {

@@ -85,7 +85,28 @@ fn a_restore_is_refused_beside_a_node_that_would_undo_it_but_not_beside_restored
     cluster.write("bundle", &cluster.run("setup bundle @ n1 --restore 1").stdout);
     assert!(cluster.run("setup install @bundle --root @alone --one-node").stderr.contains("later writes"));
 
-    (2..=3).for_each(|k| cluster.destroy(k));
+    // k3s-io/k3s#5693: a node that hangs still has its data, and one that answers is not gone.
+    let with_gone = |cluster: &Cluster, names: &str| {
+        cluster.attempt(&format!("setup install @bundle --root @late --gone {names}"))
+    };
+    assert!(with_gone(&cluster, "n2,n3").stderr.contains("would be undone"));
+    assert!(with_gone(&cluster, "n9").stderr.contains("n9 is no other node"));
+    cluster.destroy(2);
+    cluster.signal(3, "STOP");
+    std::thread::scope(|scope| {
+        let allowed = scope.spawn(|| with_gone(&cluster, "n3"));
+        let (code, said) = install(&cluster, "n1 --restore 1", "m1");
+        assert!(
+            code == Some(2) && said.contains("no answer from n3,") && said.contains("--gone n3"),
+            "{said}"
+        );
+        assert_eq!(allowed.join().expect("it ends").code, 0);
+    });
+    assert!(
+        !cluster.file("m1/etc/quorate/data").exists() && cluster.file("late/etc/quorate/data/n1").exists()
+    );
+
+    cluster.destroy(3);
     for k in 1..=3 {
         assert_eq!(install(&cluster, &format!("n{k} --restore 1"), &format!("m{k}")).0, Some(0));
         fs::rename(cluster.file(&format!("m{k}/etc/quorate/data/n{k}")), cluster.data_dir(k)).expect("moved");

@@ -21,7 +21,7 @@ use quorate_wal::StdIo;
 use serde_json::json;
 
 use super::backup_settings::BackupSettings;
-use super::peers::Peers;
+use super::peers::{NotRestored, Peers};
 use super::{
     BACKUP_CREDENTIALS, BACKUP_ENV, BACKUP_SECRET, Bundle, CA, CONFIG, FILES_FOR_S3, RESTORE_ENV, USERS,
     last_value, read_text, variables,
@@ -117,18 +117,27 @@ pub(super) fn run(args: &Install) -> Result<Answer, Abort> {
     .with_note(note + &warning))
 }
 
-/// Refuses a restore that running nodes would undo, unless that is meant. Then it returns a warning.
+/// Refuses a restore that other nodes would or may undo, unless that is meant. Then it returns a warning.
 fn check_restore(peers: &Peers<'_>, args: &Install) -> Result<String, Answer> {
-    let names = peers.not_restored()?.join(", ");
+    let NotRestored { running, silent } = peers.not_restored(&args.gone)?;
+    let (names, (silent, causes)): (_, (Vec<_>, Vec<_>)) = (running.join(", "), silent.into_iter().unzip());
     let why = format!("this node takes all later writes and deletions from the running nodes ({names})");
-    if names.is_empty() {
-        Ok(String::new())
-    } else if args.one_node {
-        Ok(format!("WARN  {why}\n"))
-    } else {
+    if args.one_node {
+        Ok(if names.is_empty() { String::new() } else { format!("WARN  {why}\n") })
+    } else if !names.is_empty() {
         let advice = "to go back to the backup, first stop all nodes, as recovery.md describes; to refill only this \
                       node, add --one-node";
         Err(refused(&format!("the restore would be undone: {why}"), advice))
+    } else if !silent.is_empty() {
+        let (silent, causes) = (silent.join(","), causes.join("; "));
+        let advice =
+            format!("stop {silent}, and repeat this; if their data can never come back, add --gone {silent}");
+        Err(refused(
+            &format!("no answer from {silent}, whose data would undo the restore: {causes}"),
+            &advice,
+        ))
+    } else {
+        Ok(String::new())
     }
 }
 

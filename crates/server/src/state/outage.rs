@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_membership::Placement;
 use quorate_node::Topology;
-use quorate_types::{KeyspaceId, Level, NodeId, PartitionId};
+use quorate_status::{Demand, Network};
+use quorate_types::{KeyspaceId, Level, NodeId};
 
 use crate::state::NodeState;
 
@@ -36,13 +36,10 @@ impl Outage {
         // A keyspace that does not exist fails on all nodes.
         let Some(keyspace) = reach.topology.keyspace(KeyspaceId::of_name(keyspace)) else { return true };
         let (spec, [read, write]) = (keyspace.spec(), levels);
-        let levels = if spec.is_serial() {
-            [Level::Quorum; 2]
-        } else {
-            [read.unwrap_or(spec.read_level()), write.unwrap_or(spec.write_level())]
-        };
-        PartitionId::all()
-            .all(|partition| levels.iter().all(|level| reach.meets(*level, keyspace, partition)))
+        let network = Network::of(&reach.topology, |node| reach.up.contains(&node));
+        [Demand::Read(read.unwrap_or(spec.read_level())), Demand::Write(write.unwrap_or(spec.write_level()))]
+            .into_iter()
+            .all(|demand| network.serves_all(keyspace, demand, reach.node))
     }
 }
 
@@ -64,16 +61,5 @@ impl Reach {
         let local_up = self.local.iter().filter(|node| self.up.contains(node)).count();
         let members = self.topology.members().iter().filter(|member| !member.state.is_lost()).count();
         2 * local_up < self.local.len() || 2 * local_up == self.local.len() && 2 * self.up.len() < members
-    }
-
-    fn meets(&self, level: Level, keyspace: Placement<'_>, partition: PartitionId) -> bool {
-        let is_sloppy = keyspace.policy().is_sloppy_at(level);
-        keyspace.replica_sets(partition).sets().zip(keyspace.homes(partition)).all(|(set, home)| {
-            let mut stand_ins = self.up.iter().filter(|node| is_sloppy && !set.contains(node));
-            let mut answers = |node| self.up.contains(node) || stand_ins.next().is_some();
-            let replicas: Vec<_> =
-                set.iter().map(|node| (self.topology.datacenter_of(*node), answers(node))).collect();
-            level.is_met(&replicas, self.topology.datacenter_of(self.node), home.map(Some))
-        })
     }
 }

@@ -135,7 +135,7 @@ fn add(draw: &mut Stream, plan: &mut Plan, features: Features, times: &[u64], lo
     }
 }
 
-pub(super) fn cut(draw: &mut Stream, nodes: usize, node: usize, to: usize) -> Cut {
+pub(crate) fn cut(draw: &mut Stream, nodes: usize, node: usize, to: usize) -> Cut {
     let mask = 1 + draw.below((1 << nodes) - 1);
     let side = (1..=nodes).filter(|k| mask >> (k - 1) & 1 == 1).collect();
     match draw.below(8) {

@@ -96,6 +96,7 @@ impl Run<'_> {
         self.check_recovery();
         if !self.cx.plan.is_scenario() && self.cx.has_passed() {
             pairs::count(&mut self.cx);
+            super::outages::check(&mut self.cx);
         }
     }
 

@@ -30,9 +30,9 @@ use crate::cluster::{Cluster, node_id};
 use crate::rules::{Excuse, Rule};
 
 const CLIENT: u64 = 22;
-const PAUSE: Duration = Duration::from_millis(500);
-const PATIENCE: Duration = Duration::from_secs(5);
-const DEADLINE_MS: u32 = 2_000;
+pub(super) const PAUSE: Duration = Duration::from_millis(500);
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const DEADLINE_MS: u32 = 2_000;
 
 /// The reads that judge H1, one at a time. Their keys are never written, so they repair nothing.
 #[derive(Default)]
@@ -149,7 +149,7 @@ pub(super) fn check(cx: &mut Context<'_>) {
     }
 }
 
-fn members(cx: &Context<'_>) -> impl Iterator<Item = usize> {
+pub(super) fn members(cx: &Context<'_>) -> impl Iterator<Item = usize> {
     cx.running().filter(|k| cx.cluster.topology().member(node_id(*k)).is_some_and(|it| !it.state.is_lost()))
 }
 
@@ -157,7 +157,7 @@ fn read(keyspace: KeyspaceId, number: usize) -> RequestBody {
     RequestBody::Get { keyspace, key: format!("status-{number}").into(), level: None }
 }
 
-fn is_answer(body: &ResponseBody) -> bool {
+pub(super) fn is_answer(body: &ResponseBody) -> bool {
     match body {
         ResponseBody::Executed(executed) => matches!(executed.output, Output::Finished { .. }),
         _ => is_read(body) || matches!(body, ResponseBody::Siblings(_)),
@@ -165,7 +165,7 @@ fn is_answer(body: &ResponseBody) -> bool {
 }
 
 /// Whether a fault may last that has no planned end, and that coverage does not consider.
-fn has_hidden_fault(cx: &Context<'_>) -> bool {
+pub(super) fn has_hidden_fault(cx: &Context<'_>) -> bool {
     let cluster = &cx.cluster;
     cx.timeline.disturbances.has_faulty_links()
         || cx.timeline.clocks.is_any_wrong()
@@ -189,7 +189,7 @@ fn is_available(cluster: &Cluster, by: usize, keyspace: KeyspaceId) -> bool {
 }
 
 /// What `kvctl status` gathers if it gets the topology from node `by`.
-fn status(cluster: &Cluster, by: usize) -> ClusterStatus {
+pub(super) fn status(cluster: &Cluster, by: usize) -> ClusterStatus {
     let topology = &cluster.active_topology(by).topology;
     let nodes = topology.members().iter().map(|member| RingNode {
         node: member.node,

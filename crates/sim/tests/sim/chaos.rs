@@ -38,7 +38,7 @@ const FEATURES_FOR_RULES: &[(&str, &[&str])] = &[
     ("calm,backlog,no-ordinary", &["J9"]),
     ("calm,watchers,no-few-partitions", &["W1", "W2", "W3", "W4"]),
     ("calm,cache,ordered,erasure", &["E5", "K1", "Y1"]),
-    ("calm,redis", &["H1", "H2", "R1", "R2"]),
+    ("calm,redis", &["H1", "H2", "H3", "R1", "R2"]),
     ("calm,atomic,sessions,truncations,undelete,no-older", &["C2", "L1", "S3", "Y2"]),
     ("calm,transactions,no-older,no-truncations", &["M1", "M2"]),
     ("reuse,no-faults", &["N2"]),

@@ -21,6 +21,7 @@ mod linearizable;
 mod memory;
 mod nodes;
 mod one_source;
+mod outages;
 mod partitions;
 mod pauses;
 mod points;

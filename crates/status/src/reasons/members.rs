@@ -19,7 +19,7 @@ pub(super) const REASONS: &[Reason] = &[
         fails_readiness: true,
         alert: Alert::critical("QuorateTooFewReplicas", "1m"),
         meaning: "Some partitions have fewer replicas that can answer than the levels of their keyspace need.",
-        action: "Start the missing nodes. Until then clients can use a lower level.",
+        action: "Start the missing nodes. Until then clients can use a lower level, except in a serial keyspace.",
         check: Check::Cluster(too_few_replicas),
     },
     Reason {
