@@ -68,16 +68,30 @@ impl ClusterStatus {
             Some(Arc::new(Topology::unnamed(self.ring.clone()?, &policies)))
         };
         let lines = self.lines();
-        let serves = |node| lines.iter().any(|line| line.node.node == node && line.serves_peers);
-        let mut network = Network::of(&self.topology.clone().or_else(of_ring)?, serves);
+        let connected: Vec<&NodeStatus> = self.connected().collect();
+        let line_of = |node| lines.iter().find(|line| line.node.node == node);
+        let serves = |node| line_of(node).is_some_and(|line| line.serves_peers);
+        // A node that its own data centre sees down may still answer another one.
+        let has_links = |node| {
+            connected.iter().any(|it| it.node == node)
+                && line_of(node).is_some_and(|line| line.fault.is_none())
+        };
+        let topology = self.topology.clone().or_else(of_ring)?;
+        let mut network = Network::of(&topology, |node| serves(node) || has_links(node));
         let is_behind = |status: &&NodeStatus| Figure::PartitionsBehind.of(status) > Some(0);
         network.behind = self.statuses.iter().flatten().filter(is_behind).map(|it| it.node).collect();
-        network.coordinators.clear();
-        for status in self.connected().filter(|status| network.up.contains(&status.node)) {
-            network.coordinators.push(status.node);
-            for peer in status.peers.iter().filter(|peer| !peer.alive && network.up.contains(&peer.node)) {
-                network.cuts.entry(status.node).or_default().insert(peer.node);
+        let (up, cuts) = (&network.up, &mut network.cuts);
+        for status in connected.iter().filter(|status| up.contains(&status.node)) {
+            // A request needs both directions of a link.
+            for peer in status.peers.iter().filter(|peer| !peer.alive && up.contains(&peer.node)) {
+                cuts.entry(status.node).or_default().insert(peer.node);
+                cuts.entry(peer.node).or_default().insert(status.node);
             }
+        }
+        // Clients leave a node that is cut off, unless all are.
+        network.coordinators.retain(|node| connected.iter().any(|it| it.node == *node));
+        if network.coordinators.iter().copied().any(serves) {
+            network.coordinators.retain(|node| serves(*node));
         }
         if network.coordinators.is_empty() {
             network.coordinators.push(self.seen_by.unwrap_or(NodeId(0)));

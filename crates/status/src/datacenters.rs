@@ -266,6 +266,19 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_node_that_only_another_data_centre_reaches_counts_there_as_a_replica() {
+        let mut cluster = cluster(6, &[], "copies:eu=3,us=1 read:all write:all");
+        let (alone, others) = (NodeId::of_name("n1"), ["n2", "n3"].map(NodeId::of_name));
+        for status in cluster.statuses.iter_mut().flatten() {
+            for peer in &mut status.peers {
+                peer.alive = !(status.node == alone && others.contains(&peer.node)
+                    || peer.node == alone && others.contains(&status.node));
+            }
+        }
+        assert_eq!(cluster.coverage()[0].lacking_in, ["eu"].into());
+    }
+
+    #[test]
     fn a_cut_leaves_the_nodes_up_and_impairs_only_the_side_whose_levels_need_the_other() {
         let local = cut(cluster(6, &[], LOCAL));
         assert_eq!(

@@ -97,7 +97,7 @@ impl Network {
         &self.coordinators
     }
 
-    /// Whether a request for `partition` succeeds through the node `through`.
+    /// Whether a request for `partition` succeeds through the node `through`. In a serial keyspace, it may need further partitions.
     pub fn serves(
         &self,
         keyspace: Placement<'_>,

@@ -107,9 +107,11 @@ fn compare(
         // The status does not know which partitions of an incomplete member count again, so it counts none.
         let is_incomplete = |k| cluster.is_up(k) && !cluster.active_topology(k).behind.is_empty();
         let is_cautious = keyspace.spec().aside.is_some() || (1..=cluster.spec().nodes).any(is_incomplete);
+        // A serial request may also need pages or lists of expiries in other partitions. If one lacks replicas, the status says so.
+        let may_need_more = spec.is_serial() && !network.serves_all(keyspace, demand, node);
         if succeeds == is_promised {
             return Ok(Some(succeeds));
-        } else if succeeds && is_cautious {
+        } else if (succeeds && is_cautious) || (is_promised && may_need_more) {
             break;
         } else if cluster.now().mono >= until {
             let (verdict, name) = (if is_promised { "succeeds" } else { "fails" }, &spec.name);

@@ -107,8 +107,8 @@ impl Requests {
         let bucket = BucketId { keyspace, partition };
         let is_met = |topology: &Topology| {
             let Some(keyspace) = topology.keyspace(keyspace) else { return false };
-            // A request that has waited for its keyspace to become serial is in the journal, which J2 judges.
-            if keyspace.spec().converted_at().is_some() {
+            // A serial keyspace ignores the level. Its writes are in the journal, which J2 judges.
+            if keyspace.spec().is_serial() {
                 return true;
             }
             // An acknowledgement from before the partition changed may be that of a lost disk. Keyspaces that come to
