@@ -1,13 +1,15 @@
-//! `Debug` for the public handles.
+//! `Debug` for the public handles and their parts.
 //!
 //! It never prints payloads, which may be secret and large, and takes no lock, so it works while the log hangs.
 
 use std::fmt;
 
+use crate::directory::Directory;
 use crate::driver::{Append, Retention, Stager, Tail, Underway, Wal, Watermark};
 use crate::inspect::Frames;
 use crate::io::FileWriter;
 use crate::repair::Salvage;
+use crate::task::Prepared;
 use crate::testkit::{CrashStates, SimIo};
 use crate::{Batch, Machine, Opened, Recovery, Replay, ReplayAhead};
 
@@ -28,9 +30,11 @@ impl_debug! {
     Append { lsn }
     Batch { last_lsn, records, bytes, syncs, rotates }
     CrashStates {}
+    Directory {}
     FileWriter { position }
     Frames { header, offset }
     Machine { log_id, marks }
+    Prepared {}
     Recovery { log_id, oldest_lsn, last_lsn, tail, copied_records }
     Replay {}
     ReplayAhead {}

@@ -2,13 +2,14 @@
 //!
 //! Invariant: a log acknowledges no sync, and renames or removes no file, once it has lost its lock.
 
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Weak};
-use std::{fmt, io};
 
 use crate::Error;
 use crate::io::{Io, LockGuard};
 use crate::mutants::mutant;
+use crate::reserve::Reserve;
 
 pub(crate) type SharedLock = Arc<Box<dyn LockGuard>>;
 
@@ -16,6 +17,7 @@ pub(crate) type SharedLock = Arc<Box<dyn LockGuard>>;
 pub(crate) struct Directory {
     /// From [`Io::open_dir`].
     pub(crate) io: Option<Arc<dyn Io>>,
+    pub(crate) reserve: Reserve,
     lock: Weak<Box<dyn LockGuard>>,
 }
 
@@ -29,7 +31,7 @@ impl Directory {
             }
             lock => lock.map(Arc::new).map_err(Error::io("lock", dir)),
         }?;
-        Ok((Self { io, lock: Arc::downgrade(&lock) }, lock))
+        Ok((Self { io, reserve: Reserve::default(), lock: Arc::downgrade(&lock) }, lock))
     }
 
     /// Fails if the lock was taken away. The driver of a [`Machine`](crate::Machine) may have released it on purpose.
@@ -39,11 +41,5 @@ impl Directory {
             return Ok(());
         }
         Err(io::Error::new(io::ErrorKind::NotFound, "its directory or its file LOCK was removed or replaced"))
-    }
-}
-
-impl fmt::Debug for Directory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Directory").finish_non_exhaustive()
     }
 }

@@ -74,6 +74,11 @@ pub trait Io: Send + Sync {
     fn free_inodes(&self, _dir: &Path) -> Option<u64> {
         None
     }
+    /// The size of the file that a log in `dir` keeps, so that it can open, store a checkpoint and free segments on a full disk.
+    /// It must exceed the free space that the file system asks for a new name. The default is 0, which means no such file.
+    fn reserve_bytes(&self, _dir: &Path) -> u64 {
+        0
+    }
     /// Fails like a write to a full disk if [`Io::free_bytes`] reports fewer than `bytes`.
     fn check_room(&self, dir: &Path, bytes: u64) -> io::Result<()> {
         match self.free_bytes(dir) {

@@ -64,9 +64,10 @@
 //! is retried every second, and [`Wal::is_short_of_room`] is true: checkpoint if you can. At three quarters
 //! [`Wal::is_out_of_room`] is true too: reject new records then. Once the active segment is full, records wait in memory
 //! ([`Error::NoRoom`]): [go on waiting](Append#a-full-disk) for them, and do not append them again.
-//! Opening needs 4 KiB of free space, or 64 KiB with [`Options::shrink_segments`].
-//! On copy-on-write file systems (btrfs, ZFS) every write needs
-//! space and may have to wait: keep a reserve file that [`Options::make_room`] can delete.
+//!
+//! Opening, storing a checkpoint, freeing segments and closing use the space of the file `wal.reserve` if they find no other
+//! ([`Io::reserve_bytes`]). Records never do. On copy-on-write file systems (btrfs, ZFS) every write needs
+//! space and may have to wait: keep a file of your own that [`Options::make_room`] can delete.
 //!
 //! # What is synced, when
 //! | what | by | when |
@@ -154,6 +155,7 @@ mod options;
 mod recovery;
 pub mod repair;
 mod replay;
+mod reserve;
 mod scan;
 mod segment;
 mod space;

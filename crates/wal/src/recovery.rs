@@ -25,6 +25,7 @@ use crate::layout::{Layout, Segment, Tail, corrupt};
 use crate::machine::{Active, OldSegment};
 use crate::mutants::mutant;
 use crate::replay::{Replay, ReplayAhead, Span};
+use crate::reserve;
 use crate::scan::{Position, Window};
 use crate::segment::{Begun, FileRole, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::space::{self, SpaceReclaimer};
@@ -353,8 +354,22 @@ pub(crate) struct SegmentBuilder<'a> {
 }
 
 impl SegmentBuilder<'_> {
-    /// Returns the new segment and the log's last record.
+    /// Returns the new segment and the log's last record. On a full disk it makes the smallest segment, with the space of the
+    /// reserve and of the spares, so that most of the reserve is left for the next time.
     pub(crate) fn build(&self, layout: &mut Layout, segment_bytes: u64) -> Result<(Active, Lsn), Error> {
+        reserve::fill(self.io, self.dir);
+        let mut built = self.try_build(layout, segment_bytes);
+        let is_full = matches!(&built, Err(Error::Io { source, .. }) if space::is_full(source));
+        if is_full && reserve::release(self.io, self.dir) {
+            layout.free.retain(|index| self.io.remove(&FileRole::Free(*index).path(self.dir)).is_err());
+            built = self.try_build(layout, SEGMENT_BYTES_MIN);
+            reserve::fill(self.io, self.dir);
+        }
+        built
+    }
+
+    /// Can be repeated after an error, because `layout` follows each rename and the file is written again from its start.
+    fn try_build(&self, layout: &mut Layout, segment_bytes: u64) -> Result<(Active, Lsn), Error> {
         let overhead = SEGMENT_HEADER_BYTES as u64 + SEAL_BYTES + 2 * FRAME_HEADER_BYTES as u64;
         let to_copy = self.plan.copy.as_ref().map_or(0, |(_, from, to)| to - from);
         let least = (to_copy + overhead).next_multiple_of(FRAME_ALIGN);
@@ -386,13 +401,14 @@ impl SegmentBuilder<'_> {
     /// zeroing others would delay the first rotation.
     fn keep_prepared(&self, layout: &mut Layout) -> Result<(), Error> {
         let index = self.plan.index;
-        if layout.headerless.take_if(|prepared| prepared.index == index).is_none() {
+        if layout.headerless.is_none_or(|prepared| prepared.index != index) {
             return Ok(());
         }
         // A sealed segment needs a successor at all times: the `.new` file, from here on.
         self.io.sync_dir(self.dir).map_err(Error::io("sync", self.dir))?;
         let path = FileRole::Segment(index).path(self.dir);
         self.io.rename(&path, &FileRole::Free(index).path(self.dir)).map_err(Error::io("rename", &path))?;
+        layout.headerless = None;
         layout.free.retain(|free| *free != index);
         layout.free.push(index);
         Ok(())
@@ -433,8 +449,8 @@ impl SegmentBuilder<'_> {
                     }
                     file => file,
                 };
-                // Free the space of the partly filled file.
-                file.inspect_err(|_| drop(self.io.remove(path)))
+                // Free the space of the partly filled file. Its name stays, because it may be the only successor of a sealed segment.
+                file.inspect_err(|_| drop(self.io.open(path, OpenMode::Create)))
             }
             file => file.map(|file| (file, bytes)),
         }
@@ -454,13 +470,16 @@ impl SegmentBuilder<'_> {
         let index = self.plan.index;
         let source = if layout.new.contains(&index) {
             None
-        } else if let Some(headerless) = layout.headerless.take() {
+        } else if let Some(headerless) = layout.headerless {
             Some(FileRole::Segment(headerless.index))
         } else {
-            layout.free.pop().map(FileRole::Free)
+            layout.free.last().copied().map(FileRole::Free)
         };
         if let Some(source) = source {
             self.io.rename(&source.path(self.dir), path)?;
+            if layout.headerless.take().is_none() {
+                layout.free.pop();
+            }
             layout.new.push(index);
             self.io.sync_dir(self.dir)?;
         }

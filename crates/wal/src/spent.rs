@@ -10,6 +10,7 @@ use crate::frame::FrameKind;
 use crate::io::Io;
 use crate::layout::{Layout, Segment, Tail, corrupt, read_header};
 use crate::replay::Span;
+use crate::reserve::Reserve;
 use crate::scan::{Position, SearchResult};
 use crate::segment::FileRole;
 use crate::{Error, Lsn, Options};
@@ -63,7 +64,8 @@ impl<'a> Spent<'a> {
     pub(crate) fn set_aside(&self) -> Result<(), Error> {
         self.left_out.iter().try_for_each(|index| {
             let path = FileRole::Segment(*index).path(self.dir);
-            self.io.rename(&path, &path.with_extension("damaged")).map_err(Error::io("rename", &path))
+            let rename = || self.io.rename(&path, &path.with_extension("damaged"));
+            Reserve::default().lend(self.io, self.dir, rename).map_err(Error::io("rename", &path))
         })
     }
 

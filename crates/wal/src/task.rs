@@ -22,7 +22,7 @@ use crate::space::{SMALL_SEGMENT_BYTES, SegmentSize, is_full, is_lack_of_descrip
 /// it by 17 to 20 ms, for 1 % of the requests of a busy node.
 const ZERO_PIECE_BYTES: usize = 1 << 20;
 
-/// What a segment that was made smaller leaves free, so that the log can be opened again on that disk.
+/// What a segment that was made smaller leaves free, so that the next run finds room for more than the smallest segment.
 const LEFT_FREE_BYTES: u64 = 2 * SMALL_SEGMENT_BYTES;
 
 /// Prepares or retires a segment, off the hot path.
@@ -66,24 +66,14 @@ pub(crate) enum Disposal {
 #[derive(Debug)]
 pub struct TaskResult(pub(crate) TaskOutcome);
 
+#[derive(Debug)]
 pub(crate) enum TaskOutcome {
     Prepared(Prepared),
     Retired,
-    /// No write or sync of the log has failed; it can be tried again.
+    /// No write or sync of the log has failed, so it can be tried again. After a full disk, no segment has changed.
     Failed(io::Error),
     /// This action failed, and left the log's files in an unknown state.
     Broken(&'static str, io::Error),
-}
-
-impl std::fmt::Debug for TaskOutcome {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Prepared(prepared) => write!(f, "Prepared({})", prepared.index),
-            Self::Retired => f.write_str("Retired"),
-            Self::Failed(source) => write!(f, "Failed({source})"),
-            Self::Broken(action, source) => write!(f, "Broken({action}: {source})"),
-        }
-    }
 }
 
 /// A segment without a header, ready for one.
@@ -99,7 +89,7 @@ impl SegmentTask {
     /// Whether it prepares a segment that may shrink, and not even the smallest one fits on the disk.
     pub(crate) fn lacks_room(&self, io: &dyn Io, dir: &Path) -> bool {
         let TaskKind::Prepare { size, .. } = self.0 else { return false };
-        size.least < size.most && io.free_bytes(dir).is_some_and(|free| free < size.with_free(Some(free)))
+        size.least < size.most && usable_bytes(io, dir).is_some_and(|free| free < size.with_free(Some(free)))
     }
 
     /// Runs the task; blocks on the disk. It uses the directory that the log has locked instead of `io`, if
@@ -115,7 +105,7 @@ impl SegmentTask {
         };
         TaskResult(match self.0 {
             TaskKind::Prepare { index, from, blank, size, new_bytes_max, bytes_min } => {
-                let mut bytes = size.with_free(io.free_bytes(dir));
+                let mut bytes = size.with_free(usable_bytes(io, dir));
                 let bytes_of =
                     |spare| io.open(&FileRole::Free(spare).path(dir), OpenMode::Read).ok()?.len().ok();
                 // A spare of the right size needs no zeros, so it is cheaper than a small new file.
@@ -125,12 +115,21 @@ impl SegmentTask {
                 let source = FileRole::Free(from.unwrap_or(index)).path(dir);
                 fitting_file(io, &source, (bytes, bytes_min), blank)
                     .and_then(|file| self.name_prepared(io, dir, &source, index, file))
-                    .unwrap_or_else(TaskOutcome::Failed)
+                    .unwrap_or_else(|error| {
+                        // The machine forgets the file, so nothing else would free its space.
+                        if is_full(&error) && io.open(&source, OpenMode::Read).is_ok() {
+                            drop(io.remove(&source));
+                        }
+                        TaskOutcome::Failed(error)
+                    })
             }
-            TaskKind::Retire { index, disposal } => match take_out(io, dir, index, disposal) {
-                Ok(()) => retired(sync_retirement(io, dir, index)),
-                Err(source) => TaskOutcome::Broken("retire a segment", source),
-            },
+            TaskKind::Retire { index, disposal } => {
+                match self.1.reserve.lend(io, dir, || take_out(io, dir, index, disposal)) {
+                    Ok(()) => retired(sync_retirement(io, dir, index)),
+                    Err(source) if is_full(&source) => TaskOutcome::Failed(source),
+                    Err(source) => TaskOutcome::Broken("retire a segment", source),
+                }
+            }
             TaskKind::FinishRetirement { index, .. } => retired(sync_retirement(io, dir, index)),
         })
     }
@@ -145,18 +144,26 @@ impl SegmentTask {
         (file, segment_bytes): (Arc<dyn IoFile>, u64),
     ) -> io::Result<TaskOutcome> {
         let epoch = random_u64(io)?;
-        let renamed = self.1.check_lock().and_then(|()| {
-            io.rename(source, &FileRole::Segment(index).path(dir))?;
-            mutant!(NoDirSyncAfterPrepare => return Ok(()));
-            io.sync_dir(dir)
-        });
-        if let Err(source) = renamed {
+        let rename = || io.rename(source, &FileRole::Segment(index).path(dir));
+        let synced = match self.1.check_lock().and_then(|()| self.1.reserve.lend(io, dir, rename)) {
+            Err(refusal) if is_full(&refusal) => return Err(refusal),
+            renamed => renamed.and_then(|()| {
+                mutant!(NoDirSyncAfterPrepare => return Ok(()));
+                io.sync_dir(dir)
+            }),
+        };
+        if let Err(source) = synced {
             // A second attempt replaces the file, which has no header.
             return Ok(failure("name a prepared segment", source));
         }
         let created_unix_ms = io.unix_ms();
         Ok(TaskOutcome::Prepared(Prepared { index, epoch, segment_bytes, created_unix_ms, file }))
     }
+}
+
+/// The free bytes that a new segment may have. The rest may be the reserve of another log, which that log is using just now.
+fn usable_bytes(io: &dyn Io, dir: &Path) -> Option<u64> {
+    io.free_bytes(dir).map(|free| free.saturating_sub(io.reserve_bytes(dir)))
 }
 
 /// Without a descriptor the directory was not opened, so no sync has failed.
@@ -215,7 +222,8 @@ fn blank_file(io: &dyn Io, path: &Path, bytes: u64, blank: Blank) -> io::Result<
         return Ok(file);
     }
     // Check first: a failing attempt would briefly take the remaining space from others.
-    let check_room = || io.check_room(path.parent().unwrap_or(path), bytes);
+    let dir = path.parent().unwrap_or(path);
+    let check_room = || io.check_room(dir, bytes + io.reserve_bytes(dir));
     // A spare of another size may have the space that is missing.
     check_room()
         .or_else(|full| if is_spare { io.remove(path).and_then(|()| check_room()) } else { Err(full) })?;
@@ -251,9 +259,10 @@ pub(crate) fn fill_zero(file: &dyn IoFile, bytes: u64, sync_bytes: u64) -> io::R
 
 fn take_out(io: &dyn Io, dir: &Path, index: u64, disposal: Disposal) -> io::Result<()> {
     let segment = FileRole::Segment(index).path(dir);
-    match disposal {
-        Disposal::Spare => io.rename(&segment, &FileRole::Free(index).path(dir)),
-        Disposal::Removed => io.remove(&segment),
+    match (disposal == Disposal::Spare).then(|| io.rename(&segment, &FileRole::Free(index).path(dir))) {
+        Some(renamed) if !renamed.as_ref().is_err_and(is_full) => renamed,
+        // A removal needs no room for a name. Whoever takes a spare that does not exist creates the file.
+        _ => io.remove(&segment),
     }
 }
 

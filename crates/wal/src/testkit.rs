@@ -34,6 +34,7 @@
 //! | a sync fails, and throws away the pages that reads go on showing | [`SimIo::fail_sync_after`] |
 //! | a directory's sync fails | [`SimIo::fail_dir_sync_after`] |
 //! | a write fails; is short; is interrupted; finds no space | [`SimIo::fail_write_after`], [`SimIo::short_writes`], [`SimIo::set_capacity`] |
+//! | a new name finds no space | [`SimIo::refuse_names_below`] |
 //! | a write lands on other sectors, here or in another file, and reports success | [`SimIo::misdirect_write_after`] |
 //! | a file, or one of its sectors, cannot be read | [`SimIo::fail_reads`], [`SimIo::fail_reads_at`] |
 //! | reads show what was there before the last write, once or for a while | [`SimIo::stale_reads`] |

@@ -34,7 +34,13 @@ impl Shared {
         let name = checkpoint::name(log_id, segment.epoch, lsn);
         let mut result = self.directory.check_lock();
         if result.is_ok() {
-            let renamed = self.space.write(|| stored.rename(&*self.io, &self.dir, &name));
+            let (io, dir) = (&*self.io, &*self.dir);
+            let mut rename = || self.directory.reserve.lend(io, dir, || stored.rename(io, dir, &name));
+            let renamed = self.space.write(|| match rename() {
+                // Another program has taken the space of the reserve.
+                Err(error) if space::is_full(&error) && self.remove_spares(0).is_ok() => rename(),
+                renamed => renamed,
+            });
             renamed.map_err(Error::io("store a checkpoint in", &self.dir))?;
             mutant!(CheckpointNotSynced => return Ok(lsn));
             result = self.io.sync_dir(&self.dir);

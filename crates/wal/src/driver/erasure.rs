@@ -49,6 +49,7 @@ impl Wal {
         }
         drop(state);
         shared.remove_spares(0)?;
+        shared.directory.reserve.renew(&*shared.io, &shared.dir);
         shared.io.sync_dir(&shared.dir).map_err(Error::io("sync", &shared.dir))?;
         Ok(true)
     }

@@ -166,7 +166,11 @@ impl Shared {
     }
 
     fn write_and_sync(&self, batch: &mut Batch) -> (Result<(), (&'static str, io::Error)>, Duration) {
-        if let Err(error) = self.space.write(|| batch.write()) {
+        let written = self.space.write(|| match batch.control {
+            Some(FrameKind::Close) => self.directory.reserve.lend(&*self.io, &self.dir, || batch.write()),
+            _ => batch.write(),
+        });
+        if let Err(error) = written {
             return (Err(("write", error)), Duration::ZERO);
         }
         if !batch.syncs() {

@@ -77,7 +77,7 @@ impl Wal {
     /// A power cut leaves the old checkpoint or the new one.
     ///
     /// Returns the stored LSN, which never falls and never exceeds the durable one. Pending records up to `lsn` are synced
-    /// first, except those that wait for disk space. The checkpoint is the name of an empty file, so a full disk can take it.
+    /// first, except those that wait for disk space. On a full disk it uses the [reserve](crate#a-full-disk).
     ///
     /// # Errors
     /// [`Error::Io`], [`Error::NoRoom`]: the log goes on, and this can be called again. [`Error::Poisoned`], [`Error::Closed`].
@@ -242,8 +242,8 @@ impl Wal {
     }
 
     /// Everything up to `lsn` is safe elsewhere: whole segments below are recycled or removed, soon (with
-    /// [`Maintenance::Inline`](crate::Maintenance::Inline): before this returns). If the disk refuses that, the log stops
-    /// ([`Error::Poisoned`]): [`Wal::stopped`] says so, and every later call.
+    /// [`Maintenance::Inline`](crate::Maintenance::Inline): before this returns). A lack of space only delays that. After another
+    /// failure the log stops ([`Error::Poisoned`]): [`Wal::stopped`] says so, and every later call.
     ///
     /// This checkpoint is **not stored**, and frees only whole segments of durable records, never the active one. The next run
     /// can therefore find records up to `lsn` again: store `lsn` with your state, or use [`Wal::store_checkpoint`].

@@ -146,6 +146,10 @@ impl Io for StdIo {
         rustix::fs::statvfs(dir).ok().filter(|system| system.f_files > 0).map(|system| system.f_favail)
     }
 
+    fn reserve_bytes(&self, dir: &Path) -> u64 {
+        StdDir::open(dir).map_or(0, |opened| opened.reserve_bytes(dir))
+    }
+
     fn monotonic(&self) -> Duration {
         static START: OnceLock<Instant> = OnceLock::new();
         START.get_or_init(Instant::now).elapsed()

@@ -106,7 +106,7 @@ impl Machine {
         self.unfinished.is_none() && self.kept.front().is_some_and(|kept| kept.last_lsn <= retirable)
     }
 
-    /// Whether a retirement waits for a descriptor.
+    /// Whether a retirement waits for a descriptor or for space.
     pub(crate) fn is_retirement_unfinished(&self) -> bool {
         self.unfinished.is_some()
     }
@@ -149,6 +149,7 @@ impl Machine {
             }
             TaskOutcome::Failed(source) => {
                 match task.0 {
+                    TaskKind::Retire { .. } if is_full(&source) => self.unfinished = Some(task.0),
                     TaskKind::Retire { index, disposal } | TaskKind::FinishRetirement { index, disposal } => {
                         self.unfinished = Some(TaskKind::FinishRetirement { index, disposal });
                     }

@@ -8,7 +8,7 @@
 //! 3. Start a new segment whose header records the cut. Bytes after the cut are ignored from then on.
 //!
 //! A crash on the way leaves the log as it was, or refusing to open, or (once nothing follows) ending later than asked
-//! with intact records: cutting again finishes it. Needs 4 KiB of space, none if a spare segment exists.
+//! with intact records: cutting again finishes it. Needs 4 KiB of space, which a spare segment or the reserve provides.
 
 use std::path::{Path, PathBuf};
 
@@ -18,6 +18,7 @@ use crate::io::Io;
 use crate::layout::{Headerless, Layout, Segment, check_lengths, corrupt, is_used, read_header, unreadable};
 use crate::options::SEGMENT_BYTES_MIN;
 use crate::recovery::{Plan, SegmentBuilder, sync_segments};
+use crate::reserve::Reserve;
 use crate::scan::{SearchResult, Window, orphan_frame};
 use crate::segment::{FileRole, HeaderFault, Predecessor};
 use crate::space::SpaceReclaimer;
@@ -60,7 +61,8 @@ pub(crate) fn truncate_locked(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut,
     sync_segments(io, dir, &layout, 0)?;
     let (cut, plan) = plan_cut(io, dir, last, &mut layout)?;
     for (from, to) in &cut.aside {
-        io.rename(from, to).and_then(|()| io.sync_dir(dir)).map_err(Error::io("put aside", from))?;
+        let renamed = Reserve::default().lend(io, dir, || io.rename(from, to));
+        renamed.and_then(|()| io.sync_dir(dir)).map_err(Error::io("put aside", from))?;
     }
     let builder = SegmentBuilder {
         io,

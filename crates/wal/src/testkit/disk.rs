@@ -118,6 +118,7 @@ impl Disk {
             *self.inode(inode)? = Inode::default();
             return Ok(inode);
         }
+        self.check_room(self.plan.name_bytes)?;
         self.inodes_made += 1;
         let inode = self.inodes_made;
         self.inodes.insert(inode, Inode::default());
@@ -194,10 +195,7 @@ impl Disk {
         let count = if short { 1 + self.chance.below(buf.len() as u64 - 1) as usize } else { buf.len() };
         let end = offset + count as u64;
         let grows = end.saturating_sub(self.inode(inode)?.visible.len() as u64);
-        let grows = if self.plan.copies_on_write { count as u64 } else { grows };
-        if grows > 0 && self.plan.capacity.is_some_and(|capacity| self.used() + grows > capacity) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
+        self.check_room(if self.plan.copies_on_write { count as u64 } else { grows })?;
         let number = self.operations;
         self.inode(inode)?.write(Write { number, inode, offset, bytes: buf[..count].to_vec() });
         if count_down(&mut self.plan.misdirection_in) {
@@ -229,6 +227,11 @@ impl Disk {
             *last = Write { number: last.number, inode: other, offset: start * SECTOR_BYTES, bytes };
             self.fired.writes_misdirected += 1;
         }
+    }
+
+    fn check_room(&self, bytes: u64) -> io::Result<()> {
+        let is_full = bytes > 0 && self.plan.capacity.is_some_and(|capacity| self.used() + bytes > capacity);
+        if is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
     pub(super) fn used(&self) -> u64 {
@@ -273,6 +276,7 @@ impl Disk {
         self.change(Duration::from_micros(5))?;
         self.refuse_dir(from)?;
         let inode = *self.names.get(from).ok_or(io::ErrorKind::NotFound)?;
+        self.check_room(self.plan.name_bytes)?;
         // POSIX: renaming a file to one of its own names does nothing.
         if self.names.insert(to.to_owned(), inode) == Some(inode) {
             return Ok(());
@@ -291,6 +295,7 @@ impl Disk {
         if self.names.contains_key(to) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
+        self.check_room(self.plan.name_bytes)?;
         self.names.insert(to.to_owned(), inode);
         self.note_name(EntryChange::Made(to.to_owned(), inode));
         Ok(())
@@ -349,6 +354,7 @@ impl Disk {
         }
         self.find_parent(dir)?;
         self.change(Duration::from_micros(5))?;
+        self.check_room(self.plan.name_bytes)?;
         self.forget_earlier(dir);
         self.names.insert(dir.to_owned(), DIR);
         self.note_name(EntryChange::Made(dir.to_owned(), DIR));

@@ -21,6 +21,7 @@ pub(super) struct Plan {
     pub(super) stall: Duration,
     pub(super) short_one_in: u64,
     pub(super) capacity: Option<u64>,
+    pub(super) name_bytes: u64,
     pub(super) copies_on_write: bool,
     pub(super) reports_space: bool,
     pub(super) unreadable: BTreeSet<PathBuf>,
@@ -138,6 +139,12 @@ impl SimIo {
     /// From now on each write needs space for its bytes, wherever it goes: as on btrfs.
     pub fn copy_on_write(&self) {
         self.disk().plan.copies_on_write = true;
+    }
+
+    /// From now on a new file, a rename, a link or a directory is refused while less than `bytes` of the capacity are free, as on
+    /// XFS. Logs then keep a [reserve](crate::Io::reserve_bytes) of three times as much.
+    pub fn refuse_names_below(&self, bytes: u64) {
+        self.disk().plan.name_bytes = bytes;
     }
 
     /// Makes `free_bytes` report what is left of the capacity, as real file systems do.

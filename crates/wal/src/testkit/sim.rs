@@ -206,6 +206,10 @@ impl Io for SimIo {
         Some(capacity.saturating_sub(disk.used()))
     }
 
+    fn reserve_bytes(&self, _dir: &Path) -> u64 {
+        3 * self.disk().plan.name_bytes
+    }
+
     fn monotonic(&self) -> Duration {
         self.disk().clock
     }

@@ -46,6 +46,11 @@ impl Mount {
         Self::make(point, &["-t", "tmpfs", "-o", &format!("size={bytes}"), "none"])
     }
 
+    /// The file system in the file `image`.
+    pub fn image(point: &Path, image: &Path) -> Result<Self, String> {
+        Self::make(point, &["-o", "loop", &image.to_string_lossy()])
+    }
+
     fn unmount(&mut self) -> Result<(), String> {
         let mut why = String::new();
         // The mount is busy until the kernel has cleaned up its last user.

@@ -17,6 +17,7 @@ mod appender;
 mod cases;
 mod disk;
 mod faults;
+mod filled;
 mod folder;
 mod kills;
 mod log;
@@ -64,6 +65,9 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     room::a_write_cut_short_and_then_refused_is_a_torn_tail,
     room::a_process_killed_in_the_middle_of_a_write_leaves_a_torn_tail,
     room::a_full_disk_is_named_and_space_lets_the_log_continue,
+    filled::logs_get_off_a_full_xfs,
+    filled::logs_get_off_a_full_ext4,
+    filled::logs_get_off_a_full_btrfs,
     power::a_sync_that_does_nothing_is_detected,
     power::durable_records_survive_power_cuts,
     power::durable_records_survive_a_power_cut_at_each_sync,

@@ -91,6 +91,8 @@ pub fn a_full_disk_is_named_and_space_lets_the_log_continue(settings: &Settings)
     ballast.load("ballast", BALLAST_BYTES)?;
     let mut log = Log::new(&disk.join("log"), settings.seed);
     let reports = fill(&mut log)?;
+    ballast.drop("log/wal.reserve")?;
+    ballast.load("rest", DISK_BYTES as usize)?;
     refused_without_room(&log)?;
     ballast.drop("ballast")?;
     let examined = log.examine(CrashKind::Killed)?;
@@ -113,7 +115,7 @@ fn fill(log: &mut Log) -> Result<Reports, Failed> {
     }
 }
 
-/// Without space and without a segment to use again, opening says so, and changes no segment.
+/// Without space, a reserve or a segment to use again, opening says so, and changes no segment.
 fn refused_without_room(log: &Log) -> Result<(), Failed> {
     let before = segments(&log.dir)?;
     match Wal::open(&Options::new(&log.dir).segment_bytes(FILL_SEGMENT_BYTES), StdIo::shared()) {

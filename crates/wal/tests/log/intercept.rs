@@ -11,6 +11,8 @@ use quorate_wal::{Io, IoFile};
 
 pub enum Call<'a> {
     Open,
+    Rename,
+    Remove,
     List(&'a Path),
     CreateDir(&'a Path),
     SyncDir(&'a Path),
@@ -48,9 +50,11 @@ impl Io for Intercepted {
         Ok(Arc::new(InterceptedFile(self.disk.open(path, mode)?, self.clone())))
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        (self.before)(Call::Rename)?;
         self.disk.rename(from, to)
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
+        (self.before)(Call::Remove)?;
         self.disk.remove(path)
     }
     fn create_dir(&self, dir: &Path) -> io::Result<()> {

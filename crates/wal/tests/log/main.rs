@@ -32,6 +32,7 @@ mod reading;
 mod reading_ahead;
 mod refusals;
 mod repairing;
+mod reserve;
 mod retention;
 mod rotation;
 mod rotten;

@@ -15,6 +15,10 @@ use rustix::fs::{self, AtFlags, Mode, OFlags};
 use super::StdIo;
 use crate::io::{Io, IoFile, LockGuard, OpenMode};
 
+/// The numbers by which `statfs` names ext4, btrfs and tmpfs. These need space only for the smallest segment and a few blocks.
+#[cfg(target_os = "linux")]
+const NAMES_NEED_NO_ROOM: [u32; 3] = [0xef53, 0x9123_683e, 0x0102_1994];
+
 /// The files of one directory. Of each path, only the last part counts.
 pub(super) struct StdDir(#[cfg(unix)] Arc<File>, #[cfg(not(unix))] PathBuf);
 
@@ -87,6 +91,15 @@ impl Io for StdDir {
     #[cfg(unix)]
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
         super::free_bytes_of(&fs::fstatvfs(&self.0).ok()?)
+    }
+
+    fn reserve_bytes(&self, _dir: &Path) -> u64 {
+        #[cfg(target_os = "linux")]
+        if fs::fstatfs(&self.0).is_ok_and(|system| NAMES_NEED_NO_ROOM.contains(&(system.f_type as u32))) {
+            return 32 << 10;
+        }
+        // XFS asks for about 250 KiB, and for more if it has parent pointers. An overlay or a network file system may hide an XFS.
+        768 << 10
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>> {
