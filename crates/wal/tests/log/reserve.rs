@@ -131,7 +131,8 @@ fn a_log_reuses_its_spares_on_a_disk_that_refuses_renames() {
     let wal = log_of(&disk, &options(), 12);
     wal.checkpoint(wal.last_lsn());
     fill(&disk);
-    assert_eq!((spares(&disk), (0..9).map(|_| append(&wal, &RECORD).get()).last()), (3, Some(21)));
+    assert_eq!(spares(&disk), 3);
+    (13..=21).for_each(|lsn| assert_eq!(append(&wal, &RECORD).get(), lsn));
 }
 
 #[test]
