@@ -5,7 +5,8 @@
 //!   for half a minute, and each link dials again after seconds;
 //! - a slow or failing name server hinders only the first dial of a name. Later dials use the last answer unless a new one
 //!   comes in time, and the handshake finds out whether that address still belongs to the same node;
-//! - "no such name" is an answer, so the address of a machine that was removed is not dialled;
+//! - "no such name" counts as a failure too. glibc reports the result of the last source in `nsswitch.conf`, so with
+//!   `files dns myhostname` it says that whenever the name server fails;
 //! - no thread of the runtime is needed: `tokio::net::lookup_host` panics where the process may start no more of them.
 
 use std::collections::BTreeMap;
@@ -73,9 +74,7 @@ impl Lookups {
         self.join(name, waiter, resolve)?;
         let wait = if earlier.is_some() { REFRESH_WAIT } else { FIRST_WAIT };
         match tokio::time::timeout(wait, answer).await {
-            Ok(Ok(found)) => found.or_else(|(kind, why)| {
-                earlier.filter(|_| kind != io::ErrorKind::NotFound).ok_or_else(|| io::Error::new(kind, why))
-            }),
+            Ok(Ok(found)) => found.or_else(|(kind, why)| earlier.ok_or_else(|| io::Error::new(kind, why))),
             _ => earlier
                 .ok_or_else(|| io::Error::new(io::ErrorKind::TimedOut, "the name server does not answer")),
         }
@@ -145,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_last_answer_is_used_while_the_name_server_fails_but_not_for_a_name_that_is_gone() {
+    async fn the_last_answer_is_used_while_the_name_server_fails_or_the_name_seems_unknown() {
         static OURS: Lookups = Lookups::new();
         // The paused clock stands still while a blocking task runs, so no lookup is late.
         let (_running, ended) = std::sync::mpsc::channel::<()>();
@@ -154,8 +153,9 @@ mod tests {
         assert_eq!(OURS.look_up("db:1", fails).await.unwrap_err().to_string(), "try again");
         let found = OURS.look_up("db:1", |_| ask_system("localhost:1")).await.unwrap();
         assert_eq!(OURS.look_up("db:1", fails).await.unwrap(), found);
-        let gone = OURS.look_up("db:1", |_| Err(io::ErrorKind::NotFound.into())).await;
-        assert_eq!(gone.unwrap_err().kind(), io::ErrorKind::NotFound);
+        let unknown: Resolver = |_| Err(io::ErrorKind::NotFound.into());
+        assert_eq!(OURS.look_up("db:1", unknown).await.unwrap(), found);
+        assert_eq!(OURS.look_up("other:1", unknown).await.unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 
     #[tokio::test]
