@@ -222,8 +222,15 @@ fn container_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
         // In a container the root is often its own group, under another name.
         let folders =
             Path::new(group.trim_start_matches('/')).ancestors().map(|folder| Path::new(root).join(folder));
-        let paths = folders.flat_map(|folder| files.iter().map(move |file| folder.join(file)));
-        paths.filter_map(|path| read(&path)?.trim().parse::<u64>().ok()).min()
+        let paths = folders.clone().flat_map(|folder| files.iter().map(move |file| folder.join(file)));
+        // Only this file of version 1 has the limits of the groups that a container can't see. It is costly to read for a group with
+        // many others below it, so only the innermost is read.
+        let statistics =
+            folders.filter(|_| !controllers.is_empty()).find_map(|folder| read(&folder.join("memory.stat")));
+        let inherited = statistics.and_then(|text| {
+            text.lines().find_map(|it| it.strip_prefix("hierarchical_memory_limit ")?.parse().ok())
+        });
+        paths.filter_map(|path| read(&path)?.trim().parse::<u64>().ok()).chain(inherited).min()
     });
     limits.min()
 }
@@ -267,6 +274,19 @@ mod tests {
         assert_eq!(budget(0, &old("4294967296\n")), 3 * GIB);
         assert_eq!(budget(0, &old("9223372036854771712\n")), 12 * GIB, "version 1 without a limit");
         assert_eq!(budget(1, &[]), BYTES_MIN);
+    }
+
+    #[test]
+    fn in_version_1_the_budget_follows_the_limit_of_a_parent_that_the_container_cannot_see() {
+        let files = [
+            ("/proc/self/cgroup", "4:memory:/ecs/task/container\n"),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            (
+                "/sys/fs/cgroup/memory/memory.stat",
+                "rss 0\nhierarchical_memory_limit 4294967296\nhierarchical_memsw_limit 8589934592\n",
+            ),
+        ];
+        assert_eq!([0, 8 * GIB].map(|configured| budget(configured, &files)), [3 * GIB, 7 * GIB / 2]);
     }
 
     #[test]
