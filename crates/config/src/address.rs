@@ -70,7 +70,7 @@ impl Host {
         self == other || self.is_loopback() && other.is_loopback()
     }
 
-    /// Whether listening on it includes `other`. Whether `::` includes IPv4 depends on the system.
+    /// Whether listening on it includes `other`. `::` leaves IPv4 to another Redis listener with its port.
     fn covers(&self, other: &Host) -> bool {
         match (self, other) {
             (Host::Ip(all), Host::Ip(one)) => all.is_unspecified() && all.is_ipv4() == one.is_ipv4(),

@@ -101,7 +101,11 @@ impl BoundListeners {
     fn bind(setup: &NodeSetup) -> Result<BoundListeners, StartError> {
         let native = Bound::at(&setup.addr)?.local_addr;
         let at = |addr: &String| (!addr.is_empty()).then(|| Bound::at(addr)).transpose();
-        let resp = setup.resp_addrs.iter().map(|addr| Bound::at(addr)).collect::<Result<_, _>>()?;
+        let resp = setup
+            .resp_addrs
+            .iter()
+            .map(|addr| Bound::among(addr, &setup.resp_addrs))
+            .collect::<Result<_, _>>()?;
         let sentinel = setup.sentinel.as_deref().map(Bound::at).transpose()?.map(|bound| bound.local_addr);
         Ok(BoundListeners { native, sentinel, resp, http: at(&setup.http)?, admin: at(&setup.admin)? })
     }
