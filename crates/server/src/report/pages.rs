@@ -140,10 +140,11 @@ pub(super) fn dashboard() -> String {
         "editable": true, "refresh": "10s", "time": { "from": "now-1h", "to": "now" },
         "templating": { "list": [
             { "name": "datasource", "label": "datasource", "type": "datasource", "query": "prometheus" },
+            // Without `allValue`, "All" stands for the nodes. Other programs export `process_*` too.
             {
                 "name": "instance", "label": "instance",
                 "type": "query", "datasource": datasource(), "query": "label_values(quorate_uptime_seconds, instance)",
-                "refresh": 2, "multi": true, "includeAll": true, "allValue": ".*",
+                "refresh": 2, "multi": true, "includeAll": true,
                 "current": { "text": "All", "value": "$__all" },
             },
         ] },
@@ -181,10 +182,14 @@ fn panel(title: &str, description: &str, unit: &str, mut targets: Vec<Value>) ->
     })
 }
 
+fn is_date(metric: &Metric) -> bool {
+    metric.name.ends_with("_start_time_seconds") || metric.name.ends_with("_timestamp_seconds")
+}
+
 fn unit(metric: &Metric) -> &'static str {
     match (metric.unit(), metric.kind) {
         (Some(Unit::Seconds), Kind::Counter) => "percentunit",
-        (Some(Unit::Seconds), _) if metric.name.ends_with("start_time_seconds") => "dateTimeAsIso",
+        _ if is_date(metric) => "dateTimeAsIso",
         (Some(Unit::Seconds), _) => "s",
         (Some(Unit::Bytes), Kind::Counter) => "Bps",
         (Some(Unit::Bytes), _) => "bytes",
@@ -212,6 +217,8 @@ fn targets(metric: &Metric) -> Vec<Value> {
             let expr = format!("sum by ({}) (rate({name}{here}[$__rate_interval]))", by("instance"));
             vec![target(expr, format!("{{{{instance}}}}{what}"))]
         }
+        // Grafana takes dates in milliseconds.
+        _ if is_date(metric) => vec![target(format!("{name}{here} * 1000"), "{{instance}}".to_owned())],
         _ => vec![target(format!("{name}{here}"), format!("{{{{instance}}}}{legend}"))],
     }
 }

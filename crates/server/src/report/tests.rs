@@ -184,3 +184,29 @@ fn every_metric_is_on_the_dashboard_and_panels_do_not_overlap() {
         .collect();
     assert_eq!(places.len(), panels.len());
 }
+
+#[test]
+fn every_query_of_the_dashboard_selects_only_instances_that_are_nodes() {
+    let board: serde_json::Value = serde_json::from_str(&pages::dashboard()).unwrap();
+    let instance = &board["templating"]["list"][1];
+    assert_eq!(instance["query"], "label_values(quorate_uptime_seconds, instance)");
+    assert_eq!(instance.get("allValue"), None, "it would replace the list of the nodes");
+    let panels = board["panels"].as_array().unwrap();
+    for target in panels.iter().filter_map(|panel| panel["targets"].as_array()).flatten() {
+        assert!(target["expr"].as_str().unwrap().contains(r#"{instance=~"$instance"}"#), "{target}");
+    }
+}
+
+#[test]
+fn the_dashboard_shows_each_time_since_the_epoch_as_a_date_in_milliseconds() {
+    let board: serde_json::Value = serde_json::from_str(&pages::dashboard()).unwrap();
+    let mut dates = 0;
+    for panel in board["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] != "row") {
+        let is_date = panel["description"].as_str().unwrap().contains("Unix epoch");
+        let has_unit = panel["fieldConfig"]["defaults"]["unit"] == "dateTimeAsIso";
+        let is_scaled = panel["targets"][0]["expr"].as_str().unwrap().ends_with(" * 1000");
+        assert_eq!((has_unit, is_scaled), (is_date, is_date), "{}", panel["title"]);
+        dates += usize::from(is_date);
+    }
+    assert!(dates >= 2, "the start of the process and the expiry of the certificate are dates");
+}
