@@ -65,19 +65,14 @@ pub(crate) struct View<'a> {
     pub(crate) mode: &'static str,
     pub(crate) status: &'a NodeStatus,
     pub(crate) wall_ms: u64,
-    /// The [`totals`] and the time at the last `INFO`.
-    pub(crate) since: ([u64; 3], u64),
+    /// The commands, the received bytes and the sent bytes per second.
+    pub(crate) rates: [u64; 3],
     /// An estimate of the number of keys in the selected database.
     pub(crate) keys: u64,
     /// The databases to list.
     pub(crate) databases: &'a [KeyCount],
     /// The fields of the section `Commandstats`.
     pub(crate) commands: Vec<(String, String)>,
-}
-
-/// The commands, the received bytes and the sent bytes of all clients since the start.
-pub(crate) fn totals(status: &NodeStatus) -> [u64; 3] {
-    [Figure::RespCommands, Figure::ClientBytesIn, Figure::ClientBytesOut].map(|it| it.of(status).unwrap_or(0))
 }
 
 type Field<'a> = (&'a str, String);
@@ -185,20 +180,17 @@ impl View<'_> {
     }
 
     fn stats(&self) -> Vec<Field<'_>> {
-        let ((before, then), totals) = (self.since, totals(self.status));
-        let rate = |at: usize| {
-            totals[at].saturating_sub(before[at]) * 1_000 / self.wall_ms.saturating_sub(then).max(1)
-        };
-        let kib_per_second = |at| format!("{:.2}", rate(at) as f64 / 1024.0);
+        let [commands, received, sent] = self.rates;
+        let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
         let evicted: u64 = self.status.keyspaces.iter().filter_map(|keyspace| keyspace.evicted_keys).sum();
         vec![
             ("total_connections_received", self.figure(Figure::RespConnectionsAccepted)),
             ("total_commands_processed", self.figure(Figure::RespCommands)),
-            ("instantaneous_ops_per_sec", rate(0).to_string()),
-            ("total_net_input_bytes", totals[1].to_string()),
-            ("total_net_output_bytes", totals[2].to_string()),
-            ("instantaneous_input_kbps", kib_per_second(1)),
-            ("instantaneous_output_kbps", kib_per_second(2)),
+            ("instantaneous_ops_per_sec", commands.to_string()),
+            ("total_net_input_bytes", self.figure(Figure::ClientBytesIn)),
+            ("total_net_output_bytes", self.figure(Figure::ClientBytesOut)),
+            ("instantaneous_input_kbps", kib(received)),
+            ("instantaneous_output_kbps", kib(sent)),
             ("rejected_connections", self.figure(Figure::RespConnectionsMaxHit)),
             ("expired_keys", self.figure(Figure::ValuesExpired)),
             ("evicted_keys", evicted.to_string()),

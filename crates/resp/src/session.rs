@@ -78,8 +78,6 @@ pub(crate) struct LastResults {
     /// The number of replies to operations on one key, which varies the seed of random choices.
     pub(crate) replies: u64,
     pub(crate) receipt: Option<Box<Receipt>>,
-    /// The totals and the time at the last `INFO`.
-    pub(crate) info: Option<Box<([u64; 3], u64)>>,
 }
 
 impl LastResults {

@@ -211,7 +211,7 @@ impl Replies<'_> {
     }
 
     fn status(
-        &mut self,
+        &self,
         reply: &StatusReply,
         taken_over: usize,
         (status, counted): (&NodeStatus, &[KeyCounts]),
@@ -225,15 +225,12 @@ impl Replies<'_> {
         match reply {
             StatusReply::DbSize => w.count(keys(counted.first())),
             StatusReply::Info(sections, census) => {
-                let last_info = self.last.info.replace(Box::new((info::totals(status), now.wall_ms)));
-                let since =
-                    last_info.map_or(([0; 3], now.wall_ms.saturating_sub(status.uptime_ms)), |last| *last);
                 let view = info::View {
                     about: &settings.about,
                     mode: settings.mode(),
                     status,
                     wall_ms: now.wall_ms,
-                    since,
+                    rates: command_totals.rates(),
                     keys: keys(None),
                     databases: &census.counts(),
                     commands: if sections.has("commandstats") {

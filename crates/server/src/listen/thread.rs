@@ -18,8 +18,8 @@ use crate::listen::native::NativeListener;
 use crate::listen::redis::{RedisListener, RedisListenerShared};
 use crate::listen::{referrals, sentinel};
 use crate::release_memory::ThreadMemory;
-use crate::state::NodeState;
 use crate::state::thread::runtime;
+use crate::state::{NodeState, client_traffic};
 
 /// How long the end waits for a task that is blocked, as in a file on a mount that hangs.
 const BLOCKED_FOR_MAX: Duration = Duration::from_secs(1);
@@ -58,6 +58,7 @@ impl ListenerThread {
         }
         let node = Arc::clone(state);
         tokio::spawn(async move { node.storage.budget.follow_limits().await });
+        tokio::spawn(client_traffic::measure_rates(Arc::clone(state)));
         tokio::spawn(also);
         drop(entered);
         ListenerThread::of(runtime, |run| state.spawn("listen", run))

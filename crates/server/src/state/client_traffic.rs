@@ -138,9 +138,21 @@ pub(crate) fn by_user(state: &NodeState) -> BTreeMap<String, [u64; 4]> {
     read(state, |table| table.by_user.clone())
 }
 
-/// One count of all clients since the start.
+/// One count of all clients since the start. It leaves the table as it is, so that a client's first commands can still get its name.
 pub(crate) fn total(state: &NodeState, what: Traffic) -> u64 {
-    read(state, |table| table.by_user.values().map(|counts| counts[what as usize]).sum())
+    let (open, at) = (state.client_traffic.open.lock(), what as usize);
+    let recent = open.values().map(|client| client.counters.counts()[at] - client.collected[at]);
+    state.client_traffic.table.lock().by_user.values().map(|counts| counts[at]).chain(recent).sum()
+}
+
+/// Measures the traffic once a second, for the rates of `INFO`. Never returns.
+pub(crate) async fn measure_rates(state: Arc<NodeState>) {
+    loop {
+        let [received, sent] = [Traffic::BytesIn, Traffic::BytesOut].map(|what| total(&state, what));
+        let totals = [state.counters.resp_commands.value(), received, sent];
+        state.redis_clients.command_totals.measure(state.clock.mono(), totals);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 fn read<T>(state: &NodeState, copy: impl FnOnce(&Table) -> T) -> T {

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::io::Read;
+use std::time::Duration;
 
 use super::{Client, Cluster, poll};
 use crate::tests::http::{connect, send};
@@ -16,6 +17,34 @@ fn id_of(client: &mut Client) -> u64 {
 fn list(client: &mut Client) -> String {
     client.send(b"CLIENT LIST\r\nPING\r\n");
     client.until("+PONG\r\n")
+}
+
+#[test]
+fn the_rates_in_the_first_info_of_a_connection_leave_out_an_earlier_burst() {
+    let cluster = Cluster::start(1, SINGLE);
+    let mut client = Client::new(cluster.resp_addr("n1"));
+    let word = "w".repeat(500);
+    for _ in 0..100 {
+        client.send(format!("ECHO {word}\r\n").repeat(100).as_bytes());
+        client.expect(&format!("$500\r\n{word}\r\n").repeat(100));
+    }
+    poll("each rate is that of these few commands, and far below the average since the start", || {
+        // Asking more often would be a burst itself.
+        std::thread::park_timeout(Duration::from_millis(20));
+        let mut client = Client::new(cluster.resp_addr("n1"));
+        client.send(b"INFO server stats\r\nQUIT\r\n");
+        let text = client.rest();
+        let field = |name: &str| -> f64 {
+            text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap().parse().unwrap()
+        };
+        let seconds = field("uptime_in_seconds") + 1.0;
+        let rates_and_totals = [
+            (field("instantaneous_ops_per_sec"), field("total_commands_processed")),
+            (field("instantaneous_input_kbps") * 1024.0, field("total_net_input_bytes")),
+            (field("instantaneous_output_kbps") * 1024.0, field("total_net_output_bytes")),
+        ];
+        rates_and_totals.iter().all(|(rate, total)| *rate > 0.0 && *rate < total / seconds / 2.0)
+    });
 }
 
 #[test]
