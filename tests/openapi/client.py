@@ -1,10 +1,14 @@
 """Uses the client that openapi-python-client generates, against the node whose URL is the argument."""
 
+import importlib
+import pkgutil
 import sys
 
+import quorate
 from quorate import Client
 from quorate.api.default import (
     batch,
+    delete,
     explain,
     get_by_path,
     increment,
@@ -13,7 +17,7 @@ from quorate.api.default import (
     scan_json,
     set_expiry,
 )
-from quorate.models import BatchOperation, BatchOperationOp, NotFound, Problem, TextValue
+from quorate.models import BatchOperation, BatchOperationOp, Key, NotFound, Problem, TextValue
 from quorate.types import UNSET
 
 EXPIRES = "x-kv-expires-at-ms"
@@ -22,6 +26,21 @@ client = Client(sys.argv[1], raise_on_unexpected_status=True)
 
 def read(key):
     return get_by_path.sync_detailed(key, client=client)
+
+
+def every_module_can_be_imported():
+    names = [module.name for module in pkgutil.walk_packages(quorate.__path__, "quorate.")]
+    assert "quorate.api.default.delete" in names
+    for name in names:
+        importlib.import_module(name)
+
+
+def a_key_is_deleted_by_the_query_or_by_the_body():
+    for named in [{"key": "py/old"}, {"body": Key(key="py/old")}]:
+        put_by_path.sync("py/old", client=client, body=TextValue("one"))
+        assert read("py/old").status_code == 200
+        assert delete.sync_detailed(client=client, **named).status_code == 204
+        assert read("py/old").status_code == 404
 
 
 def a_compare_and_set_keeps_the_expiry_that_was_set_later():
@@ -65,6 +84,8 @@ def what_a_batch_writes_is_scanned_and_explained():
     assert [(replica.node, replica.copy.version) for replica in explained.replicas] == [("n1", answers[2].version)]
 
 
+every_module_can_be_imported()
+a_key_is_deleted_by_the_query_or_by_the_body()
 a_compare_and_set_keeps_the_expiry_that_was_set_later()
 a_counter_gets_its_expiry_when_it_is_created_and_other_values_stay()
 what_a_batch_writes_is_scanned_and_explained()
