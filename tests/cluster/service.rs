@@ -29,6 +29,17 @@ fn is_ready(addr: &str) -> bool {
     request(addr, "GET /health/ready").0 == 200
 }
 
+/// The rest of the line that begins with `directive` in the manual's examples for balancers.
+fn in_examples(directive: &str) -> Option<&'static str> {
+    let page = include_str!("../../docs/operations/upgrade.md");
+    page.lines().find_map(|line| line.trim_start().strip_prefix(directive))
+}
+
+fn check_of_the_haproxy_example() -> String {
+    assert_eq!(in_examples("http-check "), Some("disable-on-404"));
+    format!("OPTIONS {}", in_examples("option httpchk ").expect("the example has a check"))
+}
+
 #[cfg(target_os = "linux")]
 fn abstract_socket(name: &str) -> UnixDatagram {
     use std::os::linux::net::SocketAddrExt as _;
@@ -95,8 +106,12 @@ fn during_stop_delay_a_node_is_not_ready_but_serves_and_another_signal_ends_it()
     cluster.start_all();
     let addr = http(&cluster, 1);
     cluster.await_that("it is ready", || is_ready(&addr));
+    let of_example = check_of_the_haproxy_example();
+    let checks = ["OPTIONS /", "GET /health/serving", &of_example];
+    assert_eq!(checks.map(|check| request(&addr, check).0), [200; 3]);
     cluster.signal(1, "TERM");
     cluster.await_that("it is not ready", || !is_ready(&addr));
+    assert_eq!(checks.map(|check| request(&addr, check).0), [503, 503, 404]);
     assert_eq!(request(&addr, "GET /health/live").0, 200);
     assert_eq!(request(&addr, "PUT /api/v1/store/k").0, 201);
     assert_eq!(cluster.kvctl(&["put", "k", "v"]).code, 0);
@@ -105,6 +120,14 @@ fn during_stop_delay_a_node_is_not_ready_but_serves_and_another_signal_ends_it()
         request(&addr, "GET /health/live").0 == 0
     });
     assert_eq!(cluster.terminate(1), Some(130));
+}
+
+/// `tests/balancers/run` shows the effect with nginx itself.
+#[test]
+fn the_nginx_example_has_each_node_as_a_backup_that_no_failed_request_takes_out() {
+    for k in 1..=3 {
+        assert_eq!(in_examples(&format!("server db{k}:7380 ")), Some("backup max_fails=0;"));
+    }
 }
 
 #[all_tests::only("long")]

@@ -1,7 +1,7 @@
 //! Health checks, version and metrics.
 
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use serde_json::json;
 
@@ -23,7 +23,14 @@ pub(crate) async fn ready(State(frontend): Shared) -> Response {
 }
 
 /// `GET /health/serving`: as [`ready`], but a node that has been ready stays so while it reaches half of the members.
-pub(crate) async fn serving(State(frontend): Shared) -> Response {
+///
+/// With `?stopping=404`, a node that stops answers 404. Only that status makes `HAProxy` keep the open connections of a server that
+/// gets no new ones. Any other query is ignored, as by the other checks.
+pub(crate) async fn serving(State(frontend): Shared, uri: Uri) -> Response {
+    if uri.query() == Some("stopping=404") && frontend.node.is_stopping() {
+        let detail = "the node is stopping, and closes its connections itself";
+        return Problem::failed(StatusCode::NOT_FOUND, "not-ready", detail).into_response();
+    }
     status("serving", "not-ready", frontend.node.not_serving())
 }
 

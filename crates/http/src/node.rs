@@ -69,6 +69,11 @@ pub trait Node: Send + Sync + 'static {
         self.unready()
     }
 
+    /// Whether the node shuts down or drains, and so will close the connections of its clients itself.
+    fn is_stopping(&self) -> bool {
+        false
+    }
+
     /// The active topology, and the node's progress towards it.
     fn topology(&self) -> TopologyStatus {
         TopologyStatus::default()

@@ -48,7 +48,7 @@ pub(crate) fn table(role: &Role) -> Routes {
 
 fn page_routes() -> Routes {
     vec![
-        ("/", ObserveOrOperate, get(page::index)),
+        ("/", ObserveOrOperate, get(page::index).options(health::serving)),
         ("/dashboard/{name}", Login, get(page::file)),
         ("/openapi.json", Login, get(openapi)),
     ]
@@ -164,7 +164,11 @@ struct Listener {
 
 impl Listener {
     /// As the router, it compares the path as it was sent.
-    fn needs(&self, path: &str) -> Needs {
+    fn needs(&self, method: &Method, path: &str) -> Needs {
+        // This is HAProxy's default health check.
+        if method == Method::OPTIONS && path == "/" {
+            return Nothing;
+        }
         let matches =
             |route: &str| route.split_once('{').map_or(route == path, |(prefix, _)| path.starts_with(prefix));
         self.needs.iter().find(|(route, _)| matches(route)).map_or(Login, |(_, needs)| *needs)
@@ -175,7 +179,7 @@ impl Listener {
         let path = request.uri().path();
         let reads_keys = request.method() == Method::GET
             && (path.starts_with("/api/v1/store") || path.starts_with("/api/v1/scan"));
-        match access::admit(self.needs(path), &request) {
+        match access::admit(self.needs(request.method(), path), &request) {
             Ok(user) if reads_keys => {
                 body::count_until_sent(&self.frontend, USER.scope(user, next.run(request)).await).await
             }

@@ -116,6 +116,9 @@ fn health_checks_need_neither_tls_nor_a_certificate_nor_a_user() {
                 .map(|path| connection.http(&format!("GET {path}"), "", "").expect("an answer").0)
         };
         cluster.await_eq(statuses, &[200, 200, 403, 403, 403]);
+        let statuses = ["OPTIONS /", "GET /", "OPTIONS /metrics"]
+            .map(|line| connection.http(line, "", "").expect("an answer").0);
+        assert_eq!(statuses, [200, 403, 403]);
     }
 }
 

@@ -124,7 +124,8 @@ fn every_route_needs_its_right() {
                 method.to_uppercase(),
                 path.replace("{key}", "k").replace("{name}", "main.js")
             );
-            assert!(tried.contains(line.as_str()), "{line} is not tried");
+            // `OPTIONS /` is a health check.
+            assert!(tried.contains(line.as_str()) || line == "OPTIONS /", "{line} is not tried");
         }
     }
     let cluster = start();

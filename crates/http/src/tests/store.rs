@@ -222,8 +222,11 @@ async fn health_checks_with_options_or_head_get_the_status_of_get() {
     let server = TestServer::new();
     for status in [200, 503] {
         for method in ["GET", "HEAD", "OPTIONS"] {
-            for check in ["live", "ready", "serving"] {
-                let request = format!("{method} /health/{check} HTTP/1.0\r\n\r\n");
+            let default_of_haproxy = (method == "OPTIONS").then_some("/");
+            for path in
+                ["/health/live", "/health/ready", "/health/serving"].into_iter().chain(default_of_haproxy)
+            {
+                let request = format!("{method} {path} HTTP/1.0\r\n\r\n");
                 assert_eq!(
                     Reply::parse(&server.exchange(request.as_bytes()).await).status,
                     status,

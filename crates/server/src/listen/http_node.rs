@@ -83,6 +83,10 @@ impl Node for HttpNode {
         readiness::own_reasons(&self.state)
     }
 
+    fn is_stopping(&self) -> bool {
+        self.state.shutdown.ends_soon()
+    }
+
     fn topology(&self) -> TopologyStatus {
         let health = &self.state.peer_health;
         TopologyStatus {
