@@ -5,6 +5,7 @@ use std::fmt::Write;
 use anstyle::Style;
 use quorate_client::{Options, ring_of};
 use quorate_status::moves::state_name;
+use quorate_status::text::bound;
 use quorate_status::{ClusterStatus, NodeSummary};
 use quorate_types::PARTITIONS;
 use quorate_wire::{Datacenters, Figure, NodeStatus, RingView};
@@ -50,7 +51,7 @@ fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
     ]);
     let lines = cluster.lines();
     for line in &lines {
-        table.row(node_row(line).into_iter().chain([cluster.release(line).unwrap_or(DASH).to_owned()]));
+        table.row(node_row(cluster, line));
     }
     table.insert_column(2, "DC", lines.iter().map(|line| line.datacenter));
     let text = format!(
@@ -73,7 +74,7 @@ pub fn painted(text: &str, terminal: Terminal) -> String {
     text.lines().map(|line| terminal.paint(style(line), line) + "\n").collect()
 }
 
-fn node_row(line: &NodeSummary<'_>) -> Vec<String> {
+fn node_row(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> Vec<String> {
     let cell = |what: fn(&NodeStatus) -> String| line.status.map_or_else(|| DASH.to_owned(), what);
     let since = line.down.as_ref().map_or_else(|| DASH.to_owned(), |(ms, _)| format!("(down {})", age(*ms)));
     vec![
@@ -87,9 +88,10 @@ fn node_row(line: &NodeSummary<'_>) -> Vec<String> {
         cell(|status| bytes(status.wal.bytes)),
         cell(|status| elapsed(status.wal.sync_us.into())),
         rtt(line).map_or_else(|| DASH.to_owned(), |us| elapsed(us.into())),
-        count(line.hints),
+        bound(cluster.has_unknown_hints(line)).to_owned() + &count(line.hints),
         line.status.map_or(since, |status| age(status.uptime_ms)),
         cell(|status| status.shards.to_string()),
+        cluster.release(line).unwrap_or(DASH).to_owned(),
     ]
 }
 
@@ -314,7 +316,7 @@ mod tests {
         );
         assert_eq!(
             lines[1],
-            "UN  n1    127.0.0.1:7381  -            1  1,200  146.5 KiB  1000 B  90us  210us      0      4m 10s       2  -"
+            "UN  n1    127.0.0.1:7381  -            1  1,200  146.5 KiB  1000 B  90us  210us    >=0      4m 10s       2  -"
         );
         assert_eq!(
             lines[3],

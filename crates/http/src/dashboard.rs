@@ -5,6 +5,7 @@
 //! - a view needs no quorum, and does not count towards `requests_max`: it is needed most when requests fail.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
@@ -56,6 +57,7 @@ pub(crate) async fn view(State(frontend): Shared, request: Request) -> Result<Re
         "cursor": cursor,
         "history": history,
         "demo": frontend.demo.as_deref().map(demo::state),
+        "shared_process": demo::IS_RUNNING.load(Ordering::Relaxed),
         "draining": feed.is_closed(),
         "read_only": read_only.map(|keyspace| &keyspace.name).collect::<Vec<_>>(),
         "may": { "keys": has_keys, "fault": faults.is_some(), "fault_ms_max": fault_ms_max },

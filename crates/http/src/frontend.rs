@@ -140,6 +140,7 @@ impl Frontend {
     /// Offers the buttons of a demo.
     #[must_use]
     pub fn with_demo(self, demo: Arc<dyn DemoControls>) -> Frontend {
+        crate::demo::IS_RUNNING.store(true, std::sync::atomic::Ordering::Relaxed);
         Frontend { demo: Some(demo), ..self }
     }
 

@@ -32,6 +32,7 @@ pub(crate) struct Point {
     hints: u64,
     read_repairs: f64,
     pulled: f64,
+    partial: bool,
 }
 
 impl Point {
@@ -47,6 +48,7 @@ impl Point {
             hints: now.iter().map(|node| node.hints).sum(),
             read_repairs: rates.repairs_per_second - rates.pulled_per_second,
             pulled: rates.pulled_per_second,
+            partial: rates.partial,
         })
     }
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::cluster::ClusterStatus;
 use crate::details::CopiesReported;
-use crate::text::{age, bytes, count};
+use crate::text::{age, bound, bytes, count};
 
 /// One cache, by the nodes that answered. Each key counts once, and each node counts since its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -23,6 +23,8 @@ pub struct CacheSummary {
     pub evicted_keys: u64,
     /// The time since the oldest key of a sample was written.
     pub oldest_age_ms: u64,
+    /// Whether the hits and misses of a node are missing.
+    pub partial: bool,
 }
 
 impl ClusterStatus {
@@ -40,6 +42,7 @@ impl ClusterStatus {
             misses: figures.iter().map(|it| it.misses).sum(),
             evicted_keys: copies.once(self.reports_of(keyspace.id).filter_map(|it| it.evicted_keys).sum())?,
             oldest_age_ms: figures.iter().map(|it| it.oldest_age_ms).max()?,
+            partial: self.silent() > 0,
         })
     }
 }
@@ -47,7 +50,8 @@ impl ClusterStatus {
 impl CacheSummary {
     /// Such as `241.3 MiB of 256.0 MiB, hits 9,120, misses 880, evicted keys 3,002, oldest key 4m 10s`.
     pub fn text(&self) -> String {
-        let [hits, misses, evicted] = [self.hits, self.misses, self.evicted_keys].map(count);
+        let [hits, misses] = [self.hits, self.misses].map(|sum| bound(self.partial).to_owned() + &count(sum));
+        let evicted = count(self.evicted_keys);
         let (used, size, oldest) = (bytes(self.bytes), bytes(self.bytes_max), age(self.oldest_age_ms));
         format!("{used} of {size}, hits {hits}, misses {misses}, evicted keys {evicted}, oldest key {oldest}")
     }

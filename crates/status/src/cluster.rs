@@ -169,6 +169,16 @@ impl ClusterStatus {
         NodeSummary { node, datacenter, status, health, membership, serves_peers, fault, hints, down, seen }
     }
 
+    /// The number of members that did not answer. A sum over the nodes lacks their part.
+    pub fn silent(&self) -> usize {
+        self.statuses.iter().filter(|status| status.is_none()).count()
+    }
+
+    /// Whether another node did not answer, and so may have more hints for this one.
+    pub fn has_unknown_hints(&self, line: &NodeSummary<'_>) -> bool {
+        self.silent() > usize::from(line.status.is_none())
+    }
+
     /// Each node that lacks a link to a peer of its data centre which serves others, with its report about that peer.
     pub(crate) fn cut_links(&self, lines: &[NodeSummary<'_>]) -> Vec<(&NodeStatus, &PeerStatus)> {
         let is_cut = |(from, to): &(&NodeStatus, &PeerStatus)| {

@@ -167,10 +167,12 @@ impl View {
             |holder: &str| self.nodes.iter().any(|node| node.id == holder && node.generation.is_some());
         let hints_changed = (known.hints == 0) != (now.hints == 0)
             && before.hints.iter().all(|hints| hints.target != *id || answers(&hints.holder));
+        let mut hints = Event::of_hints(at_ms, id, now.hints);
+        hints.text += if now.hints_partial { " on the nodes that answer" } else { "" };
         [
             has_restarted.then(|| Event::of_node(at_ms, EventKind::Node, id, format!("{id} restarted"))),
             (known.state != now.state).then(|| Event::of_state(at_ms, id, now.state, now.why.as_deref())),
-            hints_changed.then(|| Event::of_hints(at_ms, id, now.hints)),
+            hints_changed.then_some(hints),
         ]
     }
 }

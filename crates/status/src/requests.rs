@@ -72,6 +72,8 @@ pub struct Rates {
     pub p50_us: Option<u64>,
     /// The 99th percentile.
     pub p99_us: Option<u64>,
+    /// Whether a node is left out.
+    pub partial: bool,
 }
 
 impl Rates {
@@ -87,7 +89,8 @@ impl Rates {
             sum.pulled_per_second += pulled as f64 / seconds;
             all.add(&requests);
         }
-        Some(Rates { p50_us: all.quantile_us(0.5), p99_us: all.quantile_us(0.99), ..rates? })
+        let partial = now.iter().any(|node| increase(before, node).is_none());
+        Some(Rates { p50_us: all.quantile_us(0.5), p99_us: all.quantile_us(0.99), partial, ..rates? })
     }
 }
 

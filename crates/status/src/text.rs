@@ -25,6 +25,11 @@ pub fn counted(number: u64, one: &str) -> String {
     format!("{} {one}{}", count(number), if number == 1 { "" } else { "s" })
 }
 
+/// What precedes a figure that is only a lower bound.
+pub fn bound(is_partial: bool) -> &'static str {
+    if is_partial { ">=" } else { "" }
+}
+
 /// An age: `38s`, `4m 10s`, `3h 5m`, `2d 4h`.
 pub fn age(ms: u64) -> String {
     let s = ms / 1000;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{NodeId, PARTITIONS};
-use quorate_wire::{Figure, KeyspaceRepair, MemberState, NodeStatus, PastChange, RingKeyspace};
+use quorate_wire::{Figure, KeyspaceRepair, MemberState, NodeStatus, PastChange, PeerStatus, RingKeyspace};
 use serde::{Serialize, Serializer};
 
 use crate::cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary};
@@ -15,6 +15,9 @@ use crate::fault::{Fault, FaultAction};
 use crate::moves::state_name;
 use crate::repair::total_repair;
 use crate::requests::{BUCKETS, Requests};
+
+/// A link that came up or failed this soon after the start of a node has been in that state since the start.
+const FIRST_LINK_MS: u64 = 3_000;
 
 /// The state of the cluster at one moment, prepared for display.
 #[derive(Clone, Debug, Serialize)]
@@ -69,8 +72,10 @@ pub struct NodeView {
     pub membership: MemberState,
     pub serves_peers: bool,
     pub since_ms: Option<u64>,
+    pub since_partial: bool,
     pub why: Option<String>,
     pub hints: u64,
+    pub hints_partial: bool,
     pub fault: Option<Fault>,
     /// Set by listeners that allow faults.
     pub actions: Vec<FaultAction>,
@@ -201,7 +206,7 @@ fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
     let NodeSummary { node, status, .. } = *line;
     let counted = |figure: Figure| figure.of(status?);
     let requests = status.and_then(Requests::of);
-    let uptime_ms = status.map(|status| status.uptime_ms);
+    let (since_ms, since_partial) = since(cluster, line);
     let pulled = cluster.repairs.get(&node.node).map(|repair| repair.pulled_records);
     NodeView {
         id: node.name.clone(),
@@ -212,16 +217,15 @@ fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
         state: line.health,
         membership: line.membership,
         serves_peers: line.serves_peers,
-        since_ms: match line.health {
-            NodeHealth::Up => line.seen.iter().map(|peer| peer.since_ms).max().or(uptime_ms),
-            _ => line.down.as_ref().map(|(since_ms, _)| *since_ms),
-        },
+        since_ms,
+        since_partial,
         why: line.why().map(str::to_owned).or_else(|| status?.wal.failed.clone()),
         hints: line.hints,
+        hints_partial: cluster.has_unknown_hints(line),
         fault: line.fault,
         actions: Vec::new(),
         generation: status.map(|status| status.generation.0),
-        uptime_ms,
+        uptime_ms: status.map(|status| status.uptime_ms),
         keys: status.map(|status| status.keyspaces.iter().map(|keyspace| keyspace.keys).sum()),
         visible_keys: status.map(NodeStatus::visible_keys),
         bytes: status.map(|status| status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum()),
@@ -232,6 +236,22 @@ fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
         requests: requests.map(|requests| [requests.total(), requests.failed]),
         latency: requests.map(|requests| requests.latency),
         repairs: counted(Figure::RepairAcks).zip(pulled).map(Into::into),
+    }
+}
+
+/// How long a node has been in its state, and whether it may be longer. Peers know only the age of their links to it.
+fn since(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> (Option<u64>, bool) {
+    let is_from_start = |ms: u64| {
+        let is_link = |peer: &PeerStatus| peer.node == line.node.node && peer.since_ms == ms;
+        let ends = cluster.statuses.iter().flatten().filter(|status| status.peers.iter().any(is_link));
+        ends.chain(line.status).any(|status| status.uptime_ms < ms + FIRST_LINK_MS)
+    };
+    match (&line.down, line.seen.iter().map(|peer| peer.since_ms).max(), line.status) {
+        (Some((ms, _)), ..) => (Some(*ms), is_from_start(*ms)),
+        // No peer that answers has seen it down.
+        (_, oldest, Some(status)) if oldest.is_none_or(is_from_start) => (Some(status.uptime_ms), false),
+        // The peer may have been the one that was cut off, and a silent one may have an older link.
+        (_, oldest, _) => (oldest.filter(|_| line.health == NodeHealth::Up), cluster.silent() > 0),
     }
 }
 

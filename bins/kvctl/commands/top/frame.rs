@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use quorate_status::text::bound;
 use quorate_status::{ClusterHealth, NodeHealth, NodeView, Rates, View};
 use serde_json::json;
 
@@ -131,8 +132,9 @@ impl Sample {
         let now = time(at_ms / 1_000 * 1_000).replace(".000", "");
         let rates = Rates::between(&self.before, nodes);
         let [requests, errors, p50, p99] = rate_cells(rates);
-        let repairs = cell(rates.map(|rates| rates.repairs_per_second), rate);
-        let hints = counted(nodes.iter().map(|node| node.hints).sum(), "hint");
+        let repairs = cell(rates, |rates| rate(rates.repairs_per_second, rates.partial));
+        let hints = bound(nodes.iter().any(|node| node.generation.is_none())).to_owned()
+            + &counted(nodes.iter().map(|node| node.hints).sum(), "hint");
         let first = terminal.cut(&format!("{cluster} {word} {up} of {all} up  epoch {epoch}  {now}"));
         let mut lines = vec![
             first.replacen(&word, &terminal.paint(style, &word), 1),
@@ -171,8 +173,8 @@ impl Sample {
             let rest = [
                 cell(node.visible_keys, short),
                 cell(node.sync_us.map(u64::from), elapsed),
-                short(node.hints),
-                cell(node.since_ms, age),
+                bound(node.hints_partial).to_owned() + &short(node.hints),
+                cell(node.since_ms, |ms| bound(node.since_partial).to_owned() + &age(ms)),
             ];
             table.row(
                 [node.state.code(node.membership), node.id.clone()]
@@ -189,20 +191,23 @@ impl Sample {
 
 fn rate_cells(rates: Option<Rates>) -> [String; 4] {
     [
-        cell(rates.map(|rates| rates.requests_per_second), rate),
-        cell(rates.map(|rates| rates.errors_per_second), rate),
+        cell(rates, |rates| rate(rates.requests_per_second, rates.partial)),
+        cell(rates, |rates| rate(rates.errors_per_second, rates.partial)),
         cell(rates.and_then(|rates| rates.p50_us), elapsed),
         cell(rates.and_then(|rates| rates.p99_us), elapsed),
     ]
 }
 
-fn cell<T>(value: Option<T>, format: fn(T) -> String) -> String {
+fn cell<T>(value: Option<T>, format: impl Fn(T) -> String) -> String {
     value.map_or_else(|| "-".to_owned(), format)
 }
 
 /// A rare error is not rounded to 0.
-fn rate(per_second: f64) -> String {
-    if per_second > 0.0 && per_second < 0.5 { "<1".to_owned() } else { short(per_second.round() as u64) }
+fn rate(per_second: f64, is_partial: bool) -> String {
+    if per_second > 0.0 && per_second < 0.5 {
+        return if is_partial { ">0" } else { "<1" }.to_owned();
+    }
+    bound(is_partial).to_owned() + &short(per_second.round() as u64)
 }
 
 /// Formats a number for a narrow column: `999,999`, `1.2M`, `3.4G`.
@@ -241,14 +246,14 @@ mod tests {
         assert_eq!(
             sample(4).answer(None).text,
             "demo  degraded  3 of 4 nodes up  epoch -  1970-01-01T00:00:00Z\n\
-             2.8M requests/s  3 errors/s  p50 175us  p99 249us\n\
-             1,200 hints  0 repairs/s  not all copies are compared\n\
+             >=2.8M requests/s  >=3 errors/s  p50 175us  p99 249us\n\
+             >=1,200 hints  >=0 repairs/s  not all copies are compared\n\
              WARN  n3 down 38s (refused), 1,200 hints for it\n\
              S   NODE    REQ/S  ERR/S    P50    P99   KEYS  SYNC  HINTS  SINCE\n\
              DN  n3          -      -      -      -      -     -  1,200    38s\n\
-             UN  n1    400,000      1  175us  249us  1,200  90us      0    38s\n\
-             UN  n2    800,000      1  175us  249us  1,200  90us      0    38s\n\
-             UN  n4       1.6M      1  175us  249us  1,200  90us      0    38s\n"
+             UN  n1    400,000      1  175us  249us  1,200  90us    >=0  >=38s\n\
+             UN  n2    800,000      1  175us  249us  1,200  90us    >=0  >=38s\n\
+             UN  n4       1.6M      1  175us  249us  1,200  90us    >=0  >=38s\n"
         );
     }
 

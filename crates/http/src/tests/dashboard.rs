@@ -76,7 +76,7 @@ async fn a_node_keeps_ten_minutes_of_its_own_figures_without_asking_the_others()
     let first = view(&server, "").await;
     let point = json!({
         "at_ms": first["at_ms"], "requests": 20.0, "failed": 0.0, "p50_us": 175, "p99_us": 249,
-        "hints": 0, "read_repairs": 1.0, "pulled": 2.0,
+        "hints": 0, "read_repairs": 1.0, "pulled": 2.0, "partial": true,
     });
     assert_eq!(first["history"], json!(vec![point; 120]));
     assert_eq!(view(&server, first["cursor"].as_str().unwrap()).await["history"], json!([]));
