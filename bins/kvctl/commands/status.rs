@@ -199,13 +199,14 @@ fn totals_text(cluster: &ClusterStatus) -> String {
     let statuses = || cluster.statuses.iter().flatten();
     let copies: u64 = statuses().map(NodeStatus::visible_keys).sum();
     let hints: u64 = statuses().flat_map(|status| &status.hints).map(|hint| hint.durable).sum();
+    let least = quorate_status::text::bound(cluster.silent() > 0);
     let clients = match statuses().filter_map(|status| Figure::RespConnections.of(status)).sum() {
         0 => String::new(),
-        clients => format!(", {}", counted(clients, "Redis client")),
+        clients => format!(", {least}{}", counted(clients, "Redis client")),
     };
     let slowest = statuses().map(|status| status.wal.sync_us).max().unwrap_or(0);
     format!(
-        "      {} {} of keys, {} pending, slowest log sync {}{clients}",
+        "      {least}{} {} of keys, {least}{} pending, slowest log sync {}{clients}",
         count(copies),
         if copies == 1 { "copy" } else { "copies" },
         counted(hints, "hint"),
@@ -340,6 +341,7 @@ mod tests {
         assert_eq!(answer.exit, Exit::Unhealthy);
         let second = answer.text.lines().nth(1).unwrap();
         assert_eq!(second, "WARN  n3 down 38s (refused), 1,200 hints for it");
+        assert!(answer.text.contains(" >=3,600 copies of keys, >=1,200 hints pending,"), "{}", answer.text);
         assert_eq!(answer.json["nodes"][2]["state"], json!("down"));
         assert_eq!(render(&cluster, &NONE, None).exit, Exit::Ok);
     }

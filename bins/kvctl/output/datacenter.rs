@@ -1,6 +1,7 @@
 //! Renders a data centre for `status` and `top`.
 
 use quorate_status::DatacenterSummary;
+use quorate_status::text::bound;
 
 use crate::output::text::{age, elapsed};
 
@@ -8,9 +9,8 @@ use crate::output::text::{age, elapsed};
 pub fn lines(datacenter: &DatacenterSummary) -> impl Iterator<Item = String> {
     let DatacenterSummary { name, nodes, nodes_up, lag_ms, rtt_us, loss_stops, .. } = datacenter;
     let mut figures = format!("DC    {name}: {nodes_up} of {nodes} up");
-    figures.extend(
-        lag_ms.map(|ms| if ms < 1_000 { format!(", lag {ms}ms") } else { format!(", lag {}", age(ms)) }),
-    );
+    let lag = lag_ms.map(|ms| if ms < 1_000 { format!("{ms}ms") } else { age(ms) });
+    figures.extend(lag.map(|lag| format!(", lag {}{lag}", bound(datacenter.lag_partial))));
     figures.extend(rtt_us.iter().map(|(other, us)| {
         format!(", {} to {other}", us.map_or_else(|| "no link".to_owned(), |us| elapsed(us.into())))
     }));

@@ -28,6 +28,8 @@ pub struct DatacenterSummary {
     pub nodes_up: usize,
     /// How far it is behind the writes of the others; `None` if it has no copies, or no node of another one has answered.
     pub lag_ms: Option<u64>,
+    /// Whether a node of another data centre did not answer, and so may have older writes for it.
+    pub lag_partial: bool,
     /// The shortest round trip to each other data centre, `None` without a link. Empty if none of its nodes has answered.
     pub rtt_us: BTreeMap<String, Option<u32>>,
     /// What its loss would stop in the other data centres.
@@ -47,8 +49,9 @@ impl ClusterStatus {
             DatacenterSummary {
                 name: datacenter.name.clone(),
                 nodes: members.clone().count(),
-                nodes_up: members.filter(|line| line.health == NodeHealth::Up).count(),
+                nodes_up: members.clone().filter(|line| line.health == NodeHealth::Up).count(),
                 lag_ms: lags.filter_map(|lags| lags.get(&datacenter.name)).max().copied(),
+                lag_partial: self.silent() > members.filter(|line| line.status.is_none()).count(),
                 rtt_us: self.round_trips_from(&datacenter.name),
                 loss_stops: loss_stops(topology, datacenter.id),
             }

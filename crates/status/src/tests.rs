@@ -183,11 +183,45 @@ fn rates_are_differences_over_the_uptime_and_a_restart_gives_none() {
         pulled_per_second: 0.0,
         p50_us: Some(175),
         p99_us: Some(249),
+        partial: true,
     };
     assert_eq!(Rates::between(&before, &loaded(1, 3_000, 1_500)), Some(expected));
-    assert_eq!(Rates::between(&before, &loaded(1, 3_000, 500)), Some(Rates::default()));
+    assert_eq!(
+        Rates::between(&before, &loaded(1, 3_000, 500)),
+        Some(Rates { partial: true, ..Rates::default() })
+    );
+    assert!(!Rates::between(&before[..1], &loaded(1, 3_000, 500)[..1]).unwrap().partial);
     assert_eq!(Rates::between(&before, &loaded(2, 3_000, 100)), None);
     assert_eq!(Rates::between(&before, &before), None);
+}
+
+#[test]
+fn the_hints_for_a_node_are_partial_if_another_node_is_silent() {
+    let partial =
+        |down| NodeView::all(&cluster(4, down)).iter().map(|node| node.hints_partial).collect::<Vec<_>>();
+    assert_eq!(partial(&[]), [false; 4]);
+    assert_eq!(partial(&[3]), [true, true, false, true]);
+    assert_eq!(partial(&[2, 3]), [true; 4]);
+    assert_eq!(cluster(4, &[2, 3]).reasons()[1], "n2 down 38s (refused), >=800 hints for it");
+    // n2 is silent in both views, so the hints that it has for n3 are unknown.
+    let changes = View::of(&cluster(4, &[2]), 2).changes(&View::of(&cluster(4, &[2, 3]), 1));
+    assert_eq!(changes[1].text, "no hints pending for n3 on the nodes that answer");
+}
+
+#[test]
+fn the_time_in_a_state_does_not_begin_with_the_restart_of_a_peer() {
+    let since = |cluster: &ClusterStatus| -> Vec<_> {
+        NodeView::all(cluster)
+            .iter()
+            .map(|node| (node.since_ms.unwrap() / 1_000, node.since_partial))
+            .collect()
+    };
+    // All links are 38 s old, and all nodes have run for 250 s.
+    assert_eq!(since(&cluster(3, &[])), [(38, false); 3]);
+    let mut two_down = cluster(4, &[3, 4]);
+    assert_eq!(since(&two_down), [(38, true), (38, true), (38, false), (38, false)]);
+    two_down.statuses[1].as_mut().unwrap().uptime_ms = 39_000;
+    assert_eq!(since(&two_down), [(250, false), (39, false), (38, true), (38, true)]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::{Alert, Check, Reason, Severity, listed, nonzero};
 use crate::cluster::{ClusterStatus, NodeHealth, NodeSummary};
 use crate::coverage::Coverage;
 use crate::removals::accepting_loss;
-use crate::text::{age, count, counted};
+use crate::text::{age, bound, count, counted};
 
 pub(super) const REASONS: &[Reason] = &[
     Reason {
@@ -227,9 +227,9 @@ fn only_stand_ins(cluster: &ClusterStatus) -> Vec<String> {
 }
 
 fn nodes_down(cluster: &ClusterStatus) -> Vec<String> {
-    let outage = |line: &NodeSummary<'_>| match line.hints {
-        0 => line.outage(),
-        hints => Some(format!("{}, {} for it", line.outage()?, counted(hints, "hint"))),
+    let outage = |line: &NodeSummary<'_>| match (line.hints, bound(cluster.has_unknown_hints(line))) {
+        (0, _) => line.outage(),
+        (hints, least) => Some(format!("{}, {least}{} for it", line.outage()?, counted(hints, "hint"))),
     };
     let lines = cluster.lines();
     let outages = lines.iter().filter(|line| !line.has_cut_link()).filter_map(outage);
