@@ -10,6 +10,9 @@ import { readRecording } from "./recording.js";
 
 const SAMPLE_MS = 500;
 const FRAME_MS = 50;
+/** At speeds up to `READING_SPEED`, a sentence is shown at least this long for each of its words. */
+const WORD_MS = 300;
+const READING_SPEED = 0.25;
 /** Bounds the samples of a file with invalid times. No run is that long. */
 const DURATION_MS_MAX = 24 * 3_600_000;
 
@@ -54,6 +57,10 @@ function summarize(recording) {
   return { endMs, samples, sentences, events, keys: [...playback.keys.keys()] };
 }
 
+/** Whether the left and right arrow keys change or scroll an element. @param {Element} target */
+const usesArrowKeys = (target) =>
+  target.matches("input, select") || (target.matches(".scroll") && target.scrollWidth > target.clientWidth);
+
 class Player {
   #recording;
   #summary;
@@ -86,7 +93,7 @@ class Player {
     byId("time").oninput = () => this.#stopAt(field("time").valueAsNumber);
     byId("recorded-key").onchange = () => this.seek(now());
     document.addEventListener("keydown", ({ key, target, altKey, metaKey }) => {
-      if (altKey || metaKey || (target instanceof Element && target.matches("input, select, .scroll"))) return;
+      if (altKey || metaKey || (target instanceof Element && usesArrowKeys(target))) return;
       if (key === "ArrowLeft") byId("previous").click();
       if (key === "ArrowRight") byId("next").click();
     });
@@ -117,10 +124,18 @@ class Player {
     if (this.#playback.atMs >= endMs) this.seek(0);
     render("play", "Pause");
     this.#timer = window.setInterval(() => {
-      const atMs = this.#playback.atMs + FRAME_MS * Number(field("speed").value);
+      const atMs = this.#nextFrameMs();
       if (atMs >= endMs) this.#stopAt(endMs);
       else if (!document.hidden) this.seek(atMs);
     }, FRAME_MS);
+  }
+
+  /** The time of the next frame. It passes more slowly during a sentence that could not be read otherwise. */
+  #nextFrameMs() {
+    const [{ atMs, sentence }, speed] = [this.#playback, Number(field("speed").value)];
+    const untilMs = this.#summary.sentences.find(({ fromMs }) => fromMs > atMs)?.fromMs ?? Infinity;
+    const readingMs = sentence.text.split(" ").length * WORD_MS * Math.min(1, READING_SPEED / speed);
+    return Math.min(untilMs, atMs + FRAME_MS * Math.min(speed, (untilMs - sentence.at_ms) / readingMs));
   }
 
   /** @param {number} atMs */

@@ -1,7 +1,8 @@
 // Recordings of the simulator.
 
+import assert from "node:assert/strict";
 import fs from "node:fs";
-import { open, shows } from "../browser.js";
+import { open, shows, text } from "../browser.js";
 import { file, kvctl } from "../processes.js";
 
 /** Each sentence with the values at n1 to n3, the states of n1 to n4, and the hints for them. @type {[RegExp, ...string[]][]} */
@@ -42,6 +43,38 @@ export async function at_each_sentence_of_the_tour_the_copies_are_what_it_says()
   await page.selectOption("#speed", "10");
   await page.click("#play");
   await shows(page, "#sentence", /^Everything/);
+}
+
+export async function the_tour_shows_each_sentence_long_enough_to_read_it() {
+  const page = await open(await kvctl("sim", "run", "tour", "--watch"));
+  await shows(page, "#sentence", TOUR[0][0]);
+  // The test calls the player's timer itself, and adds up the time that it was set to.
+  /** @type {[string, number][]} */
+  const shown = await page.evaluate(`{
+    let frame, frameMs;
+    window.setInterval = (...timer) => (([frame, frameMs] = timer), 1);
+    const [play, sentence, times] = [document.querySelector("#play"), document.querySelector("#sentence"), new Map()];
+    play.click();
+    while (times.size < 4) {
+      times.set(sentence.textContent, (times.get(sentence.textContent) ?? 0) + frameMs);
+      frame();
+    }
+    [...times].slice(0, -1);
+  }`);
+  for (const [index, [sentence, ms]] of shown.entries()) {
+    assert.match(sentence, TOUR[index][0]);
+    assert.ok(ms >= 300 * sentence.split(" ").length, `${ms} ms for: ${sentence}`);
+  }
+}
+
+export async function the_arrow_keys_go_through_a_recording_after_a_click_on_a_table() {
+  const page = await open(await kvctl("sim", "run", "tour", "--watch"));
+  for (const table of ["#nodes", "#links", "#events"]) {
+    await page.click(table);
+    const before = await text(page, "#clock");
+    await page.keyboard.press("ArrowRight");
+    assert.notEqual(await text(page, "#clock"), before, table);
+  }
 }
 
 export async function older_and_damaged_recordings_play_as_far_as_possible() {
