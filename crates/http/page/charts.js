@@ -1,11 +1,11 @@
 // Draws rates, latencies and hints over time.
 
 import { element } from "./dom.js";
-import { count, duration, latency, rounded } from "./format.js";
+import { atLeast, count, duration, latency, rounded } from "./format.js";
 import { GAP_MS, HISTORY_MS } from "./rates.js";
 
 /** @typedef {{figure: Figure, label: string, tone: Tone}} Series */
-/** @typedef {{title: string, format: import("./format.js").Format, series: Series[], isLiveOnly?: true}} Chart */
+/** @typedef {{title: string, format: import("./format.js").Format, series: Series[], isLiveOnly?: true, isNoSum?: true}} Chart */
 
 /** @type {Chart[]} */
 const CHARTS = [
@@ -20,6 +20,7 @@ const CHARTS = [
   {
     title: "Latency",
     format: latency,
+    isNoSum: true,
     series: [
       { figure: "p50", label: "p50", tone: "accent" },
       { figure: "p99", label: "p99", tone: "muted" },
@@ -51,11 +52,13 @@ export const charts = (view, samples) =>
 /** Explains the dotted lines, if there are any. @param {Sample[]} samples */
 export function chartsNote(samples) {
   const node = samples.find(({ onlyOf }) => onlyOf)?.onlyOf;
-  return node && `Dotted lines have the figures of ${node} alone. It asks the other nodes only while a page is open.`;
+  const alone = node && `While no page was open, they have the figures of ${node} alone.`;
+  const notes = ["Dotted lines lack the figures of some nodes.", alone];
+  return samples.some(({ partial }) => partial) && notes.filter(Boolean).join(" ");
 }
 
 /** @param {Chart} chart @param {Sample[]} samples not empty */
-function chart({ title, format, series }, samples) {
+function chart({ title, format, series, isNoSum }, samples) {
   const last = samples[samples.length - 1];
   const span = SPANS_MS.find((ms) => last.at_ms - samples[0].at_ms <= ms) ?? HISTORY_MS;
   const peak = Math.max(...series.flatMap(({ figure }) => samples.map((sample) => sample[figure] ?? 0)));
@@ -66,20 +69,19 @@ function chart({ title, format, series }, samples) {
   const y = (value) => (100 - (100 * value) / top).toFixed(1);
   // A second series that is always zero would only cover the axis.
   const drawn = series.filter(({ figure }, index) => index === 0 || samples.some((sample) => sample[figure]));
-  /** @param {Series} series @param {Sample[]} part @param {string} style */
-  const curve = ({ figure, tone }, part, style) => {
-    const runs = connected(part, figure).map((run) => run.map(([ms, value]) => [x(ms), y(value)]));
+  /** @param {Series} series @param {boolean} isPartial @param {string} style */
+  const curve = ({ figure, tone }, isPartial, style) => {
+    const runs = connected(samples, figure, isPartial).map((run) => run.map(([ms, value]) => [x(ms), y(value)]));
     const area = element("path", { class: "area", d: runs.map((run) => `M${run[0][0]},100L${run}V100Z`).join("") });
     const line = runs.map((run) => (run.length > 1 ? `M${run}` : `M${run}h-2`)).join("");
     return runs.length > 0 && element("g", { class: tone }, area, element("path", { class: style, d: line }));
   };
-  const [ofCluster, ofNode] = [samples.filter(({ onlyOf }) => !onlyOf), samples.filter(({ onlyOf }) => onlyOf)];
-  const curves = drawn.flatMap((one) => [curve(one, ofCluster, "curve"), curve(one, ofNode, "curve dotted")]);
+  const curves = drawn.flatMap((one) => [curve(one, false, "curve"), curve(one, true, "curve dotted")]);
   const figures = series.map(({ figure, label, tone }) => {
     const value = element(
       "strong",
       { "data-figure": figure, class: last[figure] ? tone : "muted" },
-      format(last[figure]),
+      atLeast(last.partial && !isNoSum, format(last[figure])),
     );
     return element("span", {}, value, element("small", {}, label));
   });
@@ -105,14 +107,17 @@ function axisTop(peak) {
 /** @param {string} style @param {string[]} labels evenly spaced */
 const axis = (style, labels) => element("div", { class: style }, ...labels.map((text) => element("span", {}, text)));
 
-/** The known values as runs of [time, value] without gaps. @param {Sample[]} samples @param {Figure} figure */
-function connected(samples, figure) {
+/**
+ * The known values of the partial samples, or of the others, as runs of [time, value] without gaps.
+ * @param {Sample[]} samples @param {Figure} figure @param {boolean} isPartial
+ */
+function connected(samples, figure, isPartial) {
   /** @type {number[][][]} */
   const runs = [];
-  for (const [index, { at_ms, [figure]: value }] of samples.entries()) {
-    if (value === null) continue;
+  for (const [index, { at_ms, partial, [figure]: value }] of samples.entries()) {
+    if (value === null || partial !== isPartial) continue;
     const previous = samples[index - 1];
-    if (previous?.[figure] == null || at_ms - previous.at_ms > GAP_MS) runs.push([]);
+    if (previous?.[figure] == null || previous.partial !== partial || at_ms - previous.at_ms > GAP_MS) runs.push([]);
     runs.at(-1)?.push([at_ms, value]);
   }
   return runs;

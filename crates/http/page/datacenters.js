@@ -2,7 +2,7 @@
 
 import { cutButton } from "./demo.js";
 import { badge, dataTable, element } from "./dom.js";
-import { count, duration, latency } from "./format.js";
+import { atLeast, count, duration, latency } from "./format.js";
 
 /** A lag from this on is more than a round trip explains. */
 const LAG_WARNING_MS = 5000;
@@ -14,7 +14,7 @@ export function datacentersTable({ datacenters = [], demo }) {
     ["Nodes", "", nodesUp],
     ["Fault", "actions", ({ name }) => demo && cutButton(demo, name)],
     ["Round trip", "", ({ rtt_us }) => lines(Object.entries(rtt_us).map(link), "–")],
-    ["Lag", "number lag", ({ lag_ms }) => lag(lag_ms)],
+    ["Lag", "number lag", lag],
     ["Its loss stops", "loss muted", ({ loss_stops }) => lines(loss_stops, "nothing")],
   ]);
 }
@@ -31,8 +31,10 @@ function nodesUp({ nodes, nodes_up }) {
 /** @param {[string, number | null]} entry */
 const link = ([to, rttUs]) => (rttUs === null ? badge("bad", `no link to ${to}`) : `${latency(rttUs)} to ${to}`);
 
-/** @param {number | null} ms */
-function lag(ms) {
+/** @param {Datacenter} datacenter */
+function lag({ lag_ms: ms, lag_partial }) {
   if (ms === null) return "–";
-  return ms < LAG_WARNING_MS ? `${count(ms)} ms` : badge("warn", duration(ms));
+  return ms < LAG_WARNING_MS
+    ? atLeast(lag_partial, `${count(ms)} ms`)
+    : badge("warn", atLeast(lag_partial, duration(ms)));
 }

@@ -2,7 +2,8 @@
 
 import { requestJson } from "./api.js";
 import { confirmed } from "./dialog.js";
-import { byId, element, onButton, render } from "./dom.js";
+import { byId, element, ignoreSecondClicks, onButton, render } from "./dom.js";
+import { showFaultAnswer } from "./faults.js";
 import { messageOf } from "./format.js";
 
 const CUT = "Its nodes lose their links to the other data centres. Clients still reach both sides.";
@@ -29,12 +30,13 @@ export function enableDemo(refresh) {
     if (action === "cut" && !(await confirmed({ verb: "Cut off", subject: name, consequence: CUT }))) return;
     try {
       await requestJson("demo", { do: action, datacenter: name }, { method: "POST" });
-      render("fault-answer");
+      showFaultAnswer();
     } catch (error) {
-      render("fault-answer", element("span", { class: "bad" }, `The demo did not confirm: ${messageOf(error)}`));
+      showFaultAnswer(`The demo did not confirm: ${messageOf(error)}`, true);
     }
     refresh();
   };
   onButton("datacenters", send);
+  ignoreSecondClicks("load", "button");
   onButton("load", send);
 }

@@ -89,6 +89,17 @@ export function onButton(id, action) {
   });
 }
 
+/** Makes a double click count once on the buttons in an element that match. @param {string} id @param {string} selector */
+export function ignoreSecondClicks(id, selector) {
+  /** @param {MouseEvent} event */
+  const ignore = (event) => {
+    if (event.detail < 2 || !(event.target instanceof Element && event.target.closest(selector))) return;
+    event.preventDefault();
+    event.stopImmediatePropagation();
+  };
+  byId(id).addEventListener("click", ignore, { capture: true });
+}
+
 /** Lets the arrow keys, Home and End move between the buttons in an element. @param {string} id */
 export function enableArrowKeys(id) {
   byId(id).addEventListener("keydown", (event) => {

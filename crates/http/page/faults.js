@@ -2,7 +2,7 @@
 
 import { requestJson } from "./api.js";
 import { confirmed } from "./dialog.js";
-import { element, field, onButton, render } from "./dom.js";
+import { element, field, ignoreSecondClicks, onButton, render } from "./dom.js";
 import { messageOf } from "./format.js";
 
 /** @type {Record<FaultAction, {verb: string, consequence: string}>} */
@@ -16,6 +16,23 @@ const ACTIONS = {
   recover: { verb: "Recover", consequence: "The fault ends, and the node receives the writes that it missed." },
 };
 
+/** An error is shown at least this long, so that it can be read. */
+const ERROR_MS = 10_000;
+
+/** When the error that is shown has occurred. @type {number | undefined} */
+let errorAtMs;
+
+/** Shows the state of the last request of a button. @param {string} [text] */
+export function showFaultAnswer(text, isError = false) {
+  errorAtMs = isError ? Date.now() : undefined;
+  render("fault-answer", isError ? element("span", { class: "bad" }, text) : text);
+}
+
+/** Removes an old error once the cluster is healthy. @param {View} view */
+export function expireFaultError({ verdict }) {
+  if (errorAtMs !== undefined && verdict.word === "healthy" && Date.now() - errorAtMs > ERROR_MS) showFaultAnswer();
+}
+
 /** @param {NodeView} node */
 export const faultButtons = ({ id, actions }) =>
   actions.map((action) => {
@@ -26,6 +43,7 @@ export const faultButtons = ({ id, actions }) =>
 
 /** @param {LiveView["may"]} may @param {() => void} refresh asks for a new view */
 export function enableFaults(may, refresh) {
+  ignoreSecondClicks("overview", "[data-action]");
   onButton("nodes", async ({ action, node = "" }) => {
     if (!action) return;
     const { verb, consequence } = ACTIONS[/** @type {FaultAction} */ (action)];
@@ -33,13 +51,13 @@ export function enableFaults(may, refresh) {
     const note = hasDuration && action === "fail" ? " This page gets no answers until the fault ends." : "";
     const question = { verb, consequence: consequence + note, subject: node, hasDuration };
     if (action !== "recover" && !(await confirmed(question))) return;
-    render("fault-answer", `${verb} ${node}…`);
+    showFaultAnswer(`${verb} ${node}…`);
     try {
       const query = { do: action, node, for: hasDuration ? field("duration").value : undefined };
       await requestJson("admin/fault", query, { method: "POST" });
-      render("fault-answer");
+      showFaultAnswer();
     } catch (error) {
-      render("fault-answer", element("span", { class: "bad" }, `${verb} ${node}: ${messageOf(error)}`));
+      showFaultAnswer(`${verb} ${node}: ${messageOf(error)}`, true);
     }
     refresh();
   });

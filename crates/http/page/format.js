@@ -7,6 +7,9 @@ const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 /** @type {Format} */
 export const count = (value) => (value == null ? "–" : WHOLE.format(value));
 
+/** Marks a figure that is only a lower bound. @param {boolean | undefined} isPartial @param {string} text */
+export const atLeast = (isPartial, text) => (isPartial && text !== "–" ? `≥ ${text}` : text);
+
 /** With one decimal below 10. @type {Format} */
 export const rounded = (value) => (value != null && value < 10 ? `${Number(value.toFixed(1))}` : count(value));
 

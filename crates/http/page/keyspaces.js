@@ -2,7 +2,7 @@
 
 import { browserAddress } from "./browser.js";
 import { badge, bar, dataTable, element } from "./dom.js";
-import { byName, count, duration, plural, size } from "./format.js";
+import { atLeast, byName, count, duration, plural, size } from "./format.js";
 
 /** @param {View & Partial<LiveView>} view */
 export function keyspacesTable({ keyspaces, details, nodes, may }) {
@@ -27,13 +27,13 @@ export function keyspacesTable({ keyspaces, details, nodes, may }) {
         ({ quotas, settings }) => !!quotas?.length && quotas.flatMap((it) => quotaGauge(it, evicts(settings?.evict))),
       ],
       ["Cache size", "number", ({ cache }) => cache && size(cache.bytes_max)],
-      ["Hits", "number", ({ cache }) => cache && count(cache.hits)],
-      ["Misses", "number", ({ cache }) => cache && count(cache.misses)],
-      ["Evicted keys", "number", ({ cache }) => cache && count(cache.evicted_keys)],
+      ["Hits", "number hits", ({ cache }) => cache && atLeast(cache.partial, count(cache.hits))],
+      ["Misses", "number", ({ cache }) => cache && atLeast(cache.partial, count(cache.misses))],
+      ["Evicted keys", "number", ({ cache }) => cache && figure(count, cache.evicted_keys)],
       ["Oldest key", "number", ({ cache }) => cache && duration(cache.oldest_age_ms)],
       ["Replicas", "number", ({ n, copies }) => (copies ? copiesText(copies) : count(n))],
       ["Home", "", ({ home }) => home],
-      ["Runs on", "", ({ runner }) => runner],
+      ["Runs on", "runner", ({ runner, settings }) => runner ?? (settings?.serial && "–")],
       ["Read", "", ({ read }) => read],
       ["Write", "", ({ write }) => write],
       ["Unavailable", "", ({ partitions_lacking: lacking }) => !!lacking && badge("bad", plural(lacking, "partition"))],

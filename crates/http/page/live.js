@@ -6,13 +6,13 @@ import { enableDemo } from "./demo.js";
 import { byId, render } from "./dom.js";
 import { draw, drawKey } from "./draw.js";
 import { EVENTS_MAX } from "./events.js";
-import { enableFaults } from "./faults.js";
+import { enableFaults, expireFaultError } from "./faults.js";
 import { duration, messageOf } from "./format.js";
 import { enableHotKeys } from "./hotkeys.js";
 import { enableKeys, updateKeyForm } from "./keys.js";
 import { enableNodeDetails } from "./nodes.js";
 import { decodeTable } from "./placement.js";
-import { GAP_MS, HISTORY_MS, sampleBetween, samplesOfHistory } from "./rates.js";
+import { GAP_MS, HISTORY_MS, sampleBetween, samplesOfHistory, silentNodes } from "./rates.js";
 import { watchSelection } from "./selection.js";
 
 const SCHEMA = 1;
@@ -71,6 +71,7 @@ async function update() {
   const events = [...(view?.events ?? []), ...next.events];
   const distinct = new Map(events.map((event) => [`${event.at_ms} ${event.text}`, event]));
   next.events = [...distinct.values()].slice(-EVENTS_MAX);
+  if (view && after) continueStates(view, next, Date.now() - receivedMs);
   receivedMs = Date.now();
   if (next.at_ms !== view?.at_ms) {
     const knownMs = samples.at(-1)?.at_ms ?? 0;
@@ -79,19 +80,36 @@ async function update() {
     // One view has no rates. Until the next one, the newest figures of the history stand in for them.
     const newest = missed.findLast(({ at_ms, onlyOf }) => !onlyOf && Math.abs(receivedMs - at_ms) < GAP_MS);
     const sample = sampleBetween(view, next, receivedMs);
-    samples.push(newest ? { ...newest, at_ms: receivedMs, hints: sample.hints, diskFree: sample.diskFree } : sample);
+    const { hints, diskFree, partial } = sample;
+    samples.push(
+      newest ? { ...newest, at_ms: receivedMs, hints, diskFree, partial: partial || newest.partial } : sample,
+    );
   }
   view = next;
   updateKeyForm(view);
   followNewKeyspace();
+  expireFaultError(view);
   draw(view, table, copies, samples);
   return view;
+}
+
+/**
+ * The nodes that answer may know only a part of the time in a state. The page keeps what it has seen of the rest.
+ * @param {LiveView} before @param {LiveView} next @param {number} elapsedMs
+ */
+function continueStates(before, next, elapsedMs) {
+  for (const node of next.nodes.filter(({ since_partial }) => since_partial)) {
+    const old = before.nodes.find(({ id }) => id === node.id);
+    if (old?.since_ms == null || old.state !== node.state || old.generation !== node.generation) continue;
+    node.since_ms = Math.max(node.since_ms ?? 0, old.since_ms + elapsedMs);
+    node.since_partial = old.since_partial;
+  }
 }
 
 /** @param {LiveView} shown */
 function showSource({ seen_by, draining, nodes }) {
   byId("main").classList.remove("stale");
-  const answered = nodes.filter((node) => node.generation !== null).length;
+  const answered = nodes.length - silentNodes({ nodes }).length;
   const sources = answered === nodes.length ? "all nodes" : `${answered} of ${nodes.length} nodes`;
   render("source", `Live, from ${sources}`, seen_by && `, through ${seen_by}`);
   render("notice", draining && `${seen_by} is draining: it refuses clients and reports no more events.`);

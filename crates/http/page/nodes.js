@@ -2,7 +2,7 @@
 
 import { badge, dataTable, element, onButton } from "./dom.js";
 import { faultButtons } from "./faults.js";
-import { byName, count, duration, size } from "./format.js";
+import { atLeast, byName, count, duration, size } from "./format.js";
 import { diskCell, memoryCell, resourceCards, resourcesOf } from "./resources.js";
 
 /** @type {Record<NodeView["state"], Tone>} */
@@ -43,16 +43,26 @@ export function nodesTable(view) {
       ["Faults", "actions", (node) => node.actions.length > 0 && faultButtons(node)],
       ["Address", "muted", (node) => view.nodes.every(({ actions }) => !actions.length) && node.addr],
       ["Zone", "muted", (node) => node.zone],
-      ["Since", "number", (node) => duration(node.since_ms)],
+      ["Since", "number since", (node) => atLeast(node.since_partial, duration(node.since_ms))],
       ["Keys", "number keys", (node) => count(node.visible_keys)],
       ["Size", "number", (node) => node.bytes !== undefined && size(node.bytes)],
-      ["Memory", "number gauge", ({ id }) => view.details && memoryCell(resourcesOf(view, id))],
+      [
+        view.shared_process ? "Data in memory" : "Memory",
+        "number gauge memory",
+        ({ id }) => view.details && memoryCell(view, resourcesOf(view, id)),
+      ],
       ["Disk free", "number gauge", ({ id }) => view.details && diskCell(resourcesOf(view, id))],
-      ["Hints for it", "number hints", (node) => (node.hints ? badge("warn", count(node.hints)) : "0")],
+      ["Hints for it", "number hints", hintsCell],
     ],
     (node) => ({ "data-id": node.id, title: reasonOf(view, node) }),
     ({ datacenter }) => datacenter && `Data centre ${datacenter}`,
   );
+}
+
+/** @param {NodeView} node */
+function hintsCell({ hints, hints_partial }) {
+  const text = atLeast(hints_partial, count(hints));
+  return hints ? badge("warn", text) : text;
 }
 
 /** @param {string} id */

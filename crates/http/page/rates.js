@@ -9,6 +9,9 @@ export const GAP_MS = 8000;
 /** @param {number[]} numbers */
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 
+/** The nodes that did not answer. A sum over the nodes lacks their part. @param {Pick<View, "nodes">} view */
+export const silentNodes = ({ nodes }) => nodes.filter(({ generation }) => generation === null);
+
 /**
  * The figures between two views. Each node's counters are divided by its own uptime, so clocks do not matter.
  * A node that restarted or did not answer both times is left out.
@@ -42,6 +45,7 @@ export function sampleBetween(before, after, at_ms) {
     hints: sum(after.nodes.map((node) => node.hints)),
     readRepairs: rate("repairs", 0),
     pulled: rate("repairs", 1),
+    partial: silentNodes(after).length > 0 || (pairs.length > 0 && pairs.length < after.nodes.length),
     diskFree: new Map(after.details?.nodes.map((node) => [node.id, node.disk_available_bytes])),
   };
 }

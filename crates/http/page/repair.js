@@ -1,13 +1,16 @@
 // Draws what differs between replicas, which nodes are behind, and the hints that wait.
 
 import { element, item } from "./dom.js";
-import { count, duration, plural } from "./format.js";
+import { atLeast, count, duration, plural } from "./format.js";
 import { PARTITIONS } from "./placement.js";
+import { silentNodes } from "./rates.js";
 
 /** @param {View} view */
 export function repairItems(view) {
   const { repair, recorded } = view;
   const hints = view.nodes.flatMap((node) => hintsFor(view, node));
+  const isPartial = silentNodes(view).length > 0;
+  const pulls = !!repair?.pulls && atLeast(isPartial, plural(repair.pulls, "pull"));
   return [
     ...(repair?.keyspaces.flatMap((keyspace) => comparison(keyspace, view.at_ms)) ?? []),
     recorded &&
@@ -15,16 +18,14 @@ export function repairItems(view) {
         ? item("warn", `The copies of ${plural(recorded.differing, "key")} differ`)
         : item("good", "All copies are equal")),
     ...view.nodes.flatMap(catchUp),
-    repair?.pulls ? item("accent", `${plural(repair.pulls, "pull")} of missing records in progress`) : null,
-    ...(hints.length ? hints : [noHints(view)]),
+    pulls && item("accent", `${pulls} of missing records in progress`),
+    ...(hints.length ? hints : [noHints(isPartial)]),
   ];
 }
 
-/** Only the hints of nodes that have answered are known. @param {View} view */
-function noHints({ nodes }) {
-  if (nodes.every((node) => node.generation !== null)) return item("good", "No hints are waiting");
-  return item("muted", "No hints on the nodes that answer");
-}
+/** @param {boolean} isPartial */
+const noHints = (isPartial) =>
+  isPartial ? item("muted", "No hints on the nodes that answer") : item("good", "No hints are waiting");
 
 /** In the words and with the counts of `kvctl repair`. @param {KeyspaceRepair} keyspace @param {number} nowMs */
 function comparison({ name, compared, identical, equal, proven_ms, differing }, nowMs) {
@@ -54,8 +55,8 @@ function catchUp({ id, partitions_behind, catch_up_seconds_left }) {
 }
 
 /** @param {View} view @param {NodeView} node */
-function hintsFor(view, { id, hints }) {
+function hintsFor(view, { id, hints, hints_partial }) {
   if (!hints) return [];
   const holders = view.hints.filter(({ target, durable }) => target === id && durable).map(({ holder }) => holder);
-  return [item("warn", `${plural(hints, "hint")} for ${id}, kept by ${holders.join(", ")}`)];
+  return [item("warn", `${atLeast(hints_partial, plural(hints, "hint"))} for ${id}, kept by ${holders.join(", ")}`)];
 }

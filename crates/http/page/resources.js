@@ -14,13 +14,20 @@ const FORECAST_MS_MAX = 7 * 86_400_000;
 /** @param {number} share */
 const toneOf = (share) => (share >= BAD_SHARE ? "bad" : share >= WARN_SHARE ? "warn" : "accent");
 
-/** @param {View} view @param {string} id */
-export const resourcesOf = (view, id) => view.details?.nodes.find((node) => node.id === id);
+/** The memory of a process that all nodes share is that of none of them. @param {View} view @param {string} id */
+export function resourcesOf(view, id) {
+  const node = view.details?.nodes.find((one) => one.id === id);
+  return node && view.shared_process ? { ...node, process_resident_bytes: null } : node;
+}
+
+/** The memory of its keys and cached values. @param {Resources} node */
+const dataBytes = ({ index_bytes: index, cache_bytes: cache }) =>
+  index === null || cache === null ? null : index + cache;
 
 /** The cache fills the budget by design, so only the keys decide the colour. @param {Resources} node */
 function memoryBar(node) {
-  const { memory_bytes_max: budget, process_resident_bytes: used, keys_memory_percent } = node;
-  const keys = node.keys_memory_bytes;
+  const { memory_bytes_max: budget, keys_memory_bytes: keys, keys_memory_percent } = node;
+  const used = node.process_resident_bytes ?? dataBytes(node);
   if (!budget || keys === null) return null;
   const tone = toneOf((keys_memory_percent ?? 0) / 100);
   return bar(budget, [tone, keys], [`${tone} faint`, (used ?? keys) - keys]);
@@ -33,8 +40,11 @@ function diskBar({ run_bytes, log_bytes, disk_available_bytes: free }) {
   return bar(used + free, [toneOf(used / (used + free)), used]);
 }
 
-/** @param {Resources} [node] */
-export const memoryCell = (node) => [size(node?.process_resident_bytes), node && memoryBar(node)];
+/** @param {View} view @param {Resources} [node] */
+export const memoryCell = (view, node) => [size(node && usedBytes(view, node)), node && memoryBar(node)];
+
+/** @param {View} view @param {Resources} node */
+const usedBytes = (view, node) => (view.shared_process ? dataBytes(node) : node.process_resident_bytes);
 
 /** @param {Resources} [node] */
 export const diskCell = (node) => [size(node?.disk_available_bytes), node && diskBar(node)];
@@ -44,7 +54,7 @@ export function resourceCards(view, node, samples) {
   const resources = resourcesOf(view, node.id);
   if (!resources) return element("p", { class: "muted" }, `${node.id} has not reported its figures.`);
   return [
-    memory(resources),
+    memory(view, resources),
     disk(resources, samples),
     card("Version", resources.version ?? "unknown", null, [
       ["Address", node.addr],
@@ -65,15 +75,16 @@ function card(title, headline, picture, facts) {
   return element("div", { class: "card", "data-id": title }, parts, terms.length > 0 && element("dl", {}, terms));
 }
 
-/** @param {Resources} node */
-function memory(node) {
-  const { process_resident_bytes: used, memory_bytes_max: budget, index_bytes: index, cache_bytes: cache } = node;
-  const keys = node.keys_memory_bytes;
-  const values = keys === null || index === null || cache === null ? null : Math.max(0, index + cache - keys);
-  return card("Memory", `${size(used)} of ${size(budget)}`, memoryBar(node), [
+/** @param {View} view @param {Resources} node */
+function memory(view, node) {
+  const { process_resident_bytes: used, memory_bytes_max: budget, keys_memory_bytes: keys } = node;
+  const data = dataBytes(node);
+  const values = keys === null || data === null ? null : Math.max(0, data - keys);
+  return card("Memory", `${size(usedBytes(view, node))} of ${size(budget)}`, memoryBar(node), [
     ["Keys and versions", size(keys)],
     ["Cached values", size(values)],
     ["Buffers and other", used !== null && keys !== null && values !== null && size(used - keys - values)],
+    ["Buffers and other", view.shared_process && "shared by all nodes"],
     ["Limit for keys", node.keys_memory_percent !== null && `${percent(node.keys_memory_percent)} used`],
     ["More keys that fit", node.keys_that_fit != null && `about ${count(node.keys_that_fit)}`],
   ]);

@@ -2,7 +2,7 @@
 // and the replicas of the selected key.
 
 import { element, item } from "./dom.js";
-import { count, plural, shorten } from "./format.js";
+import { atLeast, count, plural, shorten } from "./format.js";
 import { brokenLinks } from "./links.js";
 import { isLarge, STATE_TONES, stateOf } from "./nodes.js";
 import { PARTITIONS, replicasConnected, replicasUp } from "./placement.js";
@@ -127,7 +127,9 @@ function keyMarker(partition, replicas) {
 function nodeMarker(view, node, [x, y], holders) {
   const [isReplica, isUp] = [holders.includes(node.id), node.state === "up"];
   const [name, r] = [shorten(node.id, 11), isLarge(view) ? 6 : 23];
-  const note = [!isUp && stateOf(node), node.hints && plural(node.hints, "hint")].filter(Boolean).join(", ");
+  const note = [!isUp && stateOf(node), node.hints && atLeast(node.hints_partial, plural(node.hints, "hint"))]
+    .filter(Boolean)
+    .join(", ");
   const labels = isLarge(view)
     ? [
         (isReplica || !isUp) &&

@@ -2,16 +2,18 @@
 
 import { bar, element, item } from "./dom.js";
 import { byName, count, plural } from "./format.js";
+import { silentNodes } from "./rates.js";
 
 /** @param {View} view */
 export function topologyItems({ topology, nodes }) {
   const members = plural(nodes.length, "member");
+  const agreed = silentNodes({ nodes }).length ? "agreed by the nodes that answer" : "agreed";
   const epoch =
     topology?.epoch == null
       ? item("muted", members)
       : item(
           topology.agreed ? "good" : "warn",
-          `${members}, epoch ${topology.epoch}, ${topology.agreed ? "agreed" : "not yet on all nodes"}`,
+          `${members}, epoch ${topology.epoch}, ${topology.agreed ? agreed : "not yet on all nodes"}`,
         );
   const inactive = nodes
     .filter(({ membership }) => membership && membership !== "active")

@@ -24,6 +24,8 @@ interface View {
   repair?: { pulls: number; keyspaces: KeyspaceRepair[] };
   topology?: { epoch: number | null; agreed: boolean; progress: string | null };
   demo?: Demo | null;
+  /** Whether all nodes run in one process. */
+  shared_process?: boolean;
   /** Missing in recordings. */
   details?: Details;
   /** What only a recording knows: the links with recent messages, and how many keys have different copies. */
@@ -58,6 +60,7 @@ interface HistoryPoint {
   hints: number;
   read_repairs: number;
   pulled: number;
+  partial: boolean;
 }
 
 interface Datacenter {
@@ -65,6 +68,7 @@ interface Datacenter {
   nodes: number;
   nodes_up: number;
   lag_ms: number | null;
+  lag_partial: boolean;
   /** By the name of each other data centre; null if no link is up. */
   rtt_us: Record<string, number | null>;
   loss_stops: string[];
@@ -87,8 +91,10 @@ interface NodeView {
   state: "up" | "suspect" | "down";
   serves_peers: boolean;
   since_ms: number | null;
+  since_partial?: boolean;
   why: string | null;
   hints: number;
+  hints_partial?: boolean;
   actions: FaultAction[];
   generation: number | null;
   uptime_ms: number | null;
@@ -146,7 +152,16 @@ interface KeyspaceDetails {
   settings: KeyspaceSettings | null;
   runner?: string | null;
   quotas?: Quota[];
-  cache?: { bytes_max: number; hits: number; misses: number; evicted_keys: number; oldest_age_ms: number } | null;
+  cache?: CacheSummary | null;
+}
+
+interface CacheSummary {
+  bytes_max: number;
+  hits: number;
+  misses: number;
+  evicted_keys: number;
+  oldest_age_ms: number;
+  partial: boolean;
 }
 
 interface KeyspaceSettings {
@@ -227,6 +242,8 @@ interface Sample extends Record<Figure, number | null> {
   diskFree: Map<string, number | null>;
   /** The node whose figures these are, unless they are those of the cluster. */
   onlyOf?: string;
+  /** Whether the figures of a node are missing. */
+  partial: boolean;
 }
 type Figure = "requests" | "failed" | "p50" | "p99" | "hints" | "readRepairs" | "pulled";
 

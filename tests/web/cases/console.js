@@ -18,7 +18,7 @@ export async function the_page_of_a_node_shows_resources_keyspaces_snapshots_and
   await shows(page, "#keyspaces td.settings", /^siblings, .*\|last write wins, /);
 
   await page.click("[data-open=n3]");
-  await shows(page, ".card[data-id=Memory] strong", /^[\d,.]+ .iB of [\d,.]+ .iB$/);
+  await shows(page, ".card[data-id=Memory] strong", /^[\d,.]+ (.i)?B of [\d,.]+ .iB$/);
   await shows(page, ".card[data-id=Disk] strong", /^[\d,.]+ .iB free$/);
   await shows(page, ".card[data-id=Version] strong", command("--version").trim().split(" ")[1]);
   await shows(page, ".card[data-id=Version] dd", /^[\d.]+\.3:7381\|/);
@@ -37,6 +37,25 @@ export async function the_page_of_a_node_shows_resources_keyspaces_snapshots_and
   await shows(page, "#findings", /degradedn5 down/);
   run("topology undo --yes");
   await shows(page, "#moves li", "");
+}
+
+export async function a_node_of_a_demo_is_shown_with_its_own_data_and_not_with_the_memory_of_the_process() {
+  const { url, n1 } = await demo();
+  // The key is on n3, n4 and n1.
+  const options = { method: "PUT", body: "x".repeat(900_000) };
+  await eventually(async () => assert.ok((await fetch(`${n1}api/v1/store/hello?level=ALL`, options)).ok));
+  for (const address of [url, n1]) {
+    const page = await open(address);
+    await shows(page, "#nodes thead .memory", "Data in memory");
+    await eventually(async () => {
+      const [ofN1, ofN2] = (await text(page, "#nodes td.memory")).split("|");
+      assert.notEqual(ofN1, ofN2);
+    });
+    await page.click("[data-open=n2]");
+    await shows(page, ".card[data-id=Memory]", /Buffers and othershared by all nodes/);
+    await screenshot(page, "memory-of-a-demo");
+  }
+  await shows(await open((await replica()).url), "#nodes .memory", /^Memory\|[\d.]+ MiB$/);
 }
 
 export async function a_disk_that_fills_is_shown_with_the_time_that_is_left() {

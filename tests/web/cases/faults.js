@@ -45,6 +45,26 @@ export async function a_failed_replica_is_shown_down_and_its_copy_comes_back() {
   await shows(page, "#topology", /^4 members, epoch \d+, agreed/);
 }
 
+export async function a_double_click_ends_a_fault_once_and_an_error_does_not_stay_on_a_healthy_cluster() {
+  const { url, type } = await demo();
+  const page = await open(url, (blank) => blank.clock.install());
+  let requests = 0;
+  await page.route("**/admin/fault?do=recover*", async (route) => {
+    // The shell is first, so the button finds no fault.
+    requests += 1;
+    type("fault recover n3");
+    await showsState(page, "n3", "up");
+    await route.continue();
+  });
+  await fault(page, "Isolate n3");
+  await page.getByRole("button", { name: "Recover n3" }).dblclick();
+  await shows(page, "#fault-answer", /^Recover n3: n3 has no fault/);
+  assert.equal(requests, 1);
+  await shows(page, "#verdict", "healthy");
+  await page.clock.fastForward(11_000);
+  await shows(page, "#fault-answer", "");
+}
+
 export async function the_page_works_while_any_node_is_down() {
   const { url, type } = await demo();
   const page = await open(url);
