@@ -3,6 +3,7 @@
 
 import { unescapeBytes } from "./bytes.js";
 import { byId, field, onButton } from "./dom.js";
+import { discardEdit, hasEdit } from "./editor.js";
 import { closeKey } from "./keys.js";
 import { enableListing, markListedKey, settingsOf, startListing, stopListing } from "./listing.js";
 
@@ -16,6 +17,8 @@ let state = {};
 let listed = "";
 
 const isBrowsing = () => location.hash.startsWith(PATH);
+/** @returns {typeof state} */
+const stateOfAddress = () => Object.fromEntries(new URLSearchParams(location.hash.slice(PATH.length)));
 
 /** An empty `key` opens the editor for a new one. @param {typeof state} wanted */
 export function browserAddress(wanted) {
@@ -57,21 +60,27 @@ export function enableBrowser() {
     if (isBrowsing()) go({});
     else showState();
   });
-  onButton("key-list", ({ match, name }) => {
+  onButton("key-list", async ({ match, name }) => {
     if (match !== undefined) go({ match });
-    if (name === undefined) return;
+    if (name === undefined || (hasEdit() && !(await discardEdit()))) return;
     go({ key: name });
     // On a phone, the key takes the place of the list.
     if (!byId("key-list").offsetParent) byId("back").focus();
     if (!name) byId("key").focus();
   });
-  byId("back").addEventListener("click", () => {
+  byId("back").addEventListener("click", async () => {
+    if (hasEdit() && !(await discardEdit())) return;
     const row = byId("list-rows").querySelector("[aria-current]");
     go({ key: undefined });
     (row instanceof HTMLElement ? row : byId("list")).focus();
   });
   enableListing();
-  addEventListener("hashchange", followAddress);
+  addEventListener("hashchange", async ({ oldURL }) => {
+    const { keyspace = field("keyspace").value, key } = stateOfAddress();
+    const opensAnother = isBrowsing() && (key !== state.key || keyspace !== field("keyspace").value);
+    if (opensAnother && hasEdit() && !(await discardEdit())) history.pushState(null, "", new URL(oldURL).hash || "#/");
+    else followAddress();
+  });
   followAddress();
 }
 
@@ -85,7 +94,7 @@ function followAddress() {
   if (byId("browser").hidden === isBrowsing()) switchView();
   if (!isBrowsing()) return showState();
   const before = { keyspace: field("keyspace").value, key: state.key };
-  state = { keyspace: before.keyspace, ...Object.fromEntries(new URLSearchParams(location.hash.slice(PATH.length))) };
+  state = { keyspace: before.keyspace, ...stateOfAddress() };
   const { keyspace = "", key } = state;
   field("keyspace").value = keyspace;
   showState();

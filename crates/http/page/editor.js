@@ -3,8 +3,9 @@
 // A put always names its expiry, so an empty field means never, also in a keyspace with a default time to live.
 
 import { expiryOf } from "./content.js";
+import { confirmed } from "./dialog.js";
 import { byId, field, render } from "./dom.js";
-import { dateTime, ttlText } from "./format.js";
+import { dateTime, shorten, ttlText } from "./format.js";
 import { settingsOf } from "./listing.js";
 import { ValueField } from "./valuefield.js";
 
@@ -40,6 +41,7 @@ export function enableEditor() {
   byId("key").addEventListener("input", showExpiry);
   byId("format").addEventListener("change", refresh);
   byId("clear").addEventListener("click", clear);
+  addEventListener("beforeunload", (event) => hasEdit() && event.preventDefault());
   for (const id of ["value", "ttl"]) clickOnEnter(field(id), "put");
 }
 
@@ -79,9 +81,31 @@ export function openExpiry(expiry) {
   showExpiry();
 }
 
-/** Removes the value and the expiry that were read, but not what the user has typed. */
+/** @param {Bytes} bytes */
+export const markWritten = (bytes) => value.markWritten(bytes);
+
+/** Whether the user has typed a value that is not written, and that differs from `stored`. @param {Bytes} [stored] */
+export const hasValueEdit = (stored) =>
+  field("key-type").value === "string" && value.differs() && value.differs(stored);
+
+/** Whether the user has typed a time to live for the open key, and it is not written. */
+export const hasTtlEdit = () => isTtlEdited && openName !== undefined;
+
+export const hasEdit = () => hasValueEdit() || hasTtlEdit();
+
+/** Asks whether the edit may be dropped, and if so empties the editor. */
+export async function discardEdit() {
+  const subject = openName ? `your edit of ${shorten(openName)}` : "your edit";
+  if (!(await confirmed({ verb: "Discard", subject, consequence: "What you have typed is not written." })))
+    return false;
+  clear();
+  return true;
+}
+
+/** Removes the value and the expiry that were read or written, but not what the user has typed since. */
 export function closeValue() {
-  if (value.isUnedited()) value.open(new Uint8Array());
+  // An empty editor keeps the format that the user has chosen.
+  if (field("value").value && !value.differs()) value.open(new Uint8Array());
   [expiresAtMs, openName] = [null, undefined];
   showExpiry();
 }

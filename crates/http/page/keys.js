@@ -1,11 +1,22 @@
 // The form that gets, puts and deletes keys.
 
 import { RequestError, request } from "./api.js";
-import { escapeBytes, toBase64Url, unescapeBytes } from "./bytes.js";
+import { compareBytes, escapeBytes, toBase64Url, unescapeBytes } from "./bytes.js";
 import { writeChecked } from "./conflicts.js";
 import { BINARY, expiryText, readContent } from "./content.js";
-import { badge, byId, element, field, onButton, render } from "./dom.js";
-import { closeValue, editorContent, enableEditor, openExpiry, openValue, updateEditor } from "./editor.js";
+import { badge, byId, element, field, ignoreSecondClicks, onButton, render } from "./dom.js";
+import {
+  closeValue,
+  discardEdit,
+  editorContent,
+  enableEditor,
+  hasTtlEdit,
+  hasValueEdit,
+  markWritten,
+  openExpiry,
+  openValue,
+  updateEditor,
+} from "./editor.js";
 import { closeElements, enableElements, openElements } from "./elements.js";
 import { messageOf, size } from "./format.js";
 import { updateListedKey, updateListing } from "./listing.js";
@@ -28,8 +39,12 @@ import { preview } from "./values.js";
 
 /** Answers to earlier operations are not shown. @type {Operation} */
 let latest;
-/** Whether the form was edited since then. The answer must not replace what was typed. */
-let isEdited = false;
+/** How often the form was edited: until now, and until that operation was asked for. */
+let [edits, editsOfLatest] = [0, 0];
+/** The answer must not replace what was typed since. */
+const isEdited = () => edits !== editsOfLatest;
+/** The put or delete that has no answer yet. @type {{operation: Operation, done: Promise<void>} | undefined} */
+let writing;
 /** @type {string[]} */
 const downloadUrls = [];
 /** The last key that was shown or written. A write depends on it. @type {{place: string, content: Content} | undefined} */
@@ -72,7 +87,7 @@ export function closeKey() {
 }
 
 function onEdited() {
-  isEdited = true;
+  edits += 1;
   // The answer is about the earlier input. One that is awaited or unknown still needs attention.
   if (!["waiting", "unknown"].includes(byId("answer").firstChild?.textContent ?? "")) render("answer");
 }
@@ -83,6 +98,7 @@ export function enableKeys(selectKey, onOpened) {
   enableEditor();
   enableElements();
   byId("key-form").hidden = false;
+  ignoreSecondClicks("keys", "#put, #delete, #answer button");
   byId("key-form").addEventListener("submit", (event) => {
     event.preventDefault();
     const method = event.submitter?.id.toUpperCase() ?? "GET";
@@ -92,10 +108,8 @@ export function enableKeys(selectKey, onOpened) {
     try {
       const operation = { method, keyspace, key, level, ...(method === "PUT" && editorContent()) };
       if (field("key-type").value !== "string") operation.value = undefined;
-      const content = seen?.place === placeOf(operation) ? seen.content : undefined;
-      // The operation becomes what was sent, so that it can be sent again.
-      const send = (/** @type {Operation} */ checked) => write(Object.assign(operation, checked));
-      perform(operation, () => (method === "GET" ? read(operation) : writeChecked(operation, content, send)));
+      if (method === "GET") perform(operation, () => read(operation));
+      else writeInTurn(operation);
     } catch (error) {
       render("answer", badge("bad", "not sent"), ` ${messageOf(error)}`);
     }
@@ -111,24 +125,52 @@ export function enableKeys(selectKey, onOpened) {
 /** @param {Operation} operation */
 const placeOf = ({ keyspace, key }) => `${keyspace} ${toBase64Url(key)}`;
 
+/** @param {Operation} operation */
+const isInForm = ({ keyspace, key }) =>
+  keyspace === field("keyspace").value && compareBytes(key, unescapeBytes(field("key").value)) === 0;
+
+/** A write waits for an earlier one of the same key, which it would otherwise take for a conflict. @param {Operation} operation */
+async function writeInTurn(operation) {
+  const earlier = () =>
+    writing && writing.operation === latest && placeOf(latest) === placeOf(operation) ? writing : undefined;
+  if (earlier()?.operation.method === operation.method && !isEdited()) return;
+  const editsAtClick = edits;
+  while (earlier()) await earlier()?.done;
+  const content = seen?.place === placeOf(operation) ? seen.content : undefined;
+  // The operation becomes what was sent, so that it can be sent again.
+  const send = (/** @type {Operation} */ checked) => write(Object.assign(operation, checked));
+  const done = perform(operation, () => writeChecked(operation, content, send)).finally(() => {
+    if (writing?.operation === operation) writing = undefined;
+  });
+  [writing, editsOfLatest] = [{ operation, done }, editsAtClick];
+}
+
 /** Shows the result of `action`, which has none if the user cancels. @param {Operation} operation @param {() => Promise<Content | undefined>} action */
 async function perform(operation, action) {
-  const { keyspace, key } = operation;
-  [latest, isEdited] = [operation, false];
+  const { method, keyspace, key } = operation;
+  [latest, editsOfLatest] = [operation, edits];
   for (const url of downloadUrls.splice(0)) URL.revokeObjectURL(url);
   render("answer", badge("muted", "waiting"));
   try {
     const content = await action();
     if (latest !== operation) return;
     if (!content) return render("answer", badge("muted", "cancelled"), " Nothing was written.");
+    const [stored] = content.values;
+    // The page itself reads a collection again after each change of an element.
+    const replacesEdit = stored && (hasValueEdit(stored.bytes) || (hasTtlEdit() && !stored.collection));
+    if (method === "GET" && !isEdited() && replacesEdit && !(await discardEdit()))
+      return render("answer", badge("muted", "cancelled"), " The editor still has your edit.");
+    if (operation.value && isInForm(operation)) markWritten(operation.value.bytes);
     // What the user has written counts as seen, even if the editor does not show it.
-    if (!isEdited || operation.value) seen = { place: placeOf(operation), content };
-    if (!isEdited) await open(operation, content);
+    if (!isEdited() || operation.value) seen = { place: placeOf(operation), content };
+    if (!isEdited()) await open(operation, content);
     if (latest !== operation) return;
     render("answer", content.headers ? success(operation, content.headers, content.values) : badge("good", "found"));
   } catch (error) {
     const { outcome } = error instanceof RequestError ? error.problem : {};
-    if (latest === operation) render("answer", failure(operation, outcome, messageOf(error)));
+    if (latest !== operation) return;
+    if (method === "GET" && !isEdited() && seen?.place !== placeOf(operation)) closeValue();
+    render("answer", failure(operation, outcome, messageOf(error)));
   }
   if (latest === operation) select(keyspace, key);
 }
@@ -178,7 +220,8 @@ function success({ method }, headers, values) {
   const [replicas, absent] = [headers.get("x-kv-replicas")?.replace("/", " of "), headers.get("x-kv-absent")];
   const datacenters = headers.get("x-kv-datacenters")?.replaceAll("=", ": ").replaceAll("/", " of ");
   const receipt = replicas && ` Answered after ${replicas} replicas${datacenters ? ` (${datacenters})` : ""}.`;
-  if (absent) return [badge("muted", "not found"), ` (${absent})`, receipt];
+  const kept = method === "GET" && hasValueEdit() && " The editor has what you have typed.";
+  if (absent) return [badge("muted", "not found"), ` (${absent})`, receipt, kept];
   if (method !== "GET") return [badge("good", method === "PUT" ? "written" : "deleted"), receipt];
   if (values.length === 1) return [badge("good", "found"), receipt, " ", downloadLink(values[0])];
   const siblings = values.flatMap((value) => [

@@ -12,7 +12,7 @@ export const PREVIEW_LENGTH = 4096;
 export class ValueField {
   #input;
   #select;
-  /** The value that was read. @type {Bytes} */
+  /** The value that was last read or written. @type {Bytes} */
   #opened = utf8("");
   /** What the page has last put into the text area. @type {{bytes: Bytes, format: ValueFormat, text: string}} */
   #shown = { bytes: this.#opened, format: "text", text: "" };
@@ -46,10 +46,18 @@ export class ValueField {
     return this.#input.value === text ? bytes : toBytes(this.#input.value, format, bytes);
   }
 
-  /** Whether it holds a value that was read, and nothing that the user has typed. */
-  isUnedited() {
-    const { bytes, text } = this.#shown;
-    return bytes.length > 0 && this.#input.value === text && compareBytes(bytes, this.#opened) === 0;
+  /** Notes that `bytes` were written, so that they are no longer an edit. @param {Bytes} bytes */
+  markWritten(bytes) {
+    this.#opened = bytes;
+  }
+
+  /** Whether it holds something other than `stored`, which is by default what was last read or written. */
+  differs(stored = this.#opened) {
+    try {
+      return compareBytes(this.bytes(), stored) !== 0;
+    } catch {
+      return true;
+    }
   }
 
   /** Whether the page has indented the text. */
