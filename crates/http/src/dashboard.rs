@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::MissedTickBehavior;
 
-use crate::frontend::{Frontend, Role, Shared};
+use crate::frontend::{Frontend, RUNS_DEMO, Role, Shared};
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::view_cache::Snapshot;
@@ -57,7 +57,7 @@ pub(crate) async fn view(State(frontend): Shared, request: Request) -> Result<Re
         "cursor": cursor,
         "history": history,
         "demo": frontend.demo.as_deref().map(demo::state),
-        "shared_process": demo::IS_RUNNING.load(Ordering::Relaxed),
+        "shared_process": RUNS_DEMO.load(Ordering::Relaxed),
         "draining": feed.is_closed(),
         "read_only": read_only.map(|keyspace| &keyspace.name).collect::<Vec<_>>(),
         "may": { "keys": has_keys, "fault": faults.is_some(), "fault_ms_max": fault_ms_max },

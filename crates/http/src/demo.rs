@@ -1,7 +1,5 @@
 //! `POST /api/v1/demo`: the buttons that only the dashboard of `kvctl demo` has. No node serves this route.
 
-use std::sync::atomic::AtomicBool;
-
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -12,9 +10,6 @@ use crate::node::DemoControls;
 use crate::params::{self, Params, bad};
 use crate::problem::{Problem, no_route};
 use crate::reply;
-
-/// Whether this process runs a demo. Its nodes serve the page too, and none of them has the memory of the process to itself.
-pub(crate) static IS_RUNNING: AtomicBool = AtomicBool::new(false);
 
 enum Action {
     Cut(String),

@@ -4,6 +4,7 @@
 //! requests are refused at once instead of queued.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -21,6 +22,9 @@ use crate::quota::{Permit, Quota};
 use crate::token::Token;
 use crate::view_cache::{HotKeysCache, Snapshot, ViewCache};
 use crate::{outcome, trace};
+
+/// Whether this process runs a demo. Its nodes serve the page too, and none of them has the memory of the process to itself.
+pub(crate) static RUNS_DEMO: AtomicBool = AtomicBool::new(false);
 
 /// Unsent answers up to this size are bounded by the number of connections alone.
 const SMALL_ANSWER_BYTES: usize = 16 << 10;
@@ -140,7 +144,7 @@ impl Frontend {
     /// Offers the buttons of a demo.
     #[must_use]
     pub fn with_demo(self, demo: Arc<dyn DemoControls>) -> Frontend {
-        crate::demo::IS_RUNNING.store(true, std::sync::atomic::Ordering::Relaxed);
+        RUNS_DEMO.store(true, Ordering::Relaxed);
         Frontend { demo: Some(demo), ..self }
     }
 
