@@ -26,6 +26,7 @@ pub fn counted(number: u64, one: &str) -> String {
 }
 
 /// What precedes a figure that is only a lower bound.
+#[expect(clippy::fn_params_excessive_bools, reason = "callers pass a named condition, never a literal")]
 pub fn bound(is_partial: bool) -> &'static str {
     if is_partial { ">=" } else { "" }
 }

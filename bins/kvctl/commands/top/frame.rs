@@ -132,7 +132,7 @@ impl Sample {
         let now = time(at_ms / 1_000 * 1_000).replace(".000", "");
         let rates = Rates::between(&self.before, nodes);
         let [requests, errors, p50, p99] = rate_cells(rates);
-        let repairs = cell(rates, |rates| rate(rates.repairs_per_second, rates.partial));
+        let repairs = cell(rates, |rates| rate(rates.repairs_per_second, rates));
         let hints = bound(nodes.iter().any(|node| node.generation.is_none())).to_owned()
             + &counted(nodes.iter().map(|node| node.hints).sum(), "hint");
         let first = terminal.cut(&format!("{cluster} {word} {up} of {all} up  epoch {epoch}  {now}"));
@@ -191,8 +191,8 @@ impl Sample {
 
 fn rate_cells(rates: Option<Rates>) -> [String; 4] {
     [
-        cell(rates, |rates| rate(rates.requests_per_second, rates.partial)),
-        cell(rates, |rates| rate(rates.errors_per_second, rates.partial)),
+        cell(rates, |rates| rate(rates.requests_per_second, rates)),
+        cell(rates, |rates| rate(rates.errors_per_second, rates)),
         cell(rates.and_then(|rates| rates.p50_us), elapsed),
         cell(rates.and_then(|rates| rates.p99_us), elapsed),
     ]
@@ -203,11 +203,11 @@ fn cell<T>(value: Option<T>, format: impl Fn(T) -> String) -> String {
 }
 
 /// A rare error is not rounded to 0.
-fn rate(per_second: f64, is_partial: bool) -> String {
+fn rate(per_second: f64, Rates { partial, .. }: Rates) -> String {
     if per_second > 0.0 && per_second < 0.5 {
-        return if is_partial { ">0" } else { "<1" }.to_owned();
+        return if partial { ">0" } else { "<1" }.to_owned();
     }
-    bound(is_partial).to_owned() + &short(per_second.round() as u64)
+    bound(partial).to_owned() + &short(per_second.round() as u64)
 }
 
 /// Formats a number for a narrow column: `999,999`, `1.2M`, `3.4G`.
