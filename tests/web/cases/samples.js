@@ -4,9 +4,15 @@ import assert from "node:assert/strict";
 import { eventually, open, screenshot, shows, text } from "../browser.js";
 import { command, demo } from "../processes.js";
 
-/** @param {string} url */
-const hasHistory = (url) =>
-  eventually(async () => assert.ok((await (await fetch(`${url}api/v1/view`)).json()).history.length > 0));
+/** A view with figures of all nodes, and a history. On a loaded machine a node may answer too late. @param {string} url */
+const viewWithHistory = (url) =>
+  eventually(async () => {
+    /** @type {LiveView} */
+    const view = await (await fetch(`${url}api/v1/view`)).json();
+    const history = view.history.filter(({ partial }) => view.seen_by || !partial);
+    assert.ok(history.length > 0 && view.nodes.every(({ generation }) => generation !== null));
+    return { ...view, history };
+  });
 
 export async function the_demo_opens_with_keys_to_browse_a_load_to_stop_and_charts_of_the_time_before() {
   const { url, n1, type } = await demo({ BROWSER: "/bin/true" }, "--open");
@@ -48,8 +54,7 @@ export async function the_demo_opens_with_keys_to_browse_a_load_to_stop_and_char
     [url, ".curve:not(.dotted)"],
     [n1, ".dotted"],
   ]) {
-    await hasHistory(address);
-    const view = await (await fetch(`${address}api/v1/view`)).json();
+    const view = await viewWithHistory(address);
     const later = await open(address, (blank) => blank.route("**/v1/view*", (route) => route.fulfill({ json: view })));
     await later.waitForSelector(`#charts section:first-child ${curve}`, { state: "attached" });
     await shows(later, "#charts-note", address === n1 ? /figures of n1 alone/ : "");
