@@ -217,3 +217,14 @@ fn both_data_centres_of_a_demo_write_while_their_link_is_cut() {
         assert!(ran.err.contains(part), "no {part:?} in {}", ran.err);
     }
 }
+
+#[test]
+fn the_status_says_that_a_cut_stops_a_serial_keyspace_in_both_data_centres() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = "status\nfault cut us\nstatus\nput k v\n";
+    let ran = kvctl(dir.path(), &["demo", "--serial", "--datacenters", "eu:1,us:1", "--rtt", "10ms"], script);
+    let (before, after) = ran.out.split_once("   impaired   ").unwrap_or_else(|| panic!("{}", ran.out));
+    assert_eq!(before.matches("its loss stops all requests in keyspace default").count(), 2, "{before}");
+    assert!(after.contains("a serial keyspace needs in data centre eu and in data centre us"), "{after}");
+    assert!(!after.contains("OK  ") && !after.contains("\nok "), "{after}");
+}

@@ -9,7 +9,7 @@ groups:
           severity: critical
         annotations:
           summary: "Some partitions have fewer replicas that can answer than the levels of their keyspace need. Reported by {{ $labels.instance }}."
-          action: "Start the missing nodes. Until then clients can use a lower level."
+          action: "Start the missing nodes. Until then clients can use a lower level, except in a serial keyspace."
       - alert: QuorateOnlyStandIns
         expr: "quorate_health_reason{reason=\"only-stand-ins\"} == 1"
         for: 1m
@@ -449,7 +449,7 @@ groups:
           severity: critical
         annotations:
           summary: "Fewer replicas are alive than the level of a request needs; nothing was sent. Reported by {{ $labels.instance }}."
-          action: "Start the missing nodes. Until then clients can use a lower level."
+          action: "Start the missing nodes. Until then clients can use a lower level, except in a serial keyspace."
       - alert: QuorateUncertain
         expr: "sum by (instance) (rate(quorate_requests_total{outcome=~\"indeterminate|timed_out\"}[5m])) > 0.01 * sum by (instance) (rate(quorate_requests_total[5m]))"
         for: 5m

@@ -37,3 +37,13 @@ export async function a_cut_between_data_centres_is_shown_while_local_writes_go_
   await shows(page, "#ring li:has(.good)", "4,096 with 6 of 6 up");
   await shows(page, "#events", /eu and us is up.*the cut of data centre us was healed/);
 }
+
+export async function a_serial_keyspace_that_a_cut_stops_has_no_runner() {
+  const { url } = await demo({}, "--serial", "--datacenters", "eu:1,us:1", "--rtt", "10ms");
+  const page = await open(url);
+  await shows(page, "#datacenters tbody tr", /^eu.*all requests in keyspace default.*\|us.*all requests in/s);
+  await shows(page, "#keyspaces tbody tr", /(eu|us)1/);
+  await fault(page, "Cut off us");
+  await shows(page, "#verdict", "impaired");
+  await shows(page, "#keyspaces tbody tr", /^(?!.*(eu|us)1).*4,096/s);
+}
