@@ -148,12 +148,13 @@ impl Journals {
                 // A read repair gives a replica that has missed a flush a tombstone with its mark.
                 let is_flushed = record.value.is_none() && self.flushes.contains(&record.version.timestamp);
                 // A member that returns, or has an old disk, deletes what the others have purged, under the version that it has.
-                let is_returning = |topology: &Arc<Topology>| {
-                    aside_in(topology, keyspace) == Some(Aside::Returning(node_id(k)))
+                // It may do so in a move, before the topology says that it returns.
+                let is_aside = |topology: &Arc<Topology>| {
+                    aside_in(topology, keyspace).map(Aside::node) == Some(node_id(k))
                 };
                 // docs/operations/failures.md: "that value becomes a deletion with the same version"
                 let is_outdated = record.value.is_none()
-                    && (self.outdated.contains(&k) || cx.topologies.values().any(is_returning));
+                    && (self.outdated.contains(&k) || cx.topologies.values().any(is_aside));
                 let is_committed = |states: &BTreeSet<(Version, _)>| {
                     states.contains(&state)
                         || is_outdated && states.iter().any(|(it, _)| *it == record.version)
