@@ -20,6 +20,7 @@ mod handovers;
 pub(crate) mod holders;
 mod keys;
 mod partitions;
+mod repeats;
 mod source;
 mod sources;
 
@@ -36,7 +37,7 @@ use self::context::{WatchContext, WatchEffect};
 use self::cursor::{Basis, Cursor};
 use self::events::{Events, RESPONSE_BYTES_MAX, event_of};
 use self::keys::{Keys, Report};
-use self::partitions::Scope;
+use self::partitions::{Partitions, Scope};
 use self::sources::{Opening, Room, Sources};
 use crate::answer::WatchReadResult;
 use crate::read::watched::WatchRead;
@@ -159,20 +160,24 @@ impl Watch {
             return self.reset(cx, ResetReason::ClusterChanged);
         }
         let page = result.ok();
-        let Some((node, page)) = self.sources.on_reply(cx, stream, sequence, page).zip(page) else { return };
+        let Some(((node, listed), page)) = self.sources.on_reply(cx, stream, sequence, page).zip(page) else {
+            return;
+        };
         for changed in &page.keys {
-            self.on_report(cx, node, changed);
+            self.on_report(cx, node, changed, &listed);
         }
         self.follow_basis(cx, self.basis.with_mark(page.mark));
     }
 
-    fn on_report(&mut self, cx: &WatchContext, node: NodeId, changed: &ChangedKey) {
+    fn on_report(&mut self, cx: &WatchContext, node: NodeId, changed: &ChangedKey, listed: &Partitions) {
         let ChangedKey { ref key, digest, value_bytes } = *changed;
         let key = (cx.topology.ring().token(key), key.clone());
         if self.events.is_repeat(key.0, digest) && !self.keys.is_reading(&key) {
             return;
         }
-        let reporters = self.keys.add(&key, Report { node, digest, value_bytes });
+        let is_change =
+            listed.is_empty() || listed.and(&self.sources.scope().set_of([&key.0.partition()])).is_empty();
+        let reporters = self.keys.add(&key, Report { node, digest, value_bytes, is_change });
         mutant!(watches::ReadBeforeAllListed if self.sources.opening().is_some() => return self.keys.release(key));
         match self.sources.opening() {
             Some(_) => {}
@@ -203,8 +208,9 @@ impl Watch {
         if !is_complete {
             return self.keys.retry(cx.now.mono, key, reported);
         }
+        let is_only_listed = !reported.has_change && !self.keys.is_waiting(&key);
         self.keys.finish(&key, &reported, digest);
-        if self.events.is_repeat(key.0, digest) {
+        if is_only_listed || self.events.is_repeat(key.0, digest) {
             return;
         }
         self.events.remember(key.0, digest);
@@ -282,7 +288,7 @@ impl Watch {
             self.status = Status::Stalled;
             self.events.push(WatchEvent::Stalled);
         }
-        if self.sources.opening().is_some() || !self.finish_batch() {
+        if self.sources.opening().is_some() || !self.finish_batch(cx) {
             return;
         }
         self.keys.end_batch();
@@ -290,18 +296,18 @@ impl Watch {
         if is_healthy && self.status != Status::Synced {
             self.status = Status::Syncing;
         }
-        self.finish_batch();
+        self.finish_batch(cx);
     }
 
     /// Advances the cursor if the keys of the last batch have their events. Returns whether they have.
-    fn finish_batch(&mut self) -> bool {
+    fn finish_batch(&mut self, cx: &mut WatchContext) -> bool {
         let mut is_finished = self.keys.is_batch_finished();
         mutant!(watches::PositionBeforeEvents => is_finished = true);
         if !is_finished {
             return false;
         }
         let has_cursor = self.cursor.is_some() || self.sources.is_resumed();
-        let has_advanced = self.sources.on_batch_delivered() && has_cursor;
+        let has_advanced = self.sources.on_batch_delivered(cx) && has_cursor;
         if has_advanced || self.status == Status::Syncing {
             let cursor =
                 Some(Cursor { basis: self.basis, positions: self.sources.positions() }.encode(&self.query));

@@ -29,6 +29,8 @@ pub(super) struct Report {
     pub(super) node: NodeId,
     pub(super) digest: u64,
     pub(super) value_bytes: u32,
+    /// If not, the replica has only [listed](super::repeats) it.
+    pub(super) is_change: bool,
 }
 
 /// The reports of one key.
@@ -36,6 +38,7 @@ pub(super) struct Report {
 pub(super) struct Reported {
     /// The latest of each node.
     reports: Vec<Report>,
+    pub(super) has_change: bool,
     /// The batch of the oldest report.
     batch: u64,
     failures: u32,
@@ -60,6 +63,7 @@ impl Reported {
     fn add(&mut self, report: Report) {
         self.forget(report.node);
         self.reports.push(report);
+        self.has_change |= report.is_change;
     }
 
     fn read_bytes(&self) -> usize {
@@ -173,6 +177,7 @@ impl Keys {
 
     /// The read has failed, so the key waits again.
     pub(super) fn retry(&mut self, now: Mono, key: Key, mut reported: Reported) {
+        reported.has_change |= self.is_waiting(&key);
         for report in self.remove_waiting(&key) {
             reported.add(report);
         }
@@ -207,6 +212,10 @@ impl Keys {
     /// Whether all reports from before the last [`Self::end_batch`] have their events.
     pub(super) fn is_batch_finished(&self) -> bool {
         self.left_of_earlier == 0
+    }
+
+    pub(super) fn is_waiting(&self, key: &Key) -> bool {
+        self.waiting.contains_key(key)
     }
 
     pub(super) fn is_reading(&self, key: &Key) -> bool {

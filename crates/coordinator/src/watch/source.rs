@@ -7,6 +7,7 @@ use quorate_wire::{ChangedKeys, ChangesAsk, ChangesRequest, NextPage, Position};
 
 use super::context::{WatchContext, WatchEffect};
 use super::partitions::{Partitions, Scope};
+use super::repeats::Unproven;
 
 /// How much longer than its own wait a request may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,6 +42,14 @@ pub(super) struct Moment {
     pub(super) requests: u64,
     /// The epoch of the source's topology.
     pub(super) epoch: u64,
+}
+
+impl Moment {
+    /// Whether a pass of this moment knows of all before `other`. With an older topology, its source may not know that it has stopped
+    /// being a replica.
+    pub(super) fn follows(self, other: Moment) -> bool {
+        self.requests > other.requests && self.epoch >= other.epoch
+    }
 }
 
 /// The partitions for which a source did not vouch, and no other source has done so since.
@@ -105,6 +114,9 @@ pub(super) struct Source {
     pub(super) partition: PartitionId,
     pub(super) positions: Positions,
     pub(super) gaps: Gaps,
+    pub(super) unproven: Unproven,
+    /// Whether each key of its current pass needs an event, because the other sources could not prove that it is a repeat.
+    pub(super) needs_events: bool,
     /// Whether the reads of the opening wait for its pages.
     pub(super) is_opening: bool,
     /// When its last whole pass was requested, and the partitions of that pass.
@@ -124,6 +136,8 @@ impl Source {
             partition,
             positions: Positions::at(position),
             gaps: Gaps::default(),
+            unproven: Unproven::default(),
+            needs_events: false,
             is_opening: false,
             last_pass: Moment::default(),
             covered: Partitions::default(),
@@ -144,7 +158,7 @@ impl Source {
         if self.stream.passes == 0 {
             Partitions::default()
         } else {
-            self.covered.without(&self.gaps.partitions)
+            self.covered.without(&self.gaps.partitions).without(&self.unproven.all())
         }
     }
 
@@ -267,7 +281,7 @@ impl Source {
             self.covered = covered;
         }
         self.last_pass = Moment { requests: pass.request, epoch: pass.position.epoch };
-        (self.positions.reported, self.is_opening) = (Some(pass.position), false);
+        (self.positions.reported, self.is_opening, self.needs_events) = (Some(pass.position), false, false);
         self.stream.passes += 1;
         self.close_gaps(&Partitions::default());
         true
@@ -276,7 +290,7 @@ impl Source {
     /// Another source has vouched for `partitions`.
     pub(super) fn close_gaps(&mut self, partitions: &Partitions) {
         self.gaps.partitions = self.gaps.partitions.without(partitions);
-        if self.gaps.partitions.is_empty() {
+        if self.gaps.partitions.is_empty() && self.unproven.all().is_empty() {
             self.positions.vouched = self.positions.reported;
         }
         mutant!(watches::UnvouchedPositionTaken => self.positions.vouched = self.positions.reported);

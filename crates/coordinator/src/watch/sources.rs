@@ -19,6 +19,7 @@ use super::context::WatchContext;
 use super::handovers::Handovers;
 use super::holders::Holders;
 use super::partitions::{Partitions, Scope};
+use super::repeats::Unproven;
 use super::source::{Moment, Source};
 
 /// How long a gap of a majority waits for the other replicas, if those are down.
@@ -166,14 +167,15 @@ impl Sources {
         self.all.iter().enumerate().find_map(awaited)
     }
 
-    /// Takes an answer, or a refusal if `page` is `None`. Returns its sender if the page was awaited.
+    /// Takes an answer, or a refusal if `page` is `None`. If the page was awaited, returns its sender, and the partitions of which
+    /// it only [lists](super::repeats) the keys.
     pub(super) fn on_reply(
         &mut self,
         cx: &mut WatchContext,
         stream: u32,
         sequence: u64,
         page: Option<&ChangedKeys>,
-    ) -> Option<NodeId> {
+    ) -> Option<(NodeId, Partitions)> {
         let (index, request) = self.awaited(stream, sequence)?;
         let source = &mut self.all[index];
         self.is_health_outdated |= source.passes() < 2 || page.is_none_or(|page| page.coverage.is_some());
@@ -185,12 +187,14 @@ impl Sources {
                 source.on_answered(page.position);
                 self.handovers.note(cx.now.mono, source);
                 self.record_gaps(cx, index, page);
+                let listed = self.record_listed(cx, index, page);
                 if self.all[index].on_page(request, page, self.scope) {
                     self.handovers.note(cx.now.mono, &self.all[index]);
                     self.close_gaps_by(index);
+                    self.prove_repeats();
                 }
                 self.epoch = self.epoch.max(page.position.epoch);
-                return Some(self.all[index].node);
+                return Some((self.all[index].node, listed));
             }
         }
         None
@@ -215,8 +219,42 @@ impl Sources {
         gaps.partitions.add(&opened);
         gaps.reported =
             Moment { requests: self.requests, epoch: gaps.reported.epoch.max(page.position.epoch) };
+        self.hurry(cx);
+    }
+
+    /// Has each source end its pass, and then make one more without waiting.
+    fn hurry(&mut self, cx: &mut WatchContext) {
         self.last_gap = self.requests;
         self.all.iter_mut().for_each(|source| source.hurry(cx));
+    }
+
+    /// The partitions of the keys in `page` that are new to the source at `index`, unless these keys need events.
+    fn record_listed(&mut self, cx: &WatchContext, index: usize, page: &ChangedKeys) -> Partitions {
+        let source = &mut self.all[index];
+        if self.is_opening || source.needs_events || page.coverage.is_none() || self.holders.majority() == 1 {
+            return Partitions::default();
+        }
+        let partitions: Vec<_> =
+            page.keys.iter().map(|it| cx.topology.ring().token(&it.key).partition()).collect();
+        let listed = source.new_among(&self.scope.set_of(&partitions));
+        source.unproven.listed.add(&listed);
+        listed
+    }
+
+    /// Ends the wait of the unproven partitions that a majority has reported since their keys were read.
+    fn prove_repeats(&mut self) {
+        for index in 0..self.all.len() {
+            let Unproven { ref read, read_by, .. } = self.all[index].unproven;
+            if read.is_empty() {
+                continue;
+            }
+            let since = |it: &Source| {
+                if it.last_pass.follows(read_by) { it.current() } else { Partitions::default() }
+            };
+            let left = read.without(&self.holders.at_majority(|node| self.union_of(node, since)));
+            (self.all[index].unproven.read, self.is_health_outdated) = (left, true);
+            self.all[index].close_gaps(&Partitions::default());
+        }
     }
 
     /// The source at `index` has ended a pass, which may close the gaps of others.
@@ -226,9 +264,7 @@ impl Sources {
         }
         let (pass, vouched) = (self.all[index].last_pass, self.all[index].current());
         for source in &mut self.all {
-            let gap = source.gaps.reported;
-            // With an older topology, the source may not know that it has stopped being a replica.
-            let mut is_later = pass.requests > gap.requests && pass.epoch >= gap.epoch;
+            let mut is_later = pass.follows(source.gaps.reported);
             mutant!(watches::EarlierAnswerVouches => is_later = true);
             if is_later {
                 source.close_gaps(&vouched);
@@ -258,6 +294,14 @@ impl Sources {
                 };
                 let has_followed = self.health.has_followed || have_majority(2);
                 self.health = Health { has_majority: have_majority(1), has_followed, ..self.health };
+                for source in self
+                    .all
+                    .iter_mut()
+                    .filter(|it| !self.health.has_majority && !it.unproven.all().is_empty())
+                {
+                    source.rewind(cx);
+                    source.needs_events = true;
+                }
             }
         }
         self.health
@@ -371,15 +415,22 @@ impl Sources {
 
     /// A batch of keys ends, so the positions so far hold once it is delivered.
     pub(super) fn end_batch(&mut self) {
-        self.all.iter_mut().for_each(|source| source.positions.of_batch = source.positions.vouched);
+        for source in &mut self.all {
+            source.positions.of_batch = source.positions.vouched;
+            source.unproven.end_batch();
+        }
     }
 
     /// The keys of that batch have their events. Returns whether a position has changed.
-    pub(super) fn on_batch_delivered(&mut self) -> bool {
-        let mut has_changed = false;
-        for Source { positions, .. } in &mut self.all {
+    pub(super) fn on_batch_delivered(&mut self, cx: &mut WatchContext) -> bool {
+        let (mut has_changed, mut needs_proof) = (false, false);
+        for Source { positions, unproven, .. } in &mut self.all {
+            needs_proof |= unproven.on_batch_read(Moment { requests: self.requests, epoch: self.epoch });
             has_changed |=
                 std::mem::replace(&mut positions.delivered, positions.of_batch) != positions.of_batch;
+        }
+        if needs_proof {
+            self.hurry(cx);
         }
         has_changed
     }

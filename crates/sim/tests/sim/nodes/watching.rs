@@ -5,7 +5,8 @@ use std::time::Duration;
 use quorate_node::{Drain, Event, Shard, ShardConfig};
 use quorate_types::{ConflictPolicy, KeyspaceId, KeyspacePolicy, Level, Limit, Refusal, SessionId};
 use quorate_wire::{
-    ExpiryRequest, FailedIn, Failure, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
+    Admin, Change, ExpiryRequest, FailedIn, Failure, KeyspaceEdit, ResponseBody, WatchEvent, WatchFilter,
+    WatchQuery, WatchStart, Watcher,
 };
 
 use super::harness::{Asked, Cluster, Plan, SECOND, WALL_START_MS, expire_body, is_written, keyspace, text};
@@ -151,6 +152,25 @@ fn a_listing_of_many_pages_reads_each_key_once_and_each_later_write_is_one_event
     assert_eq!(client.next(cluster).unwrap(), ["delete k"]);
     assert_eq!(client.next(cluster), Ok(vec![]));
     assert_eq!(["watch_reads", "repair_writes"].map(|name| cluster.all_counters(name)), [221, 0]);
+}
+
+#[all_tests::only("long")]
+#[test]
+fn new_replicas_repeat_no_key_and_report_later_writes() {
+    // So little memory remembers too few digests to hide the repeats.
+    let cluster = &mut cluster(|config| config.watches.watch_bytes_max = 16 << 10);
+    (0..400).for_each(|i| put(cluster, &format!("k{i:03}"), "v"));
+    let (mut client, mut edit) = (Client::synced(cluster, 1), KeyspaceEdit::default());
+    edit.set("n", "4").unwrap();
+    cluster.sim.admin(1, Admin::apply(1, Change::AlterKeyspace { name: "default".to_owned(), edit }));
+    let end = cluster.now(0).mono + 30 * SECOND;
+    while cluster.now(0).mono < end {
+        assert_eq!(client.next(cluster), Ok(vec![]));
+    }
+    assert!(cluster.all_counters("watch_reads") >= 800, "the new replicas have listed their keys");
+    cluster.kill(2);
+    put(cluster, "k", "new");
+    assert_eq!(client.until(cluster, "k=new"), ["k=new"]);
 }
 
 #[test]
