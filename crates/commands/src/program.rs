@@ -151,6 +151,9 @@ pub fn run_program(
     // A single command that fails has written nothing, so it needs no copy.
     let mut before = (!matches!(program.instructions[..], [Instruction::Command(..)])).then(|| state.clone());
     mutant!(programs::AbortedScriptWrites => before = None);
+    // Like a plain read, it needs no valid collection. A later program of the round may.
+    let was_validated = state.is_validated;
+    state.is_validated |= !program.may_write;
     let mut host = Host::new(program, key, state);
     let replies = run_instructions(&program.instructions, &mut host, environment);
     if may_be_slow(program) {
@@ -166,6 +169,7 @@ pub fn run_program(
         }
     };
     state.end_sequence();
+    state.is_validated &= was_validated || program.may_write;
     output
 }
 
