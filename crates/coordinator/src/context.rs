@@ -25,6 +25,7 @@ use crate::head::{Head, Owner};
 use crate::latency::Latencies;
 use crate::limits::{DiskTakes, HedgeBudget, LargeWrite};
 use crate::load::Load;
+use crate::read::kept::KeptValues;
 use crate::replicas::{ReplicaMask, Replicas};
 use crate::request::Liveness;
 use crate::slab::Slot;
@@ -52,6 +53,7 @@ pub(crate) struct Shared {
     /// For each serial keyspace, the time of its runner when that last admitted a page.
     pub(crate) runner_times: BTreeMap<KeyspaceId, Option<u64>>,
     pub(crate) caches: Caches,
+    pub(crate) kept_values: KeptValues,
     /// Empty between the calls of the coordinator.
     pub(crate) handovers: VecDeque<Handover>,
     pub(crate) programs: Environment,
@@ -135,6 +137,9 @@ impl Context<'_> {
     pub(crate) fn read_end(&mut self, read: &Head, newest: Option<Record>) -> ReadEnd {
         match read.owner {
             Owner::Access(_) | Owner::Wait(_) => ReadEnd::Stored(Found::of(newest)),
+            Owner::Runner(_) if !read.needs_value && newest.as_ref().is_some_and(|it| it.value.is_some()) => {
+                ReadEnd::Stored(Found::of(newest))
+            }
             Owner::Watch(_) => ReadEnd::Outcome(self.read_outcome(read, newest)),
             _ => ReadEnd::Outcome(self.read_outcome(read, newest.and_then(Record::without_intent))),
         }
@@ -203,7 +208,9 @@ impl Context<'_> {
                 let decision = Decision::new(body, receipt, record.filter(|_| to.wants_record).cloned());
                 self.out.push(Effect::Decided { to, decision: Box::new(decision) });
             }
-            Owner::Runner(ticket) => self.out.push(Effect::Accessed { ticket, body: Box::new(body) }),
+            Owner::Runner(ticket) => {
+                self.out.push(Effect::Accessed { ticket, body: Box::new(body), omitted_bytes: 0 });
+            }
             Owner::Nobody => {}
             Owner::Write { .. } | Owner::Watch(_) | Owner::Wait(_) | Owner::Access(_) => {
                 unreachable!("this owner gets no response")
@@ -237,6 +244,16 @@ impl Context<'_> {
                     unreachable!("an access gets the record as it is stored")
                 }
             },
+            Owner::Runner(ticket) => {
+                let (body, omitted_bytes) = match end {
+                    ReadEnd::Stored(Found { record: Some(record), value_bytes, .. }) => {
+                        let omitted_bytes = value_bytes - record.value.as_ref().map_or(0, Bytes::len);
+                        (ResponseBody::Read(ReadOutcome::Found { record }), omitted_bytes as u32)
+                    }
+                    end => (end.into(), 0),
+                };
+                self.out.push(Effect::Accessed { ticket, body: Box::new(body), omitted_bytes });
+            }
             _ => self.answer(owner, end.into(), receipt),
         }
     }

@@ -36,6 +36,7 @@ use crate::query::Queries;
 use crate::range::{ClientRange, Ranges};
 use crate::read::Reads;
 use crate::read::direct::{DirectReader, KnownRoute};
+use crate::read::kept::KeptValues;
 use crate::read::watched::WatchRead;
 use crate::request::{
     ClientPage, ClientWrite, Liveness, PageReply, ReadReply, StampHandle, WriteHandle, WriteReply,
@@ -112,6 +113,7 @@ impl Coordinator {
             config,
             lost: lost_members(&topology),
             caches: Caches::default().following(&topology),
+            kept_values: KeptValues::default(),
             topology,
             deadlines: Deadlines::new(),
             counters: Counters::default(),

@@ -125,6 +125,8 @@ pub enum Effect {
         ticket: RunnerTicket,
         /// The answer.
         body: Box<ResponseBody>,
+        /// The size of the value that a read has left out, or 0.
+        omitted_bytes: u32,
     },
     /// A runner's commit was refused for a higher ballot, and is tried again after a wait.
     BackingOff {

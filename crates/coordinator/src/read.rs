@@ -7,6 +7,7 @@
 //! at the moment of the answer, whether a value has expired.
 //!
 //! A read that does not need the value asks all of them for digests, and is answered from those if they are equal.
+//! So does one of a large value that this node has [kept](kept).
 //!
 //! `read/repair.rs` explains what becomes of stale replicas.
 //!
@@ -24,6 +25,7 @@ use crate::slab::{Slab, Slot};
 
 pub(crate) mod direct;
 mod hedge;
+pub(crate) mod kept;
 mod merged;
 pub(crate) mod progress;
 mod repair;
@@ -47,6 +49,9 @@ impl Reads {
         context.shared.hedges.earn(&hedge);
         let slot = self.insert(ReadTask::new(context, live, read, plan));
         if let Some(task) = self.get_mut(slot) {
+            if seen.is_none() && task.lacks_copy(context) {
+                task.kept = context.shared.kept_values.get(&task.head);
+            }
             task.session = seen.map(|seen| Box::new(Session { seen: *seen, ..Session::default() }));
             task.begin(context, slot);
         }

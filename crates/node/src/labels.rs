@@ -67,7 +67,7 @@ impl Labels {
 
     /// Whether they are those of a Redis command in a serial keyspace that does not block. No other change has a level.
     #[inline]
-    pub(crate) fn is_serial(self) -> bool {
+    pub fn is_serial(self) -> bool {
         self.0 == Labels::new(Verb::Change, Some(Level::Linearizable)).0
     }
 

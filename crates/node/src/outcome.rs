@@ -58,7 +58,7 @@ pub(crate) enum Outcome {
     /// A client's request for a serial keyspace has arrived.
     Serial(Origin, Box<Request>),
     /// An access of the runner of a serial keyspace has ended.
-    Accessed(RunnerTicket, Box<ResponseBody>),
+    Accessed(RunnerTicket, Box<ResponseBody>, u32),
     /// The commit of such a runner waits until this time for its next attempt.
     BackingOff(RunnerTicket, Mono),
     /// An incomplete partition was pulled from all its other replicas.

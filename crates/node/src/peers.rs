@@ -54,6 +54,8 @@ pub(crate) struct Peers {
     unreached: BTreeMap<NodeId, Vec<NodeId>>,
     /// When the first of the waiting forwards must be sent.
     forwards_due: Option<Mono>,
+    /// The node to which the Sentinels of this data centre send their clients.
+    pub(crate) with_clients: Option<NodeId>,
 }
 
 /// A read for a replica on another node.
@@ -111,7 +113,7 @@ impl Peers {
         let members = topology.members().iter().map(|member| member.node);
         let detector = FailureDetector::new(config.node, members, config.liveness);
         let (links, rooms, delays, unreached) = Default::default();
-        Peers { links, detector, rooms, delays, unreached, forwards_due: None }
+        Peers { links, detector, rooms, delays, unreached, forwards_due: None, with_clients: None }
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {

@@ -231,6 +231,10 @@ impl Requests {
         self.coordinator.set_value_bytes_max(bytes);
     }
 
+    pub(crate) fn sweep_kept_values(&mut self, bytes_max: usize) {
+        self.coordinator.sweep_kept_values(bytes_max);
+    }
+
     /// `node` has answered a ping.
     pub(crate) fn on_pong(&mut self, cx: &Context, node: NodeId) {
         self.coordinator.set_round_trip(node, cx.peers.round_trip(node).unwrap_or_default());

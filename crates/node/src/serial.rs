@@ -119,10 +119,16 @@ impl Serial {
     }
 
     /// An access that this shard has coordinated has ended.
-    pub(crate) fn on_accessed(&mut self, replica: &LocalReplica, ticket: RunnerTicket, body: ResponseBody) {
+    pub(crate) fn on_accessed(
+        &mut self,
+        replica: &LocalReplica,
+        ticket: RunnerTicket,
+        body: ResponseBody,
+        omitted_bytes: u32,
+    ) {
         self.steps.push(
             ticket.shard,
-            SerialStep::Accessed(ticket, Accessed { body, sealed: replica.seals.latest() }),
+            SerialStep::Accessed(ticket, Accessed { body, omitted_bytes, sealed: replica.seals.latest() }),
         );
     }
 
@@ -188,7 +194,7 @@ impl Serial {
         {
             self.waiting.push(partition, ticket, access);
         } else if let Err(why) = requests.start_access(cx, replica, ticket, access) {
-            self.on_accessed(replica, ticket, ResponseBody::refused(why));
+            self.on_accessed(replica, ticket, ResponseBody::refused(why), 0);
         }
     }
 
@@ -477,7 +483,7 @@ impl Serial {
 
 fn partition_of(cx: &Context, keyspace: KeyspaceId, access: &Access) -> Option<PartitionId> {
     match access {
-        Access::Read(key) | Access::Put(key, _) => Some(cx.topology.partition_of(key)),
+        Access::Read(key, _) | Access::Put(key, _) => Some(cx.topology.partition_of(key)),
         Access::Scan(scan) => cx.topology.partition_for(scan),
         Access::ReadJournal | Access::Commit { .. } => Some(cx.topology.partition_of(&journal_key(keyspace))),
     }

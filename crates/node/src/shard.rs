@@ -23,7 +23,7 @@ use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::disk::SpaceLevel;
-use quorate_types::{Mono, Now, Timestamp, mutant};
+use quorate_types::{Mono, NodeId, Now, Timestamp, mutant};
 use quorate_wire::Request;
 
 use crate::background::{Jobs, Schedule};
@@ -360,6 +360,16 @@ impl Shard {
     pub fn set_serial_memory(&mut self, work_bytes_max: usize, cache_bytes_max: usize) {
         let limits = &mut self.shared.config.limits;
         (limits.serial_work_bytes_max, limits.serial_cache_bytes_max) = (work_bytes_max, cache_bytes_max);
+    }
+
+    /// Names the node that has the clients. It runs the serial keyspaces for which no other replica is better.
+    pub fn prefer_runner(&mut self, node: Option<NodeId>) {
+        self.shared.peers.with_clients = node;
+    }
+
+    /// Limits the large values that it keeps of the keys of other nodes, and drops the unused ones. Call it about once a second.
+    pub fn sweep_kept_values(&mut self, bytes_max: usize) {
+        self.requests.sweep_kept_values(bytes_max);
     }
 
     /// The memory that the node has lent to a large run. Only shard 0 knows it; the others return 0.

@@ -270,6 +270,12 @@ impl StartQueue {
             .then_some(SERIAL_SHARE)
     }
 
+    /// Whether more commands of serial keyspaces have started than the memory has room for, if each returns a large value.
+    #[inline]
+    pub fn exceeds_value_room(&self) -> bool {
+        self.serial_work > self.reads_max
+    }
+
     /// Whether a request that has just arrived starts now. If so, [`StartQueue::finish`] must follow.
     #[inline]
     pub fn try_start(&mut self, origin: &Origin, request: &Request) -> bool {

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use quorate_commands::Stored;
+use quorate_commands::{Need, Stored};
 use quorate_types::{Limit, ReadOutcome, Refusal, Timestamp, Version};
 use quorate_wire::{Executed, Failure, Output, Reply, RequestBody, ResponseBody, WorkResult};
 
@@ -28,8 +28,8 @@ pub enum Access {
         /// Whether another commit will follow soon, so that the replicas should promise its ballot now.
         prepares_next: bool,
     },
-    /// Read a key at `QUORUM`, also if it has expired.
-    Read(Bytes),
+    /// Read a key at `QUORUM`, also if it has expired. For a summary, its value may be left out.
+    Read(Bytes, Need),
     /// Read this page of a scan, with the keys that have expired recently.
     Scan(Box<RequestBody>),
     /// Put a committed state on a majority. It keeps its version, and only acknowledgements count.
@@ -41,6 +41,8 @@ pub enum Access {
 pub struct Accessed {
     /// What a client would have got for the same request, apart from expiries.
     pub body: ResponseBody,
+    /// The size of the value that a read has left out, or 0.
+    pub omitted_bytes: u32,
     /// A put with a later timestamp is above all seals that the key's shard knows of.
     pub sealed: Timestamp,
 }

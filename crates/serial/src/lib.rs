@@ -50,7 +50,7 @@ mod sender;
 
 pub use access::{Access, Accessed};
 pub use journal::{Journal, Parts, is_journal_key, is_part_key, journal_key, string_bytes_max};
-pub use quorate_commands::{Stored, may_block as program_may_block, newer_commands, transaction_start};
+pub use quorate_commands::{Need, Stored, may_block as program_may_block, newer_commands, transaction_start};
 pub use runner::{
     Attempt, Caller, Context, Execution, Fullness, OwnStore, Runner, RunnerCounters, RunnerEffect,
 };

@@ -168,7 +168,7 @@ impl Runner {
                     self.inbox.progress = now.mono;
                 }
                 let (view, flushed) = (exclusive(&mut self.view), self.journal.header.times.flushed);
-                run.unreadable.extend(self.reads.on_read(now, (ticket, accessed.body), view, flushed));
+                run.unreadable.extend(self.reads.on_read(now, (ticket, accessed), view, flushed));
                 Phase::ReadingKeys(run)
             }
             Phase::Executing(awaited, run, mut kept) => {

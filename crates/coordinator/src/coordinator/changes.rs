@@ -123,6 +123,11 @@ impl Coordinator {
         std::mem::take(&mut self.shared.large_writes)
     }
 
+    /// Limits the large values that it keeps of the keys of other nodes, and drops the unused ones. Call it about once a second.
+    pub fn sweep_kept_values(&mut self, bytes_max: usize) {
+        self.shared.kept_values.sweep(bytes_max);
+    }
+
     /// Sets how large a change may make a value.
     pub fn set_value_bytes_max(&mut self, bytes: u32) {
         self.shared.config.value_bytes_max = bytes;

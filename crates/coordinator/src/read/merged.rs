@@ -112,14 +112,14 @@ impl MergedRecord {
         winner.map(|index| self.digests.remove(index).0)
     }
 
-    /// The record without its value, if all that have `answered` sent the same digest. Siblings have their expiries in the value,
+    /// The digest that all have sent which have `answered`, if it describes the key. Siblings have their expiries in the value,
     /// and an intent has the state of its key there.
-    pub(super) fn agreed_without_value(&self, answered: ReplicaMask) -> Option<Record> {
+    pub(super) fn agreed_digest(&self, answered: ReplicaMask) -> Option<ReadDigest> {
         let (_, first) = self.digests.first()?;
         let equal = self.digests.iter().filter(|(_, digest)| digest == first).map(|&(member, _)| member);
         let is_plain = RecordKind::of(first.version, first.expiry).merges_by_version();
         (is_plain && !first.expiry.is_unfinished() && self.newest.is_none() && answered == equal.collect())
-            .then(|| first.without_value())
+            .then_some(*first)
     }
 
     /// The size of the value of `record`, if a replica has sent its digest.

@@ -204,7 +204,7 @@ impl ReadTask {
     /// Repairs the stale replicas. The newest record may by now be newer than the one that the client got.
     pub(super) fn compare(&mut self, context: &mut Context, slot: Slot) {
         assert!(self.tracker.waiting.is_empty(), "replicas are compared before all have answered");
-        if self.agreed_without_value().is_some() {
+        if self.agreed_by_digests().is_some() {
             return self.phase = Phase::Over;
         }
         if self.fetch_winner(context, slot) {

@@ -8,6 +8,7 @@ use quorate_types::{
 };
 use quorate_wire::{ChainedRecord, Failure, FullIf, IfBehind, ReadResult};
 
+use super::kept::KeptValue;
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
 use crate::answer::{Findings, ReadEnd};
@@ -63,6 +64,7 @@ pub(crate) struct ReadTask {
     pub(super) session: Option<Box<Session>>,
     /// If it is the read of a watch: the replicas that must be asked.
     pub(super) reporters: Option<ReplicaMask>,
+    pub(super) kept: Option<KeptValue>,
 }
 
 impl ReadTask {
@@ -88,6 +90,7 @@ impl ReadTask {
             changed: None,
             session: None,
             reporters: None,
+            kept: None,
         }
     }
 
@@ -152,10 +155,10 @@ impl ReadTask {
         let Some(member) = self.progress.next(&self.tracker) else { return false };
         let digests_only = rarely!("read.digests_only");
         let digest_above = if digests_only { 0 } else { context.shared.config.digest_above_bytes };
-        let full = if self.head.needs_value {
-            self.progress.full(&self.tracker, reason, digest_above)
-        } else {
-            FullIf::UpTo(0)
+        let full = match self.kept {
+            _ if !self.head.needs_value => FullIf::UpTo(0),
+            Some(_) => FullIf::UpTo(digest_above),
+            None => self.progress.full(&self.tracker, reason, digest_above),
         };
         self.ask(context, slot, member, full);
         true
@@ -268,15 +271,27 @@ impl ReadTask {
         }
     }
 
-    /// The result of a read that needs no value, if the digests settle it. Any difference takes the usual steps, because a repair
-    /// needs the value.
-    pub(super) fn agreed_without_value(&self) -> Option<Record> {
-        let may_omit = !self.head.needs_value && self.tracker.complete_beside_incomplete().is_none();
-        may_omit.then(|| self.merged.agreed_without_value(self.tracker.answered))?
+    /// The result of a read that needs no value or has kept it, if the digests settle it. Any difference takes the usual steps,
+    /// because a repair needs the value with its chain.
+    pub(super) fn agreed_by_digests(&self) -> Option<Record> {
+        let may_omit = (!self.head.needs_value || self.kept.is_some())
+            && self.tracker.complete_beside_incomplete().is_none();
+        let digest = may_omit.then(|| self.merged.agreed_digest(self.tracker.answered))??;
+        match self.kept.as_deref().filter(|_| self.head.needs_value) {
+            Some((kept, value)) => {
+                (*kept == digest).then(|| Record { value: Some(value.clone()), ..digest.without_value() })
+            }
+            None => Some(digest.without_value()),
+        }
+    }
+
+    /// Whether this node is not one of the replicas.
+    pub(super) fn lacks_copy(&self, context: &Context) -> bool {
+        self.tracker.quorum.replicas.member(context.shared.config.node).is_none()
     }
 
     fn decide(&mut self, context: &mut Context, slot: Slot) {
-        if let agreed @ Some(_) = self.agreed_without_value() {
+        if let agreed @ Some(_) = self.agreed_by_digests() {
             self.answer(context, agreed);
             return self.after_answer(context, slot);
         }
@@ -289,6 +304,9 @@ impl ReadTask {
         if self.is_newest_doubtful(context) {
             self.tracker.discard_incomplete();
             return self.give_up(context);
+        }
+        if self.lacks_copy(context) {
+            context.shared.kept_values.on_fetched(&self.head, self.merged.newest());
         }
         self.repair_and_answer(context, slot);
     }

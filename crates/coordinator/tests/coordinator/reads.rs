@@ -256,3 +256,24 @@ fn a_receipt_shows_the_versions_seen_and_when() {
     let seen: Vec<_> = receipt.answered.iter().map(|t| (t.node, t.elapsed_us, t.version)).collect();
     assert_eq!(seen, [(harness.replicas[1], 1_000, Some(at(9))), (harness.replicas[0], 2_000, None)]);
 }
+
+#[test]
+fn a_node_without_a_copy_keeps_a_large_value_that_it_has_read_twice_until_a_digest_differs() {
+    let (old, new) = (put(5, &"x".repeat(20_000)), put(6, &"y".repeat(20_000)));
+    let mut harness = harness();
+    harness.coordinator.sweep_kept_values(1 << 20);
+    for _ in 0..2 {
+        assert_eq!(harness.get(Level::Two), ["read r0 whole", "read r1 up to 4096"]);
+        harness.holds(0, &old);
+        harness.holds_digest(1, &old);
+    }
+    assert_eq!(harness.get(Level::Two), ["read r0 up to 4096", "read r1 up to 4096"]);
+    harness.holds_digest(0, &old);
+    assert_eq!(harness.holds_digest(1, &old), ["found xxxxxxxx@5"]);
+
+    harness.get(Level::Two);
+    harness.holds_digest(0, &old);
+    assert_eq!(harness.holds_digest(1, &new), ["read r1 whole"]);
+    assert_eq!(harness.holds(1, &new), ["found yyyyyyyy@6"]);
+    assert_eq!(harness.get(Level::Two), ["read r0 whole", "read r1 up to 4096"]);
+}

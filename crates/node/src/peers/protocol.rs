@@ -14,6 +14,8 @@ pub(crate) enum Feature {
     LatestFormats,
     /// Their senders hold back the writes for which a runner has no room yet.
     WaitsForRoom,
+    /// They prefer the node that has the Sentinel clients as the runner.
+    RunsAtClients,
 }
 
 /// Their programs can have every Redis command of this release.
@@ -34,7 +36,7 @@ impl Protocol {
         let first = match feature {
             Feature::Commands(protocol) => protocol,
             Feature::LatestFormats => wire::PROTOCOL_STORED,
-            Feature::WaitsForRoom => wire::PROTOCOL_KNOWN_SIZES,
+            Feature::WaitsForRoom | Feature::RunsAtClients => wire::PROTOCOL_KNOWN_SIZES,
         };
         self.0 >= first
     }

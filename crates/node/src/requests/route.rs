@@ -84,7 +84,9 @@ impl Requests {
             Effect::ReadFirst { number, end, receipt } => self.after_read(cx, replica, number, end, receipt),
             Effect::WatchRead { number, result } => cx.emit(Outcome::WatchRead(number, result)),
             Effect::Decided { to, decision } => send_decision(cx, to, decision),
-            Effect::Accessed { ticket, body } => cx.emit(Outcome::Accessed(ticket, body)),
+            Effect::Accessed { ticket, body, omitted_bytes } => {
+                cx.emit(Outcome::Accessed(ticket, body, omitted_bytes));
+            }
             Effect::BackingOff { ticket, until } => cx.emit(Outcome::BackingOff(ticket, until)),
             Effect::Access(access) => self.route_access(cx, replica, *access),
             Effect::AccessEnded(ticket, result) => self.route_result(cx, ticket, *result),

@@ -9,9 +9,10 @@ use quorate_coordinator::{
     ClientChange, ClientPage, ClientRange, Environment, Head, KeyId, Liveness as _, Owner, RecordPart,
     RunnerTicket, WriteVersion,
 };
-use quorate_serial::{Access, journal_key};
+use quorate_serial::{Access, Need, journal_key};
+use quorate_store::Store;
 use quorate_types::{
-    BucketId, KeyspaceId, Level, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant,
+    BucketId, KeyspaceId, Level, NodeId, Refusal, Timestamp, Token, TruncationMark, Version, mutant,
 };
 use quorate_wire::{ChangeId, Command, Condition, ExpiryRequest, RequestBody};
 
@@ -37,19 +38,20 @@ impl Requests {
             Access::ReadJournal => (journal_key(ticket.keyspace), Level::Linearizable, TIMEOUT),
             Access::Commit { .. } => (journal_key(ticket.keyspace), Level::Linearizable, COMMIT_TIMEOUT),
             Access::Scan(scan) => return self.start_scan(cx, ticket, (**scan).clone()),
-            Access::Read(key) | Access::Put(key, _) => (key.clone(), Level::Quorum, TIMEOUT),
+            Access::Read(key, _) | Access::Put(key, _) => (key.clone(), Level::Quorum, TIMEOUT),
         };
-        mutant!(serial::KeysReadAtOne if matches!(access, Access::Read(_)) => level = Level::One);
+        mutant!(serial::KeysReadAtOne if matches!(access, Access::Read(..)) => level = Level::One);
         mutant!(serial::OneAckCounts if matches!(access, Access::Put(..)) => level = Level::One);
         let token = cx.topology.checked_key(&key)?;
         let bucket = BucketId { keyspace: ticket.keyspace, partition: token.partition() };
         let step = cx.peers.distance_max() + cx.peers.sync_time(cx.topology.current(), bucket);
         let deadline = cx.now.mono + timeout + 3 * step;
         let (owner, keyspace, level) = (Owner::Runner(ticket), ticket.keyspace, Some(level));
-        let head =
-            Head { owner, keyspace, key, token, level, deadline, want_receipt: false, needs_value: true };
+        let needs_value = !(matches!(access, Access::Read(_, Need::Summary))
+            && may_spare_disk(cx, replica.store(), bucket, token, &key));
+        let head = Head { owner, keyspace, key, token, level, deadline, want_receipt: false, needs_value };
         match access {
-            Access::ReadJournal | Access::Read(_) => {
+            Access::ReadJournal | Access::Read(..) => {
                 mutant!(serial::RoundOnRecord => self.start_empty_round(cx, KeyId { keyspace, token, key: head.key.clone() }));
                 match PeersWithRoom::of(cx.peers, cx.topology.current(), head.bucket()) {
                     Some(peers) => self.coordinator.start_read(cx.now, &peers, head, &mut self.effects),
@@ -132,5 +134,15 @@ impl Requests {
 
     pub(crate) fn set_runner_time(&mut self, keyspace: KeyspaceId, wall_ms: Option<u64>) {
         self.coordinator.set_runner_time(keyspace, wall_ms);
+    }
+}
+
+/// Whether the digests of a key are likely to be enough for its summary, and to spare a read from disk. Only the head of a large
+/// collection needs its value, and a head never expires. Without a copy, this node goes by its other keys.
+fn may_spare_disk(cx: &Context, store: &Store, bucket: BucketId, token: Token, key: &[u8]) -> bool {
+    match store.held(bucket.keyspace, token, key) {
+        Some(held) => held.resident().is_none() && held.expiry().at_ms.is_some(),
+        None if cx.topology.current().replicas(bucket).contains(&cx.config.node) => false,
+        None => store.expiring().any(|(keyspace, keys)| keyspace == bucket.keyspace && keys > 0),
     }
 }

@@ -311,7 +311,7 @@ impl Hosted {
             match effect {
                 RunnerEffect::Access(number, access) => {
                     let shard = match &access {
-                        Access::Read(key) | Access::Put(key, _) => {
+                        Access::Read(key, _) | Access::Put(key, _) => {
                             cx.topology.partition_of(key).shard(cx.config.shards)
                         }
                         Access::Scan(scan) => {

@@ -1,7 +1,7 @@
 //! Orders the live replicas of a journal, so that all nodes send their batches to the same runner, and to a good one.
 //!
 //! First come the replicas with room, among them those with the fewest cut links, then those that are not slow, then those of the
-//! data centre with most copies, and then the order of the topology decides.
+//! data centre with most copies, then the node that has the Sentinel clients, and then the order of the topology decides.
 //!
 //! If the link between n1 and n2 is cut, each of them lacks the other in its
 //! own list. But n3 reports that it reaches both, so both know that the link is at fault, and rank n3 above themselves.
@@ -16,6 +16,7 @@ use quorate_membership::Topology;
 use quorate_types::{BucketId, Mono, NodeId, mutant};
 
 use crate::context::Context;
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 
 const REVIEW_EVERY: Duration = Duration::from_millis(100);
@@ -61,6 +62,8 @@ pub(super) struct Ranking {
     candidates: BTreeMap<NodeId, Candidate>,
     review_at: Mono,
     first: Option<NodeId>,
+    /// The node that has the Sentinel clients, if all members prefer it.
+    with_clients: Option<NodeId>,
 }
 
 impl Ranking {
@@ -88,6 +91,7 @@ impl Ranking {
             (
                 self.candidates.get(node).map(|it| it.counted).unwrap_or_default(),
                 Reverse(copies_beside(*node)),
+                Some(*node) != self.with_clients,
             )
         });
     }
@@ -95,6 +99,10 @@ impl Ranking {
     fn review(&mut self, cx: &Context, replica: &LocalReplica, bucket: BucketId) {
         let (topology, peers) = (cx.topology.current(), &*cx.peers);
         self.review_at = cx.now.mono + REVIEW_EVERY;
+        // Each data centre names a node of its own.
+        let is_agreed = topology.datacenters().len() <= 1
+            && peers.links().member_without(Feature::RunsAtClients, topology).is_none();
+        self.with_clients = peers.with_clients.filter(|_| is_agreed);
         let members: Vec<NodeId> = topology.members().iter().map(|member| member.node).collect();
         let reaches = |from, to| {
             if from == cx.config.node { Some(peers.is_alive(to)) } else { peers.reaches(from, to) }
@@ -185,6 +193,17 @@ mod tests {
         let observations =
             [(0, FULL), (100, SOUND), (5_000, FULL), (6_000, SOUND), (10_999, SOUND), (11_000, SOUND)];
         assert_eq!(counted(observations), [FULL, FULL, FULL, FULL, FULL, SOUND]);
+    }
+
+    #[test]
+    fn the_node_with_the_clients_is_first_only_among_equals() {
+        for (counted, first) in [(SOUND, 2), (SLOW, 0)] {
+            let candidates = [(NodeId(2), Candidate { counted, ..Candidate::default() })].into();
+            let mut runners = NODES;
+            Ranking { candidates, with_clients: Some(NodeId(2)), ..Ranking::default() }
+                .sort(&mut runners, |_| 0);
+            assert_eq!(runners[0], NodeId(first));
+        }
     }
 
     #[test]

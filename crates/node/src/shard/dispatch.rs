@@ -126,7 +126,9 @@ impl Shard {
             Outcome::Serial(origin, request) => {
                 self.serial.on_request(cx, &mut self.requests, origin, *request);
             }
-            Outcome::Accessed(ticket, body) => self.serial.on_accessed(&self.replica, ticket, *body),
+            Outcome::Accessed(ticket, body, omitted_bytes) => {
+                self.serial.on_accessed(&self.replica, ticket, *body, omitted_bytes);
+            }
             Outcome::BackingOff(ticket, until) => self.serial.on_back_off(ticket, until),
             Outcome::Pulled(partition) => self.on_pulled(partition, out),
             Outcome::CaughtUp(partition) => self.shared.topology.set_caught_up(partition),

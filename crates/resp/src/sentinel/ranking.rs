@@ -42,6 +42,7 @@ pub struct Ranking {
     reports: BTreeMap<NodeId, Report>,
     longest_reached: Option<Rank>,
     named: Option<Rank>,
+    named_at: Mono,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,10 +66,21 @@ impl Ranking {
     /// The time in which a peer reports, unless it has no Sentinel port.
     const REPORTED_WITHIN: Duration = Self::CHECK_EVERY.saturating_mul(2);
 
+    /// A choice that has lasted this long is unlikely to change soon.
+    const SETTLED_AFTER: Duration = Duration::from_secs(5);
+
     /// The ranking at `node`, which is not ready yet.
     pub fn new(node: NodeId) -> Ranking {
         let (own, reports) = (Standing::NotReady, BTreeMap::new());
-        Ranking { node, own, last_check: Mono(0), reports, longest_reached: None, named: None }
+        Ranking {
+            node,
+            own,
+            last_check: Mono(0),
+            reports,
+            longest_reached: None,
+            named: None,
+            named_at: Mono(0),
+        }
     }
 
     /// Records a report. Returns whether it is news, and so a check is due.
@@ -124,13 +136,23 @@ impl Ranking {
         let order = |rank: &Rank| (Some(rank.1) == slow, *rank);
         self.longest_reached =
             reached.into_iter().chain(self.since_ms().zip(Some(self.node))).min_by_key(order);
-        self.named = unreached.into_iter().chain(self.longest_reached).min_by_key(order);
+        let named = unreached.into_iter().chain(self.longest_reached).min_by_key(order);
+        if std::mem::replace(&mut self.named, named) != named {
+            self.named_at = now.mono;
+        }
         assert!(is_ready || self.named() != Some(self.node), "{} names itself, but is not ready", self.node);
     }
 
     /// The node that the last check has chosen. `None`: no ready node is known.
     pub fn named(&self) -> Option<NodeId> {
         self.named.map(|(_, node)| node)
+    }
+
+    /// That node, once it has stayed the same for a while, if all `peers` answer Sentinel clients and so have chosen it too.
+    pub fn settled(&self, peers: &[NodeId]) -> Option<NodeId> {
+        let has_sentinel = |peer: &NodeId| self.sentinel_addr(*peer).is_some_and(|addr| !addr.is_empty());
+        let is_settled = self.last_check.since(self.named_at) >= Self::SETTLED_AFTER;
+        self.named().filter(|_| is_settled && peers.iter().all(has_sentinel))
     }
 
     /// Since when that node is ready, which grows with each change of it.

@@ -33,6 +33,15 @@ impl Kept {
         Kept { state, dropped_bytes: dropped.map_or(0, |value| value.len() as u32) }
     }
 
+    /// Notes that its read has left out a value of `bytes`, unless that is 0.
+    pub(super) fn without_value_of(self, bytes: u32) -> Kept {
+        if bytes == 0 {
+            self
+        } else {
+            Kept { state: Stored { value: None, ..self.state }, dropped_bytes: bytes }
+        }
+    }
+
     /// The state, unless its value was dropped.
     #[inline]
     pub(super) fn whole(&self) -> Option<&Stored> {

@@ -26,7 +26,7 @@ const DELAY: Duration = Duration::from_millis(20);
 const SKIPS_MAX: u32 = 16;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Repeating fewer bytes in a commit costs less than a sync for their puts alone.
-const AWAITED_BYTES_MIN: usize = 256 << 10;
+const AWAITED_BYTES_MIN: usize = 64 << 10;
 /// How long a commit may wait for each byte that it would repeat. With slower syncs or long links, repeating is faster.
 const WAIT_PER_BYTE: Duration = Duration::from_nanos(20);
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{Allowance, Guess, Need, Stored, listed_pattern};
 use quorate_types::{KeyspaceId, Mono, Now, Refusal, Timestamp, mutant};
-use quorate_wire::{ResponseBody, WorkResult};
+use quorate_wire::WorkResult;
 
 use super::host::Tickets;
 use super::kept::cached_bytes;
@@ -21,7 +21,7 @@ use super::room::{Demand, Room};
 use super::step::Attempt;
 use super::view::View;
 use super::{Context, RunnerEffect};
-use crate::access::{Access, stored};
+use crate::access::{Access, Accessed, stored};
 
 const WINDOW_MIN: usize = 4;
 const WINDOW_MAX: usize = 128;
@@ -148,7 +148,7 @@ impl Reads {
             && self.sent.len() < self.window.clamp(WINDOW_MIN, window_max)
             && let Some(key) = self.next_key()
         {
-            self.sent.insert(tickets.ask(Access::Read(key.clone()), out), key);
+            self.sent.insert(tickets.ask(Access::Read(key.clone(), self.demands[&key].need), out), key);
         }
         let have_ended = self.unsent.is_empty() && self.sent.is_empty() && self.listing.is_none();
         if have_ended {
@@ -196,7 +196,7 @@ impl Reads {
     pub(super) fn on_read(
         &mut self,
         now: Now,
-        (ticket, body): (u64, ResponseBody),
+        (ticket, Accessed { body, omitted_bytes, .. }): (u64, Accessed),
         view: &mut View,
         flushed: Timestamp,
     ) -> Option<(Bytes, WorkResult)> {
@@ -206,6 +206,10 @@ impl Reads {
         };
         mutant!(backlog::ReadAheadFailsRequest => self.ahead_bytes_left = None);
         match stored(body) {
+            // It may be the head of a large collection.
+            Ok(Stored { expires_at_ms: None, .. }) if omitted_bytes > 0 => {
+                self.demands.entry(key.clone()).and_modify(|demand| demand.need = Need::Value);
+            }
             Ok(mut state) => {
                 let bytes = cached_bytes(&key, &state);
                 self.window = (self.window.max(WINDOW_MIN) + 1).min(WINDOW_MAX).min(WINDOW_BYTES / bytes);
@@ -221,7 +225,7 @@ impl Reads {
                     state.version = view.version_read(&key);
                 }
                 let kept = self.room.keep(&key, state, self.demands[&key]);
-                view.remember(key, kept);
+                view.remember(key, if is_flushed { kept } else { kept.without_value_of(omitted_bytes) });
                 return None;
             }
             // The others might take as long to fail, and the requests would wait for them.

@@ -18,6 +18,8 @@ use crate::journal::{Journal, is_part_key, write_bytes};
 /// The records of a keyspace, each with one copy.
 #[derive(Default)]
 struct Records {
+    /// Whether a read for a summary leaves the value out.
+    omits_values: bool,
     journal: Stored,
     others: BTreeMap<Bytes, Stored>,
     commits: u64,
@@ -29,6 +31,15 @@ struct Records {
 }
 
 impl Records {
+    fn accessed(&mut self, access: Access) -> Accessed {
+        let omits = self.omits_values && matches!(access, Access::Read(_, quorate_commands::Need::Summary));
+        let (mut body, mut omitted_bytes) = (self.access(access), 0);
+        if omits && let ResponseBody::Read(ReadOutcome::Found { record }) = &mut body {
+            omitted_bytes = record.value.replace(Bytes::new()).unwrap().len() as u32;
+        }
+        Accessed { body, omitted_bytes, sealed: Timestamp(0) }
+    }
+
     fn access(&mut self, access: Access) -> ResponseBody {
         let read =
             |state: Option<&Stored>| match state.map(|it| (it.value.clone(), it.version, it.expires_at_ms)) {
@@ -40,7 +51,7 @@ impl Records {
             };
         match access {
             Access::ReadJournal => ResponseBody::Read(read(Some(&self.journal))),
-            Access::Read(key) => {
+            Access::Read(key, _) => {
                 self.reads += 1;
                 ResponseBody::Read(read(self.others.get(&key)))
             }
@@ -176,7 +187,7 @@ impl Host {
             let mut out = Vec::new();
             match self.effects.pop_front() {
                 Some(RunnerEffect::Access(ticket, access)) => {
-                    let accessed = Accessed { body: records.access(access), sealed: Timestamp(0) };
+                    let accessed = records.accessed(access);
                     self.runner.on_accessed(self.now, ticket, accessed, &mut out);
                 }
                 Some(RunnerEffect::Execute(ticket, execution)) => {

@@ -46,6 +46,16 @@ fn questions_about_a_key_share_one_read_and_its_value_takes_another() {
 }
 
 #[test]
+fn a_summary_without_its_value_is_enough_only_if_the_key_expires() {
+    let (mut records, _) = large_values(2);
+    (records.omits_values, records.others.get_mut(&b"k1"[..]).unwrap().expires_at_ms) = (true, None);
+    let mut host = Host::new(1);
+    for (line, reply, reads) in [("TTL k0", 50, 1), ("STRLEN k0", 100_000, 2), ("TTL k1", -1, 4)] {
+        assert_eq!((integers(&host.call(&mut records, line)), records.reads), (vec![reply], reads), "{line}");
+    }
+}
+
+#[test]
 fn a_set_over_a_summary_keeps_the_expiry_and_replaces_the_summary_in_the_cache() {
     let (mut records, _) = large_values(1);
     let mut host = Host::new(1);
