@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use futures_util::{StreamExt as _, stream};
 use quorate_client::{CausalContext, Client, ClientError, Cursor, Options, ScanOptions, ScanPage, Values};
 use quorate_types::{Direction, PARTITIONS, PartitionId, Record, escape_controls};
 use quorate_wire::{ALL_PARTITIONS, ScanContent, ScanOrder, keys_between};
@@ -18,6 +19,8 @@ use crate::output::failure::RequestInfo;
 use crate::output::terminal::{Terminal, begin, width};
 use crate::output::text::{Names, bytes, json_bytes, json_value, plain_value, raw_value, time};
 
+/// The keys whose siblings are read at a time.
+const SIBLING_READS_MAX: usize = 32;
 /// The most keys that a terminal shows, unless a flag says otherwise.
 const LIMIT_ON_TERMINAL: u64 = 1000;
 /// `-o json` is one object. It is written entry by entry, so that `--all` needs no more memory than a page.
@@ -126,8 +129,14 @@ impl<'a> Listing<'a> {
         options: &Options,
     ) -> Result<ScanPage, ClientError> {
         self.siblings.clear();
-        for (key, _) in std::mem::take(&mut page.entries) {
-            let values = client.get_all(key.clone(), &CausalContext::default(), options).await?.value;
+        let read = async |(key, _): (bytes::Bytes, _)| {
+            client
+                .get_all(key.clone(), &CausalContext::default(), options)
+                .await
+                .map(|reply| (key, reply.value))
+        };
+        let mut reads = stream::iter(std::mem::take(&mut page.entries)).map(read).buffered(SIBLING_READS_MAX);
+        while let Some((key, values)) = reads.next().await.transpose()? {
             page.entries.extend(values.records().next().map(|newest| (key.clone(), newest.clone())));
             self.siblings.insert(key, values);
         }

@@ -18,7 +18,8 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, Version, decode_text};
 use quorate_wire::transaction::Step;
 use quorate_wire::{RequestBody, ResponseBody};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
 use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, PendingRequest, RequestOptions, Shared};
@@ -27,7 +28,7 @@ use crate::names::Names;
 use crate::outcome::{self, Read};
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::reply::{self, ReadBody, Text};
+use crate::reply::{self, Text};
 use crate::scan::{array_of, ndjson, push_line};
 use crate::{body, siblings, transaction};
 
@@ -47,9 +48,20 @@ struct BatchOptions {
 /// An operation that was started.
 struct Operation<'a> {
     key: Bytes,
-    /// The request, to describe how to repeat it.
-    attempt: RequestBody,
+    /// The request if it is a write, to describe how to repeat it.
+    write: Option<RequestBody>,
     pending: PendingRequest<'a>,
+}
+
+/// The answer to an operation that has succeeded.
+#[derive(Serialize)]
+struct Answer<'a> {
+    message: &'static str,
+    status: u16,
+    #[serde(flatten)]
+    value: Option<Text<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
 }
 
 /// The number of a line, and an operation in it or why it was not started.
@@ -78,14 +90,13 @@ pub(crate) async fn batch(State(frontend): Shared, request: Request) -> Result<R
     } else {
         run(&frontend, &options, operations).await
     };
-    let response = if text.is_some() {
+    Ok(if text.is_some() {
         let mut answers = array_of(answers);
         answers.push(b'\n');
         reply::with_type(StatusCode::OK, answers.into(), "application/json")
     } else {
         ndjson(answers)
-    };
-    Ok(if is_atomic { body::count_written_until_sent(&frontend, response).await } else { response })
+    })
 }
 
 /// Runs `operations`, and returns a line with the answer to each.
@@ -109,13 +120,22 @@ async fn run(
         }
         let key = request.as_ref().ok().map(|(key, _)| key.clone());
         let same = |one: &Line<'_>| one.1.as_ref().is_ok_and(|one| Some(&one.key) == key.as_ref());
-        while running.len() >= CONCURRENT_MAX || running.iter().any(same) {
+        // Taking all answers first lets the next requests reach their shards together.
+        let is_answered = |(_, one): &Line<'_>| one.as_ref().is_ok_and(|one| one.pending.is_answered());
+        while running.len() >= CONCURRENT_MAX
+            || running.front().is_some_and(is_answered)
+            || running.iter().any(same)
+        {
             finish_oldest(&mut running, &mut answers, &options.names).await;
         }
         let started = request.and_then(|(key, body)| {
             check_size(&answers)?;
             let send = RequestOptions::without_receipt(options.deadline_ms);
-            Ok(Operation { key, attempt: body.clone(), pending: frontend.submit(body, send)? })
+            Ok(Operation {
+                key,
+                write: body.is_write().then(|| body.clone()),
+                pending: frontend.submit(body, send)?,
+            })
         });
         running.push_back((number, started));
     }
@@ -140,40 +160,51 @@ fn too_large(what: &str) -> Problem {
 /// Waits for the oldest operation and adds its answer.
 async fn finish_oldest(running: &mut VecDeque<Line<'_>>, answers: &mut Vec<u8>, names: &Names) {
     let Some((number, first)) = running.pop_front() else { return };
-    let answer = match first {
-        Ok(one) => answered(one, names).await,
+    let added = match first {
+        // Otherwise the answer would exceed its limit by all values that were requested before it was reached.
+        Ok(Operation { write: None, .. }) if answers.len() >= 2 * ANSWER_BYTES_MAX => {
+            Err(too_large("this value is left out"))
+        }
+        Ok(one) => add_answer(one, answers, names).await,
         Err(problem) => Err(problem),
     };
-    push_line(answers, &answer.unwrap_or_else(|problem| problem.with("line", number).document()));
+    if let Err(problem) = added {
+        push_line(answers, &problem.with("line", number).document());
+    }
 }
 
-async fn answered(
-    Operation { attempt, pending, .. }: Operation<'_>,
-    names: &Names,
-) -> Result<Value, Problem> {
-    let body = pending.reply().await?.body;
-    if attempt.is_write() {
-        let written = outcome::written(&attempt, body)?;
-        let (status, message) = if attempt.value().is_some() { (201, "key store") } else { (204, "deleted") };
-        return Ok(json!({ "status": status, "message": message, "version": written.version.to_string() }));
+async fn add_answer(one: Operation<'_>, answers: &mut Vec<u8>, names: &Names) -> Result<(), Problem> {
+    fn found(value: &[u8], version: Option<Version>) -> Answer<'_> {
+        Answer {
+            message: "found",
+            status: 200,
+            value: Some(Text::of(value)),
+            version: version.map(|it| it.to_string()),
+        }
     }
-    let found = |value: &[u8], version: Version| {
-        let mut line = json!(ReadBody { message: "found", value: Text::of(value) });
-        line["status"] = 200.into();
-        line["version"] = version.to_string().into();
-        line
-    };
-    let line = match body {
-        ResponseBody::Siblings(all) => all
-            .values
-            .first()
-            .map(|newest| siblings::with_members(found(&newest.value, newest.version), &all, names)),
-        body => match outcome::read(body)? {
-            Read::Found(record) => Some(found(&record.value.unwrap_or_default(), record.version)),
-            _ => None,
+    let absent = Answer { message: "not found", status: 404, ..found(b"", None) };
+    match (one.write, one.pending.reply().await?.body) {
+        (Some(write), body) => {
+            let (status, message) =
+                if write.value().is_some() { (201, "key store") } else { (204, "deleted") };
+            let version = Some(outcome::written(&write, body)?.version.to_string());
+            push_line(answers, &Answer { message, status, value: None, version });
+        }
+        (None, ResponseBody::Siblings(all)) => match all.values.first() {
+            Some(newest) => {
+                let line = json!(found(&newest.value, Some(newest.version)));
+                push_line(answers, &siblings::with_members(line, &all, names));
+            }
+            None => push_line(answers, &absent),
         },
-    };
-    Ok(line.unwrap_or_else(|| json!({ "status": 404, "message": "not found", "value": "" })))
+        (None, body) => match &outcome::read(body)? {
+            Read::Found(record) => {
+                push_line(answers, &found(record.value.as_deref().unwrap_or_default(), Some(record.version)));
+            }
+            _ => push_line(answers, &absent),
+        },
+    }
+    Ok(())
 }
 
 /// The key of a line, and its request.

@@ -5,47 +5,26 @@ use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
-use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use quorate_types::Limit;
 
 use crate::frontend::Frontend;
 use crate::node::Counter;
 use crate::problem::Problem;
-use crate::quota::Permit;
+use crate::reply_room::{CountedBytes, ReplyRoom};
 
-/// A complete body; it counts towards its limit until it is dropped.
-pub(crate) struct BufferedBody {
-    pub(crate) bytes: Bytes,
-    _permit: Permit,
-}
-
-impl AsRef<[u8]> for BufferedBody {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+/// Counts a large answer until its client has taken it. Streams have limits of their own.
+pub(crate) async fn count_until_sent(room: &ReplyRoom, response: Response) -> Response {
+    if response.body().size_hint().lower() <= ReplyRoom::SMALL_BYTES as u64 {
+        return response;
     }
-}
-
-/// Counts the answer to a read until its client has taken it, or refuses it if other clients leave too much unread.
-pub(crate) async fn count_until_sent(frontend: &Frontend, response: Response) -> Result<Response, Problem> {
-    let permit = frontend.reserve_unsent(response.body().size_hint().lower() as usize)?;
-    Ok(hold_until_sent(permit, response).await)
-}
-
-/// The same for the answer to a write, which is never refused: a refusal would say that nothing was changed.
-pub(crate) async fn count_written_until_sent(frontend: &Frontend, response: Response) -> Response {
-    hold_until_sent(frontend.force_unsent(response.body().size_hint().lower() as usize), response).await
-}
-
-async fn hold_until_sent(permit: Option<Permit>, response: Response) -> Response {
-    let Some(permit) = permit else { return response };
     let (head, body) = response.into_parts();
     let bytes = body.collect().await.expect("the body of an answer is in memory").to_bytes();
-    Response::from_parts(head, Bytes::from_owner(BufferedBody { bytes, _permit: permit }).into())
+    Response::from_parts(head, room.count_unsent(bytes).into())
 }
 
 /// Reads `body`. One of unknown length reserves `body_bytes_max`.
-pub(crate) async fn read(frontend: &Frontend, body: Body) -> Result<BufferedBody, Problem> {
+pub(crate) async fn read(frontend: &Frontend, body: Body) -> Result<CountedBytes, Problem> {
     let limit = frontend.limits.body_bytes_max();
     let length = body.size_hint().exact();
     if length.is_some_and(|length| length > limit as u64) {
@@ -55,7 +34,7 @@ pub(crate) async fn read(frontend: &Frontend, body: Body) -> Result<BufferedBody
     let collected =
         tokio::time::timeout(frontend.limits.body_timeout.get(), Limited::new(body, limit).collect());
     match collected.await {
-        Ok(Ok(collected)) => Ok(BufferedBody { bytes: collected.to_bytes(), _permit: permit }),
+        Ok(Ok(collected)) => Ok(CountedBytes { bytes: collected.to_bytes(), _permit: permit }),
         Ok(Err(failure)) if failure.is::<LengthLimitError>() => Err(too_long(frontend)),
         Ok(Err(failure)) => Err(Problem::bad("body-broken", format!("incomplete body: {failure}"))),
         Err(_) => {

@@ -19,6 +19,7 @@ use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::node::Counter;
 use crate::params::{self, Params};
 use crate::problem::Problem;
+use crate::reply_room::ReplyRoom;
 use crate::{body, json_request, outcome, reply};
 
 /// `transaction_size_max` of this route: the most commands, and the most words of each.
@@ -34,9 +35,6 @@ pub(crate) async fn commands(State(frontend): Shared, request: Request) -> Resul
     let mut program = parse(&frontend, &buffered.bytes)?;
     let key = prepare_for_one_key(&mut program)
         .map_err(|error| Problem::bad("bad-command", error.reason.to_string()))?;
-    if program.may_write {
-        frontend.check_unsent()?;
-    }
     let executed =
         execute(&frontend, &params, RequestBody::Program { keyspace, key: Some(key), program }).await?;
     if let Output::Aborted { error: text, .. } = &executed.output {
@@ -50,12 +48,7 @@ pub(crate) async fn commands(State(frontend): Shared, request: Request) -> Resul
             _ => Problem::rejected(StatusCode::CONFLICT, "aborted", text),
         });
     }
-    let response = reply::json(StatusCode::OK, &executed.replies().iter().map(JsonReply).collect::<Vec<_>>());
-    if executed.is_written {
-        Ok(body::count_written_until_sent(&frontend, response).await)
-    } else {
-        body::count_until_sent(&frontend, response).await
-    }
+    Ok(reply::json(StatusCode::OK, &executed.replies().iter().map(JsonReply).collect::<Vec<_>>()))
 }
 
 /// Runs the program in `body`.
@@ -65,6 +58,9 @@ pub(crate) async fn execute(
     body: RequestBody,
 ) -> Result<Box<Executed>, Problem> {
     let may_write = matches!(&body, RequestBody::Program { program, .. } if program.may_write);
+    if !ReplyRoom::may_repeat(&body) {
+        frontend.wait_for_room(usize::MAX, params.deadline_ms()?).await?;
+    }
     let pending = frontend.submit(body, RequestOptions::without_receipt(params.deadline_ms()?))?;
     match pending.reply().await.map_err(|lost| if may_write { lost } else { outcome::read_lost() })?.body {
         ResponseBody::Executed(executed) => Ok(executed),

@@ -73,7 +73,7 @@ where
     let limits = &frontend.limits;
     let state = Arc::new(ResponseState::default());
     let counters = &CALLER.with(|caller| caller.as_ref().map(|it| it.counters()).unwrap_or_default());
-    let stream = ErrorRewriter::new(stream, Arc::clone(&state), Arc::clone(counters), limits);
+    let stream = ErrorRewriter::new(stream, Arc::clone(&state), Arc::clone(counters), frontend);
     let router = TowerToHyperService::new(router);
     let is_last = AtomicBool::new(false);
     let last = &is_last;

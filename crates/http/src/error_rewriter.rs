@@ -26,8 +26,8 @@ use quorate_wire::{ClientCounters, Traffic};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tracing::Span;
 
+use crate::frontend::Frontend;
 use crate::head;
-use crate::limits::CurrentLimits;
 use crate::problem::Problem;
 use crate::write_timeout::WriteTimeout;
 
@@ -121,9 +121,12 @@ impl<S: AsyncWrite + Unpin> ErrorRewriter<S> {
         stream: S,
         state: Arc<ResponseState>,
         counters: Arc<ClientCounters>,
-        limits: &CurrentLimits,
+        Frontend { limits, room, .. }: &Frontend,
     ) -> ErrorRewriter<S> {
-        let stream = WriteTimeout::new(stream, limits.write_timeout.get());
+        // A stream of events is never complete, and has a limit of its own.
+        let (response, room) = (Arc::clone(&state), Arc::clone(room));
+        let is_blocking = move || room.is_blocked() && response.0.load(Ordering::Relaxed) == SENT;
+        let stream = WriteTimeout::new(stream, limits.write_timeout.get(), Box::new(is_blocking));
         ErrorRewriter {
             stream,
             state,

@@ -5,29 +5,29 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Limit};
+use quorate_types::{KeyspaceId, Limit, Refusal};
 use quorate_wire::{Request, RequestBody, Response};
 use tokio::sync::{oneshot, watch};
 
 use crate::access::{self, Security};
+use crate::claim::{CLAIM, ReplyClaim};
 use crate::history::History;
 use crate::limits::{CurrentLimits, Limits};
 use crate::node::{Admin, Counter, DemoControls, Faults, InFlight, MetricsError, Node, ServerInfo};
 use crate::problem::Problem;
 use crate::quota::{Permit, Quota};
+use crate::reply_room::ReplyRoom;
 use crate::token::Token;
 use crate::view_cache::{HotKeysCache, Snapshot, ViewCache};
 use crate::{outcome, trace};
 
 /// Whether this process runs a demo. Its nodes serve the page too, and none of them has the memory of the process to itself.
 pub(crate) static RUNS_DEMO: AtomicBool = AtomicBool::new(false);
-
-/// Unsent answers up to this size are bounded by the number of connections alone.
-const SMALL_ANSWER_BYTES: usize = 16 << 10;
 
 /// One HTTP listener with its node, role and limits. [`Frontend::serve`] accepts connections.
 pub struct Frontend {
@@ -45,6 +45,7 @@ pub struct Frontend {
     pub(crate) history: watch::Sender<History>,
     pub(crate) info: ServerInfo,
     pub(crate) limits: CurrentLimits,
+    pub(crate) room: Arc<ReplyRoom>,
 }
 
 /// What a listener serves beside the dashboard.
@@ -82,16 +83,29 @@ impl RequestOptions {
 
 /// A request that was sent to the node.
 pub(crate) struct PendingRequest<'a> {
+    frontend: &'a Frontend,
     response: oneshot::Receiver<Response>,
+    /// The request, if the node may drop its response for lack of room.
+    repeat: Option<Request>,
     /// The error if the node never responds.
     lost: fn() -> Problem,
     _permit: Permit<&'a Quota>,
 }
 
 impl PendingRequest<'_> {
-    /// Waits for the response.
+    /// Whether the node has answered.
+    pub(crate) fn is_answered(&self) -> bool {
+        !self.response.is_empty()
+    }
+
+    /// Waits for the response, and for room for it.
     pub(crate) async fn reply(self) -> Result<Response, Problem> {
-        self.response.await.map_err(|_| (self.lost)())
+        let response = self.response.await.map_err(|_| (self.lost)())?;
+        let is_dropped = response.body.refusal().and_then(Refusal::limit) == Some(Limit::HttpUnsentBytes);
+        let Some(request) = self.repeat.filter(|_| is_dropped) else { return Ok(response) };
+        Box::pin(self.frontend.take_turn(request.time_left_ms)).await?;
+        let claim = ReplyClaim { claim: CLAIM.get(), may_be_dropped: false };
+        self.frontend.node.submit(request, trace::current(), Some(claim)).await.map_err(|_| (self.lost)())
     }
 }
 
@@ -101,6 +115,7 @@ impl Frontend {
         let current = CurrentLimits::default();
         current.set(limits);
         Frontend {
+            room: node.reply_room(),
             node,
             role: Role::Clients,
             faults: None,
@@ -215,7 +230,24 @@ impl Frontend {
         let lost = if body.is_write() { outcome::write_lost } else { outcome::read_lost };
         let RequestOptions { deadline_ms, want_receipt } = options;
         let request = Request { number: 0, time_left_ms: deadline_ms, want_receipt, body };
-        Ok(PendingRequest { response: self.node.submit(request, trace::current()), lost, _permit: permit })
+        let repeat = ReplyRoom::may_repeat(&request.body).then(|| request.clone());
+        let claim = CLAIM.try_with(Arc::clone).ok();
+        let claim = claim.map(|claim| ReplyClaim { claim, may_be_dropped: repeat.is_some() });
+        let response = self.node.submit(request, trace::current(), claim);
+        Ok(PendingRequest { frontend: self, response, repeat, lost, _permit: permit })
+    }
+
+    /// Waits until the current request may build a large answer. Only a deadline of its client limits the wait.
+    async fn take_turn(&self, deadline_ms: u32) -> Result<(), Problem> {
+        let (claim, deadline) = (CLAIM.get(), Duration::from_millis(deadline_ms.into()));
+        tokio::time::timeout(if deadline_ms == 0 { Duration::MAX } else { deadline }, claim.take_turn())
+            .await
+            .map_err(|_| self.refuse_for(Limit::HttpUnsentBytes))
+    }
+
+    /// Waits before a write whose answer may have `bytes`, because that answer can't be dropped.
+    pub(crate) async fn wait_for_room(&self, bytes: usize, deadline_ms: u32) -> Result<(), Problem> {
+        if self.room.admits(bytes) { Ok(()) } else { Box::pin(self.take_turn(deadline_ms)).await }
     }
 
     /// Reserves memory for a body of `bytes`.
@@ -238,35 +270,17 @@ impl Frontend {
         })
     }
 
-    /// Reserves memory for an answer or a batch of events until it is sent. A small one needs none, and one above the limit takes
+    /// Reserves memory for a batch of events until it is sent. A small one needs none, and one above the limit takes
     /// all of it.
     pub(crate) fn reserve_unsent(&self, bytes: usize) -> Result<Option<Permit>, Problem> {
-        if bytes <= SMALL_ANSWER_BYTES {
+        if bytes <= ReplyRoom::SMALL_BYTES {
             return Ok(None);
         }
         let unsent = &self.limits.unsent;
-        Quota::take(Arc::clone(unsent), bytes.min(unsent.max()))
-            .map(Some)
-            .ok_or_else(|| self.refuse_for_unsent())
-    }
-
-    /// Refuses a write whose answer may be large while unsent answers fill their limit. Afterwards it would be too late for that.
-    pub(crate) fn check_unsent(&self) -> Result<(), Problem> {
-        if self.limits.unsent.used() < self.limits.unsent.max() {
-            Ok(())
-        } else {
-            Err(self.refuse_for_unsent())
-        }
-    }
-
-    /// Counts the answer to such a write.
-    pub(crate) fn force_unsent(&self, bytes: usize) -> Option<Permit> {
-        (bytes > SMALL_ANSWER_BYTES).then(|| Quota::force(Arc::clone(&self.limits.unsent), bytes))
-    }
-
-    fn refuse_for_unsent(&self) -> Problem {
-        self.refuse_for(Limit::HttpUnsentBytes)
-            .with_advice("Try again or resume the watch later, or raise http.bodies_bytes_max")
+        Quota::take(Arc::clone(unsent), bytes.min(unsent.max())).map(Some).ok_or_else(|| {
+            self.refuse_for(Limit::HttpUnsentBytes)
+                .with_advice("Resume the watch later, or raise http.bodies_bytes_max")
+        })
     }
 
     /// Counts a hit of `limit`, and returns its error.

@@ -34,6 +34,7 @@ mod access;
 mod admin;
 mod batch;
 mod body;
+mod claim;
 mod commands;
 mod condition;
 mod connection;
@@ -74,6 +75,7 @@ mod recording;
 mod recovering;
 mod repair;
 mod reply;
+mod reply_room;
 mod retry;
 mod routes;
 mod scan;
@@ -93,6 +95,7 @@ mod watch;
 mod write_timeout;
 
 pub use access::{Caller, LoginRefused, Security, current_client};
+pub use claim::ReplyClaim;
 pub use connection::{DRAIN_GRACE, Stop};
 pub use feed::{Feed, NodeEvent};
 pub use frontend::Frontend;
@@ -106,6 +109,7 @@ pub use node::{
 };
 pub use quota::{Permit, Quota};
 pub use recovering::recovering;
+pub use reply_room::{ReplyRoom, Turn};
 pub use token::Token;
 
 #[cfg(test)]

@@ -10,17 +10,29 @@ use quorate_types::{Limit, SpanId, Trace};
 use quorate_wire::{HotKeys, Request, Response, StorageReply, StorageRequest};
 use tokio::sync::oneshot;
 
+use crate::claim::ReplyClaim;
 use crate::feed::Feed;
 use crate::hosts::Hosts;
 use crate::names::Names;
+use crate::reply_room::ReplyRoom;
 
 /// The node that executes the requests: the server in production, a map in tests.
 ///
 /// The defaults are for `kvctl`, which forwards requests and has no health checks or metrics of its own.
 pub trait Node: Send + Sync + 'static {
     /// Starts `request`; the node assigns its number. If the sender is dropped, the node ended before it responded, and
-    /// a write may be applied. `trace` is passed on to replicas.
-    fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response>;
+    /// a write may be applied. `trace` is passed on to replicas, and `claim` counts the response.
+    fn submit(
+        &self,
+        request: Request,
+        trace: Option<Trace>,
+        claim: Option<ReplyClaim>,
+    ) -> oneshot::Receiver<Response>;
+
+    /// The memory for the large replies of all clients.
+    fn reply_room(&self) -> Arc<ReplyRoom> {
+        Arc::new(ReplyRoom::new(usize::MAX))
+    }
 
     /// The status of the cluster, with the answers that arrive within about a second. `None`: there is no cluster.
     fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>>;

@@ -42,6 +42,12 @@ impl Quota {
         self.used.load(Relaxed)
     }
 
+    /// Whether all of it is in use.
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        self.used() >= self.max()
+    }
+
     /// The limit, which is 0 at first.
     pub fn max(&self) -> usize {
         self.max.load(Relaxed)
@@ -50,6 +56,19 @@ impl Quota {
     /// Changes the limit.
     pub fn set_max(&self, max: usize) {
         self.max.store(max, Relaxed);
+    }
+}
+
+impl<Q: Deref<Target = Quota>> Permit<Q> {
+    /// How much it holds.
+    #[inline]
+    pub fn amount(&self) -> usize {
+        self.amount
+    }
+
+    /// Holds `amount` instead, even above the limit.
+    pub fn resize(&mut self, amount: usize) {
+        self.quota.used.fetch_add(amount.wrapping_sub(std::mem::replace(&mut self.amount, amount)), Relaxed);
     }
 }
 

@@ -26,7 +26,12 @@ impl Frontend {
 struct NoCluster;
 
 impl Node for NoCluster {
-    fn submit(&self, _: Request, _: Option<Trace>) -> oneshot::Receiver<Response> {
+    fn submit(
+        &self,
+        _: Request,
+        _: Option<Trace>,
+        _: Option<crate::ReplyClaim>,
+    ) -> oneshot::Receiver<Response> {
         oneshot::channel().1
     }
 

@@ -14,6 +14,7 @@ use tracing::{Instrument as _, Span, debug};
 
 use crate::access::Needs::{self, Login, Nothing, ObserveOrOperate};
 use crate::access::{self, USER};
+use crate::claim::{CLAIM, Claim};
 use crate::dashboard::SCHEMA;
 use crate::frontend::{Frontend, Role};
 use crate::node::Counter;
@@ -176,14 +177,12 @@ impl Listener {
 
     async fn answer(&self, request: Request, next: Next) -> Result<Response, Problem> {
         let request = head::checked(&self.frontend, request)?;
-        let path = request.uri().path();
-        let reads_keys = request.method() == Method::GET
-            && (path.starts_with("/api/v1/store") || path.starts_with("/api/v1/scan"));
-        match access::admit(self.needs(request.method(), path), &request) {
-            Ok(user) if reads_keys => {
-                body::count_until_sent(&self.frontend, USER.scope(user, next.run(request)).await).await
+        match access::admit(self.needs(request.method(), request.uri().path()), &request) {
+            Ok(user) => {
+                let room = &self.frontend.room;
+                let answer = async { body::count_until_sent(room, next.run(request).await).await };
+                Ok(USER.scope(user, CLAIM.scope(Claim::new(room), answer)).await)
             }
-            Ok(user) => Ok(USER.scope(user, next.run(request)).await),
             Err((problem, delay)) => {
                 if !delay.is_zero() {
                     tokio::time::sleep(delay).await;

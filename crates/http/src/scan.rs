@@ -9,6 +9,7 @@
 mod direction;
 mod filter;
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
@@ -28,7 +29,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use self::filter::Filter;
-use crate::frontend::{Frontend, RequestOptions, Shared};
+use crate::frontend::{Frontend, PendingRequest, RequestOptions, Shared};
 use crate::key::{self, BASE64URL};
 use crate::params::{self, Params};
 use crate::problem::Problem;
@@ -41,6 +42,8 @@ const LIMIT_DEFAULT: u64 = 1_000;
 const LIMIT_MAX: u64 = 10_000;
 /// Records of one page.
 const PAGE_LIMIT: u64 = 1_000;
+/// Keys whose siblings are read at a time.
+const SIBLING_READS_MAX: usize = 32;
 /// Bytes after which an answer ends.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Time after which an answer ends.
@@ -223,12 +226,25 @@ impl<'a> Scan<'a> {
         let has_siblings = !self.is_keys_only
             && !page.entries.is_empty()
             && self.frontend.has_siblings(self.scanner.query.keyspace);
+        let mut wanted = Vec::new();
         for (taken, (key, record)) in (1..).zip(&page.entries) {
-            if !self.filter.accepts(self.frontend, key, record)? {
-                continue;
+            if self.filter.accepts(self.frontend, key, record)? {
+                wanted.push((taken, key, record));
             }
+        }
+        // A page has only the newest value of each key.
+        let (mut unread, mut reads) = (wanted.iter().take(self.left as usize), VecDeque::new());
+        for &(taken, key, record) in &wanted {
             if has_siblings {
-                self.push_siblings(key).await?;
+                while reads.len() < SIBLING_READS_MAX
+                    && let Some((_, key, _)) = unread.next()
+                {
+                    reads.push_back(self.read_siblings(key));
+                }
+                // `requests_max` may have refused a read that was sent ahead.
+                let read =
+                    reads.pop_front().and_then(Result::ok).map_or_else(|| self.read_siblings(key), Ok)?;
+                self.push_siblings(key, read.reply().await?.body)?;
             } else if self.is_keys_only {
                 self.push(&Line { value: None, ..Line::of(key, record) });
             } else {
@@ -242,12 +258,14 @@ impl<'a> Scan<'a> {
         Ok(self.scanner.position().map(|(partition, after)| Cursor { partition, after }))
     }
 
-    /// Reads the key, as a page has only its newest value.
-    async fn push_siblings(&mut self, key: &Bytes) -> Result<(), Problem> {
+    fn read_siblings(&self, key: &Bytes) -> Result<PendingRequest<'a>, Problem> {
         let ScanQuery { keyspace, level, .. } = self.scanner.query;
         let body = RequestBody::CausalGet { keyspace, key: key.clone(), level, context: Box::default() };
-        let reply = self.frontend.call(body, RequestOptions::without_receipt(self.deadline_ms)).await?;
-        let ResponseBody::Siblings(all) = reply.body else { return Err(outcome::failure(&reply.body)) };
+        self.frontend.submit(body, RequestOptions::without_receipt(self.deadline_ms))
+    }
+
+    fn push_siblings(&mut self, key: &Bytes, body: ResponseBody) -> Result<(), Problem> {
+        let ResponseBody::Siblings(all) = body else { return Err(outcome::failure(&body)) };
         if let Some(newest) = all.values.first() {
             let line = json!(Line::of(key, &newest.to_record()));
             self.push(&siblings::with_members(line, &all, &self.frontend.node.names()));

@@ -11,7 +11,7 @@ use quorate_types::{CausalContext, KeyspaceId, Version};
 use quorate_wire::{ChangeId, Command, RequestBody, ResponseBody};
 
 use crate::accept::Format;
-use crate::body::{self, BufferedBody, Media};
+use crate::body::{self, Media};
 use crate::context::{CONTEXT, Seen};
 use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::json_request::{self, JsonRequest};
@@ -20,6 +20,7 @@ use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::read::{KeyRead, causal_context};
 use crate::reply::{self, KeyText, Text, WriteBody};
+use crate::reply_room::CountedBytes;
 use crate::value::{Encoding, JsonValue, checked_string};
 use crate::watch::long_poll;
 use crate::{condition, key};
@@ -84,6 +85,9 @@ pub(crate) async fn put(State(frontend): Shared, request: Request) -> Result<Res
     let body = body::read(&frontend, body).await?;
     let (key, value) = put_parts(&body, named, media)?;
     let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
+    if wanted != Some(Returning::Minimal) {
+        frontend.wait_for_room(value.len(), params.deadline_ms()?).await?;
+    }
     let mut response = write(&frontend, &parts, &params, &target, Some(value.clone())).await?;
     if wanted != Some(Returning::Minimal) {
         response = with_body(response, StatusCode::CREATED, &target.key, &value);
@@ -104,7 +108,7 @@ fn put_media(headers: &HeaderMap, named: Option<&Bytes>) -> Result<Media, Proble
     }
 }
 
-fn put_parts(body: &BufferedBody, named: Option<Bytes>, media: Media) -> Result<(Bytes, Bytes), Problem> {
+fn put_parts(body: &CountedBytes, named: Option<Bytes>, media: Media) -> Result<(Bytes, Bytes), Problem> {
     if media != Media::Json {
         return Ok((named.ok_or_else(no_key)?, checked_string(body.bytes.clone())?));
     }
@@ -116,7 +120,7 @@ fn put_parts(body: &BufferedBody, named: Option<Bytes>, media: Media) -> Result<
 }
 
 fn json_parts(
-    body: &BufferedBody,
+    body: &CountedBytes,
     named: Option<Bytes>,
 ) -> Result<(Bytes, JsonValue, Option<Encoding>), Problem> {
     let request = JsonRequest::of_body(&body.bytes, PUT_EXPECTED, VALUE_MEMBERS)?;

@@ -71,7 +71,6 @@ async fn send(
         let spec = names.specs.get(&keyspace).ok_or(Refusal::UnknownKeyspace);
         spec.and_then(|spec| program.prepare_transaction(spec)).map_err(|why| outcome::refused(&why))?;
     }
-    frontend.check_unsent()?;
     let executed = commands::execute(frontend, params, body).await?;
     transaction.result(&executed).ok_or_else(outcome::write_lost)?.map_err(|why| outcome::refused(&why))
 }

@@ -96,10 +96,10 @@ impl Drop for OpenWatch {
     fn drop(&mut self) {
         let body = self.watcher.close_request();
         // If this request fails, the node forgets the watch when it has been idle for long enough.
-        drop(
-            self.frontend
-                .node
-                .submit(Request { number: 0, time_left_ms: 0, want_receipt: false, body }, None),
-        );
+        drop(self.frontend.node.submit(
+            Request { number: 0, time_left_ms: 0, want_receipt: false, body },
+            None,
+            None,
+        ));
     }
 }

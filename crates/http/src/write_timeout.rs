@@ -3,22 +3,30 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep};
+
+use crate::reply_room::ReplyRoom;
 
 /// Wraps a stream, and fails a write that makes no progress for too long.
 pub(crate) struct WriteTimeout<S> {
     pub(crate) inner: S,
     timeout: Duration,
-    /// Runs while a write is blocked.
-    timer: Option<Pin<Box<Sleep>>>,
+    /// Whether other clients wait for the memory of its answer. It then has only [`ReplyRoom::STALLED_AFTER`].
+    is_blocking: Box<dyn Fn() -> bool + Send>,
+    /// While a write is blocked: when it times out, and the timer of the next check.
+    blocked: Option<(Instant, Pin<Box<Sleep>>)>,
 }
 
 impl<S: Unpin> WriteTimeout<S> {
-    pub(crate) fn new(inner: S, timeout: Duration) -> WriteTimeout<S> {
-        WriteTimeout { inner, timeout, timer: None }
+    pub(crate) fn new(
+        inner: S,
+        timeout: Duration,
+        is_blocking: Box<dyn Fn() -> bool + Send>,
+    ) -> WriteTimeout<S> {
+        WriteTimeout { inner, timeout, is_blocking, blocked: None }
     }
 
     /// The result of `write`, or an error if writes have been blocked for too long.
@@ -29,10 +37,17 @@ impl<S: Unpin> WriteTimeout<S> {
     ) -> Poll<io::Result<T>> {
         let polled = write(Pin::new(&mut self.inner), context);
         if polled.is_ready() {
-            self.timer = None;
+            self.blocked = None;
             return polled;
         }
-        let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(self.timeout)));
-        timer.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()))
+        let first_check = || Box::pin(tokio::time::sleep(self.timeout.min(ReplyRoom::STALLED_AFTER)));
+        let (end, timer) = self.blocked.get_or_insert_with(|| (Instant::now() + self.timeout, first_check()));
+        loop {
+            ready!(timer.as_mut().poll(context));
+            if Instant::now() >= *end || (self.is_blocking)() {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+            timer.as_mut().reset((*end).min(Instant::now() + ReplyRoom::STALLED_AFTER));
+        }
     }
 }

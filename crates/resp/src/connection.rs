@@ -431,6 +431,12 @@ impl Connection {
         self.kept_bytes() + self.input.taken_bytes() + self.pipeline.memory_bytes() + follow_up_bytes
     }
 
+    /// The part of that in replies which are not in the output yet.
+    #[inline]
+    pub fn building_bytes(&self) -> usize {
+        self.pipeline.building_bytes()
+    }
+
     /// Whether the oldest command is a paused `WAIT`, which needs [`Connection::on_tick`].
     #[inline]
     pub fn awaits_replicas(&self) -> bool {

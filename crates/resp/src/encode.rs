@@ -31,6 +31,11 @@ impl<'a> Writer<'a> {
         Writer { out, proto }
     }
 
+    /// Makes room for an array whose items take `bytes`, so that the buffer is not copied as it grows.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.out.reserve("*4294967295\r\n".len() + bytes);
+    }
+
     /// The reply of a command.
     pub(crate) fn reply(&mut self, reply: &Reply) {
         match reply {

@@ -84,6 +84,11 @@ impl Pipeline {
         self.output.len()
     }
 
+    #[inline]
+    pub(crate) fn building_bytes(&self) -> usize {
+        self.flow.buffered()
+    }
+
     /// The bytes of replies. Those of started requests count for the shard instead.
     #[inline]
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -413,10 +418,12 @@ impl Pipeline {
                 self.on_any_keys_response(id, body, context, effects);
             }
             Work::Scan(scan) => {
-                if scan.on_page(context.now.mono, request, body) {
+                self.flow.release_bytes(scan.found_bytes());
+                let is_complete = scan.on_page(context.now.mono, request, body);
+                self.flow.buffer(scan.found_bytes());
+                if is_complete {
                     let pages = scan.next_pages();
                     if pages.is_empty() {
-                        self.flow.buffer(scan.found_bytes());
                         self.flow.remove_barrier();
                     }
                     request_pages(position, pages, context, effects);

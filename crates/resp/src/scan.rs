@@ -41,6 +41,8 @@ const TIME_MAX: Duration = Duration::from_millis(500);
 const PAGES_AHEAD_MAX: usize = 16;
 /// The most keys that `DBSIZE` counts itself, and that a call reads as a range.
 const SMALL_STORE_KEYS: usize = 100_000;
+/// The keys that a call has found are kept in buffers of this size.
+const BUFFER_BYTES: usize = 64 << 10;
 /// `RANDOMKEY` chooses among this many keys or more. The first key alone would be as likely as the gap before it is long.
 const RANDOM_CHOICES: usize = 16;
 
@@ -75,10 +77,11 @@ pub(crate) struct Scan {
     exceeded: Option<Limit>,
 }
 
-/// The keys that a call has found. They share one buffer, because a short key is smaller than an allocation of its own.
+/// The keys that a call has found. They share buffers, because a short key is smaller than an allocation of its own. A single
+/// buffer would be copied as it grows.
 #[derive(Debug, Default)]
 struct Found {
-    bytes: Vec<u8>,
+    buffers: Vec<Vec<u8>>,
     lengths: Vec<u32>,
     /// Their size in a reply.
     reply_bytes: usize,
@@ -86,14 +89,22 @@ struct Found {
 
 impl Found {
     fn push(&mut self, key: &[u8]) {
-        self.bytes.extend_from_slice(key);
+        match self.buffers.last_mut() {
+            Some(last) if last.len() + key.len() <= BUFFER_BYTES => last.extend_from_slice(key),
+            _ => self.buffers.push(key.to_vec()),
+        }
         self.lengths.push(key.len() as u32);
         self.reply_bytes += listed_bytes(key);
     }
 
     fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        let mut rest = &self.bytes[..];
-        self.lengths.iter().map(move |len| rest.split_off(..*len as usize).expect("the lengths add up"))
+        let (mut buffers, mut rest) = (self.buffers.iter(), &[][..]);
+        self.lengths.iter().map(move |&len| {
+            while rest.len() < len as usize {
+                rest = buffers.next().expect("the lengths add up");
+            }
+            rest.split_off(..len as usize).expect("it is long enough")
+        })
     }
 }
 
@@ -364,7 +375,7 @@ impl Scan {
         if matches.is_none() {
             (self.end, self.exceeded) = (Some(Err(PATTERN_TOO_SLOW.to_string())), Some(Limit::MatchSteps));
         }
-        if matches? {
+        if matches? && !matches!(self.wanted.reply, ScanReply::Count { .. }) {
             self.found.push(key);
         }
         Some(())
@@ -378,7 +389,10 @@ impl Scan {
         match (&self.end, self.wanted.reply) {
             (Some(Ok(0)), ScanReply::Count { .. }) => w.count(self.seen as u64),
             (_, ScanReply::Count { estimate }) => w.count(estimate),
-            (Some(Ok(0)), ScanReply::Keys) => w.bulks(self.found.iter()),
+            (Some(Ok(0)), ScanReply::Keys) => {
+                w.reserve(self.found.reply_bytes);
+                w.bulks(self.found.iter());
+            }
             (Some(Ok(_)), ScanReply::Keys) => w.error(&KEYS_REPLY_TOO_LARGE.to_string()),
             (Some(Ok(cursor)), ScanReply::Page) => {
                 w.array(2);

@@ -44,7 +44,7 @@ pub(crate) mod thread;
 pub(crate) mod topology_log;
 mod unacknowledged;
 mod upgrade;
-mod value_limit;
+pub(crate) mod value_limit;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -52,7 +52,7 @@ use std::time::Duration;
 
 use quorate_auth::{Action, User};
 use quorate_coordinator::Origin;
-use quorate_http::{Names, NodeEvent};
+use quorate_http::{Names, NodeEvent, ReplyRoom};
 use quorate_node::{ActiveTopology, Drain, Event, PeerChange};
 use quorate_types::{ClusterId, Generation, Limit, NodeId, Refusal, SessionId};
 use quorate_wire::{BroadcastReply, ChannelRequest};
@@ -131,6 +131,7 @@ pub(crate) struct NodeState {
     pub(crate) descriptors: Descriptors,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) redis_clients: RedisClients,
+    pub(crate) reply_room: Arc<ReplyRoom>,
     pub(crate) referrals: Referrals,
     pub(crate) unacknowledged: Unacknowledged,
     pub(crate) span_ids: SpanIds,
@@ -196,6 +197,7 @@ impl NodeState {
             faults: FaultState::default(),
             counters: Arc::clone(&security.counters),
             redis_clients: RedisClients::default(),
+            reply_room: Arc::default(),
             unacknowledged: Unacknowledged::new(shards),
             release_memory,
             security,
@@ -209,6 +211,7 @@ impl NodeState {
         state.set_topology(&active);
         // These keep copies of settings, which a reload renews in the same way.
         state.client_limits.set(config);
+        state.size_reply_room();
         state.redis_clients.set_slow_request(config.log.slow_request);
         state
     }
@@ -264,6 +267,11 @@ impl NodeState {
     /// The memory that all Redis clients may hold together.
     pub(crate) fn clients_bytes_max(&self) -> usize {
         self.storage.budget.clients_bytes_max(self.settings.at_start().least_value_bytes_max())
+    }
+
+    /// Lets the memory for replies follow the budget.
+    pub(crate) fn size_reply_room(&self) {
+        self.reply_room.set_bytes(self.clients_bytes_max() / 2);
     }
 
     pub(crate) fn send_to_all(&self, message: impl Fn() -> ShardMessage) {

@@ -13,6 +13,7 @@ mod metrics;
 mod readiness;
 mod recovering;
 mod release_memory;
+mod reply_room;
 mod resp;
 mod restarts;
 mod serving;

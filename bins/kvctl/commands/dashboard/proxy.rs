@@ -62,7 +62,12 @@ impl Coordinators {
 }
 
 impl Node for Proxy {
-    fn submit(&self, request: Request, _: Option<Trace>) -> oneshot::Receiver<Response> {
+    fn submit(
+        &self,
+        request: Request,
+        _: Option<Trace>,
+        _: Option<quorate_http::ReplyClaim>,
+    ) -> oneshot::Receiver<Response> {
         let (mut sender, receiver) = oneshot::channel();
         let deadline = match request.time_left_ms {
             0 => self.session.timeout,

@@ -67,7 +67,12 @@ fn redis_error(body: &ResponseBody) -> String {
 struct Failing(ResponseBody);
 
 impl quorate_http::Node for Failing {
-    fn submit(&self, request: Request, _: Option<Trace>) -> oneshot::Receiver<Response> {
+    fn submit(
+        &self,
+        request: Request,
+        _: Option<Trace>,
+        _: Option<quorate_http::ReplyClaim>,
+    ) -> oneshot::Receiver<Response> {
         let (sender, receiver) = oneshot::channel();
         sender.send(Response { number: request.number, body: self.0.clone(), receipt: None }).unwrap();
         receiver

@@ -219,7 +219,12 @@ impl Node for FakeNode {
         SpanId::new(spans.to_be_bytes())
     }
 
-    fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response> {
+    fn submit(
+        &self,
+        request: Request,
+        trace: Option<Trace>,
+        _: Option<crate::ReplyClaim>,
+    ) -> oneshot::Receiver<Response> {
         let (answer, answered) = oneshot::channel();
         self.traces.lock().unwrap().push(trace);
         self.asked.lock().unwrap().push(request.clone());

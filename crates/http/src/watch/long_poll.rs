@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::OpenWatch;
 use super::expiry::EXPIRY_WAIT_MIN;
+use crate::claim::CLAIM;
 use crate::entity_tags::{EntityTag, entity_tags};
 use crate::frontend::Frontend;
 use crate::problem::Problem;
@@ -54,6 +55,7 @@ pub(crate) async fn answer(
         }
         // The value must not stay in memory during the wait.
         drop(reply);
+        CLAIM.with(|claim| claim.release());
         let watch = match &mut open {
             Some(watch) => watch,
             None => open.insert(watch_key(frontend, read)?),

@@ -4,6 +4,7 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use quorate_coordinator::Origin;
+use quorate_http::{ReplyClaim, Turn};
 use quorate_node::{DialFailure, Drain, Event, LinkLoss};
 use quorate_store::Changes;
 use quorate_types::{NodeId, Timestamp, Trace};
@@ -40,6 +41,8 @@ pub(crate) enum ShardMessage {
     RedisWritable(ConnectionId),
     /// Messages wait for this subscriber.
     RedisMessages(ConnectionId),
+    /// This client may repeat the reads whose responses lacked room.
+    RedisTurn(ConnectionId, Turn),
     /// Check the timeouts of Redis clients.
     RedisTimeouts,
     /// Close the Redis clients that the node can't serve.
@@ -48,6 +51,8 @@ pub(crate) enum ShardMessage {
     CountKeys(Arc<CountRequest>),
     /// All shards have added their keys to a count that this one has begun.
     KeysCounted(Arc<CountRequest>, Box<quorate_wire::BroadcastReply>),
+    /// The node to which all nodes of this data centre send their Sentinel clients.
+    Named(Option<NodeId>),
     /// Send this to the peers.
     ReportReadiness(Box<Readiness>),
     /// Another client asked to close this connection.
@@ -133,6 +138,9 @@ pub(crate) struct TakenChanges {
 #[derive(Debug)]
 pub(crate) struct HttpReply {
     pub(crate) response: oneshot::Sender<Response>,
+    /// The runtime of the thread that waits for it.
+    pub(crate) runtime: tokio::runtime::Handle,
+    pub(crate) claim: Option<ReplyClaim>,
     /// The span of log lines about the request; has its trace.
     pub(crate) span: Span,
     /// The client of a truncation or of a change of the topology.

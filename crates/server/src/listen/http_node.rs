@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use quorate_http::{
-    BoxFuture, ClusterHotKeys, Counter, Feed, InFlight, MetricsError, MetricsFuture, Names, Node,
-    TopologyStatus,
+    BoxFuture, ClusterHotKeys, Counter, Feed, InFlight, MetricsError, MetricsFuture, Names, Node, ReplyClaim,
+    ReplyRoom, TopologyStatus,
 };
 use quorate_status::ClusterStatus;
 use quorate_types::{Limit, SpanId, Trace};
 use quorate_wire::{Request, RequestBody, Response};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tracing::Span;
 
@@ -27,14 +28,23 @@ pub(crate) struct HttpNode {
 }
 
 impl Node for HttpNode {
-    fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response> {
+    fn submit(
+        &self,
+        request: Request,
+        trace: Option<Trace>,
+        claim: Option<ReplyClaim>,
+    ) -> oneshot::Receiver<Response> {
         let (response, received) = oneshot::channel();
         let shard = shard_for(&request.body, &self.state);
         let is_logged = matches!(request.body, RequestBody::Truncate { .. } | RequestBody::Admin(_));
         let client = is_logged.then(quorate_http::current_client).flatten().map(Box::new);
-        let reply = HttpReply { response, span: Span::current(), client };
+        let reply = HttpReply { response, runtime: Handle::current(), claim, span: Span::current(), client };
         self.state.inboxes[shard].push(ShardMessage::HttpRequest(Box::new(request), trace, reply));
         received
+    }
+
+    fn reply_room(&self) -> Arc<ReplyRoom> {
+        Arc::clone(&self.state.reply_room)
     }
 
     fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>> {

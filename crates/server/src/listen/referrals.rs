@@ -41,6 +41,8 @@ fn check(state: &NodeState) {
     let mut report = ranking.own_report();
     report.is_unusable = !is_ready && (state.shutdown.ends_soon() || outage.is_some());
     if let Some(addr) = config.sentinel_addr(&state.identity.name) {
+        let settled = ranking.settled(&peers);
+        state.send_to_all(|| ShardMessage::Named(settled));
         addr.clone_into(&mut report.sentinel_addr);
         publish(state, view(state, &ranking, &local));
     }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - all messages of one tick for one connection are one frame and one write (more only above [`FRAME_BYTES_WANTED`]);
-//! - nothing here waits: a read whose values don't fit into the client's queue is refused as overloaded, and a client that does not
+//! - nothing here waits: a read whose values don't fit into the client's queue or the [`ReplyRoom`] is refused as overloaded, and a client that does not
 //!   read is disconnected; a frame for a full link is dropped, its writes time out and become hints.
 
 use std::collections::HashMap;
@@ -12,15 +12,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_auth::{Principal, Rights};
+use quorate_http::{Permit, Quota, ReplyRoom};
 use quorate_node::{LinkId, NumberHasher};
 use quorate_transport::{FrameSink, SendError};
 use quorate_types::limits::{FRAME_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use quorate_types::{Limit, NodeId, ReadOutcome, Record, Refusal};
 use quorate_wire::{
-    AdminReply, Encode, Executed, FrameWriter, NodeStatus, Output, PageOutcome, PeerMessage, Reply, Response,
-    ResponseBody, Traffic, WireError,
+    AdminReply, Encode, Entries, Executed, FrameWriter, NodeStatus, Output, PageOutcome, PeerMessage, Reply,
+    Response, ResponseBody, Traffic, WireError,
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tracing::{error, warn};
 
@@ -56,16 +56,26 @@ pub(crate) fn drop_replies(executed: &mut Executed, bytes_max: usize) {
     };
 }
 
-/// The bytes of the values in the response to a read of a key or a page.
-fn value_bytes(body: &ResponseBody) -> usize {
+/// The bytes of the keys and values in a response that has changed nothing, and may therefore be dropped.
+pub(crate) fn read_bytes(body: &ResponseBody) -> Option<usize> {
     let of = |record: &Record| record.value.as_ref().map_or(0, Bytes::len);
-    match body {
+    let of_all =
+        |entries: &Entries| entries.iter().map(|(key, record)| key.len() + of(record)).sum::<usize>();
+    Some(match body {
         ResponseBody::Read(ReadOutcome::Found { record }) => of(record),
-        ResponseBody::Page(PageOutcome::Page { entries, .. }) => {
-            entries.iter().map(|(_, record)| of(record)).sum()
+        ResponseBody::Siblings(all) => all.values.iter().map(|sibling| sibling.value.len()).sum(),
+        ResponseBody::Page(PageOutcome::Page { entries, .. }) => of_all(entries),
+        ResponseBody::Page(PageOutcome::WithFurther { entries, further, .. }) => {
+            of_all(entries) + further.iter().map(|(_, entries)| of_all(entries)).sum::<usize>()
         }
-        _ => 0,
-    }
+        ResponseBody::Executed(it) if !it.is_written && it.publications().is_empty() => it.bytes(),
+        _ => return None,
+    })
+}
+
+/// Whether a frame of this size has a value above the default limit.
+fn is_large(bytes: usize) -> bool {
+    bytes > FRAME_BYTES_WANTED + VALUE_BYTES_DEFAULT
 }
 
 /// Marks the keyspaces in which `user` may not write, so that `kvctl dashboard` can hide its buttons for writes.
@@ -103,14 +113,14 @@ struct OpenConnection {
     writer: FrameWriter,
     reader: AbortHandle,
     kind: ConnectionKind,
-    /// `link_queue_bytes_max`. The transport has the higher limit that holds while `has_large_value`.
-    queue_bytes_max: usize,
+    /// `link_queue_bytes_max`, and the higher limit that holds while `has_large_value`.
+    queue_bytes_max: [usize; 2],
     /// Whether a frame with a large value was sent since the queue was last empty.
     has_large_value: bool,
-    /// The bytes by which the queues of all clients of the node together may exceed their limit.
-    allowance: Arc<Semaphore>,
-    /// The part of `allowance` that this connection has taken.
-    excess: Option<OwnedSemaphorePermit>,
+    /// Counts the next frame to a client as unsent, once that is large.
+    unsent: Option<Permit>,
+    /// What the queue would hold if the client had read nothing since the last check, unless it was empty then.
+    queued_if_stalled: Option<usize>,
 }
 
 impl OpenConnection {
@@ -153,41 +163,28 @@ impl OpenConnection {
     /// Whether values of so many `bytes` can be sent without filling the queue.
     fn has_room_for(&self, bytes: usize) -> bool {
         let wanted = self.sink.queued_bytes() + self.writer.bytes_len() + bytes + RESERVED_BYTES;
-        let may_exceed = bytes > FRAME_BYTES_WANTED + VALUE_BYTES_DEFAULT || self.has_large_value;
-        let allowed = || {
-            self.allowance.available_permits()
-                + self.excess.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
-        };
-        wanted <= self.queue_bytes_max || may_exceed && wanted <= self.queue_bytes_max + allowed()
+        wanted <= self.queue_bytes_max[usize::from(self.has_large_value || is_large(bytes))]
     }
 
     fn try_send(&mut self, frame: Bytes) -> Result<(), SendError> {
-        let (queued_bytes, queue_bytes_max) = (self.sink.queued_bytes(), self.queue_bytes_max);
-        self.has_large_value = frame.len() > FRAME_BYTES_WANTED + VALUE_BYTES_DEFAULT
-            || self.has_large_value && queued_bytes > 0;
-        let excess = (queued_bytes + frame.len()).saturating_sub(queue_bytes_max);
-        if excess > 0 && !(self.has_large_value && self.try_exceed(excess)) {
+        let queued_bytes = self.sink.queued_bytes();
+        self.has_large_value = is_large(frame.len()) || self.has_large_value && queued_bytes > 0;
+        let queue_bytes_max = self.queue_bytes_max[usize::from(self.has_large_value)];
+        if queued_bytes + frame.len() > queue_bytes_max {
             return Err(SendError::Full { queued_bytes, queue_bytes_max });
         }
+        self.queued_if_stalled = self.queued_if_stalled.map(|bytes| bytes + frame.len());
         self.sink.try_send(frame)
-    }
-
-    /// Whether the queue may exceed its limit by `bytes`. A client takes them from the allowance.
-    fn try_exceed(&mut self, bytes: usize) -> bool {
-        if matches!(self.kind, ConnectionKind::Link(..)) {
-            return true;
-        }
-        self.excess = None;
-        let take = |bytes| Arc::clone(&self.allowance).try_acquire_many_owned(bytes).ok();
-        self.excess = u32::try_from(bytes).ok().and_then(take);
-        self.excess.is_some()
     }
 
     fn flush(&mut self, id: u64, counters: &Counters) {
         if self.writer.is_empty() {
             return;
         }
-        let frame = self.writer.finish();
+        let mut frame = self.writer.finish();
+        if let Some(unsent) = self.unsent.take() {
+            frame = unsent.attach(frame);
+        }
         self.count(Traffic::BytesOut, frame.len());
         match (self.try_send(frame), &self.kind) {
             (Ok(()) | Err(SendError::Closed), _) => {}
@@ -209,8 +206,8 @@ pub(crate) struct ConnectionTable {
     open: HashMap<u64, OpenConnection, BuildHasherDefault<NumberHasher>>,
     /// Connections with a frame to send.
     dirty: Vec<u64>,
-    queue_bytes_max: usize,
-    allowance: Arc<Semaphore>,
+    queue_bytes_max: [usize; 2],
+    room: Arc<ReplyRoom>,
     counters: Arc<Counters>,
 }
 
@@ -218,9 +215,11 @@ impl ConnectionTable {
     pub(crate) fn new(
         counters: Arc<Counters>,
         queue_bytes_max: usize,
-        allowance: Arc<Semaphore>,
+        large_queue_bytes_max: usize,
+        room: Arc<ReplyRoom>,
     ) -> ConnectionTable {
-        ConnectionTable { open: HashMap::default(), dirty: Vec::new(), queue_bytes_max, allowance, counters }
+        let queue_bytes_max = [queue_bytes_max, large_queue_bytes_max];
+        ConnectionTable { open: HashMap::default(), dirty: Vec::new(), queue_bytes_max, room, counters }
     }
 
     pub(crate) fn add(
@@ -240,16 +239,26 @@ impl ConnectionTable {
                 kind,
                 queue_bytes_max: self.queue_bytes_max,
                 has_large_value: false,
-                allowance: Arc::clone(&self.allowance),
-                excess: None,
+                unsent: None,
+                queued_if_stalled: None,
             },
         );
     }
 
-    /// Returns the allowance of the clients whose queues are within their limit again.
-    pub(crate) fn release_allowance(&mut self) {
-        for open in self.open.values_mut() {
-            open.excess.take_if(|_| open.sink.queued_bytes() <= open.queue_bytes_max);
+    /// Closes the clients that hold room which others need, and have read nothing since the last call. Call it once a second.
+    pub(crate) fn close_stalled(&mut self) {
+        for (id, open) in self.open.iter_mut().filter(|(_, it)| matches!(it.kind, ConnectionKind::Client(..)))
+        {
+            let queued = Some(open.sink.queued_bytes()).filter(|bytes| *bytes > ReplyRoom::SMALL_BYTES);
+            let before = std::mem::replace(&mut open.queued_if_stalled, queued);
+            if queued.is_some() && queued == before && self.room.is_blocked() {
+                self.counters.hits.add(Limit::LinkQueueBytes);
+                warn!(
+                    connection = id,
+                    "closed: the client does not read its responses, and others need their memory"
+                );
+                open.sink.reset();
+            }
         }
     }
 
@@ -311,8 +320,8 @@ impl ConnectionTable {
     pub(crate) fn respond(&mut self, id: ConnectionId, mut response: Response) {
         let Some(open) = self.open.get_mut(&id.0) else { return };
         open.finish_request();
-        if let bytes @ REFUSABLE_BYTES_MIN.. = value_bytes(&response.body)
-            && !open.has_room_for(bytes)
+        if let Some(bytes @ REFUSABLE_BYTES_MIN..) = read_bytes(&response.body)
+            && !(open.has_room_for(bytes) && self.room.admits(bytes + open.sink.queued_bytes()))
         {
             // Its client then sends fewer requests at a time, and repeats this one.
             self.counters.hits.add(Limit::LinkQueueBytes);
@@ -340,6 +349,10 @@ impl ConnectionTable {
                 body => *body = ResponseBody::refused(Refusal::Exhausted { what: "frame_bytes_max".into() }),
             }
             let _ = open.push(id.0, &response, &mut self.dirty, &self.counters);
+        }
+        if open.writer.bytes_len() > ReplyRoom::SMALL_BYTES {
+            let unsent = open.unsent.get_or_insert_with(|| Quota::force(Arc::clone(&self.room.unsent), 0));
+            unsent.resize(open.writer.bytes_len());
         }
     }
 

@@ -88,6 +88,8 @@ pub(crate) struct ShardLoop {
     /// Requests that another shard had no space for; kept to reuse its memory.
     pub(crate) refused: Vec<Origin>,
     pub(crate) draining: Draining,
+    /// Whether large replies lacked room when this tick began.
+    pub(crate) is_room_short: bool,
     pub(crate) meter: Meter,
     pub(crate) key_sample: KeySample,
     pub(crate) largest_keys: LargestKeys,

@@ -94,7 +94,8 @@ impl ShardThread {
             connections: ConnectionTable::new(
                 Arc::clone(&state.counters),
                 limits.link_queue_bytes_max.0 as usize,
-                Arc::clone(&state.security.client_queue_allowance),
+                crate::state::value_limit::large_link_queue_bytes_max(config),
+                Arc::clone(&state.reply_room),
             ),
             broadcasts: Broadcasts::new(Arc::clone(&state)),
             logged_requests: std::collections::BTreeMap::new(),
@@ -114,6 +115,7 @@ impl ShardThread {
             effects: Effects::new(),
             refused: Vec::new(),
             draining: Draining::No,
+            is_room_short: false,
             meter: Meter::new(&state.info.topology().view().keyspaces, &levels),
             key_sample: KeySample::new(),
             largest_keys: LargestKeys::default(),

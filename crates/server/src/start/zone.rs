@@ -47,7 +47,13 @@ async fn ask(state: &NodeState, zone: &str) -> Result<(), String> {
     let body = RequestBody::Admin(Box::new(Admin::apply(RandomState::new().hash_one(zone), change)));
     let request = Request { number: 0, want_receipt: false, time_left_ms: 0, body };
     let (response, received) = oneshot::channel();
-    let reply = HttpReply { response, span: Span::none(), client: None };
+    let reply = HttpReply {
+        response,
+        runtime: tokio::runtime::Handle::current(),
+        claim: None,
+        span: Span::none(),
+        client: None,
+    };
     state.inboxes[0].push(ShardMessage::HttpRequest(Box::new(request), None, reply));
     match &received.await.map(|response| response.body) {
         Ok(ResponseBody::Admin(reply)) if matches!(**reply, AdminReply::Applied(_)) => Ok(()),

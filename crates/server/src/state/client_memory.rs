@@ -1,7 +1,8 @@
 //! The memory that each Redis client holds, and which clients to close when all together hold too much.
 //!
-//! Clients that have made no progress for [`STALLED_AFTER`] go first. Within each of the two groups, the order is by memory times
-//! the time without progress. So even in a sudden burst, a client that reads its replies outlasts smaller ones that don't.
+//! The limit is for the clients that have stalled, and for subscribers, whose messages can't wait for room. They are closed in that
+//! order, and within each group by memory times the time without progress. The other clients wait for room, and are closed only
+//! if all together hold twice as much.
 //!
 //! Invariant: a client that was chosen counts as holding nothing from then on. Otherwise more would be closed while its shard
 //! has not got to it yet.
@@ -9,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_http::ReplyRoom;
 use quorate_types::Mono;
 
-const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// A shorter time without progress is that of any working client, and counts as this long.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
@@ -23,12 +24,12 @@ pub(crate) struct Holding {
     pub(crate) idle_since: Option<Mono>,
 }
 
-impl Holding {
-    /// The client with the highest rank is closed first.
-    fn rank(self, now: Mono) -> (bool, u128) {
-        let idle = self.idle_since.map_or(Duration::ZERO, |since| now.since(since));
-        (idle >= STALLED_AFTER, self.bytes as u128 * idle.max(PAUSE_MIN).as_millis())
-    }
+/// The later groups are closed first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    Working,
+    Subscribed,
+    Stalled,
 }
 
 /// The bytes of the commands and replies of each connection.
@@ -63,7 +64,7 @@ impl ClientMemory {
         self.chosen.remove(&client);
     }
 
-    /// Chooses clients to close, until the others hold at most `bytes_max`. `subscribers` are further bytes of some clients.
+    /// Chooses clients to close, until the others are within `bytes_max`. `subscribers` are further bytes of some clients.
     /// Returns the chosen ones, each with its bytes. O(n log n).
     pub(crate) fn choose(
         &mut self,
@@ -71,16 +72,23 @@ impl ClientMemory {
         subscribers: impl Iterator<Item = (u64, usize)>,
         bytes_max: usize,
     ) -> Vec<(u64, usize)> {
-        let mut all = self.by_client.clone();
+        let mut all: BTreeMap<_, _> =
+            self.by_client.iter().map(|(id, it)| (*id, (Group::Working, *it))).collect();
         for (client, bytes) in subscribers {
-            all.entry(client).or_default().bytes += bytes;
+            let holding = all.remove(&client).map_or_else(Holding::default, |(_, holding)| holding);
+            all.insert(client, (Group::Subscribed, Holding { bytes: holding.bytes + bytes, ..holding }));
         }
-        let mut left: usize = all.values().map(|holding| holding.bytes).sum();
-        let mut all: Vec<(u64, Holding)> = all.into_iter().collect();
-        all.sort_unstable_by_key(|(_, holding)| holding.rank(now));
-        let mut chosen = Vec::new();
-        while let Some((client, Holding { bytes, .. })) = all.pop_if(|_| left > bytes_max) {
-            left -= bytes;
+        let rank = |(client, (group, Holding { bytes, idle_since }))| {
+            let idle = idle_since.map_or(Duration::ZERO, |since| now.since(since));
+            let group = if idle >= ReplyRoom::STALLED_AFTER { Group::Stalled } else { group };
+            (group, bytes as u128 * idle.max(PAUSE_MIN).as_millis(), client, bytes)
+        };
+        let mut all: Vec<_> = all.into_iter().map(rank).collect();
+        all.sort_unstable();
+        let sum = |least| all.iter().filter(|it| it.0 >= least).map(|it| it.3).sum::<usize>();
+        let (mut left, mut limited, mut chosen) = (sum(Group::Working), sum(Group::Subscribed), Vec::new());
+        while let Some((.., client, bytes)) = all.pop_if(|_| limited > bytes_max || left / 2 > bytes_max) {
+            (left, limited) = (left - bytes, limited.saturating_sub(bytes));
             self.set(client, Holding::default());
             self.chosen.insert(client);
             chosen.push((client, bytes));
@@ -126,9 +134,18 @@ mod tests {
         for (client, bytes) in [(1, 50), (2, 40), (3, 10)] {
             memory.set(client, working(bytes));
         }
-        assert_eq!(memory.choose(NOW, [(3, 60), (4, 5)].into_iter(), 50), [(3, 70), (1, 50)]);
+        assert_eq!(memory.choose(NOW, [(3, 60), (4, 5)].into_iter(), 50), [(3, 70)]);
+        assert_eq!(memory.choose(NOW, std::iter::empty(), 40), [(1, 50)]);
         memory.set(1, working(80));
         assert_eq!(memory.bytes(), 40);
         assert_eq!(memory.choose(NOW, [(4, 5)].into_iter(), 50), []);
+    }
+
+    #[test]
+    fn many_small_subscribers_are_closed_before_their_publisher() {
+        let mut memory = ClientMemory::default();
+        memory.set(0, working(500));
+        let chosen = memory.choose(NOW, (1..=110).map(|client| (client, 10)), 1_000);
+        assert_eq!(chosen, (101..=110).rev().map(|client| (client, 10)).collect::<Vec<_>>());
     }
 }

@@ -59,8 +59,6 @@ pub(crate) struct Security {
     pub(crate) counters: Arc<Counters>,
     pub(crate) audit: Audit,
     pub(crate) tcp: Tcp,
-    /// The bytes by which the send queues of all native clients together may exceed `link_queue_bytes_max`.
-    pub(crate) client_queue_allowance: Arc<Semaphore>,
     pub(crate) clients: OpenConnections,
     pub(crate) links: OpenConnections,
     /// Held while an outgoing link is replaced.
@@ -78,9 +76,7 @@ pub(crate) struct Security {
 impl Security {
     pub(crate) fn new(policy: Policy, audit: Audit, counters: Arc<Counters>) -> Security {
         let link_queue_bytes_max = large_link_queue_bytes_max(&policy.config);
-        let allowance = link_queue_bytes_max - policy.config.limits.link_queue_bytes_max.0 as usize;
         Security {
-            client_queue_allowance: Arc::new(Semaphore::new(allowance.min(Semaphore::MAX_PERMITS))),
             policy: watch::Sender::new(Arc::new(policy)),
             counters,
             audit,

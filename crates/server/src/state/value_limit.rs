@@ -101,7 +101,7 @@ impl ValueLimit {
 
 /// The limit of a send queue that has large values: room for as many of them as it has for values of 1 MiB, within half of
 /// `clients_bytes_max`.
-pub(super) fn large_link_queue_bytes_max(config: &Config) -> usize {
+pub(crate) fn large_link_queue_bytes_max(config: &Config) -> usize {
     let budget = MemoryBudget::of_this_machine(config.limits.memory_bytes_max.0, 1);
     let bytes = config.limits.link_queue_bytes_max.0;
     let scaled = bytes * u64::from(config.own_value_limit(budget.bytes()).bytes) / VALUE_BYTES_DEFAULT as u64;

@@ -52,6 +52,7 @@ impl ShardLoop {
     /// Handles messages up to the limits of a tick. Returns whether more are left.
     pub(super) fn take_messages(&mut self, now: Now) -> bool {
         self.state.inboxes[self.index].take(&mut self.messages);
+        self.is_room_short = self.state.reply_room.is_short();
         let mut taken = Taken { messages: self.take_redis_requests(now), bytes: 0 };
         while !taken.is_enough() {
             let Some(message) = self.messages.pop_front() else { break };
@@ -105,6 +106,7 @@ impl ShardLoop {
             ShardMessage::RedisConnected(client) => self.redis.on_connected(*client),
             ShardMessage::RedisWritable(connection) => self.redis.on_writable(connection),
             ShardMessage::RedisMessages(connection) => self.redis.deliver(connection),
+            ShardMessage::RedisTurn(connection, turn) => self.redis.on_turn(connection, turn),
             ShardMessage::RedisTimeouts => self.redis.check_timeouts(),
             ShardMessage::RedisLoginFailed(connection, number) => {
                 self.redis.on_driver_reply((connection, number), &DriverReply::LoginFailed);
@@ -112,6 +114,7 @@ impl ShardLoop {
             ShardMessage::PolicyChanged => self.follow_policy(now),
             ShardMessage::LimitsChanged => self.follow_limits(now),
             ShardMessage::RedisOutage => self.redis.close_unserved(),
+            ShardMessage::Named(node) => self.shard.prefer_runner(node),
             ShardMessage::ReportReadiness(report) => self.report_readiness(report),
             ShardMessage::RedisKill(connection) => self.redis.kill(connection),
             ShardMessage::RedisTooLarge(connection, bytes) => self.redis.close_for_memory(connection, bytes),
@@ -172,7 +175,13 @@ impl ShardLoop {
     fn on_heartbeat(&mut self, now: Now) {
         self.key_sample.on_second(now.mono);
         self.redis.sweep_read_cache();
+        self.shard.sweep_kept_values(self.state.storage.budget.read_cache_bytes_max());
+        self.connections.close_stalled();
+        if self.state.reply_room.is_blocked() {
+            self.redis.close_stalled();
+        }
         if self.index == 0 {
+            self.state.size_reply_room();
             self.share_health(now);
         }
     }
@@ -373,6 +382,9 @@ impl ShardLoop {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "a call copies the request once more")]
     fn start(&mut self, now: Now, origin: Origin, request: Request, trace: Option<Trace>) {
+        if self.is_room_short || self.start_queue.exceeds_value_room() {
+            self.redis.keep_repeatable(&origin, &request);
+        }
         match owner(&request.body, &self.state, self.index) {
             Some(shard) if shard == self.index => match trace {
                 None => self.shard.on_request(now, origin, request, &mut self.effects),

@@ -57,6 +57,7 @@ impl ShardLoop {
         self.broadcasts.advance(self.now.mono, self.shard.delays(), &mut self.redis, &mut self.connections);
         self.connections.flush();
         self.redis.flush();
+        self.http_requests.flush();
         if !self.effects.hints.is_empty() {
             let commands = std::mem::take(&mut self.effects.hints);
             // Fails only if the node is ending.

@@ -26,7 +26,6 @@ impl ShardLoop {
             .large_bytes(self.state.clock.mono())
             .max(self.state.storage.large_value_bytes());
         self.start_queue.set_large_bytes(bytes);
-        self.connections.release_allowance();
     }
 
     /// A peer has dialled. It gets the limit before the first pong, so it knows that by the time it counts this node as up.

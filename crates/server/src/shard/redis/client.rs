@@ -11,6 +11,7 @@ use quorate_types::{Limit, Mono};
 use quorate_wire::Traffic;
 use tokio::task::AbortHandle;
 
+use super::connections::room::RepeatableReads;
 use super::pipelines::Pipeline;
 use super::reader::ReadControl;
 use crate::connection_id::ConnectionId;
@@ -55,6 +56,10 @@ pub(super) struct RedisClient {
     pub(super) partial_command: PartialCommand,
     /// The memory that the node knows it to hold.
     pub(super) reported: Holding,
+    /// Its parts of the node's memory for replies.
+    pub(super) building: Permit,
+    pub(super) unsent: Permit,
+    pub(super) repeatable: Option<Box<RepeatableReads>>,
     /// When it last sent something, or its socket took replies.
     pub(super) last_progress: Mono,
     /// Whether it is not read from, because it does not read its replies and its commands have no space.
@@ -82,6 +87,10 @@ pub(super) struct Closing {
     pub(super) silent_since: Mono,
 }
 
+fn in_steps(bytes: usize) -> usize {
+    bytes / MEMORY_STEP_BYTES * MEMORY_STEP_BYTES
+}
+
 impl RedisClient {
     /// Whether one of its timeouts may expire.
     pub(super) fn has_timeout(&self) -> bool {
@@ -92,7 +101,7 @@ impl RedisClient {
     }
 
     pub(super) fn holding(&self) -> Holding {
-        let bytes = self.machine.memory_bytes() / MEMORY_STEP_BYTES * MEMORY_STEP_BYTES;
+        let bytes = in_steps(self.machine.memory_bytes());
         Holding { bytes, idle_since: (bytes > 0 && !self.waits_for_node()).then_some(self.last_progress) }
     }
 
@@ -105,6 +114,14 @@ impl RedisClient {
 
     pub(super) fn memory_has_changed(&self) -> bool {
         self.holding() != self.reported
+            || self.reported.bytes > 0 && self.building.amount() != in_steps(self.machine.building_bytes())
+    }
+
+    /// Updates what the node knows of its memory.
+    pub(super) fn count_memory(&mut self) {
+        self.reported = self.holding();
+        self.unsent.resize(in_steps(self.machine.output().len()));
+        self.building.resize(in_steps(self.machine.building_bytes()));
     }
 
     /// Counts the bytes of its commands, and lets its reader go on if more are useful and have space. `false`: there is no

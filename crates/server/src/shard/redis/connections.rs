@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
+use quorate_http::Quota;
 use quorate_node::{ActiveTopology, NumberHasher, SERIAL_SHARE};
 use quorate_resp::{Connection, DriverReply, DriverRequest, Effects, SubscriptionChange};
 use quorate_transport::Socket;
@@ -48,6 +49,7 @@ mod drain;
 mod key_reports;
 mod memory;
 mod outage;
+pub(super) mod room;
 mod subscribers;
 mod timeouts;
 
@@ -97,6 +99,14 @@ pub(crate) struct RedisConnections {
     share: Option<usize>,
     /// The same for the clients of serial keyspaces, while those are busy.
     serial_share: Option<usize>,
+}
+
+#[inline]
+fn with_origin(id: ConnectionId, request: Request) -> (Origin, Request) {
+    (
+        Origin { connection: id.0, session: SessionId::NONE, number: request.number, tag: Tag::default() },
+        request,
+    )
 }
 
 impl RedisConnections {
@@ -258,6 +268,9 @@ impl RedisConnections {
             pipeline: Pipeline::default(),
             partial_command: PartialCommand::new(&clients.partial_commands),
             reported: Holding::default(),
+            building: Quota::force(Arc::clone(&self.state.reply_room.building), 0),
+            unsent: Quota::force(Arc::clone(&self.state.reply_room.unsent), 0),
+            repeatable: None,
             last_progress: self.now.mono,
             is_read_stopped: false,
             has_messages: false,
@@ -280,7 +293,9 @@ impl RedisConnections {
         client.last_progress = self.now.mono;
         client.pipeline.on_input();
         client.tracked.counters.add(Traffic::BytesIn, bytes.len());
-        client.machine.set_share(self.share, self.serial_share);
+        if client.repeatable.is_none() {
+            client.machine.set_share(self.share, self.serial_share);
+        }
         client.machine.on_bytes(self.now, bytes, &mut self.effects);
         self.carry_out(id);
     }
@@ -302,6 +317,9 @@ impl RedisConnections {
             self.close_if_unserved(id);
         }
         let Some(client) = self.open.get_mut(&id.0) else { return self.publish_for_closed(id, &response) };
+        if client.repeatable.is_some() {
+            return self.on_repeatable_response(id, response);
+        }
         if let Some(change) = client.changing.take() {
             return self.on_changed(id, *change, &response);
         }
@@ -339,9 +357,7 @@ impl RedisConnections {
             self.report_access(id);
         }
         let requested = self.effects.asks.len();
-        let origin =
-            |number| Origin { connection: id.0, session: SessionId::NONE, number, tag: Tag::default() };
-        self.requests.extend(self.effects.asks.drain(..).map(|request| (origin(request.number), request)));
+        self.requests.extend(self.effects.asks.drain(..).map(|request| with_origin(id, request)));
         let Some(client) = self.open.get_mut(&id.0) else { return };
         client.pipeline.on_requests(requested);
         if std::mem::take(&mut self.effects.client_info_changed) {

@@ -30,6 +30,10 @@ impl Pipeline {
         self.unanswered += count;
     }
 
+    pub(super) fn unanswered(&self) -> usize {
+        self.unanswered
+    }
+
     pub(super) fn on_response(&mut self) {
         self.unanswered = self.unanswered.saturating_sub(1);
     }

@@ -1,11 +1,9 @@
 //! What Redis clients learn about each other, and the replies that only a single node can give exactly.
 
 use std::fmt::Write as _;
-use std::io::Read;
 use std::time::Duration;
 
 use super::{Client, Cluster, poll};
-use crate::tests::http::{connect, send};
 
 const SINGLE: &str = "[server]\nshards = 1\n[[keyspace]]\nn = 1\nserial = true\n";
 
@@ -118,28 +116,4 @@ fn a_refusal_says_unknown_command_only_if_redis_7_2_would() {
             "{reply}"
         );
     }
-}
-
-#[test]
-fn a_write_over_http_is_refused_before_it_runs_while_the_answers_to_others_are_unsent() {
-    let cluster = Cluster::start(1, &format!("{SINGLE}[http]\nbodies_bytes_max = \"8MiB\"\n"));
-    let (addr, mut client) = (cluster.http_addr("n1"), Client::new(cluster.resp_addr("n1")));
-    assert_eq!(send(addr, "PUT /api/v1/store/page", &"x".repeat(1_000_000)).0, 201);
-    let body = format!(r#"[["APPEND","page","x"]{}]"#, r#",["GET","page"]"#.repeat(8));
-    let request = format!(
-        "POST /api/v1/commands HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    let mut stuck = Vec::new();
-    let refusal = loop {
-        let (mut stream, mut start) = (connect(addr), [0; 12]);
-        std::io::Write::write_all(&mut stream, request.as_bytes()).unwrap();
-        stream.read_exact(&mut start).unwrap();
-        if !start.ends_with(b"200") || stuck.len() == 8 {
-            break start;
-        }
-        stuck.push(stream);
-    };
-    assert_eq!(&refusal, b"HTTP/1.1 429");
-    client.assert_reply("STRLEN page", &format!(":{}\r\n", 1_000_000 + stuck.len()));
 }

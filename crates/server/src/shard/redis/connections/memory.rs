@@ -11,7 +11,7 @@ impl RedisConnections {
     /// Reports what a client holds now. This may close any client, also that one.
     pub(super) fn report_memory(&mut self, id: ConnectionId) {
         let Some(client) = self.open.get_mut(&id.0) else { return };
-        client.reported = client.holding();
+        client.count_memory();
         self.state.redis_clients.set_memory(id, client.reported);
         self.enforce_memory_limit();
     }
