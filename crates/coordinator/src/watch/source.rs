@@ -122,6 +122,8 @@ pub(super) struct Source {
     /// When its last whole pass was requested, and the partitions of that pass.
     pub(super) last_pass: Moment,
     covered: Partitions,
+    /// Those of them that it may have got during that pass. It lists them once more, because the position is of the first page.
+    pub(super) gained: Partitions,
     pub(super) last_answer: Option<LastAnswer>,
     /// The last truncation that it had at its last answer.
     pub(super) mark: Option<TruncationMark>,
@@ -141,6 +143,7 @@ impl Source {
             is_opening: false,
             last_pass: Moment::default(),
             covered: Partitions::default(),
+            gained: Partitions::default(),
             last_answer: None,
             mark: None,
             pass: None,
@@ -278,7 +281,9 @@ impl Source {
             return false;
         }
         if let Some(covered) = pass.covered {
-            self.covered = covered;
+            let earlier = std::mem::replace(&mut self.covered, covered).without(&self.gained);
+            let is_of_one_epoch = page.position.epoch == pass.position.epoch;
+            self.gained = if is_of_one_epoch { Partitions::default() } else { self.covered.without(&earlier) };
         }
         self.last_pass = Moment { requests: pass.request, epoch: pass.position.epoch };
         (self.positions.reported, self.is_opening, self.needs_events) = (Some(pass.position), false, false);

@@ -236,7 +236,9 @@ impl Sources {
         }
         let partitions: Vec<_> =
             page.keys.iter().map(|it| cx.topology.ring().token(&it.key).partition()).collect();
-        let listed = source.new_among(&self.scope.set_of(&partitions));
+        let partitions = self.scope.set_of(&partitions);
+        let mut listed = source.new_among(&partitions);
+        listed.add(&partitions.and(&source.gained));
         source.unproven.listed.add(&listed);
         listed
     }
