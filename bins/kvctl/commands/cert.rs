@@ -19,7 +19,7 @@ use crate::cluster::endpoints::config_file;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::files::refused;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::wall_ms;
 use issuing::{Authority, CHANGE_THE_CA, Holder, NODE_LIFETIME_MAX, Pair};
 
@@ -292,8 +292,7 @@ fn checked_name(name: &str) -> Result<&str, Answer> {
 
 /// The certificates in these files.
 fn listing(verb: &str, files: &[PathBuf], note: &str) -> Result<Answer, Answer> {
-    let mut table =
-        Table::new(&["file", "for", "cluster", "expires", "hosts"].map(|name| (name, Side::Left)));
+    let mut table = Table::default().left(&["file", "for", "cluster", "expires", "hosts"]);
     let mut rows = Vec::new();
     for file in files {
         for (certificate, _) in summary::read(file)? {

@@ -11,7 +11,6 @@ use crate::cluster::hot_keys::{ask_all, check_failures};
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
-use crate::output::table::Side::{Left, Right};
 use crate::output::table::Table;
 use crate::output::text::{bytes, count};
 
@@ -37,9 +36,9 @@ pub async fn clients(session: &Session, args: &ClientsArgs) -> Result<Answer, An
     }
     let mut rates: Vec<_> = rates.into_iter().filter(|(_, it)| it.iter().any(|rate| *rate > 0.0)).collect();
     rates.sort_by(|(_, a), (_, b)| b[0].total_cmp(&a[0]));
-    let numbers = ["REQUESTS/S", "ERRORS/S", "IN/S", "OUT/S"].map(|title| (title, Right));
-    let names = ["USER", "HOST", "PROTOCOL", "NAME"].map(|title| (title, Left));
-    let (mut table, mut rows) = (Table::new(&[numbers, names].concat()), Vec::new());
+    let numbers = ["REQUESTS/S", "ERRORS/S", "IN/S", "OUT/S"];
+    let mut table = Table::default().right(&numbers).left(&["USER", "HOST", "PROTOCOL", "NAME"]);
+    let mut rows = Vec::new();
     for (ClientKey { user, host, protocol, name }, rates) in rates {
         let [requests, errors, bytes_in, bytes_out] = rates.map(|rate| rate.ceil() as u64);
         rows.push(json!({

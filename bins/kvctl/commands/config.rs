@@ -12,7 +12,7 @@ use crate::cli::{ConfigVerb, Global};
 use crate::cluster::endpoints::config_file;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::counted;
 
 /// Does what `verb` asks for.
@@ -151,7 +151,7 @@ fn replica_rows(config: &Config, file_origin: &str) -> Vec<[String; 3]> {
 /// The values in use; with their origins if that of the file is given.
 fn shown(config: &Config, file_origin: Option<&str>) -> Answer {
     let columns = if file_origin.is_some() { 3 } else { 2 };
-    let mut table = Table::new(&["KEY", "VALUE", "ORIGIN"].map(|name| (name, Side::Left))[..columns]);
+    let mut table = Table::default().left(&["KEY", "VALUE", "ORIGIN"][..columns]);
     let mut rows: Vec<Value> = Vec::new();
     let values = config
         .shown()

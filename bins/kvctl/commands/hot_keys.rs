@@ -12,7 +12,6 @@ use crate::cluster::hot_keys::{check_failures, gather};
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
-use crate::output::table::Side::{Left, Right};
 use crate::output::table::Table;
 use crate::output::text::{Names, bytes, count, counted, json_bytes};
 
@@ -45,13 +44,7 @@ fn busiest_text(keys: &HotKeys, names: &Names) -> String {
         1..100 => format!("{:.1}", requests as f64 / seconds as f64),
         _ => count(requests / seconds),
     };
-    let mut table = Table::new(&[
-        ("SHARE", Right),
-        ("READS/S", Right),
-        ("WRITES/S", Right),
-        ("KEYSPACE", Left),
-        ("KEY", Left),
-    ]);
+    let mut table = Table::default().right(&["SHARE", "READS/S", "WRITES/S"]).left(&["KEYSPACE", "KEY"]);
     for key in &keys.busiest {
         let share = format!("{:.1}%", 100.0 * key.requests() as f64 / keys.requests.max(1) as f64);
         table.row([
@@ -70,7 +63,7 @@ fn busiest_text(keys: &HotKeys, names: &Names) -> String {
 }
 
 fn largest_text(keys: &HotKeys, names: &Names) -> String {
-    let mut table = Table::new(&[("SIZE", Right), ("KEYSPACE", Left), ("KEY", Left)]);
+    let mut table = Table::default().right(&["SIZE"]).left(&["KEYSPACE", "KEY"]);
     for key in &keys.largest {
         let size = key.elements.map_or_else(|| bytes(key.bytes), |elements| counted(elements, "element"));
         table.row([size, names.keyspace(key.name.keyspace), key_text(&key.name)]);

@@ -17,7 +17,7 @@ use crate::cluster::session::Session;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::terminal::{BAD, Terminal, WARNING};
 use crate::output::text::{Names, age, bytes, count, elapsed, time};
 
@@ -32,23 +32,10 @@ pub async fn nodes(session: &Session, terminal: Option<Terminal>) -> Result<Answ
 const OPTIONAL_COLUMNS: [&str; 8] = ["SHARDS", "RELEASE", "CAPACITY", "ZONE", "LOG", "SYNC", "RTT", "BYTES"];
 
 fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
-    let (l, r) = (Side::Left, Side::Right);
-    let mut table = Table::new(&[
-        ("S", l),
-        ("NODE", l),
-        ("ADDRESS", l),
-        ("ZONE", l),
-        ("CAPACITY", r),
-        ("KEYS", r),
-        ("BYTES", r),
-        ("LOG", r),
-        ("SYNC", r),
-        ("RTT", r),
-        ("HINTS", r),
-        ("UP", r),
-        ("SHARDS", r),
-        ("RELEASE", l),
-    ]);
+    let mut table = Table::default()
+        .left(&["S", "NODE", "ADDRESS", "ZONE"])
+        .right(&["CAPACITY", "KEYS", "BYTES", "LOG", "SYNC", "RTT", "HINTS", "UP", "SHARDS"])
+        .left(&["RELEASE"]);
     let lines = cluster.lines();
     for line in &lines {
         table.row(node_row(cluster, line));
@@ -200,16 +187,12 @@ fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answ
 
 /// The shares of the nodes in one ring with `n` replicas, as text and as JSON.
 fn shares(view: &RingView, n: usize, args: &Ring, terminal: Option<Terminal>) -> (String, Vec<Value>) {
-    let (l, r) = (Side::Left, Side::Right);
-    let mut table = Table::new(&[
-        ("NODE", l),
-        ("ADDRESS", l),
-        ("ZONE", l),
-        ("CAPACITY", r),
-        ("VNODES", r),
-        ("OWNS FIRST", r),
-        ("HOLDS", r),
-        ("LOAD", r),
+    let mut table = Table::default().left(&["NODE", "ADDRESS", "ZONE"]).right(&[
+        "CAPACITY",
+        "VNODES",
+        "OWNS FIRST",
+        "HOLDS",
+        "LOAD",
     ]);
     let ownership = ring_of(view).filter(|_| n > 0).map(|ring| ring.ownership(n)).unwrap_or_default();
     let mut nodes: Vec<_> =
@@ -267,8 +250,7 @@ pub async fn hints(session: &Session) -> Result<Answer, Answer> {
 }
 
 fn render_hints(cluster: &ClusterStatus) -> Answer {
-    let (l, r) = (Side::Left, Side::Right);
-    let mut table = Table::new(&[("HOLDER", l), ("FOR", l), ("DURABLE", r), ("BYTES", r), ("OLDEST", l)]);
+    let mut table = Table::default().left(&["HOLDER", "FOR"]).right(&["DURABLE", "BYTES"]).left(&["OLDEST"]);
     let names = Names::of(&cluster.view);
     let (mut rows, mut unreachable) = (Vec::new(), Vec::new());
     for line in cluster.lines() {

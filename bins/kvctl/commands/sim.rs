@@ -25,7 +25,7 @@ use crate::commands::dashboard::{Listener, recording};
 use crate::output::answer::{Abort, Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::progress::Bar;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::counted;
 use observers::{IncompleteFile, Observers};
 use refusal::Refusal;
@@ -367,7 +367,7 @@ fn shrink_one(args: &SimShrink, screen: &mut Screen<'_>) -> Ended {
 }
 
 fn list() -> Answer {
-    let mut table = Table::new(&[("NAME", Side::Left), ("WHAT IT SHOWS", Side::Left)]);
+    let mut table = Table::default().left(&["NAME", "WHAT IT SHOWS"]);
     let mut rows = Vec::new();
     for scenario in all() {
         let plan = scenario.plan().expect("a test reads every file");

@@ -23,7 +23,7 @@ use crate::output::answer::{Abort, Answer};
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 use crate::output::files::{self, refused};
-use crate::output::table::{self, Side};
+use crate::output::table::{self};
 
 /// A generated secret has 160 random bits.
 const SECRET_BYTES: usize = 20;
@@ -205,9 +205,8 @@ pub(super) fn new_secret() -> Result<String, Answer> {
 
 fn list(users: &Users) -> Answer {
     let has = |user: &User, right| user.rights(None).contains(right);
-    let mut table = table::Table::new(
-        &["user", "read", "write", "observe", "operate", "audit", "secrets"].map(|name| (name, Side::Left)),
-    );
+    let mut table =
+        table::Table::default().left(&["user", "read", "write", "observe", "operate", "audit", "secrets"]);
     let mut rows: Vec<Value> = Vec::new();
     for user in users.all() {
         let names = |names: &[String]| if names.is_empty() { "-".to_owned() } else { names.join(",") };

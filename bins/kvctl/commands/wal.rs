@@ -15,7 +15,7 @@ mod repair;
 use crate::cli::wal::{Payloads, Reading, WalDir, WalVerb};
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::{Names, bytes, count, time};
 use record::{View, print_record};
 
@@ -70,9 +70,11 @@ fn listed(dir: &Path) -> Answer {
         Ok(files) => files,
         Err(error) => return failed(&error),
     };
-    let (l, r) = (Side::Left, Side::Right);
-    let mut table =
-        Table::new(&[("SEGMENT", r), ("STATE", l), ("FIRST LSN", r), ("SIZE", r), ("BEGUN", l), ("FILE", l)]);
+    let mut table = Table::default()
+        .right(&["SEGMENT"])
+        .left(&["STATE"])
+        .right(&["FIRST LSN", "SIZE"])
+        .left(&["BEGUN", "FILE"]);
     let mut rows = Vec::new();
     for file in &files {
         let name = file.path.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());

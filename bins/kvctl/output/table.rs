@@ -4,7 +4,7 @@ use crate::output::terminal::{Terminal, width};
 
 /// The alignment of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+enum Side {
     /// Aligned to the left, as words are.
     Left,
     /// Aligned to the right, as numbers are.
@@ -12,19 +12,23 @@ pub enum Side {
 }
 
 /// Rows under a header.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Table {
     columns: Vec<(String, Side)>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    /// A table of these columns, without rows.
-    pub fn new(columns: &[(&str, Side)]) -> Table {
-        Table {
-            columns: columns.iter().map(|&(title, side)| (title.to_owned(), side)).collect(),
-            rows: Vec::new(),
-        }
+    /// Appends columns with these titles, whose cells are aligned to the left.
+    pub fn left(mut self, titles: &[&str]) -> Table {
+        self.columns.extend(titles.iter().map(|&title| (title.to_owned(), Side::Left)));
+        self
+    }
+
+    /// Appends columns with these titles, whose cells are aligned to the right.
+    pub fn right(mut self, titles: &[&str]) -> Table {
+        self.columns.extend(titles.iter().map(|&title| (title.to_owned(), Side::Right)));
+        self
     }
 
     /// Adds a row, a cell for each column.
@@ -103,7 +107,7 @@ mod tests {
 
     #[test]
     fn on_a_narrow_terminal_spare_columns_are_left_out_and_named() {
-        let mut table = Table::new(&[("NODE", Side::Left), ("ZONE", Side::Left), ("KEYS", Side::Right)]);
+        let mut table = Table::default().left(&["NODE", "ZONE"]).right(&["KEYS"]);
         table.row(["n1", "a", "1,204"].map(str::to_owned));
         let fitted = |columns| {
             table.fitted(Some(Terminal { columns, colours: false, moves: true }), &["ZONE", "KEYS"])
@@ -116,7 +120,7 @@ mod tests {
 
     #[test]
     fn words_keep_left_numbers_keep_right_and_lines_have_no_trailing_blanks() {
-        let mut table = Table::new(&[("NODE", Side::Left), ("KEYS", Side::Right), ("WHY", Side::Left)]);
+        let mut table = Table::default().left(&["NODE"]).right(&["KEYS"]).left(&["WHY"]);
         table.row(["n1", "1,204", ""].map(str::to_owned));
         table.row(["node-ä", "7", "refused"].map(str::to_owned));
         assert_eq!(table.render(), "NODE     KEYS  WHY\nn1      1,204\nnode-ä      7  refused\n");

@@ -12,7 +12,7 @@ use crate::cli::{Bench, Preset};
 use crate::commands::bench::tally::{Tally, corrected};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::{bytes, count, elapsed, micros};
 
 const QUANTILES: [(&str, f64); 5] =
@@ -73,10 +73,8 @@ impl ReadBack {
 
 /// The report.
 pub fn render(args: &Bench, run: &Run) -> Answer {
-    let (l, r) = (Side::Left, Side::Right);
-    let mut columns = vec![("OP", l), ("COUNT", r), ("RATE/s", r)];
-    columns.extend(QUANTILES.map(|(name, _)| (name, r)));
-    let mut table = Table::new(&columns);
+    let quantiles = QUANTILES.map(|(name, _)| name);
+    let mut table = Table::default().left(&["OP"]).right(&["COUNT", "RATE/s"]).right(&quantiles);
     let mut ops = Vec::new();
     let mut all = vec![("all", run.tally.all())];
     let single = run.tally.latencies.len() < 2;

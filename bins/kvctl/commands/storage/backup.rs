@@ -15,7 +15,7 @@ use crate::cli::storage::Backup;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::problem::Problem;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::{bytes, count, counted, elapsed, micros, time};
 
 /// The advice for damage on a node that can't be left out.
@@ -75,12 +75,7 @@ fn explain(error: Error, coverage: &Coverage) -> Problem {
 
 fn render(report: &BackupReport, skipped: &[String], us: u64) -> Answer {
     let BackupReport { number, summary, copied, lost_values: lost, warnings } = report;
-    let mut table = Table::new(&[
-        ("NODE", Side::Left),
-        ("FILES", Side::Right),
-        ("SIZE", Side::Right),
-        ("COPIED", Side::Right),
-    ]);
+    let mut table = Table::default().left(&["NODE"]).right(&["FILES", "SIZE", "COPIED"]);
     let mut rows: Vec<Value> = Vec::new();
     for copied in copied {
         let (runs, size) = (copied.snapshot_runs, copied.snapshot_bytes);
@@ -125,13 +120,8 @@ fn render(report: &BackupReport, skipped: &[String], us: u64) -> Answer {
 /// Lists the backups in `dir`, oldest first.
 pub fn list(dir: &Path) -> Result<Answer, Answer> {
     let (index, rebuilt) = quorate_backup::list(dir).map_err(failed("backup list", "nothing was changed"))?;
-    let mut table = Table::new(&[
-        ("BACKUP", Side::Right),
-        ("CREATED", Side::Left),
-        ("NODES", Side::Right),
-        ("SIZE", Side::Right),
-        ("STATE", Side::Left),
-    ]);
+    let mut table =
+        Table::default().right(&["BACKUP"]).left(&["CREATED"]).right(&["NODES", "SIZE"]).left(&["STATE"]);
     let mut rows = Vec::new();
     for entry in index.entries().rev() {
         let state = match entry {

@@ -13,7 +13,7 @@ use crate::cli::storage::GiveUp;
 use crate::output::answer::{Abort, Answer, Screen};
 use crate::output::confirm::confirm;
 use crate::output::exit::Exit;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::{Names, counted, json_bytes};
 
 /// Prints the keys.
@@ -75,7 +75,7 @@ fn caveats(losses: &[Losses]) -> String {
 }
 
 fn render(verb: &str, keys: &[(&str, LostKey)], names: &Names, summary: &str) -> Answer {
-    let mut table = Table::new(&["NODE", "KEYSPACE", "OTHER REPLICAS", "KEY"].map(|name| (name, Side::Left)));
+    let mut table = Table::default().left(&["NODE", "KEYSPACE", "OTHER REPLICAS", "KEY"]);
     let (mut rows, mut raw) = (Vec::new(), String::new());
     for (node, LostKey { keyspace, key, is_only_copy, .. }) in keys {
         let (keyspace, text) = (names.keyspace(*keyspace), to_text(key) + remark(key));

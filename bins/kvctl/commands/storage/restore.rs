@@ -17,7 +17,7 @@ use crate::commands::{setup, user};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::problem::Problem;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::{bytes, counted, time};
 
 const VERB: &str = "restore";
@@ -127,12 +127,7 @@ fn options(args: &Restore, config: Option<&Config>, overlay: &Overlay) -> Restor
 }
 
 fn render(plan: &RestorePlan<'_>, outcomes: &[String], args: &Restore) -> Answer {
-    let mut table = Table::new(&[
-        ("NODE", Side::Left),
-        ("SIZE", Side::Right),
-        ("DIRECTORY", Side::Left),
-        ("STATE", Side::Left),
-    ]);
+    let mut table = Table::default().left(&["NODE"]).right(&["SIZE"]).left(&["DIRECTORY", "STATE"]);
     let mut rows: Vec<Value> = Vec::new();
     for (target, outcome) in plan.targets().iter().zip(outcomes) {
         let dir = target.dir.as_ref().map(|dir| dir.display().to_string());

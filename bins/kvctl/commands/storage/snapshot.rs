@@ -12,7 +12,7 @@ use super::warning::notes;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::problem::Problem;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::{bytes, count, counted, elapsed, micros, time};
 
 /// Creates `name` on all nodes or on none.
@@ -88,16 +88,8 @@ fn with_problem(mut answer: Answer, problem: Option<Error>, state: &str) -> Answ
 }
 
 fn render(verb: &str, rows: &[OnNode], result: &str, last_line: &str) -> Answer {
-    let (l, r) = (Side::Left, Side::Right);
-    let mut table = Table::new(&[
-        ("NAME", l),
-        ("NODE", l),
-        ("CREATED", l),
-        ("LSN", r),
-        ("RECORDS", r),
-        ("FILES", r),
-        ("SIZE", r),
-    ]);
+    let mut table =
+        Table::default().left(&["NAME", "NODE", "CREATED"]).right(&["LSN", "RECORDS", "FILES", "SIZE"]);
     for (node, one) in rows {
         let created = if one.damage.is_some() { "damaged".to_owned() } else { time(one.created_ms) };
         let numbers = [count(one.lsn), count(one.records), count(one.runs.into()), bytes(one.bytes)];

@@ -16,7 +16,7 @@ use crate::cluster::session::runtime;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::problem::Problem;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::text::{count, counted, time};
 
 const VERB: &str = "undelete";
@@ -128,9 +128,8 @@ fn is_same_command(one: &Deletion, other: &Deletion) -> bool {
 }
 
 fn list(all: &[Deleted]) -> Answer {
-    let columns = ["KEYSPACE", "ACTION", "TIME", "KEYS", "USER", "CLIENT", "NODES", "KEPT UNTIL"];
-    let mut table =
-        Table::new(&columns.map(|name| (name, if name == "KEYS" { Side::Right } else { Side::Left })));
+    let last = ["USER", "CLIENT", "NODES", "KEPT UNTIL"];
+    let mut table = Table::default().left(&["KEYSPACE", "ACTION", "TIME"]).right(&["KEYS"]).left(&last);
     let mut rows = Vec::new();
     for one in all {
         let Deletion { keyspace, at, keys, is_drop, .. } = &one.deletion;

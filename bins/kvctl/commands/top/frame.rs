@@ -10,7 +10,7 @@ use crate::commands::nodes::painted;
 use crate::output::answer::Answer;
 use crate::output::datacenter;
 use crate::output::exit::Exit;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 use crate::output::terminal::{BAD, GOOD, Terminal, WARNING};
 use crate::output::text::{age, count, counted, elapsed, plain, time};
 
@@ -163,8 +163,7 @@ impl Sample {
     }
 
     fn table(&self, order: usize, terminal: Terminal) -> String {
-        let names = [("S", Side::Left), ("NODE", Side::Left)];
-        let mut table = Table::new(&[&names[..], &FIGURES.map(|name| (name, Side::Right))].concat());
+        let mut table = Table::default().left(&["S", "NODE"]).right(&FIGURES);
         let mut nodes: Vec<_> = self.view.nodes.iter().map(|node| (node, self.rates(node))).collect();
         nodes.sort_by_key(|(node, rates)| {
             (Reverse(ORDERS[order].1(node, rates.unwrap_or_default())), node.state == NodeHealth::Up)

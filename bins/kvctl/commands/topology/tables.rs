@@ -10,19 +10,17 @@ use serde_json::{Value, json};
 
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
-use crate::output::table::Side::{Left, Right};
 use crate::output::table::Table;
 use crate::output::terminal::Terminal;
 use crate::output::text::{count, counted, elapsed};
 
 pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: Option<Terminal>) -> Answer {
-    let mut words = ["NODE", "ADDRESS", "STATE", "LINK", "ZONE"].map(|name| (name, Left)).to_vec();
+    let mut words = vec!["NODE", "ADDRESS", "STATE", "LINK", "ZONE"];
     let has_datacenters = has_named_datacenters(&report.topology);
     if has_datacenters {
-        words.insert(1, ("DATACENTER", Left));
+        words.insert(1, "DATACENTER");
     }
-    let numbers = ["CAPACITY", "COPIES", "INCOMING", "OUTGOING"].map(|name| (name, Right));
-    let mut table = Table::new(&[&words[..], &numbers].concat());
+    let mut table = Table::default().left(&words).right(&["CAPACITY", "COPIES", "INCOMING", "OUTGOING"]);
     let mut members = MemberReport::all(report);
     members.sort_by_key(|one| &one.member.datacenter);
     for one in members {
@@ -92,8 +90,8 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     let settings = shown_settings(topology);
     let keys = std::iter::once("name").chain(settings.iter().map(|setting| setting.key));
     let titles: Vec<String> = keys.map(str::to_uppercase).collect();
-    let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
-    let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));
+    let columns: Vec<_> = titles.iter().map(String::as_str).collect();
+    let (mut table, rows) = (Table::default().left(&columns), admin_json::keyspaces(topology));
     let cell = |form, value: &Value| match value {
         Value::Number(size) if form == SettingForm::Size => size_to_text(size.as_u64().unwrap_or_default()),
         Value::Null => "-".to_owned(),
@@ -111,9 +109,8 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
 }
 
 pub(super) fn gossip(report: &ClusterReport, terminal: Option<Terminal>) -> Answer {
-    let words = ["NODE", "ADDRESS", "LINK", "SUSPECTED"].map(|name| (name, Left));
-    let numbers = ["PHI", "HEARTBEAT", "AGE", "EPOCH", "DISK"].map(|name| (name, Right));
-    let mut table = Table::new(&[&words[..], &numbers].concat());
+    let words = ["NODE", "ADDRESS", "LINK", "SUSPECTED"];
+    let mut table = Table::default().left(&words).right(&["PHI", "HEARTBEAT", "AGE", "EPOCH", "DISK"]);
     for one in MemberReport::all(report) {
         let (row, heartbeat) = (one.gossip, one.gossip.heartbeat.as_ref());
         table.row([

@@ -11,7 +11,7 @@ use crate::cluster::session::Session;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::problem::Problem;
-use crate::output::table::{Side, Table};
+use crate::output::table::Table;
 
 /// What waits at a node whose floor is below [`PROTOCOL_STORED`].
 const STORED: &str = "transactions on several keys in ordinary keyspaces";
@@ -48,8 +48,7 @@ fn is_finished(cluster: &ClusterStatus) -> bool {
 }
 
 fn render(cluster: &ClusterStatus) -> Answer {
-    let (mut table, mut rows) =
-        (Table::new(&["NODE", "STATE", "RELEASE"].map(|name| (name, Side::Left))), Vec::new());
+    let (mut table, mut rows) = (Table::default().left(&["NODE", "STATE", "RELEASE"]), Vec::new());
     for line in cluster.lines() {
         let (node, state, release) = (line.node.name.as_str(), line.health.name(), cluster.release(&line));
         table.row([node, state, release.unwrap_or("unknown")].map(str::to_owned));
